@@ -9,6 +9,7 @@ use std::{
 
 use clap::{Parser, error::ErrorKind};
 use tracing_appender::non_blocking::{NonBlocking, WorkerGuard};
+use tracing_subscriber::{filter::{LevelFilter, Targets}, prelude::*};
 use unicode_width::UnicodeWidthStr;
 
 use super::{
@@ -137,17 +138,15 @@ fn panic_line(info: &str, log: Option<&Path>) -> String {
     )
 }
 
-/// Diagnostics go to a file, never to the screen. bollard at debug level logs whole bodies, secrets
-/// included (read in its source), so it never gets there.
+/// Diagnostics go to a file, never to the screen, and only skep's own: bollard at debug level logs whole
+/// bodies, secrets included (read in its source).
 pub(super) fn log_to_file(level: &str) -> Option<WorkerGuard> {
     let dir = state_dir();
     private_dir(&dir).ok()?;
     let (writer, guard) = tracing_appender::non_blocking(LogFile::new(dir, now));
-    let filter = format!("{level},bollard=off,hyper=off,hyper_util=off");
-    tracing_subscriber::fmt()
-        .with_env_filter(tracing_subscriber::EnvFilter::new(filter))
-        .with_writer(move || CleanLog(writer.clone()))
-        .with_ansi(false)
+    tracing_subscriber::registry()
+        .with(Targets::new().with_target("skep", level.parse::<LevelFilter>().ok()?))
+        .with(tracing_subscriber::fmt::layer().with_writer(move || CleanLog(writer.clone())))
         .try_init()
         .ok()?;
     Some(guard)

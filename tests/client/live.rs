@@ -187,7 +187,9 @@ impl Live {
         let begun = Instant::now();
         while !self.text().contains(what) {
             assert!(begun.elapsed() < LATER, "never: {what}\n{}", self.text());
-            self.listen(Duration::from_millis(50)).await;
+            // A long wait draws the screen less often.
+            let pause = (begun.elapsed() / 10).clamp(Duration::from_millis(50), Duration::from_millis(300));
+            self.listen(pause).await;
         }
     }
 }

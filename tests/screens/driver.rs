@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use ratatui::{Terminal, backend::TestBackend, buffer::Buffer};
+use ratatui::{Terminal, TerminalOptions, Viewport, backend::TestBackend, buffer::Buffer, layout::Rect};
 use skep::{
     action::plan::{Document, ReadObject},
     cluster::{Delta, Timestamp},
@@ -143,9 +143,11 @@ impl Driver {
 
     /// The screen with its colours.
     pub fn buffer(&self, width: u16, height: u16) -> Buffer {
-        let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
-        terminal.draw(|frame| draw(&self.app, frame)).unwrap();
-        terminal.backend().buffer().clone()
+        // The frame itself: sending it to a backend takes longer than drawing it.
+        let options = TerminalOptions { viewport: Viewport::Fixed(Rect::new(0, 0, width, height)) };
+        let mut terminal = Terminal::with_options(TestBackend::new(0, 0), options).unwrap();
+        draw(&self.app, &mut terminal.get_frame());
+        std::mem::take(terminal.current_buffer_mut())
     }
 
     pub fn screen(&self, width: u16, height: u16) -> String {

@@ -177,10 +177,10 @@ impl Keymap {
             binding.keys.retain(|(key, rank)| ranks[&(context, *key)] == *rank);
         }
         for (at, one) in self.bindings.iter().enumerate() {
-            for other in &self.bindings[..at] {
-                let is_there = one.context == other.context && one.act != other.act;
+            let is_rival = |other: &&Binding| one.context == other.context && one.act != other.act;
+            for other in self.bindings[..at].iter().filter(is_rival) {
                 let key = one.keys.iter().map(|(key, _)| *key).find(|key| other.has(*key));
-                let Some(key) = key.filter(|_| is_there) else { continue };
+                let Some(key) = key else { continue };
                 // Named is what the user changed, not what was there.
                 let (mine, theirs) =
                     if one.change >= other.change { (one, other) } else { (other, one) };
