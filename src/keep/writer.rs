@@ -1,10 +1,16 @@
 //! The writer of what outlives skep.
 
+use std::sync::Mutex;
+
 use super::{DeployedFiles, History};
 use crate::{
     cluster::{Beginning, Entry, SpecInForce, Timestamp, UndoneDeploy},
     triage::Quieted,
 };
+
+/// Held while specs are hashed and compressed. At the start each cluster has all of its own to keep: fifty threads at
+/// that would leave little of the cores to the lists that somebody waits for.
+static KEEPING_SPECS: Mutex<()> = Mutex::new(());
 
 /// Writes what is to be kept, in its order, on a thread of its own: a slow disk holds up nobody.
 #[derive(Clone, Debug)]
@@ -52,7 +58,10 @@ impl HistoryWriter {
                     Record::Entries(entries) => history.append(&swarm, entries, now),
                     Record::Quieted(quieted) => history.keep_quieted(&swarm, quieted),
                     Record::Beginnings(all) => history.keep_beginnings(&swarm, all),
-                    Record::Specs(seen) => history.versions.add(&swarm, seen, now),
+                    Record::Specs(seen) => {
+                        let _turn = (seen.len() > 1).then(|| KEEPING_SPECS.lock());
+                        history.versions.add(&swarm, seen, now)
+                    }
                     Record::Undone(deploy) => history.versions.undo_deploy(&swarm, deploy),
                     Record::DeployedFiles(one) => history.keep_deployed_files(&swarm, one),
                 };

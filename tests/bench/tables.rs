@@ -81,6 +81,10 @@ fn longest(driver: &mut Driver, terminal: &mut Terminal<TestBackend>, what: &str
     let detail = format!("{:.1} ms, the slowest of every column both ways", ms(sorted));
     row(&format!("sort {what} / one frame"), ratio(sorted, FRAME), &detail);
     driver.keys("/");
+    let first =
+        slowest(driver, terminal, &["s", "<c-u>", "z", "<c-u>", "7", "<c-u>", "f", "<c-u>"]);
+    let detail = format!("{:.1} ms, the slowest key", ms(first));
+    row(&format!("a filter's first letter over {what} / one frame"), ratio(first, FRAME), &detail);
     let filtered = slowest(driver, terminal, &["z", "q", "<c-u>", "s", "v", "c", "1", ".", "7"]);
     let inverted =
         slowest(driver, terminal, &["<c-u>", "!", "s", "v", "c", "1", "<c-u>", "!", "z", "q"]);

@@ -29,7 +29,8 @@ pub(in crate::cluster) struct SlabRow {
 pub(in crate::cluster) struct TaskSlab {
     rows: Vec<Option<SlabRow>>,
     free: Vec<u32>,
-    by_id: HashTable<u32>,
+    /// Indices with the hashes of their ids: the table grows without reading a task.
+    by_id: HashTable<(u32, u64)>,
     hasher: DefaultHashBuilder,
     born: u32,
 }
@@ -42,8 +43,9 @@ impl TaskSlab {
 
     /// The index of a task.
     pub fn find(&self, id: &TaskId) -> Option<u32> {
-        let is_it = |at: &u32| self.row(*at).is_some_and(|row| row.task.id == *id);
-        self.by_id.find(self.hasher.hash_one(id), is_it).copied()
+        let hash = self.hasher.hash_one(id);
+        let has_id = |at: u32| self.row(at).is_some_and(|row| row.task.id == *id);
+        self.by_id.find(hash, |(at, its)| *its == hash && has_id(*at)).map(|(at, _)| *at)
     }
 
     /// The row at an index.
@@ -91,10 +93,7 @@ impl TaskSlab {
                 self.rows.len() as u32 - 1
             }
         };
-        let (rows, hasher) = (&self.rows, &self.hasher);
-        self.by_id.insert_unique(hash, at, |at| {
-            rows[*at as usize].as_ref().map_or(0, |row| hasher.hash_one(&row.task.id))
-        });
+        self.by_id.insert_unique(hash, (at, hash), |(_, hash)| *hash);
         at
     }
 
@@ -102,7 +101,8 @@ impl TaskSlab {
     pub fn remove(&mut self, at: u32) -> Option<SlabRow> {
         let row = self.rows.get_mut(at as usize)?.take()?;
         self.free.push(at);
-        if let Ok(entry) = self.by_id.find_entry(self.hasher.hash_one(&row.task.id), |a| *a == at) {
+        let hash = self.hasher.hash_one(&row.task.id);
+        if let Ok(entry) = self.by_id.find_entry(hash, |(its, _)| *its == at) {
             entry.remove();
         }
         Some(row)

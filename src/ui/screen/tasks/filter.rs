@@ -148,9 +148,11 @@ impl<'s> TaskFilter<'s> {
         let own_look = line.look == TaskLine::OWN_LOOK;
         let own_node = line.node == TaskLine::OWN_NODE;
         let severity = self.critical || self.warning || self.lost;
-        let own = self.finds_ids || severity || !self.parts_do || self.address.is_some();
-        if !(own || own_look || own_node) {
-            return false;
+        let own_name = !self.parts_do && line.slot == 0;
+        let own = self.finds_ids || severity || self.address.is_some();
+        if !(own || own_name || own_look || own_node) {
+            // Most of the time of a filter would go into fetching the task.
+            return !self.parts_do && self.finds_slot(line.slot.into());
         }
         let Some(task) = self.store.task_at(line.task) else { return false };
         (own_look && self.finds_look(task))
@@ -200,19 +202,23 @@ impl<'s> TaskFilter<'s> {
 
     /// Whether it is found in the name of a task, the same as [`Store::task_name`] has it.
     fn finds_name(&mut self, task: &Task) -> bool {
-        if let Some((_, found)) = self.named.filter(|(slot, _)| *slot > 0 && *slot == task.slot) {
+        if task.slot > 0 {
+            return self.finds_slot(task.slot);
+        }
+        self.name.truncate(self.service);
+        self.name.push_str(task.node.as_ref().map_or(task.id.short(), |n| self.store.hostname(n)));
+        self.filter.hits(&self.name)
+    }
+
+    /// Whether it is found in the name that the tasks of a slot have.
+    fn finds_slot(&mut self, slot: u64) -> bool {
+        if let Some((_, found)) = self.named.filter(|(last, _)| *last == slot) {
             return found;
         }
         self.name.truncate(self.service);
-        match &task.node {
-            _ if task.slot > 0 => {
-                let _ = write!(self.name, "{}", task.slot);
-            }
-            Some(node) => self.name.push_str(self.store.hostname(node)),
-            None => self.name.push_str(task.id.short()),
-        }
+        let _ = write!(self.name, "{slot}");
         let found = self.filter.hits(&self.name);
-        self.named = Some((task.slot, found));
+        self.named = Some((slot, found));
         found
     }
 }

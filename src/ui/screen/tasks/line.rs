@@ -16,6 +16,8 @@ pub struct TaskLine {
     pub task: TaskRef,
     /// The rank of its node, [`TaskLine::NO_NODE`] or [`TaskLine::OWN_NODE`].
     pub node: u32,
+    /// Its slot; 0 if only the task tells its name.
+    pub slot: u32,
     /// The number of its look, or [`TaskLine::OWN_LOOK`].
     pub look: u16,
     /// It counts; those that follow it and do not are older ones of its slot.
@@ -113,7 +115,8 @@ pub fn in_order<'s>(
                 order.node_ranks.get(node).copied().unwrap_or(TaskLine::OWN_NODE)
             });
             let newest = Reverse(t.created);
-            let line = TaskLine { task: place, node, look: number(t, place), heads: false };
+            let slot = u32::try_from(t.slot).unwrap_or(0);
+            let line = TaskLine { task: place, node, slot, look: number(t, place), heads: false };
             let rests = match &t.state {
                 TaskState::Running => 0,
                 state => 1 + u8::from(state.is_terminal()),
