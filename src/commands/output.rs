@@ -9,7 +9,10 @@ use std::{
 
 use clap::{Parser, error::ErrorKind};
 use tracing_appender::non_blocking::{NonBlocking, WorkerGuard};
-use tracing_subscriber::{filter::{LevelFilter, Targets}, prelude::*};
+use tracing_subscriber::{
+    filter::{LevelFilter, Targets},
+    prelude::*,
+};
 use unicode_width::UnicodeWidthStr;
 
 use super::{

@@ -125,7 +125,7 @@ fn own(store: &Store, problem: &Problem, since: Began) -> Option<(Timestamp, Sub
 }
 
 /// Whether the cause of a problem may lie in another service.
-fn needs_others(problem: &Problem) -> bool {
+pub(super) fn needs_others(problem: &Problem) -> bool {
     problem.cause.is_some_and(|cause| NEEDS_OTHERS.contains(&cause))
 }
 

@@ -1,4 +1,4 @@
-//! Groups findings by root cause, and ranks the problems by harm.
+//! Groups findings by root cause.
 
 use crate::text::count;
 use std::{
@@ -186,48 +186,6 @@ pub(super) fn fold<'m>(
     let mut all = blame(join_dependents(store, heads, now));
     all.extend(advice.into_iter().map(|(at, found)| together(at, found)));
     all
-}
-
-/// Urgency of a problem, the most urgent first: severity, harm, number of consequences. It depends on nothing
-/// that only a longer watch knows: a skep that has just started orders as one that watched all along.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Urgency<'p>(Reverse<Severity>, Reverse<u8>, Reverse<usize>, &'p str, &'static str);
-
-impl<'p> Urgency<'p> {
-    /// Urgency of a problem of that severity and harm, with so many other objects folded into it, about `object`.
-    pub fn new(
-        severity: Severity,
-        (harm, others): (u8, usize),
-        object: &'p str,
-        rule: &'static str,
-    ) -> Self {
-        Self(Reverse(severity), Reverse(harm), Reverse(others), object, rule)
-    }
-}
-
-impl Problem {
-    /// Its urgency.
-    pub fn urgency(&self) -> Urgency<'_> {
-        Urgency::new(self.severity, (self.harm, self.others()), &self.object, self.rule)
-    }
-
-    /// Number of other objects that it explains.
-    pub fn others(&self) -> usize {
-        self.folded.iter().filter(|folded| folded.subject != self.subject).count()
-    }
-}
-
-/// The most urgent first; known ones below the loud, then advice, and what is over last.
-pub(crate) fn rank(problems: &mut [Arc<Problem>]) {
-    problems.sort_by(|a, b| {
-        let over = |p: &Problem| p.resolved.is_some();
-        let known = |p: &Problem| p.quiet.is_some();
-        let advice = |p: &Problem| p.severity == Severity::Advice;
-        (over(a), advice(a), known(a))
-            .cmp(&(over(b), advice(b), known(b)))
-            .then(b.resolved.cmp(&a.resolved))
-            .then_with(|| a.urgency().cmp(&b.urgency()))
-    });
 }
 
 fn harm(at: usize, found: &Found) -> u8 {

@@ -23,18 +23,19 @@ mod start_allowance;
 mod thresholds;
 mod tracked_problem;
 mod tracker;
+mod urgency;
 
 pub use crate::text::count;
 pub use began::Began;
 pub use beginnings::unknown_beginning;
 pub use blast::{Blast, Hit, blast};
 pub use context::{Context, ServiceContext};
-pub use grouping::Urgency;
-pub(crate) use grouping::rank;
 pub use rule::{Evidence, Family, Role, Rule};
 pub use rules::{RULES, rule};
 pub use thresholds::{GRACE, Thresholds};
 pub use tracker::{Quiet, Quieted, Triage};
+pub use urgency::Urgency;
+pub(crate) use urgency::rank;
 
 use std::sync::Arc;
 

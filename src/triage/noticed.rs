@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
-use super::{Problem, Severity, grouping::rank};
+use super::{Problem, Severity, urgency::rank};
 use crate::cluster::Timestamp;
 
 /// A problem is new for so long.

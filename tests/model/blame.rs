@@ -561,3 +561,16 @@ fn no_rollback_is_offered_where_another_services_change_is_named() {
     assert!(offers(false));
     assert!(!offers(true));
 }
+
+#[test]
+fn of_two_services_that_are_down_the_one_with_a_cause_of_its_own_comes_first() {
+    let mut c = homeless(pinned(), 120).service("api", 1);
+    c.nodes[1].availability = Availability::Drain;
+    c.tasks.pop();
+    for age in [40, 25, 10] {
+        c = c.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
+    }
+    let all = problems(&c.store(), NOW, &Thresholds::default());
+    let down = all.iter().filter(|p| p.rule == "service-down");
+    assert_eq!(down.map(|p| &*p.object).collect::<Vec<_>>(), ["db", "api"]);
+}

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use ratatui::{Terminal, TerminalOptions, Viewport, backend::TestBackend, buffer::Buffer, layout::Rect};
+use ratatui::{
+    Terminal, TerminalOptions, Viewport, backend::TestBackend, buffer::Buffer, layout::Rect,
+};
 use skep::{
     action::plan::{Document, ReadObject},
     cluster::{Delta, Timestamp},

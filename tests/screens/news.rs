@@ -139,3 +139,28 @@ fn the_newest_of_those_that_are_new_is_in_front() {
     let strip = driver.screen(120, 40).lines().nth(1).unwrap().to_owned();
     assert!(strip.contains("new: zzz") && strip.contains("+1 new"), "{strip}");
 }
+
+#[test]
+fn a_long_list_of_all_problems_stands_still_unless_one_is_critical() {
+    let swarm = |short: usize, down: usize| {
+        let mut c = cluster().manager("m1");
+        for at in 0..short + down {
+            let replicas = if at < short { 4 } else { 1 };
+            c = c.service(&format!("s{at}"), replicas);
+            c.tasks.pop();
+            c = c.task(replicas, TaskState::Pending, "no suitable node", 600);
+        }
+        c
+    };
+    let mut driver = Driver::new(&swarm(25, 0), true);
+    driver.keys("8");
+    // One more than services: they reserve too much.
+    for (list, (now, secs, shown)) in
+        (2..).zip([(swarm(26, 0), 1, 26), (swarm(26, 0), 2, 27), (swarm(26, 1), 1, 28)])
+    {
+        driver.heard(now.deltas(list));
+        driver.later(secs);
+        let screen = driver.screen(120, 40);
+        assert!(screen.contains(&format!("Problems of all {shown} ")), "{shown}: {screen}");
+    }
+}

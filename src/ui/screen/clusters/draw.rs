@@ -15,8 +15,8 @@ use crate::{
         chrome::{frame_of, missed},
         screen::{
             clusters::{
-                ClusterEvent, ClusterHealth, ClusterProblem, ClusterRow, Clusters, ClustersPane,
-                ManagerRow, age,
+                Clusters, ClustersPane,
+                rows::{ClusterEvent, ClusterHealth, ClusterProblem, ClusterRow, ManagerRow, age},
             },
             problems::words,
         },
