@@ -188,7 +188,8 @@ impl Live {
         while !self.text().contains(what) {
             assert!(begun.elapsed() < LATER, "never: {what}\n{}", self.text());
             // A long wait draws the screen less often.
-            let pause = (begun.elapsed() / 10).clamp(Duration::from_millis(50), Duration::from_millis(300));
+            let pause =
+                (begun.elapsed() / 10).clamp(Duration::from_millis(50), Duration::from_millis(300));
             self.listen(pause).await;
         }
     }

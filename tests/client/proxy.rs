@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{host, live::Live, serve, skep};
+use super::{between::Between, host, live::Live, serve, skep};
 
 /// One look through a proxy that refuses these.
 async fn look(deny: &[&str]) -> (i32, String, Value) {
@@ -104,6 +104,22 @@ async fn every_screen_says_what_is_unknown() {
     live.until("their names are unknown").await;
     live.until("may run on").await;
     assert!(!live.text().contains("0 of 0"), "{}", live.text());
+}
+
+/// It is refused, not silent: the link holds.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_refused_after_the_start_becomes_unknown() {
+    let (demo, _dir) = serve("calm", &[]);
+    let between = Between::new(demo.socket());
+    let mut live = Live::open_at(vec![(vec![between.endpoint()], true)]);
+    live.until("nodes 6/6").await;
+    between.answer("/nodes", "403 Forbidden\r\nContent-Length: 0\r\n\r\n".into());
+    while live.text().contains("nodes 6/6") {
+        assert!(!live.text().contains("nodes silent"), "{}", live.text());
+        live.listen(Duration::from_millis(300)).await;
+    }
+    live.until("unknown: GET /nodes is refused").await;
+    live.until("● live").await;
 }
 
 /// A proxy's rules may change: `C` and events ask for what was refused.
