@@ -19,7 +19,6 @@ pub mod incident;
 mod noticed;
 mod rule;
 mod rules;
-mod start_allowance;
 mod thresholds;
 mod tracked_problem;
 mod tracker;

@@ -2,11 +2,11 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use super::{LATELY, ServiceContext};
-use crate::{
-    cluster::{BRIEF, Place, Task, TaskState, Timestamp},
-    triage::start_allowance::{has_space_again, lacks_space},
+use super::{
+    LATELY, ServiceContext,
+    start_allowance::{has_space_again, lacks_space},
 };
+use crate::cluster::{BRIEF, Place, Task, TaskState, Timestamp};
 
 /// A task that runs for less has not been seen to run.
 const BLINK: Duration = Duration::from_secs(3);

@@ -2,6 +2,7 @@
 
 mod crash_loop;
 mod over;
+pub(super) mod start_allowance;
 
 use std::{
     cell::{Cell, OnceCell},
@@ -9,11 +10,11 @@ use std::{
     time::Duration,
 };
 
+use self::start_allowance::{ends, engine_restarted, resting};
 use super::{
     Began, Thresholds,
     error_class::{Why, why},
     rules::refusal::Refusal,
-    start_allowance::{ends, engine_restarted, resting},
 };
 use crate::cluster::{
     Idle, Missing, Node, NodeId, Place, Service, Store, Task, TaskCheck, TaskId, TaskState,

@@ -7,9 +7,11 @@ use crate::{
     text::{count, span},
     triage::{
         Began, Context, Remedy,
-        context::{LATELY, nanos},
+        context::{
+            LATELY, nanos,
+            start_allowance::{has_space_again, lacks_space},
+        },
         rule::Found,
-        start_allowance::{has_space_again, lacks_space},
     },
 };
 

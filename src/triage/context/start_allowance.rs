@@ -2,15 +2,12 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use super::{
-    Context, ServiceContext,
-    context::nanos,
-    error_class::{Why, why},
-};
+use super::{Context, ServiceContext, nanos};
 use crate::cluster::{
     Availability, Idle, Missing, Node, NodeId, NodeState, Place, Service, Store, Task, TaskCheck,
     TaskState, Timestamp, rests, supports, unmet,
 };
+use crate::triage::error_class::{Why, why};
 
 /// A task that no node may run waits for so long before that is told: a label may be on its way to another node.
 const SHUT_OUT: Duration = Duration::from_secs(3);
@@ -20,7 +17,7 @@ const TRIED_AGAIN: Duration = Duration::from_secs(10);
 impl ServiceContext<'_> {
     /// Whether the reason that a waiting task gives will not pass by itself: resources and ports of the task
     /// before it are free a moment after that has stopped.
-    pub(super) fn stays_so(&self, task: &Task) -> bool {
+    pub fn stays_so(&self, task: &Task) -> bool {
         self.is_shut_out(task) && self.cx.lasts(task.created, SHUT_OUT)
             || self.cx.lasts(self.place_left(task), self.cx.thresholds.grace)
     }
@@ -152,13 +149,13 @@ pub(super) fn resting<'t>(
 }
 
 /// Whether a task failed, or waits, for want of disk space.
-pub(super) fn lacks_space(task: &Task) -> bool {
+pub fn lacks_space(task: &Task) -> bool {
     let counts = task.state.is_failure() || !task.state.is_terminal();
     counts && why(task) == Some(Why::DiskFull)
 }
 
 /// Whether a node has disk space again: something has started there since a task last failed for want of it.
-pub(super) fn has_space_again(cx: &Context<'_>, node: &NodeId) -> bool {
+pub fn has_space_again(cx: &Context<'_>, node: &NodeId) -> bool {
     let newest = cx.store.tasks_on(node).filter(|task| lacks_space(task)).map(|t| t.since).max();
     newest.is_some_and(|newest| {
         // One that has ended since may have been started before.
