@@ -8,6 +8,7 @@ use ratatui::{
 };
 use skep::{
     config::{Borders, Depth, TerminalColours, Themes},
+    session::{Event, ManagerLine, Reach, Way},
     ui::{Appearance, KeyChange, Keymap, OpenCluster, Opening},
 };
 
@@ -216,4 +217,21 @@ fn the_palette_tells_long_names_apart() {
         let screen = driver.screen(width, 24);
         assert!(screen.contains("-eu-west ") && screen.contains("-us-east "), "{screen}");
     }
+}
+
+#[test]
+fn every_unsafe_way_to_a_manager_stands_out_whatever_its_words() {
+    let style = |way: Way| {
+        let mut driver = Driver::new(&shop(), true);
+        let line = ManagerLine { endpoint: "there".into(), way, node: None, reach: Reach::Untried };
+        driver.send(Event::Managers(vec![line]));
+        driver.keys("8");
+        let screen = driver.screen(160, 40);
+        let (y, row) = screen.lines().enumerate().find(|(_, row)| row.contains("there ")).unwrap();
+        let x = row.split_once(&way.to_string()).unwrap().0.chars().count();
+        driver.buffer(160, 40)[(x as u16, y as u16)].style()
+    };
+    assert_ne!(style(Way::TcpPlain), style(Way::TcpLocal));
+    assert_eq!(style(Way::TcpPlain), style(Way::TlsUnverified));
+    assert_eq!(style(Way::TcpLocal), style(Way::Tls));
 }

@@ -1,5 +1,7 @@
 //! Every key in every view: what is offered does something, and what is not does nothing.
 
+use std::collections::BTreeSet;
+
 use ratatui::buffer::Cell;
 use skep::{
     cluster::{Delta, EngineEvent},
@@ -11,7 +13,7 @@ use skep::{
 };
 
 use crate::{
-    cluster_fixture::{ago, shop},
+    cluster_fixture::{ago, cluster, shop},
     driver::Driver,
 };
 
@@ -265,4 +267,42 @@ fn esc_that_dismisses_a_message_does_not_also_go_back() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2s<esc>");
     assert!(driver.screen(120, 40).contains("Tasks of"));
+}
+
+#[test]
+fn half_a_page_is_half_of_a_page() {
+    let swarm = (0..60).fold(cluster().manager("m1"), |c, n| c.service(&format!("s{n:02}"), 1));
+    let row_after = |keys: &str| -> usize {
+        let mut driver = Driver::new(&swarm, true);
+        driver.keys("2");
+        driver.screen(80, 24);
+        driver.keys(keys);
+        let screen = driver.screen(80, 24);
+        let (_, row) = screen.split_once('›').unwrap();
+        row.split_once(" s").unwrap().1[..2].parse().unwrap()
+    };
+    let page = row_after("<pgdn>");
+    assert!((15..20).contains(&page), "{page}");
+    assert_eq!(row_after("<c-d>"), page / 2);
+    assert_eq!(row_after("<pgdn><c-u>"), page - page / 2);
+}
+
+/// A line that is skipped may be the warning of a plan.
+#[test]
+fn paging_through_a_popup_skips_no_line() {
+    for (open, rows) in [("?", 24), ("?", 16), ("2/shop_api<enter>d", 16)] {
+        let [by_lines, by_pages] = [("j", 120), ("<pgdn>", 20)].map(|(key, times)| {
+            let mut driver = Driver::new(&shop(), false);
+            driver.keys(open);
+            let mut words = BTreeSet::new();
+            for _ in 0..times {
+                let screen = driver.screen(80, rows);
+                words.extend(screen.split(|c: char| !c.is_alphabetic()).map(str::to_owned));
+                driver.keys(key);
+            }
+            words
+        });
+        let skipped: Vec<_> = by_lines.difference(&by_pages).collect();
+        assert!(skipped.is_empty(), "{open} in {rows} rows: {skipped:?}");
+    }
 }

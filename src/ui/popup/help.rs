@@ -19,6 +19,7 @@ use crate::{
             stats,
         },
         screen::below::Below,
+        table::rows::Moving,
         widget::text,
     },
 };
@@ -42,7 +43,7 @@ impl Behaviour for Help {
         let cluster = below.cluster;
         match cluster.settings.keymap.of(KeyContext::Page, key).map(|action| action.act) {
             Some(Act::Redraw) => redraw(),
-            Some(act) if self.scroll.act(act) => Reaction::Stays,
+            Some(act) if self.scroll.moves(act) => Reaction::Stays,
             _ => Reaction::GivenUp,
         }
     }

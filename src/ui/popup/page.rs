@@ -26,6 +26,7 @@ use crate::{
             stats,
         },
         screen::below::Below,
+        table::rows::Moving,
         widget::text,
     },
 };
@@ -143,7 +144,7 @@ impl Behaviour for Page {
                     return Reaction::done_then(move |host| host.ask_files(Some(&name)));
                 }
             }
-            act if self.scroll.act(act) => {}
+            act if self.scroll.moves(act) => {}
             // Actions work from a page on what it describes.
             act => {
                 if let Some(Subject::Service(id)) = self.subject()

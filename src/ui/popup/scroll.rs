@@ -8,38 +8,38 @@ use crate::ui::{
     app::cluster::Cluster,
     input::actions::{Act, KeyContext},
     popup::behaviour::lines_at,
+    table::rows::Moving,
 };
 
-/// The first line shown; drawing keeps it within what there is.
+/// Position in a text; drawing keeps it within what there is.
 #[derive(Debug, Default)]
-pub struct Scroll(Cell<usize>);
+pub struct Scroll {
+    /// The first line shown.
+    first: Cell<usize>,
+    /// Lines that there was room for when it was last drawn.
+    room: Cell<usize>,
+}
 
 impl Scroll {
-    /// Moves by lines.
-    pub fn by(&self, lines: isize) {
-        self.0.set(self.0.get().saturating_add_signed(lines));
+    /// The first of so many lines to draw in so many rows: the last page is a full one.
+    pub fn fit(&self, lines: usize, room: usize) -> usize {
+        self.room.set(room);
+        self.first.set(self.first.get().min(lines.saturating_sub(room)));
+        self.first.get()
+    }
+}
+
+impl Moving for Scroll {
+    fn step(&mut self, by: isize) {
+        self.first.set(self.first.get().saturating_add_signed(by));
     }
 
-    /// Moves as an action says; false if it is none of moving. Drawing stops at the last line.
-    pub fn act(&self, act: Act) -> bool {
-        self.by(match act {
-            Act::Down => 1,
-            Act::Up => -1,
-            Act::HalfDown => 10,
-            Act::HalfUp => -10,
-            Act::PageDown => 20,
-            Act::PageUp => -20,
-            Act::Top => isize::MIN,
-            Act::Bottom => isize::MAX,
-            _ => return false,
-        });
-        true
+    fn jump(&mut self, to_top: bool) {
+        self.first.set(if to_top { 0 } else { usize::MAX });
     }
 
-    /// Keeps it at most `max`; returns where it is.
-    pub fn clamp(&self, max: usize) -> usize {
-        self.0.set(self.0.get().min(max));
-        self.0.get()
+    fn page_size(&self) -> usize {
+        self.room.get()
     }
 }
 
@@ -56,6 +56,6 @@ pub(in crate::ui) fn scrolled(
     lines: Vec<Line<'_>>,
     scroll: &Scroll,
 ) {
-    let from = scroll.clamp(lines.len().saturating_sub(area.height as usize));
+    let from = scroll.fit(lines.len(), area.height.into());
     lines_at(frame, area, lines.into_iter().skip(from).collect());
 }

@@ -20,6 +20,7 @@ use crate::{
             scroll::Scroll,
         },
         screen::below::Below,
+        table::rows::Moving,
         widget::text,
     },
 };
@@ -97,13 +98,13 @@ impl Reply {
             (Confirm::Type(_), act) => {
                 // Home, End and Ctrl-u are for the line.
                 let steps = [Act::Up, Act::Down, Act::PageUp, Act::PageDown];
-                if !act.is_some_and(|act| steps.contains(&act) && scroll.act(act)) {
+                if !act.is_some_and(|act| steps.contains(&act) && scroll.moves(act)) {
                     self.slip = None;
                     self.typed.key(key);
                 }
             }
             (Confirm::Yes, act) => {
-                act.map(|act| scroll.act(act));
+                act.map(|act| scroll.moves(act));
             }
         }
         None

@@ -18,6 +18,7 @@ use crate::{
             scroll::Scroll,
         },
         screen::below::Below,
+        table::rows::Moving,
     },
 };
 
@@ -169,7 +170,7 @@ impl Behaviour for StackBox {
             _ => {}
         }
         let Some(reply) = &mut self.answer else {
-            act.map(|act| self.scroll.act(act));
+            act.map(|act| self.scroll.moves(act));
             return Reaction::Stays;
         };
         let answer = reply.key(key, act, cluster, &mut self.scroll);

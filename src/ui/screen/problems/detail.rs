@@ -11,12 +11,9 @@ use crate::{
         input::actions::{Act, KeyContext, action},
         popup::scroll::Scroll,
         screen::{kinds::View, problems::words},
-        table::rows::Moving,
         widget::text,
     },
 };
-
-use std::cell::Cell;
 
 use ratatui::text::{Line, Span};
 
@@ -33,8 +30,6 @@ pub(in crate::ui) struct Detail {
     pub focused: bool,
     pub zoomed: bool,
     pub scroll: Scroll,
-    /// Lines it had room for when it was last drawn.
-    pub page: Cell<usize>,
     /// Key of the problem it shows.
     of: Option<String>,
 }
@@ -73,20 +68,6 @@ impl Detail {
                 self.leave();
             }
         }
-    }
-}
-
-impl Moving for Detail {
-    fn step(&mut self, by: isize) {
-        self.scroll.by(by);
-    }
-
-    fn jump(&mut self, to_top: bool) {
-        self.scroll.by(if to_top { isize::MIN } else { isize::MAX });
-    }
-
-    fn page_size(&self) -> usize {
-        self.page.get()
     }
 }
 

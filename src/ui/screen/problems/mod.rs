@@ -229,7 +229,7 @@ impl Screen for Problems {
     }
 
     fn moved(&mut self) -> Option<&mut dyn Moving> {
-        if self.detail.is_read() { Some(&mut self.detail) } else { Some(&mut self.table) }
+        if self.detail.is_read() { Some(&mut self.detail.scroll) } else { Some(&mut self.table) }
     }
 
     fn count(&self, cluster: &Cluster) -> Count {
@@ -329,8 +329,7 @@ impl Problems {
         // The last line tells of more below it.
         let room = below.height.saturating_sub(2) as usize;
         let all = lines.len();
-        detail.page.set(room);
-        let from = detail.scroll.clamp(all.saturating_sub(room));
+        let from = detail.scroll.fit(all, room);
         if from > 0 || (detail.is_read() && all > room) {
             let said = format!("lines {}–{} of {all} ", from + 1, (from + room).min(all));
             head.push_span(Span::styled(said, cluster.style(Slot::Dim)));
