@@ -33,3 +33,13 @@ fn every_key_after_a_burst_acts_at_once() {
     tui.keys("q");
     assert_eq!(tui.ended(Duration::from_secs(20)), 0);
 }
+
+#[test]
+fn an_unfinished_sequence_holds_neither_the_screen_nor_a_key() {
+    let mut tui = Tui::start(100, 30, &["--demo"]);
+    tui.shows(SOON, "● live");
+    tui.keys("?\x1b[<35;1");
+    tui.shows(SOON, "any other key closes");
+    tui.keys("\x1b");
+    tui.until(SOON, "the help is gone", |s| !s.contains("any other key closes"));
+}

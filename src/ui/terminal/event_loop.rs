@@ -173,7 +173,7 @@ pub async fn run(
     }
     let mut job_control = JobControl::new()?;
     let mut screen = RawTerminal::take(mouse)?;
-    let mut keys = Keyboard::new();
+    let mut keys = Keyboard::new()?;
     let mut files = UserFiles::new();
     let mut strays = Strays::default();
     let mut tick = tokio::time::interval(TICK);
@@ -231,12 +231,11 @@ pub async fn run(
             key = keys.next() => {
                 turn = Instant::now();
                 urgent = true;
-                match key {
+                match key? {
                     // The terminal is gone.
                     None => return Ok(Ended::Signal),
-                    Some(Err(error)) => return Err(error),
-                    Some(Ok(TermEvent::Key(key))) if strays.has(&key) => Vec::new(),
-                    Some(Ok(TermEvent::Key(key))) if key.kind != KeyEventKind::Release => {
+                    Some(TermEvent::Key(key)) if strays.has(&key) => Vec::new(),
+                    Some(TermEvent::Key(key)) if key.kind != KeyEventKind::Release => {
                         if key.code == KeyCode::Char('z') && key.modifiers.contains(KeyModifiers::CONTROL) {
                             suspend(&mut screen, &mut keys, &mut job_control).await?;
                             dirty = true;
@@ -245,13 +244,13 @@ pub async fn run(
                             app.update(Msg::Key(key), clock.now())
                         }
                     }
-                    Some(Ok(TermEvent::Mouse(event))) => {
+                    Some(TermEvent::Mouse(event)) => {
                         let (width, height) = crossterm::terminal::size()?;
                         app.update(Msg::Mouse(event, Rect::new(0, 0, width, height)), clock.now())
                     }
-                    Some(Ok(TermEvent::Paste(text))) => app.update(Msg::Paste(text), clock.now()),
+                    Some(TermEvent::Paste(text)) => app.update(Msg::Paste(text), clock.now()),
                     // A resize: the terminal's own buffer follows when it draws.
-                    Some(Ok(_)) => {
+                    Some(_) => {
                         dirty = true;
                         Vec::new()
                     }

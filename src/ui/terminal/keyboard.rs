@@ -1,4 +1,7 @@
 //! Input from the terminal: keys, the mouse, pastes, sizes; a whole burst at once.
+//!
+//! crossterm's own reader is not used: one of its sources forgets what comes beyond 1,024 bytes, the other blocks for as
+//! long as an escape sequence is unfinished, and neither ever gives one up.
 
 use std::{
     collections::VecDeque,
@@ -6,59 +9,160 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crossterm::event::{self, Event, EventStream};
-use futures_util::StreamExt;
+use crossterm::event::{Event, KeyCode};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Time limit for taking input at once: then its result is drawn, and signals get their turn.
-const AT_ONCE: Duration = Duration::from_millis(5);
-/// No wait, and yet a look: the library takes zero for no look at all.
-const NO_WAIT: Duration = Duration::from_micros(1);
+use super::typing::Typing;
+
+const ESC: u8 = 0x1b;
+const PASTE: &[u8] = b"\x1b[200~";
+/// No sequence but a paste has more bytes.
+const LONGEST: usize = 64;
+/// A byte that comes alone after such a pause was typed. The rest of a paste that a slow link held up comes in one piece.
+const PAUSE: Duration = Duration::from_millis(500);
+/// A piece of this size may have been cut anywhere: an escape at its end is a key only if a pause follows.
+const BURST: usize = 256;
 
 /// The terminal's events in their order.
 pub(in crate::ui) struct Keyboard {
     /// None while others read the terminal.
-    stream: Option<EventStream>,
-    /// Came with the one before, and is not given out yet.
-    queued: VecDeque<Event>,
+    typing: Option<Typing>,
+    resized: Signal,
+    decoder: KeyDecoder,
+    /// When the last bytes came.
+    heard: Instant,
 }
 
 impl Keyboard {
-    /// Reads the terminal from now on.
-    pub fn new() -> Self {
-        Self { stream: Some(EventStream::new()), queued: VecDeque::new() }
+    /// Reads the terminal once an event is asked for.
+    pub fn new() -> io::Result<Self> {
+        let resized = signal(SignalKind::window_change())?;
+        Ok(Self { typing: None, resized, decoder: KeyDecoder::default(), heard: Instant::now() })
     }
 
     /// Leaves the terminal to others until the next event is asked for. What came already was typed for
     /// them.
     pub fn let_go(&mut self) {
-        self.stream = None;
-        self.queued.clear();
+        if let Some(typing) = self.typing.take() {
+            typing.stop();
+        }
+        self.decoder = KeyDecoder::default();
     }
 
     /// Whether more came than was given out.
     pub fn has_more(&self) -> bool {
-        !self.queued.is_empty()
+        !self.decoder.events.is_empty()
     }
 
     /// The next event; `None` when the terminal is gone. Safe to drop while it waits.
-    ///
-    /// The stream wakes for one event at a time, through another thread. What came with it is read here:
-    /// 230,000 bytes at once are then some tenths of a second, not many seconds behind the keys.
-    pub async fn next(&mut self) -> Option<io::Result<Event>> {
-        if let Some(event) = self.queued.pop_front() {
-            return Some(Ok(event));
-        }
-        let first = self.stream.get_or_insert_with(EventStream::new).next().await?;
-        if first.is_ok() {
-            let begun = Instant::now();
-            while begun.elapsed() < AT_ONCE && event::poll(NO_WAIT).unwrap_or(false) {
-                match event::read() {
-                    Ok(event) => self.queued.push_back(event),
-                    // The stream tells of it when it is asked again.
-                    Err(_) => break,
+    pub async fn next(&mut self) -> io::Result<Option<Event>> {
+        let typing = match &mut self.typing {
+            Some(typing) => typing,
+            none => none.insert(Typing::new()?),
+        };
+        while self.decoder.events.is_empty() {
+            tokio::select! {
+                biased;
+                piece = typing.next() => {
+                    let Some(piece) = piece else { return Ok(None) };
+                    self.decoder.feed(&piece, self.heard.elapsed());
+                    self.heard = Instant::now();
+                }
+                _ = self.resized.recv() => {
+                    let (columns, rows) = crossterm::terminal::size()?;
+                    return Ok(Some(Event::Resize(columns, rows)));
+                }
+                () = tokio::time::sleep_until((self.heard + PAUSE).into()), if self.decoder.begun == [ESC] => {
+                    self.decoder.give_up();
                 }
             }
         }
-        Some(first)
+        Ok(self.decoder.events.pop_front())
+    }
+}
+
+/// Makes events of bytes, however they are cut.
+#[derive(Default)]
+struct KeyDecoder {
+    /// Bytes of an event that is not complete.
+    begun: Vec<u8>,
+    events: VecDeque<Event>,
+}
+
+impl KeyDecoder {
+    /// Takes in bytes that came together, after so long a silence.
+    fn feed(&mut self, piece: &[u8], silence: Duration) {
+        if piece.len() == 1 && silence >= PAUSE {
+            self.give_up();
+        }
+        piece.iter().for_each(|byte| self.push(*byte));
+        if self.begun == [ESC] && piece.len() < BURST {
+            self.give_up();
+        }
+    }
+
+    fn push(&mut self, byte: u8) {
+        // Escape and Backspace are one key, with Alt; no longer sequence has a control character.
+        let breaks_off = byte == ESC || byte.is_ascii_control() && self.begun != [ESC];
+        if (breaks_off || self.begun.len() == LONGEST) && !self.begun.starts_with(PASTE) {
+            self.give_up();
+        }
+        self.begun.push(byte);
+        if self.begun == [ESC] {
+            return;
+        }
+        let Some(read) = terminput::Event::parse_from(&self.begun).transpose() else { return };
+        self.begun.clear();
+        self.events
+            .extend(read.ok().and_then(|event| terminput_crossterm::to_crossterm(event).ok()));
+    }
+
+    /// Drops what has begun; an escape by itself is a key.
+    fn give_up(&mut self) {
+        if std::mem::take(&mut self.begun) == [ESC] {
+            self.events.push_back(Event::Key(KeyCode::Esc.into()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crossterm::event::{KeyEvent, KeyModifiers};
+
+    use super::*;
+
+    fn read(pieces: &[&str], silence: Duration) -> Vec<Event> {
+        let mut decoder = KeyDecoder::default();
+        pieces.iter().for_each(|piece| decoder.feed(piece.as_bytes(), silence));
+        decoder.events.into()
+    }
+
+    fn key(code: KeyCode) -> Event {
+        Event::Key(code.into())
+    }
+
+    #[test]
+    fn an_unfinished_sequence_takes_no_key_with_it() {
+        for begun in ["\x1b[", "\x1bO", "\x1b[<35;1", "\x1b[?1", "\x1b[200~abc"] {
+            assert_eq!(read(&[begun, "q"], PAUSE), [key(KeyCode::Char('q'))], "{begun:?}");
+        }
+        let interrupt = Event::Key(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL));
+        assert_eq!(read(&["\x1b[<35;1\x03"], Duration::ZERO), [interrupt]);
+        assert_eq!(read(&["\x1b[<35;1\x1b[A"], Duration::ZERO), [key(KeyCode::Up)]);
+        assert!(!read(&["\x1b[<", &"j".repeat(LONGEST)], Duration::ZERO).is_empty());
+    }
+
+    #[test]
+    fn a_paste_that_is_held_up_does_not_become_keys() {
+        let pieces = ["\x1b[200~s0", "\ry\x1b", "[201~"];
+        assert_eq!(read(&pieces, PAUSE * 100), [Event::Paste("s0\ry".into())]);
+    }
+
+    #[test]
+    fn an_escape_is_a_key_unless_a_burst_was_cut_there() {
+        let [escape, up] = [KeyCode::Esc, KeyCode::Up].map(key);
+        assert_eq!(read(&["\x1b\x1b[A\x1b"], Duration::ZERO), [escape.clone(), up.clone(), escape]);
+        let burst = "\x1b[A".repeat(BURST) + "\x1b";
+        assert_eq!(read(&[&burst, "[A"], Duration::ZERO), vec![up; BURST + 1]);
     }
 }

@@ -10,5 +10,6 @@ pub mod shell;
 pub mod signals;
 pub(in crate::ui) mod ssh_backlog;
 pub(in crate::ui) mod tty;
+mod typing;
 pub mod user_files;
 pub(in crate::ui) mod writer;

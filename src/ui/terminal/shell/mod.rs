@@ -3,7 +3,6 @@
 mod escape;
 pub(in crate::ui) mod hand_over;
 mod raw_keys;
-mod typing;
 mod unsent;
 mod writing;
 
@@ -12,7 +11,8 @@ use std::io::{self, IsTerminal};
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::raw_keys::RawKeys;
-use self::{escape::Escape, typing::Typing, unsent::Unsent, writing::Writing};
+use self::{escape::Escape, unsent::Unsent, writing::Writing};
+use super::typing::Typing;
 use crate::{
     session::{ShellEnd, ShellInput, ShellLink, ShellMeans, ShellOutput, TerminalSize},
     ui::terminal::signals::JobSignal,
