@@ -5,7 +5,10 @@ use std::{io, path::PathBuf};
 use serde_json::{Value, json};
 
 use super::plan::{DiffLine, Mark, ShellPlan, Step, Target};
-use crate::{keep::append_lines, text::clean_json};
+use crate::{
+    keep::{DISK, append_lines},
+    text::clean_json,
+};
 
 /// Version of a line's fields. Those of 0.1.0 have no `format` and the same fields.
 const FORMAT: u32 = 1;
@@ -43,7 +46,7 @@ impl Audit {
     ///
     /// # Errors
     /// Which file can't be written, and why. That does not stop the write: an operator in an outage must
-    /// not be locked out by a full disk. But it is told.
+    /// not be locked out by a disk that is full or hangs. But it is told.
     pub fn record(
         &self,
         cluster: &str,
@@ -132,12 +135,11 @@ impl Audit {
     }
 
     fn append(&self, line: &Value) -> Result<(), String> {
-        append_lines(&self.path, &format!("{}\n", clean_json(&line.to_string()))).map_err(
-            |error: io::Error| {
-                tracing::error!(%error, "the audit file can't be written");
-                error.to_string()
-            },
-        )
+        let (path, line) = (self.path.clone(), format!("{}\n", clean_json(&line.to_string())));
+        DISK.run(move || append_lines(&path, &line), drop).map_err(|error: io::Error| {
+            tracing::error!(%error, "the audit file can't be written");
+            error.to_string()
+        })
     }
 }
 

@@ -45,7 +45,7 @@ use crate::{
     config::{ConfigFile, EXAMPLE, default_path, state_dir},
     connect::{Choice, DockerDir, Endpoint, Wanted, choose, unopened},
     demo,
-    keep::{History, Versions},
+    keep::{self, History, Versions},
     session::LogQuery,
     text::parse_ago,
 };
@@ -53,6 +53,7 @@ use crate::{
 /// Does what the command line asks for; returns the exit code.
 pub fn run(cli: Cli) -> u8 {
     clean_panics();
+    keep::allow_own_files();
     match without_a_swarm(&cli).and_then(|done| done.map_or_else(|| with_a_swarm(cli), Ok)) {
         Ok(code) => code,
         Err(Fault { lines, code }) => {

@@ -48,11 +48,17 @@ fn bases() -> impl Iterator<Item = PathBuf> {
     runtime.into_iter().chain([std::env::temp_dir(), "/tmp".into()])
 }
 
+/// Whether a socket below it has a short enough path, which ssh neither expands nor splits.
+fn is_fit(base: &Path) -> bool {
+    let path = base.as_os_str().as_encoded_bytes();
+    path.len() + LONGEST.len() <= SOCKET_PATH && !path.iter().any(|byte| b"%$:".contains(byte))
+}
+
 /// Creates the folder in the first of these places where that is possible.
 fn private_dir_in(bases: impl Iterator<Item = PathBuf>) -> io::Result<PathBuf> {
     use std::os::unix::fs::DirBuilderExt;
     let mut failed = io::Error::other("no place with a path short enough for a socket");
-    for base in bases.filter(|b| b.as_os_str().len() + LONGEST.len() <= SOCKET_PATH) {
+    for base in bases.filter(|base| is_fit(base)) {
         for _ in 0..10 {
             let name = std::iter::repeat_with(fastrand::alphanumeric).take(8).collect::<String>();
             let dir = base.join(format!("{PREFIX}{name}"));
@@ -78,7 +84,9 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let long = home.path().join("x".repeat(90));
         std::fs::create_dir(&long).unwrap();
-        let bases = [home.path().join("missing"), long, home.path().to_owned()];
+        let expanded = home.path().join("%z");
+        std::fs::create_dir(&expanded).unwrap();
+        let bases = [home.path().join("missing"), long, expanded, home.path().to_owned()];
         let dir = private_dir_in(bases.into_iter()).unwrap();
         assert_eq!(dir.parent(), Some(home.path()));
         std::os::unix::net::UnixListener::bind(dir.join("ctl.1234567890123456")).unwrap();

@@ -201,10 +201,14 @@ pub async fn start(scenario: &str) -> Result<Demo, String> {
 fn own_dir() -> Result<PathBuf, String> {
     let mut maker = std::fs::DirBuilder::new();
     std::os::unix::fs::DirBuilderExt::mode(&mut maker, 0o700);
+    // The path of a socket has about a hundred bytes at most.
+    let base =
+        Some(std::env::temp_dir()).filter(|base| base.is_dir() && base.as_os_str().len() <= 64);
+    let base = base.unwrap_or_else(|| "/tmp".into());
     let mut tried = 0;
     loop {
         let name = format!("skep-demo-{}-{tried}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
+        let dir = base.join(name);
         match maker.create(&dir) {
             Ok(()) => return Ok(dir),
             Err(error) if error.kind() == ErrorKind::AlreadyExists && tried < 99 => tried += 1,

@@ -2,6 +2,7 @@
 
 mod audit_entries;
 mod deployed_files;
+mod disk;
 mod format;
 mod log_file;
 mod own_file;
@@ -11,6 +12,7 @@ mod versions;
 mod writer;
 
 pub use deployed_files::DeployedFiles;
+pub use disk::DISK;
 pub use log_file::LogFile;
 pub use own_file::append_lines;
 pub use shells::{HeldNote, MOST_DAYS, ShellNote, Shells};
@@ -24,6 +26,15 @@ use std::{
     os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
     path::Path,
 };
+
+/// Takes the owner's bits out of the umask, and has a limit on the size of files give an error instead of ending skep.
+/// For the start, before there are threads.
+pub fn allow_own_files() {
+    use rustix::{fs::Mode, process::umask};
+    umask(umask(Mode::empty()) - Mode::RWXU);
+    // Without it the signal does what it always does.
+    let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, std::sync::Arc::default());
+}
 
 /// Makes a folder that only we can enter, and those above it that are missing. One that is there
 /// already is closed to others: versions before this one left it open. Behind a link, as of a user

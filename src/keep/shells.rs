@@ -5,14 +5,14 @@
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::{self, Read, Write},
+    io::{Read, Write},
     path::{Path, PathBuf},
 };
 
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
-use super::{format, own_file::private_file, private_dir};
+use super::{DISK, format, own_file::private_file, private_dir};
 
 /// A note is never this large.
 const LIMIT: u64 = 64 << 10;
@@ -65,8 +65,8 @@ impl HeldNote {
 
     /// The shell is gone.
     pub fn forget(self) {
-        if let Some((path, _)) = &self.file
-            && let Err(error) = fs::remove_file(path)
+        if let Some((path, _)) = self.file
+            && let Err(error) = DISK.run(move || fs::remove_file(path), drop)
         {
             tracing::error!(%error, "the note of a shell can't be removed");
         }
@@ -84,16 +84,17 @@ impl Shells {
     pub fn hold(&self, note: ShellNote) -> (HeldNote, Option<String>) {
         let Some(dir) = &self.dir else { return (HeldNote { note, file: None }, None) };
         let path = dir.join(format!("{}.json", note.mark));
-        let written = || -> io::Result<File> {
-            private_dir(dir)?;
+        let (dir, text) = (dir.clone(), format::write(&note));
+        let write = move || {
+            private_dir(&dir)?;
             let mut file = private_file(OpenOptions::new().create_new(true).write(true), &path)?;
             // First of all: a note that nobody locks is taken to be left over.
             flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-            file.write_all(format::write(&note)?.as_bytes())?;
-            Ok(file)
+            file.write_all(text?.as_bytes())?;
+            Ok((path, file))
         };
-        match written() {
-            Ok(file) => (HeldNote { note, file: Some((path, file)) }, None),
+        match DISK.run(write, |(late, _)| drop(fs::remove_file(late))) {
+            Ok(file) => (HeldNote { note, file: Some(file) }, None),
             Err(error) => (HeldNote { note, file: None }, Some(error.to_string())),
         }
     }

@@ -92,3 +92,25 @@ async fn topics_of_the_help_are_found() {
         }
     }
 }
+
+#[test]
+fn an_odd_umask_file_limit_or_temporary_folder_does_no_harm() {
+    use std::os::unix::fs::PermissionsExt;
+    let home = tempfile::tempdir().unwrap();
+    let long = home.path().join("x".repeat(110));
+    std::fs::create_dir(&long).unwrap();
+    let out = Command::new("sh")
+        .args(["-c", "umask 777; ulimit -f 0; exec $0 --demo calm report -o report.md"])
+        .arg(env!("CARGO_BIN_EXE_skep"))
+        .current_dir(home.path())
+        .envs([
+            ("XDG_STATE_HOME", home.path().join("state")),
+            ("XDG_CONFIG_HOME", long.clone()),
+            ("TMPDIR", long),
+        ])
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&out.stderr).contains("File too large"), "{out:?}");
+    let mode = home.path().join("state").metadata().unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o700);
+}

@@ -17,7 +17,7 @@ use super::{Versions, deflated, file, lock};
 use crate::{
     cluster::{StackDeploy, UndoneDeploy, UnfinishedDeploy},
     keep::{
-        format,
+        DISK, format,
         own_file::{private_file, read_text, replace},
         private_dir,
     },
@@ -43,24 +43,30 @@ pub struct DeployNote {
 impl DeployNote {
     /// Notes that one more write was carried out.
     pub fn add_done(&mut self) {
-        if let Err(error) = self.file.write_all(b"done\n") {
+        let add = |mut file: File| DISK.run(move || file.write_all(b"done\n"), drop);
+        if let Err(error) = self.file.try_clone().and_then(add) {
             tracing::error!(%error, "the progress of a deploy can't be noted");
         }
     }
 
     /// All writes were carried out.
     pub fn remove(self) {
+        if let Err(error) = DISK.run(move || self.unlink(), drop) {
+            tracing::error!(%error, "the note of a deploy can't be removed");
+        }
+    }
+
+    fn unlink(self) -> io::Result<()> {
         // Another deploy of the stack may have begun since.
         let is_ours = |found: &fs::Metadata| {
             self.file
                 .metadata()
                 .is_ok_and(|own| (own.dev(), own.ino()) == (found.dev(), found.ino()))
         };
-        if self.path.symlink_metadata().is_ok_and(|found| is_ours(&found))
-            && let Err(error) = fs::remove_file(&self.path)
-        {
-            tracing::error!(%error, "the note of a deploy can't be removed");
+        if self.path.symlink_metadata().is_ok_and(|found| is_ours(&found)) {
+            fs::remove_file(&self.path)?;
         }
+        Ok(())
     }
 }
 
@@ -78,15 +84,20 @@ impl Versions {
     ) -> io::Result<Option<DeployNote>> {
         let Some(dir) = self.dir(swarm) else { return Ok(None) };
         let Some(path) = note(&dir, stack) else { return Ok(None) };
-        private_dir(&dir)?;
         // Made elsewhere, so that nobody sees it unlocked.
         let new = dir.join(format!("{stack}.{}.new", std::process::id()));
-        let mut file = private_file(OpenOptions::new().create(true).append(true), &new)?;
-        flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-        file.set_len(0)?;
-        writeln!(file, "{}", format::write(&NotedDeploy { deploy: deploy.clone(), writes })?)?;
-        fs::rename(&new, &path)?;
-        Ok(Some(DeployNote { path, file }))
+        let noted = format::write(&NotedDeploy { deploy: deploy.clone(), writes })?;
+        let write = move || {
+            private_dir(&dir)?;
+            let mut file = private_file(OpenOptions::new().create(true).append(true), &new)?;
+            flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+            file.set_len(0)?;
+            writeln!(file, "{noted}")?;
+            fs::rename(&new, &path)?;
+            Ok(DeployNote { path, file })
+        };
+        // A note that nobody holds would tell of a deploy that was cut short.
+        DISK.run(write, |late| drop(late.unlink())).map(Some)
     }
 
     /// Forgets a deploy that was undone, so that the one before it is the last again. The specs that it wrote stay.
