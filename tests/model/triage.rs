@@ -674,3 +674,20 @@ fn the_blast_radius_of_a_node() {
     let said = skep::triage::blast(&store, manager).sentences();
     assert_eq!(said[0], "quorum holds with 2 of 3 managers, and tolerates no further failure");
 }
+
+#[test]
+fn a_loop_is_over_when_a_task_was_seen_to_stay_and_not_by_the_clock() {
+    let mut c = cluster().manager("m1").service("web", 1);
+    c.tasks.clear();
+    for age in [30, 20, 10] {
+        c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
+    }
+    let mut w = Watched::new(c.task(1, TaskState::Running, "", 0));
+    for _ in 0..30 {
+        w.now = w.now.shifted(1_000_000_000);
+        w.triage.update(&mut w.store, w.now);
+        assert!(w.triage.problems()[0].is_loud(), "{:?}", w.triage.problems());
+    }
+    w.after(1);
+    assert!(w.after(12)[0].resolved.is_some());
+}

@@ -24,6 +24,8 @@ const SUSPECT: Duration = Duration::from_secs(2);
 const SETTLED: Duration = Duration::from_secs(15);
 /// Interval for probing managers that are not in use; keeps their connections warm.
 const ROUND: Duration = Duration::from_secs(20);
+/// The same where there is no other: the one in use is asked for its round trip and its Swarm only.
+const ROUND_ALONE: Duration = Duration::from_secs(90);
 const FIRST_ROUND: Duration = Duration::from_millis(500);
 
 impl Actor {
@@ -50,6 +52,7 @@ impl Actor {
         // Soon for the first time: the race was over before all had answered.
         let mut round = tokio::time::interval_at((began + FIRST_ROUND).into(), ROUND);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut probed = began;
         let mut looks = JoinSet::new();
         // Others are asked to take over: this manager owes an answer, is cut off from them, or is slow.
         let mut rescue = JoinSet::new();
@@ -119,6 +122,10 @@ impl Actor {
                     rescue.spawn(self.rescue(at, true));
                 }
                 _ = round.tick() => {
+                    if self.managers.len() == 1 && probed.elapsed() < ROUND_ALONE {
+                        continue;
+                    }
+                    probed = Instant::now();
                     for (at, mut engine) in self.managers.candidates(None) {
                         looks.spawn(async move {
                             let endpoint = engine.endpoint().to_string();

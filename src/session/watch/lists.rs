@@ -19,7 +19,9 @@ use crate::session::{
     watch::refusals::{gap_words, or_refused, told_nodes, told_services, unread},
 };
 use crate::{
-    cluster::{Delta, ListId, Node, NodeId, Part, Scope, ServiceId, Store, Task, Timestamp},
+    cluster::{
+        Delta, ListId, Node, NodeId, Part, Scope, ServiceId, Store, Task, TaskState, Timestamp,
+    },
     connect::Connector,
     engine::{Engine, EngineError, Price, Probe, SOME_TASKS, ServiceReader, TaskList},
 };
@@ -59,10 +61,36 @@ pub(in crate::session) struct Streamed {
     pub price: Price,
     /// A fingerprint for each service that was asked for: equal lists have equal ones.
     pub prints: Vec<(ServiceId, u64)>,
+    /// Figures of each service that has tasks.
+    pub listed: hashbrown::HashMap<ServiceId, ListedTasks>,
     /// Tasks that were told to stop and have not: their services, and the nodes they are on.
     pub stopping: HashSet<(ServiceId, NodeId)>,
     /// Service and node of the first tasks that have a node.
     pub first: Vec<(ServiceId, NodeId)>,
+}
+
+/// Figures of the tasks of one service in a list.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::session) struct ListedTasks {
+    /// Counted as the engine counts them: by their state alone.
+    pub running: u64,
+    /// Failed within [`LATELY`].
+    pub failed: u64,
+}
+
+const LATELY: Duration = Duration::from_secs(120);
+
+impl ListedTasks {
+    fn add(&mut self, task: &Task, now: Timestamp) {
+        self.running += u64::from(task.state == TaskState::Running);
+        self.failed +=
+            u64::from(task.failed() && task.since.is_some_and(|at| at.age(now) < LATELY));
+    }
+
+    /// Whether the next failure is to be expected, also while all replicas run.
+    pub fn keeps_failing(self) -> bool {
+        self.failed > 1
+    }
 }
 
 /// Tasks that tell whether a list is of the same Swarm as others.
@@ -74,11 +102,13 @@ fn note_first(first: &mut Vec<(ServiceId, NodeId)>, task: &Task) {
     }
 }
 
-/// Sends one task list as deltas. Until a receiver is known the list is read and kept.
+/// Sends one task list, asked for `at` the manager's time, as deltas.
+/// Until a receiver is known the list is read and kept.
 pub(in crate::session) async fn stream_list(
     mut tasks: TaskList,
     list: ListId,
     scope: Scope,
+    at: Timestamp,
     teller: impl Future<Output = Option<Teller>>,
 ) -> Result<Streamed, EngineError> {
     tokio::pin!(teller);
@@ -90,6 +120,7 @@ pub(in crate::session) async fn stream_list(
     };
     let mut batch = vec![Delta::TasksBegin(list, scope)];
     let (mut held, mut stopping, mut first) = (0, HashSet::new(), Vec::new());
+    let mut listed = hashbrown::HashMap::<ServiceId, ListedTasks>::new();
     let result = loop {
         let piece = {
             let next = tasks.next();
@@ -113,6 +144,7 @@ pub(in crate::session) async fn stream_list(
                     if let Some(print) = prints.get_mut(&task.service) {
                         *print = print.wrapping_add(PRINTS.hash_one((&task.id, task.version)));
                     }
+                    listed.entry_ref(&task.service).or_default().add(task, at);
                     note_first(&mut first, task);
                     if let Some(node) = task.node.as_ref().filter(|_| task.is_stopping()) {
                         stopping.insert((task.service.clone(), node.clone()));
@@ -132,7 +164,7 @@ pub(in crate::session) async fn stream_list(
             Ok(None) => {
                 batch.extend(ended(&tasks, list));
                 let prints = prints.into_iter().collect();
-                break Ok(Streamed { price: tasks.price(), prints, stopping, first });
+                break Ok(Streamed { price: tasks.price(), prints, listed, stopping, first });
             }
             Err(error) => {
                 batch.push(Delta::TasksAbort(list));

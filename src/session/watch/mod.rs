@@ -210,6 +210,8 @@ impl Watch {
         watch.pace(RequestKind::Pulse).sent(now);
         watch.paid(RequestKind::Pulse, of_services, now);
         watch.pace(RequestKind::Changed).skip(now);
+        // Their tasks are in the list that is under way.
+        watch.pace(RequestKind::Hot).skip(now);
         Ok(watch)
     }
 

@@ -122,8 +122,9 @@ impl Watch {
         let quiet = now.duration_since(self.stirred);
         for kind in RequestKind::ALL {
             // Changed services are read by themselves, and nodes tell of their changes: a change need not speed up
-            // the lists of all tasks and nodes as much.
-            let is_net = matches!(kind, RequestKind::Sweep | RequestKind::Nodes);
+            // the lists of all tasks and nodes as much, nor that of all services unless somebody is at the keys.
+            let is_net = matches!(kind, RequestKind::Sweep | RequestKind::Nodes)
+                || kind == RequestKind::Pulse && !self.is_attended(now);
             let quiet = if is_net { quiet.max(CALM / 2) } else { quiet };
             self.pace(kind).rest(quiet, now);
         }

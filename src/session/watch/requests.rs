@@ -6,10 +6,13 @@ use super::{Finished, Got, Watch};
 use crate::{
     cluster::{ListId, Scope},
     engine::{Price, ServiceReader},
-    session::watch::{
-        lists::{Teller, stream_list},
-        objects::read_objects,
-        usage::RequestKind,
+    session::{
+        clock::wall,
+        watch::{
+            lists::{Teller, stream_list},
+            objects::read_objects,
+            usage::RequestKind,
+        },
     },
 };
 
@@ -20,6 +23,7 @@ impl Watch {
     pub(super) fn send_due(&mut self) {
         let now = Instant::now();
         self.rest(now);
+        self.hot_services.is_attended = self.is_attended(now);
         self.ask_services(now);
         self.put_off_refused(now);
         if self.pace(RequestKind::Nodes).is_due(now) {
@@ -42,7 +46,7 @@ impl Watch {
                 continue;
             }
             let mut services = match kind {
-                RequestKind::InView => self.hot_services.in_view(self.is_attended(now), now),
+                RequestKind::InView => self.hot_services.in_view(now),
                 _ => self.hot_services.hot(now),
             };
             // One request for both, if the others are few and their turn is soon, or nobody looks closely.
@@ -140,11 +144,11 @@ impl Watch {
         self.pace(kind).sent(now);
         let list = ListId(self.next_list);
         self.next_list += 1;
-        let engine = self.engine.clone();
+        let (engine, at) = (self.engine.clone(), wall().shifted(self.teller.skew));
         self.jobs.spawn(async move {
             let read = async {
                 let tasks = engine.tasks(&scope).await?;
-                stream_list(tasks, list, scope, teller).await
+                stream_list(tasks, list, scope, at, teller).await
             };
             match read.await {
                 Ok(read) => {

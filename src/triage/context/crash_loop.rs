@@ -4,6 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use super::{
     LATELY, ServiceContext,
+    over::was_seen_to_last,
     start_allowance::{has_space_again, lacks_space},
 };
 use crate::cluster::{BRIEF, Place, Task, TaskState, Timestamp};
@@ -104,14 +105,14 @@ impl<'a> ServiceContext<'a> {
         let proof = longest.saturating_add(longest / 4).min(most);
         // Where nothing failed there is nothing to prove.
         let failed_here = |t: &Task| places.contains_key(&t.place());
-        self.steady.retain(|t| !failed_here(t) || cx.lasts(cx.runs_since(t), proof.max(BLINK)));
+        self.steady.retain(|t| !failed_here(t) || was_seen_to_last(cx, t, proof.max(BLINK)));
         let failed_since = |t: &Task| {
             recent
                 .iter()
                 .any(|failed| failed.place() == t.place() && failed.since > cx.runs_since(t))
         };
         let least = if many { longer.max(thresholds.grace) } else { proof.max(BLINK) };
-        let lasts = |t: &Task| cx.lasts(cx.runs_since(t), least);
+        let lasts = |t: &Task| was_seen_to_last(cx, t, least);
         let stays = |t: &&Task| !failed_here(t) || (!failed_since(t) && lasts(t));
         let stay = self.running.iter().filter(|t| stays(t)).count() as u64;
         if stay < self.missing.desired {

@@ -5,11 +5,13 @@ use std::{
     time::Duration,
 };
 
-use super::{ServiceContext, nanos};
+use super::{Context, ServiceContext, nanos};
 use crate::cluster::{Place, Task, TaskId, TaskState, Timestamp};
 
 /// A task that ran for so long had recovered from what failed before it.
 const RECOVERED: Duration = Duration::from_secs(60);
+/// The tasks of a service that keeps failing are read again within this time.
+const READ_AGAIN: Duration = Duration::from_secs(45);
 
 impl<'a> ServiceContext<'a> {
     /// Whether a failure says nothing about now.
@@ -25,6 +27,11 @@ impl<'a> ServiceContext<'a> {
             return over;
         }
         let grace = self.cx.thresholds.grace;
+        // After a single failure no other is expected, and its service is not read for that.
+        let lasts = |task: &Task, least| match failed.len() {
+            1 => self.cx.lasts(self.cx.runs_since(task), least),
+            _ => was_seen_to_last(self.cx, task, least),
+        };
         let ids: HashSet<&TaskId> = failed.iter().map(|t| &t.id).collect();
         let mut places: HashMap<Place<'_>, Vec<&Task>> =
             failed.iter().map(|t| (t.place(), Vec::new())).collect();
@@ -33,14 +40,14 @@ impl<'a> ServiceContext<'a> {
         }
         for mut all in places.into_values() {
             all.sort_by_key(|t| (t.created, &t.id));
-            // Going back in time: the start of the task that runs now, and the longest run of one that has ended.
-            let (mut runs_since, mut ran) = (None, Duration::ZERO);
+            // Going back in time: the task that runs now, and the longest run of one that has ended.
+            let (mut running, mut ran) = (None, Duration::ZERO);
             // Once the latest failures are over, so are the earlier ones: the shortest proof counts for all.
             let mut least = Duration::MAX;
             for (at, task) in all.iter().copied().enumerate().rev() {
                 if !ids.contains(&task.id) {
                     if task.is_wanted() && self.cx.store.is_running(task) {
-                        runs_since = Some(self.cx.runs_since(task));
+                        running = Some(task);
                     } else {
                         ran = ran.max(self.ran(task));
                     }
@@ -64,7 +71,7 @@ impl<'a> ServiceContext<'a> {
                 let delay = if at > 0 { task.spec.restart.delay } else { Duration::ZERO };
                 let life = lived(task, end).saturating_sub(delay);
                 least = least.min(life.saturating_mul(2).max(grace));
-                if ran >= least || runs_since.is_some_and(|since| self.cx.lasts(since, least)) {
+                if ran >= least || running.is_some_and(|task| lasts(task, least)) {
                     over.insert(&task.id);
                 }
                 // One that ran for minutes and fails now has ended the failures before it.
@@ -88,6 +95,23 @@ impl<'a> ServiceContext<'a> {
         };
         lived(task, end).saturating_sub(task.spec.restart.delay)
     }
+}
+
+/// Whether a task was listed as running when it had run for so long. The clock alone proves nothing: it may have failed
+/// like those before it since its service was last read.
+pub(super) fn was_seen_to_last(cx: &Context<'_>, task: &Task, limit: Duration) -> bool {
+    let since = cx.runs_since(task);
+    if !cx.lasts(since, limit) {
+        return false;
+    }
+    let heard = since.zip(cx.store.tasks_heard(&task.service));
+    let is_seen = heard.is_none_or(|(since, heard)| since.age(heard) >= limit)
+        || cx.lasts(since, limit.saturating_add(READ_AGAIN));
+    if !is_seen {
+        // A list that changes nothing has no rule look again.
+        cx.again_at(cx.now.later(Duration::from_secs(1)));
+    }
+    is_seen
 }
 
 /// When a task failed. A node that comes back may tell that anew, but the next task was made right after it.

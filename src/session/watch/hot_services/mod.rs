@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::lists::Streamed;
+use super::lists::{ListedTasks, Streamed};
 use crate::cluster::{Node, NodeId, Service, ServiceId};
 
 /// Time for which a service stays hot after a change.
@@ -25,6 +25,9 @@ const LARGE: u64 = 1_000;
 const PROMPTED: Duration = Duration::from_secs(15);
 /// Least time between two reads of a service that has not moved lately, or moves all the time by itself.
 const TURN: Duration = Duration::from_secs(5);
+/// The same while nobody is at the keys. A manager keeps five tasks of a slot, and restarts one after five seconds: no
+/// failure is missed.
+const SLOW_TURN: Duration = Duration::from_secs(12);
 /// Counts and task lists show the same move one after the other.
 const ONE_MOVE: Duration = Duration::from_secs(5);
 /// A move this long after the last one is a surprise again.
@@ -53,6 +56,8 @@ pub(in crate::session) struct HotServices {
     known: HashMap<ServiceId, KnownService>,
     watched: Vec<ServiceId>,
     turn: usize,
+    /// Somebody pressed a key a moment ago.
+    pub is_attended: bool,
     /// Nodes that are down: their tasks stay as they were last heard of.
     down: HashSet<NodeId>,
 }
@@ -74,6 +79,8 @@ struct KnownService {
     prompted: Option<Instant>,
     /// Fingerprint of its tasks when they were last read.
     print: Option<u64>,
+    /// Its tasks when they were last read.
+    listed: Option<ListedTasks>,
     /// Nodes with tasks of it that were told to stop, and had not when they were last read. Nothing but their list
     /// tells when they have: that may take as long as their stop grace period.
     stopping: Vec<NodeId>,
@@ -99,24 +106,37 @@ impl KnownService {
             read: None,
             prompted,
             print: None,
+            listed: None,
             stopping: Vec::new(),
             moves: (0, None),
         }
     }
 
     /// Notes that its tasks were read.
-    fn was_read(&mut self, now: Instant) {
-        (self.is_unread, self.read) = (false, Some(now));
+    fn was_read(&mut self, listed: ListedTasks, now: Instant) {
+        if self.read.is_none() && listed.keeps_failing() {
+            // It did so before skep came.
+            self.moves = (MOVES + 1, Some(now));
+        }
+        (self.is_unread, self.read, self.listed) = (false, Some(now), Some(listed));
         self.stopping.clear();
+    }
+
+    /// Whether the engine counts other running tasks than were listed: one of the two is outdated. A task that is
+    /// replaced between two counts changes neither.
+    fn is_miscounted(&self) -> bool {
+        self.listed.is_some_and(|listed| listed.running != self.running)
     }
 
     /// Whether to read its tasks at the next occasion. While something else happens there are many: what waits, or
     /// fails over and over, has its turn only now and then.
-    fn is_due(&self, now: Instant) -> bool {
+    fn is_due(&self, is_attended: bool, now: Instant) -> bool {
         let recent = |at: Option<Instant>, within| at.is_some_and(|at| now - at < within);
         let is_restless = self.moves.0 > MOVES && !recent(self.prompted, PROMPTED);
         let has_moved = self.is_unread || recent(self.changed, HOT) || self.updating;
-        has_moved && !is_restless || !recent(self.read, TURN)
+        let is_awaited = !is_restless && (self.is_miscounted() || !self.stopping.is_empty());
+        let turn = if is_attended || is_awaited { TURN } else { SLOW_TURN };
+        has_moved && !is_restless || !recent(self.read, turn)
     }
 
     /// Notes that someone changed it, or its nodes.
@@ -166,7 +186,8 @@ impl HotServices {
                 |counts: fn(&KnownService) -> (u64, u64, u64)| counts(known) == counts(&fresh);
             let same_spec = known.version == fresh.version;
             let same = same_spec && is_same(|k| (k.running, k.desired, k.completed));
-            let KnownService { changed, is_unread, read, prompted, print, moves, .. } = *known;
+            let KnownService { changed, is_unread, read, prompted, print, listed, moves, .. } =
+                *known;
             let stopping = std::mem::take(&mut known.stopping);
             *known = KnownService {
                 changed,
@@ -174,6 +195,7 @@ impl HotServices {
                 read,
                 prompted,
                 print,
+                listed,
                 stopping,
                 moves,
                 ..fresh
@@ -191,15 +213,16 @@ impl HotServices {
     /// Takes in a list of tasks, of all services or of some: how much of a surprise it is.
     pub fn told(&mut self, read: Streamed, is_whole: bool, now: Instant) -> Surprise {
         let mut surprise = Surprise::NONE;
+        let listed = |id: &ServiceId| read.listed.get(id).copied().unwrap_or_default();
         if is_whole {
-            self.known.values_mut().for_each(|known| known.was_read(now));
+            self.known.iter_mut().for_each(|(id, known)| known.was_read(listed(id), now));
         }
         for (id, print) in &read.prints {
             let Some(known) = self.known.get_mut(id) else { continue };
             if known.print.replace(*print).is_some_and(|before| before != *print) {
                 surprise = surprise.or(known.moved(now));
             }
-            known.was_read(now);
+            known.was_read(listed(id), now);
         }
         for (id, node) in read.stopping {
             if let Some(known) = self.known.get_mut(&id) {
@@ -239,9 +262,10 @@ impl HotServices {
     }
 
     /// The services on the screen that exist; while nobody is at the keys, those that are due.
-    pub fn in_view(&self, is_attended: bool, now: Instant) -> Vec<ServiceId> {
-        let is_due =
-            |id: &&ServiceId| self.known.get(*id).is_some_and(|k| is_attended || k.is_due(now));
+    pub fn in_view(&self, now: Instant) -> Vec<ServiceId> {
+        let is_due = |id: &&ServiceId| {
+            self.known.get(*id).is_some_and(|k| self.is_attended || k.is_due(false, now))
+        };
         self.watched.iter().filter(is_due).take(BATCH).cloned().collect()
     }
 
@@ -261,8 +285,9 @@ impl HotServices {
         let is_hot = |id: &ServiceId, k: &KnownService| {
             let recent = k.changed.is_some_and(|at| now.duration_since(at) < HOT);
             let stops = k.stopping.iter().any(|node| !self.down.contains(node));
-            (recent || k.is_unread || !k.settled || stops)
-                && k.is_due(now)
+            let fails = k.listed.is_some_and(ListedTasks::keeps_failing);
+            (recent || k.is_unread || !k.settled || stops || fails || k.is_miscounted())
+                && k.is_due(self.is_attended, now)
                 && !self.watched.contains(id)
         };
         self.known.iter().filter(|(id, k)| is_hot(id, k)).map(|(id, _)| id).collect()
@@ -283,199 +308,4 @@ impl HotServices {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The tasks of a service, one of which stops on a node.
-    fn read(name: &str, print: u64, stops_on: Option<&str>) -> Streamed {
-        let stopping = stops_on.map(|node| (name.into(), node.into())).into_iter().collect();
-        Streamed { prints: vec![(name.into(), print)], stopping, ..Streamed::default() }
-    }
-
-    fn told(services: &mut HotServices, print: u64, at: Instant) -> f64 {
-        services.told(read("web", print, None), false, at).0
-    }
-
-    fn list(version: u64, running: u64) -> Vec<Arc<Service>> {
-        let json = format!(
-            r#"[{{"ID":"web","Version":{{"Index":{version}}},"Spec":{{"Name":"web"}},"ServiceStatus":{{"RunningTasks":{running},"DesiredTasks":2}}}}]"#
-        );
-        crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
-    }
-
-    #[test]
-    fn a_task_that_crashes_in_a_loop_surprises_less_each_time() {
-        let mut services = HotServices::default();
-        let start = Instant::now();
-        let at = |secs| start + Duration::from_secs(secs);
-        assert_eq!(services.take(&list(1, 2), at(0)).0, 0.0, "what there is at first is no news");
-        assert_eq!(told(&mut services, 1, at(1)), 0.0);
-        assert_eq!(services.take(&list(1, 1), at(20)).0, 1.0);
-        assert_eq!(told(&mut services, 2, at(21)), 1.0, "the same crash");
-        assert!(told(&mut services, 3, at(26)) < 0.7);
-        assert!(told(&mut services, 4, at(32)) < 0.4);
-        for more in 0..20 {
-            assert_eq!(told(&mut services, 5 + more, at(38 + more * 6)), 0.0);
-        }
-        assert_eq!(told(&mut services, 99, at(400)), 1.0, "after a rest it is one again");
-    }
-
-    #[test]
-    fn what_someone_changed_is_watched_closely() {
-        let mut services = HotServices::default();
-        let start = Instant::now();
-        let at = |secs| start + Duration::from_secs(secs);
-        services.take(&list(1, 2), at(0));
-        for more in 0..9 {
-            told(&mut services, more, at(10 + more * 6));
-        }
-        assert_eq!(services.take(&list(2, 2), at(70)).0, 1.0);
-        assert_eq!(told(&mut services, 50, at(80)), 1.0);
-        services.touch(&ServiceId::from("web"), at(90));
-        assert_eq!(told(&mut services, 51, at(100)), 1.0);
-    }
-
-    /// Services that are as they should be, and those that are not.
-    fn many(settled: usize, unsettled: usize) -> Vec<Arc<Service>> {
-        let one = |(i, running)| {
-            format!(
-                r#"{{"ID":"s{i:03}","Version":{{"Index":1}},"Spec":{{"Name":"s{i}"}},"ServiceStatus":{{"RunningTasks":{running},"DesiredTasks":1}}}}"#
-            )
-        };
-        let all =
-            (0..settled).map(|i| (i, 1)).chain((settled..settled + unsettled).map(|i| (i, 0)));
-        let json = format!("[{}]", all.map(one).collect::<Vec<_>>().join(","));
-        crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
-    }
-
-    fn named(names: &[&str]) -> Vec<ServiceId> {
-        names.iter().map(|name| ServiceId::from(*name)).collect()
-    }
-
-    #[test]
-    fn a_service_is_hot_while_it_is_unsettled_and_a_while_after_a_change() {
-        let mut services = HotServices::default();
-        let start = Instant::now();
-        services.take(&many(2, 1), start);
-        assert_eq!(services.hot(start), named(&["s002"]), "what is as it should be is not");
-        services.touch(&ServiceId::from("s000"), start);
-        let mut hot = services.hot(start + HOT - Duration::from_millis(1));
-        hot.sort();
-        assert_eq!(hot, named(&["s000", "s002"]));
-        services.told(Streamed::default(), true, start);
-        assert_eq!(services.hot(start + HOT), named(&["s002"]));
-        services.touch_all(start + HOT);
-        assert_eq!(services.hot(start + HOT).len(), 3);
-        services.told(Streamed::default(), true, start + HOT);
-        // The one that is shown is read for that.
-        services.watch(named(&["s002", "gone"]));
-        assert_eq!(services.in_view(true, start), named(&["s002"]));
-        assert_eq!(services.hot(start + HOT * 2), named(&[]));
-        assert_eq!(services.take(&many(2, 0), start).0, 1.0, "one that went is a surprise");
-        assert_eq!(services.in_view(true, start), named(&[]));
-        assert_eq!(services.take(&many(3, 0), start).0, 1.0, "one that came is as well");
-        assert_eq!(services.take(&many(3, 0), start).0, 0.0);
-    }
-
-    #[test]
-    fn what_fails_or_waits_is_read_seldom_while_something_else_happens() {
-        let mut services = HotServices::default();
-        let start = Instant::now();
-        let at = |secs| start + Duration::from_secs(secs);
-        services.take(&many(2, 2), start);
-        services.watch(named(&["s003"]));
-        services.told(Streamed::default(), true, at(60));
-        services.touch(&"s000".into(), at(60));
-        assert_eq!(services.hot(at(61)), named(&["s000"]));
-        assert_eq!(services.in_view(false, at(61)), named(&[]));
-        assert_eq!(services.in_view(true, at(61)), named(&["s003"]), "for who looks at it");
-        services.told(read("s000", 1, None), false, at(61));
-        assert_eq!(services.hot(at(62)), named(&["s000"]), "it goes on");
-        let mut hot = services.hot(at(60) + TURN);
-        hot.sort();
-        assert_eq!(hot, named(&["s000", "s002"]));
-        assert_eq!(services.in_view(false, at(60) + TURN), named(&["s003"]));
-    }
-
-    #[test]
-    fn a_service_is_hot_until_its_tasks_were_read_and_have_stopped() {
-        let mut services = HotServices::default();
-        let start = Instant::now();
-        let later = start + Duration::from_secs(600);
-        services.take(&many(3, 0), start);
-        services.touch(&"s000".into(), start);
-        assert_eq!(services.hot(later), named(&["s000"]), "however long it takes to read them");
-        services.told(read("s000", 1, Some("n1")), false, start);
-        services.told(read("s001", 1, Some("n2")), false, start);
-        services.take(&many(3, 0), start);
-        let mut hot = services.hot(later);
-        hot.sort();
-        assert_eq!(hot, named(&["s000", "s001"]), "and to stop them");
-        services.down = HashSet::from(["n2".into()]);
-        assert_eq!(
-            services.hot(later),
-            named(&["s000"]),
-            "nothing is heard from a node that is down"
-        );
-        services.told(read("s000", 1, None), false, start);
-        assert_eq!(services.hot(later), named(&[]));
-        // A list of all tells it as well.
-        let whole = |stops_on| Streamed { prints: Vec::new(), ..read("s002", 1, stops_on) };
-        services.told(whole(Some("n1")), true, start);
-        assert_eq!(services.hot(later), named(&["s002"]));
-        services.told(whole(None), true, start);
-        assert_eq!(services.hot(later), named(&[]));
-    }
-
-    #[test]
-    fn of_many_hot_services_each_has_its_turn() {
-        let mut services = HotServices::default();
-        let now = Instant::now();
-        services.take(&many(0, FEW), now);
-        assert_eq!(services.few_hot(now).map(|few| few.len()), Some(FEW));
-        services.take(&many(0, FEW + 1), now);
-        assert_eq!(services.few_hot(now), None);
-        services.take(&many(0, BATCH), now);
-        assert_eq!(services.hot(now).len(), BATCH);
-        let all = BATCH * 2 + 7;
-        services.take(&many(0, all), now);
-        let mut turns = HashSet::new();
-        for turn in 1..=3 {
-            let batch = services.hot(now);
-            assert_eq!(batch.len(), BATCH);
-            turns.extend(batch);
-            assert_eq!(turns.len(), (turn * BATCH).min(all), "turn {turn}");
-        }
-        services.watch(many(0, all).iter().map(|service| service.id.clone()).collect());
-        assert_eq!(services.in_view(true, now).len(), BATCH);
-    }
-
-    #[test]
-    fn an_update_is_watched_to_its_end_and_a_job_while_it_runs() {
-        let one = |rest: &str| {
-            let json = format!(r#"[{{"ID":"web","Version":{{"Index":1}},{rest}}}]"#);
-            crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
-        };
-        let (mut services, start) = (HotServices::default(), Instant::now());
-        let at = |secs| start + Duration::from_secs(secs);
-        let updating = r#""Spec":{"Name":"web"},"UpdateStatus":{"State":"updating"},
-            "ServiceStatus":{"RunningTasks":1,"DesiredTasks":1}"#;
-        services.take(&one(updating), start);
-        assert_eq!(services.hot(at(60)), named(&["web"]), "its counts are right all the time");
-        for more in 0..20 {
-            told(&mut services, more, at(100 + more * 6));
-        }
-        assert_eq!(told(&mut services, 99, at(220)), 1.0, "each move is a surprise");
-
-        let job = |running, completed| {
-            one(&format!(
-                r#""Spec":{{"Name":"web","Mode":{{"ReplicatedJob":{{"TotalCompletions":3}}}}}},
-                "ServiceStatus":{{"RunningTasks":{running},"DesiredTasks":1,"CompletedTasks":{completed}}}"#
-            ))
-        };
-        let mut services = HotServices::default();
-        services.take(&job(0, 3), start);
-        assert_eq!(services.hot(at(60)), named(&[]), "it is over");
-        assert_eq!(services.take(&job(0, 2), at(60)).0, 1.0, "it runs again");
-    }
-}
+mod tests;

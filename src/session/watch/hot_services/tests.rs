@@ -1,0 +1,224 @@
+//! Tests of the choice of services.
+
+use super::*;
+
+/// The tasks of a service, one of which stops on a node.
+fn read(name: &str, print: u64, stops_on: Option<&str>) -> Streamed {
+    let stopping = stops_on.map(|node| (name.into(), node.into())).into_iter().collect();
+    Streamed { prints: vec![(name.into(), print)], stopping, ..running(3) }
+}
+
+/// A list in which a task of each of the first services runs.
+fn running(services: usize) -> Streamed {
+    let one = |i| (format!("s{i:03}").as_str().into(), ListedTasks { running: 1, failed: 0 });
+    Streamed { listed: (0..services).map(one).collect(), ..Streamed::default() }
+}
+
+fn told(services: &mut HotServices, print: u64, at: Instant) -> f64 {
+    services.told(read("web", print, None), false, at).0
+}
+
+fn list(version: u64, running: u64) -> Vec<Arc<Service>> {
+    let json = format!(
+        r#"[{{"ID":"web","Version":{{"Index":{version}}},"Spec":{{"Name":"web"}},"ServiceStatus":{{"RunningTasks":{running},"DesiredTasks":2}}}}]"#
+    );
+    crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
+}
+
+#[test]
+fn a_task_that_crashes_in_a_loop_surprises_less_each_time() {
+    let mut services = HotServices::default();
+    let start = Instant::now();
+    let at = |secs| start + Duration::from_secs(secs);
+    assert_eq!(services.take(&list(1, 2), at(0)).0, 0.0, "what there is at first is no news");
+    assert_eq!(told(&mut services, 1, at(1)), 0.0);
+    assert_eq!(services.take(&list(1, 1), at(20)).0, 1.0);
+    assert_eq!(told(&mut services, 2, at(21)), 1.0, "the same crash");
+    assert!(told(&mut services, 3, at(26)) < 0.7);
+    assert!(told(&mut services, 4, at(32)) < 0.4);
+    for more in 0..20 {
+        assert_eq!(told(&mut services, 5 + more, at(38 + more * 6)), 0.0);
+    }
+    assert_eq!(told(&mut services, 99, at(400)), 1.0, "after a rest it is one again");
+}
+
+#[test]
+fn what_someone_changed_is_watched_closely() {
+    let mut services = HotServices::default();
+    let start = Instant::now();
+    let at = |secs| start + Duration::from_secs(secs);
+    services.take(&list(1, 2), at(0));
+    for more in 0..9 {
+        told(&mut services, more, at(10 + more * 6));
+    }
+    assert_eq!(services.take(&list(2, 2), at(70)).0, 1.0);
+    assert_eq!(told(&mut services, 50, at(80)), 1.0);
+    services.touch(&ServiceId::from("web"), at(90));
+    assert_eq!(told(&mut services, 51, at(100)), 1.0);
+}
+
+/// Services that are as they should be, and those that are not.
+fn many(settled: usize, unsettled: usize) -> Vec<Arc<Service>> {
+    let one = |(i, running)| {
+        format!(
+            r#"{{"ID":"s{i:03}","Version":{{"Index":1}},"Spec":{{"Name":"s{i}"}},"ServiceStatus":{{"RunningTasks":{running},"DesiredTasks":1}}}}"#
+        )
+    };
+    let all = (0..settled).map(|i| (i, 1)).chain((settled..settled + unsettled).map(|i| (i, 0)));
+    let json = format!("[{}]", all.map(one).collect::<Vec<_>>().join(","));
+    crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
+}
+
+fn named(names: &[&str]) -> Vec<ServiceId> {
+    names.iter().map(|name| ServiceId::from(*name)).collect()
+}
+
+#[test]
+fn a_service_is_hot_while_it_is_unsettled_and_a_while_after_a_change() {
+    let mut services = HotServices::default();
+    let start = Instant::now();
+    services.take(&many(2, 1), start);
+    assert_eq!(services.hot(start), named(&["s002"]), "what is as it should be is not");
+    services.touch(&ServiceId::from("s000"), start);
+    let mut hot = services.hot(start + HOT - Duration::from_millis(1));
+    hot.sort();
+    assert_eq!(hot, named(&["s000", "s002"]));
+    services.told(running(2), true, start);
+    assert_eq!(services.hot(start + HOT), named(&["s002"]));
+    services.touch_all(start + HOT);
+    assert_eq!(services.hot(start + HOT).len(), 3);
+    services.told(running(2), true, start + HOT);
+    // The one that is shown is read for that.
+    services.is_attended = true;
+    services.watch(named(&["s002", "gone"]));
+    assert_eq!(services.in_view(start), named(&["s002"]));
+    assert_eq!(services.hot(start + HOT * 2), named(&[]));
+    assert_eq!(services.take(&many(2, 0), start).0, 1.0, "one that went is a surprise");
+    assert_eq!(services.in_view(start), named(&[]));
+    assert_eq!(services.take(&many(3, 0), start).0, 1.0, "one that came is as well");
+    assert_eq!(services.take(&many(3, 0), start).0, 0.0);
+}
+
+#[test]
+fn what_fails_or_waits_is_read_seldom_while_something_else_happens() {
+    let mut services = HotServices::default();
+    let start = Instant::now();
+    let at = |secs| start + Duration::from_secs(secs);
+    services.take(&many(2, 2), start);
+    services.watch(named(&["s003"]));
+    services.told(running(2), true, at(60));
+    services.touch(&"s000".into(), at(60));
+    assert_eq!(services.hot(at(61)), named(&["s000"]));
+    assert_eq!(services.in_view(at(61)), named(&[]));
+    assert_eq!(services.in_view(at(60) + TURN), named(&[]));
+    services.is_attended = true;
+    assert_eq!(services.in_view(at(61)), named(&["s003"]), "for who looks at it");
+    services.told(read("s000", 1, None), false, at(61));
+    assert_eq!(services.hot(at(62)), named(&["s000"]), "it goes on");
+    let mut hot = services.hot(at(60) + TURN);
+    hot.sort();
+    assert_eq!(hot, named(&["s000", "s002"]));
+    services.is_attended = false;
+    assert_eq!(services.in_view(at(60) + SLOW_TURN), named(&["s003"]));
+}
+
+#[test]
+fn a_service_is_hot_until_its_tasks_were_read_and_have_stopped() {
+    let mut services = HotServices::default();
+    let start = Instant::now();
+    let later = start + Duration::from_secs(600);
+    services.take(&many(3, 0), start);
+    services.touch(&"s000".into(), start);
+    assert_eq!(services.hot(later), named(&["s000"]), "however long it takes to read them");
+    services.told(read("s000", 1, Some("n1")), false, start);
+    services.told(read("s001", 1, Some("n2")), false, start);
+    services.take(&many(3, 0), start);
+    let mut hot = services.hot(later);
+    hot.sort();
+    assert_eq!(hot, named(&["s000", "s001"]), "and to stop them");
+    services.down = HashSet::from(["n2".into()]);
+    assert_eq!(services.hot(later), named(&["s000"]), "nothing is heard from a node that is down");
+    services.told(read("s000", 1, None), false, start);
+    assert_eq!(services.hot(later), named(&[]));
+    // A list of all tells it as well.
+    let whole = |stops_on| Streamed { prints: Vec::new(), ..read("s002", 1, stops_on) };
+    services.told(whole(Some("n1")), true, start);
+    assert_eq!(services.hot(later), named(&["s002"]));
+    services.told(whole(None), true, start);
+    assert_eq!(services.hot(later), named(&[]));
+}
+
+#[test]
+fn of_many_hot_services_each_has_its_turn() {
+    let mut services = HotServices::default();
+    let now = Instant::now();
+    services.take(&many(0, FEW), now);
+    assert_eq!(services.few_hot(now).map(|few| few.len()), Some(FEW));
+    services.take(&many(0, FEW + 1), now);
+    assert_eq!(services.few_hot(now), None);
+    services.take(&many(0, BATCH), now);
+    assert_eq!(services.hot(now).len(), BATCH);
+    let all = BATCH * 2 + 7;
+    services.take(&many(0, all), now);
+    let mut turns = HashSet::new();
+    for turn in 1..=3 {
+        let batch = services.hot(now);
+        assert_eq!(batch.len(), BATCH);
+        turns.extend(batch);
+        assert_eq!(turns.len(), (turn * BATCH).min(all), "turn {turn}");
+    }
+    services.watch(many(0, all).iter().map(|service| service.id.clone()).collect());
+    assert_eq!(services.in_view(now).len(), BATCH);
+}
+
+#[test]
+fn an_update_is_watched_to_its_end_and_a_job_while_it_runs() {
+    let one = |rest: &str| {
+        let json = format!(r#"[{{"ID":"web","Version":{{"Index":1}},{rest}}}]"#);
+        crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
+    };
+    let (mut services, start) = (HotServices::default(), Instant::now());
+    let at = |secs| start + Duration::from_secs(secs);
+    let updating = r#""Spec":{"Name":"web"},"UpdateStatus":{"State":"updating"},
+            "ServiceStatus":{"RunningTasks":1,"DesiredTasks":1}"#;
+    services.take(&one(updating), start);
+    assert_eq!(services.hot(at(60)), named(&["web"]), "its counts are right all the time");
+    for more in 0..20 {
+        told(&mut services, more, at(100 + more * 6));
+    }
+    assert_eq!(told(&mut services, 99, at(220)), 1.0, "each move is a surprise");
+
+    let job = |running, completed| {
+        one(&format!(
+            r#""Spec":{{"Name":"web","Mode":{{"ReplicatedJob":{{"TotalCompletions":3}}}}}},
+                "ServiceStatus":{{"RunningTasks":{running},"DesiredTasks":1,"CompletedTasks":{completed}}}"#
+        ))
+    };
+    let mut services = HotServices::default();
+    services.take(&job(0, 3), start);
+    assert_eq!(services.hot(at(60)), named(&[]), "it is over");
+    assert_eq!(services.take(&job(0, 2), at(60)).0, 1.0, "it runs again");
+}
+
+/// Its task died and was replaced between two counts, and only the list of all tasks saw the gap.
+#[test]
+fn a_service_is_hot_until_its_tasks_agree_with_its_counts() {
+    let (mut services, start) = (HotServices::default(), Instant::now());
+    services.take(&many(3, 0), start);
+    services.told(running(2), true, start);
+    services.take(&many(3, 0), start + TURN);
+    assert_eq!(services.hot(start + TURN), named(&["s002"]));
+    services.told(read("s002", 1, None), false, start + TURN);
+    assert_eq!(services.hot(start + HOT * 2), named(&[]));
+}
+
+#[test]
+fn a_crash_loop_is_read_in_turns_also_while_all_its_replicas_run() {
+    let (mut services, start) = (HotServices::default(), Instant::now());
+    services.take(&many(1, 0), start);
+    let listed = [("s000".into(), ListedTasks { running: 1, failed: 4 })].into();
+    services.told(Streamed { listed, ..Streamed::default() }, true, start);
+    assert_eq!(services.hot(start + SLOW_TURN), named(&["s000"]));
+    assert_eq!(services.take(&many(0, 1), start + TURN), Surprise::NONE);
+    assert_eq!(services.hot(start + TURN), named(&[]));
+}
