@@ -48,14 +48,18 @@ fn add(users: &mut Vec<ServiceId>, service: &ServiceId) {
 impl Relations {
     /// Reads the specs.
     pub(super) fn of<'s>(services: impl Iterator<Item = &'s Service>) -> Self {
-        // A service that can't be read may use anything: it is left out.
-        let mut services: Vec<&Service> = services.filter(|s| !s.is_unread).collect();
+        let mut services: Vec<&Service> = services.collect();
         services.sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));
         let mut new = Self::default();
         let mut volumes: BTreeMap<&str, Volume> = BTreeMap::new();
         let mut images: BTreeMap<(&str, &str), Vec<ServiceId>> = BTreeMap::new();
         let mut stacks: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
         for service in services {
+            stacks.entry(service.stack.as_deref().unwrap_or_default()).or_default().push(service);
+            if service.is_unread {
+                // It may use anything.
+                continue;
+            }
             let id = &service.id;
             // Published ports make it join the routing mesh, which its spec does not name.
             for network in service.networks.iter().chain(service.vips.iter().map(|(net, _)| net)) {
@@ -91,7 +95,6 @@ impl Relations {
             }
             new.named_before.extend(service.named_before.iter().cloned());
             add(images.entry(service.image_parts()).or_default(), id);
-            stacks.entry(service.stack.as_deref().unwrap_or_default()).or_default().push(service);
         }
         new.volumes = volumes.into_values().collect();
         new.images = images_used(images);
@@ -169,7 +172,7 @@ fn images_used(images: BTreeMap<(&str, &str), Vec<ServiceId>>) -> Vec<ImageUse> 
 
 fn stack(name: &str, services: &[&Service]) -> Stack {
     let mut images: BTreeMap<(&str, &str), Vec<ServiceId>> = BTreeMap::new();
-    for service in services {
+    for service in services.iter().filter(|service| !service.is_unread) {
         images.entry(service.image_parts()).or_default().push(service.id.clone());
     }
     let all = || services.iter();

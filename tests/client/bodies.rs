@@ -543,3 +543,34 @@ async fn the_screen_waits_for_no_names() {
     live.until("shop_web").await;
     assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
 }
+
+/// Each `{}` would take hundreds of bytes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_answer_of_very_many_values_is_not_read() {
+    static MOUNTS: LazyLock<String> = LazyLock::new(|| {
+        format!(
+            r#"[{{"ID":"a","Spec":{{"ContainerSpec":{{"Mounts":[{}{{}}]}}}}}}]"#,
+            "{},".repeat(500_000)
+        )
+    });
+    for path in [&["/services"], &["/tasks"]] {
+        let (code, out) = check(&Between::new(path, Body::Text(&MOUNTS))).await;
+        assert!(code == 3 && out.contains("more than 500000 objects"), "{path:?}: {out}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_can_not_be_read_is_of_its_stack_and_may_use_anything() {
+    let odd: fn(&mut Vec<Value>) = |list| shop_db(list)["Spec"]["Mode"] = 1.into();
+    let between = Between::new(&["/services"], Body::Changed(odd));
+    let (store, ..) = load_once(Connector::new(between.endpoint.clone())).await.unwrap();
+    let db = &store.service_named("shop_db").unwrap().id;
+    assert!(store.relations().stack("shop").unwrap().services.contains(db));
+    let mut live = Live::open_at(vec![(vec![between.endpoint.clone()], true)]);
+    live.until("partly read").await;
+    for (kind, name) in [("secrets", "shop_db_password"), ("configs", "shop_proxy_conf")] {
+        live.command(kind).await;
+        live.until(name).await;
+        assert!(!live.text().contains("unused"), "{}", live.text());
+    }
+}

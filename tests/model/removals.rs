@@ -9,7 +9,7 @@ use skep::{
             WriteTarget,
         },
     },
-    cluster::Reference,
+    cluster::{Delta, Part, Reference},
     grant::ClusterNo,
 };
 
@@ -127,4 +127,17 @@ fn a_service_that_is_made_again_gets_the_secrets_and_configs_of_today() {
     let mut lost = spec;
     lost["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["SecretName"] = "nothing".into();
     assert!(again(&lost).impossible[0].contains("secret nothing is gone"));
+}
+
+#[test]
+fn a_removal_warns_of_users_that_no_spec_in_force_shows() {
+    let mut swarm = swarm();
+    swarm.last().named_before.push("id-of-spare".into());
+    let mut store = swarm.store();
+    store.apply(Delta::Gaps(Part::Services, "1 of 2 can't be read".into()), NOW);
+    let raw =
+        json!({ "ID": "id-of-spare", "Version": { "Index": 1 }, "Spec": { "Name": "spare" } });
+    let document = Document::read_object(StackObject::Secret, &raw).unwrap();
+    let said = Plan::new(ClusterNo(0), &[document], &Change::Remove, &store).warnings.join("; ");
+    assert!(said.contains("can't be rolled back") && said.contains("can't be read"), "{said}");
 }

@@ -5,6 +5,7 @@
 //! (`lookups.rs`).
 
 mod allow_list;
+mod values;
 
 use std::{
     sync::{
@@ -22,6 +23,7 @@ use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use self::allow_list::{Access, allowed};
 pub use self::allow_list::{READS, SHELL, WRITES};
 pub(super) use self::allow_list::{bare, versionless};
+pub(super) use self::values::too_many_values;
 use super::{
     error::{EngineError, Result, refused},
     transport_error::transport_error,
@@ -429,7 +431,7 @@ impl Answer {
                 );
             }
         }
-        Ok(whole.freeze())
+        too_many_values(&whole).map_or_else(|| Ok(whole.freeze()), |has| Err(self.too_large(has)))
     }
 
     /// The status of the response.

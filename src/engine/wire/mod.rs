@@ -26,7 +26,10 @@ pub use service::{ServiceReader, decode_service};
 pub use task::TaskReader;
 
 use self::template::WireTemplate;
-use super::json_array::{Gaps, Pieces};
+use super::{
+    gate::too_many_values,
+    json_array::{Gaps, Pieces},
+};
 use crate::cluster::{NetworkId, Resources, TaskSpec, Timestamp};
 
 /// Specs remembered, and the bytes of their texts: more are not alike, and remembering them would
@@ -46,7 +49,7 @@ const NETWORKS: usize = 8_192;
 #[derive(Debug, Default)]
 pub struct Interner {
     texts: HashSet<Arc<str>>,
-    /// Total length of the texts.
+    /// Bytes of the texts, and of the lists that specs and tasks keep.
     text_bytes: usize,
     /// By their JSON: most of a task is its spec, and read once for all tasks made from it.
     specs: HashMap<Box<str>, Arc<TaskSpec>>,
@@ -104,9 +107,13 @@ impl Interner {
         if let Some(known) = self.met.take().or_else(|| self.specs.get(text).cloned()) {
             return Ok(known);
         }
+        if let Some(has) = too_many_values(text.as_bytes()) {
+            return Err(serde::de::Error::custom(format_args!("its spec has {has}")));
+        }
         let read: WireTemplate<'_> = serde_json::from_str(text)?;
         let mut spec = read.model();
         spec.image = self.share(&spec.image);
+        self.text_bytes += bytes_kept(&spec);
         let spec = Arc::new(spec);
         if self.specs.len() >= SPECS || self.spec_bytes + text.len() > SPEC_BYTES {
             self.specs.clear();
@@ -130,6 +137,18 @@ fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     d: D,
 ) -> Result<T, D::Error> {
     Option::<T>::deserialize(d).map(Option::unwrap_or_default)
+}
+
+/// Memory that the lists and texts of a spec take, roughly.
+fn bytes_kept(spec: &TaskSpec) -> usize {
+    let mounts =
+        spec.mounts.iter().flat_map(|m| [&m.kind, &m.source, &m.target, &m.driver, &m.filesystem]);
+    let platforms = spec.platforms.iter().flat_map(|platform| [&platform.os, &platform.arch]);
+    let kinds = spec.reserved.generic.iter().chain(&spec.limits.generic).map(|(kind, _)| kind);
+    let texts =
+        mounts.chain(platforms).chain(kinds).chain(&spec.constraints).chain(&spec.log_driver);
+    let texts = texts.map(|text| &**text).chain(spec.networks.iter().map(NetworkId::as_str));
+    texts.map(|text| text.len() + 2 * size_of::<Arc<str>>()).sum()
 }
 
 /// A string that borrows when it can.
@@ -209,6 +228,9 @@ struct WireNamed {
     kind: String,
 }
 
+/// Kinds of generic resources that are read of one object: each is compared with all others.
+const GENERIC_KINDS: usize = 256;
+
 impl Res {
     fn model(&self) -> Resources {
         let mut resources = Resources {
@@ -217,6 +239,9 @@ impl Res {
             generic: Vec::new(),
         };
         for one in &self.generic_resources {
+            if resources.generic.len() >= GENERIC_KINDS {
+                break;
+            }
             if let Some(d) = &one.discrete_resource_spec {
                 resources.add_generic(&d.kind.as_str().into(), u64::try_from(d.value).unwrap_or(0));
             }

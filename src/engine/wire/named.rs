@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use serde_json::value::RawValue;
 
 use super::{check_id, element};
-use crate::text::brief;
+use crate::{cluster::STACK_LABEL, text::brief};
 
 type RawFields<'a> = HashMap<String, &'a RawValue>;
 
@@ -33,6 +33,15 @@ impl Named {
         let name = name.filter(|name| !name.is_empty())?;
         Some(Self { id: id.into(), name: brief(&name).into() })
     }
+}
+
+/// The stack of the service that `text` begins with, whatever the rest of it is.
+pub(super) fn stack_of(text: &str) -> Option<Arc<str>> {
+    let label = ["Spec", "Labels", STACK_LABEL].into_iter().try_fold(text, |text, field| {
+        let (mut fields, _) = element::<RawFields<'_>>(text).ok()?;
+        fields.remove(field).map(RawValue::get)
+    });
+    Some(brief(&serde_json::from_str::<String>(label?).ok()?).into())
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 
 use super::{
     Labels, Listed, MOST_TASKS, Text, WireVersion, check_id, element, labels, list,
-    named::Named,
+    named::{Named, stack_of},
     nanos, or_default,
     template::{WireAttachment, WireReferences, WireTemplate, read_part},
 };
@@ -344,7 +344,8 @@ impl ServiceReader {
             let id = ServiceId::from(&*id);
             let counts = head.map(|counts| counts.model());
             let counts = counts.or_else(|| self.known.get(&id).and_then(|known| known.counts));
-            unread.push(Arc::new(Service::unread(id, Arc::clone(&name), counts)));
+            let service = Service::unread(id, Arc::clone(&name), counts);
+            unread.push(Arc::new(Service { stack: stack_of(text), ..service }));
             Some(name)
         })?;
         services.items.append(&mut unread);

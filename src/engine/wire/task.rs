@@ -131,6 +131,7 @@ fn task(
     if state.is_terminal() {
         attached.clear();
     }
+    interner.text_bytes += size_of_val(attached.as_slice());
     Ok(Task {
         attachments: attached.drain(..).collect(),
         id: TaskId::from(&*w.id),
@@ -269,5 +270,20 @@ mod tests {
             &[],
         ];
         assert_eq!(read, expected);
+    }
+
+    /// The list is given up when they are too many together.
+    #[test]
+    fn all_that_a_task_keeps_is_counted() {
+        let many = |one: &str| [one; 1_000].join(",");
+        for rest in [
+            format!(r#""Spec":{{"ContainerSpec":{{"Mounts":[{}]}}}}"#, many("{}")),
+            format!(r#""Spec":{{"Placement":{{"Constraints":[{}]}}}}"#, many(r#""""#)),
+            format!(r#""NetworksAttachments":[{{"Addresses":[{}]}}]"#, many(r#""::""#)),
+        ] {
+            let mut reader = TaskReader::default();
+            reader.feed(format!(r#"[{{"ID":"t",{rest}}}]"#).as_bytes()).expect("a list");
+            assert!(reader.text_bytes() >= 32_000, "{}", &rest[..40]);
+        }
     }
 }

@@ -82,7 +82,8 @@ impl Workspace<'_> {
         let services: Vec<_> = targets.iter().filter_map(|id| store.service(id)).collect();
         let verb = match asking {
             Asking::Scale => {
-                let fixed: Vec<_> = services.iter().filter(|s| !s.mode.can_scale()).collect();
+                let fixed: Vec<_> =
+                    services.iter().filter(|s| !s.mode.can_scale() && !s.is_unread).collect();
                 if !fixed.is_empty() && fixed.len() == services.len() {
                     let first = fixed[0];
                     let said = format!(

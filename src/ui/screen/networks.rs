@@ -119,11 +119,11 @@ impl ListKind for NetworkKind {
             (8, 9),
             0,
             true,
-            |r, _| {
+            |r, c| {
                 if r.network.ingress || (r.network.attachable && r.services == 0) {
                     Cell::text(r.services.to_string())
                 } else {
-                    users(r.services)
+                    users(r.services, &c.store)
                 }
             },
             |r, _| Key::Number(-(r.services as i64)),

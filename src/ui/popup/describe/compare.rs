@@ -204,8 +204,11 @@ fn facts(cluster: &Cluster, config: &Config) -> String {
     let age = cluster.model.age(config.created);
     let users = store.relations().with_config(&config.id);
     let users: Vec<String> = users.iter().map(|id| cluster.service_name(id)).collect();
-    let used =
-        if users.is_empty() { "unused".into() } else { format!("used by {}", users.join(", ")) };
+    let used = match users.as_slice() {
+        [] if store.services_known() => "unused".into(),
+        [] => "users unknown".into(),
+        users => format!("used by {}", users.join(", ")),
+    };
     format!("{}  {}, created {age} ago, {used}", config.name, bytes(config.size))
 }
 

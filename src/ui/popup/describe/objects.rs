@@ -354,7 +354,9 @@ impl Sheet<'_> {
     fn users(&mut self, head: &str, users: &[ServiceId]) {
         let store = &self.cluster.model.store;
         self.head(head);
-        if users.is_empty() {
+        if !store.services_known() {
+            self.say("some may be missing here: not every service can be read");
+        } else if users.is_empty() {
             self.say("none: it is unused");
         }
         for service in users.iter().filter_map(|id| store.service(id)) {

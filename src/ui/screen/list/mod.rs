@@ -172,8 +172,12 @@ impl<K: ListKind> Screen for List<K> {
 }
 
 /// A number of users, which is worth a look where there are none.
-pub(in crate::ui) fn users(count: usize) -> Cell<'static> {
-    if count == 0 { Cell::new("unused", Slot::Warn) } else { Cell::text(count.to_string()) }
+pub(in crate::ui) fn users(count: usize, store: &Store) -> Cell<'static> {
+    match count {
+        0 if store.services_known() => Cell::new("unused", Slot::Warn),
+        0 => Cell::dim("?"),
+        _ => Cell::text(count.to_string()),
+    }
 }
 
 /// A column in few words.

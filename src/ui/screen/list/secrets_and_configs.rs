@@ -88,7 +88,7 @@ pub(in crate::ui) const SERVICES: Column<SecretOrConfig> = column(
     (8, 9),
     0,
     true,
-    |r, _| users(r.services),
+    |r, c| users(r.services, &c.store),
     |r, _| Key::Number(-(r.services as i64)),
 );
 
@@ -167,7 +167,7 @@ pub(in crate::ui) fn rows(
 /// Texts that a filter searches.
 pub(in crate::ui) fn texts<'r>(row: &'r SecretOrConfig, model: &'r Model) -> Vec<Cow<'r, str>> {
     let mut texts: Vec<Cow<'_, str>> = vec![(&*row.name).into(), (&*row.id).into()];
-    if row.services == 0 {
+    if row.services == 0 && model.store.services_known() {
         texts.push("unused".into());
     }
     texts.extend(pairs(&row.labels));
