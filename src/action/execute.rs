@@ -167,8 +167,9 @@ impl Executor {
                 }
             }
         };
+        let has_versions = step.target.kind() != StackObject::Network.word();
         let (result, detail) = match &outcome {
-            Outcome::Taken { version, warnings } if warnings.is_empty() => {
+            Outcome::Taken { version, warnings } if warnings.is_empty() && has_versions => {
                 ("taken", format!("version {version}"))
             }
             Outcome::Taken { warnings, .. } => ("taken", warnings.join("; ")),
@@ -224,7 +225,7 @@ impl Executor {
             match self.find(step).await {
                 ReadObject::Gone => return removed_by_another(step),
                 ReadObject::There(now)
-                    if step.target.service().is_some() && now.spec != step.before =>
+                    if step.target.service().is_some() && !step.is_unchanged_in(&now) =>
                 {
                     return Outcome::Conflict(now);
                 }
@@ -373,7 +374,7 @@ impl Executor {
             ReadObject::There(_) if step.after.is_null() => {
                 format!("the answer says accepted, but the {kind} is still there")
             }
-            ReadObject::There(now) if now.spec == step.before => {
+            ReadObject::There(now) if step.is_unchanged_in(&now) => {
                 format!("the answer says accepted, but the {kind} is as it was before")
             }
             ReadObject::There(now) => format!(
@@ -395,7 +396,7 @@ impl Executor {
             }
             ReadObject::Gone if step.after.is_null() => carried_out(step.version, error),
             // It may still arrive, or be in the hands of a manager that lost its quorum.
-            ReadObject::There(now) if now.spec == step.before => {
+            ReadObject::There(now) if step.is_unchanged_in(&now) => {
                 Outcome::Unknown(error.to_string())
             }
             ReadObject::There(_) => Outcome::Unknown(format!(

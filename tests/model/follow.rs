@@ -1104,3 +1104,22 @@ fn what_became_of_a_lost_write_is_learned_and_told_right() {
         assert!(f.take_learned().is_none(), "recorded once");
     }
 }
+
+/// The write is still on its way through the manager that was lost.
+#[test]
+fn the_notation_of_another_manager_is_nobodys_change() {
+    for (version, template) in [
+        (1, serde_json::json!({ "OnlyInNewEngines": 1 })),
+        (2, serde_json::json!({ "ContainerSpec": { "Privileges": { "NoNewPrivileges": false } } })),
+    ] {
+        let mut f = follow();
+        f.phase = Phase::unknown("the answer was lost");
+        let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": version },
+            "Spec": { "Name": "web", "TaskTemplate": template, "Mode": { "Replicated": { "Replicas": 2 } } } });
+        f.read_back(&ReadObject::There(Box::new(Document::read(&raw).unwrap())), later(1));
+        assert!(matches!(f.phase, Phase::Unknown { .. }), "{:?}", f.phase);
+        // Nor is a scale carried out because its manager became a worker.
+        f.hear_of_worker();
+        assert!(matches!(f.phase, Phase::Unknown { .. }), "{:?}", f.phase);
+    }
+}

@@ -59,7 +59,7 @@ impl Follow {
         if found.version > self.step.version && holds(before, after, &found.spec) {
             self.sent(found.version);
             self.learn("taken", format!("read back: version {}", found.version));
-        } else if found.spec == *before {
+        } else if self.step.is_unchanged_in(found) {
             let unchanged = Some(unchanged.unwrap_or(now));
             self.phase = Phase::Unknown { why: why.clone(), unchanged };
         } else {

@@ -50,7 +50,7 @@ pub use yaml::{EditError, from_yaml, to_yaml};
 use serde_json::Value;
 
 use crate::{
-    cluster::{Availability, Leaving, Role, Store},
+    cluster::{Availability, Leaving, Role, Store, same_spec},
     grant::{ClusterNo, Grant, WriteGrant},
 };
 
@@ -82,6 +82,14 @@ pub struct Step {
 }
 
 impl Step {
+    /// Whether its object still has the spec that it was planned from. Another manager may tell that in the notation of
+    /// another engine version: 29 writes `NoNewPrivileges: false` where 20.10 writes nothing.
+    pub fn is_unchanged_in(&self, now: &Document) -> bool {
+        let is_same_version = !matches!(self.target, Target::New(..) | Target::Object(..))
+            && now.version == self.version;
+        is_same_version || same_spec(&now.spec, &self.before)
+    }
+
     /// The change to plan for an object that somebody else has changed since: of an edited spec only the edit.
     pub fn change_again(&self, now: &Document) -> Change {
         let change = match self.change.parts().0 {

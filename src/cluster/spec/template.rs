@@ -141,9 +141,30 @@ impl<'de> Visitor<'de> for Reader {
     /// Also a number of more digits, which serde_json gives as a map of its text.
     fn visit_map<A: MapAccess<'de>>(self, mut all: A) -> Result<ValueHash, A::Error> {
         let mut sum = 0_u64;
-        while let Some(member) = all.next_entry::<ValueHash, ValueHash>()? {
-            sum = sum.wrapping_add(hash(member).0);
+        while let Some((name, value)) = all.next_entry::<ValueHash, ValueHash>()? {
+            // Engines of different versions write these or leave them out; only `Init` tells false from nothing.
+            if value == hash(()) || value == hash(false) && name != hash("Init") {
+                continue;
+            }
+            sum = sum.wrapping_add(hash((name, value)).0);
         }
         Ok(hash(("map", sum)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_template_is_the_same_through_engines_of_all_versions() {
+        let of =
+            |container| template_of(&json!({ "TaskTemplate": { "ContainerSpec": container } }));
+        let old = of(json!({ "Privileges": {} }));
+        assert_eq!(old, of(json!({ "Privileges": { "NoNewPrivileges": false, "Seccomp": null } })));
+        assert_ne!(old, of(json!({ "Privileges": { "NoNewPrivileges": true } })));
+        assert_ne!(old, of(json!({ "Privileges": {}, "Init": false })));
     }
 }
