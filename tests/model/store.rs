@@ -482,3 +482,30 @@ fn what_no_machine_has_can_be_added_up() {
     let store = c.store();
     assert!(store.total().memory > 1 << 40 && store.health().missing > 1 << 40);
 }
+
+#[test]
+fn a_service_that_comes_or_goes_is_told_once_with_or_without_its_event() {
+    let event = |action: &str| {
+        let (kind, id) = ("service".into(), "id-of-web".into());
+        Delta::Event(EngineEvent { at: NOW, kind, action: action.into(), id, attributes: vec![] })
+    };
+    let with = || listed(&cluster().manager("m1").service("web", 1).services);
+    for (deltas, told) in [
+        (vec![with(), listed(&[])], ["created", "no longer listed"]),
+        (vec![event("create"), with(), event("remove"), listed(&[])], ["created", "removed"]),
+        (vec![with(), event("create"), event("remove"), listed(&[])], ["created", "removed"]),
+        (
+            vec![
+                with(),
+                Delta::Gaps(Part::Services, "odd".into()),
+                listed(&[]),
+                Delta::Unread(Part::Events, "403".into()),
+            ],
+            ["created", "some are missing from here on: 403"],
+        ),
+    ] {
+        let mut store = cluster().manager("m1").store();
+        deltas.into_iter().for_each(|delta| store.apply(delta, NOW));
+        assert_eq!(store.journal().iter().map(|e| &*e.text).collect::<Vec<_>>(), told);
+    }
+}

@@ -294,3 +294,11 @@ fn the_log_of_a_service_with_a_long_name_tells_slot_and_node() {
         assert!(screen.contains(said), "{said}: {screen}");
     }
 }
+
+#[test]
+fn a_tee_that_ends_with_its_log_says_so() {
+    let mut driver = Driver::new(&shop(), true);
+    driver.keys("2l:tee b.log<enter><esc>2jl");
+    let screen = driver.screen(80, 24);
+    assert!(screen.contains(":tee to b.log has ended"), "{screen}");
+}

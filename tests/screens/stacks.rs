@@ -561,3 +561,22 @@ fn a_stack_that_runs_by_now_is_not_removed_as_one_that_does_not() {
     driver.keys("shop<enter>");
     assert_eq!(writes(&driver), 1);
 }
+
+#[test]
+fn a_deploy_that_is_not_in_the_audit_file_says_so_in_its_result() {
+    let mut driver = with_plan();
+    driver.keys("y");
+    let steps = commands(&driver).find_map(|command| match command {
+        Command::Deploy(approved) => Some(approved.plan().steps()),
+        _ => None,
+    });
+    for step in steps.unwrap() {
+        driver.send(Event::Unrecorded(step.target.clone(), "disk full".into()));
+        taken(&mut driver, step.target);
+    }
+    driver.later(30);
+    let screen = driver.screen(120, 40);
+    let is_in_card =
+        |line: &str| line.contains("not in the audit file: disk full") && line.contains('│');
+    assert!(screen.lines().any(is_in_card), "{screen}");
+}

@@ -47,6 +47,8 @@ pub struct StackFollow {
     pub begun: Timestamp,
     /// The write that failed; none is sent after it.
     pub stopped: Option<StackStop>,
+    /// Why writes of it are not in the audit file.
+    pub unrecorded: Option<String>,
     /// Its services, once they are listed as they were written.
     pub services: Vec<Follow>,
     steps: Vec<Step>,
@@ -71,6 +73,7 @@ impl StackFollow {
             title,
             begun: now,
             stopped: None,
+            unrecorded: None,
             services: Vec::new(),
             steps,
             ended: 0,

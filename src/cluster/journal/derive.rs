@@ -11,6 +11,11 @@ use crate::cluster::{
 /// Number of past failures that go into the journal: the newest ones.
 const REMEMBERED: usize = 4_000;
 
+/// An event and a list tell of one thing within so many entries.
+const NEAR: usize = 2_000;
+const CREATED: &str = "created";
+const REMOVED: &str = "removed";
+
 impl Store {
     pub(in crate::cluster) fn journal_node(&mut self, before: &Node, after: &Node, at: Timestamp) {
         let mut say = |text: String, gravity, meaning| {
@@ -120,6 +125,34 @@ impl Store {
                 who: None,
             },
         );
+    }
+
+    /// Tells that a service came into the list, or left it, unless an event did: a proxy may refuse those or lose them.
+    pub(in crate::cluster) fn journal_listing(
+        &mut self,
+        service: &Service,
+        has_come: bool,
+        at: Timestamp,
+    ) {
+        let subject = Subject::Service(service.id.clone());
+        if !self.services_known()
+            || self.was_told(&subject, if has_come { CREATED } else { REMOVED })
+        {
+            return;
+        }
+        let (at, text, meaning) = match has_come {
+            true => (service.created.unwrap_or(at).min(at), CREATED, Meaning::Change),
+            false => (at, "no longer listed", Meaning::Other),
+        };
+        let (name, text, gravity) = (&*service.name, text.into(), Gravity::Note);
+        self.tell(
+            at,
+            NewEntry { kind: "service", name, text, subject, gravity, meaning, who: None },
+        );
+    }
+
+    fn was_told(&self, subject: &Subject, text: &str) -> bool {
+        self.journal().iter().rev().take(NEAR).any(|e| e.subject == *subject && *e.text == *text)
     }
 
     /// Adds what the manager still remembers of the time before skep connected: failed tasks, and
@@ -235,6 +268,11 @@ impl Store {
         if &*event.kind == "service" && update_only && text.is_empty() {
             return;
         }
+        if (&*event.kind, &*event.action) == ("service", "create")
+            && self.was_told(&subject, CREATED)
+        {
+            return;
+        }
         // The engine's own rollback comes out of an update; one that was asked for has no state before it.
         let is_asked_for = event.attribute("updatestate.old").is_empty();
         let gravity = match event.attribute("updatestate.new") {
@@ -272,8 +310,8 @@ fn event_text(event: &EngineEvent) -> String {
     match (&*event.action, event.attribute("updatestate.new")) {
         ("update", "") if &*event.kind == "service" => String::new(),
         ("update", "") => "updated".into(),
-        ("create", _) => "created".into(),
-        ("remove", _) => "removed".into(),
+        ("create", _) => CREATED.into(),
+        ("remove", _) => REMOVED.into(),
         ("update", state) => match event.attribute("updatestate.old") {
             "" => format!("update {state}"),
             old => format!("update {old} → {state}"),

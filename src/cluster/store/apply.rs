@@ -4,7 +4,7 @@ use super::{Kind, OpenList, Store};
 use crate::{
     cluster::{
         Beginning, ClusterInfo, Delta, ELECTION, Entry, Gravity, Leaderless, ListId, Meaning, Node,
-        Subject, Timestamp, Unread, journal::NewEntry,
+        Part, Subject, Timestamp, Unread, journal::NewEntry,
     },
     text::span,
 };
@@ -25,7 +25,13 @@ impl Store {
             Delta::Secrets(secrets) => self.replace_secrets(secrets),
             Delta::Configs(configs) => self.replace_configs(configs),
             Delta::Absent(part, id) => self.is_absent(part, id, at),
-            Delta::Unread(part, why) => self.cannot_read(part, why),
+            Delta::Unread(part, why) => {
+                if part == Part::Events {
+                    let text = format!("some are missing from here on: {why}");
+                    self.note(at, "events", text, Gravity::Note);
+                }
+                self.cannot_read(part, why);
+            }
             Delta::Silent(part, why, since) => self.falls_silent(part, why, since),
             Delta::Gaps(part, why) => self.has_gaps(part, why, true),
             Delta::Read(part) => self.is_read(part),

@@ -9,7 +9,7 @@ use crate::cluster::{
 
 impl Store {
     pub(super) fn replace_services(&mut self, services: Vec<Arc<Service>>, at: Timestamp) {
-        self.services_listed = true;
+        let is_first = !std::mem::replace(&mut self.services_listed, true);
         // A service that did not change keeps its place in memory: most need no comparing.
         let is_same = |a: &Arc<Service>, b: &Arc<Service>| Arc::ptr_eq(a, b) || a == b;
         let same = services.len() == self.services.len()
@@ -42,6 +42,9 @@ impl Store {
                     self.service_changed(&service.id);
                 }
                 None => {
+                    if !is_first {
+                        self.journal_listing(&service, true, at);
+                    }
                     self.memory.note_endpoint(None, &service);
                     self.roll += 1;
                     self.touched.swarm = true;
@@ -51,6 +54,7 @@ impl Store {
             self.services.insert(service.id.clone(), service);
         }
         for (id, gone) in old {
+            self.journal_listing(&gone, false, at);
             self.memory.disrupt(Disruption::new(&gone, DisruptionKind::Removed, "removed", at));
             self.roll += 1;
             self.touched.swarm = true;

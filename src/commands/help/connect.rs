@@ -26,7 +26,8 @@ pub(super) fn text(text: &mut HelpText) {
     text.paragraph(
         "It is your own ssh: its config, agent, jump hosts and known hosts all hold. One login an \
          endpoint, shared by all that skep asks. Passphrases and unknown host keys are asked for before \
-         the screen is taken, never inside it; a changed host key is refused. 'Compression yes' in \
+         the screen is taken, never inside it, whatever StrictHostKeyChecking says; a changed host key is \
+         refused. 'Compression yes' in \
          ~/.ssh/config about halves what goes over a slow link.",
     );
     text.paragraph(

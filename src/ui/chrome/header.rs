@@ -45,10 +45,7 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     frame.buffer_mut().set_style(area, cluster.style(Slot::Header));
     let left = left(cluster);
     let room = area.width as usize;
-    let wanted: usize = left.iter().flatten().map(Span::width).sum();
-    let free = room.saturating_sub(wanted + 1 + right(cluster, SHORT_NAME).width());
-    let right = right(cluster, SHORT_NAME + free);
-    let right_width = right.width();
+    let right_width = right(cluster, SHORT_NAME).width();
     // What does not fit is dropped from the end of the left part, never the mode and the clock; a word
     // never stays without its figure.
     let mut spans = Vec::new();
@@ -62,7 +59,8 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
         spans.extend(group);
     }
     frame.render_widget(Line::from(spans), area);
-    let x = area.right().saturating_sub(right_width as u16);
+    let right = right(cluster, SHORT_NAME + room.saturating_sub(used + 1 + right_width));
+    let x = area.right().saturating_sub(right.width() as u16);
     frame.render_widget(right, Rect { x, width: area.right() - x, ..area });
 }
 
@@ -94,7 +92,7 @@ fn left(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         }
         let leads =
             health.leader.as_ref().is_some_and(|id| id.as_str() == &*store.info().manager_id);
-        let role = match (is_told, leads) {
+        let role = match (is_told, leads && leaderless.is_none()) {
             (false, _) => "",
             (true, true) => " leader",
             (true, false) => " manager",

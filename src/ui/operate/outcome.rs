@@ -73,8 +73,11 @@ impl Cluster {
     /// Shown at once, and beside the action for as long as that is shown.
     pub(in crate::ui) fn unrecorded(&mut self, target: &Target, why: &str) {
         let said = format!("not in the audit file: {why}");
-        if let Some(at) = self.sending(target) {
-            self.operations.follows[at].unrecorded = Some(said.clone());
+        let operations = &mut self.operations;
+        if let Some(one) = operations.stacks.iter_mut().find(|one| one.follow.expects(target)) {
+            one.follow.unrecorded = Some(said.clone());
+        } else if let Some(follow) = operations.follows.iter_mut().rfind(|f| f.target == *target) {
+            follow.unrecorded = Some(said.clone());
         }
         self.say(said);
     }

@@ -96,6 +96,9 @@ pub(super) fn lines_with(
         let (said, slot) = service(cluster, one);
         say(&said, slot, most);
     }
+    if let Some(why) = &follow.unrecorded {
+        say(why, Slot::Warn, most);
+    }
     lines
 }
 

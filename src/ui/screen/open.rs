@@ -192,7 +192,10 @@ impl Workspace<'_> {
         let token = self.cluster.token();
         let mut log = LogPane::new(token, source, title);
         log.keys.clone_from(&self.cluster.settings.log_keys);
-        self.screens.logs.log = Some(log);
+        if let Some(file) = self.screens.logs.log.replace(log).and_then(|before| before.tee) {
+            self.cluster
+                .say_until_key(format!(":tee to {} has ended: its log was closed", file.display()));
+        }
     }
 
     pub(in crate::ui) fn describe(&mut self) {

@@ -139,7 +139,7 @@ impl Workspace<'_> {
         if go_on {
             log.tee = Some(path.clone());
         }
-        let more = if go_on { ", and what comes; :tee alone ends that" } else { "" };
+        let more = if go_on { ", and what comes, until :tee alone or another log" } else { "" };
         let done = format!("{count} lines to {file}{more}");
         self.cluster.effects.push(Effect::Write { path, text, fresh: true, done });
         Ok(())
