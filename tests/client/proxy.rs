@@ -64,7 +64,12 @@ async fn services_alone_are_enough() {
     assert_eq!(code, 3, "{text}");
     assert!(text.contains("services, ") && text.contains("tasks running"), "{text}");
     assert_eq!(state["unknown"].as_array().unwrap().len(), 6, "{state}");
+    let (demo, _dir) = serve("calm", &["deny=nodes"]);
+    let (_, out, _) = skep(&["-H", &host(&demo), "check", "--json"]).await;
+    assert_eq!(serde_json::from_str::<Value>(&out).unwrap()["unknown"][0]["part"], "nodes");
     let (demo, _dir) = serve("calm", &["deny=services"]);
+    let (code, out, _) = skep(&["-H", &host(&demo), "snapshot", "--json"]).await;
+    assert_eq!((code, &*out), (3, ""), "nothing that could be taken for an empty Swarm");
     let (code, out, _) = skep(&["-H", &host(&demo), "check"]).await;
     assert!(code == 3 && out.contains("refuses GET /services (403 Forbidden)"), "{out}");
 }

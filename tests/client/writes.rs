@@ -566,3 +566,13 @@ async fn a_link_that_is_lost_under_a_write_ends_the_plan() {
     let results: Vec<&str> = lines.iter().map(|l| l["result"].as_str().unwrap()).collect();
     assert_eq!(results, ["sent", "unknown", "refused"]);
 }
+
+/// The engine removes a service whatever its version is.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_was_changed_or_removed_since_the_plan_is_not_removed() {
+    let remove = async |now| {
+        Scripted::new(&[says(200, "")], &[now]).carry_out(&service(7, 2), Change::Remove).await
+    };
+    assert!(matches!(remove(says(200, service(8, 5))).await, (Outcome::Conflict(_), 0)));
+    assert!(matches!(remove(fault(404, "not found")).await, (Outcome::Outdated(_), 0)));
+}

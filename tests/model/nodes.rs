@@ -795,3 +795,12 @@ fn a_drain_promises_no_task_of_a_spec_that_fails() {
     let step = plan(&healed, "w1", drain).steps.remove(0);
     assert_eq!(step.touches, "2 tasks stop, and start on other nodes");
 }
+
+#[test]
+fn a_promotion_warns_of_a_node_that_is_down_and_of_an_even_number() {
+    let plan =
+        plan(&three().down("w1", "heartbeat failure"), "w1", NodeChange::Role(Role::Manager));
+    let said = plan.warnings.join("; ");
+    assert!(said.contains("weakens the quorum") && said.contains("an odd number"), "{plan:?}");
+    assert_eq!(plan.confirm, Confirm::Type("w1".into()));
+}

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Change, Document, NodeChange, Plan, ScaleTo, parse_labels},
+    action::plan::{Change, Document, NodeChange, Plan, ScaleTo, from_yaml, parse_labels},
     cluster::{Availability, Role, Store, changes},
     grant::ClusterNo,
 };
@@ -169,4 +169,43 @@ fn a_part_of_another_type_is_told() {
         "its Spec.TaskTemplate is a list, not an object"
     );
     assert_eq!(read("/Spec", Value::Null), "its Spec is missing");
+}
+
+/// An equal spec would take the place of the previous one, and with it the way back.
+#[test]
+fn a_change_that_changes_nothing_is_refused() {
+    let document = Document::read(&service()).unwrap();
+    let [now, other] =
+        ["Spec", "PreviousSpec"].map(|spec| move || Box::new(service()[spec].clone()));
+    for (change, why) in [
+        (Change::Image("api:1".into()), "already runs"),
+        (Change::Image(String::new()), "is empty"),
+        (Change::Spec(now()), "nothing was changed"),
+        (Change::Restore(now()), "as it was then"),
+        (Change::Undo(now(), now()), "nothing to undo"),
+        (Change::Undo(other(), now()), "undone already"),
+        (Change::Policy(Box::new(now()["UpdateConfig"].clone())), "policy already"),
+    ] {
+        let refused = change.apply(&document).unwrap_err();
+        assert!(refused.contains(why), "{refused}");
+    }
+    let labels = NodeChange::Labels([("a".to_owned(), Some("1".to_owned()))].into());
+    assert!(Change::Node(labels).apply(&Document::read_node(&node()).unwrap()).is_err());
+}
+
+#[test]
+fn an_edit_that_the_engine_would_refuse_is_told_with_its_line() {
+    let original = json!({ "Name": "web", "Mode": { "Global": {} } });
+    for (edited, said) in [
+        ("- web", "line 1: a spec is a map"),
+        ("Name: web\nMode: {}", "line 2: a service has exactly one mode"),
+        (
+            "Name: web\nLabels:\n  Mode: x\nMode: {Replicated: {}}",
+            "line 4: the mode of a service can't",
+        ),
+        ("Name: web\nMode: {Global: {}}\nUpdateConfig:\n\n# why\n  Order: first", "line 6: "),
+    ] {
+        let error = from_yaml(edited, &original).unwrap_err().to_string();
+        assert!(error.starts_with(said), "{error}");
+    }
 }

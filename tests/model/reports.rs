@@ -269,3 +269,15 @@ fn a_failure_counts_for_the_spec_that_its_task_ran() {
     assert_eq!((count("web:1", None), count("web:2", None), count("web:3", None)), (1, 2, 0));
     assert_eq!(count("web:2", Some(ago(45))), 1);
 }
+
+#[test]
+fn a_report_has_the_cause_and_the_versions_and_says_where_there_is_nothing() {
+    let mut c = cluster().manager("m1").service("web", 1);
+    c.tasks.clear();
+    let text = report(c.task(1, TaskState::Rejected, "No such image: web:1", 60).store());
+    for part in ["- probable cause: ", "## Versions", "API "] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    let text = report(cluster().manager("m1").store());
+    assert!(text.matches("None.").count() >= 2, "{text}");
+}

@@ -38,3 +38,19 @@ pub(super) fn differences(wanted: &Value, there: &Value) -> Vec<String> {
     }
     said
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn options_and_subnets_differ_only_where_the_files_name_them() {
+        let network = |mtu, subnet| json!({ "Options": { "mtu": mtu }, "IPAM": { "Config": [{ "Subnet": subnet }] } });
+        let there = network("1500", "10.0.1.0/24");
+        let said = differences(&network("1400", "10.0.2.0/24"), &there);
+        assert_eq!(said, ["option mtu 1500 → 1400", "subnet 10.0.1.0/24 → 10.0.2.0/24"]);
+        assert!(differences(&json!({}), &there).is_empty());
+    }
+}
