@@ -27,8 +27,8 @@ pub(super) fn text(text: &mut HelpText) {
          engine is asked which Swarm it belongs to, and a plan for another Swarm is refused. Every write is \
          in the audit file; if its answer was lost, or skep was ended before it came, the outcome is added there \
          once it is known: at the latest half a minute after the next start with this Swarm. Where the \
-         file can't be written, a full disk say, the write is sent all the same and its result says that it \
-         is missing there.",
+         file can't be written, because the disk is full or has not answered for 4 s, the write is sent all \
+         the same and its result says that it is missing there.",
     );
     text.heading("What a Swarm can't do to you");
     text.paragraph(
