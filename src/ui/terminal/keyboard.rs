@@ -15,10 +15,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::typing::Typing;
 
 const ESC: u8 = 0x1b;
+const CTRL_C: u8 = 0x03;
 const PASTE: &[u8] = b"\x1b[200~";
 /// No sequence but a paste has more bytes.
 const LONGEST: usize = 64;
-/// A byte that comes alone after such a pause was typed. The rest of a paste that a slow link held up comes in one piece.
+/// A byte that comes alone after such a pause was typed.
 const PAUSE: Duration = Duration::from_millis(500);
 /// A piece of this size may have been cut anywhere: an escape at its end is a key only if a pause follows.
 const BURST: usize = 256;
@@ -92,7 +93,10 @@ struct KeyDecoder {
 impl KeyDecoder {
     /// Takes in bytes that came together, after so long a silence.
     fn feed(&mut self, piece: &[u8], silence: Duration) {
-        if piece.len() == 1 && silence >= PAUSE {
+        let is_typed = piece.len() == 1 && silence >= PAUSE;
+        // A slow link may hold up any letter of a paste, and none of them may become a key.
+        let may_be_pasted = self.begun.starts_with(PASTE) && piece != [ESC];
+        if is_typed && !may_be_pasted || piece == [CTRL_C] {
             self.give_up();
         }
         piece.iter().for_each(|byte| self.push(*byte));
@@ -112,6 +116,11 @@ impl KeyDecoder {
             return;
         }
         let Some(read) = terminput::Event::parse_from(&self.begun).transpose() else { return };
+        // One that is not known goes on to its final letter all the same.
+        let has_parameters = matches!(self.begun[..], [ESC, b'[' | b'O', .., b' '..=b'?']);
+        if read.is_err() && has_parameters {
+            return;
+        }
         self.begun.clear();
         self.events
             .extend(read.ok().and_then(|event| terminput_crossterm::to_crossterm(event).ok()));
@@ -143,18 +152,21 @@ mod tests {
 
     #[test]
     fn an_unfinished_sequence_takes_no_key_with_it() {
-        for begun in ["\x1b[", "\x1bO", "\x1b[<35;1", "\x1b[?1", "\x1b[200~abc"] {
+        for begun in ["\x1b[", "\x1bO", "\x1b[<35;1", "\x1b[?1"] {
             assert_eq!(read(&[begun, "q"], PAUSE), [key(KeyCode::Char('q'))], "{begun:?}");
         }
         let interrupt = Event::Key(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL));
-        assert_eq!(read(&["\x1b[<35;1\x03"], Duration::ZERO), [interrupt]);
+        assert_eq!(read(&["\x1b[<35;1\x03"], Duration::ZERO), std::slice::from_ref(&interrupt));
+        assert_eq!(read(&["\x1b[200~abc", "\x03"], Duration::ZERO), [interrupt]);
+        assert_eq!(read(&["\x1b[200~abc", "\x1b"], PAUSE), [key(KeyCode::Esc)]);
+        assert_eq!(read(&["\x1b[;u\x1bO2Pq"], Duration::ZERO), [key(KeyCode::Char('q'))]);
         assert_eq!(read(&["\x1b[<35;1\x1b[A"], Duration::ZERO), [key(KeyCode::Up)]);
         assert!(!read(&["\x1b[<", &"j".repeat(LONGEST)], Duration::ZERO).is_empty());
     }
 
     #[test]
     fn a_paste_that_is_held_up_does_not_become_keys() {
-        let pieces = ["\x1b[200~s0", "\ry\x1b", "[201~"];
+        let pieces = ["\x1b[200~", "s", "0", "\ry\x1b", "[201~"];
         assert_eq!(read(&pieces, PAUSE * 100), [Event::Paste("s0\ry".into())]);
     }
 
