@@ -22,7 +22,7 @@ use super::{
 use crate::{
     cli::Cli,
     config::state_dir,
-    keep::{LogFile, private_dir},
+    keep::{DISK, LogFile, private_dir},
     text::{clean, clean_lines, within},
 };
 
@@ -145,7 +145,7 @@ fn panic_line(info: &str, log: Option<&Path>) -> String {
 /// bodies, secrets included (read in its source).
 pub(super) fn log_to_file(level: &str) -> Option<WorkerGuard> {
     let dir = state_dir();
-    private_dir(&dir).ok()?;
+    DISK.run(|| private_dir(&state_dir()), drop).ok()?;
     let (writer, guard) = tracing_appender::non_blocking(LogFile::new(dir, now));
     tracing_subscriber::registry()
         .with(Targets::new().with_target("skep", level.parse::<LevelFilter>().ok()?))

@@ -54,7 +54,8 @@ impl DiskThread {
                 late(result);
             }
         });
-        let said = format!("the disk has not answered for {}", span(self.patience));
+        let said =
+            format!("the disk did not answer for {}; it may follow later", span(self.patience));
         Err(io::Error::new(io::ErrorKind::TimedOut, said))
     }
 

@@ -48,7 +48,10 @@ pub fn private_dir(dir: &Path) -> io::Result<()> {
         let said = format!("{} {why}", dir.display());
         Err(io::Error::new(io::ErrorKind::PermissionDenied, said))
     };
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    // A frozen file system holds up even the attempt to make what is there.
+    if !dir.is_dir() {
+        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    }
     let found = dir.metadata()?;
     if !may_own(found.uid(), rustix::process::geteuid().as_raw()) {
         return refused("belongs to another user");

@@ -27,7 +27,7 @@ use crate::{
     },
     connect::{Connector, Wanted},
     grant::{ClusterNo, WriteGrant},
-    keep::{DeployedFiles, History},
+    keep::{DISK, DeployedFiles, History},
     session::{Budget, Command, SessionConfig, SessionEvent, Sessions},
     text::clean,
     ui::Ends,
@@ -220,10 +220,13 @@ impl<'c> Deployer<'c> {
         let now = Timestamp::from(jiff::Timestamp::now());
         let deploy = StackDeploy { at: now, who: Some(whoami().into()) };
         let specs = plan.unchanged_services(&deploy);
-        let versions = &self.history.versions;
-        let undone =
-            plan.undone.as_ref().map_or(Ok(()), |it| versions.undo_deploy(&plan.swarm, it));
-        if let Err(error) = undone.and_then(|()| versions.add(&plan.swarm, &specs, now)) {
+        let (versions, swarm, undone) =
+            (self.history.versions.clone(), plan.swarm.clone(), plan.undone.clone());
+        let keep = move || {
+            undone.map_or(Ok(()), |it| versions.undo_deploy(&swarm, &it))?;
+            versions.add(&swarm, &specs, now)
+        };
+        if let Err(error) = DISK.run(keep, drop) {
             tracing::error!(%error, "the specs of services can't be kept");
         }
     }

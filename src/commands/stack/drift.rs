@@ -20,7 +20,7 @@ use crate::{
         table::json_text,
     },
     connect::Wanted,
-    keep::Versions,
+    keep::{DISK, Versions},
     session::load,
     text::{age, clean, count},
 };
@@ -69,7 +69,8 @@ pub(super) fn drifts<'s>(
 ) -> (Vec<Drift>, Vec<String>) {
     let seen: Vec<SpecInForce> =
         store.services().filter(|s| !s.is_unread).map(Into::into).collect();
-    if let Err(error) = kept.add(&store.info().id, &seen, now) {
+    let (versions, swarm) = (kept.clone(), store.info().id.clone());
+    if let Err(error) = DISK.run(move || versions.add(&swarm, &seen, now), drop) {
         tracing::error!(%error, "the specs of services can't be kept");
     }
     let mut specs = ReadSpecs { store, kept, unread: Vec::new() };
