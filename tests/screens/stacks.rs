@@ -580,3 +580,35 @@ fn a_deploy_that_is_not_in_the_audit_file_says_so_in_its_result() {
         |line: &str| line.contains("not in the audit file: disk full") && line.contains('│');
     assert!(screen.lines().any(is_in_card), "{screen}");
 }
+
+#[test]
+fn a_write_of_a_deploy_whose_answer_was_lost_is_settled_once() {
+    for (version, image, count, learned) in [
+        (8, "shop_api:2", "1 of 3 written", &["taken"][..]),
+        (7, "shop_api:1", "0 of 3 written", &["not carried out"]),
+        // Somebody else's, written before or after it.
+        (9, "shop_api:3", "0 of 3 written", &[]),
+    ] {
+        let mut swarm = shop();
+        swarm.services.iter_mut().for_each(|service| service.version = 7);
+        let mut driver = Driver::new(&swarm, false);
+        driver.keys("9jucompose.yml<enter>");
+        record(&mut driver, Ok(deploy()));
+        driver.keys("y");
+        driver.send(Event::Outcome(service("shop_api"), Box::new(Outcome::Unknown("lost".into()))));
+        let api = swarm.services.iter_mut().find(|one| &*one.name == "shop_api").unwrap();
+        (api.version, api.spec) = (version, spec("shop_api", image, 3).to_string().into());
+        for list in 2..5 {
+            driver.heard(swarm.deltas(list));
+            driver.later(40);
+        }
+        let results = commands(&driver).filter_map(|command| match command {
+            Command::Learned(learned) => Some(learned.result),
+            _ => None,
+        });
+        assert_eq!(results.collect::<Vec<_>>(), learned);
+        let screen = driver.screen(120, 40);
+        assert!(screen.contains(count), "{screen}");
+        assert_eq!(screen.contains("it is not known"), learned.is_empty(), "{screen}");
+    }
+}

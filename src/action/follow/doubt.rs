@@ -10,7 +10,7 @@ use crate::{
 
 /// A write with an unknown outcome may still arrive: data held back by a broken link is sent when
 /// it recovers. It is watched this long before it counts as not carried out.
-const DOUBT: Duration = Duration::from_secs(60);
+pub(super) const DOUBT: Duration = Duration::from_secs(60);
 
 /// An object that can't be read back is tried again after this, then after twice as long, and so on
 /// up to some thirty times this.

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Follow, Phase};
+use super::{Follow, Learned, Phase, doubt::DOUBT, is_intact};
 use crate::{
     action::plan::{Change, StackObject, Step, Target, WrittenObjects},
-    cluster::{Store, Timestamp},
+    cluster::{Service, Store, Timestamp},
 };
 
 /// A service that was written is listed long before.
@@ -30,8 +30,10 @@ pub struct StackStop {
     pub title: String,
     /// The reason.
     pub why: String,
-    /// It is not known whether it was written.
-    pub is_unknown: bool,
+    /// Whether it was written; none while that is not known.
+    pub is_written: Option<bool>,
+    /// Since when its service has been seen as it was before.
+    unchanged: Option<Timestamp>,
     /// Its place among the steps.
     at: usize,
 }
@@ -124,10 +126,41 @@ impl StackFollow {
     /// The next step was carried out.
     pub fn taken(&mut self, version: u64) {
         let Some(step) = self.end_step() else { return };
-        if is_service(&step) && step.change.is_deploy() {
+        self.await_service(&step, version);
+        self.objects.note(&step, true);
+    }
+
+    fn await_service(&mut self, step: &Step, version: u64) {
+        if is_service(step) && step.change.is_deploy() {
             self.awaited.push(Step { version, ..step.clone() });
         }
-        self.objects.note(&step, true);
+    }
+
+    /// Finds out from the services what became of a write whose answer was lost. One that arrived is followed.
+    pub fn settle(&mut self, store: &Store, now: Timestamp) -> Option<Learned> {
+        let stop = self.stopped.as_mut().filter(|stop| stop.is_written.is_none())?;
+        let step =
+            self.steps.get(stop.at).filter(|step| is_service(step) && store.services_known())?;
+        let service = listed(step, store);
+        let version = service.map_or(0, |service| service.version);
+        let spec = || serde_json::from_str(&service?.spec).ok();
+        let is_written = match step.after.is_null() {
+            true => service.is_none(),
+            false => version > step.version && spec().is_some_and(|spec| is_intact(step, &spec)),
+        };
+        let (result, detail) = if is_written {
+            ("taken", "read back: the service is as planned")
+        } else if version == step.version && stop.unchanged.get_or_insert(now).age(now) >= DOUBT {
+            ("not carried out", "read back: nothing has changed for a minute")
+        } else {
+            return None;
+        };
+        stop.is_written = Some(is_written);
+        let step = step.clone();
+        if is_written {
+            self.await_service(&step, version);
+        }
+        Some(Learned { step, result, detail: detail.into() })
     }
 
     /// The next step failed, or was not sent since one before it did.
@@ -146,7 +179,8 @@ impl StackFollow {
         if self.stopped.is_some() {
             return;
         }
-        self.stopped = Some(StackStop { title: step_title(&step), why, is_unknown, at });
+        let (title, is_written) = (step_title(&step), (!is_unknown).then_some(false));
+        self.stopped = Some(StackStop { title, why, is_written, unchanged: None, at });
         if is_unknown {
             self.objects.note(&step, false);
         }
@@ -160,7 +194,10 @@ impl StackFollow {
 
     /// Number of writes that ended, and of all.
     pub fn written(&self) -> (usize, usize) {
-        let ended = self.stopped.as_ref().map_or(self.ended, |stop| stop.at);
+        let ended = self
+            .stopped
+            .as_ref()
+            .map_or(self.ended, |stop| stop.at + usize::from(stop.is_written == Some(true)));
         (ended, self.steps.len())
     }
 
@@ -217,6 +254,7 @@ impl StackFollow {
 
     /// Nothing can be seen while the link is lost.
     pub fn lose_sight(&mut self) {
+        self.stopped.iter_mut().for_each(|stop| stop.unchanged = None);
         self.awaited_since = None;
         self.services.iter_mut().for_each(Follow::lose_sight);
     }
@@ -226,10 +264,7 @@ impl StackFollow {
         let (begun, services) = (self.begun, &mut self.services);
         let before = self.awaited.len();
         self.awaited.retain_mut(|step| {
-            let listed = match &step.target {
-                Target::Service(id) => store.service(id),
-                _ => store.services().find(|service| *service.name == *step.name),
-            };
+            let listed = listed(step, store);
             let Some(service) = listed.filter(|service| service.version >= step.version) else {
                 return true;
             };
@@ -262,6 +297,14 @@ impl StackFollow {
             }
             one.update(store, now);
         }
+    }
+}
+
+/// The service that a step writes to; a new one is known by its name.
+fn listed<'s>(step: &Step, store: &'s Store) -> Option<&'s Service> {
+    match &step.target {
+        Target::Service(id) => store.service(id),
+        _ => store.service_named(&step.name),
     }
 }
 

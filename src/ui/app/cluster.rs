@@ -257,8 +257,10 @@ impl Cluster {
                 }
             }
         }
-        let learned: Vec<_> =
+        let mut learned: Vec<_> =
             self.operations.follows.iter_mut().filter_map(Follow::take_learned).collect();
+        let stacks = self.operations.stacks.iter_mut().filter(|_| is_linked);
+        learned.extend(stacks.filter_map(|one| one.follow.settle(self.model.live(), manager_now)));
         for one in learned {
             let object = (one.step.target.subject(), &*one.step.name);
             let said = format!("{}: {} ({})", one.step.title(), one.result, one.detail);

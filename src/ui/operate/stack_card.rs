@@ -79,8 +79,12 @@ pub(super) fn lines_with(
         }
     };
     if let Some(stop) = &follow.stopped {
-        let unknown = if stop.is_unknown { "it is not known whether it was written: " } else { "" };
-        say(&format!("{}: {unknown}{}", stop.title, stop.why), Slot::Critical, most.max(2));
+        let fate = match stop.is_written {
+            None => "it is not known whether it was written: ",
+            Some(true) => "written, but its answer was lost: ",
+            Some(false) => "",
+        };
+        say(&format!("{}: {fate}{}", stop.title, stop.why), Slot::Critical, most.max(2));
         for (words, titles) in
             [("written", follow.titles_written()), ("not written", follow.titles_left())]
         {
