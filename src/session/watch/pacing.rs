@@ -48,6 +48,8 @@ const WATCH: f64 = 2.0;
 /// Share of the cost of `watch` that skep may cause while nobody does anything. What is read at the start comes
 /// on top, and less than it in every minute is wanted.
 const BELOW_WATCH: f64 = 0.7;
+/// The same where nothing but lists tells of changes.
+const WITHOUT_EVENTS: f64 = 0.85;
 
 impl Watch {
     pub(super) fn pace(&mut self, kind: RequestKind) -> &mut Pace {
@@ -90,8 +92,7 @@ impl Watch {
     /// Divides the budget. While nobody presses a key and nobody changes anything, it is less than what
     /// people run to watch a Swarm: neither tasks that fail over and over nor those that wait may cost more.
     pub(super) fn share_out(&mut self, now: Instant) {
-        // Where no events are heard nothing but lists tells of changes.
-        let share = if self.feed.is_open() { BELOW_WATCH } else { 1.0 };
+        let share = if self.feed.is_open() { BELOW_WATCH } else { WITHOUT_EVENTS };
         let watch = self.counted as f64 / WATCH * share;
         let is_changed = self.prompted.is_some_and(|at| now.duration_since(at) < CALM);
         let is_free = self.is_attended(now) || is_changed || self.counted == 0;

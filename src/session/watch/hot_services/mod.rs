@@ -25,9 +25,8 @@ const LARGE: u64 = 1_000;
 const PROMPTED: Duration = Duration::from_secs(15);
 /// Least time between two reads of a service that has not moved lately, or moves all the time by itself.
 const TURN: Duration = Duration::from_secs(5);
-/// The same while nobody is at the keys. A manager keeps five tasks of a slot, and restarts one after five seconds: no
-/// failure is missed.
-const SLOW_TURN: Duration = Duration::from_secs(12);
+/// The same while nobody is at the keys. A manager keeps the failures of a fast loop for some 25 s.
+const SLOW_TURN: Duration = Duration::from_secs(9);
 /// Counts and task lists show the same move one after the other.
 const ONE_MOVE: Duration = Duration::from_secs(5);
 /// A move this long after the last one is a surprise again.
