@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crossterm::event::{KeyCode, KeyModifiers};
 use serde_json::Value;
 use skep::{
     cluster::Part,
@@ -572,5 +573,16 @@ async fn a_service_that_can_not_be_read_is_of_its_stack_and_may_use_anything() {
         live.command(kind).await;
         live.until(name).await;
         assert!(!live.text().contains("unused"), "{}", live.text());
+    }
+    for (keys, said) in
+        [("2/shop_db\rd", "its spec can't be read"), ("8", "? unknown"), ("w", "partly read")]
+    {
+        live.keys(keys).await;
+        let text = live.text();
+        assert!(
+            text.contains(said) && !text.contains("no problems") && !text.contains(" live"),
+            "{text}"
+        );
+        live.key(KeyCode::Esc, KeyModifiers::NONE).await;
     }
 }

@@ -638,3 +638,14 @@ fn undoing_leaves_what_others_have_changed_since() {
     wanted["Labels"] = json!({ "hot": "fix" });
     assert_eq!((&*plan.title, &plan.steps[0].after), ("roll back web", &wanted));
 }
+
+#[test]
+fn no_failure_is_promised_while_the_last_task_runs() {
+    let mut c = swarm();
+    c.tasks.clear();
+    for age in [40, 33, 26] {
+        c = c.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
+    }
+    let said = plan(Change::Force, &c.task(1, TaskState::Running, "", 20)).warnings.join("; ");
+    assert!(said.contains("may fail") && !said.contains("will fail"), "{said}");
+}

@@ -139,5 +139,8 @@ fn a_removal_warns_of_users_that_no_spec_in_force_shows() {
         json!({ "ID": "id-of-spare", "Version": { "Index": 1 }, "Spec": { "Name": "spare" } });
     let document = Document::read_object(StackObject::Secret, &raw).unwrap();
     let said = Plan::new(ClusterNo(0), &[document], &Change::Remove, &store).warnings.join("; ");
-    assert!(said.contains("can't be rolled back") && said.contains("can't be read"), "{said}");
+    assert!(
+        said.contains("can't be rolled back") && said.contains("not all services can be read"),
+        "{said}"
+    );
 }

@@ -288,6 +288,12 @@ impl Plan {
             }
         }
         plan.warnings.extend(risk);
+        if let Some(parts) = store.unread().unjudged() {
+            plan.warnings.insert(
+                0,
+                format!("not all {parts} can be read: it may do more than is told here"),
+            );
+        }
         if *change == Change::Node(NodeChange::Role(Role::Worker)) {
             let demoted = plan.documents.iter().filter_map(|document| document.target.node());
             plan.managers = Some(demoted.fold(store.quorum(), |all, id| all.without(id)).kept());

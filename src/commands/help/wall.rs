@@ -38,6 +38,7 @@ pub(super) fn text(text: &mut HelpText) {
          shell, for 10 s at most. It is told the worst finding that has lasted for 5 s (a lost link: \
          15 s), once a minute at most; only a worse one does not wait. What is critical when skep --wall \
          starts is told as well, also if an earlier run told it; what is there when w opens the wall is not. \
+         Failures in the first minute of a new service are no more than a warning if another try may mend them. \
          Its environment has SKEP_CLUSTER, SKEP_RULE, SKEP_OBJECT, SKEP_MESSAGE and SKEP_COUNT. A config file that others may write runs nothing.",
     );
     text.paragraph("[wall]");

@@ -139,10 +139,13 @@ impl App {
     pub(in crate::ui) fn look_elsewhere(&mut self) {
         let rank = |b: &Cluster| {
             let lost = usize::from(matches!(b.link.state, LinkState::Lost { .. }));
-            b.loud().fold((lost, 0), |(critical, warnings), problem| match problem.severity {
-                Severity::Critical => (critical + 1, warnings),
-                Severity::Warning => (critical, warnings + 1),
-                _ => (critical, warnings),
+            let has_gaps = usize::from(b.model.live().unread().has_gaps());
+            b.loud().fold((lost, has_gaps), |(critical, warnings), problem| {
+                match problem.severity {
+                    Severity::Critical => (critical + 1, warnings),
+                    Severity::Warning => (critical, warnings + 1),
+                    _ => (critical, warnings),
+                }
             })
         };
         let others = self.open().filter(|b| b.no.0 != self.current);

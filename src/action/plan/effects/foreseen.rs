@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::cluster::{Service, Store, spec_fails};
+use crate::cluster::{Service, Store, Task, spec_fails};
 
 /// Error of a service's last task of an image, or of those among them that have this template: with another one the
 /// reason may be gone.
@@ -37,5 +37,11 @@ pub(super) fn starts_in_vain(
     };
     let task = spec_fails(service, store).filter(|_| bare(before) == bare(after))?;
     let why = if task.err.is_empty() { task.state.word() } else { &task.err };
-    Some(format!("what starts will fail, as its last task did: {why}"))
+    let runs_since = |next: &Task| next.created > task.created && store.is_running(next);
+    Some(match store.tasks_of(&service.id).any(runs_since) {
+        true => {
+            format!("what starts may fail: its tasks have only just started after failures ({why})")
+        }
+        false => format!("what starts will fail, as its last task did: {why}"),
+    })
 }

@@ -38,11 +38,6 @@ pub(in crate::action::plan) fn touches(document: &Document, store: &Store) -> Pr
     };
     let Some(service) = document.target.service().and_then(|id| store.service(id)) else {
         let kind = document.target.kind();
-        if !store.services_known() {
-            preview.warnings.push(format!(
-                "a service that can't be read may use this {kind}: then the engine refuses"
-            ));
-        }
         if store.relations().is_named_before(document.target.id()) {
             preview.warnings.push(format!(
                 "a service had this {kind} before its last update: it can't be rolled back then"

@@ -41,6 +41,11 @@ pub(in crate::ui) fn lines(
     let mut page = Sheet { cluster, document, reveal, lines: Vec::new(), width };
     match subject {
         Subject::Service(id) => match store.service(id) {
+            Some(service) if service.is_unread => {
+                page.field("name", &service.name);
+                page.field("id", id.as_str());
+                page.say("its spec can't be read; y shows it as the engine has it");
+            }
             Some(service) => page.service(id, service),
             None => page.say("this service is gone"),
         },

@@ -59,7 +59,9 @@ impl AskedBox<'_> {
                 false => scroll_keys(cluster, KeyContext::Plan),
                 true => "↑ ↓ PgUp PgDn".to_owned(),
             };
-            let said = format!("{} of {total} lines, {keys} scroll", body.height);
+            let first = scroll.fit(total, body.height.into());
+            let last = first + usize::from(body.height);
+            let said = format!("lines {}–{last} of {total}, {keys} scroll", first + 1);
             spans.push(Span::styled(said, dim));
         }
         for (name, words) in others {

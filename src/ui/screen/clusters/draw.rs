@@ -32,6 +32,7 @@ fn health(health: ClusterHealth) -> (&'static str, &'static str, Slot) {
         ClusterHealth::Lost => ("✗", "lost", Slot::Critical),
         ClusterHealth::Critical => ("✗", "critical", Slot::Critical),
         ClusterHealth::Silent => ("◍", "silent", Slot::Warn),
+        ClusterHealth::Unknown => ("?", "unknown", Slot::Warn),
         ClusterHealth::Connecting => ("◌", "connecting", Slot::Busy),
         ClusterHealth::Warning => ("!", "warning", Slot::Warn),
         ClusterHealth::Ok => ("●", "ok", Slot::Ok),
@@ -171,6 +172,7 @@ pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'
     let p_title = plain(cluster, "Problems of all", all.problems.rows().len());
     let mut e_title = plain(cluster, "Events of all", all.events.rows().len());
     e_title.extend(missed(cluster, all.events.missed()));
+    let are_well = all.clusters.rows().iter().all(|row| row.health == ClusterHealth::Ok);
     let draw_problems = |frame: &mut Frame<'_>, area, title| {
         pane(
             cluster,
@@ -179,7 +181,7 @@ pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'
             (&all.problems, PROBLEMS),
             (focus == ClustersPane::Problems, false),
             title,
-            "· no problems in any cluster",
+            if are_well { "· no problems in any cluster" } else { "none in what can be seen" },
         );
     };
     let draw_events = |frame: &mut Frame<'_>, area, title| {

@@ -26,6 +26,8 @@ pub enum ClusterHealth {
     Lost,
     Critical,
     Silent,
+    /// Nodes, services or tasks can't be read.
+    Unknown,
     Connecting,
     Warning,
     Ok,
@@ -143,6 +145,9 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
         LinkState::Live { .. } if warnings > 0 => (ClusterHealth::Warning, None),
         LinkState::Live { .. } if cluster.silent_list().is_some() => {
             (ClusterHealth::Silent, cluster.model.live().unread().sentence())
+        }
+        LinkState::Live { .. } if store.unread().unjudged().is_some() => {
+            (ClusterHealth::Unknown, store.unread().sentence())
         }
         LinkState::Live { .. } => (ClusterHealth::Ok, None),
     };

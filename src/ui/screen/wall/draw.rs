@@ -87,12 +87,14 @@ fn head(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area:
         WallPage::Failures(_) => "Failures, last hour",
     };
     let silent = cluster.silent_list();
-    let (beat, slot) = match (cluster.is_live() && silent.is_none(), wall.beat) {
+    let has_gaps = cluster.model.live().unread().has_gaps();
+    let (beat, slot) = match (cluster.is_live() && !has_gaps, wall.beat) {
         (true, true) => ("●", Slot::Ok),
         (true, false) => ("○", Slot::Ok),
         (false, _) => ("◍", Slot::Warn),
     };
     let state = match (cluster.is_live(), silent) {
+        (true, None) if has_gaps => " partly read".to_owned(),
         (true, None) => " live".to_owned(),
         (true, Some((list, age))) => format!(" {list} silent for {}", text::age(age)),
         (false, _) => format!(" silent for {}", text::age(cluster.data_age())),

@@ -253,7 +253,10 @@ fn block(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
             ("◍", Slot::Warn, format!("silent for {}", text::age(cluster.data_age())))
         }
         (_, Some(p)) => (words::glyph(p.severity), words::slot(p.severity), p.message.clone()),
-        _ => ("●", Slot::Ok, "well".to_owned()),
+        _ => match store.unread().missing() {
+            Some(unknown) => ("?", Slot::Warn, unknown),
+            None => ("●", Slot::Ok, "well".to_owned()),
+        },
     };
     let name = text::clean(&cluster.settings.name).into_owned();
     let counts = format!(
