@@ -282,3 +282,15 @@ fn a_terminal_that_hangs_keeps_nobody() {
         std::thread::sleep(Duration::from_millis(50));
     }
 }
+
+/// As a proxy closes an idle connection.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_whose_connection_is_closed_is_sent_once_more() {
+    let (demo, _dir) = serve("calm", &[]);
+    for (closed, is_read) in [(1, true), (2, false)] {
+        let (between, to) = (Between::new(demo.socket()), demo.socket().to_owned());
+        let mut fates = std::iter::repeat_n(Fate::Answered(String::new()), closed);
+        between.choose(move |_| fates.next().unwrap_or(Fate::To(to.clone())));
+        assert_eq!(Engine::new(Connector::new(between.endpoint())).nodes().await.is_ok(), is_read);
+    }
+}

@@ -312,11 +312,9 @@ impl Gate {
             let said = format!("can't ask for {path}: {e}");
             EngineError::Refusal { what: what.clone(), status: 0, said }
         })?;
-        self.counters.requests.fetch_add(1, Ordering::Relaxed);
         let begun = Instant::now();
-        let response = match tokio::time::timeout(deadline, self.http.request(request)).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(error)) => return Err(transport_error(&self.connector, &error)),
+        let response = match tokio::time::timeout(deadline, self.exchange(request)).await {
+            Ok(response) => response?,
             Err(_) => {
                 return Err(EngineError::Timeout {
                     endpoint: self.endpoint().to_string(),
@@ -327,6 +325,23 @@ impl Gate {
         };
         tracing::trace!(%what, status = %response.status(), ms = begun.elapsed().as_millis(), "answer");
         Ok((response, what))
+    }
+
+    /// Sends a request. A proxy may close an idle connection just as one goes out on it: a GET is then sent once more,
+    /// a write never.
+    async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
+        let again = (request.method() == Method::GET).then(|| request.clone());
+        let send = |request| async {
+            self.counters.requests.fetch_add(1, Ordering::Relaxed);
+            self.http
+                .request(request)
+                .await
+                .map_err(|error| transport_error(&self.connector, &error))
+        };
+        match (send(request).await, again) {
+            (Err(EngineError::Broken { .. }), Some(again)) => send(again).await,
+            (answer, _) => answer,
+        }
     }
 
     fn answer(&self, response: Response<Incoming>, what: String, limits: Limits) -> Answer {
