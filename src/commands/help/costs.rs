@@ -5,9 +5,9 @@ use super::layout::HelpText;
 /// Measured costs: the comparison, its ratio, and the figures of `tests/bench/table real hour`.
 pub const COSTS: &[[&str; 3]] = &[
     [
-        "load 100,000 tasks: from start until all are counted / `curl` of the same lists (wanted: 1.3)",
-        "1.49",
-        "619 ms / 414 ms, the median of 15 pairs (1.17 to 1.82); the first frame, with all counts, after a third of that",
+        "load 100,000 tasks: from start until all are counted / `curl` of the same lists (wanted: 1.2)",
+        "1.35",
+        "865 ms / 642 ms, the median of 15 pairs (1.01 to 1.60); the first frame, with all counts, after a quarter of that",
     ],
     [
         "the same with a real manager, of which nearly all are pending tasks of one service",
@@ -22,8 +22,8 @@ pub const COSTS: &[[&str; 3]] = &[
     ["jump to their end / a frame", "0.01", "0.2 ms"],
     [
         "the same with 400,000 old tasks beside them: sort; filter; jump / a frame",
-        "0.4; 0.5 to 0.6; 0.06",
-        "13 ms; 16 to 18 ms; 2 ms, on a machine that was busy with other things",
+        "0.5; 0.4 to 1.0; 0.05",
+        "17 ms; 13 ms for the first letter, 32 ms for the slowest; 2 ms",
     ],
     [
         "all rules over 100,000 tasks / 200 ms; after 500 changed ones / 5 ms",
@@ -43,9 +43,14 @@ pub const COSTS: &[[&str; 3]] = &[
         "0.08 %; 61, and up to 198 in the first minutes, while ages go by the second",
     ],
     [
-        "real Swarm of 5 nodes, 21 services of which six fail over and over or wait, nobody at the keys: requests; bytes / the same, in the first minute",
-        "0.57; 0.94",
-        "34 / 60; 361 KB / 382 KB; in each later one at most 29 / 60 and 295 KB",
+        "real Swarm of 5 nodes, 21 services of which six fail over and over or wait, nobody at the keys: requests; bytes / the same, in the worst minute of the first four",
+        "0.6; 0.7 to 0.9",
+        "37 / 60; 280 KB, in Tasks 346 KB / 398 KB",
+    ],
+    [
+        "there, while somebody scales a service once a minute; six times: requests / the same",
+        "1.0; 2.0",
+        "56 and 377 KB; 115 and 725 KB / 58 and 396 to 432 KB",
     ],
     [
         "50 embedded Swarms of 200 nodes and 3,000 tasks in the view of all, nothing happens: CPU / 5 % of a core; bytes to the terminal a second / 1,000",
@@ -108,7 +113,7 @@ pub(super) fn text(text: &mut HelpText) {
          view, has just changed or is not converged comes first; a quiet service costs next to nothing. \
          --budget sets the share of a manager's time that watching may use. While nobody presses a key \
          and nobody changes anything, all of it stays below what 'watch -n2 docker service ls' asks and \
-         gets, whatever fails or waits.",
+         gets, whatever fails or waits; behind a proxy that refuses events it is about as much.",
     );
     text.paragraph(
         "Lists are read as their bytes arrive, away from the screen, long ones by two at once, and a \
