@@ -65,10 +65,19 @@ impl HeldNote {
 
     /// The shell is gone.
     pub fn forget(self) {
-        if let Some((path, _)) = self.file
+        if let Some(path) = self.file.as_ref().map(|(path, _)| path.clone())
             && let Err(error) = DISK.run(move || fs::remove_file(path), drop)
         {
             tracing::error!(%error, "the note of a shell can't be removed");
+        }
+    }
+}
+
+impl Drop for HeldNote {
+    /// Closing is not enough: a child process that is being started has the file open, too.
+    fn drop(&mut self) {
+        if let Some((_, file)) = &self.file {
+            let _ = flock(file, FlockOperation::Unlock);
         }
     }
 }

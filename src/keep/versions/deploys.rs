@@ -70,6 +70,13 @@ impl DeployNote {
     }
 }
 
+impl Drop for DeployNote {
+    /// Closing is not enough: a child process that is being started has the file open, too.
+    fn drop(&mut self) {
+        let _ = flock(&self.file, FlockOperation::Unlock);
+    }
+}
+
 impl Versions {
     /// Notes a deploy of a stack that is about to begin, in place of the one before.
     ///
