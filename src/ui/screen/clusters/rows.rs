@@ -252,7 +252,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
         since: words::since(p, cluster.model.now),
         subject: p.subject.clone(),
     };
-    // Of a Swarm without quorum its own problem tells.
+    // Lost quorum is a problem of its own: the lost link needs no second row.
     let told = cluster.leaderless().is_some() && cluster.loud().any(|p| p.rule == "quorum-lost");
     let lost = match &cluster.link.state {
         LinkState::Lost { why, .. } if !told => Some(ClusterProblem {
