@@ -235,12 +235,13 @@ pub(super) async fn run(
     let ssh = std::env::var("SSH_CONNECTION").ok();
     let means = Means { ssh, low_bandwidth: slow, mouse };
     let app = |now| App::new(opening, open_clusters, now);
-    let ended = ui::run(app, &mut sessions, means, ends).await;
+    let ended = ui::run(app, &mut sessions, means, &mut ends).await;
     let (shells, news) = sessions.end();
     end_shells(shells, news, SWEEPS).await;
     match ended {
         Ok(Ended::Unwritten(why)) => Err(fault(FAILED)(why)),
-        Ok(Ended::Quit | Ended::Signal) => Ok(0),
+        Ok(Ended::Quit) => Ok(0),
+        Ok(Ended::Signal) => Ok(ends.failure().unwrap_or(0)),
         Err(error) => Err(fault(FAILED)(format!("the terminal failed: {error}"))),
     }
 }

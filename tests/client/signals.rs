@@ -26,12 +26,13 @@ fn send(pid: i32, signal: Signal) {
 
 #[test]
 fn whatever_ends_it_gives_the_terminal_back() {
-    for signal in [Signal::TERM, Signal::HUP, Signal::INT, Signal::QUIT, Signal::ABORT] {
+    let asked = [Signal::TERM, Signal::HUP, Signal::INT].map(|signal| (signal, 0));
+    for (signal, code) in asked.into_iter().chain([(Signal::QUIT, 131), (Signal::ABORT, 134)]) {
         let mut tui = Tui::start(100, 30, &["--demo"]);
         tui.shows(SOON, "● live");
         assert!(tui.modes()[0]);
         send(i32::try_from(tui.pid()).unwrap(), signal);
-        tui.ended(SOON);
+        assert_eq!(tui.ended(SOON), code, "{signal:?}");
         assert_eq!(tui.modes(), GIVEN_BACK, "{signal:?}");
     }
 }
@@ -129,7 +130,7 @@ fn a_program_that_aborts() {
         };
         let open = |now| App::new(Opening::default(), vec![OpenCluster::default()], now);
         let mut sessions = Sessions::start(vec![config], Vec::new());
-        run(open, &mut sessions, Means::default(), Ends::new()?).await
+        run(open, &mut sessions, Means::default(), &mut Ends::new()?).await
     });
 }
 
@@ -192,8 +193,9 @@ fn is_the_shells(tui: &Tui) -> bool {
 /// Quits, and the shell has a terminal that works.
 fn the_shell_goes_on(tui: &mut Tui) {
     tui.keys("q");
-    tui.shows(SOON, "shell> ");
-    assert!(is_the_shells(tui));
+    // An earlier prompt may still be on the screen.
+    wait("skep has ended", || child_of(i32::try_from(tui.pid()).unwrap()).is_none());
+    wait("the terminal is the shell's", || is_the_shells(tui));
     tui.keys("echo still-$((40+2))\r");
     tui.shows(SOON, "still-42");
     tui.keys("stty -a\r");
@@ -225,6 +227,30 @@ fn what_stops_it_gives_the_terminal_back_until_it_goes_on() {
         tui.until(SOON, "the help is gone", |s| !s.contains("any other key closes"));
     }
     the_shell_goes_on(&mut tui);
+}
+
+/// After `q` skep waits for its files, here for a pipe that nobody reads.
+#[test]
+fn what_is_typed_while_it_ends_is_left_to_the_shell() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, pipe) = (dir.path().join("log"), dir.path().join("pipe"));
+    let (mut tui, _) = in_a_shell();
+    tui.on_service("edge_proxy");
+    tui.keys("l");
+    tui.shows(LATER, "HTTP/2");
+    tui.keys(&format!(":tee {}\r", file.display()));
+    wait("the file is made", || file.exists());
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    fs::rename(pipe, file).unwrap();
+    let lines = |screen: &str| screen.lines().rfind(|l| l.contains("HTTP/2")).map(str::to_owned);
+    for _ in 0..2 {
+        let before = lines(&tui.screen());
+        tui.until(LATER, "another line", |screen| lines(screen) != before);
+    }
+    tui.keys("\x03");
+    wait("the terminal is the shell's", || is_the_shells(&tui));
+    tui.keys("echo still-$((40+2))\n");
+    tui.shows(SOON, "still-42");
 }
 
 /// SIGSTOP tells nobody. Whatever the terminal is like when skep goes on, it is drawn anew, and is given

@@ -24,7 +24,7 @@ use crate::{
             shell::{hand_over::Handed, terminal_size},
             signals::{Ends, JobControl, JobSignal, can_go_on},
             ssh_backlog::SshBacklog,
-            tty::{RawTerminal, Strays},
+            tty::RawTerminal,
             user_files::UserFiles,
         },
     },
@@ -159,7 +159,7 @@ pub async fn run(
     make: impl FnOnce(Timestamp) -> App,
     sessions: &mut Sessions,
     Means { ssh, low_bandwidth, mouse }: Means,
-    mut ends: Ends,
+    ends: &mut Ends,
 ) -> io::Result<Ended> {
     let clock = Clock::new();
     let mut app = make(clock.now());
@@ -175,7 +175,6 @@ pub async fn run(
     let mut screen = RawTerminal::take(mouse)?;
     let mut keys = Keyboard::new()?;
     let mut files = UserFiles::new();
-    let mut strays = Strays::default();
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let mut frames = Frames::new(low_bandwidth);
@@ -234,7 +233,6 @@ pub async fn run(
                 match key? {
                     // The terminal is gone.
                     None => return Ok(Ended::Signal),
-                    Some(TermEvent::Key(key)) if strays.has(&key) => Vec::new(),
                     Some(TermEvent::Key(key)) if key.kind != KeyEventKind::Release => {
                         if key.code == KeyCode::Char('z') && key.modifiers.contains(KeyModifiers::CONTROL) {
                             suspend(&mut screen, &mut keys, &mut job_control).await?;
@@ -307,6 +305,8 @@ pub async fn run(
             let Some(effect) = outside(effect, &mut app, sessions, &mut files) else { continue };
             match effect {
                 Effect::Quit => {
+                    // What is typed from now on is for the shell.
+                    keys.let_go();
                     drop(screen);
                     return Ok(files
                         .finish()
@@ -324,7 +324,7 @@ pub async fn run(
                     let handed = Handed {
                         screen: &mut screen,
                         keys: &mut keys,
-                        ends: &mut ends,
+                        ends,
                         job_control: &mut job_control,
                     };
                     let Some(told) = handed.over_to(*link, meanwhile).await? else {

@@ -16,6 +16,7 @@ use super::typing::Typing;
 
 const ESC: u8 = 0x1b;
 const CTRL_C: u8 = 0x03;
+const BELL: u8 = 0x07;
 const PASTE: &[u8] = b"\x1b[200~";
 /// No sequence but a paste has more bytes.
 const LONGEST: usize = 64;
@@ -106,14 +107,15 @@ impl KeyDecoder {
     }
 
     fn push(&mut self, byte: u8) {
-        // Escape and Backspace are one key, with Alt; no longer sequence has a control character.
-        let breaks_off = byte == ESC || byte.is_ascii_control() && self.begun != [ESC];
-        if (breaks_off || self.begun.len() == LONGEST) && !self.begun.starts_with(PASTE) {
+        if self.breaks_off(byte) {
             self.give_up();
         }
         self.begun.push(byte);
-        if self.begun == [ESC] {
-            return;
+        // A terminal that was asked for its colours may answer too late: `ESC ] 11;rgb:1e/1e/2e`, then a bell or `ESC \`.
+        match self.begun[..] {
+            [ESC, b']', .., BELL] | [ESC, b'\\'] => return self.begun.clear(),
+            [ESC] | [ESC, b']', ..] => return,
+            _ => {}
         }
         let Some(read) = terminput::Event::parse_from(&self.begun).transpose() else { return };
         // One that is not known goes on to its final letter all the same.
@@ -124,6 +126,20 @@ impl KeyDecoder {
         self.begun.clear();
         self.events
             .extend(read.ok().and_then(|event| terminput_crossterm::to_crossterm(event).ok()));
+    }
+
+    /// Whether what has begun can't go on with this byte.
+    fn breaks_off(&self, byte: u8) -> bool {
+        match self.begun[..] {
+            _ if self.begun.starts_with(PASTE) => false,
+            // With any other, also with Backspace, it is a key with Alt.
+            [ESC] => byte == ESC,
+            [ESC, b']'] => !byte.is_ascii_digit(),
+            [ESC, b']', ..] if byte == BELL => false,
+            // A character of UTF-8.
+            [0x80..=0xff, ..] => !matches!(byte, 0x80..=0xbf),
+            _ => byte.is_ascii_control() || self.begun.len() == LONGEST,
+        }
     }
 
     /// Drops what has begun; an escape by itself is a key.
@@ -176,5 +192,22 @@ mod tests {
         assert_eq!(read(&["\x1b\x1b[A\x1b"], Duration::ZERO), [escape.clone(), up.clone(), escape]);
         let burst = "\x1b[A".repeat(BURST) + "\x1b";
         assert_eq!(read(&[&burst, "[A"], Duration::ZERO), vec![up; BURST + 1]);
+    }
+
+    #[test]
+    fn colours_that_the_terminal_tells_too_late_are_no_keys() {
+        let r = [key(KeyCode::Char('r'))];
+        let answers =
+            ["\x1b]10;rgb:cdcd/", "d6d6/f4f4\x07\x1b]11;rgba:1e/1e/2e/ff\x1b\\\x1b[?62;4cr"];
+        assert_eq!(read(&answers, PAUSE), r);
+        assert_eq!(read(&["\x1b]11;rgb:ff", "r"], PAUSE), r, "after one that was cut");
+        assert_eq!(read(&["\x1b]r"], Duration::ZERO), r, "after Alt-]");
+    }
+
+    #[test]
+    fn a_byte_that_is_no_utf_8_takes_no_key_with_it() {
+        let mut decoder = KeyDecoder::default();
+        decoder.feed(b"\xe4q\xf0\x9f\xc3\xa4", Duration::ZERO);
+        assert_eq!(decoder.events, ['q', 'ä'].map(KeyCode::Char).map(key));
     }
 }

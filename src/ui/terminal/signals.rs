@@ -6,7 +6,14 @@ use rustix::process::{self, Pid};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The signals that end a program, core dumps included.
-pub struct Ends(Vec<(Signal, u8)>);
+pub struct Ends {
+    signals: Vec<(Signal, process::Signal)>,
+    last: Option<process::Signal>,
+}
+
+/// The usual ways to ask a program to end.
+const ORDERLY: [process::Signal; 3] =
+    [process::Signal::TERM, process::Signal::HUP, process::Signal::INT];
 
 impl Ends {
     /// Listens to them from now on: none ends skep by itself any more.
@@ -14,10 +21,7 @@ impl Ends {
     /// # Errors
     /// The system lets no more be listened to.
     pub fn new() -> io::Result<Self> {
-        let signals = [
-            process::Signal::TERM,
-            process::Signal::HUP,
-            process::Signal::INT,
+        let others = [
             process::Signal::QUIT,
             process::Signal::ABORT,
             // Nobody means these for skep, and each would end it with the terminal as it is.
@@ -27,25 +31,33 @@ impl Ends {
             process::Signal::VTALARM,
             process::Signal::XCPU,
         ];
-        let listen = |of: process::Signal| {
-            let number = of.as_raw();
-            // As a shell tells of a program that one has ended.
-            let code = u8::try_from(128 + number).unwrap_or(u8::MAX);
-            Ok((signal(SignalKind::from_raw(number))?, code))
-        };
-        signals.into_iter().map(listen).collect::<io::Result<_>>().map(Self)
+        let listen = |of: process::Signal| Ok((signal(SignalKind::from_raw(of.as_raw()))?, of));
+        let signals = ORDERLY.into_iter().chain(others).map(listen).collect::<io::Result<_>>()?;
+        Ok(Self { signals, last: None })
     }
 
     /// Waits for one of them; the exit code that goes with it.
     pub async fn next(&mut self) -> u8 {
-        let signals = self.0.iter_mut().map(|(signal, code)| {
+        let signals = self.signals.iter_mut().map(|(signal, which)| {
             Box::pin(async move {
                 signal.recv().await;
-                *code
+                *which
             })
         });
-        futures_util::future::select_all(signals).await.0
+        let came = futures_util::future::select_all(signals).await.0;
+        self.last = Some(came);
+        exit_code(came)
     }
+
+    /// The exit code of the last one, unless it was an orderly request to end: a supervisor is to start a wall again.
+    pub fn failure(&self) -> Option<u8> {
+        self.last.filter(|signal| !ORDERLY.contains(signal)).map(exit_code)
+    }
+}
+
+/// As a shell tells of a program that a signal has ended.
+fn exit_code(signal: process::Signal) -> u8 {
+    u8::try_from(128 + signal.as_raw()).unwrap_or(u8::MAX)
 }
 
 /// A shell's job control.

@@ -9,10 +9,7 @@ use std::{
 use crossterm::{
     clipboard::CopyToClipboard,
     cursor::{Hide, Show},
-    event::{
-        DisableBracketedPaste, DisableMouseCapture, EnableBracketedPaste, KeyCode, KeyEvent,
-        KeyModifiers,
-    },
+    event::{DisableBracketedPaste, DisableMouseCapture, EnableBracketedPaste},
     execute, queue,
     terminal::{
         Clear, ClearType, EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode,
@@ -52,44 +49,6 @@ pub fn is_dark() -> Option<bool> {
     let mut options = QueryOptions::default();
     options.timeout = ANSWER;
     Some(theme_mode(options).ok()? == ThemeMode::Dark)
-}
-
-/// Drops what a terminal answered too late, which looks as if it were typed: `Alt-]`, then
-/// `11;rgb:1e1e/1e1e/2e2e`, then `Alt-\` or `Ctrl-g`. What can't be that is left alone.
-#[derive(Debug, Default)]
-pub(in crate::ui) struct Strays {
-    /// Number of characters received; 0 if no answer has begun.
-    come: usize,
-}
-
-const ANSWERS: &str = "]11;rgb:";
-
-impl Strays {
-    /// No answer is longer.
-    const LONGEST: usize = 32;
-
-    /// Whether this key is part of one.
-    pub fn has(&mut self, key: &KeyEvent) -> bool {
-        let alt = key.modifiers.contains(KeyModifiers::ALT);
-        let ctrl = key.modifiers.contains(KeyModifiers::CONTROL);
-        let KeyCode::Char(c) = key.code else {
-            self.come = 0;
-            return false;
-        };
-        if self.come == 0 {
-            self.come = usize::from(alt && c == ']');
-            // By itself it means nothing.
-            return false;
-        }
-        let plain = !alt && !ctrl;
-        let goes_on = match ANSWERS.chars().nth(self.come) {
-            Some(next) => plain && c == next,
-            None => plain && (c.is_ascii_hexdigit() || c == '/') && self.come < Self::LONGEST,
-        };
-        let ends = self.come >= ANSWERS.len() && ((alt && c == '\\') || (ctrl && c == 'g'));
-        self.come = if goes_on { self.come + 1 } else { 0 };
-        goes_on || ends
-    }
 }
 
 /// The terminal while skep has it; gives it back when dropped.
@@ -226,25 +185,4 @@ fn give_back() {
         Show
     );
     let _ = disable_raw_mode();
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_answer_that_came_late_is_not_typed() {
-        let (none, alt) = (KeyModifiers::NONE, KeyModifiers::ALT);
-        let mut strays = Strays::default();
-        let mut typed = |text: &str, modifiers| {
-            let keys = text.chars().map(|c| KeyEvent::new(KeyCode::Char(c), modifiers));
-            keys.filter(|key| !strays.has(key)).count()
-        };
-        assert_eq!(typed("rs", none), 2);
-        let answer = typed("]", alt) + typed("11;rgb:1e1e/1e1e/2e2e", none) + typed("\\", alt);
-        assert_eq!(answer, 1, "Alt-] does nothing");
-        assert_eq!(typed("r", none), 1, "what follows is typed");
-        assert_eq!(typed("]", alt) + typed("jjq", none), 4, "what can't be one is typed");
-        assert_eq!(typed("]", alt) + typed("11;rgb:ff", none) + typed("sr", none), 3);
-    }
 }
