@@ -345,3 +345,25 @@ fn a_service_that_is_scaled_up_from_0_has_the_first_minute_of_a_new_one() {
     assert_eq!(told(8, 2), Severity::Critical, "it was up");
     assert_eq!(told(61, 0), Severity::Critical, "it still does not stay up");
 }
+
+/// Tasks lived for 4 s each when it was updated, and so many of the new spec have failed since.
+fn updated_in_a_loop(failed_since: i64, up: i64) -> Cluster {
+    let mut c = running(3, up);
+    let changed = ago(up + 1 + 9 * failed_since);
+    (c.last().created, c.last().updated) = (Some(ago(3_600)), Some(changed));
+    c.last().previous = Some(r#"{"Name":"api"}"#.into());
+    for task in c.tasks.iter_mut().filter(|task| task.since < Some(changed)) {
+        Arc::make_mut(&mut task.spec).template += 1;
+    }
+    c
+}
+
+#[test]
+fn an_update_has_ended_a_crash_loop_only_when_its_tasks_outlive_the_failed_ones() {
+    for failed_since in [0, 1] {
+        let told = said(&updated_in_a_loop(failed_since, 3));
+        assert!(matches!(told[..], [("crash-loop", Severity::Warning, _)]), "{told:?}");
+        assert!(told[0].2.starts_with("api 3/3 now, too early to tell"), "{told:?}");
+        assert_eq!(said(&updated_in_a_loop(failed_since, 9)), []);
+    }
+}

@@ -11,6 +11,8 @@ use crate::cluster::{BRIEF, Place, Task, TaskState, Timestamp};
 
 /// A task that runs for less has not been seen to run.
 const BLINK: Duration = Duration::from_secs(3);
+/// Within this time after a change its tasks have shown whether they fail like those before.
+const TRIAL: Duration = Duration::from_secs(90);
 
 impl<'a> ServiceContext<'a> {
     /// Failures since it was last changed, if they are many, or many in a short while. A task that
@@ -118,6 +120,40 @@ impl<'a> ServiceContext<'a> {
         if stay < self.missing.desired {
             self.looping = recent;
         }
+    }
+
+    /// The last failures of a fast loop in which the service was changed, until a task in their place has outlived
+    /// them: the change may have mended nothing.
+    pub fn loop_before_change(&self) -> Vec<&'a Task> {
+        let grace = self.cx.thresholds.grace;
+        if self.failures.len() < 2
+            || self.service.mode.is_job()
+            || !self.cx.recent(self.changed, TRIAL)
+        {
+            return Vec::new();
+        }
+        let mut places: HashMap<Place<'_>, Vec<&Task>> = HashMap::new();
+        for task in self
+            .failures
+            .iter()
+            .copied()
+            .filter(|t| t.state == TaskState::Failed && !self.is_over(t))
+        {
+            places.entry(task.place()).or_default().push(task);
+        }
+        let unproven = |task: &&Task| {
+            let &[newest, before, ..] = places.get(&task.place())?.as_slice() else { return None };
+            let life = self.lived(newest).max(self.lived(before));
+            let looped =
+                life < grace && before.since <= self.changed && self.cx.recent(newest.since, TRIAL);
+            let outlives = || {
+                self.cx.store.is_running(task)
+                    && was_seen_to_last(self.cx, task, (life + life / 4).max(BLINK))
+            };
+            (looped && !outlives()).then_some(newest)
+        };
+        let current = self.tasks.iter().filter(|t| t.is_wanted() && !t.state.is_terminal());
+        current.filter_map(unproven).collect()
     }
 
     /// Number of tasks of each place that were stopped before they could fail as those before them.

@@ -45,10 +45,31 @@ fn often(s: &ServiceContext<'_>, n: usize) -> String {
     format!("{n}{}×", if s.history_is_full() { "+" } else { "" })
 }
 
+/// A change is no cure until its tasks stay up.
+fn changed_in_a_loop(s: &ServiceContext<'_>) -> Option<Found> {
+    // Other rules tell of that.
+    if s.fails_now || s.down_since().is_some() {
+        return None;
+    }
+    let failed = s.loop_before_change();
+    let since = failed.iter().filter_map(|task| task.since).min()?;
+    let message = format!(
+        "{} {} now, too early to tell whether its crash loop is over",
+        s.service.name,
+        s.figures()
+    );
+    let found = Found::new(Severity::Warning, message, Began::By(since))
+        .why("it was changed, and its tasks have not yet run for longer than those that failed");
+    Some(found.tasks(s.cx, failed).remedy(Remedy::Tasks, "its tasks"))
+}
+
 /// Tasks that fail again and again, also if one runs each time one looks. Told are the rate, the exit
 /// codes and whether they say the same. A warning: another rule tells that nothing stays up. Advice of work that only
 /// repeats.
 pub fn crash_loop(s: &ServiceContext<'_>) -> Option<Found> {
+    if s.looping.is_empty() {
+        return changed_in_a_loop(s);
+    }
     let recent = &s.loop_kept();
     let (newest, oldest) = (recent.first()?, recent.last()?);
     let since = oldest.since?;
