@@ -509,3 +509,16 @@ fn a_service_that_comes_or_goes_is_told_once_with_or_without_its_event() {
         assert_eq!(store.journal().iter().map(|e| &*e.text).collect::<Vec<_>>(), told);
     }
 }
+
+/// The scheduler says why a moment after a task is pending.
+#[test]
+fn a_reason_that_comes_without_a_new_state_is_journalled_once() {
+    let mut c = cluster().manager("m1").service("web", 1).task(2, TaskState::Pending, "", 1);
+    let mut store = c.store();
+    for nodes in [2, 3] {
+        c.tasks.last_mut().unwrap().err = format!("no suitable node ({nodes} nodes)").into();
+        c.deltas(nodes).into_iter().for_each(|delta| store.apply(delta, NOW));
+    }
+    let told = store.journal().iter().filter(|entry| entry.text.contains("no suitable node"));
+    assert_eq!(told.count(), 1);
+}

@@ -39,6 +39,8 @@ impl Store {
         self.touch(&task);
         if before.state != task.state {
             self.journal_task(Some(&before.state), &task, at);
+        } else if before.err.is_empty() && !task.err.is_empty() && !task.state.is_terminal() {
+            self.journal_task(None, &task, at);
         }
     }
 
