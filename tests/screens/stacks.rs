@@ -603,7 +603,10 @@ fn a_write_of_a_deploy_whose_answer_was_lost_is_settled_once() {
             driver.later(40);
         }
         let results = commands(&driver).filter_map(|command| match command {
-            Command::Learned(learned) => Some(learned.result),
+            Command::Learned(learned) => {
+                assert_eq!(learned.written.is_some(), learned.result == "taken");
+                Some(learned.result)
+            }
             _ => None,
         });
         assert_eq!(results.collect::<Vec<_>>(), learned);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Follow, Phase, difference, holds};
 use crate::{
-    action::plan::{Change, NodeChange, ReadObject, Step, Target},
+    action::plan::{Change, Document, NodeChange, ReadObject, Step, Target},
     cluster::{Role, Store, Timestamp},
 };
 
@@ -25,6 +25,8 @@ pub struct Learned {
     pub result: &'static str,
     /// The reason why the outcome is known now.
     pub detail: String,
+    /// The object as the write left it, if it arrived.
+    pub written: Option<Document>,
 }
 
 impl Follow {
@@ -59,6 +61,7 @@ impl Follow {
         if found.version > self.step.version && holds(before, after, &found.spec) {
             self.sent(found.version);
             self.learn("taken", format!("read back: version {}", found.version));
+            self.learned.iter_mut().for_each(|one| one.written = Some((**found).clone()));
         } else if self.step.is_unchanged_in(found) {
             let unchanged = Some(unchanged.unwrap_or(now));
             self.phase = Phase::Unknown { why: why.clone(), unchanged };
@@ -111,7 +114,7 @@ impl Follow {
     }
 
     fn learn(&mut self, result: &'static str, detail: String) {
-        self.learned = Some(Learned { step: (*self.step).clone(), result, detail });
+        self.learned = Some(Learned { step: (*self.step).clone(), result, detail, written: None });
     }
 
     /// The outcome that was learned since this was asked last, to be recorded.

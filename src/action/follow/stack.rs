@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{Follow, Learned, Phase, doubt::DOUBT, is_intact};
 use crate::{
-    action::plan::{Change, StackObject, Step, Target, WrittenObjects},
+    action::plan::{Change, Document, StackObject, Step, Target, WrittenObjects},
     cluster::{Service, Store, Timestamp},
 };
 
@@ -160,7 +160,11 @@ impl StackFollow {
         if is_written {
             self.await_service(&step, version);
         }
-        Some(Learned { step, result, detail: detail.into() })
+        let written = service.zip(spec()).filter(|_| is_written).map(|(service, spec)| {
+            let (target, name) = (Target::Service(service.id.clone()), step.name.clone());
+            Document { target, name, version, spec, previous: None }
+        });
+        Some(Learned { step, result, detail: detail.into(), written })
     }
 
     /// The next step failed, or was not sent since one before it did.

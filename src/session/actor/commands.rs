@@ -122,14 +122,18 @@ impl Actor {
         self.containers.set(node, &self.nodes, self.config.budget, &self.out);
     }
 
-    /// Adds to the audit file what became of a write.
+    /// Adds to the audit file what became of a write, and keeps its spec with who wrote it.
     fn record(&self, learned: Learned) {
+        let by = (self.config.who.as_str(), learned.step.change.word());
+        if let Some(spec) = learned.written.as_ref().and_then(|now| now.written(by)) {
+            self.keep(Record::Specs(vec![spec]));
+        }
         let audit = Audit::new(self.config.history.audit.clone(), self.config.who.clone());
         let (out, cluster) = (self.out.clone(), self.swarm.clone().unwrap_or_default());
         tokio::spawn(async move {
             let target = learned.step.target.clone();
             let record = move || {
-                let Learned { step, result, detail } = &learned;
+                let Learned { step, result, detail, .. } = &learned;
                 audit.record(&cluster, step, result, detail)
             };
             if let Ok(Err(why)) = tokio::task::spawn_blocking(record).await {
