@@ -101,6 +101,9 @@ fn with_a_swarm(cli: Cli) -> Result<u8, Fault> {
     let code = runtime.block_on(dispatch(cli, file));
     // Streams may be waiting for an engine that says nothing more.
     runtime.shutdown_timeout(Duration::from_millis(200));
+    if keep::DISK.is_behind() {
+        complain(&["the disk of the state directory still does not answer: audit records and notes that wait for it may be lost".into()]);
+    }
     code
 }
 

@@ -41,7 +41,7 @@ impl DiskThread {
     ) -> io::Result<T> {
         let (send, done) = mpsc::channel();
         self.queue(move || drop(send.send(work())));
-        if self.overdue.load(Ordering::SeqCst) == 0
+        if !self.is_behind()
             && let Ok(result) = done.recv_timeout(self.patience)
         {
             return result;
@@ -57,6 +57,11 @@ impl DiskThread {
         let said =
             format!("the disk did not answer for {}; it may follow later", span(self.patience));
         Err(io::Error::new(io::ErrorKind::TimedOut, said))
+    }
+
+    /// Whether work that was given up is still not done.
+    pub fn is_behind(&self) -> bool {
+        self.overdue.load(Ordering::SeqCst) > 0
     }
 
     fn queue(&self, work: impl FnOnce() + Send + 'static) {
