@@ -61,14 +61,23 @@ pub fn fitting(text: &str, max: usize) -> &str {
 
 /// The last `max` columns, beginning with `…` if something was cut.
 pub fn end(text: &str, max: usize) -> Cow<'_, str> {
-    let all = width(text);
-    if all <= max {
-        return Cow::Borrowed(text);
+    let fits = fitting_end(text, max);
+    if fits.len() == text.len() || max == 0 {
+        return Cow::Borrowed(fits);
     }
-    match max {
-        0 => Cow::Borrowed(""),
-        max => Cow::Owned(format!("…{}", skip(text, all + 1 - max))),
+    Cow::Owned(format!("…{}", fitting_end(fits, max - 1)))
+}
+
+/// The longest end of at most `max` columns. Looks at no more of the text.
+fn fitting_end(text: &str, max: usize) -> &str {
+    let mut used = 0;
+    for (at, cluster) in text.grapheme_indices(true).rev() {
+        used += width(cluster);
+        if used > max {
+            return &text[at + cluster.len()..];
+        }
     }
+    text
 }
 
 /// At most `max` columns of a name: of its stack as much as there is room for, then begin and end of the
@@ -105,13 +114,12 @@ pub fn some_words(words: &str, max: usize) -> String {
 
 /// Begin and end of a text, in at most `max` columns.
 fn middle(text: &str, max: usize) -> String {
-    let all = width(text);
-    if all <= max {
+    if width(text) <= max {
         return text.to_owned();
     }
     let front = max.saturating_sub(1) / 3;
     let back = max.saturating_sub(1 + front);
-    format!("{}{}", cut(text, front + 1), skip(text, all.saturating_sub(back)))
+    format!("{}{}", cut(text, front + 1), fitting_end(text, back))
 }
 
 /// Names in at most `max` columns each; those that would look the same, from where they differ on.
