@@ -361,7 +361,7 @@ mod tests {
     #[test]
     fn long_lines_are_bounded_each_and_together() {
         let mut buffer = Buffer::default();
-        let long = format!("begin{}end", "x".repeat(1 << 20));
+        let long = format!("begin{}end", "x".repeat(2 * LINE_BYTES));
         for at in 0..1_000 {
             buffer.extend(&"t", [incoming(at, &long)], |_| true);
         }

@@ -64,6 +64,7 @@ async fn no_command_lets_a_swarm_speak_to_the_terminal() {
                 break;
             }
             assert!(begun.elapsed() < LATER, "nothing is wrong: {text}");
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
     }
 }

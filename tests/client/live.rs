@@ -140,7 +140,7 @@ impl Live {
 
     /// Reads the plan on the screen, and says yes to it.
     pub async fn confirm(&mut self) {
-        self.text();
+        self.app.drawn(self.now());
         self.ahead += 400_000_000;
         self.keys("y").await;
     }
@@ -175,12 +175,18 @@ impl Live {
     }
 
     pub fn text(&mut self) -> String {
-        self.screen.draw(|frame| draw(&self.app, frame)).unwrap();
+        // The frame itself: sending it to a backend takes longer than drawing it.
+        self.screen.current_buffer_mut().reset();
+        draw(&self.app, &mut self.screen.get_frame());
         self.app.drawn(self.now());
-        let buffer = self.screen.backend().buffer();
+        let buffer = self.screen.current_buffer_mut();
         let width = buffer.area.width as usize;
-        let cells: Vec<&str> = buffer.content.iter().map(|c| c.symbol()).collect();
-        cells.chunks(width).map(|l| l.concat() + "\n").collect()
+        let mut text = String::new();
+        for line in buffer.content.chunks(width) {
+            line.iter().for_each(|cell| text.push_str(cell.symbol()));
+            text.push('\n');
+        }
+        text
     }
 
     pub async fn until(&mut self, what: &str) {

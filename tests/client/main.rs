@@ -11,6 +11,7 @@ mod between;
 mod bodies;
 mod budget;
 mod clusters;
+mod cut_links;
 mod docker_cli;
 mod docker_flags;
 mod exchanged;

@@ -211,6 +211,7 @@ async fn read_only_sends_no_write_whatever_is_pressed() {
     let mut pressed = tokio::task::JoinSet::new();
     for place in &PLACES {
         let mut live = Live::start(&demo, true);
+        live.resize(100, 24);
         pressed.spawn(async move {
             live.until("● live").await;
             live.until("shop_api").await;

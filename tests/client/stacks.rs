@@ -315,7 +315,7 @@ async fn a_deploy_that_was_killed_is_told_until_it_is_done_again() {
     let held = hold_second_update(&socket, demo.socket());
     let through = format!("unix://{}", socket.display());
     let deploy = ["deploy", "new", "-c", &*second_file, "--yes"];
-    let mut killed = skep(&through, &deploy).spawn().unwrap();
+    let mut killed = skep(&through, &deploy).stdout(std::process::Stdio::null()).spawn().unwrap();
     held.await.unwrap();
     let drift = told(&["drift", "new"], 2).await;
     assert!(drift.contains("is under way: 2 of 3 writes made"), "{drift}");

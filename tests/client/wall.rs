@@ -1,84 +1,9 @@
-//! The wall as a process on a pseudo-terminal: the manager goes and comes back, the terminal changes,
-//! the locale knows no UTF-8, and a command is run when it matters.
-
-use std::time::{Duration, Instant};
+//! The wall as a process on a pseudo-terminal: the locale knows no UTF-8, and a command is run when it matters.
 
 use crate::{
     serve,
-    tui::{LATER, SOON, Tui},
+    tui::{SOON, Tui},
 };
-
-fn restart(dir: &tempfile::TempDir) -> skep::demo::Demo {
-    let options = skep::demo::Options {
-        scenario: "calm".into(),
-        size: None,
-        seed: 7,
-        faults: skep::demo::Faults::default(),
-    };
-    skep::demo::Demo::start(&dir.path().join("docker.sock"), options).unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn it_survives_what_a_wall_sees() {
-    let (demo, dir) = serve("calm", &[]);
-    let config = dir.path().join("config.toml");
-    std::fs::write(&config, "[wall]\nturn = \"2s\"\n").unwrap();
-    let host = crate::host(&demo);
-    let args = ["--wall", "-H", &host, "--config", config.to_str().unwrap()];
-    let mut tui = tokio::task::block_in_place(|| {
-        let tui = Tui::start(100, 30, &args);
-        tui.shows(SOON, "tasks running");
-        tui
-    });
-    let mut demo = Some(demo);
-    for (cols, rows) in [(80, 24), (160, 50), (40, 12)] {
-        drop(demo.take());
-        tokio::task::block_in_place(|| {
-            tui.shows(SOON, "next try");
-            tui.resize(cols, rows);
-        });
-        demo = Some(restart(&dir));
-        tokio::task::block_in_place(|| {
-            tui.until(Duration::from_secs(20), "it lives again", |s| s.contains("live"));
-        });
-    }
-    tokio::task::block_in_place(|| {
-        // Keys change nothing, and q ends it.
-        tui.keys("srufDy\r");
-        tui.keys("q");
-        assert_eq!(tui.ended(SOON), 0);
-        assert!(!tui.in_alternate_screen());
-    });
-    let posts = demo.unwrap().requests().into_iter().filter(|r| !r.starts_with("GET")).count();
-    assert_eq!(posts, 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lost_link_runs_on_critical_once() {
-    let (demo, dir) = serve("calm", &[]);
-    let called = dir.path().join("called");
-    let config = dir.path().join("config.toml");
-    std::fs::write(&config, format!("[wall]\non_critical = [\"touch\", {called:?}]\n")).unwrap();
-    let host = crate::host(&demo);
-    tokio::task::block_in_place(|| {
-        let args = ["--wall", "-H", &host, "--config", config.to_str().unwrap()];
-        let tui = Tui::start(100, 30, &args);
-        tui.shows(SOON, "tasks running");
-        drop(demo);
-        let begun = Instant::now();
-        while !called.exists() {
-            assert!(begun.elapsed() < LATER, "on_critical was not run");
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        std::fs::remove_file(&called).unwrap();
-        // It is told of the loss by now, and of each further try to connect.
-        tui.shows(SOON, "next try");
-        tui.resize(80, 24);
-        tui.shows(SOON, "next try");
-        assert!(!called.exists(), "run again at once");
-        tui.quit();
-    });
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_locale_without_utf8_gets_ascii() {

@@ -43,8 +43,16 @@ fn node() -> Value {
         "Spec": { "Role": "worker", "Availability": "active", "Labels": { "a": "1" } } })
 }
 
+fn scalars() -> [Value; 3] {
+    [json!("x"), json!(7), Value::Null]
+}
+
+fn collections() -> [Value; 3] {
+    [json!([]), json!(["x"]), json!({})]
+}
+
 /// The document with each of its fields, at every depth, as each of these.
-fn odd(document: &Value) -> Vec<(String, Value)> {
+fn odd(document: &Value, wrong: &[Value]) -> Vec<(String, Value)> {
     fn places(value: &Value, at: &str, all: &mut Vec<String>) {
         all.push(at.to_owned());
         match value {
@@ -62,7 +70,6 @@ fn odd(document: &Value) -> Vec<(String, Value)> {
     }
     let mut all = Vec::new();
     places(document, "", &mut all);
-    let wrong = [json!("x"), json!([]), json!(["x"]), json!(7), json!({}), Value::Null];
     let with = |place: &String, wrong: &Value| {
         let mut odd = document.clone();
         *odd.pointer_mut(place).unwrap() = wrong.clone();
@@ -94,7 +101,16 @@ fn is_plain(plan: impl FnOnce() -> usize) -> bool {
 }
 
 #[test]
-fn a_service_is_planned_or_refused() {
+fn a_service_with_scalars_in_wrong_places_is_planned_or_refused() {
+    plan_service_with(&scalars());
+}
+
+#[test]
+fn a_service_with_collections_in_wrong_places_is_planned_or_refused() {
+    plan_service_with(&collections());
+}
+
+fn plan_service_with(wrong: &[Value]) {
     let sound = Document::read(&service()).unwrap();
     let edited = |spec: &Value| {
         let mut spec = spec.clone();
@@ -122,7 +138,7 @@ fn a_service_is_planned_or_refused() {
             "{change:?}"
         );
     }
-    for (place, odd) in odd(&service()) {
+    for (place, odd) in odd(&service(), wrong) {
         // The spec before this one is for going back, and for telling that one can.
         let is_before = place.starts_with("/PreviousSpec");
         let changes = if is_before { &all[2..4] } else { &all[..] };
@@ -148,7 +164,7 @@ fn a_node_is_planned_or_refused() {
     ];
     let store = store();
     assert_eq!(planned(Document::read_node(&node()), &all, &store), all.len());
-    for (place, odd) in odd(&node()) {
+    for (place, odd) in odd(&node(), &[scalars(), collections()].concat()) {
         let done = is_plain(|| planned(Document::read_node(&odd), &all, &store));
         assert!(done, "{place}");
     }

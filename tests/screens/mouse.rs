@@ -9,7 +9,7 @@ use crate::{cluster_fixture::shop, driver::Driver};
 impl Driver {
     fn mouse(&mut self, kind: MouseEventKind, (column, row): (u16, u16), size: (u16, u16)) {
         // As a person has it: drawn before, and drawn after.
-        self.screen(size.0, size.1);
+        self.buffer(size.0, size.1);
         let event = MouseEvent { kind, column, row, modifiers: KeyModifiers::NONE };
         let screen = Rect::new(0, 0, size.0, size.1);
         let effects = self.app.update(Msg::Mouse(event, screen), self.now);

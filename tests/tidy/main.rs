@@ -63,7 +63,11 @@ static SOURCES: LazyLock<BTreeMap<PathBuf, Source>> = LazyLock::new(|| {
         let (types, undocumented) = (types.0, undocumented.0);
         (file, Source { paths, types, undocumented, keyed_writes: keyed.0 })
     };
-    sources(&root().join("src")).into_iter().map(read).collect()
+    let read_all = move |files: Vec<PathBuf>| files.into_iter().map(read).collect::<Vec<_>>();
+    let mut first = sources(&root().join("src"));
+    let second = first.split_off(first.len() / 2);
+    let second = std::thread::spawn(move || read_all(second));
+    read_all(first).into_iter().chain(second.join().unwrap()).collect()
 });
 
 fn root() -> PathBuf {
