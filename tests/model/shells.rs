@@ -7,8 +7,10 @@ use skep::{
     },
     cluster::{Store, TaskState, Timestamp},
     commands::{find_task, permit_shell},
+    connect::{NodeSettings, SshPrompts},
     grant::{ClusterNo, ShellGrant},
-    keep::{History, Versions},
+    keep::{History, Shells, Versions},
+    session::{NodeEngines, OpenShells, ShellFault, ShellMeans, ShellStarter},
 };
 
 use crate::cluster_fixture::cluster;
@@ -128,4 +130,22 @@ fn the_audit_file_and_the_next_skep_tell_of_it() {
     let host = &shell.host;
     let text = format!("shell on {host} (exit 7): bash, else sh");
     assert_eq!(told, [("web.2", &*text, Some("ann"))]);
+}
+
+#[tokio::test]
+async fn a_shell_approved_for_one_cluster_is_not_started_in_another() {
+    let approved = plan(&grant(false)).approve(&grant(false), &Confirmation::Yes).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let starter = ShellStarter {
+        grant: permit_shell(ClusterNo(1), false, false).unwrap(),
+        audit: Audit::new(dir.path().join("audit.jsonl"), "ann".into()),
+        shells: Shells::new(None),
+        open: OpenShells::new().0,
+        swarm: "other".into(),
+        nodes: NodeEngines::start(NodeSettings::default()).0,
+        debug_image: None,
+        ask: SshPrompts::Never,
+    };
+    let refused = starter.start(&approved, ShellMeans { size: None, stdin: false }).await.err();
+    assert_eq!(refused, Some(ShellFault::NotStarted(NotApproved::OtherCluster.to_string())));
 }
