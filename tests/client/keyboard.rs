@@ -30,6 +30,7 @@ fn every_key_after_a_burst_acts_at_once() {
         .collect();
     burst(&mut tui, &storm);
     burst(&mut tui, &storm[1..storm.len()]);
+    burst(&mut tui, "\x1b[<0;0;0M\x1b[<32;0;0M\x1b[<64;0;0M\x1b[<0;0;0m");
     tui.keys("q");
     assert_eq!(tui.ended(Duration::from_secs(20)), 0);
 }

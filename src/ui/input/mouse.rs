@@ -53,7 +53,8 @@ impl Mouse {
             }
             return;
         }
-        let (x, y) = (event.column, event.row);
+        // A terminal may report any place.
+        let (x, y) = (event.column.min(area.right()), event.row.min(area.bottom()));
         if wheel != 0 {
             if workspace.point(area, x, y) {
                 workspace.act_times(wheel);

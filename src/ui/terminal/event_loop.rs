@@ -305,7 +305,7 @@ pub async fn run(
             let Some(effect) = outside(effect, &mut app, sessions, &mut files) else { continue };
             match effect {
                 Effect::Quit => {
-                    // What is typed from now on is for the shell.
+                    // The next keys are for the shell.
                     keys.let_go();
                     drop(screen);
                     return Ok(files

@@ -210,4 +210,26 @@ mod tests {
         decoder.feed(b"\xe4q\xf0\x9f\xc3\xa4", Duration::ZERO);
         assert_eq!(decoder.events, ['q', 'ä'].map(KeyCode::Char).map(key));
     }
+
+    #[test]
+    fn after_any_bytes_the_next_key_acts() {
+        let words =
+            "\x1b \x1b[ \x1b[< \x1b[M \x1bO \x1b] [ ; : ? 0 1 32 99999 ~ u M m R A ä \x07 \0";
+        let words: Vec<&str> = words.split(' ').collect();
+        let mut rng = fastrand::Rng::with_seed(7);
+        for _ in 0..20_000 {
+            let mut bytes = (0..rng.u8(1..12))
+                .map(|_| words[rng.usize(..words.len())])
+                .collect::<String>()
+                .into_bytes();
+            bytes.insert(rng.usize(..=bytes.len()), rng.u8(..));
+            let mut decoder = KeyDecoder::default();
+            decoder.feed(&bytes, Duration::ZERO);
+            decoder.feed(b"q", PAUSE);
+            assert_eq!(decoder.events.back(), Some(&key(KeyCode::Char('q'))), "{bytes:?}");
+        }
+        for corner in ["\x1b[<0;0;0M", "\x1b[32;0;0M", "\x1b[M   ", "\x1b[0;0R"] {
+            read(&[corner], Duration::ZERO);
+        }
+    }
 }
