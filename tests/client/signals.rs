@@ -229,6 +229,24 @@ fn what_stops_it_gives_the_terminal_back_until_it_goes_on() {
     the_shell_goes_on(&mut tui);
 }
 
+#[test]
+fn in_the_background_it_waits_for_the_terminal_and_can_be_ended() {
+    let (mut tui, skep) = in_a_shell();
+    let is_stopped = || stat(skep).is_some_and(|(state, _)| state == 'T');
+    tui.keys("\x1a");
+    tui.shows(SOON, "Stopped");
+    tui.keys("clear; bg; echo behind-$((40+2))\r");
+    tui.shows(SOON, "behind-42");
+    tui.keys("fg\r");
+    tui.shows(SOON, "● live");
+    tui.keys("\x1a");
+    tui.shows(SOON, "Stopped");
+    wait("it is stopped", is_stopped);
+    tui.keys("kill %1\r");
+    tui.until(SOON, "it has ended", |_| stat(skep).is_none_or(|(state, _)| state == 'Z'));
+    assert!(is_the_shells(&tui));
+}
+
 /// After `q` skep waits for its files, here for a pipe that nobody reads.
 #[test]
 fn what_is_typed_while_it_ends_is_left_to_the_shell() {

@@ -215,13 +215,14 @@ pub async fn run(
         if turn.elapsed() > SLOW {
             tracing::warn!(ms = turn.elapsed().as_millis(), "a slow turn of the loop");
         }
+        let mut suspends = false;
         let effects = tokio::select! {
             biased;
             _ = ends.next() => return Ok(Ended::Signal),
             job = job_control.next() => {
                 turn = Instant::now();
                 match job {
-                    JobSignal::Stop => suspend(&mut screen, &mut keys, &mut job_control).await?,
+                    JobSignal::Stop => suspends = true,
                     JobSignal::GoOn => screen.take_again()?,
                 }
                 (dirty, urgent) = (true, true);
@@ -235,8 +236,7 @@ pub async fn run(
                     None => return Ok(Ended::Signal),
                     Some(TermEvent::Key(key)) if key.kind != KeyEventKind::Release => {
                         if key.code == KeyCode::Char('z') && key.modifiers.contains(KeyModifiers::CONTROL) {
-                            suspend(&mut screen, &mut keys, &mut job_control).await?;
-                            dirty = true;
+                            (suspends, dirty) = (true, true);
                             Vec::new()
                         } else {
                             app.update(Msg::Key(key), clock.now())
@@ -299,6 +299,13 @@ pub async fn run(
                 app.update(Msg::Tick, clock.now())
             }
         };
+        if suspends {
+            tokio::select! {
+                _ = ends.next() => return Ok(Ended::Signal),
+                back = suspend(&mut screen, &mut keys, &mut job_control) => back?,
+            }
+            turn = Instant::now();
+        }
         dirty |= app.take_dirty();
         let mut effects = VecDeque::from(effects);
         while let Some(effect) = effects.pop_front() {

@@ -20,7 +20,7 @@ const BELL: u8 = 0x07;
 const PASTE: &[u8] = b"\x1b[200~";
 /// No sequence but a paste has more bytes.
 const LONGEST: usize = 64;
-/// A byte that comes alone after such a pause was typed.
+/// A byte that comes alone so long after a sequence began was typed.
 const PAUSE: Duration = Duration::from_millis(500);
 /// A piece of this size may have been cut anywhere: an escape at its end is a key only if a pause follows.
 const BURST: usize = 256;
@@ -88,13 +88,16 @@ impl Keyboard {
 struct KeyDecoder {
     /// Bytes of an event that is not complete.
     begun: Vec<u8>,
+    /// Time that the rest of it was waited for.
+    waited: Duration,
     events: VecDeque<Event>,
 }
 
 impl KeyDecoder {
     /// Takes in bytes that came together, after so long a silence.
     fn feed(&mut self, piece: &[u8], silence: Duration) {
-        let is_typed = piece.len() == 1 && silence >= PAUSE;
+        self.waited += silence;
+        let is_typed = piece.len() == 1 && self.waited >= PAUSE;
         // A slow link may hold up any letter of a paste, and none of them may become a key.
         let may_be_pasted = self.begun.starts_with(PASTE) && piece != [ESC];
         if is_typed && !may_be_pasted || piece == [CTRL_C] {
@@ -109,6 +112,10 @@ impl KeyDecoder {
     fn push(&mut self, byte: u8) {
         if self.breaks_off(byte) {
             self.give_up();
+        }
+        // A paste may take any time: only a silence in it counts.
+        if self.begun.is_empty() || self.begun.starts_with(PASTE) {
+            self.waited = Duration::ZERO;
         }
         self.begun.push(byte);
         // A terminal that was asked for its colours may answer too late: `ESC ] 11;rgb:1e/1e/2e`, then a bell or `ESC \`.
@@ -171,6 +178,7 @@ mod tests {
         for begun in ["\x1b[", "\x1bO", "\x1b[<35;1", "\x1b[?1"] {
             assert_eq!(read(&[begun, "q"], PAUSE), [key(KeyCode::Char('q'))], "{begun:?}");
         }
+        assert_eq!(read(&["\x1b]", "3", "q"], PAUSE / 2), [key(KeyCode::Char('q'))]);
         let interrupt = Event::Key(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL));
         assert_eq!(read(&["\x1b[<35;1\x03"], Duration::ZERO), std::slice::from_ref(&interrupt));
         assert_eq!(read(&["\x1b[200~abc", "\x03"], Duration::ZERO), [interrupt]);

@@ -1,6 +1,6 @@
 //! Signals: those that end skep, and those by which a shell stops it and lets it go on.
 
-use std::io;
+use std::{io, time::Duration};
 
 use rustix::process::{self, Pid};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -97,8 +97,18 @@ impl JobControl {
         // Its own default is gone since it is listened to.
         process::kill_current_process_group(process::Signal::STOP)?;
         self.go_on.recv().await;
+        // After `bg` or `kill %1`, taking the terminal would stop skep again. No signal tells of a later `fg`.
+        while is_in_background() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
         Ok(())
     }
+}
+
+/// Whether another process group has the terminal.
+pub(super) fn is_in_background() -> bool {
+    ProcessIds::of(process::getpid())
+        .is_some_and(|own| own.foreground > 0 && own.foreground != own.group)
 }
 
 /// Whether anybody is there to let skep go on once it is stopped: a shell with job control, which is
@@ -127,6 +137,8 @@ struct ProcessIds {
     parent: Option<Pid>,
     group: i32,
     session: i32,
+    /// The process group that has its terminal; 0 or less if that is not known.
+    foreground: i32,
 }
 
 impl ProcessIds {
@@ -142,17 +154,23 @@ impl ProcessIds {
         let parent = if pid == process::getpid() { process::getppid() } else { None };
         let number = |of: Pid| of.as_raw_nonzero().get();
         let group = number(process::getpgid(Some(pid)).ok()?);
-        Some(Self { parent, group, session: number(process::getsid(Some(pid)).ok()?) })
+        let foreground = rustix::termios::tcgetpgrp(io::stdin()).map_or(0, number);
+        Some(Self { parent, group, session: number(process::getsid(Some(pid)).ok()?), foreground })
     }
 
-    /// From a line of `/proc/PID/stat`: ID, name in brackets, state, parent, group, session, more.
+    /// From a line of `/proc/PID/stat`: ID, name in brackets, state, parent, group, session, terminal, its group, more.
     #[cfg(any(target_os = "linux", test))]
     fn parse(stat: &str) -> Option<Self> {
         // The name may hold anything.
         let (_, fields) = stat.rsplit_once(')')?;
         let mut numbers = fields.split_whitespace().skip(1).map_while(|field| field.parse().ok());
         let parent = Pid::from_raw(numbers.next()?);
-        Some(Self { parent, group: numbers.next()?, session: numbers.next()? })
+        Some(Self {
+            parent,
+            group: numbers.next()?,
+            session: numbers.next()?,
+            foreground: numbers.nth(1).unwrap_or(0),
+        })
     }
 }
 
@@ -163,7 +181,10 @@ mod tests {
     #[test]
     fn a_family_is_read_whatever_the_name_and_wherever_its_leaders_are() {
         let read = ProcessIds::parse("73 (a) S 9 (b) S 12 0 0 34817 74 1077960704");
-        assert_eq!(read, Some(ProcessIds { parent: Pid::from_raw(12), group: 0, session: 0 }));
+        assert_eq!(
+            read,
+            Some(ProcessIds { parent: Pid::from_raw(12), group: 0, session: 0, foreground: 74 })
+        );
         assert_eq!(
             ProcessIds::parse("1 (init) S 0 1 1").unwrap().parent,
             None,

@@ -22,6 +22,7 @@ use ratatui::{
 
 use crate::ui::terminal::{
     abort::before_abort,
+    signals::is_in_background,
     writer::{Gauge, Writer, close},
 };
 
@@ -142,6 +143,9 @@ impl RawTerminal {
 
 impl Drop for RawTerminal {
     fn drop(&mut self) {
+        if is_in_background() {
+            return close(true);
+        }
         let _ = Write::flush(self.tty.backend_mut());
         self.gauge.wait(PATIENCE);
         // A terminal that takes nothing any more must not keep the process.
