@@ -406,3 +406,54 @@ fn what_is_done_does_not_look_down() {
     insta::assert_snapshot!("wall_done_120x14", screen);
     assert_eq!(screen.matches("0/1").count(), 1, "{screen}");
 }
+
+/// Thirty clusters: `c27` has two services down, `c29` never answered, the others are well.
+fn thirty(is_wall: bool) -> Driver {
+    let open = |no| OpenCluster { name: Some(format!("c{no}")), ..OpenCluster::default() };
+    let wall = WallSettings { open: is_wall, ..WallSettings::default() };
+    let mut driver =
+        Driver::opened(Opening { wall, ..Opening::default() }, (0..30).map(open).collect());
+    let (endpoint, wait) = ("unix:///test.sock".to_owned(), Duration::from_secs(1));
+    for no in 0..29 {
+        let mut c = cluster().manager("m1").service("web", 1).service("db", 1);
+        c.tasks.retain(|_| no != 27);
+        let link = Link::Live { endpoint: endpoint.clone(), skew: 0, round_trip: wait };
+        driver.send_to(no, Event::Link(Generation(1), link));
+        let deltas = [Delta::Cluster(c.info())].into_iter().chain(c.deltas(1)).collect();
+        driver.send_to(no, Event::Heard(Generation(1), deltas, driver.now));
+    }
+    let lost = Link::Lost { endpoint, why: "no route".into(), wait, leaderless: None };
+    driver.send_to(29, Event::Link(Generation(1), lost));
+    driver.later(1);
+    driver
+}
+
+#[test]
+fn a_lost_cluster_among_many_is_on_every_page() {
+    let mut driver = thirty(true);
+    while !driver.screen(80, 24).contains("all clusters") {
+        driver.keys("j");
+    }
+    let all = driver.screen(80, 24);
+    let first = all.lines().find(|line| line.contains('✗')).unwrap_or_default();
+    assert!(first.contains("c29") && first.contains("lost: no route"), "{all}");
+    assert!(all.contains(" more") && !all.contains("0/0"), "{all}");
+    for _ in 0..5 {
+        driver.keys("j");
+        let page = driver.screen(80, 24);
+        assert!(page.contains("✗ c29 is lost: no route"), "{page}");
+    }
+}
+
+#[test]
+fn of_many_clusters_the_lost_one_comes_first() {
+    let mut driver = thirty(false);
+    driver.keys("8");
+    let screen = driver.screen(80, 24);
+    assert!(screen.lines().next().unwrap().contains("✗ c29 +1"), "{screen}");
+    let mut rows = screen.lines().skip_while(|line| !line.contains("HEALTH")).skip(1);
+    assert!(
+        ["c29", "c27", "c0"].iter().all(|name| rows.next().unwrap().contains(name)),
+        "{screen}"
+    );
+}

@@ -24,7 +24,11 @@ const SECTIONS: &[Section] = &[
         context: KeyContext::Table,
         has: |a| in_all(a, ROWS) && !a.contexts.contains(&KeyContext::Log),
     },
-    Section { title: "Everywhere", context: KeyContext::Table, has: |a| in_all(a, VIEWS) },
+    Section {
+        title: "In the views of a cluster",
+        context: KeyContext::Table,
+        has: |a| in_all(a, VIEWS),
+    },
     Section { title: "In tables", context: KeyContext::Table, has: |_| true },
     Section { title: "In a log", context: KeyContext::Log, has: |_| true },
     Section { title: "In the events", context: KeyContext::Events, has: |_| true },

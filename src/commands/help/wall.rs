@@ -12,7 +12,8 @@ pub(super) fn text(text: &mut HelpText) {
         "skep --wall, or w: a screen that runs for months and that nobody sits at. Pages turn by \
          themselves: all clusters, figures that are read from four metres, problems, services, nodes, \
          what failed in the last hour. A new critical finding comes to the front, and a Swarm that is \
-         lost fills the screen in red, with why.",
+         lost fills the screen in red, with why. The last line of every page names the Swarms that are \
+         lost, or else the worst problem of all.",
     );
     text.paragraph(
         "It never lies about being live: the heartbeat beside \"live\" goes with the data and stops \

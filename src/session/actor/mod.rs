@@ -207,8 +207,11 @@ impl Actor {
                     }
                 },
             };
+            let is_first = backoff.is_fresh();
             let wait = if electing { backoff.wait().min(ELECTION) } else { backoff.wait() };
-            tracing::warn!(error, ?wait, "link lost");
+            if is_first || error != why {
+                tracing::warn!(error, ?wait, "link lost");
+            }
             self.lost(error.clone(), wait, told).await;
             why = error;
             let Ok(()) = self.meanwhile(tokio::time::sleep(wait), &why).await else { return };

@@ -5,6 +5,7 @@ use std::{borrow::Cow, time::Duration};
 use crate::{
     cluster::{ELECTION, Gravity, Leaderless, Timestamp},
     text::exact,
+    triage::Severity,
     ui::app::cluster::Cluster,
 };
 
@@ -76,7 +77,34 @@ impl LinkNews {
 /// Seconds after which data that does not come is called silent: nodes are asked every three.
 const SILENCE: u64 = 6;
 
+/// Health of a cluster, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ClusterHealth {
+    Lost,
+    Critical,
+    Silent,
+    /// Nodes, services or tasks can't be read.
+    Unknown,
+    Connecting,
+    Warning,
+    Ok,
+}
+
 impl Cluster {
+    /// Its link and its problems in one word.
+    pub(in crate::ui) fn health(&self) -> ClusterHealth {
+        match (&self.link.state, self.loud().map(|p| p.severity).max()) {
+            (LinkState::Lost { .. }, _) => ClusterHealth::Lost,
+            (LinkState::Connecting { .. }, _) => ClusterHealth::Connecting,
+            _ if !self.is_live() => ClusterHealth::Silent,
+            (_, Some(Severity::Critical)) => ClusterHealth::Critical,
+            (_, Some(_)) => ClusterHealth::Warning,
+            _ if self.silent_list().is_some() => ClusterHealth::Silent,
+            _ if self.model.store.unread().unjudged().is_some() => ClusterHealth::Unknown,
+            _ => ClusterHealth::Ok,
+        }
+    }
+
     /// State of the managers while the Swarm has no leader.
     pub(in crate::ui) fn leaderless(&self) -> Option<&Leaderless> {
         self.model.live().leaderless().filter(|_| matches!(self.link.state, LinkState::Lost { .. }))

@@ -6,7 +6,7 @@ use crate::{
     ui::app::{
         App, Effect, Openable,
         cluster::Cluster,
-        link::LinkState,
+        link::ClusterHealth,
         settings::{Elsewhere, Request},
     },
 };
@@ -137,25 +137,21 @@ impl App {
 
     /// Keeps the header's word on the other clusters true.
     pub(in crate::ui) fn look_elsewhere(&mut self) {
-        let rank = |b: &Cluster| {
-            let lost = usize::from(matches!(b.link.state, LinkState::Lost { .. }));
-            let has_gaps = usize::from(b.model.live().unread().has_gaps());
-            b.loud().fold((lost, has_gaps), |(critical, warnings), problem| {
-                match problem.severity {
-                    Severity::Critical => (critical + 1, warnings),
-                    Severity::Warning => (critical, warnings + 1),
-                    _ => (critical, warnings),
-                }
-            })
+        let is_in_trouble = |b: &&Cluster| {
+            b.health() == ClusterHealth::Lost
+                || b.loud().next().is_some()
+                || b.model.live().unread().has_gaps()
         };
-        let others = self.open().filter(|b| b.no.0 != self.current);
-        let mut others: Vec<_> =
-            others.map(|b| (rank(b), b)).filter(|(rank, _)| *rank > (0, 0)).collect();
-        // Of equal ones the first.
-        others.reverse();
-        let others = others.iter().max_by_key(|(rank, _)| *rank).map(|(rank, b)| Elsewhere {
+        let others: Vec<_> =
+            self.open().filter(|b| b.no.0 != self.current).filter(is_in_trouble).collect();
+        let rank = |b: &Cluster| {
+            let urgency = b.loud().map(|p| p.urgency().0).min();
+            (b.health() != ClusterHealth::Lost, urgency.is_none(), urgency)
+        };
+        let others = others.iter().min_by_key(|b| rank(b)).map(|b| Elsewhere {
             name: b.settings.name.clone(),
-            critical: rank.0 > 0,
+            critical: b.health() == ClusterHealth::Lost
+                || b.loud().any(|p| p.severity == Severity::Critical),
             more: others.len() - 1,
         });
         let cluster = &mut self.clusters[self.current];

@@ -11,12 +11,12 @@ use crate::{
     config::Slot,
     session::Way,
     ui::{
-        app::cluster::Cluster,
+        app::{cluster::Cluster, link::ClusterHealth},
         chrome::{frame_of, missed},
         screen::{
             clusters::{
                 Clusters, ClustersPane,
-                rows::{ClusterEvent, ClusterHealth, ClusterProblem, ClusterRow, ManagerRow, age},
+                rows::{ClusterEvent, ClusterProblem, ClusterRow, ManagerRow, age},
             },
             problems::words,
         },
@@ -137,7 +137,7 @@ pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'
     let clusters = all.clusters.rows().len() as u16 + 3;
     let managers = all.managers.rows().len() as u16 + 3;
     let [top, middle, bottom] = Layout::vertical([
-        Constraint::Length(clusters.min(area.height / 3).max(4)),
+        Constraint::Length(clusters.min(area.height / 2).max(4)),
         Constraint::Length(managers.min(area.height / 3).max(4)),
         Constraint::Min(5),
     ])

@@ -15,7 +15,7 @@ use crate::{
     grant::ClusterNo,
     triage::Severity,
     ui::{
-        app::{Effect, cluster::Cluster},
+        app::{Effect, cluster::Cluster, link::ClusterHealth},
         input::actions::{Act, KeyContext},
         screen::{Cx, Handled, Screen, Then},
         table::{Row, Table, rows::Rows},
@@ -29,6 +29,9 @@ const REFRESH: std::time::Duration = std::time::Duration::from_secs(1);
 const MANY: usize = 20;
 /// Time for which such a list stands still, unless something critical comes or goes.
 const STILL: std::time::Duration = std::time::Duration::from_secs(3);
+
+/// Number of clusters that fit a small screen and keep their order. With more, the worst come first.
+const FEW: usize = 6;
 
 /// Its panes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -137,8 +140,12 @@ impl Screen for Clusters {
         }
         self.refreshed = Some(now);
         let shown = cx.cluster.no;
-        let rows: Vec<_> = clusters.clone().map(|b| cluster_row(b, b.no == shown)).collect();
+        let mut rows: Vec<_> = clusters.clone().map(|b| cluster_row(b, b.no == shown)).collect();
         let count = rows.len();
+        if count > FEW {
+            // Warnings come and go: they move no row.
+            rows.sort_by_key(|row| row.health.min(ClusterHealth::Connecting));
+        }
         self.clusters.set(rows, count, 0, now);
         let chosen = self.clusters.current().map(|row| row.no);
         let managers: Vec<_> =

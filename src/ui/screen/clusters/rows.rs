@@ -10,7 +10,10 @@ use crate::{
     text::took,
     triage::{Severity, Urgency},
     ui::{
-        app::{cluster::Cluster, link::LinkState},
+        app::{
+            cluster::Cluster,
+            link::{ClusterHealth, LinkState},
+        },
         screen::problems::words,
         table::Row,
         widget::text,
@@ -19,19 +22,6 @@ use crate::{
 
 /// Events of all clusters that are kept in sight.
 const EVENTS: usize = 500;
-
-/// Health of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ClusterHealth {
-    Lost,
-    Critical,
-    Silent,
-    /// Nodes, services or tasks can't be read.
-    Unknown,
-    Connecting,
-    Warning,
-    Ok,
-}
 
 /// A cluster's line.
 #[derive(Clone, Debug)]
@@ -135,21 +125,13 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
     let store = &cluster.model.store;
     let count = |severity| cluster.loud().filter(|p| p.severity == severity).count();
     let (critical, warnings) = (count(Severity::Critical), count(Severity::Warning));
-    let (health, lost) = match &cluster.link.state {
-        LinkState::Lost { .. } => (ClusterHealth::Lost, cluster.why_lost().map(Cow::into_owned)),
-        LinkState::Connecting { endpoint } => {
-            (ClusterHealth::Connecting, Some(format!("connecting to {endpoint} …")))
+    let health = cluster.health();
+    let lost = match (&cluster.link.state, health) {
+        (LinkState::Connecting { endpoint }, _) => Some(format!("connecting to {endpoint} …")),
+        (_, ClusterHealth::Silent | ClusterHealth::Unknown) if cluster.is_live() => {
+            cluster.model.live().unread().sentence()
         }
-        LinkState::Live { .. } if !cluster.is_live() => (ClusterHealth::Silent, None),
-        LinkState::Live { .. } if critical > 0 => (ClusterHealth::Critical, None),
-        LinkState::Live { .. } if warnings > 0 => (ClusterHealth::Warning, None),
-        LinkState::Live { .. } if cluster.silent_list().is_some() => {
-            (ClusterHealth::Silent, cluster.model.live().unread().sentence())
-        }
-        LinkState::Live { .. } if store.unread().unjudged().is_some() => {
-            (ClusterHealth::Unknown, store.unread().sentence())
-        }
-        LinkState::Live { .. } => (ClusterHealth::Ok, None),
+        _ => cluster.why_lost().map(Cow::into_owned),
     };
     let all = store.health();
     let worst = || cluster.loud().next().map_or(String::new(), |p| p.message.clone());
@@ -248,7 +230,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
         object: p.object.clone(),
         message: p.message.clone(),
         brief: p.brief.clone(),
-        in_front: p.is_new(cluster.model.now),
+        in_front: p.is_new(cluster.model.now) || p.rule == "quorum-lost",
         since: words::since(p, cluster.model.now),
         subject: p.subject.clone(),
     };

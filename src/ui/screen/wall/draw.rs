@@ -12,6 +12,7 @@ use ratatui::{
 use crate::{
     cluster::Timestamp,
     config::Slot,
+    triage::Severity,
     ui::{
         app::{cluster::Cluster, link::LinkState},
         chrome::{nodes_ready, services_converged, tasks_running, tiny},
@@ -23,6 +24,9 @@ use crate::{
         widget::{big, text},
     },
 };
+
+/// More pages are counted: their dots would fill the line.
+const DOTS: usize = 11;
 
 /// Its place on the screen: it moves a little, so that nothing burns in. `None` where there is no room.
 fn place(wall: &Wall, now: Timestamp, area: Rect) -> Option<Rect> {
@@ -59,7 +63,7 @@ pub(in crate::ui) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: 
     dots(wall, cx, cluster, frame, foot);
     let body = Rect { y: area.y + 2, height: area.height.saturating_sub(4), ..area };
     match page {
-        WallPage::Clusters => lists::clusters(&cx.open().collect::<Vec<_>>(), frame, body),
+        WallPage::Clusters => lists::clusters(cx.open().collect(), frame, body),
         WallPage::Figures(_) => figures::draw(cluster, frame, body),
         WallPage::Problems(_) => findings::draw(cluster, frame, body),
         WallPage::Services(_) => lists::services(cluster, frame, body),
@@ -122,32 +126,55 @@ fn clock(cluster: &Cluster) -> String {
     cluster.now.shifted(cluster.link.skew).clock()
 }
 
-/// Number of the page, and the key that leads away from the wall.
+/// Number of the page, and the worst of all clusters: that is never a page away.
 fn dots(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let pages = Wall::pages(cx.open());
-    let mut spans = Vec::new();
-    for page in &pages {
-        let (dot, slot) =
-            if *page == wall.page { ("● ", Slot::Info) } else { ("· ", Slot::Border) };
-        spans.push(Span::styled(dot, cluster.style(slot)));
+    let dot = |page: &WallPage| match *page == wall.page {
+        true => Span::styled("● ", cluster.style(Slot::Info)),
+        false => Span::styled("· ", cluster.style(Slot::Border)),
+    };
+    let mut line: Line<'_> = if pages.len() <= DOTS {
+        pages.iter().map(dot).collect()
+    } else {
+        let at = pages.iter().position(|page| *page == wall.page).unwrap_or(0);
+        Span::styled(format!("{}/{} ", at + 1, pages.len()), cluster.style(Slot::Dim)).into()
+    };
+    let room = (area.width as usize).saturating_sub(line.width() + 4);
+    if let Some((severity, said)) = lost_elsewhere(wall, cx).or_else(|| worst(wall, cx, room)) {
+        let said = format!(" {} {}", words::glyph(severity), text::cut(&text::clean(&said), room));
+        line.push_span(Span::styled(said, cluster.style(words::slot(severity))));
     }
-    // The worst is never a page away.
-    let worst = cx
+    frame.render_widget(line, area);
+}
+
+/// The lost clusters, but for the one whose page this is.
+fn lost_elsewhere(wall: &Wall, cx: Cx<'_>) -> Option<(Severity, String)> {
+    let others = cx.open().filter(|of| wall.page != WallPage::Lost(of.no));
+    let lost: Vec<_> = others.filter_map(|of| Some((&*of.settings.name, of.why_lost()?))).collect();
+    let said = match lost.as_slice() {
+        [] => return None,
+        [(name, why)] => format!("{name} is lost: {why}"),
+        all => {
+            let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
+            format!("{} clusters are lost: {}", all.len(), names.join(", "))
+        }
+    };
+    Some((Severity::Critical, said))
+}
+
+/// The worst problem of all, unless the page has it.
+fn worst(wall: &Wall, cx: Cx<'_>, room: usize) -> Option<(Severity, String)> {
+    let (of, problem) = cx
         .open()
         .filter_map(|b| Some((b, b.loud().next()?)))
-        .min_by_key(|(of, p)| (Reverse(p.severity), !p.is_new(of.model.now), p.urgency()));
-    if let Some((of, problem)) = worst.filter(|_| !matches!(wall.page, WallPage::Problems(_))) {
-        let used: usize = spans.iter().map(Span::width).sum();
-        let news = words::news(problem, of.model.now);
-        let room = (area.width as usize).saturating_sub(used + 4 + text::width(news));
-        let said = format!(
-            " {} {news}{}",
-            words::glyph(problem.severity),
-            text::cut(&words::fitting(problem, room), room)
-        );
-        spans.push(Span::styled(said, of.style(words::slot(problem.severity))));
+        .min_by_key(|(of, p)| (Reverse(p.severity), !p.is_new(of.model.now), p.urgency()))
+        .filter(|(of, _)| wall.page != WallPage::Problems(of.no))?;
+    let mut said = words::news(problem, of.model.now).to_owned();
+    if cx.open().count() > 1 {
+        said += &format!("{}: ", of.settings.name);
     }
-    frame.render_widget(Line::from(spans), area);
+    said += &words::fitting(problem, room.saturating_sub(text::width(&said)));
+    Some((problem.severity, said))
 }
 
 /// A whole screen that can't be overlooked.

@@ -230,15 +230,17 @@ pub(in crate::ui) fn nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect)
     grid(cluster, frame, area, 54, cells.collect(), "");
 }
 
-/// A block a cluster.
-pub(in crate::ui) fn clusters(open: &[&Cluster], frame: &mut Frame<'_>, area: Rect) {
+/// A block a cluster, the worst first.
+pub(in crate::ui) fn clusters(mut open: Vec<&Cluster>, frame: &mut Frame<'_>, area: Rect) {
+    open.sort_by_cached_key(|cluster| cluster.health());
     let height = (area.height / open.len().max(1) as u16).clamp(1, 9);
     for (at, cluster) in open.iter().enumerate() {
         let y = area.y + at as u16 * height;
-        if y >= area.bottom() {
-            break;
+        let place = Rect { y, height, ..area }.intersection(area);
+        if y + 1 >= area.bottom() && at + 1 < open.len() {
+            let more = format!("and {} more", open.len() - at);
+            return frame.render_widget(Line::styled(more, cluster.style(Slot::Dim)), place);
         }
-        let place = Rect { y, height: height.min(area.bottom() - y), ..area };
         block(cluster, frame, place);
     }
 }
@@ -247,7 +249,9 @@ fn block(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let store = &cluster.model.store;
     let worst = cluster.loud().next();
     let (glyph, slot, said) = match (&cluster.link.state, worst) {
-        (LinkState::Lost { why, .. }, _) => ("✗", Slot::Banner, format!("lost: {why}")),
+        (LinkState::Lost { .. }, _) => {
+            ("✗", Slot::Banner, format!("lost: {}", cluster.why_lost().unwrap_or_default()))
+        }
         (LinkState::Connecting { .. }, _) => ("◌", Slot::Busy, "connecting".to_owned()),
         _ if !cluster.is_live() => {
             ("◍", Slot::Warn, format!("silent for {}", text::age(cluster.data_age())))
@@ -276,11 +280,19 @@ fn block(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         0
     };
     let named = if below > 0 { String::new() } else { pad(&name, 26) };
+    let beside = if area.height == 1 && slot != Slot::Ok {
+        let room = (area.width as usize).saturating_sub(text::width(&named) + 2);
+        Span::styled(text::cut(&said, room).into_owned(), cluster.style(slot))
+    } else if cluster.is_live() {
+        Span::styled(counts, cluster.style(Slot::Text))
+    } else {
+        Span::default()
+    };
     let lines = vec![
         Line::from(vec![
             Span::styled(format!("{glyph} "), cluster.style(slot)),
             Span::styled(named, bold),
-            Span::styled(counts, cluster.style(Slot::Text)),
+            beside,
         ]),
         Line::styled(
             format!("  {}", text::cut(&said, (area.width as usize).saturating_sub(2))),

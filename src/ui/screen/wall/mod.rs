@@ -154,12 +154,11 @@ impl Screen for Wall {
         self.look(cx.open(), now);
         let at = self.pages.iter().position(|page| *page == self.page);
         let turn = i64::try_from(self.settings.turn.as_nanos()).unwrap_or(i64::MAX);
+        let shown = self.turned.get_or_insert(now).until(now);
         match at {
             // It went with what it showed, or came to be lost.
             None => self.to(self.pages.first().copied(), now),
-            Some(_) if !self.held && self.turned.is_none_or(|at| at.until(now) >= turn) => {
-                self.step(1, now)
-            }
+            Some(_) if !self.held && shown >= turn => self.step(1, now),
             Some(_) => {}
         }
         self.alarms.tell(&self.settings, now)
