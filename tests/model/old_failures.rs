@@ -367,3 +367,14 @@ fn an_update_has_ended_a_crash_loop_only_when_its_tasks_outlive_the_failed_ones(
         assert_eq!(said(&updated_in_a_loop(failed_since, 9)), []);
     }
 }
+
+#[test]
+fn a_change_that_replaces_no_task_leaves_a_crash_loop_as_it_is() {
+    let mut c = running(3, 2);
+    c.last().created = Some(ago(3_600));
+    let before = said(&c);
+    let api = c.last();
+    (api.previous, api.previous_template) = (Some(r#"{"Name":"api"}"#.into()), Some(api.template));
+    api.updated = Some(ago(1));
+    assert_eq!(said(&c), before);
+}

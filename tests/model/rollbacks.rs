@@ -299,3 +299,29 @@ fn no_rollback_is_offered_to_a_spec_that_was_undone() {
     assert!(offers(false));
     assert!(!offers(true));
 }
+
+/// The service is read before its tasks, and its last message names no task.
+#[test]
+fn a_rollback_that_ends_is_told_without_a_gap() {
+    let mut c = rolled_back(failed(updating(before())));
+    let update = c.last().update.as_mut().unwrap();
+    (update.message, update.completed) = ("rollback completed".into(), Some(ago(1)));
+    let all = problems(&c.store_at(ago(3)), NOW, &Thresholds::default());
+    assert_eq!(loud(&all).first().map(|p| p.rule), Some("update-rolled-back"));
+}
+
+#[test]
+fn going_back_from_what_had_no_node_ends_no_outage_until_a_task_runs() {
+    let mut c = cluster().manager("m1").service("web", 1);
+    c.tasks.clear();
+    c = c.task(1, TaskState::Pending, "no suitable node", 20).task(1, TaskState::Ready, "", 1);
+    (c.tasks[0].desired, c.tasks[0].node) = (TaskState::Shutdown, None);
+    c.tasks[1].desired = TaskState::Ready;
+    c.last().previous = Some(spec("1.1"));
+    let told = |c: &Cluster| problems(&c.store(), NOW, &Thresholds::default());
+    let down = loud(&told(&c)).first().map(|p| (p.rule, p.since.exactly()));
+    assert_eq!(down, Some(("service-down", c.tasks[0].created)));
+    // It stays in the list, also through the next update.
+    let later = told(&c.task(1, TaskState::Shutdown, "", 2));
+    assert!(loud(&later).is_empty(), "{later:?}");
+}

@@ -40,8 +40,8 @@ impl<'a> ServiceContext<'a> {
         };
         self.over.extend(failed.iter().filter(has_space).map(|task| &task.id));
         // Tasks of an earlier spec say nothing about the one in force.
-        let since_then =
-            |t: &&Task| t.since > self.changed && t.spec.template == self.service.template;
+        let renewed = self.renewed();
+        let since_then = |t: &&Task| t.since > renewed && t.spec.template == self.service.template;
         failed.retain(|t| since_then(t) && !self.is_over(t));
         failed.sort_by_key(|t| (std::cmp::Reverse(t.since), &t.id));
         let mut recent: Vec<&Task> = Vec::new();
@@ -122,6 +122,16 @@ impl<'a> ServiceContext<'a> {
         }
     }
 
+    /// When it was last changed, unless that left its tasks alone, as a label does.
+    fn renewed(&self) -> Option<Timestamp> {
+        let service = self.service;
+        let leaves_tasks = !self.failures.is_empty()
+            && service.update.is_none()
+            && service.previous_template == Some(service.template)
+            && service.replicas_before() != Some(0);
+        self.changed.filter(|_| !leaves_tasks)
+    }
+
     /// The last failures of a fast loop in which the service was changed, until a task in their place has outlived
     /// them: the change may have mended nothing.
     pub fn loop_before_change(&self) -> Vec<&'a Task> {
@@ -158,8 +168,8 @@ impl<'a> ServiceContext<'a> {
 
     /// Number of tasks of each place that were stopped before they could fail as those before them.
     fn stopped_early(&self) -> HashMap<Place<'a>, usize> {
-        let is_of_now =
-            |t: &&Task| t.since > self.changed && t.spec.template == self.service.template;
+        let renewed = self.renewed();
+        let is_of_now = |t: &&Task| t.since > renewed && t.spec.template == self.service.template;
         let mut stopped = HashMap::new();
         for task in self.tasks.iter().copied().filter(is_of_now).filter(|t| !self.lived_well(t)) {
             *stopped.entry(task.place()).or_default() += 1;

@@ -383,7 +383,11 @@ impl<'a> ServiceContext<'a> {
         let waiting = waiting.map(|t| t.created);
         let failures = self.series.iter().filter(|(_, now)| *now).map(|(t, _)| t.since);
         let looping = self.looping.iter().map(|t| t.since);
-        let all = waiting.chain(failures).chain(looping).chain(lost).chain([self.down_since()]);
+        let all = waiting
+            .chain(failures)
+            .chain(looping)
+            .chain(lost)
+            .chain([self.down_since(), self.unplaced_since()]);
         let oldest = all.flatten().min().or(self.changed).max(self.service.created);
         if self.history_is_full() { Began::by(oldest) } else { oldest.into() }
     }
@@ -410,6 +414,29 @@ impl<'a> ServiceContext<'a> {
             }
         }
         down
+    }
+
+    /// Since when a place is empty whose task found no node and was called off: the next one does not run yet.
+    pub fn unplaced_since(&self) -> Option<Timestamp> {
+        let is_unplaced =
+            |t: &Task| t.desired == TaskState::Shutdown && t.node.is_none() && !t.err.is_empty();
+        let unplaced = self.tasks.iter().filter(|t| is_unplaced(t));
+        let mut places = HashMap::new();
+        for task in unplaced {
+            let since = places.entry(task.place()).or_insert(task.created);
+            *since = task.created.max(*since);
+        }
+        if places.is_empty() {
+            return None;
+        }
+        for task in &self.tasks {
+            let ran_since = task.state.is_terminal()
+                && places.get(&task.place()).is_some_and(|at| task.created > *at);
+            if ran_since || task.state == TaskState::Running {
+                places.remove(&task.place());
+            }
+        }
+        self.waiting.iter().filter_map(|t| *places.get(&t.place())?).min()
     }
 
     /// The node that took its tasks with it, if that explains what is missing.

@@ -151,7 +151,7 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Found> {
                 .brief(format!("out of memory, limit {}{}", bytes(limit), marks(s, &tasks)))
                 .why("it needed more memory than its limit, and the kernel killed it: the engine of its node says so")
                 .remedy(Remedy::Update, raise(limit, ""))
-                .remedy(Remedy::Rollback, "or go back to the spec that ran")
+                .remedy(Remedy::Rollback, "or go back to the spec before")
                 .tasks(s.cx, tasks),
         );
     }
@@ -160,7 +160,7 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Found> {
             .brief(format!("exit 137, limit {}{}", bytes(limit), marks(s, &tasks)))
             .why("the kernel kills a container that needs more memory than its limit; a SIGKILL from elsewhere looks the same")
             .remedy(Remedy::Update, raise(limit, ", if its memory reaches it"))
-            .remedy(Remedy::Rollback, "or go back to the spec that ran")
+            .remedy(Remedy::Rollback, "or go back to the spec before")
             .tasks(s.cx, tasks),
     )
 }
@@ -228,7 +228,7 @@ pub fn command_failed(s: &ServiceContext<'_>) -> Option<Found> {
         Found::cause(format!("{what} {fails}{code}{}", times(s, &tasks)))
             .why("the command is not in the image, is not executable, or is made for another platform")
             .remedy(Remedy::Update, "mend the command or the image (Ctrl-e: Command, Args)")
-            .remedy(Remedy::Rollback, "or go back to the spec that ran")
+            .remedy(Remedy::Rollback, "or go back to the spec before")
             .tasks(s.cx, tasks),
     )
 }
@@ -243,7 +243,7 @@ pub fn start_failed(s: &ServiceContext<'_>) -> Option<Found> {
         Found::cause(format!("can't be started: {said}{}", times(s, &tasks)))
             .why("the engine could not make or start the container: its options do not fit the image or the node")
             .remedy(Remedy::Update, "mend the spec (Ctrl-e)")
-            .remedy(Remedy::Rollback, "or go back to the spec that ran")
+            .remedy(Remedy::Rollback, "or go back to the spec before")
             .tasks(s.cx, tasks),
     )
 }
@@ -294,7 +294,7 @@ pub fn exit_code(s: &ServiceContext<'_>) -> Option<Found> {
             .brief(format!("{brief}{}", marks(s, &tasks)))
             .why("the program ended by itself: its log tells why")
             .remedy(Remedy::Logs, "what it wrote last")
-            .remedy(Remedy::Rollback, "or go back to the spec that ran")
+            .remedy(Remedy::Rollback, "or go back to the spec before")
             .tasks(s.cx, tasks),
     )
 }
@@ -315,7 +315,7 @@ pub fn other(s: &ServiceContext<'_>) -> Option<Found> {
             .why("these are the engine's own words: skep has no rule for them")
             .remedy(Remedy::Tasks, "its tasks, with the whole error")
             .remedy(Remedy::Update, "mend the spec (Ctrl-e)")
-            .remedy(Remedy::Rollback, "or go back to the spec that ran")
+            .remedy(Remedy::Rollback, "or go back to the spec before")
             .tasks(s.cx, tasks),
     )
 }

@@ -35,7 +35,7 @@ fn is_trouble(s: &ServiceContext<'_>) -> bool {
     if s.cx.store.tasks_refused() && may_rest(s) {
         return false;
     }
-    if s.down_since().is_some() {
+    if s.down_since().is_some() || s.unplaced_since().is_some() {
         return true;
     }
     let failing = s.fails_now;
@@ -119,7 +119,8 @@ pub fn down(s: &ServiceContext<'_>) -> Option<Found> {
     if !is_trouble(s) || serves(s) || s.missing.desired == 0 {
         return None;
     }
-    let said = s.is_unsteady().then(|| "nothing stays up".to_owned());
+    let stops = (!s.running.is_empty()).then_some("what runs is being stopped");
+    let said = s.is_unsteady().then_some("nothing stays up").or(stops).map(str::to_owned);
     let mut found = Found::critical(figures(s, said.clone()), s.short_since());
     if is_first_try(s) || is_still_pulling(s) {
         found.severity = Severity::Warning;

@@ -85,6 +85,7 @@ fn is_unread(s: &ServiceContext<'_>, u: &UpdateStatus) -> bool {
     let stopped = u.completed.or(s.service.updated);
     let is_unread = match named(&s.tasks, u) {
         Some(task) => task.is_wanted() && !task.state.is_terminal(),
+        None if u.is_rollback() && s.failures.iter().any(|t| s.is_of_undone(u, t)) => false,
         None => s.cx.store.tasks_heard(&s.service.id).is_some_and(|heard| Some(heard) < stopped),
     };
     is_unread && s.cx.recent(stopped, s.cx.thresholds.grace)
