@@ -6,7 +6,7 @@ use skep::cluster::{
     TaskState, Timestamp,
 };
 
-use crate::cluster_fixture::{Cluster, NOW, cluster, listed, shop};
+use crate::cluster_fixture::{Cluster, NOW, ago, cluster, listed, shop};
 
 /// Everything the store says, in an order of its own.
 fn said(store: &Store) -> String {
@@ -521,4 +521,26 @@ fn a_reason_that_comes_without_a_new_state_is_journalled_once() {
     }
     let told = store.journal().iter().filter(|entry| entry.text.contains("no suitable node"));
     assert_eq!(told.count(), 1);
+}
+
+#[test]
+fn a_change_that_an_earlier_skep_saw_hides_no_later_one() {
+    let scaled = |from: u8, to: u8, at| {
+        let spec = |n| format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{n}}}}}}}"#).into();
+        let mut c = cluster().manager("m1").service("web", 1);
+        let web = c.last();
+        (web.previous, web.spec, web.updated) = (Some(spec(from)), spec(to), Some(ago(at)));
+        web.version = to.into();
+        c
+    };
+    let mut earlier = scaled(0, 1, 900).store();
+    scaled(1, 2, 600).deltas(2).into_iter().for_each(|delta| earlier.apply(delta, NOW));
+    let kept =
+        || earlier.journal().iter().map(|e| skep::cluster::Entry { kept: true, ..e.clone() });
+    // A quorum that returns moves `UpdatedAt` as well.
+    for (now, changed) in [(scaled(2, 3, 5), 5), (scaled(1, 2, 5), 600)] {
+        let mut store = now.store();
+        store.recall(kept().collect());
+        assert_eq!(store.changed(&now.services[0]), Some(ago(changed)));
+    }
 }

@@ -218,6 +218,29 @@ impl Store {
         self.recall(past);
     }
 
+    /// Changes that started no update and came after the last one that a skep saw, which would hide them.
+    pub(in crate::cluster) fn missed_changes(&self) -> Vec<Entry> {
+        let missed = |service: &Service| {
+            let subject = Subject::Service(service.id.clone());
+            let seen = self.memory.changes(&subject).rfind(|c| c.meaning == Meaning::Change)?;
+            let at = service.updated.filter(|at| *at > seen.at && service.update.is_none())?;
+            let text = service.last_changes().join(", ");
+            (!text.is_empty() && *text != *seen.text).then(|| Entry {
+                seq: 0,
+                kept: false,
+                at,
+                kind: "service".into(),
+                name: service.name.clone(),
+                text: text.into(),
+                subject: subject.clone(),
+                gravity: Gravity::Note,
+                meaning: Meaning::Change,
+                who: None,
+            })
+        };
+        self.services().filter_map(missed).collect()
+    }
+
     fn task_text(&self, before: Option<&TaskState>, task: &Task) -> (String, Gravity) {
         let place =
             task.node.as_ref().map_or(String::new(), |n| format!(" on {}", self.hostname(n)));

@@ -123,9 +123,13 @@ impl Store {
     }
 
     /// Adds entries from before this store was made.
-    pub fn recall(&mut self, past: Vec<Entry>) {
+    pub fn recall(&mut self, mut past: Vec<Entry>) {
         for entry in &past {
             self.memory.read(entry);
+        }
+        for entry in self.missed_changes() {
+            self.memory.read(&entry);
+            past.push(entry);
         }
         if self.journal.recall(past) {
             self.moved(Kind::Journal);
