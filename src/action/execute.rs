@@ -163,7 +163,7 @@ impl Executor {
                 () = &mut link_over => {
                     *lost = true;
                     let endpoint = self.endpoint();
-                    Outcome::Unknown(format!("{endpoint}: the link was lost under the write"))
+                    Outcome::Unknown(format!("{endpoint}: the link ended under the write"))
                 }
             }
         };

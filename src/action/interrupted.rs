@@ -20,9 +20,10 @@ impl Executor {
                 continue;
             };
             // Otherwise it would be told at each start.
-            if self.audit.record_outcome(line, result, &detail).is_ok() {
+            if line["result"] != result && self.audit.record_outcome(line, result, &detail).is_ok()
+            {
                 let command = line["command"].as_str().unwrap_or_default();
-                told.push(format!("skep was ended while it sent '{command}': {detail}"));
+                told.push(format!("skep had ended without an answer to '{command}': {detail}"));
             }
         }
         told

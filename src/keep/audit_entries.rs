@@ -1,5 +1,7 @@
 //! Entries of the timeline from lines of the audit file.
 
+use std::collections::HashSet;
+
 use serde_json::Value;
 
 use crate::cluster::{Entry, Gravity, Meaning, Subject, Timestamp};
@@ -11,11 +13,10 @@ pub(super) fn actions(lines: impl Iterator<Item = Value>) -> Vec<Entry> {
 
 /// The newest line of each write, with the time at which it was sent: what became of it may have been learned a day
 /// later.
-pub(super) fn newest(lines: impl Iterator<Item = Value>) -> Vec<Value> {
+fn newest(lines: impl Iterator<Item = Value>) -> Vec<Value> {
     let mut actions: Vec<Value> = Vec::new();
     for mut line in lines {
         // If the answer was lost, a later line has the outcome.
-        let is_open = |a: &Value| a["result"] == "sent" || a["result"] == "unknown";
         match actions.iter().rposition(|a| is_open(a) && is_result(a, &line)) {
             Some(place) => {
                 if let (Some(fields), Some(at)) = (line.as_object_mut(), actions[place].get("at")) {
@@ -27,6 +28,20 @@ pub(super) fn newest(lines: impl Iterator<Item = Value>) -> Vec<Value> {
         }
     }
     actions
+}
+
+/// The writes whose outcome is not known, and that their object may still tell of: nothing was written to it since.
+pub(super) fn unsettled(lines: impl Iterator<Item = Value>) -> Vec<Value> {
+    let mut written = HashSet::new();
+    let mut is_last = |line: &Value| {
+        object(line).is_some_and(|(kind, _)| written.insert((kind, line[kind].to_string())))
+    };
+    let writes = newest(lines).into_iter().filter(|line| line["action"] != "shell");
+    writes.rev().filter(|line| is_last(line) && is_open(line)).collect()
+}
+
+fn is_open(line: &Value) -> bool {
+    line["result"] == "sent" || line["result"] == "unknown"
 }
 
 /// Whether `line` has the result of the write that `sent` announced.

@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{
-    audit_entries::{actions, newest},
+    audit_entries::{actions, unsettled},
     format,
     own_file::{append_lines_within, read_last_lines, read_lines, read_text, replace},
     private_dir,
@@ -150,11 +150,10 @@ impl History {
         Ok(all.filter(move |line| line["cluster"].as_str() == Some(swarm)))
     }
 
-    /// The lines of a user's writes of the last day of which the audit file only says that they were sent, and when.
+    /// The lines of a user's writes of the last day whose outcome the audit file lacks, and when they were sent.
     pub fn unanswered(&self, swarm: &str, who: &str, now: Timestamp) -> Vec<(Timestamp, Value)> {
-        let lines = self.audited(swarm).map(newest).unwrap_or_default().into_iter();
-        let is_open = |line: &Value| line["result"] == "sent" && line["action"] != "shell";
-        let ours = lines.filter(|line| is_open(line) && line["who"].as_str() == Some(who));
+        let lines = self.audited(swarm).map(unsettled).unwrap_or_default().into_iter();
+        let ours = lines.filter(|line| line["who"].as_str() == Some(who));
         let dated = ours.filter_map(|line| Some((Timestamp::parse(line["at"].as_str()?)?, line)));
         dated.filter(|(at, _)| *at >= now.shifted(-KEPT)).collect()
     }
@@ -322,6 +321,13 @@ mod tests {
         assert_eq!(open.len(), 1, "{open:?}");
         assert_eq!(open[0].1["command"], "docker service scale web=3");
         assert!(history.unanswered("swarm1", "bob", now).is_empty(), "another one's");
+        let open = |results: &[&str]| {
+            let lines: Vec<_> = results.iter().map(|result| line(2, result).to_string()).collect();
+            fs::write(&history.audit, lines.join("\n") + "\n").unwrap();
+            history.unanswered("swarm1", "ann", now).len()
+        };
+        assert_eq!(open(&["sent", "unknown"]), 1);
+        assert_eq!(open(&["sent", "unknown", "sent", "taken"]), 0, "the second one did it");
         assert_eq!(hours(&dir.path().join("timeline/swarm1")).len(), 1, "the others are gone");
         assert!(history.load("../swarm1", now).entries.is_empty(), "an id leads nowhere else");
         let quieted = vec![Quieted {

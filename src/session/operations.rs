@@ -178,6 +178,7 @@ impl Writes {
     pub fn settle(&self, history: History, swarm: String) {
         let (executor, out) = (Arc::clone(&self.executor), self.out.clone());
         tokio::spawn(async move {
+            let begun = wall();
             let read = async || {
                 let (history, swarm) = (history.clone(), swarm.clone());
                 let who = executor.who().to_owned();
@@ -190,6 +191,8 @@ impl Writes {
                 tokio::time::sleep(ANSWERED).await;
                 sent = read().await;
             }
+            // The writes of this run are followed on the screen.
+            sent.retain(|(at, _)| *at < begun);
             let sent: Vec<_> = sent.into_iter().map(|(_, line)| line).collect();
             let told = executor.settle(&sent).await;
             if !told.is_empty() {

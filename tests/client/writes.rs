@@ -440,6 +440,9 @@ async fn what_became_of_a_write_that_skep_was_killed_under_is_found_out() {
         let audit = std::fs::read_to_string(&engine.audit).unwrap();
         let last: Value = serde_json::from_str(audit.lines().last().unwrap()).unwrap();
         assert_eq!((&last["result"], &last["service_id"]), (&result.into(), &"s1".into()));
+        if result == "unknown" {
+            assert!(executor.settle(&[last]).await.is_empty(), "told once");
+        }
     }
 }
 
@@ -556,7 +559,7 @@ async fn a_link_that_is_lost_under_a_write_ends_the_plan() {
     else {
         panic!("{told:?}");
     };
-    assert!(why.contains("d.sock: the link was lost under the write"), "{why}");
+    assert!(why.contains("d.sock: the link ended under the write"), "{why}");
     assert!(left.contains("nothing was sent: the link was lost before"), "{left}");
     assert_eq!((&**first, &**second), ("web", "db"));
     let asked = engine.asked.lock().unwrap().clone();
