@@ -102,7 +102,7 @@ fn with_a_swarm(cli: Cli) -> Result<u8, Fault> {
     // Streams may be waiting for an engine that says nothing more.
     runtime.shutdown_timeout(Duration::from_millis(200));
     if keep::DISK.is_behind() {
-        complain(&["the disk of the state directory still does not answer: audit records and notes that wait for it may be lost".into()]);
+        complain(&["the disk of the state directory still does not answer: audit records and notes that wait for it may be lost, and the system may hold skep until it does".into()]);
     }
     code
 }
