@@ -191,6 +191,10 @@ pub(super) async fn run(
     // The terminal is asked for its background while the engines are for their first word. It is in raw
     // mode meanwhile: a signal must not end skep before the answer, or the time for it, is over.
     let mut ends = ui::Ends::new().map_err(|error| fault(FAILED)(error.to_string()))?;
+    tokio::select! {
+        code = ends.next() => return Ok(code),
+        waited = ui::foreground() => waited.map_err(|error| fault(FAILED)(error.to_string()))?,
+    }
     let mut dark =
         tokio::task::spawn_blocking(move || (depth > Depth::Mono).then(ui::is_dark).flatten());
     let answers = async { (sessions.first_words(FIRST_WORD).await, (&mut dark).await) };

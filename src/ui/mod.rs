@@ -27,7 +27,7 @@ pub use terminal::{
     ascii::is_utf8,
     event_loop::{Ended, Means, run},
     shell::{RawKeys, carry, shell_means},
-    signals::Ends,
+    signals::{Ends, foreground},
     tty::{is_dark, is_terminal},
     user_files,
 };

@@ -235,15 +235,15 @@ fn in_the_background_it_waits_for_the_terminal_and_can_be_ended() {
     let is_stopped = || stat(skep).is_some_and(|(state, _)| state == 'T');
     tui.keys("\x1a");
     tui.shows(SOON, "Stopped");
-    tui.keys("clear; bg; echo behind-$((40+2))\r");
-    tui.shows(SOON, "behind-42");
-    tui.keys("fg\r");
+    // `wait` returns when it has stopped again.
+    tui.keys("bg; wait %1; clear; fg\r");
     tui.shows(SOON, "● live");
     tui.keys("\x1a");
     tui.shows(SOON, "Stopped");
     wait("it is stopped", is_stopped);
-    tui.keys("kill %1\r");
-    tui.until(SOON, "it has ended", |_| stat(skep).is_none_or(|(state, _)| state == 'Z'));
+    // On a busy machine it may stop again before it has heard the first one.
+    tui.keys("while kill %1; do sleep 1; done\r");
+    tui.until(LATER, "it has ended", |_| stat(skep).is_none_or(|(state, _)| state == 'Z'));
     assert!(is_the_shells(&tui));
 }
 

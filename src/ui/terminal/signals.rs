@@ -97,12 +97,24 @@ impl JobControl {
         // Its own default is gone since it is listened to.
         process::kill_current_process_group(process::Signal::STOP)?;
         self.go_on.recv().await;
-        // After `bg` or `kill %1`, taking the terminal would stop skep again. No signal tells of a later `fg`.
-        while is_in_background() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        Ok(())
+        foreground().await
     }
+}
+
+/// Stops skep for as long as it is in the background. Taking the terminal would do so too, but before a signal is heard
+/// that came with the order to go on, as of `kill %1` or `timeout`.
+///
+/// # Errors
+/// The signal can't be sent.
+pub async fn foreground() -> io::Result<()> {
+    while is_in_background() {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        if is_in_background() {
+            // By this one sudo knows that the terminal is wanted.
+            process::kill_current_process_group(process::Signal::TTOU)?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether another process group has the terminal.
