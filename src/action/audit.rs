@@ -90,6 +90,7 @@ impl Audit {
         line["at"] = jiff::Timestamp::now().to_string().into();
         line["result"] = result.into();
         line["detail"] = detail.into();
+        line["read_back"] = true.into();
         self.append(&line)
     }
 

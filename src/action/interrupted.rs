@@ -7,6 +7,9 @@ use super::{
     plan::{Document, ReadObject, StackObject, Target, mask_document, to_yaml},
 };
 
+/// Somebody may have done the same by hand since.
+const BY_ANY: &str = "by this write or a later one";
+
 impl Executor {
     /// Reads the objects back that these lines of the audit file say were written to, adds there what became of it,
     /// and returns that in words. What can't be read now stays as it is.
@@ -20,8 +23,7 @@ impl Executor {
                 continue;
             };
             // Otherwise it would be told at each start.
-            if line["result"] != result && self.audit.record_outcome(line, result, &detail).is_ok()
-            {
+            if self.audit.record_outcome(line, result, &detail).is_ok() {
                 let command = line["command"].as_str().unwrap_or_default();
                 told.push(format!("skep had ended without an answer to '{command}': {detail}"));
             }
@@ -51,14 +53,12 @@ fn outcome(line: &Value, target: &Target, found: &ReadObject) -> Option<(&'stati
     let is_new = matches!(target, Target::New(..));
     Some(match found {
         ReadObject::Unreadable(_) => return None,
-        ReadObject::Gone if is_removal => {
-            ("taken", format!("it was carried out, the {kind} is gone"))
-        }
+        ReadObject::Gone if is_removal => ("taken", format!("the {kind} is gone, {BY_ANY}")),
         ReadObject::Gone if is_new => ("unknown", format!("there is no such {kind}")),
         ReadObject::Gone => ("unknown", format!("the {kind} is gone since")),
         ReadObject::There(_) if is_removal => ("unknown", format!("the {kind} is still there")),
         ReadObject::There(now) if is_new || is_as_planned(line, now) => {
-            ("taken", format!("it was carried out, now version {}", now.version))
+            ("taken", format!("the {kind} is as planned in version {}, {BY_ANY}", now.version))
         }
         ReadObject::There(_) => {
             ("unknown", format!("the {kind} is not as planned, look at it before you try again"))

@@ -30,14 +30,18 @@ fn newest(lines: impl Iterator<Item = Value>) -> Vec<Value> {
     actions
 }
 
-/// The writes whose outcome is not known, and that their object may still tell of: nothing was written to it since.
+/// The writes whose outcome is not known, and that their object may still tell of: it was neither written to nor
+/// read back since.
 pub(super) fn unsettled(lines: impl Iterator<Item = Value>) -> Vec<Value> {
     let mut written = HashSet::new();
     let mut is_last = |line: &Value| {
         object(line).is_some_and(|(kind, _)| written.insert((kind, line[kind].to_string())))
     };
     let writes = newest(lines).into_iter().filter(|line| line["action"] != "shell");
-    writes.rev().filter(|line| is_last(line) && is_open(line)).collect()
+    writes
+        .rev()
+        .filter(|line| is_last(line) && is_open(line) && line["read_back"] != true)
+        .collect()
 }
 
 fn is_open(line: &Value) -> bool {

@@ -328,6 +328,10 @@ mod tests {
         };
         assert_eq!(open(&["sent", "unknown"]), 1);
         assert_eq!(open(&["sent", "unknown", "sent", "taken"]), 0, "the second one did it");
+        let mut read = line(2, "unknown");
+        read["read_back"] = true.into();
+        fs::write(&history.audit, format!("{}\n{read}\n", line(2, "sent"))).unwrap();
+        assert_eq!(history.unanswered("swarm1", "ann", now), [], "it was looked at once");
         assert_eq!(hours(&dir.path().join("timeline/swarm1")).len(), 1, "the others are gone");
         assert!(history.load("../swarm1", now).entries.is_empty(), "an id leads nowhere else");
         let quieted = vec![Quieted {

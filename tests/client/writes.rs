@@ -421,11 +421,11 @@ async fn what_became_of_a_write_that_skep_was_killed_under_is_found_out() {
     let scale = Change::Scale(ScaleTo::Exactly(5));
     let removed = fault(404, "service s1 not found");
     for (change, read, result, said) in [
-        (scale.clone(), says(200, service(8, 5)), "taken", "it was carried out, now version 8"),
+        (scale.clone(), says(200, service(8, 5)), "taken", "as planned in version 8"),
         (scale.clone(), says(200, service(7, 2)), "unknown", "the service is not as planned"),
         (scale.clone(), says(200, service(9, 4)), "unknown", "the service is not as planned"),
         (scale, removed.clone(), "unknown", "the service is gone since"),
-        (Change::Remove, removed, "taken", "it was carried out, the service is gone"),
+        (Change::Remove, removed, "taken", "the service is gone, by this write"),
     ] {
         let engine = Scripted::new(&[Answer::Cut], &[says(200, service(7, 2)), read]);
         engine.carry_out(&service(7, 2), change).await;
@@ -440,9 +440,7 @@ async fn what_became_of_a_write_that_skep_was_killed_under_is_found_out() {
         let audit = std::fs::read_to_string(&engine.audit).unwrap();
         let last: Value = serde_json::from_str(audit.lines().last().unwrap()).unwrap();
         assert_eq!((&last["result"], &last["service_id"]), (&result.into(), &"s1".into()));
-        if result == "unknown" {
-            assert!(executor.settle(&[last]).await.is_empty(), "told once");
-        }
+        assert_eq!(last["read_back"], true, "not again at the next start");
     }
 }
 

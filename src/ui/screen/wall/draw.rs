@@ -156,7 +156,8 @@ fn lost_elsewhere(wall: &Wall, cx: Cx<'_>) -> Option<(Severity, String)> {
         [(name, why)] => format!("{name} is lost: {why}"),
         all => {
             let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
-            format!("{} clusters are lost: {}", all.len(), names.join(", "))
+            let more = if matches!(wall.page, WallPage::Lost(_)) { " more" } else { "" };
+            format!("{}{more} clusters are lost: {}", all.len(), names.join(", "))
         }
     };
     Some((Severity::Critical, said))
