@@ -378,3 +378,24 @@ fn a_change_that_replaces_no_task_leaves_a_crash_loop_as_it_is() {
     api.updated = Some(ago(1));
     assert_eq!(said(&c), before);
 }
+
+#[test]
+fn a_slower_loop_is_not_over_with_an_update_either() {
+    let mut c = created(1, 3_600);
+    for end in [15, 40, 65, 90] {
+        c = task(c, 1, TaskState::Failed, end + 25, end);
+    }
+    c = task(c, 1, TaskState::Running, 15, 10);
+    c.last().previous = Some(r#"{"Name":"api"}"#.into());
+    for changed in [12, 37, 62] {
+        c.last().updated = Some(ago(changed));
+        assert_eq!(said(&c).len(), 1, "{changed} s after it");
+    }
+}
+
+#[test]
+fn a_replica_that_is_added_to_a_crash_loop_has_yet_to_stay_up() {
+    let mut c = task(running(3, 2), 4, TaskState::Running, 2, 1);
+    (c.last().created, c.last().mode) = (Some(ago(3_600)), Mode::Replicated(4));
+    assert_eq!(said(&c)[0].1, Severity::Critical, "{:?}", said(&c));
+}

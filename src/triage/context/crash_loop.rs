@@ -12,7 +12,7 @@ use crate::cluster::{BRIEF, Place, Task, TaskState, Timestamp};
 /// A task that runs for less has not been seen to run.
 const BLINK: Duration = Duration::from_secs(3);
 /// Within this time after a change its tasks have shown whether they fail like those before.
-const TRIAL: Duration = Duration::from_secs(90);
+const TRIAL: Duration = Duration::from_secs(180);
 
 impl<'a> ServiceContext<'a> {
     /// Failures since it was last changed, if they are many, or many in a short while. A task that
@@ -107,7 +107,10 @@ impl<'a> ServiceContext<'a> {
         let proof = longest.saturating_add(longest / 4).min(most);
         // Where nothing failed there is nothing to prove.
         let failed_here = |t: &Task| places.contains_key(&t.place());
-        self.steady.retain(|t| !failed_here(t) || was_seen_to_last(cx, t, proof.max(BLINK)));
+        // But a replica that was added since has yet to show that it does better.
+        let began = recent.last().and_then(|t| t.since);
+        let is_sound = |t: &Task| !failed_here(t) && t.created <= began;
+        self.steady.retain(|t| is_sound(t) || was_seen_to_last(cx, t, proof.max(BLINK)));
         let failed_since = |t: &Task| {
             recent
                 .iter()
@@ -132,10 +135,9 @@ impl<'a> ServiceContext<'a> {
         self.changed.filter(|_| !leaves_tasks)
     }
 
-    /// The last failures of a fast loop in which the service was changed, until a task in their place has outlived
+    /// The last failures of a loop in which the service was changed, until a task in their place has outlived
     /// them: the change may have mended nothing.
     pub fn loop_before_change(&self) -> Vec<&'a Task> {
-        let grace = self.cx.thresholds.grace;
         if self.failures.len() < 2
             || self.service.mode.is_job()
             || !self.cx.recent(self.changed, TRIAL)
@@ -152,10 +154,12 @@ impl<'a> ServiceContext<'a> {
             places.entry(task.place()).or_default().push(task);
         }
         let unproven = |task: &&Task| {
-            let &[newest, before, ..] = places.get(&task.place())?.as_slice() else { return None };
+            let failed = places.get(&task.place())?;
+            let &[newest, before, ..] = failed.as_slice() else { return None };
             let life = self.lived(newest).max(self.lived(before));
-            let looped =
-                life < grace && before.since <= self.changed && self.cx.recent(newest.since, TRIAL);
+            let looped = life < TRIAL / 3
+                && failed.last()?.since <= self.changed
+                && self.cx.recent(newest.since, TRIAL);
             let outlives = || {
                 self.cx.store.is_running(task)
                     && was_seen_to_last(self.cx, task, (life + life / 4).max(BLINK))
