@@ -57,9 +57,9 @@ pub const COSTS: &[[&str; 3]] = &[
         "56 and 377 KB; 115 and 725 KB / 58 and 396 to 432 KB",
     ],
     [
-        "50 embedded Swarms of 200 nodes and 3,000 tasks in the view of all, nothing happens: CPU / 5 % of a core; bytes to the terminal a second / 1,000",
-        "0.1 to 0.3; 0.2 to 0.3",
-        "0.4 to 1.6 %; 165 to 251; 239 MiB; all of them are there 1.6 s after its start; with 30 changes a second in all 5.3 to 5.8 % and 1.2 to 2.0 KB a second",
+        "50 embedded Swarms of 200 nodes and 3,000 tasks in the view of all, little happens: CPU / 5 % of a core; bytes to the terminal a second / 1,000",
+        "0.43; 0.58",
+        "2.2 %; 579; 201 MiB; all of them are there 1.5 s after its start; with 30 changes a second in all 5.3 to 5.8 % and 1.2 to 2.0 KB a second",
     ],
     [
         "a shell in a task on another node, over a connection that stands: from the key to its prompt / `docker exec` on that node",
