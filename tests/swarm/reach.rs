@@ -528,13 +528,17 @@ pub fn failover(lab: &Lab) {
     // On workers, which stay: it writes a number in each line.
     talkers(lab, "numbers", 2, TALK, &["--constraint", "node.role==worker"]);
     lab.converged("numbers", "2");
+    // On workers as well: a new task on the manager that is lost would pause the update.
+    let slowly = ["--constraint", "node.role==worker", "--update-delay", "3s"];
+    talkers(lab, "front", 3, "sleep 100000", &slowly);
+    lab.converged("front", "3");
     // Managers that follow: losing one does not stop the Swarm.
     let two: Vec<u32> = (1..=3).filter(|n| *n != leader).collect();
     for (how, limit) in [("powered off", 5), ("cut off", 5)] {
         let hosts: Vec<String> = two.iter().map(|n| lab.ssh(*n)).collect();
         let mut tui = ssh.open(&["-H", &hosts[0], "-H", &hosts[1]]);
         tui.shows(SOON, "● live");
-        tui.line(SOON, &["web", "/3"]);
+        tui.line(SOON, &["front", "/3"]);
         let victim = in_use(&tui);
         // Its log is written to a file meanwhile.
         let file = ssh.path(&format!("{}.log", how.replace(' ', "-")));
@@ -543,7 +547,7 @@ pub fn failover(lab: &Lab) {
         tui.shows(SOON, "n=");
         tui.keys(&format!(":tee {}\r", file.display()));
         tui.shows(SOON, "writing to a file");
-        tui.on_service("web");
+        tui.on_service("front");
         tui.keys("f");
         tui.shows(SOON, "Plan: redeploy");
         tui.keys("y");
@@ -561,7 +565,7 @@ pub fn failover(lab: &Lab) {
         assert!(took < Duration::from_secs(limit), "{took:?}");
         // Cursor, filter and the follow are where they were.
         tui.until(SOON, "cursor and filter are kept", |s| {
-            s.contains("/web") && s.lines().any(|l| l.contains('›') && l.contains("web"))
+            s.contains("/front") && s.lines().any(|l| l.contains('›') && l.contains("front"))
         });
         tui.keys("8");
         tui.line(SOON, &[&lab.address(victim), "out"]);
@@ -587,7 +591,7 @@ pub fn failover(lab: &Lab) {
         managers_back(lab);
         lab.converged("web", "3");
     }
-    lab.docker(1, &["service", "rm", "numbers"]);
+    lab.docker(1, &["service", "rm", "numbers", "front"]);
     ssh.nothing_left();
 }
 
