@@ -114,7 +114,7 @@ pub enum EngineError {
     /// No engine's answer, though of less than a server error: a redirect, or a proxy's own refusal.
     #[error("{endpoint}: {what} was answered by something in front of the engine: {said}")]
     Elsewhere { endpoint: String, what: String, said: String },
-    /// A list that has more than any Swarm has.
+    /// An answer that has more than any Swarm has.
     #[error("{endpoint}: the answer to {what} has {has}; skep reads no more")]
     TooLarge { endpoint: String, what: String, has: String },
     /// Any other refusal, in the engine's words.
@@ -180,6 +180,7 @@ impl EngineError {
             | Self::Timeout { .. }
             | Self::NoQuorum { .. }
             | Self::Garbage { .. }
+            | Self::TooLarge { .. }
             | Self::Elsewhere { .. }
             | Self::Internal { .. } => true,
             // The connection may have failed after the request had left.
@@ -192,7 +193,27 @@ impl EngineError {
                 0 | 400..500 => false,
                 _ => !is_clear_refusal(said),
             },
-            _ => false,
+            // Never sent, or refused. Each is named, so that a new error is no refusal by default.
+            Self::NoSocket { .. }
+            | Self::Permission { .. }
+            | Self::Refused { .. }
+            | Self::Unreachable { .. }
+            | Self::Ssh { .. }
+            | Self::OutOfReach { .. }
+            | Self::NotSwarm { .. }
+            | Self::LeftSwarm { .. }
+            | Self::TwoSwarms { .. }
+            | Self::Worker { .. }
+            | Self::Locked { .. }
+            | Self::CertsExpired { .. }
+            | Self::TooOld { .. }
+            | Self::TooNew { .. }
+            | Self::NotFound { .. }
+            | Self::Forbidden { .. }
+            | Self::RefusesAll { .. }
+            | Self::LogBroke { .. }
+            | Self::ReadOnly { .. }
+            | Self::OutOfSequence => false,
         }
     }
 

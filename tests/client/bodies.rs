@@ -521,7 +521,7 @@ async fn an_endless_list_ends() {
     let before = engine.cost();
     let error = engine.nodes().await.unwrap_err();
     assert!(
-        matches!(&error, EngineError::Garbage { why, .. } if why.contains("64 MiB")),
+        matches!(&error, EngineError::TooLarge { has, .. } if has.contains("64 MiB")),
         "{error}"
     );
     let error = engine.configs().await.unwrap_err();

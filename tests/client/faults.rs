@@ -41,7 +41,7 @@ async fn lists_that_are_none() {
     check(&["garbage"], "not a Docker Engine", QUICK).await;
     check(&["cut"], "broke off", QUICK).await;
     check(&["error"], "something broke in the engine", QUICK).await;
-    check(&["endless"], "larger than", Duration::from_secs(20)).await;
+    check(&["endless"], "has more than 64 MiB", Duration::from_secs(20)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -193,6 +193,9 @@ fn lost() -> Vec<Answer> {
         says(413, "too large"),
         says(429, "<html>Too Many Requests</html>"),
         fault(429, "slow down"),
+        // More than skep reads.
+        says(200, "[".repeat(600_000)),
+        says(500, "x".repeat(2 << 20)),
         Answer::Cut,
         Answer::Half,
     ]

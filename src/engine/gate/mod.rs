@@ -414,7 +414,7 @@ impl Answer {
                     self.counters.bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
                     if self.read > self.limits.size {
                         let most = self.limits.size >> 20;
-                        return Err(self.garbage(format!("the answer is larger than {most} MiB")));
+                        return Err(self.too_large(format!("more than {most} MiB")));
                     }
                     return Ok(Some(data));
                 }
@@ -441,9 +441,7 @@ impl Answer {
             let is_too_much = held.add(piece.len()) > MOST_HELD && whole.len() > LITTLE;
             if self.limits.is_optional && is_too_much {
                 let most = MOST_HELD >> 20;
-                return Err(
-                    self.garbage(format!("it and other answers are larger than {most} MiB"))
-                );
+                return Err(self.too_large(format!("more than {most} MiB together with others")));
             }
         }
         too_many_values(&whole).map_or_else(|| Ok(whole.freeze()), |has| Err(self.too_large(has)))
