@@ -18,6 +18,8 @@ const ESC: u8 = 0x1b;
 const CTRL_C: u8 = 0x03;
 const BELL: u8 = 0x07;
 const PASTE: &[u8] = b"\x1b[200~";
+/// After an escape nobody types these at once: a paste, a mouse report, answers of the terminal.
+const NEVER_TYPED: [&[u8]; 5] = [b"[200~", b"[<", b"[?", b"]10;", b"]11;"];
 /// No sequence but a paste has more bytes.
 const LONGEST: usize = 64;
 /// A byte that comes alone so long after a sequence began was typed.
@@ -90,6 +92,8 @@ struct KeyDecoder {
     begun: Vec<u8>,
     /// Time that the rest of it was waited for.
     waited: Duration,
+    /// Whether the last byte was an escape, which may have been taken for a key too early.
+    was_escape: bool,
     events: VecDeque<Event>,
 }
 
@@ -103,6 +107,11 @@ impl KeyDecoder {
         if is_typed && !may_be_pasted || piece == [CTRL_C] {
             self.give_up();
         }
+        let goes_on = self.was_escape && NEVER_TYPED.iter().any(|rest| piece.starts_with(rest));
+        if goes_on && self.begun.is_empty() {
+            self.push(ESC);
+        }
+        self.was_escape = piece.ends_with(&[ESC]);
         piece.iter().for_each(|byte| self.push(*byte));
         if self.begun == [ESC] && piece.len() < BURST {
             self.give_up();
@@ -239,5 +248,17 @@ mod tests {
         for corner in ["\x1b[<0;0;0M", "\x1b[32;0;0M", "\x1b[M   ", "\x1b[0;0R"] {
             read(&[corner], Duration::ZERO);
         }
+    }
+
+    #[test]
+    fn a_paste_or_an_answer_that_is_cut_after_its_escape_does_not_become_keys() {
+        let escape = || key(KeyCode::Esc);
+        let paste = read(&["\x1b", "[200~s0\ry\x1b[201~"], PAUSE);
+        assert_eq!(paste, [escape(), Event::Paste("s0\ry".into())]);
+        assert_eq!(read(&["\x1b", "]11;rgb:1e/1e/2e\x07"], PAUSE), [escape()]);
+        assert_eq!(read(&["\x1b", "[?62;4c"], PAUSE), [escape()]);
+        assert!(matches!(read(&["\x1b", "[<35;1;2M"], PAUSE)[..], [_, Event::Mouse(_)]));
+        assert_eq!(read(&["\x1b", "["], PAUSE), [escape(), key(KeyCode::Char('['))]);
+        assert_eq!(read(&["\x1b", "/", "[<"], PAUSE).len(), 4);
     }
 }
