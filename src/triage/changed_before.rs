@@ -217,6 +217,16 @@ fn ran_well(store: &Store, problem: &Problem, since: Began) -> bool {
             .is_some_and(|(changed, since)| changed.until(since) >= SOON)
 }
 
+/// Adds to the offer of a rollback that the service had the problem with the spec before as well.
+fn doubt_rollback(store: &Store, problem: &mut Problem, since: Began) {
+    let service = problem.subject.service().and_then(|id| store.service(id));
+    if let Some((_, said)) = problem.remedies.iter_mut().find(|(r, _)| *r == Remedy::Rollback)
+        && service.and_then(|service| store.changed(service)).is_some_and(|at| is_after(at, since))
+    {
+        *said += " (this began before the change)";
+    }
+}
+
 /// Adds to a problem that began `since` what was changed before it, and after the one before it was over. Returns the other
 /// service whose end that was; `known` is the one that it was when the problem was looked at before.
 pub(super) fn note_before(
@@ -243,6 +253,7 @@ pub(super) fn note_before(
     if other.is_some() || ran_well(store, problem, since) {
         problem.remedies.retain(|(remedy, _)| *remedy != Remedy::Rollback);
     }
+    doubt_rollback(store, problem, since);
     let after = other.filter(|one| one.kind != DisruptionKind::Updated);
     if let Some(after) = &after {
         let said = format!(", after {} was {}", after.name, ended(after));

@@ -233,3 +233,20 @@ fn a_memory_limit_is_raised_to_a_figure_that_can_be_typed() {
     let (_, words) = told.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Update).unwrap();
     assert!(words.ends_with("MemoryBytes: 16777216 is 16 MiB)"), "{words}");
 }
+
+#[test]
+fn a_rollback_says_that_the_problem_is_older_than_the_change() {
+    let advice = |changed: i64| {
+        let mut c = failing(TaskState::Failed, "task: non-zero exit (3)");
+        for age in [30, 40, 50] {
+            c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
+        }
+        let web = c.last();
+        (web.spec, web.previous) = (spec("api:1.9"), Some(spec("api:1.8")));
+        (web.previous_template, web.updated) = (Some(2), Some(ago(changed)));
+        let told = first(&c);
+        told.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Rollback).unwrap().1.clone()
+    };
+    assert_eq!(advice(60), "or go back to the spec before");
+    assert_eq!(advice(25), "or go back to the spec before (this began before the change)");
+}
