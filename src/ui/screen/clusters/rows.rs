@@ -1,7 +1,5 @@
 //! Rows of the view of all clusters: the clusters, the managers of one, the problems and events of all.
 
-use std::borrow::Cow;
-
 use crate::{
     cluster::{Entry, Gravity, NodeId, Subject, Timestamp},
     config::Slot,
@@ -131,7 +129,11 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
         (_, ClusterHealth::Silent | ClusterHealth::Unknown) if cluster.is_live() => {
             cluster.model.live().unread().sentence()
         }
-        _ => cluster.why_lost().map(Cow::into_owned),
+        // The column is narrow, and the managers' pane names the endpoint.
+        (LinkState::Lost { endpoint, .. }, _) => cluster
+            .why_lost()
+            .map(|why| why.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&why).to_owned()),
+        _ => None,
     };
     let all = store.health();
     let worst = || cluster.loud().next().map_or(String::new(), |p| p.message.clone());
