@@ -39,6 +39,8 @@ enum Body {
     Tasks,
     /// The engine's own list, changed.
     Changed(fn(&mut Vec<Value>)),
+    /// The engine's own, from far away.
+    Late,
     /// This.
     Text(&'static str),
     /// A proxy's own answer: a status, and a page or words below it.
@@ -88,7 +90,12 @@ async fn answer(
     }
     let text = String::from_utf8_lossy(&head).into_owned();
     let path = text.split(' ').nth(1).unwrap_or_default();
-    if !paths.iter().any(|own| path.split('?').next().unwrap_or_default().ends_with(own)) {
+    let is_own = paths.iter().any(|own| path.split('?').next().unwrap_or_default().ends_with(own));
+    let is_late = is_own && matches!(body, Body::Late);
+    if is_late {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    }
+    if !is_own || is_late {
         let mut engine = UnixStream::connect(behind).await?;
         let once = text.replacen("\r\n", "\r\nConnection: close\r\n", 1);
         engine.write_all(once.as_bytes()).await?;
@@ -112,7 +119,7 @@ async fn answer(
             change(&mut list);
             return answer_with(&mut stream, &serde_json::to_string(&list)?).await;
         }
-        Body::Endless | Body::Trickling | Body::Tasks => {}
+        Body::Endless | Body::Trickling | Body::Tasks | Body::Late => {}
     }
     stream.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n[\r\n").await?;
     let megabyte = [b"100000\r\n".as_slice(), &vec![b' '; 1 << 20], b"\r\n"].concat();
@@ -120,7 +127,7 @@ async fn answer(
     let some_tasks = format!("{:x}\r\n{some_tasks}\r\n", some_tasks.len()).into_bytes();
     loop {
         match body {
-            Body::Text(_) | Body::Changed(_) | Body::Refusal(..) => {}
+            Body::Text(_) | Body::Changed(_) | Body::Refusal(..) | Body::Late => {}
             Body::Tasks => {
                 stream.write_all(&some_tasks).await?;
                 taken.fetch_add(some_tasks.len() as u64, Ordering::Relaxed);
@@ -585,4 +592,34 @@ async fn a_service_that_can_not_be_read_is_of_its_stack_and_may_use_anything() {
         );
         live.key(KeyCode::Esc, KeyModifiers::NONE).await;
     }
+}
+
+/// The other manager is further away, so the broken one always answers first.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manager_whose_lists_can_not_be_read_is_left_for_another() {
+    let refused = Body::Refusal("403 Forbidden", "");
+    for (path, body) in [(&["/tasks"], Body::Text("[}")), (&["/nodes"], refused)] {
+        let broken = Between::new(path, body);
+        let far = Between::new(&["/info"], Body::Late);
+        let both = vec![broken.endpoint.clone(), far.endpoint.clone()];
+        let mut live = Live::open_at(vec![(both, true)]);
+        live.until("● live").await;
+        let begun = Instant::now();
+        let is_whole = |header: &str| header.contains("tasks ") && !header.contains(['?', '…']);
+        while !live.text().lines().next().is_some_and(is_whole) {
+            assert!(begun.elapsed() < LATER, "{}", live.text());
+            live.listen(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tasks_that_were_never_read_are_not_counted_as_none() {
+    let broken = Between::new(&["/tasks"], Body::Text("[}"));
+    let mut live = Live::open_at(vec![(vec![broken.endpoint.clone()], true)]);
+    live.keys("3").await;
+    live.until("✗ lost").await;
+    let text = live.text();
+    let row = text.lines().find(|line| line.contains('›')).unwrap();
+    assert!(row.contains(" ? ") && !row.contains(" 0 "), "{text}");
 }

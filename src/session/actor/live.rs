@@ -59,6 +59,8 @@ impl Actor {
         // If none can, they are left in peace for a while.
         let mut rested = began;
         let mut for_speed = false;
+        // Others were asked for the nodes that this one does not list.
+        let mut asked_for_nodes = watch.lacks_nodes();
         loop {
             if !backoff.is_fresh() && began.elapsed() > SETTLED && watch.is_loaded() {
                 *backoff = Backoff::default();
@@ -67,7 +69,11 @@ impl Actor {
             // Another manager is tried once for tasks that do not come: they may come through none.
             self.left_silent &= !watch.had_tasks();
             let is_silent = watch.has_silent_tasks() && !self.left_silent;
+            asked_for_nodes &= watch.lacks_nodes();
             let suspect_at = suspect_at.or((is_silent || watch.is_cut_off()).then_some(began));
+            let is_failing = suspect_at.is_some();
+            let suspect_at =
+                suspect_at.or((watch.lacks_nodes() && !asked_for_nodes).then_some(began));
             if suspect_at.is_none() && !for_speed && !rescue.is_empty() {
                 rescue = JoinSet::new();
             }
@@ -89,10 +95,15 @@ impl Actor {
                 }
                 Some(Ok(finish)) = rescue.join_next() => {
                     rested = Instant::now() + SUSPECT;
+                    asked_for_nodes = true;
                     // One that is cut off is no better.
                     if let Ok(winner) = self.note(finish).await && !winner.watch.is_cut_off() {
+                        let sees_less = !is_failing && winner.watch.lacks_nodes();
+                        if sees_less {
+                            self.managers.avoid(winner.at);
+                        }
                         // A plan would end with the link, for nothing but speed.
-                        if for_speed && is_writing() {
+                        if sees_less || for_speed && is_writing() {
                             for_speed = false;
                             continue;
                         }
@@ -104,8 +115,10 @@ impl Actor {
                                 format!("{here}: the leader there reaches too few managers")
                             }
                             None => {
-                                self.left_silent = true;
-                                format!("{here}: tasks are not listed")
+                                self.left_silent |= is_silent;
+                                self.managers.avoid(at);
+                                let list = if is_silent { "tasks" } else { "nodes" };
+                                format!("{here}: {list} are not listed")
                             }
                             Some(at) => {
                                 let owed = at.elapsed().as_secs_f64();
@@ -119,7 +132,7 @@ impl Actor {
                 }
                 () = tokio::time::sleep_until(suspicion.into()), if may_suspect => {
                     for_speed = false;
-                    rescue.spawn(self.rescue(at, true));
+                    rescue.spawn(self.rescue(at, is_failing));
                 }
                 _ = round.tick() => {
                     if self.managers.len() == 1 && probed.elapsed() < ROUND_ALONE {
@@ -150,7 +163,7 @@ impl Actor {
     fn rescue(&self, but: usize, hangs: bool) -> impl Future<Output = Finish> + Send + use<> {
         let others = self.managers.candidates(Some(but));
         let (swarm, budget, out) = (self.swarm.clone(), self.config.budget, self.out.clone());
-        race(others, swarm, hangs, self.generation, budget, out)
+        race(others, self.managers.avoided(), swarm, hangs, self.generation, budget, out)
     }
 
     /// Handles the result of probing a manager.

@@ -179,6 +179,7 @@ impl Actor {
             self.link(Link::Connecting { endpoint: first }).await;
             let race = race(
                 self.managers.candidates(None),
+                self.managers.avoided(),
                 self.swarm.clone(),
                 false,
                 self.generation,

@@ -1,6 +1,10 @@
 //! The managers of one cluster that skep may use, and the state of each.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use crate::session::protocol::{ManagerLine, Reach};
 use crate::{
@@ -12,6 +16,8 @@ use crate::{
 const REMEMBERED: usize = 3;
 /// Another manager is worth a move if a round trip to it is this much shorter, and a third at most.
 const WORTHWHILE: Duration = Duration::from_millis(30);
+/// Time for which others are preferred to a manager whose lists could not be read.
+const AVOIDED: Duration = Duration::from_secs(900);
 
 /// A manager.
 #[derive(Debug)]
@@ -21,6 +27,8 @@ pub(in crate::session) struct KnownManager {
     node: Option<Arc<str>>,
     reach: Reach,
     round_trips: VecDeque<Duration>,
+    /// When it last answered with lists that could not be read.
+    unreadable: Option<Instant>,
     /// Taken by another session: it belongs to another Swarm.
     parted: bool,
 }
@@ -32,8 +40,13 @@ impl KnownManager {
             node: None,
             reach: Reach::Untried,
             round_trips: VecDeque::new(),
+            unreadable: None,
             parted: false,
         }
+    }
+
+    fn is_avoided(&self) -> bool {
+        self.unreadable.is_some_and(|at| at.elapsed() < AVOIDED)
     }
 
     fn round_trip(&self) -> Option<Duration> {
@@ -72,6 +85,7 @@ impl Managers {
             node: manager.node.clone(),
             reach: Reach::Untried,
             round_trips: VecDeque::new(),
+            unreadable: None,
             parted: false,
         })
     }
@@ -104,6 +118,18 @@ impl Managers {
         usable.map(|(at, m)| (at, m.engine.clone())).collect()
     }
 
+    /// Prefers others for a while to a manager that greets well, but whose lists can't be read.
+    pub fn avoid(&mut self, at: usize) {
+        if let Some(manager) = self.managers.get_mut(at) {
+            manager.unreadable = Some(Instant::now());
+        }
+    }
+
+    /// The managers that are used only if no other can be.
+    pub fn avoided(&self) -> Vec<usize> {
+        (0..self.managers.len()).filter(|at| self.managers[*at].is_avoided()).collect()
+    }
+
     /// The endpoint of a manager.
     pub fn endpoint(&self, at: usize) -> String {
         self.managers.get(at).map_or(String::new(), |m| m.engine.endpoint().to_string())
@@ -133,6 +159,9 @@ impl Managers {
     /// The same by its own error, which may say that it is a manager no more.
     pub fn failed_by(&mut self, at: usize, error: &EngineError) {
         self.failed(at, error.to_string());
+        if matches!(error, EngineError::Garbage { .. } | EngineError::TooLarge { .. }) {
+            self.avoid(at);
+        }
         if let (EngineError::Worker { .. }, Some(manager)) = (error, self.managers.get_mut(at)) {
             manager.reach = Reach::Worker { why: error.to_string() };
         }
@@ -157,7 +186,10 @@ impl Managers {
         let Some(ours) = self.in_use.and_then(|at| self.managers[at].round_trip()) else {
             return false;
         };
-        let others = self.managers.iter().filter(|m| matches!(m.reach, Reach::Ready { .. }));
+        let others = self
+            .managers
+            .iter()
+            .filter(|m| matches!(m.reach, Reach::Ready { .. }) && !m.is_avoided());
         others.filter_map(KnownManager::round_trip).any(|t| t * 3 < ours && t + WORTHWHILE < ours)
     }
 

@@ -1,6 +1,6 @@
 //! Chooses a manager: all are asked at once, and the first that answers in full is used. So the fastest
-//! healthy one wins, and a dead one costs no waiting. One that is cut off from the others wins only if none
-//! of them answers.
+//! healthy one wins, and a dead one costs no waiting. One that is cut off from the others, does not list the
+//! nodes or is avoided wins only if no other does better.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -43,6 +43,7 @@ pub(in crate::session) struct Finish {
 /// at once, since what they answer is the leader's.
 pub(in crate::session) async fn race(
     candidates: Vec<(usize, Engine)>,
+    avoided: Vec<usize>,
     swarm: Option<String>,
     hangs: bool,
     generation: Generation,
@@ -61,7 +62,7 @@ pub(in crate::session) async fn race(
     let mut ready = VecDeque::new();
     let mut beginning = FuturesUnordered::new();
     let mut next_at = tokio::time::Instant::now();
-    let (mut cut_off, mut held) = (None, FuturesUnordered::new());
+    let (mut second_best, mut cut_off, mut held) = (None, None, FuturesUnordered::new());
     loop {
         let may_begin = beginning.is_empty() || tokio::time::Instant::now() >= next_at;
         if may_begin && let Some((at, engine, probe)) = ready.pop_front() {
@@ -95,6 +96,8 @@ pub(in crate::session) async fn race(
                     let mut winner = Box::new(Winner { at, engine, probe, watch });
                     if winner.watch.is_cut_off() {
                         cut_off = Some(winner);
+                    } else if winner.watch.lacks_nodes() || avoided.contains(&at) {
+                        second_best.get_or_insert(winner);
                     } else if hangs && winner.watch.leads(&winner.probe.info.manager_id) {
                         next_at = tokio::time::Instant::now();
                         held.push(async move {
@@ -119,7 +122,7 @@ pub(in crate::session) async fn race(
             },
             () = tokio::time::sleep_until(next_at), if !ready.is_empty() => {}
             else => {
-                finish.winner = cut_off;
+                finish.winner = second_best.or(cut_off);
                 return finish;
             }
         }

@@ -252,6 +252,11 @@ impl Watch {
         self.silent_tasks.is_some()
     }
 
+    /// Whether the list of nodes is refused or too large.
+    pub fn lacks_nodes(&self) -> bool {
+        self.refused.again(RequestKind::Nodes).is_some()
+    }
+
     /// Whether the leader, as this manager tells it, reaches too few of the others to lead. With its cable cut it
     /// answers from memory for 12 s more, and calls everyone else unreachable; the others choose a new
     /// leader meanwhile.

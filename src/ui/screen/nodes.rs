@@ -286,7 +286,7 @@ pub const COLUMNS: &[Column<Node>] = &[
 
 /// A figure counted from tasks, if they are listed.
 fn told<'a>(c: &Model, cell: impl FnOnce() -> Cell<'a>) -> Cell<'a> {
-    if c.store.tasks_refused() { Cell::dim("?") } else { cell() }
+    if c.store.tasks_refused() || !c.store.tasks_known() { Cell::dim("?") } else { cell() }
 }
 
 /// A fact of its machine, if it is known.

@@ -188,7 +188,7 @@ pub(in crate::ui) fn nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect)
         };
         [gauge(tally.nano_cpus, node.nano_cpus), gauge(tally.memory, node.memory)]
     };
-    let running = |node: &Node| match store.tasks_refused() {
+    let running = |node: &Node| match store.tasks_refused() || !store.tasks_known() {
         true => "?".to_owned(),
         false => store.node_tally(&node.id).running.to_string(),
     };
