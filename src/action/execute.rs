@@ -167,7 +167,8 @@ impl Executor {
                 }
             }
         };
-        let has_versions = step.target.kind() != StackObject::Network.word();
+        let has_versions =
+            step.target.kind() != StackObject::Network.word() && !step.after.is_null();
         let (result, detail) = match &outcome {
             Outcome::Taken { version, warnings } if warnings.is_empty() && has_versions => {
                 ("taken", format!("version {version}"))
@@ -367,6 +368,9 @@ impl Executor {
             ReadObject::Gone if step.after.is_null() => {
                 return Outcome::Taken { version: step.version, warnings };
             }
+            ReadObject::Gone if matches!(step.target, Target::New(..)) => {
+                format!("the answer says accepted, but there is no such {kind}")
+            }
             ReadObject::Gone => format!("accepted, but the {kind} is gone since"),
             ReadObject::There(now) if self.confirms(step, sent, &now) => {
                 return Outcome::Taken { version: now.version, warnings };
@@ -395,6 +399,9 @@ impl Executor {
                 carried_out(now.version, error)
             }
             ReadObject::Gone if step.after.is_null() => carried_out(step.version, error),
+            ReadObject::There(_) if step.after.is_null() => {
+                Outcome::Unknown(format!("{error}; the {kind} is still there"))
+            }
             // It may still arrive, or be in the hands of a manager that lost its quorum.
             ReadObject::There(now) if step.is_unchanged_in(&now) => {
                 Outcome::Unknown(error.to_string())

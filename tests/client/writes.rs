@@ -580,3 +580,12 @@ async fn a_service_that_was_changed_or_removed_since_the_plan_is_not_removed() {
     assert!(matches!(remove(says(200, service(8, 5))).await, (Outcome::Conflict(_), 0)));
     assert!(matches!(remove(fault(404, "not found")).await, (Outcome::Outdated(_), 0)));
 }
+
+/// A removal writes no spec, and that of a stack's secret has none to compare with.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_whose_answer_was_lost_says_that_its_object_is_still_there() {
+    let engine = Scripted::new(&[Answer::Cut], &[says(200, service(7, 2))]);
+    let (outcome, _) = engine.carry_out(&service(7, 2), Change::Remove).await;
+    let said = "the service is still there";
+    assert!(matches!(&outcome, Outcome::Unknown(why) if why.ends_with(said)), "{outcome:?}");
+}
