@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Before, Began, Family, Problem, Remedy, Severity, context::nanos};
+use super::{Before, Began, Family, Problem, Remedy, Severity, context::nanos, rule};
 use crate::cluster::{
     Disruption, DisruptionKind, Meaning, Mode, PastChange, Service, ServiceId, Store, Subject,
     Task, Timestamp, UpdateStatus, unmet,
@@ -217,14 +217,28 @@ fn ran_well(store: &Store, problem: &Problem, since: Began) -> bool {
             .is_some_and(|(changed, since)| changed.until(since) >= SOON)
 }
 
-/// Adds to the offer of a rollback that the service had the problem with the spec before as well.
+/// Words the offer of a rollback anew where one step back, as `docker service rollback` goes, is no cure.
 fn doubt_rollback(store: &Store, problem: &mut Problem, since: Began) {
+    let offer = problem.remedies.iter_mut().find(|(remedy, _)| *remedy == Remedy::Rollback);
     let service = problem.subject.service().and_then(|id| store.service(id));
-    if let Some((_, said)) = problem.remedies.iter_mut().find(|(r, _)| *r == Remedy::Rollback)
-        && service.and_then(|service| store.changed(service)).is_some_and(|at| is_after(at, since))
-    {
-        *said += " (this began before the change)";
+    let Some(((_, said), service)) = offer.zip(service) else { return };
+    let cause = problem.cause.and_then(rule).map(|cause| cause.family);
+    // Other constraints have the same template, and may have led to a node that does not suit it.
+    let keeps_tasks = service.previous_template == Some(service.template) && !was_moved(service);
+    if keeps_tasks && matches!(cause, Some(Family::Exit | Family::Image)) {
+        *said = "to an older spec: the last change left its containers as they were".into();
+    } else if store.changed(service).is_some_and(|at| is_after(at, since)) {
+        *said = "to an older spec, if one ran well: it failed before the last change, too".into();
     }
+}
+
+/// Whether its last change was one of its placement.
+fn was_moved(service: &Service) -> bool {
+    let placement = |spec: &str| {
+        let spec: serde_json::Value = serde_json::from_str(spec).unwrap_or_default();
+        spec["TaskTemplate"]["Placement"].clone()
+    };
+    service.previous.as_ref().is_some_and(|before| placement(before) != placement(&service.spec))
 }
 
 /// Adds to a problem that began `since` what was changed before it, and after the one before it was over. Returns the other

@@ -37,6 +37,34 @@ impl CauseIdentity {
     }
 }
 
+/// The way in which a service fails, with whichever spec: a change that neither ends nor worsens it is not its cause.
+#[derive(Clone, Copy)]
+struct WayOfFailing {
+    /// The rule of the cause, and the exit code.
+    cause: (&'static str, Option<i64>),
+    /// Critical also while a new service that is down wakes nobody.
+    worst: Severity,
+    since: Began,
+}
+
+impl WayOfFailing {
+    fn of(problem: &Problem, store: &Store) -> Option<Self> {
+        let CauseIdentity(rule, task, _) = CauseIdentity::of(problem, store)?;
+        let cause = (rule, task.and_then(|(code, _)| code));
+        let worst =
+            if problem.rule == "service-down" { Severity::Critical } else { problem.severity };
+        (is_explained(problem) && problem.rule != UNDONE).then_some(Self {
+            cause,
+            worst,
+            since: problem.since,
+        })
+    }
+
+    fn goes_on_as(self, now: Self) -> bool {
+        self.cause == now.cause && now.worst <= self.worst
+    }
+}
+
 /// Beginning of a problem of a service that had run well after the one before it.
 #[derive(Clone, Copy)]
 struct NewStart {
@@ -108,12 +136,14 @@ impl Came {
     }
 }
 
-/// How much the wording of a problem is worth keeping: the worst, and of equals the one with a cause. That tasks wait is
-/// no cause.
+/// How much the wording of a problem is worth keeping: the worst, and of equals the one with a cause.
 fn weight(problem: &Problem) -> (Severity, bool, u8) {
-    let cause = problem.cause.and_then(rule);
-    let is_explained = cause.is_some_and(|cause| cause.family != Family::Waiting);
-    (problem.severity, is_explained, problem.harm)
+    (problem.severity, is_explained(problem), problem.harm)
+}
+
+/// Whether it has a cause. That tasks wait is none.
+fn is_explained(problem: &Problem) -> bool {
+    problem.cause.and_then(rule).is_some_and(|cause| cause.family != Family::Waiting)
 }
 
 /// A problem over time.
@@ -126,6 +156,7 @@ pub(super) struct TrackedProblem {
     /// It was there when skep came.
     from_before: bool,
     came: Came,
+    failing: Option<WayOfFailing>,
     /// It is told with another one.
     pub is_folded: bool,
     /// When it was over; none while it is not.
@@ -149,6 +180,7 @@ impl TrackedProblem {
             opened: now,
             from_before,
             came: Came { cause: None, before: Vec::new() },
+            failing: None,
             is_folded: false,
             closed: None,
             is_history: false,
@@ -171,6 +203,7 @@ impl TrackedProblem {
         let comes_again = self.closed.take().is_some() || is_other;
         if comes_again {
             self.start = start;
+            self.failing = None;
             self.opened = now;
             self.from_before = false;
             let times = self.came.again(cause);
@@ -184,8 +217,7 @@ impl TrackedProblem {
                 self.came.cause = cause.or(self.came.cause);
             }
             self.noticed.goes_on(&problem, now);
-            let is_as_before = self.problem.rule == problem.rule;
-            let known = if is_as_before { self.problem.since } else { Began::Unknown };
+            let known = self.seen_since(store, &problem);
             let since = self.own_since(problem.since).or_earlier(known);
             let since = self.began(store, since, &problem, now);
             if since != problem.since {
@@ -196,6 +228,12 @@ impl TrackedProblem {
                     own.before = before(store, own, (since, over), None).map(|(before, _)| before);
                 }
             }
+        }
+        if let Some(now) = WayOfFailing::of(&problem, store) {
+            let known = self.failing.filter(|known| known.goes_on_as(now));
+            self.failing = Some(WayOfFailing { since: now.since, ..known.unwrap_or(now) });
+        } else if problem.rule == UNDONE {
+            self.failing = None;
         }
         // What is told of it is only made anew if something is new.
         if self.problem != problem {
@@ -241,9 +279,18 @@ impl TrackedProblem {
     pub fn known_since(&self, store: &Store, found: &Problem) -> (Began, Option<Timestamp>) {
         let start = if self.closed.is_some() { self.new_start(store, found) } else { self.start };
         let since = start.map_or(found.since, |start| start.since(found.since));
-        let goes_on = self.closed.is_none() && self.problem.rule == found.rule;
-        let known = if goes_on { self.problem.since } else { Began::Unknown };
+        let known =
+            if self.closed.is_none() { self.seen_since(store, found) } else { Began::Unknown };
         (since.or_earlier(known), start.map(|start| start.over))
+    }
+
+    /// When what is found now began, if it was seen before: under the same rule, or failing in the same way.
+    fn seen_since(&self, store: &Store, found: &Problem) -> Began {
+        let by_rule =
+            if self.problem.rule == found.rule { self.problem.since } else { Began::Unknown };
+        let both = self.failing.zip(WayOfFailing::of(found, store));
+        let same = both.filter(|(known, now)| known.goes_on_as(*now));
+        same.map_or(by_rule, |(known, _)| by_rule.or_earlier(known.since))
     }
 
     /// The beginning of another problem than the one that is over, if the service ran well in between.

@@ -399,3 +399,14 @@ fn a_replica_that_is_added_to_a_crash_loop_has_yet_to_stay_up() {
     (c.last().created, c.last().mode) = (Some(ago(3_600)), Mode::Replicated(4));
     assert_eq!(said(&c)[0].1, Severity::Critical, "{:?}", said(&c));
 }
+
+#[test]
+fn a_loop_that_fails_twice_after_a_change_goes_on() {
+    let mut c = created(1, 3_600);
+    for end in [15, 40, 65, 90] {
+        c = task(c, 1, TaskState::Failed, end + 25, end);
+    }
+    c = task(c, 1, TaskState::Running, 15, 10);
+    (c.last().previous, c.last().updated) = (Some(r#"{"Name":"api"}"#.into()), Some(ago(62)));
+    assert_eq!(said(&c)[0].1, Severity::Critical, "{:?}", said(&c));
+}

@@ -236,17 +236,49 @@ fn a_memory_limit_is_raised_to_a_figure_that_can_be_typed() {
 
 #[test]
 fn a_rollback_says_that_the_problem_is_older_than_the_change() {
-    let advice = |changed: i64| {
+    let advice = |changed: i64, template: u64| {
         let mut c = failing(TaskState::Failed, "task: non-zero exit (3)");
         for age in [30, 40, 50] {
             c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
         }
         let web = c.last();
         (web.spec, web.previous) = (spec("api:1.9"), Some(spec("api:1.8")));
-        (web.previous_template, web.updated) = (Some(2), Some(ago(changed)));
+        (web.previous_template, web.updated) = (Some(template), Some(ago(changed)));
         let told = first(&c);
         told.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Rollback).unwrap().1.clone()
     };
-    assert_eq!(advice(60), "or go back to the spec before");
-    assert_eq!(advice(25), "or go back to the spec before (this began before the change)");
+    assert_eq!(advice(60, 2), "or go back to the spec before");
+    assert_eq!(
+        advice(25, 2),
+        "to an older spec, if one ran well: it failed before the last change, too"
+    );
+    assert_eq!(advice(60, 1), "to an older spec: the last change left its containers as they were");
+}
+
+#[test]
+fn a_rollback_warns_of_a_spec_that_failed_until_it_was_replaced() {
+    let warns = |ages: &[i64]| {
+        let mut c = cluster().manager("m1").service("web", 1);
+        for age in ages {
+            c = c.task(1, TaskState::Failed, "task: non-zero exit (7)", *age);
+            Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 2;
+        }
+        let web = c.last();
+        (web.previous, web.previous_template) = (Some(spec("api:1.8")), Some(2));
+        web.updated = Some(ago(30));
+        let of = |image| serde_json::from_str(&spec(image)).unwrap();
+        let (target, name) = (web.id.clone().into(), "web".into());
+        let document = Document {
+            target,
+            name,
+            version: 7,
+            spec: of("api:1.9"),
+            previous: Some(of("api:1.8")),
+        };
+        let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
+        let said = "tasks of the previous spec were failing when it was replaced (task: non-zero exit (7))";
+        plan.warnings.iter().any(|warning| warning == said)
+    };
+    assert!(warns(&[40, 50]));
+    assert!(!warns(&[40]) && !warns(&[900, 910]));
 }

@@ -325,3 +325,34 @@ fn going_back_from_what_had_no_node_ends_no_outage_until_a_task_runs() {
     let later = told(&c.task(1, TaskState::Shutdown, "", 2));
     assert!(loud(&later).is_empty(), "{later:?}");
 }
+
+/// So many of its two replicas fail with this exit code; then an update is paused whose tasks fail with 3.
+#[test]
+fn an_update_is_not_blamed_for_what_failed_as_badly_before_it() {
+    let is_blamed = |failing: u64, code: u8| {
+        let mut c = before();
+        c.tasks.retain(|task| task.slot > failing);
+        for (slot, age) in (1..=failing).flat_map(|slot| [(slot, 30), (slot, 20), (slot, 10)]) {
+            c = c.task(slot, TaskState::Failed, &format!("task: non-zero exit ({code})"), age);
+        }
+        let mut watched = Watched::new(c.clone());
+        let since = loud(watched.after(1))[0].since;
+        c = updating(c).update(UpdateState::Paused, "update paused");
+        let web = c.last();
+        (web.updated, web.update.as_mut().unwrap().started) = (Some(ago(-25)), Some(ago(-20)));
+        for slot in [1, 2] {
+            c = c.task(slot, TaskState::Failed, "task: non-zero exit (3)", -25);
+            let task = c.tasks.last_mut().unwrap();
+            (Arc::make_mut(&mut task.spec).template, task.created) = (77, Some(ago(-22)));
+        }
+        c.tasks.retain(|task| task.spec.template == 77);
+        watched.cluster = c;
+        let told = loud(watched.after(30))[0].clone();
+        assert_eq!(told.rule, "update-paused");
+        assert_eq!(told.before.is_some(), told.since != since, "{told:?}");
+        told.before.is_some()
+    };
+    assert!(is_blamed(2, 1), "it fails in another way");
+    assert!(is_blamed(1, 3), "it made it worse");
+    assert!(!is_blamed(2, 3));
+}

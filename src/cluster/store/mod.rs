@@ -303,6 +303,19 @@ impl Store {
         }
     }
 
+    /// A failed task of the previous spec, if several of them failed in the last minutes before it was replaced.
+    pub fn failed_before_change(&self, service: &Service) -> Option<&Task> {
+        const SHORTLY: std::time::Duration = std::time::Duration::from_secs(180);
+        let template = service.previous_template.filter(|t| *t != service.template)?;
+        let changed = self.changed(service)?;
+        let is_shortly_before = |at: Timestamp| at <= changed && at.age(changed) <= SHORTLY;
+        let failed = self.tasks_of(&service.id).filter(|t| {
+            t.failed() && t.spec.template == template && t.since.is_some_and(is_shortly_before)
+        });
+        let failed: Vec<&Task> = failed.collect();
+        failed.iter().copied().max_by_key(|t| t.since).filter(|_| failed.len() > 1)
+    }
+
     /// The newest failed task of the spec a rollback would return to, if that is one a rollback left.
     pub fn failed_before_rollback(&self, service: &Service) -> Option<&Task> {
         let template = service.previous_template.filter(|t| *t != service.template)?;

@@ -85,7 +85,8 @@ impl<'a> ServiceContext<'a> {
             let limit = twice.saturating_add(newest.spec.restart.delay);
             life.max(self.lived(before)) < thresholds.grace && cx.recent(newest.since, limit)
         };
-        if !many && !places.values().any(again) {
+        let goes_on = || !places.is_empty() && !self.loop_before_change().is_empty();
+        if !many && !places.values().any(again) && !goes_on() {
             return;
         }
         // A task that has run for much longer than the failed ones did is not about to fail like them.

@@ -204,7 +204,7 @@ pub fn rollback_paused(s: &ServiceContext<'_>) -> Option<Found> {
     }
     Some(
         Found::critical(message, ended(s, u))
-            .why("the spec that ran before fails as well: what it depends on may have changed")
+            .why("the spec before fails as well: if it once ran well, what it depends on may have changed")
             .fact(ended(s, u), &*u.message)
             .tasks(s.cx, failed(s, u))
             .remedy(Remedy::Logs, "what the failed task wrote")

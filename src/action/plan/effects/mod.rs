@@ -163,6 +163,11 @@ pub(super) fn describe(
             )
         });
         warnings.push(format!("the last rollback left this spec: this returns to it{failed}"));
+    } else if *change == Change::Rollback
+        && let Some(task) = service.and_then(|service| store.failed_before_change(service))
+    {
+        let said = "tasks of the previous spec were failing when it was replaced";
+        warnings.push(format!("{said} ({})", task.err));
     }
     if *change == Change::Rollback && from != to {
         let (from, to) = (from.unwrap_or(0), to.unwrap_or(0));
