@@ -1,8 +1,8 @@
-//! Files the user asks for (`:save`, `:tee`, `R`): written in order on a thread of their own, so that a
-//! slow disk holds no key.
+//! Files the user asks for (`:save`, `:tee`, `R`): each is written on a thread of its own, so that a
+//! slow disk holds neither a key nor a file on another disk.
 
 use std::{
-    collections::{HashSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     fs::OpenOptions,
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
@@ -25,9 +25,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// A file that is not written after so long is reported.
 const LATE: Duration = Duration::from_secs(3);
 
-/// A file to be written.
+/// Text for a file.
 struct FileWrite {
-    path: PathBuf,
     text: String,
     fresh: bool,
     done: String,
@@ -53,25 +52,27 @@ pub enum FileNews {
     Late(PathBuf),
 }
 
-/// The way to the thread that writes.
-pub(in crate::ui) struct UserFiles {
+/// The way to the thread that writes one file.
+struct FileQueue {
     jobs: mpsc::Sender<FileWrite>,
+    /// Bytes that are not written yet.
     waiting: Arc<AtomicUsize>,
-    news: UnboundedReceiver<FileNews>,
-    /// New files that are not written yet, the oldest first, and when to report them if that was not done.
-    asked: VecDeque<(PathBuf, Option<Instant>)>,
+}
+
+/// All files of this run.
+pub(in crate::ui) struct UserFiles {
+    queues: BTreeMap<PathBuf, FileQueue>,
+    tell: UnboundedSender<(PathBuf, FileNews)>,
+    news: UnboundedReceiver<(PathBuf, FileNews)>,
+    /// New files that are not written yet, the oldest first, and when to report that.
+    asked: VecDeque<(PathBuf, Instant)>,
 }
 
 impl UserFiles {
-    /// Starts the thread that writes.
+    /// None so far.
     pub fn new() -> Self {
-        let (jobs, queue) = mpsc::channel();
         let (tell, news) = unbounded_channel();
-        let waiting = Arc::new(AtomicUsize::new(0));
-        let writer = FileWriter { tell, waiting: Arc::clone(&waiting), ended: HashSet::new() };
-        // Not one of the runtime's: it would hold up the program's end for as long as the disk hangs.
-        std::thread::spawn(move || writer.run(&queue));
-        Self { jobs, waiting, news, asked: VecDeque::new() }
+        Self { queues: BTreeMap::new(), tell, news, asked: VecDeque::new() }
     }
 
     /// Has it written: into a new file if `fresh`, which must not exist yet, else at its end. `done` is said
@@ -86,99 +87,97 @@ impl UserFiles {
         fresh: bool,
         done: String,
     ) -> Result<(), Failed> {
-        let before = self.waiting.fetch_add(text.len(), Ordering::Relaxed);
-        if !fresh && before > MOST_WAITING {
-            self.waiting.fetch_sub(text.len(), Ordering::Relaxed);
+        let start = || FileQueue::start(path.clone(), self.tell.clone());
+        let queue = self.queues.entry(path.clone()).or_insert_with(start);
+        if !fresh && queue.waiting.load(Ordering::Relaxed) > MOST_WAITING {
             let why = "the disk does not keep up; no more is written to it".into();
             return Err(Failed { path, why });
         }
+        queue.waiting.fetch_add(text.len(), Ordering::Relaxed);
         if fresh {
-            self.asked.push_back((path.clone(), Some(Instant::now() + LATE)));
+            self.asked.push_back((path, Instant::now() + LATE));
         }
         // The thread ends after this.
-        let _ = self.jobs.send(FileWrite { path, text, fresh, done });
+        let _ = queue.jobs.send(FileWrite { text, fresh, done });
         Ok(())
     }
 
     /// The next news. Safe to drop while waiting.
     pub async fn next(&mut self) -> Option<FileNews> {
-        let late = self.asked.front().and_then(|(_, late)| *late);
-        let until_late = async {
-            match late {
-                Some(late) => tokio::time::sleep_until(late.into()).await,
-                None => std::future::pending().await,
-            }
-        };
+        let late = self.asked.front().map(|(_, late)| *late);
+        let until_late = tokio::time::sleep_until(late.unwrap_or_else(Instant::now).into());
         tokio::select! {
             biased;
             news = self.news.recv() => {
-                match &news {
-                    Some(FileNews::Written(_)) => drop(self.asked.pop_front()),
-                    Some(FileNews::Failed(failed)) => {
-                        self.asked.retain(|(path, _)| *path != failed.path);
-                    }
-                    _ => {}
-                }
-                news
+                let (of, news) = news?;
+                self.asked.retain(|(path, _)| *path != of);
+                Some(news)
             }
-            () = until_late => self.asked.front_mut().map(|(path, late)| {
-                *late = None;
-                FileNews::Late(path.clone())
-            }),
+            () = until_late, if late.is_some() => {
+                self.asked.pop_front().map(|(path, _)| FileNews::Late(path))
+            }
         }
     }
 
     /// Waits for what is still to be written, for a while.
     ///
     /// # Errors
-    /// What could not be.
+    /// Each file that is not complete, and why.
     pub async fn finish(self) -> Result<(), String> {
-        let Self { jobs, mut news, .. } = self;
-        drop(jobs);
+        let Self { queues, tell, mut news, .. } = self;
+        drop(tell);
+        let files: Vec<_> = queues.into_iter().map(|(path, queue)| (path, queue.waiting)).collect();
+        let mut faults = Vec::new();
         let all = async {
-            while let Some(news) = news.recv().await {
-                if let FileNews::Failed(Failed { path, why }) = news {
-                    return Err(format!("{}: {why}", path.display()));
+            while let Some((path, news)) = news.recv().await {
+                if let FileNews::Failed(Failed { why, .. }) = news {
+                    faults.push(format!("{}: {why}", path.display()));
                 }
             }
-            Ok(())
         };
-        let all = tokio::time::timeout(PATIENCE, all).await;
-        all.unwrap_or_else(|_| Err("not all files were written: the disk does not answer".into()))
+        let _ = tokio::time::timeout(PATIENCE, all).await;
+        for (path, _) in files.iter().filter(|(_, waiting)| waiting.load(Ordering::Relaxed) > 0) {
+            faults.push(format!(
+                "{}: not all of it was written: the disk does not answer",
+                path.display()
+            ));
+        }
+        if faults.is_empty() { Ok(()) } else { Err(faults.join("; ")) }
     }
 }
 
-struct FileWriter {
-    tell: UnboundedSender<FileNews>,
-    waiting: Arc<AtomicUsize>,
-    /// Files that failed: nothing goes to them any more, above all not to the end of another one that
-    /// was there before.
-    ended: HashSet<PathBuf>,
-}
-
-impl FileWriter {
-    fn run(mut self, queue: &mpsc::Receiver<FileWrite>) {
-        while let Ok(FileWrite { path, text, fresh, done }) = queue.recv() {
-            if fresh || !self.ended.contains(&path) {
-                match write(&path, &text, fresh) {
-                    Ok(()) if fresh => {
-                        self.ended.remove(&path);
-                        let _ = self.tell.send(FileNews::Written(done));
-                    }
-                    Ok(()) => {}
-                    Err(error) => {
-                        self.ended.insert(path.clone());
-                        let why = match error.kind() {
-                            io::ErrorKind::AlreadyExists => "it exists; give another name".into(),
-                            _ => error.to_string(),
-                        };
-                        let _ = self.tell.send(FileNews::Failed(Failed { path, why }));
+impl FileQueue {
+    fn start(path: PathBuf, tell: UnboundedSender<(PathBuf, FileNews)>) -> Self {
+        let (jobs, queue) = mpsc::channel();
+        let waiting = Arc::<AtomicUsize>::default();
+        let unwritten = Arc::clone(&waiting);
+        // Not one of the runtime's: it would hold up the program's end for as long as the disk hangs.
+        std::thread::spawn(move || {
+            // Nothing is added to a file that failed, above all not to another one that was there before.
+            let mut has_failed = false;
+            for FileWrite { text, fresh, done } in queue {
+                if fresh || !has_failed {
+                    let written = write(&path, &text, fresh);
+                    has_failed = written.is_err();
+                    if fresh || has_failed {
+                        let news = written
+                            .map_or_else(|e| failed(&path, &e), |()| FileNews::Written(done));
+                        let _ = tell.send((path.clone(), news));
                     }
                 }
+                unwritten.fetch_sub(text.len(), Ordering::Relaxed);
             }
-            self.waiting.fetch_sub(text.len(), Ordering::Relaxed);
-        }
+        });
+        Self { jobs, waiting }
     }
+}
+
+fn failed(path: &Path, error: &io::Error) -> FileNews {
+    let why = match error.kind() {
+        io::ErrorKind::AlreadyExists => "it exists; give another name".into(),
+        _ => error.to_string(),
+    };
+    FileNews::Failed(Failed { path: path.to_owned(), why })
 }
 
 /// Made anew for nobody else's eyes, never over another one.
@@ -209,27 +208,28 @@ mod tests {
         let given_up = (0..100).find(|_| write().is_err());
         assert_eq!(given_up, Some(17));
         let error = files.finish().await.unwrap_err();
-        assert!(error.contains("does not answer"), "{error}");
+        assert!(error.contains("pipe: not all of it was written"), "{error}");
     }
 
     #[tokio::test]
-    async fn a_file_is_called_written_when_it_is_and_late_before() {
+    async fn a_file_that_hangs_is_called_late_and_holds_up_no_other() {
         let dir = tempfile::tempdir().unwrap();
         let pipe = dir.path().join("pipe");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         let mut files = UserFiles::new();
         // The thread hangs at the pipe until somebody reads it.
         files.write(pipe.clone(), "held up".into(), false, String::new()).unwrap();
+        files.write(pipe.clone(), "behind it".into(), true, String::new()).unwrap();
+        let news = files.next().await;
+        assert!(matches!(&news, Some(FileNews::Late(late)) if *late == pipe), "{news:?}");
         let path = dir.path().join("lines");
         files.write(path.clone(), "1\n".into(), true, "1 line".into()).unwrap();
-        let news = files.next().await;
-        assert!(matches!(&news, Some(FileNews::Late(late)) if *late == path), "{news:?}");
-        assert!(!path.exists());
-        let reader = std::thread::spawn(move || std::fs::read(pipe));
-        let news = files.next().await;
-        assert!(matches!(&news, Some(FileNews::Written(done)) if done == "1 line"), "{news:?}");
+        let news = files.news.recv().await;
+        assert!(
+            matches!(&news, Some((_, FileNews::Written(done))) if done == "1 line"),
+            "{news:?}"
+        );
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "1\n");
-        reader.join().unwrap().unwrap();
     }
 
     #[tokio::test]
