@@ -18,12 +18,12 @@ const ESC: u8 = 0x1b;
 const CTRL_C: u8 = 0x03;
 const BELL: u8 = 0x07;
 const PASTE: &[u8] = b"\x1b[200~";
-/// After an escape nobody types these at once: a paste, a mouse report, answers of the terminal.
-const NEVER_TYPED: [&[u8]; 5] = [b"[200~", b"[<", b"[?", b"]10;", b"]11;"];
 /// No sequence but a paste has more bytes.
 const LONGEST: usize = 64;
 /// A byte that comes alone so long after a sequence began was typed.
 const PAUSE: Duration = Duration::from_millis(500);
+/// An escape is a key if nothing follows it within this time.
+const ESCAPE: Duration = Duration::from_millis(25);
 /// A piece of this size may have been cut anywhere: an escape at its end is a key only if a pause follows.
 const BURST: usize = 256;
 
@@ -76,7 +76,7 @@ impl Keyboard {
                     let (columns, rows) = crossterm::terminal::size()?;
                     return Ok(Some(Event::Resize(columns, rows)));
                 }
-                () = tokio::time::sleep_until((self.heard + PAUSE).into()), if self.decoder.begun == [ESC] => {
+                () = tokio::time::sleep_until((self.heard + self.decoder.patience()).into()), if self.decoder.begun == [ESC] => {
                     self.decoder.give_up();
                 }
             }
@@ -94,6 +94,8 @@ struct KeyDecoder {
     waited: Duration,
     /// Whether the last byte was an escape, which may have been taken for a key too early.
     was_escape: bool,
+    /// Whether the last piece was a [`BURST`].
+    was_burst: bool,
     events: VecDeque<Event>,
 }
 
@@ -107,15 +109,19 @@ impl KeyDecoder {
         if is_typed && !may_be_pasted || piece == [CTRL_C] {
             self.give_up();
         }
-        let goes_on = self.was_escape && NEVER_TYPED.iter().any(|rest| piece.starts_with(rest));
-        if goes_on && self.begun.is_empty() {
-            self.push(ESC);
+        let goes_on = self.was_escape && is_rest_of_sequence(piece);
+        match self.begun[..] {
+            [] if goes_on => self.push(ESC),
+            [ESC] if !goes_on && !self.was_burst => self.give_up(),
+            _ => {}
         }
-        self.was_escape = piece.ends_with(&[ESC]);
+        (self.was_escape, self.was_burst) = (piece.ends_with(&[ESC]), piece.len() >= BURST);
         piece.iter().for_each(|byte| self.push(*byte));
-        if self.begun == [ESC] && piece.len() < BURST {
-            self.give_up();
-        }
+    }
+
+    /// Time after which an escape that came last is a key.
+    fn patience(&self) -> Duration {
+        if self.was_burst { PAUSE } else { ESCAPE }
     }
 
     fn push(&mut self, byte: u8) {
@@ -166,6 +172,17 @@ impl KeyDecoder {
     }
 }
 
+/// Whether bytes that came together after an escape belong to it: nobody types these at once.
+fn is_rest_of_sequence(piece: &[u8]) -> bool {
+    matches!(
+        piece,
+        [b'[', b'0'..=b'9' | b'<' | b'?' | b'Z', ..]
+            | [b'[' | b'O', b'A'..=b'D' | b'F' | b'H' | b'P'..=b'S', ..]
+            | [b']', b'1', b'0' | b'1', ..]
+            | [b'\\', ..]
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use crossterm::event::{KeyEvent, KeyModifiers};
@@ -174,7 +191,13 @@ mod tests {
 
     fn read(pieces: &[&str], silence: Duration) -> Vec<Event> {
         let mut decoder = KeyDecoder::default();
-        pieces.iter().for_each(|piece| decoder.feed(piece.as_bytes(), silence));
+        for piece in pieces {
+            if decoder.begun == [ESC] && silence >= decoder.patience() {
+                decoder.give_up();
+            }
+            decoder.feed(piece.as_bytes(), silence);
+        }
+        decoder.give_up();
         decoder.events.into()
     }
 
@@ -260,5 +283,14 @@ mod tests {
         assert!(matches!(read(&["\x1b", "[<35;1;2M"], PAUSE)[..], [_, Event::Mouse(_)]));
         assert_eq!(read(&["\x1b", "["], PAUSE), [escape(), key(KeyCode::Char('['))]);
         assert_eq!(read(&["\x1b", "/", "[<"], PAUSE).len(), 4);
+    }
+
+    #[test]
+    fn a_key_that_is_cut_after_its_escape_is_that_key() {
+        let [escape, left, d] = [KeyCode::Esc, KeyCode::Left, KeyCode::Char('D')].map(key);
+        assert_eq!(read(&["\x1b", "[6~"], ESCAPE / 2), [key(KeyCode::PageDown)]);
+        assert_eq!(read(&["\x1b]11;rgb:1e/1e/2e\x1b", "\\"], ESCAPE / 2), []);
+        assert_eq!(read(&["\x1b", "[D"], PAUSE), [escape.clone(), left], "and no drain");
+        assert_eq!(read(&["\x1b", "D"], ESCAPE / 2), [escape, d], "and no key with Alt");
     }
 }
