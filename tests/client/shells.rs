@@ -353,3 +353,24 @@ async fn a_note_of_a_node_that_is_gone_is_told_once_and_dropped() {
         assert_eq!(path.exists(), stays, "{said}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_shell_wrote_is_not_written_over_afterwards() {
+    let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+    let mut tui = Tui::start_in(100, 30, &["-H", &engine.host()], &in_state(state.path()));
+    tui.shows(SOON, "● live");
+    tui.keys(&format!("4/\x15{TASK}\r"));
+    tui.line(SOON, &["›", TASK]);
+    tui.keys("!");
+    tui.shows(SOON, &format!("Shell in {TASK}"));
+    tui.keys("y");
+    tui.shows(SOON, "skep: a shell in");
+    send(tui.pid(), Signal::TERM);
+    tui.ended(LATER);
+    let [rows, columns] = [30, 100].map(|n| std::num::NonZero::new(n).unwrap());
+    let mut terminal = vt100::Parser::new(rows, columns, 0);
+    terminal.process(&tui.raw());
+    terminal.process(b"$ next");
+    let screen = terminal.screen().contents();
+    assert!(screen.contains("skep: a shell in"), "{screen}");
+}
