@@ -660,3 +660,26 @@ fn the_runs_of_a_jobs_first_slot_are_one_row() {
     assert_eq!(screen.matches(" job.").count(), 1, "{screen}");
     assert!(screen.contains(" job.0 "), "{screen}");
 }
+
+#[test]
+fn long_names_leave_room_in_the_header_for_a_lost_link() {
+    let open = |name: &str| skep::ui::OpenCluster {
+        name: Some(name.into()),
+        production: true,
+        ..skep::ui::OpenCluster::default()
+    };
+    let mut driver =
+        Driver::with(vec![open("production-us-east-virginia"), open("production-eu-west")]);
+    driver.connect(0);
+    driver.heard(shop().deltas(1));
+    for no in 0..2 {
+        let (why, wait) = ("no route".into(), std::time::Duration::ZERO);
+        let lost = Link::Lost { endpoint: "ssh://m".into(), why, wait, leaderless: None };
+        driver.send_to(no, Event::Link(Generation(1), lost));
+    }
+    for width in 70..100 {
+        let screen = driver.screen(width, 24);
+        let header = screen.lines().next().unwrap();
+        assert!(header.contains("PRODUCTION") && header.contains("✗ lost, data"), "{header}");
+    }
+}

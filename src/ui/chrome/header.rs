@@ -38,14 +38,24 @@ pub(in crate::ui) fn tiny(
     frame.render_widget(Paragraph::new(lines), area);
 }
 
-/// Columns for the name of another cluster in trouble; it takes more where there is room.
-const SHORT_NAME: usize = 12;
+const TITLE: &str = " skep ";
+
+/// The title, and the columns for the own name and for that of another cluster in trouble: they give way one after the
+/// other until the state of the link fits.
+const NAME_ROOMS: [(&str, usize, usize); 5] =
+    [(TITLE, 24, 12), ("", 24, 12), ("", 24, 6), ("", 12, 6), ("", 6, 3)];
 
 pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     frame.buffer_mut().set_style(area, cluster.style(Slot::Header));
-    let left = left(cluster);
     let room = area.width as usize;
-    let right_width = right(cluster, SHORT_NAME).width();
+    let fits = |(title, own, other): &(&'static str, usize, usize)| {
+        let start = start(cluster, title, *own);
+        start.iter().flatten().map(Span::width).sum::<usize>() + right(cluster, *other).width()
+            < room
+    };
+    let (title, own, other) = NAME_ROOMS.into_iter().find(fits).unwrap_or(NAME_ROOMS[0]);
+    let left = start(cluster, title, own).into_iter().chain(figures(cluster));
+    let right_width = right(cluster, other).width();
     // What does not fit is dropped from the end of the left part, never the mode and the clock; a word
     // never stays without its figure.
     let mut spans = Vec::new();
@@ -59,21 +69,27 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
         spans.extend(group);
     }
     frame.render_widget(Line::from(spans), area);
-    let right = right(cluster, SHORT_NAME + room.saturating_sub(used + 1 + right_width));
+    let right = right(cluster, other + room.saturating_sub(used + 1 + right_width));
     let x = area.right().saturating_sub(right.width() as u16);
     frame.render_widget(right, Rect { x, width: area.right() - x, ..area });
 }
 
+/// The title, the cluster and the state of its link.
+fn start(cluster: &Cluster, title: &'static str, name_room: usize) -> Vec<Vec<Span<'static>>> {
+    let mut groups = vec![vec![Span::styled(title, cluster.style(Slot::Title))]];
+    if cluster.settings.named || cluster.others.names.len() > 1 {
+        groups.push(vec![badge(cluster, name_room), Span::raw(" ")]);
+    }
+    groups.push(vec![link(cluster)]);
+    groups
+}
+
 /// Groups of related items, the most important first.
-fn left(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
+fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
     let dim = cluster.style(Slot::Dim);
     let store = &cluster.model.store;
     let health = store.health();
-    let mut groups = vec![vec![Span::styled(" skep ", cluster.style(Slot::Title))]];
-    if cluster.settings.named || cluster.others.names.len() > 1 {
-        groups.push(vec![badge(cluster), Span::raw(" ")]);
-    }
-    groups.push(vec![link(cluster)]);
+    let mut groups = Vec::new();
     let pair = |word: &'static str, figure: String, slot: Slot| {
         vec![Span::styled(word, dim), Span::styled(figure, cluster.style(slot))]
     };
@@ -164,9 +180,9 @@ fn left(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
 }
 
 /// The cluster's name in its colour; a production cluster's can't be overlooked.
-fn badge(cluster: &Cluster) -> Span<'static> {
+fn badge(cluster: &Cluster, room: usize) -> Span<'static> {
     let name = text::clean(&cluster.settings.name).into_owned();
-    let name = text::name(&name, 24);
+    let name = text::name(&name, room);
     let style = match (cluster.settings.colour, cluster.settings.production) {
         (Some(colour), _) => colour,
         (None, true) => cluster.style(Slot::Banner),
