@@ -302,3 +302,14 @@ fn a_tee_that_ends_with_its_log_says_so() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains(":tee to b.log has ended"), "{screen}");
 }
+
+#[test]
+fn a_range_reaches_to_the_newest_line() {
+    for to_the_end in ["G", "jjjj"] {
+        let (mut driver, token, tasks) = reading(&shop(), "shop_web");
+        say(&mut driver, token, &tasks[0], &[(5, "first"), (4, "second"), (3, "third")]);
+        driver.keys(&format!("g<space>{to_the_end}c"));
+        let screen = driver.screen(80, 24);
+        assert!(screen.contains("3 lines were copied with line ends: a shell"), "{screen}");
+    }
+}

@@ -89,7 +89,7 @@ impl LogPane {
             }
             left -= 1;
         }
-        if by > 0 && left > 0 {
+        if by > 0 && left > 0 && self.anchor.is_none() {
             return self.follow();
         }
         self.stop_at(self.buffer.lines()[at].seq);
@@ -233,6 +233,8 @@ impl Moving for LogPane {
     fn jump(&mut self, to_top: bool) {
         if to_top {
             self.step_lines(isize::MIN / 2);
+        } else if self.anchor.is_some() {
+            self.step_lines(isize::MAX);
         } else {
             self.follow();
         }

@@ -303,9 +303,10 @@ impl Logs {
             0 => cluster.say("there is no line to copy"),
             n => {
                 cluster.effects.push(Effect::Copy(text));
-                let what =
-                    if n == 1 { "the line was".to_owned() } else { format!("{n} lines were") };
-                cluster.say(format!("{what} copied"));
+                cluster.say(match n {
+                    1 => "the line was copied".to_owned(),
+                    n => format!("{n} lines were copied with line ends: a shell may run them"),
+                });
             }
         }
     }
