@@ -598,7 +598,10 @@ async fn a_service_that_can_not_be_read_is_of_its_stack_and_may_use_anything() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_whose_lists_can_not_be_read_is_left_for_another() {
     let refused = Body::Refusal("403 Forbidden", "");
-    for (path, body) in [(&["/tasks"], Body::Text("[}")), (&["/nodes"], refused)] {
+    let cut = Body::Refusal("200 OK\r\nContent-Length: 99", "[");
+    for (path, body) in
+        [(&["/tasks"], Body::Text("[}")), (&["/tasks"], cut), (&["/nodes"], refused)]
+    {
         let broken = Between::new(path, body);
         let far = Between::new(&["/info"], Body::Late);
         let both = vec![broken.endpoint.clone(), far.endpoint.clone()];

@@ -89,6 +89,10 @@ impl Actor {
                 happening = watch.next() => {
                     if let Err(error) = watch.take(happening).await.map_err(EngineError::of_manager) {
                         self.managers.failed_by(at, &error);
+                        // It would win the next race again.
+                        if !watch.is_loaded() && !error.is_leaderless() {
+                            self.managers.avoid(at);
+                        }
                         return LinkEnd::Lost(error);
                     }
                     self.keep_specs(&mut watch);
@@ -116,7 +120,6 @@ impl Actor {
                             }
                             None => {
                                 self.left_silent |= is_silent;
-                                self.managers.avoid(at);
                                 let list = if is_silent { "tasks" } else { "nodes" };
                                 format!("{here}: {list} are not listed")
                             }
@@ -126,6 +129,9 @@ impl Actor {
                             }
                         };
                         self.managers.failed(at, why.clone());
+                        if !watch.is_loaded() || is_silent || watch.lacks_nodes() {
+                            self.managers.avoid(at);
+                        }
                         return LinkEnd::Moved(why, winner);
                     }
                     for_speed = false;

@@ -125,9 +125,12 @@ impl Managers {
         }
     }
 
-    /// The managers that are used only if no other can be.
+    /// The managers that are used only if no other can be; the one that failed last comes last.
     pub fn avoided(&self) -> Vec<usize> {
-        (0..self.managers.len()).filter(|at| self.managers[*at].is_avoided()).collect()
+        let mut all: Vec<usize> =
+            (0..self.managers.len()).filter(|at| self.managers[*at].is_avoided()).collect();
+        all.sort_by_key(|at| self.managers[*at].unreadable);
+        all
     }
 
     /// The endpoint of a manager.
@@ -159,9 +162,6 @@ impl Managers {
     /// The same by its own error, which may say that it is a manager no more.
     pub fn failed_by(&mut self, at: usize, error: &EngineError) {
         self.failed(at, error.to_string());
-        if matches!(error, EngineError::Garbage { .. } | EngineError::TooLarge { .. }) {
-            self.avoid(at);
-        }
         if let (EngineError::Worker { .. }, Some(manager)) = (error, self.managers.get_mut(at)) {
             manager.reach = Reach::Worker { why: error.to_string() };
         }

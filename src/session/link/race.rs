@@ -15,6 +15,9 @@ use crate::session::{
 /// Time for the fastest manager to send its lists before the next one is asked as well.
 const LEAD: Duration = Duration::from_millis(800);
 
+/// Time for a better manager to greet, once one has answered in full that would do.
+const BETTER: Duration = Duration::from_secs(2);
+
 /// A leader whose cable was cut calls the others unreachable after 3 s.
 const NOTICED: Duration = Duration::from_millis(3_500);
 
@@ -62,7 +65,8 @@ pub(in crate::session) async fn race(
     let mut ready = VecDeque::new();
     let mut beginning = FuturesUnordered::new();
     let mut next_at = tokio::time::Instant::now();
-    let (mut second_best, mut cut_off, mut held) = (None, None, FuturesUnordered::new());
+    let (mut second_best, mut enough_at) = (Vec::new(), next_at);
+    let (mut cut_off, mut held) = (None, FuturesUnordered::new());
     loop {
         let may_begin = beginning.is_empty() || tokio::time::Instant::now() >= next_at;
         if may_begin && let Some((at, engine, probe)) = ready.pop_front() {
@@ -97,7 +101,8 @@ pub(in crate::session) async fn race(
                     if winner.watch.is_cut_off() {
                         cut_off = Some(winner);
                     } else if winner.watch.lacks_nodes() || avoided.contains(&at) {
-                        second_best.get_or_insert(winner);
+                        second_best.push(winner);
+                        enough_at = tokio::time::Instant::now() + BETTER;
                     } else if hangs && winner.watch.leads(&winner.probe.info.manager_id) {
                         next_at = tokio::time::Instant::now();
                         held.push(async move {
@@ -121,8 +126,14 @@ pub(in crate::session) async fn race(
                 Err(error) => finish.failed.push((winner.at, error)),
             },
             () = tokio::time::sleep_until(next_at), if !ready.is_empty() => {}
+            () = tokio::time::sleep_until(enough_at), if !second_best.is_empty() && !probing.is_empty() => {
+                probing.clear();
+            }
             else => {
-                finish.winner = second_best.or(cut_off);
+                let rank = |one: &Winner| {
+                    (avoided.iter().position(|at| *at == one.at), one.watch.lacks_nodes())
+                };
+                finish.winner = second_best.into_iter().min_by_key(|one| rank(one)).or(cut_off);
                 return finish;
             }
         }
