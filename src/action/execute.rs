@@ -249,7 +249,7 @@ impl Executor {
                     ReadObject::Gone => return removed_by_another(step),
                     ReadObject::Unreadable(why) => return Outcome::Unknown(not_read(&error, &why)),
                 },
-                Err(EngineError::NotFound { .. }) if step.after.is_null() => {
+                Err(error) if step.after.is_null() && error.misses(step.target.id()) => {
                     let said = "somebody else had removed it already".to_owned();
                     let warnings = if is_alone(step) { vec![said] } else { Vec::new() };
                     return Outcome::Taken { version, warnings };
@@ -329,7 +329,7 @@ impl Executor {
                 Err(EngineError::Refusal { .. }) if begun.elapsed() < limit => {
                     tokio::time::sleep(READ_AGAIN[0]).await;
                 }
-                Err(EngineError::NotFound { .. }) if limit == TASKS_END => return Ok(()),
+                Err(error) if limit == TASKS_END && error.misses(id) => return Ok(()),
                 removed => return removed,
             }
         }
@@ -470,7 +470,7 @@ fn unchanged(step: &Step, now: &Document) -> bool {
 pub async fn find(engine: &Engine, target: &Target) -> ReadObject {
     match read(engine, target).await {
         Ok(document) => ReadObject::There(Box::new(document)),
-        Err(EngineError::NotFound { .. }) => ReadObject::Gone,
+        Err(error) if error.misses(target.id()) => ReadObject::Gone,
         Err(error) => ReadObject::Unreadable(error.to_string()),
     }
 }

@@ -74,7 +74,8 @@ pub enum EngineError {
     CertsExpired { endpoint: String, said: String },
     /// Too few managers.
     #[error(
-        "{endpoint}: no quorum: {said} It is cut off if other managers have a leader; else bring managers back"
+        "{endpoint}: no quorum: {}. It is cut off if other managers have a leader; else bring managers back",
+        .said.trim_end_matches('.')
     )]
     NoQuorum {
         endpoint: String,
@@ -220,6 +221,11 @@ impl EngineError {
     /// Whether the connection ended before anything was asked over it.
     pub fn is_unasked(&self) -> bool {
         matches!(self, Self::Unasked { .. })
+    }
+
+    /// Whether the engine says that there is no object of this id or name. A gateway's own 404 does not name it.
+    pub fn misses(&self, id: &str) -> bool {
+        matches!(self, Self::NotFound { said } if said.contains(id))
     }
 
     /// Whether no answer came in time.

@@ -578,7 +578,7 @@ async fn a_service_that_was_changed_or_removed_since_the_plan_is_not_removed() {
         Scripted::new(&[says(200, "")], &[now]).carry_out(&service(7, 2), Change::Remove).await
     };
     assert!(matches!(remove(says(200, service(8, 5))).await, (Outcome::Conflict(_), 0)));
-    assert!(matches!(remove(fault(404, "not found")).await, (Outcome::Outdated(_), 0)));
+    assert!(matches!(remove(fault(404, "service s1 not found")).await, (Outcome::Outdated(_), 0)));
 }
 
 /// A removal writes no spec, and that of a stack's secret has none to compare with.
@@ -588,4 +588,15 @@ async fn a_removal_whose_answer_was_lost_says_that_its_object_is_still_there() {
     let (outcome, _) = engine.carry_out(&service(7, 2), Change::Remove).await;
     let said = "the service is still there";
     assert!(matches!(&outcome, Outcome::Unknown(why) if why.ends_with(said)), "{outcome:?}");
+}
+
+/// An engine's own 404 names what it does not find.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateways_404_is_no_sign_that_an_object_was_removed() {
+    let no_route = || fault(404, "no Route matched with those values");
+    for (write, read) in [(no_route(), says(200, node(7))), (Answer::Cut, no_route())] {
+        let engine = Scripted::new(&[write], &[read]);
+        let (outcome, _) = engine.carry_out(&node(7), Change::Node(NodeChange::Remove)).await;
+        assert!(!matches!(outcome, Outcome::Taken { .. }), "{outcome:?}");
+    }
 }
