@@ -18,6 +18,8 @@ const SOON: i64 = 3 * MINUTE;
 const TOGETHER: i64 = 15 * 1_000_000_000;
 /// Two clocks may tell one instant so far apart.
 const CLOCKS: i64 = 5 * 1_000_000_000;
+/// A problem that is younger may be one failure and the wait for the next task.
+const ONCE: i64 = 10 * 1_000_000_000;
 
 /// A task that ran for less has not been seen to run well.
 const WELL: Duration = Duration::from_secs(30);
@@ -217,28 +219,61 @@ fn ran_well(store: &Store, problem: &Problem, since: Began) -> bool {
             .is_some_and(|(changed, since)| changed.until(since) >= SOON)
 }
 
+/// Offers a rollback where the tasks of a spec found no image or no node as soon as it came.
+fn offer_rollback(store: &Store, problem: &mut Problem, since: Began) {
+    let Some(service) = problem.subject.service().and_then(|id| store.service(id)) else { return };
+    let cause = problem.cause.and_then(rule).map(|cause| cause.family);
+    let both = store.changed(service).zip(since.exactly());
+    if matches!(cause, Some(Family::Image | Family::Placement))
+        && both.is_some_and(|(changed, since)| changed.until(since).abs() <= TOGETHER)
+        && service.can_roll_back()
+        && !service.was_rolled_back()
+        && !keeps_tasks(service)
+        && problem.remedies.iter().all(|(remedy, _)| *remedy != Remedy::Rollback)
+    {
+        problem.remedies.push((Remedy::Rollback, "or go back to the spec before".into()));
+    }
+}
+
+/// Names the last change of a service that came after its problem began: it may be why that goes on.
+fn note_later_change(store: &Store, problem: &mut Problem, since: Began) {
+    if problem.cause.is_none() || problem.rule == "update-rolled-back" {
+        return;
+    }
+    let last = store.memory().changes(&problem.subject).rfind(|c| c.meaning == Meaning::Change);
+    if let Some(change) = last.filter(|change| is_after(change.at, since)) {
+        add_why(problem, &format!("changed after it began: {}", change.text));
+    }
+}
+
+fn add_why(problem: &mut Problem, more: &str) {
+    problem.why = [&*problem.why, more].join("; ").trim_start_matches("; ").to_owned();
+}
+
 /// Words the offer of a rollback anew where one step back, as `docker service rollback` goes, is no cure.
 fn doubt_rollback(store: &Store, problem: &mut Problem, since: Began) {
     let offer = problem.remedies.iter_mut().find(|(remedy, _)| *remedy == Remedy::Rollback);
     let service = problem.subject.service().and_then(|id| store.service(id));
     let Some(((_, said), service)) = offer.zip(service) else { return };
     let cause = problem.cause.and_then(rule).map(|cause| cause.family);
-    // Other constraints have the same template, and may have led to a node that does not suit it.
-    let keeps_tasks = service.previous_template == Some(service.template) && !was_moved(service);
-    if keeps_tasks && matches!(cause, Some(Family::Exit | Family::Image)) {
+    if matches!(cause, Some(Family::Exit | Family::Image)) && keeps_tasks(service) {
         *said = "to an older spec: the last change left its containers as they were".into();
-    } else if store.changed(service).is_some_and(|at| is_after(at, since)) {
+    } else if store.changed(service).is_some_and(|at| is_after(at.shifted(-ONCE), since)) {
         *said = "to an older spec, if one ran well: it failed before the last change, too".into();
     }
 }
 
-/// Whether its last change was one of its placement.
-fn was_moved(service: &Service) -> bool {
+/// Whether its last change left its tasks as and where they were. The template's fingerprint lacks the placement.
+fn keeps_tasks(service: &Service) -> bool {
     let placement = |spec: &str| {
         let spec: serde_json::Value = serde_json::from_str(spec).unwrap_or_default();
         spec["TaskTemplate"]["Placement"].clone()
     };
-    service.previous.as_ref().is_some_and(|before| placement(before) != placement(&service.spec))
+    service.previous_template == Some(service.template)
+        && service
+            .previous
+            .as_ref()
+            .is_some_and(|before| placement(before) == placement(&service.spec))
 }
 
 /// Adds to a problem that began `since` what was changed before it, and after the one before it was over. Returns the other
@@ -267,7 +302,9 @@ pub(super) fn note_before(
     if other.is_some() || ran_well(store, problem, since) {
         problem.remedies.retain(|(remedy, _)| *remedy != Remedy::Rollback);
     }
+    offer_rollback(store, problem, since);
     doubt_rollback(store, problem, since);
+    note_later_change(store, problem, since);
     let after = other.filter(|one| one.kind != DisruptionKind::Updated);
     if let Some(after) = &after {
         let said = format!(", after {} was {}", after.name, ended(after));
@@ -284,9 +321,7 @@ pub(super) fn note_before(
                 problem.to_scale = Some(after.service.clone());
             }
             DisruptionKind::Removed if store.service_named(&after.name).is_none() => {
-                let again = format!("it may need {}: deploy that again", after.name);
-                problem.why =
-                    [&*problem.why, &again].join("; ").trim_start_matches("; ").to_owned();
+                add_why(problem, &format!("it may need {}: deploy that again", after.name));
             }
             _ => {}
         }

@@ -247,6 +247,7 @@ fn a_rollback_says_that_the_problem_is_older_than_the_change() {
         let told = first(&c);
         told.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Rollback).unwrap().1.clone()
     };
+    assert_eq!(advice(43, 2), "or go back to the spec before", "one failure may be by chance");
     assert_eq!(advice(60, 2), "or go back to the spec before");
     assert_eq!(
         advice(25, 2),

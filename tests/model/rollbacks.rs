@@ -350,9 +350,29 @@ fn an_update_is_not_blamed_for_what_failed_as_badly_before_it() {
         let told = loud(watched.after(30))[0].clone();
         assert_eq!(told.rule, "update-paused");
         assert_eq!(told.before.is_some(), told.since != since, "{told:?}");
+        let named = told.before.as_ref().map_or(&told.why, |before| &before.text);
+        assert!(named.contains("lab/app:1.1"), "either way: {told:?}");
         told.before.is_some()
     };
     assert!(is_blamed(2, 1), "it fails in another way");
     assert!(is_blamed(1, 3), "it made it worse");
     assert!(!is_blamed(2, 3));
+}
+
+#[test]
+fn a_rollback_is_offered_where_the_new_image_can_not_be_pulled() {
+    let offers = |changed: i64| {
+        let mut c = updating(before());
+        let update = c.last().update.as_mut().unwrap();
+        (update.state, update.started) = (UpdateState::Completed, Some(ago(changed)));
+        c.tasks.clear();
+        let err = "Get \"https://registry/v2/\": dial tcp: lookup registry: no such host";
+        c = c.task(1, TaskState::Rejected, &format!("failed to resolve reference: {err}"), 20);
+        Arc::make_mut(&mut c.tasks[0].spec).template = 77;
+        let all = problems(&c.store(), NOW, &Thresholds::default());
+        assert_eq!(loud(&all)[0].cause, Some("registry-unreachable"));
+        loud(&all)[0].remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
+    };
+    assert!(!offers(900), "it had run since");
+    assert!(offers(25));
 }
