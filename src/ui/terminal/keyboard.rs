@@ -92,8 +92,8 @@ struct KeyDecoder {
     begun: Vec<u8>,
     /// Time that the rest of it was waited for.
     waited: Duration,
-    /// Whether the last byte was an escape, which may have been taken for a key too early.
-    was_escape: bool,
+    /// The last bytes, which may have been taken for keys too early.
+    last: [u8; PASTE.len()],
     /// Whether the last piece was a [`BURST`].
     was_burst: bool,
     events: VecDeque<Event>,
@@ -109,13 +109,13 @@ impl KeyDecoder {
         if is_typed && !may_be_pasted || piece == [CTRL_C] {
             self.give_up();
         }
-        let goes_on = self.was_escape && is_rest_of_sequence(piece);
+        let goes_on = self.last.ends_with(&[ESC]) && is_rest_of_sequence(piece);
         match self.begun[..] {
             [] if goes_on => self.push(ESC),
-            [ESC] if !goes_on && !self.was_burst => self.give_up(),
+            [ESC] if !goes_on && !self.was_burst && piece != b"[" => self.give_up(),
             _ => {}
         }
-        (self.was_escape, self.was_burst) = (piece.ends_with(&[ESC]), piece.len() >= BURST);
+        self.was_burst = piece.len() >= BURST;
         piece.iter().for_each(|byte| self.push(*byte));
     }
 
@@ -125,6 +125,12 @@ impl KeyDecoder {
     }
 
     fn push(&mut self, byte: u8) {
+        self.last.copy_within(1.., 0);
+        self.last[PASTE.len() - 1] = byte;
+        if self.last == PASTE && !self.begun.starts_with(PASTE) {
+            (self.begun, self.waited) = (PASTE.into(), Duration::ZERO);
+            return;
+        }
         if self.breaks_off(byte) {
             self.give_up();
         }
@@ -292,5 +298,13 @@ mod tests {
         assert_eq!(read(&["\x1b]11;rgb:1e/1e/2e\x1b", "\\"], ESCAPE / 2), []);
         assert_eq!(read(&["\x1b", "[D"], PAUSE), [escape.clone(), left], "and no drain");
         assert_eq!(read(&["\x1b", "D"], ESCAPE / 2), [escape, d], "and no key with Alt");
+    }
+
+    #[test]
+    fn a_paste_that_comes_byte_by_byte_is_a_paste() {
+        let pieces = ["\x1b", "[", "2", "0", "0", "~", "f", "y\x1b[201~"];
+        let paste = Event::Paste("fy".into());
+        assert_eq!(read(&pieces, PAUSE).last(), Some(&paste));
+        assert_eq!(read(&pieces, ESCAPE / 2), [paste]);
     }
 }

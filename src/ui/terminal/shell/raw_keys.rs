@@ -6,10 +6,10 @@ use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 
 use crate::ui::terminal::signals::{JobControl, JobSignal, can_go_on};
 
-/// Undoes modes that a command may have left: the other screen, a hidden cursor, the mouse, pastes
+/// Undoes modes that a command may have left: the other screen, a hidden cursor, no wrapping, the mouse, pastes
 /// in brackets, a keypad and cursor keys of their own, a scrolled part, colours, another set of letters.
 /// The other screen is entered first: leaving it puts the cursor where it was when it was entered last.
-const RESET: &str = "\x1b[?1049h\x1b[?1049l\x1b[?25h\x1b[?1000;1002;1003;1004;1005;1006;1015l\x1b[?2004l\x1b[?1l\x1b>\x1b7\x1b[r\x1b8\x1b[0m\x0f\x1b(B";
+const RESET: &str = "\x1b[?1049h\x1b[?1049l\x1b[?25h\x1b[?7h\x1b[?1000;1002;1003;1004;1005;1006;1015l\x1b[?2004l\x1b[?1l\x1b>\x1b7\x1b[r\x1b8\x1b[0m\x0f\x1b(B";
 
 /// A terminal whose keys go out as they come; as it was before when this is dropped.
 pub struct RawKeys {
