@@ -122,6 +122,7 @@ fn finding_and_reading_back() {
     driver.send(Event::OlderLines(token, tasks[0].clone().into(), older));
     driver.keys("g");
     assert!(cursor(&driver).contains("much older"));
+    assert!(!driver.screen(120, 40).contains("PAUSED +1"), "an older line is no new one");
 }
 
 #[test]

@@ -406,7 +406,10 @@ impl LogPane {
         self.reading_older.remove(task);
         self.exhausted &= frames.is_empty();
         let incoming = frames.into_iter().map(incoming).collect();
+        let before = self.buffer.total();
         self.buffer.extend_older(task, incoming, |line| self.filter.passes(line));
+        // They are no news.
+        self.stopped_at += self.buffer.total().saturating_sub(before);
     }
 
     /// A gap that can't be filled.
