@@ -223,9 +223,9 @@ impl EngineError {
         matches!(self, Self::Unasked { .. })
     }
 
-    /// Whether the engine says that there is no object of this id or name. A gateway's own 404 does not name it.
+    /// Whether the engine says that there is no object of this id or name. A gateway's own 404 has it in a path at most.
     pub fn misses(&self, id: &str) -> bool {
-        matches!(self, Self::NotFound { said } if said.contains(id))
+        matches!(self, Self::NotFound { said } if said.contains(&format!(" {id}")))
     }
 
     /// Whether no answer came in time.

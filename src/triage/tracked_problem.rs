@@ -42,7 +42,7 @@ impl CauseIdentity {
 struct WayOfFailing {
     /// The rule of the cause, and the exit code.
     cause: (&'static str, Option<i64>),
-    /// Critical also while a new service that is down wakes nobody.
+    /// Its highest severity. A service that is down counts as critical, also in its first minute.
     worst: Severity,
     since: Began,
 }
@@ -136,7 +136,7 @@ impl Came {
     }
 }
 
-/// How much the wording of a problem is worth keeping: the worst, and of equals the one with a cause.
+/// Ranks the wordings that a problem had: by severity, then by whether they name a cause, then by harm.
 fn weight(problem: &Problem) -> (Severity, bool, u8) {
     (problem.severity, is_explained(problem), problem.harm)
 }

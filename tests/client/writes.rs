@@ -593,7 +593,7 @@ async fn a_removal_whose_answer_was_lost_says_that_its_object_is_still_there() {
 /// An engine's own 404 names what it does not find.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateways_404_is_no_sign_that_an_object_was_removed() {
-    let no_route = || fault(404, "no Route matched with those values");
+    let no_route = || fault(404, "Route /v1.41/nodes/n1 not found");
     for (write, read) in [(no_route(), says(200, node(7))), (Answer::Cut, no_route())] {
         let engine = Scripted::new(&[write], &[read]);
         let (outcome, _) = engine.carry_out(&node(7), Change::Node(NodeChange::Remove)).await;

@@ -10,7 +10,7 @@ use crate::{
     connect::{
         Connector, Endpoint, NodeAddress, NodeRoute, NodeSettings, SshError, SshPrompts, node_route,
     },
-    engine::{Engine, EngineError, NodeInfo},
+    engine::{Engine, NodeInfo},
     session::clock::wall,
     text::brief,
 };
@@ -43,7 +43,7 @@ pub(super) async fn log_in(
     }
     let known = manager.node(&node).await;
     let known = known.map_err(|error| NoReach {
-        gone: matches!(&error, EngineError::NotFound { said } if said.contains(node.as_str())),
+        gone: error.misses(node.as_str()),
         ..NoReach::new(error.to_string(), "is it still in the Swarm?")
     })?;
     if known.engine_labels.iter().any(|(key, _)| &**key == EMBEDDED) {

@@ -110,9 +110,11 @@ impl KeyDecoder {
             self.give_up();
         }
         let goes_on = self.last.ends_with(&[ESC]) && is_rest_of_sequence(piece);
+        // These may be typed as well, but not while the escape is still waited on.
+        let may_go_on = self.was_burst || matches!(piece, [b'['] | [b'\\', ..]);
         match self.begun[..] {
             [] if goes_on => self.push(ESC),
-            [ESC] if !goes_on && !self.was_burst && piece != b"[" => self.give_up(),
+            [ESC] if !goes_on && !may_go_on => self.give_up(),
             _ => {}
         }
         self.was_burst = piece.len() >= BURST;
@@ -185,7 +187,6 @@ fn is_rest_of_sequence(piece: &[u8]) -> bool {
         [b'[', b'0'..=b'9' | b'<' | b'?' | b'Z', ..]
             | [b'[' | b'O', b'A'..=b'D' | b'F' | b'H' | b'P'..=b'S', ..]
             | [b']', b'1', b'0' | b'1', ..]
-            | [b'\\', ..]
     )
 }
 
@@ -288,6 +289,7 @@ mod tests {
         assert_eq!(read(&["\x1b", "[?62;4c"], PAUSE), [escape()]);
         assert!(matches!(read(&["\x1b", "[<35;1;2M"], PAUSE)[..], [_, Event::Mouse(_)]));
         assert_eq!(read(&["\x1b", "["], PAUSE), [escape(), key(KeyCode::Char('['))]);
+        assert_eq!(read(&["\x1b", "\\"], PAUSE), [escape(), key(KeyCode::Char('\\'))]);
         assert_eq!(read(&["\x1b", "/", "[<"], PAUSE).len(), 4);
     }
 
