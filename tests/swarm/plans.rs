@@ -103,7 +103,9 @@ pub fn start_first(lab: &Lab) {
 pub fn stay_true(lab: &Lab) {
     // One task is left of the spec before, and the one in force can't start.
     lab.service("old", 2, &["--constraint", "node.role==worker"]);
-    lab.docker(1, &["service", "update", "--detach", "--args", "/no/such/program", "old"]);
+    // Without a delay the engine may stop the second task before it pauses.
+    let bad = ["--update-delay", "20s", "--args", "/no/such/program", "old"];
+    lab.docker(1, &[&["service", "update", "--detach"][..], &bad].concat());
     wait(LATER, "the update is paused", || lab.inspect("old", UPDATE_STATE) == "paused");
     let tasks = ["service", "ps", "old", "--filter", "desired-state=running"];
     let tasks = lab.docker(1, &[&tasks[..], &["--format", "{{.CurrentState}} {{.Node}}"]].concat());
