@@ -20,6 +20,15 @@ pub enum Fate {
     Answered(String),
 }
 
+impl Fate {
+    /// It is answered with this document.
+    pub fn with(document: &serde_json::Value) -> Self {
+        let body = document.to_string();
+        let head = format!("200 OK\r\nConnection: close\r\nContent-Length: {}", body.len());
+        Self::Answered(format!("HTTP/1.1 {head}\r\n\r\n{body}"))
+    }
+}
+
 type Choose = Box<dyn FnMut(&str) -> Fate + Send>;
 
 /// A socket whose every request is a connection of its own.

@@ -2,9 +2,26 @@
 
 use std::time::Duration;
 
-use skep::{connect::Endpoint, demo::Demo};
+use serde_json::Value;
+use skep::{
+    connect::Endpoint,
+    demo::{Demo, Faults, Options, Size},
+};
 
-use super::{live::Live, serve};
+use super::{
+    between::{Between, Fate},
+    live::Live,
+    serve,
+};
+
+/// An embedded Swarm with one service of so many tasks, in which nothing happens.
+fn serve_one_service(tasks: usize, faults: &[String]) -> (Demo, tempfile::TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let size = Size { nodes: 3, services: 1, tasks, stacks: 1, networks: 1, churn: 0.0 };
+    let faults = Faults::parse(faults).unwrap();
+    let options = Options { scenario: String::new(), size: Some(size), seed: 1, faults };
+    (Demo::start(&dir.path().join("docker.sock"), options).unwrap(), dir)
+}
 
 /// When nothing happens little is asked; and what is in view is asked for at once by a key.
 #[tokio::test(flavor = "multi_thread")]
@@ -36,13 +53,7 @@ async fn a_calm_swarm_is_left_in_peace() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tasks_of_a_large_service_are_read_once() {
     let asked_with = async |tasks| {
-        let dir = tempfile::tempdir().unwrap();
-        let (services, stacks, networks, churn) = (1, 1, 1, 0.0);
-        let size = skep::demo::Size { nodes: 3, services, tasks, stacks, networks, churn };
-        let faults = skep::demo::Faults::parse(&["silent=tasks".into()]).unwrap();
-        let (scenario, size) = (String::new(), Some(size));
-        let options = skep::demo::Options { scenario, size, seed: 1, faults };
-        let demo = Demo::start(&dir.path().join("docker.sock"), options).unwrap();
+        let (demo, _dir) = serve_one_service(tasks, &["silent=tasks".into()]);
         let mut live = Live::start(&demo, true);
         live.until("● live").await;
         live.keys("2").await;
@@ -74,4 +85,39 @@ async fn a_dead_manager_is_not_asked_without_end() {
     live.listen(Duration::from_secs(4)).await;
     let tried = tried.load(std::sync::atomic::Ordering::Relaxed);
     assert!((2..40).contains(&tried), "{tried}");
+}
+
+/// skep comes while a task starts, so it has heard no event of that. The engine's counts may be from before the task
+/// ran, or from after.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_that_is_starting_when_skep_comes_is_followed() {
+    let followed = async |counted: u64| {
+        let (demo, _dir) = serve_one_service(3, &[]);
+        let between = Between::new(demo.socket());
+        let list = async |path| serde_json::from_str::<Value>(&between.body_of(path).await);
+        let mut tasks = list("/tasks").await.unwrap();
+        tasks[0]["Status"]["State"] = "starting".into();
+        tasks[0]["Status"]["Timestamp"] = jiff::Timestamp::now().to_string().into();
+        tasks[0]["Version"]["Index"] = 1.into();
+        let mut services = list("/services?status=true").await.unwrap();
+        services[0]["ServiceStatus"]["RunningTasks"] = counted.into();
+        let engine = Fate::To(demo.socket().to_owned());
+        between.choose(move |line| match line {
+            _ if line.contains("/tasks") => Fate::with(&tasks),
+            _ if line.contains("/services") => Fate::with(&services),
+            _ => engine.clone(),
+        });
+        let mut live = Live::open_at(vec![(vec![between.endpoint()], true)]);
+        live.until("starting").await;
+        // The first frame asks for what is in view.
+        live.listen(Duration::from_millis(500)).await;
+        let before = demo.requests().len();
+        between.pass_all();
+        live.until("starting → running").await;
+        let asked = demo.requests()[before..].to_vec();
+        // A sign of life is asked for after seconds in which nothing else was.
+        let until_read = asked.iter().take_while(|request| !request.ends_with("/tasks"));
+        assert_eq!(until_read.filter(|r| r.ends_with("/swarm")).count(), 0, "{counted}: {asked:?}");
+    };
+    tokio::join!(followed(2), followed(3));
 }

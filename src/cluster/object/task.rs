@@ -182,6 +182,12 @@ impl Task {
         !self.is_wanted() && !self.state.is_terminal() && was_sent
     }
 
+    /// Whether it is to run now, does not yet, and nothing is said to hinder it.
+    pub fn is_on_its_way(&self) -> bool {
+        let is_due = self.is_wanted() && !self.waits_for_its_delay();
+        is_due && self.state.number() < TaskState::Running.number() && self.err.is_empty()
+    }
+
     /// Whether it waits for its restart delay: all that is asked of it so far is to be ready.
     pub fn waits_for_its_delay(&self) -> bool {
         self.desired == TaskState::Ready && !self.state.is_terminal()

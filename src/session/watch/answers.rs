@@ -31,19 +31,16 @@ impl Watch {
         let now = Instant::now();
         self.meter.events += events.len() as u64;
         if events.iter().any(|event| matches!(&*event.kind, "service" | "node")) {
-            self.prompted = Some(now);
-            self.share_out(now);
+            self.prompt(now);
         }
         for event in &events {
             match &*event.kind {
                 "service" => {
-                    self.stir(Surprise::FULL, now);
                     self.hot_services.touch(&ServiceId::from(event.id.clone()), now);
                     self.named_services.hear(event, now);
                     self.hurry(&[Changed, InView, Hot], now);
                 }
                 "node" => {
-                    self.stir(Surprise::FULL, now);
                     // Any service may have lost a task there, and tasks move for a while.
                     self.hot_services.touch_all(now);
                     self.hurry(&[Nodes, Pulse, Hot, Sweep], now);
@@ -81,9 +78,25 @@ impl Watch {
             // A service names what no list has: it is new, or its event was lost.
             self.hurry(RequestKind::of_objects(part).as_slice(), now);
         }
+        self.follow(surprise, now);
+    }
+
+    /// Has the tasks of services that moved read at once, unless that is no surprise.
+    fn follow(&mut self, surprise: Surprise, now: Instant) {
         self.stir(surprise, now);
         if surprise > Surprise::NONE {
             self.hurry(&[RequestKind::InView, RequestKind::Hot], now);
+        }
+    }
+
+    /// Takes in a list of tasks, of all services or of some.
+    fn take_tasks(&mut self, read: Streamed, is_whole: bool, now: Instant) {
+        let starting = self.hot_services.found_starting(&read);
+        let surprise = self.hot_services.told(read, is_whole, now);
+        self.stir(surprise, now);
+        if !starting.is_empty() {
+            starting.iter().for_each(|id| self.hot_services.touch(id, now));
+            self.prompt(now);
         }
     }
 
@@ -108,6 +121,8 @@ impl Watch {
                 }
                 self.take_services(&services, now);
                 if kind == RequestKind::Pulse {
+                    let surprise = self.hot_services.recounted(now);
+                    self.follow(surprise, now);
                     self.teller.tell(told_services(services)).await;
                 } else {
                     if services.gaps.count > 0 {
@@ -131,8 +146,7 @@ impl Watch {
                 if kind == RequestKind::Sweep {
                     self.told_all_tasks(list, now);
                 }
-                let surprise = self.hot_services.told(read, kind == RequestKind::Sweep, now);
-                self.stir(surprise, now);
+                self.take_tasks(read, kind == RequestKind::Sweep, now);
             }
             Ok(Got::Objects(read)) => {
                 let deltas = read.settle(&mut self.references);

@@ -76,15 +76,19 @@ pub(in crate::session) struct ListedTasks {
     pub running: u64,
     /// Failed within [`LATELY`].
     pub failed: u64,
+    /// Meant to run, and took a step towards that within [`JUST_NOW`].
+    pub starting: u64,
 }
 
 const LATELY: Duration = Duration::from_secs(120);
+const JUST_NOW: Duration = Duration::from_secs(15);
 
 impl ListedTasks {
     fn add(&mut self, task: &Task, now: Timestamp) {
+        let within = |limit| task.since.is_some_and(|at| at.age(now) < limit);
         self.running += u64::from(task.state == TaskState::Running);
-        self.failed +=
-            u64::from(task.failed() && task.since.is_some_and(|at| at.age(now) < LATELY));
+        self.failed += u64::from(task.failed() && within(LATELY));
+        self.starting += u64::from(task.is_on_its_way() && within(JUST_NOW));
     }
 
     /// Whether the next failure is to be expected, also while all replicas run.

@@ -110,6 +110,13 @@ impl Watch {
         share_out(Budget { rate, ..self.budget }, &mut paces, anew);
     }
 
+    /// Notes that someone changed something: for a while more may be asked for, and is.
+    pub(super) fn prompt(&mut self, now: Instant) {
+        self.prompted = Some(now);
+        self.share_out(now);
+        self.stir(Surprise::FULL, now);
+    }
+
     /// Reads everything more often for a while after an event: the less surprising it was, the shorter.
     pub(super) fn stir(&mut self, surprise: Surprise, now: Instant) {
         if let Some(since) = now.checked_sub(CALM.mul_f64(1.0 - surprise.0)) {

@@ -61,34 +61,19 @@ pub(in crate::session) struct HotServices {
     down: HashSet<NodeId>,
 }
 
-#[derive(Debug)]
-struct KnownService {
+/// A service as the last list of services has it.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct ServiceFigures {
     version: u64,
     running: u64,
     desired: u64,
     completed: u64,
     settled: bool,
     updating: bool,
-    changed: Option<Instant>,
-    /// Its tasks were not read since then: that may take longer than it is hot otherwise.
-    is_unread: bool,
-    /// When they were last read.
-    read: Option<Instant>,
-    /// When someone last changed it.
-    prompted: Option<Instant>,
-    /// Fingerprint of its tasks when they were last read.
-    print: Option<u64>,
-    /// Its tasks when they were last read.
-    listed: Option<ListedTasks>,
-    /// Nodes with tasks of it that were told to stop, and had not when they were last read. Nothing but their list
-    /// tells when they have: that may take as long as their stop grace period.
-    stopping: Vec<NodeId>,
-    /// Number of its recent moves by itself, and the start of the last one.
-    moves: (u32, Option<Instant>),
 }
 
-impl KnownService {
-    fn of(service: &Service, prompted: Option<Instant>) -> Self {
+impl ServiceFigures {
+    fn of(service: &Service) -> Self {
         let counts = service.counts.unwrap_or_default();
         let settled =
             counts.running == counts.desired || service.mode.is_job() && counts.running == 0;
@@ -100,17 +85,34 @@ impl KnownService {
             completed: counts.completed,
             settled: settled && !updating,
             updating,
-            changed: prompted,
-            is_unread: prompted.is_some(),
-            read: None,
-            prompted,
-            print: None,
-            listed: None,
-            stopping: Vec::new(),
-            moves: (0, None),
         }
     }
+}
 
+#[derive(Debug, Default)]
+struct KnownService {
+    figures: ServiceFigures,
+    changed: Option<Instant>,
+    /// Its tasks were not read since then: that may take longer than it is hot otherwise.
+    is_unread: bool,
+    /// When they were last read.
+    read: Option<Instant>,
+    /// When someone last changed it.
+    prompted: Option<Instant>,
+    /// Fingerprint of its tasks when they were last read.
+    print: Option<u64>,
+    /// Its tasks when they were last read.
+    listed: Option<ListedTasks>,
+    /// They have contradicted its counts ever since all services were last counted.
+    was_miscounted: bool,
+    /// Nodes with tasks of it that were told to stop, and had not when they were last read. Nothing but their list
+    /// tells when they have: that may take as long as their stop grace period.
+    stopping: Vec<NodeId>,
+    /// Number of its recent moves by itself, and the start of the last one.
+    moves: (u32, Option<Instant>),
+}
+
+impl KnownService {
     /// Notes that its tasks were read.
     fn was_read(&mut self, listed: ListedTasks, now: Instant) {
         if self.read.is_none() && listed.keeps_failing() {
@@ -118,13 +120,14 @@ impl KnownService {
             self.moves = (MOVES + 1, Some(now));
         }
         (self.is_unread, self.read, self.listed) = (false, Some(now), Some(listed));
+        self.was_miscounted &= self.is_miscounted();
         self.stopping.clear();
     }
 
     /// Whether the engine counts other running tasks than were listed: one of the two is outdated. A task that is
     /// replaced between two counts changes neither.
     fn is_miscounted(&self) -> bool {
-        self.listed.is_some_and(|listed| listed.running != self.running)
+        self.listed.is_some_and(|listed| listed.running != self.figures.running)
     }
 
     /// Whether to read its tasks at the next occasion. While something else happens there are many: what waits, or
@@ -132,7 +135,7 @@ impl KnownService {
     fn is_due(&self, is_attended: bool, now: Instant) -> bool {
         let recent = |at: Option<Instant>, within| at.is_some_and(|at| now - at < within);
         let is_restless = self.moves.0 > MOVES && !recent(self.prompted, PROMPTED);
-        let has_moved = self.is_unread || recent(self.changed, HOT) || self.updating;
+        let has_moved = self.is_unread || recent(self.changed, HOT) || self.figures.updating;
         let is_awaited = !is_restless && (self.is_miscounted() || !self.stopping.is_empty());
         let turn = if is_attended || is_awaited { TURN } else { SLOW_TURN };
         has_moved && !is_restless || !recent(self.read, turn)
@@ -147,7 +150,7 @@ impl KnownService {
     fn moved(&mut self, now: Instant) -> Surprise {
         (self.changed, self.is_unread) = (Some(now), true);
         let recent = |at: Option<Instant>, within| at.is_some_and(|at| now - at < within);
-        if self.updating || recent(self.prompted, PROMPTED) {
+        if self.figures.updating || recent(self.prompted, PROMPTED) {
             self.moves = (0, None);
             return Surprise::FULL;
         }
@@ -174,39 +177,47 @@ impl HotServices {
         self.known.retain(|id, _| present.contains(id));
         let mut surprise = if self.known.len() == before { Surprise::NONE } else { Surprise::FULL };
         for service in services {
+            let figures = ServiceFigures::of(service);
             let Some(known) = self.known.get_mut(&service.id) else {
-                let since = (!first).then_some(now);
-                self.known.insert(service.id.clone(), KnownService::of(service, since));
-                surprise = if first { surprise } else { Surprise::FULL };
+                let mut known = KnownService { figures, ..KnownService::default() };
+                if !first {
+                    known.touched(now);
+                    surprise = Surprise::FULL;
+                }
+                self.known.insert(service.id.clone(), known);
                 continue;
             };
-            let fresh = KnownService::of(service, None);
-            let is_same =
-                |counts: fn(&KnownService) -> (u64, u64, u64)| counts(known) == counts(&fresh);
-            let same_spec = known.version == fresh.version;
-            let same = same_spec && is_same(|k| (k.running, k.desired, k.completed));
-            let KnownService { changed, is_unread, read, prompted, print, listed, moves, .. } =
-                *known;
-            let stopping = std::mem::take(&mut known.stopping);
-            *known = KnownService {
-                changed,
-                is_unread,
-                read,
-                prompted,
-                print,
-                listed,
-                stopping,
-                moves,
-                ..fresh
-            };
-            if !same_spec {
+            let before = std::mem::replace(&mut known.figures, figures);
+            if before.version != service.version {
                 known.prompted = Some(now);
             }
-            if !same {
+            if before != known.figures {
                 surprise = surprise.or(known.moved(now));
             }
         }
         surprise
+    }
+
+    /// Notes that the last list had fresh counts of all services. Where those contradict the tasks as they were read,
+    /// the tasks have moved since, though no count did. Once for each contradiction: one may last for ever.
+    pub fn recounted(&mut self, now: Instant) -> Surprise {
+        let mut surprise = Surprise::NONE;
+        for known in self.known.values_mut() {
+            let is_miscounted = known.is_miscounted();
+            let was_miscounted = std::mem::replace(&mut known.was_miscounted, is_miscounted);
+            if is_miscounted && !was_miscounted {
+                surprise = surprise.or(known.moved(now));
+            }
+        }
+        surprise
+    }
+
+    /// The services whose tasks are read for the first time, and are starting just now for another reason than a crash
+    /// loop: the event that told why came before skep listened.
+    pub fn found_starting(&self, read: &Streamed) -> Vec<ServiceId> {
+        let is_new = |id: &ServiceId| self.known.get(id).is_some_and(|k| k.read.is_none());
+        let starting = read.listed.iter().filter(|(_, l)| l.starting > 0 && !l.keeps_failing());
+        starting.map(|(id, _)| id).filter(|id| is_new(id)).cloned().collect()
     }
 
     /// Takes in a list of tasks, of all services or of some: how much of a surprise it is.
@@ -270,7 +281,9 @@ impl HotServices {
 
     /// Whether its tasks take a manager long to list.
     pub fn is_large(&self, id: &ServiceId) -> bool {
-        self.known.get(id).is_some_and(|known| known.running.max(known.desired) > LARGE)
+        self.known
+            .get(id)
+            .is_some_and(|known| known.figures.running.max(known.figures.desired) > LARGE)
     }
 
     /// The others that are unsettled or just changed, if they are so few that they can be asked for with
@@ -285,7 +298,7 @@ impl HotServices {
             let recent = k.changed.is_some_and(|at| now.duration_since(at) < HOT);
             let stops = k.stopping.iter().any(|node| !self.down.contains(node));
             let fails = k.listed.is_some_and(ListedTasks::keeps_failing);
-            (recent || k.is_unread || !k.settled || stops || fails || k.is_miscounted())
+            (recent || k.is_unread || !k.figures.settled || stops || fails || k.is_miscounted())
                 && k.is_due(self.is_attended, now)
                 && !self.watched.contains(id)
         };

@@ -10,7 +10,8 @@ fn read(name: &str, print: u64, stops_on: Option<&str>) -> Streamed {
 
 /// A list in which a task of each of the first services runs.
 fn running(services: usize) -> Streamed {
-    let one = |i| (format!("s{i:03}").as_str().into(), ListedTasks { running: 1, failed: 0 });
+    let runs = ListedTasks { running: 1, ..ListedTasks::default() };
+    let one = |i| (format!("s{i:03}").as_str().into(), runs);
     Streamed { listed: (0..services).map(one).collect(), ..Streamed::default() }
 }
 
@@ -216,9 +217,42 @@ fn a_service_is_hot_until_its_tasks_agree_with_its_counts() {
 fn a_crash_loop_is_read_in_turns_also_while_all_its_replicas_run() {
     let (mut services, start) = (HotServices::default(), Instant::now());
     services.take(&many(1, 0), start);
-    let listed = [("s000".into(), ListedTasks { running: 1, failed: 4 })].into();
+    let listed = [("s000".into(), ListedTasks { running: 1, failed: 4, starting: 0 })].into();
     services.told(Streamed { listed, ..Streamed::default() }, true, start);
     assert_eq!(services.hot(start + SLOW_TURN), named(&["s000"]));
     assert_eq!(services.take(&many(0, 1), start + TURN), Surprise::NONE);
     assert_eq!(services.hot(start + TURN), named(&[]));
+}
+
+#[test]
+fn fresh_counts_that_contradict_the_tasks_are_a_surprise_once() {
+    let (mut services, start) = (HotServices::default(), Instant::now());
+    let at = |secs| start + Duration::from_secs(secs);
+    services.take(&many(3, 0), at(0));
+    assert_eq!(services.recounted(at(0)), Surprise::NONE, "no tasks were read");
+    services.told(running(3), true, at(0));
+    assert_eq!(services.recounted(at(100)), Surprise::NONE);
+    services.told(running(2), true, at(200));
+    assert_eq!(services.recounted(at(201)), Surprise::FULL);
+    assert_eq!(services.hot(at(201)), named(&["s002"]));
+    services.told(running(2), true, at(202));
+    assert_eq!(services.recounted(at(300)), Surprise::NONE, "this engine counts in another way");
+    services.told(running(3), true, at(301));
+    services.told(running(2), true, at(302));
+    assert_eq!(services.recounted(at(303)), Surprise::FULL, "they agreed in between");
+}
+
+#[test]
+fn what_is_starting_at_first_sight_is_found_unless_it_is_a_crash_loop() {
+    let (mut services, now) = (HotServices::default(), Instant::now());
+    services.take(&many(1, 2), now);
+    let list = || {
+        let one =
+            |id: &str, failed, starting| (id.into(), ListedTasks { running: 0, failed, starting });
+        let listed = [one("s000", 0, 0), one("s001", 1, 1), one("s002", 4, 1), one("gone", 0, 1)];
+        Streamed { listed: listed.into(), ..Streamed::default() }
+    };
+    assert_eq!(services.found_starting(&list()), named(&["s001"]));
+    services.told(list(), true, now);
+    assert_eq!(services.found_starting(&list()), named(&[]), "from then on its counts tell");
 }
