@@ -16,6 +16,7 @@ mod docker_cli;
 mod docker_flags;
 mod exchanged;
 mod exec_engine;
+mod failover;
 mod faults;
 #[path = "../swarm/harm.rs"]
 mod harm;

@@ -59,21 +59,22 @@ impl Actor {
         // If none can, they are left in peace for a while.
         let mut rested = began;
         let mut for_speed = false;
-        // Others were asked for the nodes that this one does not list.
-        let mut asked_for_nodes = watch.lacks_nodes();
+        // Others were asked for the list that this one refuses.
+        let mut asked_others = watch.lacks_nodes();
         loop {
             if !backoff.is_fresh() && began.elapsed() > SETTLED && watch.is_loaded() {
                 *backoff = Backoff::default();
             }
             let suspect_at = watch.owes_since().map(|since| since + SUSPECT);
             // Another manager is tried once for tasks that do not come: they may come through none.
-            self.left_silent &= !watch.had_tasks();
-            let is_silent = watch.has_silent_tasks() && !self.left_silent;
-            asked_for_nodes &= watch.lacks_nodes();
+            self.left_for_tasks &= !watch.had_tasks();
+            let is_silent = watch.has_silent_tasks() && !self.left_for_tasks;
+            let lacks_tasks = watch.lacks_tasks() && !self.left_for_tasks;
+            let refuses = watch.lacks_nodes() || lacks_tasks;
+            asked_others &= refuses;
             let suspect_at = suspect_at.or((is_silent || watch.is_cut_off()).then_some(began));
             let is_failing = suspect_at.is_some();
-            let suspect_at =
-                suspect_at.or((watch.lacks_nodes() && !asked_for_nodes).then_some(began));
+            let suspect_at = suspect_at.or((refuses && !asked_others).then_some(began));
             if suspect_at.is_none() && !for_speed && !rescue.is_empty() {
                 rescue = JoinSet::new();
             }
@@ -99,7 +100,7 @@ impl Actor {
                 }
                 Some(Ok(finish)) = rescue.join_next() => {
                     rested = Instant::now() + SUSPECT;
-                    asked_for_nodes = true;
+                    asked_others = true;
                     // One that is cut off is no better.
                     if let Ok(winner) = self.note(finish).await && !winner.watch.is_cut_off() {
                         let sees_less = !is_failing && winner.watch.lacks_nodes();
@@ -119,8 +120,8 @@ impl Actor {
                                 format!("{here}: the leader there reaches too few managers")
                             }
                             None => {
-                                self.left_silent |= is_silent;
-                                let list = if is_silent { "tasks" } else { "nodes" };
+                                self.left_for_tasks |= is_silent || lacks_tasks;
+                                let list = if is_silent || lacks_tasks { "tasks" } else { "nodes" };
                                 format!("{here}: {list} are not listed")
                             }
                             Some(at) => {
@@ -129,7 +130,7 @@ impl Actor {
                             }
                         };
                         self.managers.failed(at, why.clone());
-                        if !watch.is_loaded() || is_silent || watch.lacks_nodes() {
+                        if !watch.is_loaded() || is_silent || refuses {
                             self.managers.avoid(at);
                         }
                         return LinkEnd::Moved(why, winner);

@@ -92,7 +92,7 @@ pub(super) struct Actor {
     /// The endpoint at which two Swarms answered last.
     split: Option<String>,
     /// A manager was abandoned because its task list did not arrive, and none has arrived since.
-    left_silent: bool,
+    left_for_tasks: bool,
 }
 
 /// Reasons for the end of a link.
@@ -161,7 +161,7 @@ impl Actor {
             cleaned_up: false,
             settled: false,
             split: None,
-            left_silent: false,
+            left_for_tasks: false,
         }
     }
 

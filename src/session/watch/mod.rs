@@ -257,6 +257,11 @@ impl Watch {
         self.refused.again(RequestKind::Nodes).is_some()
     }
 
+    /// Whether the list of tasks is refused or too large.
+    pub fn lacks_tasks(&self) -> bool {
+        self.refused.again(RequestKind::Sweep).is_some()
+    }
+
     /// Whether the leader, as this manager tells it, reaches too few of the others to lead. With its cable cut it
     /// answers from memory for 12 s more, and calls everyone else unreachable; the others choose a new
     /// leader meanwhile.
@@ -271,7 +276,7 @@ impl Watch {
 
     /// Whether all that can be read was read over this link.
     pub fn is_loaded(&self) -> bool {
-        self.tasks_came || self.refused.again(RequestKind::Sweep).is_some()
+        self.tasks_came || self.lacks_tasks()
     }
 
     /// Sets the services that the UI shows or follows.
