@@ -228,6 +228,12 @@ impl EngineError {
         matches!(self, Self::NotFound { said } if said.contains(&format!(" {id}")))
     }
 
+    /// Whether the engine says that a container is gone, or a command with it (moby `daemon/errors.go`).
+    pub fn misses_container(&self) -> bool {
+        let words = ["No such container", "No such exec instance"];
+        matches!(self, Self::NotFound { said } if words.iter().any(|words| said.contains(words)))
+    }
+
     /// Whether no answer came in time.
     pub fn is_timeout(&self) -> bool {
         matches!(self, Self::Timeout { .. })

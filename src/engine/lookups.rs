@@ -37,7 +37,7 @@ impl Engine {
         let (docker, path) = (self.bollard()?, encode_text(id.as_str()));
         let found = match self.heard(id, docker.inspect_network(&path, None).await) {
             Ok(found) => found,
-            Err(EngineError::NotFound { .. }) => return Ok(None),
+            Err(error) if error.misses(id.as_str()) => return Ok(None),
             Err(error) => return Err(error),
         };
         let pairs = |map: Option<HashMap<String, String>>| {

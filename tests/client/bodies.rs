@@ -507,6 +507,19 @@ async fn one_broken_network_costs_only_itself() {
     assert!(store.networks().len() > 0 && store.lists(Part::Secrets));
 }
 
+/// Only the engine's own words prove that a network is gone.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateways_404_is_no_sign_that_a_network_is_gone() {
+    for (said, is_gone) in
+        [(r#"{"message":"network any not found"}"#, true), (r#"{"message":"Not Found"}"#, false)]
+    {
+        let between = Between::new(&["/networks/any"], Body::Refusal("404 Not Found", said));
+        let engine = Engine::new(Connector::new(between.endpoint.clone()));
+        let found = engine.unlisted_network(&"any".into()).await;
+        assert_eq!(found.ok(), is_gone.then_some(None), "{said}");
+    }
+}
+
 /// A service that can't be read: what the commands for stacks tell is not all, which is 1 to a script.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_that_can_not_be_read_fails_the_commands_for_stacks() {

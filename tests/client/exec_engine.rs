@@ -45,6 +45,8 @@ struct State {
     /// A started command's connection is not handed over.
     held: Mutex<bool>,
     released: Condvar,
+    /// Requests for commands are answered with a 404 of these words.
+    not_found: Mutex<Option<&'static str>>,
     demo: PathBuf,
 }
 
@@ -78,6 +80,11 @@ impl ExecEngine {
     pub fn hold(&self, held: bool) {
         *self.state.held.lock().unwrap() = held;
         self.state.released.notify_all();
+    }
+
+    /// Answers all further requests for commands with a 404 of these words.
+    pub fn answer_not_found(&self, said: &'static str) {
+        *self.state.not_found.lock().unwrap() = Some(said);
     }
 
     /// The command that was asked for first.
@@ -125,7 +132,9 @@ fn serve(state: &Arc<State>, stream: UnixStream) {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let parts: Vec<&str> = path.split('/').skip(1).collect();
         let body = || serde_json::from_slice::<Value>(&request.body).unwrap_or_default();
+        let not_found = state.not_found.lock().unwrap().filter(|_| parts.contains(&"exec"));
         let said = match (&*request.method, &*parts) {
+            _ if not_found.is_some() => ok(404, &json!({ "message": not_found })),
             ("POST", ["containers", _, "exec"]) => create(state, &body()),
             ("POST", ["exec", id, "start"]) => {
                 return start(state, number(id), &body(), reader, out);

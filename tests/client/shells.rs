@@ -293,6 +293,26 @@ async fn what_of_a_shell_can_not_be_ended_is_told() {
     is_over(state.path(), "left");
 }
 
+/// The shell runs on, so its note must stay for the next skep to end it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateways_404_is_no_sign_that_a_container_is_gone() {
+    for (said, is_gone) in [("No such container: c1", true), ("no route matched", false)] {
+        let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+        let mut tui = exec_in(&engine, state.path(), &["--", "sh"]);
+        tui.until(SOON, "a prompt", |screen| screen.trim_end().ends_with('#'));
+        engine.answer_not_found(said);
+        leave(&mut tui);
+        tui.ended(LATER);
+        send(engine.pid().unwrap(), Signal::KILL);
+        assert_eq!(notes(state.path()), usize::from(!is_gone), "{}", tui.screen());
+
+        let mut tui = exec_in(&engine, tempfile::tempdir().unwrap().path(), &["--", "sh"]);
+        assert_eq!(tui.ended(LATER), 126);
+        let told = tui.screen().replace('\n', "");
+        assert_eq!(told.contains("is gone from"), is_gone, "{told}");
+    }
+}
+
 /// A note of an earlier skep about a shell on this node.
 fn note(state: &Path, swarm: &str, node: &str) -> std::path::PathBuf {
     let path = state.join("skep/shells/mark.json");

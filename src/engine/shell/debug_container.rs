@@ -12,12 +12,7 @@ use super::{
     stream::ShellStream,
 };
 use crate::{
-    engine::{
-        client::Engine,
-        error::{EngineError, Result},
-        gate::Limits,
-        lists::encode_text,
-    },
+    engine::{client::Engine, error::Result, gate::Limits, lists::encode_text},
     text::brief,
 };
 
@@ -205,7 +200,7 @@ impl Engine {
     pub async fn remove_debug(&self, mark: &str) -> Result<()> {
         let path = format!("/containers/skep-debug-{}?force=1&v=1", encode_text(mark));
         match self.delete(&path, DEADLINE).await {
-            Err(EngineError::NotFound { .. }) => Ok(()),
+            Err(error) if error.misses_container() => Ok(()),
             removed => removed,
         }
     }

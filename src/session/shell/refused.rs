@@ -28,7 +28,7 @@ pub(super) fn in_stream(said: &str) -> String {
 pub(super) fn by_engine(error: &EngineError, shell: &ShellPlan) -> ShellFault {
     let (name, host, id) = (&shell.name, &shell.host, shell.short_container());
     match error {
-        EngineError::NotFound { .. } => ShellFault::NotStarted(format!(
+        error if error.misses_container() => ShellFault::NotStarted(format!(
             "{name}: its container {id} is gone from {host}; another task may have taken its place"
         )),
         EngineError::Refusal { status: 409, said, .. } if said.contains("is paused") => {

@@ -151,7 +151,7 @@ async fn ended(started: &Started, engine: &Engine) -> ShellEnd {
                 return ShellEnd::Exited(exit_code);
             }
             // It went with its container.
-            Ok(Err(EngineError::NotFound { .. })) => return ShellEnd::Exited(None),
+            Ok(Err(error)) if error.misses_container() => return ShellEnd::Exited(None),
             Ok(Err(error)) => return ShellEnd::Lost(error.to_string()),
             Err(_) => return ShellEnd::Lost("the engine does not answer any more".into()),
             Ok(Ok(_)) if tokio::time::Instant::now() > until => {
@@ -225,12 +225,12 @@ async fn silence(started: &Started, engine: &Engine) -> Stopped {
         tokio::time::sleep(PULSE).await;
         match tokio::time::timeout(PATIENCE, started.state(engine)).await {
             Ok(Ok(ExecState { running: true, .. })) => {}
-            Ok(Ok(_)) | Ok(Err(EngineError::NotFound { .. })) => {
+            Ok(Err(error)) if error.is_connection() => return Stopped::Lost(error.to_string()),
+            Ok(Err(error)) if !error.misses_container() => {}
+            Ok(_) => {
                 tokio::time::sleep(SETTLES).await;
                 return Stopped::Over;
             }
-            Ok(Err(error)) if error.is_connection() => return Stopped::Lost(error.to_string()),
-            Ok(Err(_)) => {}
             Err(_) => return Stopped::Lost("the engine does not answer any more".into()),
         }
     }

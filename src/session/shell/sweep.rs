@@ -192,7 +192,7 @@ async fn end_marked(engine: &Engine, container: &str, mark: &str) -> Result<(), 
     let exec = match engine.create_exec(&spec).await {
         Ok(exec) => exec,
         // With its container it is gone as well.
-        Err(EngineError::NotFound { .. }) => return Ok(()),
+        Err(error) if error.misses_container() => return Ok(()),
         Err(EngineError::Refusal { status: 409, said, .. }) if said.contains("not running") => {
             return Ok(());
         }
