@@ -57,7 +57,8 @@ fn outcome(line: &Value, target: &Target, found: &ReadObject) -> Option<(&'stati
         ReadObject::Gone if is_new => ("unknown", format!("there is no such {kind}")),
         ReadObject::Gone => ("unknown", format!("the {kind} is gone since")),
         ReadObject::There(_) if is_removal => ("unknown", format!("the {kind} is still there")),
-        ReadObject::There(now) if is_new || is_as_planned(line, now) => {
+        ReadObject::There(_) if is_new => ("taken", format!("there is such a {kind}, {BY_ANY}")),
+        ReadObject::There(now) if is_as_planned(line, now) => {
             ("taken", format!("the {kind} is as planned in version {}, {BY_ANY}", now.version))
         }
         ReadObject::There(_) => {

@@ -271,6 +271,18 @@ fn services_refer_to_what_was_made_for_them() {
     assert_eq!(network, json!({ "Name": "shop_front" }));
 }
 
+/// As after a write whose answer was lost.
+#[test]
+fn somebody_elses_network_of_the_same_name_is_not_the_new_one() {
+    let ours = json!({ "Name": "shop_back", "Labels": { "com.docker.stack.namespace": "shop" } });
+    let mut recording = recording(sent(), stored());
+    recording.writes =
+        vec![write(StackObject::Network, WriteTarget::New("r0".into()), ours.clone())];
+    let step = plan(&recording).steps().remove(0);
+    assert!(is_as_written(&step, &ours));
+    assert!(!is_as_written(&step, &json!({ "Name": "shop_back", "Labels": {} })));
+}
+
 #[test]
 fn a_new_service_is_there_once_the_engine_has_it_in_its_own_notation() {
     let mut body = sent();

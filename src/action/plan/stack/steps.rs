@@ -265,8 +265,11 @@ fn is_id(reference: &Value) -> bool {
 /// Whether an object, as it was read back, is as a deploy wrote it.
 pub fn is_as_written(step: &Step, now: &Value) -> bool {
     match &step.target {
-        // Nothing of it can be changed, and it was not there before.
-        Target::New(StackObject::Network, name) => now["Name"] == name.as_str(),
+        // Somebody else may have made one of that name. Its driver and subnets are listed only once it is allocated.
+        Target::New(StackObject::Network, name) => {
+            let mut labels = step.after["Labels"].as_object().into_iter().flatten();
+            now["Name"] == name.as_str() && labels.all(|(key, value)| now["Labels"][key] == *value)
+        }
         Target::New(StackObject::Secret, _) | Target::Object(StackObject::Secret, _) => {
             let mut asked = step.after.clone();
             if let Some(spec) = asked.as_object_mut() {
