@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{
     fault::{FAILED, Fault, fault},
-    output::{complain, is_written},
+    output::{complain, flush_stdout, is_written},
     read_swarms::ready_all,
 };
 use crate::{
@@ -31,6 +31,7 @@ pub(super) async fn run(
     let endpoints: Vec<Endpoint> = choice.clusters.into_iter().flat_map(|c| c.endpoints).collect();
     let mut why = choice.notices.join("; ");
     let follow = query.follow;
+    is_written(flush_stdout())?;
     // Through the first that answers: one that is dead is not waited for.
     let mut ready = ready_all(endpoints);
     while let Some(Ok((endpoint, answer))) = ready.join_next().await {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use clap::{Parser, error::ErrorKind};
+use rustix::fs::{OFlags, fcntl_getfl};
 use tracing_appender::non_blocking::{NonBlocking, WorkerGuard};
 use tracing_subscriber::{
     filter::{LevelFilter, Targets},
@@ -35,7 +36,7 @@ pub(super) fn print(text: &str) -> Result<(), Fault> {
     } else {
         out.write_all(text.as_bytes())
     };
-    is_written(written.and_then(|()| out.flush()))
+    is_written(written.and_then(|()| flush_stdout()))
 }
 
 /// Prints sentences: at a terminal their lines end between words, and go on under their beginning.
@@ -76,6 +77,16 @@ pub(super) fn is_written(written: io::Result<()>) -> Result<(), Fault> {
     }
 }
 
+/// Flushes stdout. One that is not open for writing is an error, which the standard library keeps to itself.
+pub(super) fn flush_stdout() -> io::Result<()> {
+    let is_open = fcntl_getfl(io::stdout())?.intersects(OFlags::WRONLY | OFlags::RDWR);
+    if is_open {
+        io::stdout().flush()
+    } else {
+        Err(io::Error::other("it is open for reading only"))
+    }
+}
+
 /// Says what could not be used, a line each, beside what can.
 pub(super) fn complain(notices: &[String]) {
     for notice in notices {
@@ -89,7 +100,7 @@ pub fn print_usage(error: &clap::Error) -> u8 {
     if !matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
         return USAGE;
     }
-    match is_written(printed.and_then(|()| io::stdout().flush())) {
+    match is_written(printed.and_then(|()| flush_stdout())) {
         Ok(()) => 0,
         Err(Fault { lines, code }) => {
             complain(&lines);

@@ -54,11 +54,14 @@ async fn what_can_not_be_written_is_an_error() {
     let host = host(&demo);
     for args in commands(&host) {
         let full = File::options().write(true).open("/dev/full").unwrap();
-        let (code, said) = tokio::task::block_in_place(|| ended(&args, full));
-        let wanted = if args.contains(&"check") && args[0] == "-H" { 3 } else { 1 };
-        assert_eq!(code, Some(wanted), "{args:?}: {said}");
-        assert!(said.contains("stdout can't be written: No space left"), "{args:?}: {said}");
-        assert_eq!(said.lines().count(), 1, "{args:?}: {said}");
+        let read_only = File::open("/dev/null").unwrap();
+        for (stdout, why) in [(full, "No space left"), (read_only, "it is open for reading only")] {
+            let (code, said) = tokio::task::block_in_place(|| ended(&args, stdout));
+            let wanted = if args.contains(&"check") && args[0] == "-H" { 3 } else { 1 };
+            assert_eq!(code, Some(wanted), "{args:?}: {said}");
+            assert!(said.contains(&format!("stdout can't be written: {why}")), "{args:?}: {said}");
+            assert_eq!(said.lines().count(), 1, "{args:?}: {said}");
+        }
     }
 }
 
