@@ -78,6 +78,8 @@ pub(in crate::session) struct ListedTasks {
     pub failed: u64,
     /// Meant to run, and took a step towards that within [`JUST_NOW`].
     pub starting: u64,
+    /// Ended well by themselves, however long ago.
+    pub completed: u64,
 }
 
 const LATELY: Duration = Duration::from_secs(120);
@@ -89,6 +91,12 @@ impl ListedTasks {
         self.running += u64::from(task.state == TaskState::Running);
         self.failed += u64::from(task.failed() && within(LATELY));
         self.starting += u64::from(task.is_on_its_way() && within(JUST_NOW));
+        self.completed += u64::from(task.state == TaskState::Complete);
+    }
+
+    /// Whether a task is starting that is neither the next of a crash loop nor of work that repeats.
+    pub fn starts_anew(self) -> bool {
+        self.starting > 0 && self.completed == 0 && !self.keeps_failing()
     }
 
     /// Whether the next failure is to be expected, also while all replicas run.

@@ -212,11 +212,11 @@ impl HotServices {
         surprise
     }
 
-    /// The services whose tasks are read for the first time, and are starting just now for another reason than a crash
-    /// loop: the event that told why came before skep listened.
+    /// The services whose tasks are read for the first time, and are starting anew just now: the event that told
+    /// why came before skep listened.
     pub fn found_starting(&self, read: &Streamed) -> Vec<ServiceId> {
         let is_new = |id: &ServiceId| self.known.get(id).is_some_and(|k| k.read.is_none());
-        let starting = read.listed.iter().filter(|(_, l)| l.starting > 0 && !l.keeps_failing());
+        let starting = read.listed.iter().filter(|(_, l)| l.starts_anew());
         starting.map(|(id, _)| id).filter(|id| is_new(id)).cloned().collect()
     }
 

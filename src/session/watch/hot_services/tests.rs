@@ -217,7 +217,8 @@ fn a_service_is_hot_until_its_tasks_agree_with_its_counts() {
 fn a_crash_loop_is_read_in_turns_also_while_all_its_replicas_run() {
     let (mut services, start) = (HotServices::default(), Instant::now());
     services.take(&many(1, 0), start);
-    let listed = [("s000".into(), ListedTasks { running: 1, failed: 4, starting: 0 })].into();
+    let listed =
+        [("s000".into(), ListedTasks { running: 1, failed: 4, ..ListedTasks::default() })].into();
     services.told(Streamed { listed, ..Streamed::default() }, true, start);
     assert_eq!(services.hot(start + SLOW_TURN), named(&["s000"]));
     assert_eq!(services.take(&many(0, 1), start + TURN), Surprise::NONE);
@@ -243,13 +244,18 @@ fn fresh_counts_that_contradict_the_tasks_are_a_surprise_once() {
 }
 
 #[test]
-fn what_is_starting_at_first_sight_is_found_unless_it_is_a_crash_loop() {
+fn what_is_starting_at_first_sight_is_found_unless_it_does_so_all_the_time() {
     let (mut services, now) = (HotServices::default(), Instant::now());
-    services.take(&many(1, 2), now);
+    services.take(&many(1, 3), now);
     let list = || {
-        let one =
-            |id: &str, failed, starting| (id.into(), ListedTasks { running: 0, failed, starting });
-        let listed = [one("s000", 0, 0), one("s001", 1, 1), one("s002", 4, 1), one("gone", 0, 1)];
+        let starts = ListedTasks { starting: 1, ..ListedTasks::default() };
+        let listed = [
+            ("s000".into(), ListedTasks::default()),
+            ("s001".into(), ListedTasks { failed: 1, ..starts }),
+            ("s002".into(), ListedTasks { failed: 4, ..starts }),
+            ("s003".into(), ListedTasks { completed: 1, ..starts }),
+            ("gone".into(), starts),
+        ];
         Streamed { listed: listed.into(), ..Streamed::default() }
     };
     assert_eq!(services.found_starting(&list()), named(&["s001"]));
