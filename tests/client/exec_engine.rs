@@ -45,8 +45,8 @@ struct State {
     /// A started command's connection is not handed over.
     held: Mutex<bool>,
     released: Condvar,
-    /// Requests for commands are answered with a 404 of these words.
-    not_found: Mutex<Option<&'static str>>,
+    /// Requests with this part in their path are answered with this status and these words.
+    refusal: Mutex<Option<(&'static str, u16, &'static str)>>,
     demo: PathBuf,
 }
 
@@ -82,9 +82,9 @@ impl ExecEngine {
         self.state.released.notify_all();
     }
 
-    /// Answers all further requests for commands with a 404 of these words.
-    pub fn answer_not_found(&self, said: &'static str) {
-        *self.state.not_found.lock().unwrap() = Some(said);
+    /// Answers all further requests that have this part in their path with an error.
+    pub fn refuse(&self, part: &'static str, status: u16, said: &'static str) {
+        *self.state.refusal.lock().unwrap() = Some((part, status, said));
     }
 
     /// The command that was asked for first.
@@ -132,9 +132,12 @@ fn serve(state: &Arc<State>, stream: UnixStream) {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let parts: Vec<&str> = path.split('/').skip(1).collect();
         let body = || serde_json::from_slice::<Value>(&request.body).unwrap_or_default();
-        let not_found = state.not_found.lock().unwrap().filter(|_| parts.contains(&"exec"));
+        let refusal = state.refusal.lock().unwrap().filter(|(part, ..)| parts.contains(part));
+        if let Some((_, status, said)) = refusal {
+            let _ = out.write_all(ok(status, &json!({ "message": said })).as_bytes());
+            continue;
+        }
         let said = match (&*request.method, &*parts) {
-            _ if not_found.is_some() => ok(404, &json!({ "message": not_found })),
             ("POST", ["containers", _, "exec"]) => create(state, &body()),
             ("POST", ["exec", id, "start"]) => {
                 return start(state, number(id), &body(), reader, out);

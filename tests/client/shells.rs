@@ -300,7 +300,7 @@ async fn a_gateways_404_is_no_sign_that_a_container_is_gone() {
         let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
         let mut tui = exec_in(&engine, state.path(), &["--", "sh"]);
         tui.until(SOON, "a prompt", |screen| screen.trim_end().ends_with('#'));
-        engine.answer_not_found(said);
+        engine.refuse("exec", 404, said);
         leave(&mut tui);
         tui.ended(LATER);
         send(engine.pid().unwrap(), Signal::KILL);
@@ -311,6 +311,18 @@ async fn a_gateways_404_is_no_sign_that_a_container_is_gone() {
         let told = tui.screen().replace('\n', "");
         assert_eq!(told.contains("is gone from"), is_gone, "{told}");
     }
+}
+
+/// A script that takes 126 for "never ran" would run it twice.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_whose_start_was_not_answered_may_have_run() {
+    let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+    engine.refuse("start", 502, "no answer from upstream");
+    let mut tui = exec_in(&engine, state.path(), &["--", "true"]);
+    assert_eq!(tui.ended(LATER), 125, "{}", tui.screen());
+    assert!(tui.screen().replace('\n', "").contains("may have run"), "{}", tui.screen());
+    let audit = fs::read_to_string(state.path().join("skep/audit.jsonl")).unwrap();
+    assert!(audit.contains(r#""result":"lost""#) && !audit.contains("refused"), "{audit}");
 }
 
 /// A note of an earlier skep about a shell on this node.

@@ -73,7 +73,7 @@ pub enum ShellEnd {
 /// Why no command runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShellFault {
-    /// Its node can't be reached.
+    /// Its node can't be reached, or the answer to its start was lost.
     NotReached(String),
     /// It was not started.
     NotStarted(String),

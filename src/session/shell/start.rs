@@ -109,7 +109,9 @@ impl ShellStarter {
             }
             Err(refused) => refused,
         };
-        let end = ShellRecord { result: "refused", exit: None, detail: fault.to_string() };
+        let may_have_run = left.is_some() && matches!(fault, ShellFault::NotReached(_));
+        let result = if may_have_run { "lost" } else { "refused" };
+        let end = ShellRecord { result, exit: None, detail: fault.to_string() };
         if let Err(why) = record(Some(&end)) {
             open.tell(ShellFact::Unrecorded(why));
         }
@@ -210,6 +212,10 @@ impl ShellStarter {
         let held = self.hold(shell, mark, Some(&exec), open);
         let stream = match engine.start_exec(&exec).await {
             Ok(stream) => stream,
+            Err(error) if error.leaves_unknown() => {
+                let said = format!("{}: {error}; the command may have run", shell.host);
+                return Err((ShellFault::NotReached(said), Some(held)));
+            }
             // It may run all the same.
             Err(error) => return Err((by_engine(&error, shell), Some(held))),
         };
