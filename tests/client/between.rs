@@ -18,6 +18,8 @@ pub enum Fate {
     To(PathBuf),
     /// This is the answer, and then the connection ends.
     Answered(String),
+    /// It is never answered.
+    Hangs,
 }
 
 impl Fate {
@@ -114,6 +116,7 @@ async fn carry(mut client: UnixStream, choose: Arc<Mutex<Choose>>) -> std::io::R
     let fate = (choose.lock().unwrap())(&line);
     match fate {
         Fate::Answered(answer) => client.write_all(answer.as_bytes()).await,
+        Fate::Hangs => tokio::io::copy(&mut client, &mut tokio::io::sink()).await.map(drop),
         Fate::To(engine) => {
             let mut engine = UnixStream::connect(engine).await?;
             engine.write_all(&head[..end]).await?;

@@ -12,13 +12,13 @@ use crate::{
         jobs::caught,
         link::backoff::Backoff,
         link::race::{Finish, Winner, race},
+        link::rescue::Rescue,
         operations::Writes,
         protocol::Link,
+        watch::{Watch, complaints::Complaint},
     },
 };
 
-/// After this long without an answer a manager is suspected, and others are asked.
-const SUSPECT: Duration = Duration::from_secs(2);
 /// A link that lasts so long holds. Also the least time between two moves that are made because a manager is
 /// slow.
 const SETTLED: Duration = Duration::from_secs(15);
@@ -33,7 +33,6 @@ impl Actor {
     /// `backoff`; one that breaks whenever something is read does not.
     pub(super) async fn live(&mut self, winner: Box<Winner>, backoff: &mut Backoff) -> LinkEnd {
         let Winner { at, engine, probe, mut watch } = *winner;
-        let here = engine.endpoint().to_string();
         let writes = self.writes(&engine, &probe);
         let is_writing = || writes.as_ref().is_some_and(Writes::is_busy);
         self.nodes.use_manager(engine.clone(), (&*probe.info.manager_id).into());
@@ -42,7 +41,7 @@ impl Actor {
         self.settle(writes.as_ref());
         watch.open(self.generation).await;
         let (skew, round_trip) = (probe.skew, probe.round_trip);
-        self.link(Link::Live { endpoint: here.clone(), skew, round_trip }).await;
+        self.link(Link::Live { endpoint: engine.endpoint().to_string(), skew, round_trip }).await;
         self.tell_managers().await;
         self.recall();
         self.keep_specs(&mut watch);
@@ -54,32 +53,13 @@ impl Actor {
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut probed = began;
         let mut looks = JoinSet::new();
-        // Others are asked to take over: this manager owes an answer, is cut off from them, or is slow.
-        let mut rescue = JoinSet::new();
-        // If none can, they are left in peace for a while.
-        let mut rested = began;
-        let mut for_speed = false;
-        // Others were asked for the list that this one refuses.
-        let mut asked_others = watch.lacks_nodes();
+        let mut rescue = Rescue::default();
         loop {
             if !backoff.is_fresh() && began.elapsed() > SETTLED && watch.is_loaded() {
                 *backoff = Backoff::default();
             }
-            let suspect_at = watch.owes_since().map(|since| since + SUSPECT);
-            // Another manager is tried once for tasks that do not come: they may come through none.
-            self.left_for_tasks &= !watch.had_tasks();
-            let is_silent = watch.has_silent_tasks() && !self.left_for_tasks;
-            let lacks_tasks = watch.lacks_tasks() && !self.left_for_tasks;
-            let refuses = watch.lacks_nodes() || lacks_tasks;
-            asked_others &= refuses;
-            let suspect_at = suspect_at.or((is_silent || watch.is_cut_off()).then_some(began));
-            let is_failing = suspect_at.is_some();
-            let suspect_at = suspect_at.or((refuses && !asked_others).then_some(began));
-            if suspect_at.is_none() && !for_speed && !rescue.is_empty() {
-                rescue = JoinSet::new();
-            }
-            let may_suspect = self.managers.len() > 1 && rescue.is_empty() && suspect_at.is_some();
-            let suspicion = suspect_at.unwrap_or_else(Instant::now).max(rested);
+            self.missed_tasks &= !watch.had_tasks();
+            let due = rescue.due(&watch).filter(|_| self.managers.len() > 1);
             tokio::select! {
                 biased;
                 command = self.inbox.recv() => {
@@ -89,58 +69,20 @@ impl Actor {
                 Some(join) = self.joins.recv() => self.take_in(join).await,
                 happening = watch.next() => {
                     if let Err(error) = watch.take(happening).await.map_err(EngineError::of_manager) {
-                        self.managers.failed_by(at, &error);
-                        // It would win the next race again.
-                        if !watch.is_loaded() && !error.is_leaderless() {
-                            self.managers.avoid(at);
-                        }
-                        return LinkEnd::Lost(error);
+                        return self.link_failed(at, watch, error).await;
                     }
                     self.keep_specs(&mut watch);
                 }
-                Some(Ok(finish)) = rescue.join_next() => {
-                    rested = Instant::now() + SUSPECT;
-                    asked_others = true;
-                    // One that is cut off is no better.
-                    if let Ok(winner) = self.note(finish).await && !winner.watch.is_cut_off() {
-                        let sees_less = !is_failing && winner.watch.lacks_nodes();
-                        if sees_less {
-                            self.managers.avoid(winner.at);
-                        }
-                        // A plan would end with the link, for nothing but speed.
-                        if sees_less || for_speed && is_writing() {
-                            for_speed = false;
-                            continue;
-                        }
-                        if for_speed {
-                            return LinkEnd::Moved(format!("{here} is slower than another manager"), winner);
-                        }
-                        let why = match watch.owes_since() {
-                            None if watch.is_cut_off() => {
-                                format!("{here}: the leader there reaches too few managers")
-                            }
-                            None => {
-                                self.left_for_tasks |= is_silent || lacks_tasks;
-                                let list = if is_silent || lacks_tasks { "tasks" } else { "nodes" };
-                                format!("{here}: {list} are not listed")
-                            }
-                            Some(at) => {
-                                let owed = at.elapsed().as_secs_f64();
-                                format!("{here}: no answer for {owed:.1} s")
-                            }
-                        };
-                        self.managers.failed(at, why.clone());
-                        if !watch.is_loaded() || is_silent || refuses {
-                            self.managers.avoid(at);
-                        }
-                        return LinkEnd::Moved(why, winner);
+                (why, finish) = rescue.next() => {
+                    rescue.rest(&why, &watch);
+                    let winner = self.note(finish).await.ok();
+                    // A plan would end with the link, for nothing but speed.
+                    let winner = winner.filter(|_| !(matches!(why, Complaint::Slow) && is_writing()));
+                    if let Some(end) = winner.and_then(|winner| self.leave(at, &watch, &why, winner)) {
+                        return end;
                     }
-                    for_speed = false;
                 }
-                () = tokio::time::sleep_until(suspicion.into()), if may_suspect => {
-                    for_speed = false;
-                    rescue.spawn(self.rescue(at, is_failing));
-                }
+                why = when(due) => rescue.begin(why.clone(), self.race_others(at, why)),
                 _ = round.tick() => {
                     if self.managers.len() == 1 && probed.elapsed() < ROUND_ALONE {
                         continue;
@@ -156,21 +98,65 @@ impl Actor {
                 }
                 Some(Ok((of, engine, probe))) = looks.join_next() => {
                     self.looked(at, of, engine, probe).await;
-                    let may_move = rescue.is_empty() && began.elapsed() > SETTLED && !is_writing();
+                    let may_move = rescue.is_idle() && began.elapsed() > SETTLED && !is_writing();
                     if may_move && self.managers.has_faster() {
-                        for_speed = true;
-                        rescue.spawn(self.rescue(at, false));
+                        rescue.begin(Complaint::Slow, self.race_others(at, Complaint::Slow));
                     }
                 }
             }
         }
     }
 
-    /// Starts a race among all other managers, because this one `hangs` or is slow.
-    fn rescue(&self, but: usize, hangs: bool) -> impl Future<Output = Finish> + Send + use<> {
+    /// Notes that the link to the manager in use has failed.
+    async fn link_failed(&mut self, at: usize, watch: Watch, error: EngineError) -> LinkEnd {
+        self.managers.failed_by(at, &error);
+        if !watch.is_loaded() && !error.is_leaderless() {
+            // It would win the next race again.
+            self.managers.avoid(at);
+            // Each link brings services anew, and old tasks would pass for being as fresh.
+            if std::mem::replace(&mut self.missed_tasks, true) {
+                watch.forget_tasks(&error).await;
+            }
+        }
+        LinkEnd::Lost(error)
+    }
+
+    /// Leaves the manager in use for the winner of a race, unless that is no better.
+    fn leave(
+        &mut self,
+        at: usize,
+        watch: &Watch,
+        why: &Complaint,
+        winner: Box<Winner>,
+    ) -> Option<LinkEnd> {
+        if winner.watch.is_cut_off() {
+            return None;
+        }
+        let is_down = matches!(why, Complaint::Hangs(_) | Complaint::CutOff);
+        if !is_down && winner.watch.lacks_nodes() && !watch.lacks_nodes() {
+            self.managers.avoid(winner.at);
+            return None;
+        }
+        let words = why.words(&self.managers.endpoint(at));
+        if !matches!(why, Complaint::Slow) {
+            self.managers.failed(at, words.clone());
+            if !watch.is_loaded() || matches!(why, Complaint::LacksTasks(_) | Complaint::LacksNodes)
+            {
+                self.managers.avoid(at);
+            }
+        }
+        Some(LinkEnd::Moved(words, winner))
+    }
+
+    /// A race among all other managers, because of a complaint about this one.
+    fn race_others(
+        &self,
+        but: usize,
+        why: Complaint,
+    ) -> impl Future<Output = Finish> + Send + use<> {
         let others = self.managers.candidates(Some(but));
         let (swarm, budget, out) = (self.swarm.clone(), self.config.budget, self.out.clone());
-        race(others, self.managers.avoided(), swarm, hangs, self.generation, budget, out)
+        race(others, self.managers.avoided(), swarm, Some(why), self.generation, budget, out)
     }
 
     /// Handles the result of probing a manager.
@@ -196,4 +182,11 @@ impl Actor {
         }
         self.tell_managers().await;
     }
+}
+
+/// Waits until a complaint is due; for ever if there is none.
+async fn when(due: Option<(Instant, Complaint)>) -> Complaint {
+    let Some((at, complaint)) = due else { return std::future::pending().await };
+    tokio::time::sleep_until(at.into()).await;
+    complaint
 }

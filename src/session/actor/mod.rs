@@ -91,8 +91,8 @@ pub(super) struct Actor {
     settled: bool,
     /// The endpoint at which two Swarms answered last.
     split: Option<String>,
-    /// A manager was abandoned because its task list did not arrive, and none has arrived since.
-    left_for_tasks: bool,
+    /// The last link ended before its tasks were read.
+    missed_tasks: bool,
 }
 
 /// Reasons for the end of a link.
@@ -161,7 +161,7 @@ impl Actor {
             cleaned_up: false,
             settled: false,
             split: None,
-            left_for_tasks: false,
+            missed_tasks: false,
         }
     }
 
@@ -181,7 +181,7 @@ impl Actor {
                 self.managers.candidates(None),
                 self.managers.avoided(),
                 self.swarm.clone(),
-                false,
+                None,
                 self.generation,
                 self.config.budget,
                 self.out.clone(),

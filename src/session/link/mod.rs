@@ -4,3 +4,4 @@ pub(in crate::session) mod backoff;
 pub(in crate::session) mod leaderless;
 pub(in crate::session) mod managers;
 pub(in crate::session) mod race;
+pub(in crate::session) mod rescue;

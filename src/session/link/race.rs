@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use crate::engine::{Engine, EngineError, Probe};
 use crate::session::{
     clock::wall, jobs::caught, outbox::Out, protocol::Generation, watch::Watch,
-    watch::budget::Budget,
+    watch::budget::Budget, watch::complaints::Complaint,
 };
 
 /// Time for the fastest manager to send its lists before the next one is asked as well.
@@ -41,24 +41,33 @@ pub(in crate::session) struct Finish {
     pub strangers: Vec<(usize, String)>,
 }
 
-/// Runs a race. `swarm` is the Swarm they must belong to, if that is known. If another manager `hangs`, the
-/// leader may be cut off without knowing it yet: it wins once it had the time to notice, while others win
-/// at once, since what they answer is the leader's.
+/// Runs a race. `swarm` is the Swarm they must belong to, if that is known. With a `complaint` about the
+/// manager in use only those take part that mend it. If that one hangs, the leader may be cut off without knowing it
+/// yet: it wins once it had the time to notice, while others win at once, since what they answer is the leader's.
 pub(in crate::session) async fn race(
     candidates: Vec<(usize, Engine)>,
     avoided: Vec<usize>,
     swarm: Option<String>,
-    hangs: bool,
+    complaint: Option<Complaint>,
     generation: Generation,
     budget: Budget,
     out: Out,
 ) -> Finish {
     let mut finish = Finish::default();
+    let complaint = complaint.as_ref();
+    let hangs = complaint.is_some_and(Complaint::doubts_leader);
     let mut probing: FuturesUnordered<_> = candidates
         .into_iter()
         .map(|(at, mut engine)| async move {
             let endpoint = engine.endpoint().to_string();
-            let probe = caught(&endpoint, engine.probe(wall)).await.and_then(|probe| probe);
+            let probe = async {
+                let probe = engine.probe(wall).await?;
+                if let Some(complaint) = complaint {
+                    complaint.is_mended_by(&engine).await?;
+                }
+                Ok(probe)
+            };
+            let probe = caught(&endpoint, probe).await.and_then(|probe| probe);
             (at, engine, probe)
         })
         .collect();

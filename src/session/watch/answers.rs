@@ -104,6 +104,10 @@ impl Watch {
         let now = Instant::now();
         let kind = finished.kind;
         self.paid(kind, finished.price, now);
+        let asked = self.asked_tasks.extract_if(.., |(asked, _)| *asked == kind).next();
+        if let Some((_, scope)) = asked.filter(|_| finished.result.is_err()) {
+            self.failed_tasks = scope;
+        }
         if finished.result.is_ok() && self.refused.answers(kind) {
             tracing::info!(?kind, "a list that was refused is answered again");
         }

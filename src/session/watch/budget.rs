@@ -126,6 +126,11 @@ impl Pace {
         self.sent.is_some()
     }
 
+    /// When the one under way was sent.
+    pub fn sent_at(&self) -> Option<Instant> {
+        self.sent
+    }
+
     /// Notes that a request was sent.
     pub fn sent(&mut self, now: Instant) {
         self.sent = Some(now);

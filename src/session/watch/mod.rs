@@ -8,6 +8,7 @@
 
 mod answers;
 pub(super) mod budget;
+pub(super) mod complaints;
 pub(super) mod feed;
 mod heartbeat;
 pub(super) mod hot_services;
@@ -91,6 +92,9 @@ pub(in crate::session) struct Watch {
     refused: Refusals,
     /// Task requests are not answered: only a list from this number on is complete again.
     silent_tasks: Option<ListId>,
+    /// The lists of tasks that are under way, the oldest first, and the one that failed last.
+    asked_tasks: Vec<(RequestKind, Scope)>,
+    failed_tasks: Scope,
     /// The nodes of the last list.
     nodes: Vec<NodeId>,
     /// The one of them that leads.
@@ -147,6 +151,8 @@ impl Watch {
             feed,
             refused: Refusals::default(),
             silent_tasks: None,
+            asked_tasks: Vec::new(),
+            failed_tasks: Scope::All,
             nodes: Vec::new(),
             leader: None,
             is_cut_off: false,
@@ -242,23 +248,13 @@ impl Watch {
         Ok(())
     }
 
-    /// Time since which this manager leaves a request unanswered.
-    pub fn owes_since(&self) -> Option<Instant> {
-        self.owes_since
-    }
-
-    /// Whether tasks are asked for in vain, while other lists are answered.
-    pub fn has_silent_tasks(&self) -> bool {
-        self.silent_tasks.is_some()
-    }
-
     /// Whether the list of nodes is refused or too large.
     pub fn lacks_nodes(&self) -> bool {
         self.refused.again(RequestKind::Nodes).is_some()
     }
 
     /// Whether the list of tasks is refused or too large.
-    pub fn lacks_tasks(&self) -> bool {
+    fn lacks_tasks(&self) -> bool {
         self.refused.again(RequestKind::Sweep).is_some()
     }
 
@@ -277,6 +273,11 @@ impl Watch {
     /// Whether all that can be read was read over this link.
     pub fn is_loaded(&self) -> bool {
         self.tasks_came || self.lacks_tasks()
+    }
+
+    /// Has the UI drop the tasks that earlier links brought.
+    pub async fn forget_tasks(self, why: &EngineError) {
+        self.teller.tell(vec![unread(Part::Tasks, &why.brief())]).await;
     }
 
     /// Sets the services that the UI shows or follows.

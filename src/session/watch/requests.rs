@@ -142,6 +142,7 @@ impl Watch {
         now: Instant,
     ) {
         self.pace(kind).sent(now);
+        self.asked_tasks.push((kind, scope.clone()));
         let list = ListId(self.next_list);
         self.next_list += 1;
         let (engine, at) = (self.engine.clone(), wall().shifted(self.teller.skew));

@@ -1,0 +1,93 @@
+//! Races among the other managers while one is in use: when they begin, and how long others are left in peace after one.
+
+use std::{
+    task::Poll,
+    time::{Duration, Instant},
+};
+
+use tokio::task::JoinSet;
+
+use super::race::Finish;
+use crate::session::watch::{Watch, complaints::Complaint};
+
+/// Pause after a race that led nowhere.
+const PAUSE: Duration = Duration::from_secs(2);
+/// Where only a list is missing the pause doubles, up to this.
+const LONGEST: Duration = Duration::from_secs(60);
+
+/// The races for one kind of complaint, one at a time.
+#[derive(Default)]
+struct Lane {
+    race: JoinSet<(Complaint, Finish)>,
+    pause: Duration,
+    rests_until: Option<Instant>,
+}
+
+/// Each kind of complaint has its own races: a list that no manager has must not hold up the way out of one that is dead.
+#[derive(Default)]
+pub(in crate::session) struct Rescue {
+    link: Lane,
+    tasks: Lane,
+    nodes: Lane,
+    speed: Lane,
+}
+
+impl Rescue {
+    /// The complaint for which a race is to begin first, and when. Ends the races for those that are over.
+    pub fn due(&mut self, watch: &Watch) -> Option<(Instant, Complaint)> {
+        let lanes = [
+            (&mut self.link, watch.link_complaint()),
+            (&mut self.tasks, watch.tasks_complaint()),
+            (&mut self.nodes, watch.lacks_nodes().then_some(Complaint::LacksNodes)),
+        ];
+        let due = lanes.into_iter().filter_map(|(lane, complaint)| {
+            let Some(complaint) = complaint else {
+                *lane = Lane::default();
+                return None;
+            };
+            let at = complaint.due().max(lane.rests_until).unwrap_or_else(Instant::now);
+            lane.race.is_empty().then_some((at, complaint))
+        });
+        due.min_by_key(|(at, _)| *at)
+    }
+
+    /// Whether no race is under way.
+    pub fn is_idle(&self) -> bool {
+        [&self.link, &self.tasks, &self.nodes, &self.speed].iter().all(|lane| lane.race.is_empty())
+    }
+
+    /// Begins a race.
+    pub fn begin(&mut self, why: Complaint, race: impl Future<Output = Finish> + Send + 'static) {
+        self.lane(&why).race.spawn(async move { (why, race.await) });
+    }
+
+    /// Waits for the end of a race. Safe to drop while it waits.
+    pub async fn next(&mut self) -> (Complaint, Finish) {
+        std::future::poll_fn(|cx| {
+            for lane in [&mut self.link, &mut self.tasks, &mut self.nodes, &mut self.speed] {
+                if let Poll::Ready(Some(Ok(ended))) = lane.race.poll_join_next(cx) {
+                    return Poll::Ready(ended);
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Leaves the others in peace after a race for this complaint.
+    pub fn rest(&mut self, why: &Complaint, watch: &Watch) {
+        let is_of_link = matches!(why, Complaint::Hangs(_) | Complaint::CutOff);
+        let lane = self.lane(why);
+        lane.pause = if is_of_link { PAUSE } else { (lane.pause * 2).clamp(PAUSE, LONGEST) };
+        lane.rests_until = Some(Instant::now() + lane.pause).max(watch.next_try(why));
+    }
+
+    fn lane(&mut self, why: &Complaint) -> &mut Lane {
+        match why {
+            Complaint::Hangs(_) | Complaint::CutOff => &mut self.link,
+            Complaint::OwesTasks(..) | Complaint::LacksTasks(_) => &mut self.tasks,
+            Complaint::LacksNodes => &mut self.nodes,
+            Complaint::Slow => &mut self.speed,
+        }
+    }
+}
