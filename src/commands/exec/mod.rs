@@ -17,7 +17,7 @@ use super::{
     fault::{FAILED, Fault, NOT_REACHED, NOT_STARTED, READ_ONLY, fault},
     output::complain,
     permit_shell,
-    read_swarms::{first_manager, only_cluster},
+    read_swarms::{Loaded, first_loaded, only_cluster},
     tui::whoami,
 };
 use crate::{
@@ -31,7 +31,7 @@ use crate::{
     keep::History,
     session::{
         NodeEngines, OpenShells, ShellEnd, ShellFault, ShellLink, ShellMeans, ShellNews,
-        ShellStarter, load,
+        ShellStarter,
     },
     text::clean,
     ui::{Ends, RawKeys, carry, shell_means},
@@ -80,9 +80,8 @@ async fn in_cluster(
     wish: &Wish<'_>,
     (open, news): (OpenShells, &mut mpsc::UnboundedReceiver<ShellNews>),
 ) -> Result<u8, Fault> {
-    let (engine, probe) = first_manager(&cluster).await.map_err(fault(NOT_REACHED))?;
-    let loaded = load(&engine, &probe).await.map_err(|e| fault(NOT_REACHED)(e.to_string()))?;
-    let store = loaded.0;
+    let (Loaded { engine, probe, store, .. }, ()) =
+        first_loaded(&cluster, async |_| ()).await.map_err(fault(NOT_REACHED))?;
     let id = &probe.info.id;
     let swarm = if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() };
     let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
@@ -105,7 +104,11 @@ async fn in_cluster(
         .and_then(|task| ShellPlan::new(&starter.grant, task, wish.command.to_vec(), &store));
     let code = match planned {
         Ok(plan) => in_container(&starter, plan, wish, news).await,
-        Err(why) => Err(fault(NOT_STARTED)(why)),
+        // It may be among those that are unknown.
+        Err(why) => Err(match store.unread().missing() {
+            Some(missing) => fault(NOT_REACHED)(format!("{} can't be found: {missing}", wish.task)),
+            None => fault(NOT_STARTED)(why),
+        }),
     };
     if let Ok(Ok(told)) = tokio::time::timeout(CLEAN_UP, left).await {
         complain(&told);

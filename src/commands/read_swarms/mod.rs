@@ -1,5 +1,7 @@
 //! One look at each cluster, through whichever manager answers first.
 
+mod first_manager;
+
 use std::{
     collections::VecDeque,
     sync::Arc,
@@ -8,6 +10,8 @@ use std::{
 
 use tokio::task::JoinSet;
 
+use self::first_manager::BETTER;
+pub(super) use self::first_manager::{Loaded, first_loaded, first_manager};
 use crate::{
     cluster::{Delta, ELECTION, Leaderless, Store, Timestamp},
     commands::{
@@ -65,19 +69,6 @@ pub(super) fn only_cluster(clusters: Vec<Wanted>, command: &str) -> Result<Wante
     Ok(cluster)
 }
 
-/// Its first manager that answers.
-pub(super) async fn first_manager(cluster: &Wanted) -> Result<(Engine, Probe), String> {
-    let mut greeted = greet_all(cluster.endpoints.clone());
-    let mut why = Vec::new();
-    while let Some(Ok((_, greeting))) = greeted.join_next().await {
-        match greeting {
-            Ok(found) => return Ok(found),
-            Err(error) => why.push(error.to_string()),
-        }
-    }
-    Err(why.join("; "))
-}
-
 /// [`greet_all`], and makes sure that each lists something: one without quorum may greet and then hang.
 pub(super) fn ready_all(endpoints: Vec<Endpoint>) -> JoinSet<(Endpoint, Result<(), EngineError>)> {
     let mut ready = JoinSet::new();
@@ -126,20 +117,24 @@ pub(super) async fn read_swarms(
 #[derive(Default)]
 struct Round {
     greeted: JoinSet<(Endpoint, Greeting)>,
-    loads: JoinSet<(Endpoint, Loaded)>,
+    loads: JoinSet<(Endpoint, LoadResult)>,
     /// Answered, and are not read yet.
     ready: VecDeque<(Endpoint, Engine, Probe)>,
     /// Being read: of which Swarm each is.
     loading: Vec<(Endpoint, Arc<str>)>,
-    /// Each with the manager's time, and that minus ours.
-    read: Vec<(Store, Timestamp, i64, Endpoint)>,
+    read: Vec<ReadSwarm>,
+    /// Read without nodes, services or tasks: they count where no other manager does better.
+    partly: Vec<ReadSwarm>,
     failed: Vec<EngineError>,
     /// Why others can't be used.
     slow: Vec<String>,
 }
 
+/// A Swarm with its manager's time, that minus ours, and its endpoint.
+type ReadSwarm = (Store, Timestamp, i64, Endpoint);
+
 /// A manager that takes too long has no result.
-type Loaded = Option<Result<(Store, Timestamp, i64), EngineError>>;
+type LoadResult = Option<Result<(Store, Timestamp, i64), EngineError>>;
 
 impl Round {
     /// Asks all managers, and reads each Swarm through the first of its that can.
@@ -166,12 +161,16 @@ impl Round {
                 }
                 Some(Ok((endpoint, loaded))) = round.loads.join_next() => {
                     if round.loaded(endpoint, loaded) {
-                        end = end.min(tokio::time::Instant::now() + OTHERS);
+                        let patience = if cluster.mixed { OTHERS } else { BETTER };
+                        end = end.min(tokio::time::Instant::now() + patience);
                     }
                 }
                 () = tokio::time::sleep_until(next_at), if !round.ready.is_empty() => {}
                 () = tokio::time::sleep_until(end) => break,
             }
+        }
+        for reading in std::mem::take(&mut round.partly) {
+            round.keep(reading);
         }
         if cluster.mixed || round.read.is_empty() {
             let said = |endpoint: &Endpoint| format!("{endpoint}: no answer");
@@ -209,8 +208,8 @@ impl Round {
         });
     }
 
-    /// Takes in what was read; true if it is a Swarm that was not read before.
-    fn loaded(&mut self, endpoint: Endpoint, loaded: Loaded) -> bool {
+    /// Takes in what was read; true if it is a Swarm.
+    fn loaded(&mut self, endpoint: Endpoint, loaded: LoadResult) -> bool {
         self.loading.retain(|(of, _)| *of != endpoint);
         match loaded {
             None => {
@@ -220,14 +219,26 @@ impl Round {
                 ));
             }
             Some(Err(error)) => self.failed.push(error),
-            Some(Ok((store, at, skew))) if !self.is_read(&store.info().id) => {
-                self.read.retain(|(known, ..)| !known.info().id.is_empty());
-                self.read.push((store, at, skew, endpoint));
+            Some(Ok((store, at, skew))) => {
+                let is_whole = store.unread().unjudged().is_none();
+                let reading = (store, at, skew, endpoint);
+                if is_whole {
+                    self.keep(reading)
+                } else {
+                    self.partly.push(reading)
+                }
                 return true;
             }
-            Some(Ok(_)) => {}
         }
         false
+    }
+
+    /// Keeps a Swarm that was not read before.
+    fn keep(&mut self, reading: ReadSwarm) {
+        if !self.is_read(&reading.0.info().id) {
+            self.read.retain(|(known, ..)| !known.info().id.is_empty());
+            self.read.push(reading);
+        }
     }
 }
 

@@ -13,15 +13,13 @@ use crate::{
         UnfinishedDeploy,
     },
     commands::{
-        fault::{FAILED, Fault, fault},
+        fault::{FAILED, Fault},
         output::{complain, print},
-        read_swarms::first_manager,
         snapshot::time,
         table::json_text,
     },
     connect::Wanted,
     keep::{DISK, Versions},
-    session::load,
     text::{age, clean, count},
 };
 
@@ -32,8 +30,7 @@ pub(super) async fn run(
     json: bool,
     kept: &Versions,
 ) -> Result<u8, Fault> {
-    let (engine, probe) = first_manager(cluster).await.map_err(fault(FAILED))?;
-    let (store, now) = load(&engine, &probe).await.map_err(|e| fault(FAILED)(e.to_string()))?;
+    let (store, now) = super::list::read(cluster).await?;
     let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
     let stacks: Vec<_> =
         stacks.filter(|stack| name.is_none_or(|name| *stack.name == *name)).collect();

@@ -9,18 +9,18 @@ use crate::{
     commands::{
         fault::{FAILED, Fault, fault},
         output::{complain, print},
-        read_swarms::first_manager,
+        read_swarms::first_loaded,
         snapshot::{task_json, time},
         table::{columns, json_text},
     },
     connect::Wanted,
-    session::load,
     text::{age, clean},
 };
 
-async fn read(cluster: &Wanted) -> Result<(Store, Timestamp), Fault> {
-    let (engine, probe) = first_manager(cluster).await.map_err(fault(FAILED))?;
-    load(&engine, &probe).await.map_err(|e| fault(FAILED)(e.to_string()))
+/// Reads the Swarm; with the time of its manager.
+pub(super) async fn read(cluster: &Wanted) -> Result<(Store, Timestamp), Fault> {
+    let (loaded, ()) = first_loaded(cluster, async |_| ()).await.map_err(fault(FAILED))?;
+    Ok((loaded.store, loaded.at))
 }
 
 /// Prints all stacks.

@@ -21,7 +21,7 @@ pub use self::{
 use super::{
     fault::{FAILED, Fault, USAGE, fault},
     output::{complain, print, print_sentences},
-    read_swarms::{first_manager, only_cluster},
+    read_swarms::{Loaded, first_loaded, only_cluster},
     table::json_text,
 };
 use crate::{
@@ -29,11 +29,10 @@ use crate::{
     cli::{StackFiles, StackSub},
     cluster::{Delta, STACK_LABEL},
     connect::{Choice, Wanted},
-    engine::EngineError,
+    engine::{Engine, EngineError},
     grant::ClusterNo,
     keep::{History, Versions},
     recorder::{Deploy, record},
-    session::load,
     text::parse_ago,
     ui::Ends,
 };
@@ -94,11 +93,10 @@ async fn plan(
     files: &StackFiles,
     kept: &Versions,
 ) -> Result<StackPlan, Fault> {
-    let (engine, probe) = first_manager(cluster).await.map_err(fault(FAILED))?;
-    let (recording, loaded, images) =
-        tokio::join!(record(&engine, deploy), load(&engine, &probe), engine.images());
+    let beside = async |engine: &Engine| tokio::join!(record(engine, deploy), engine.images());
+    let (Loaded { probe, mut store, at: now, .. }, (recording, images)) =
+        first_loaded(cluster, beside).await.map_err(fault(FAILED))?;
     let mut recording = recording.map_err(|e| fault(FAILED)(e.to_string()))?;
-    let (mut store, now) = loaded.map_err(|e| fault(FAILED)(e.to_string()))?;
     if kept.is_on() {
         let (drifts, unread) = {
             let stack = store.relations().stack(&deploy.stack);
@@ -118,9 +116,8 @@ async fn plan(
 
 /// Plans the removal of a stack.
 async fn plan_removal(cluster: &Wanted, name: &str) -> Result<StackPlan, Fault> {
-    let (engine, probe) = first_manager(cluster).await.map_err(fault(FAILED))?;
     let label = format!("{STACK_LABEL}={name}");
-    let read = async {
+    let read = async |engine: &Engine| {
         let mut read = KnownObjects::default();
         for kind in StackObject::ALL {
             for object in engine.labelled(kind.path(), &label).await? {
@@ -129,9 +126,8 @@ async fn plan_removal(cluster: &Wanted, name: &str) -> Result<StackPlan, Fault> 
         }
         Ok::<_, EngineError>(read)
     };
-    let (read, loaded) = tokio::join!(read, load(&engine, &probe));
+    let (Loaded { store, .. }, read) = first_loaded(cluster, read).await.map_err(fault(FAILED))?;
     let read = read.map_err(|e| fault(FAILED)(e.to_string()))?;
-    let (store, _) = loaded.map_err(|e| fault(FAILED)(e.to_string()))?;
     if StackObject::ALL.iter().all(|kind| read.of(*kind).next().is_none()) {
         return Err(fault(FAILED)(format!("there is nothing of a stack {name}")));
     }

@@ -14,12 +14,11 @@ use crate::{
     commands::{
         fault::{FAILED, Fault, fault},
         output::complain,
-        read_swarms::first_manager,
+        read_swarms::{first_loaded, first_manager},
     },
     connect::Wanted,
     engine::Engine,
     grant::ClusterNo,
-    session::load,
     text::{clean, quote},
 };
 
@@ -112,16 +111,14 @@ async fn try_plan(
     stack: &str,
     written: &WrittenObjects,
 ) -> Result<StackPlan, String> {
-    let (engine, probe) = first_manager(cluster).await?;
-    let found = read(&engine, written).await;
+    let (loaded, found) = first_loaded(cluster, async |engine| read(engine, written).await).await?;
     if let Some(ReadObject::Unreadable(why)) =
         found.iter().find(|one| matches!(one, ReadObject::Unreadable(_)))
     {
         return Err(why.clone());
     }
-    let (store, _) = load(&engine, &probe).await.map_err(|e| e.to_string())?;
     let recording = Recording::way_back(stack, written, &found);
-    Ok(StackPlan::new(ClusterNo(0), &recording, &store))
+    Ok(StackPlan::new(ClusterNo(0), &recording, &loaded.store))
 }
 
 /// Objects that are not as they were before, each with the reason.
