@@ -4,7 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use skep::{
-    cluster::{Availability, Mode, NodeState, RestartCondition, RestartPolicy, TaskState},
+    cluster::{
+        Availability, Mode, NodeState, RestartCondition, RestartPolicy, TaskState, UpdateState,
+    },
     triage::{Severity, Thresholds, problems},
 };
 
@@ -366,6 +368,59 @@ fn an_update_has_ended_a_crash_loop_only_when_its_tasks_outlive_the_failed_ones(
         assert!(told[0].2.starts_with("api 3/3 now, too early to tell"), "{told:?}");
         assert_eq!(said(&updated_in_a_loop(failed_since, 9)), []);
     }
+}
+
+/// Tasks of so many of two replicas failed so often, each after 40 s, and the next ones have run for `up` seconds.
+fn failing_slowly(replicas: u64, failures: i64, up: i64) -> Cluster {
+    let begun = up + 45 * failures;
+    let mut c = created(2, 86_400);
+    for slot in 1..=2 {
+        if slot > replicas {
+            c = task(c, slot, TaskState::Running, begun, begun);
+            continue;
+        }
+        for failed in 0..failures {
+            let at = begun - 45 * failed;
+            c = task(c, slot, TaskState::Failed, at + if failed > 0 { 5 } else { 0 }, at - 40);
+        }
+        c = task(c, slot, TaskState::Running, up + 5, up);
+    }
+    c
+}
+
+fn is_too_early(c: &Cluster) -> bool {
+    let told = said(c);
+    let is_so = |(rule, severity, message): &(&str, Severity, String)| {
+        (*rule, *severity) == ("crash-loop", Severity::Warning)
+            && message.starts_with("api 2/2 now, too early to tell")
+    };
+    assert!(told.iter().all(is_so), "{told:?}");
+    !told.is_empty()
+}
+
+#[test]
+fn a_replica_that_failed_twice_is_well_only_when_it_outlives_both() {
+    assert!(!is_too_early(&failing_slowly(1, 1, 10)), "once is no sign");
+    assert!(is_too_early(&failing_slowly(1, 2, 10)));
+    assert!(is_too_early(&failing_slowly(1, 2, 45)));
+    assert!(!is_too_early(&failing_slowly(1, 2, 55)));
+}
+
+#[test]
+fn an_update_whose_tasks_all_failed_is_well_only_when_one_outlives_them() {
+    let updated = |replicas, up| {
+        let mut c = failing_slowly(replicas, 1, up).update(UpdateState::Completed, "");
+        let api = c.last();
+        let update = api.update.as_mut().unwrap();
+        (update.started, update.completed) = (Some(ago(up + 46)), Some(ago(up + 35)));
+        (api.previous, api.previous_template) = (Some(r#"{"Name":"api"}"#.into()), Some(2));
+        api.updated = Some(ago(up + 35));
+        c
+    };
+    assert!(is_too_early(&updated(2, 10)));
+    assert!(!is_too_early(&updated(2, 55)));
+    assert!(!is_too_early(&updated(1, 10)), "the other one stays up");
+    assert!(!is_too_early(&failing_slowly(2, 1, 10)), "nothing was changed");
 }
 
 #[test]

@@ -139,10 +139,36 @@ impl<'a> ServiceContext<'a> {
     /// The last failures of a loop in which the service was changed, until a task in their place has outlived
     /// them: the change may have mended nothing.
     pub fn loop_before_change(&self) -> Vec<&'a Task> {
-        if self.failures.len() < 2
-            || self.service.mode.is_job()
-            || !self.cx.recent(self.changed, TRIAL)
-        {
+        if !self.cx.recent(self.changed, TRIAL) {
+            return Vec::new();
+        }
+        self.not_outlived(2, |failed| failed.last().is_some_and(|t| t.since <= self.changed))
+    }
+
+    /// The last failures of places that failed twice in a row, until a task there has outlived them: a slow loop may have
+    /// begun.
+    pub fn failed_twice(&self) -> Vec<&'a Task> {
+        let is_of_now = |t: &&Task| t.spec.template == self.service.template;
+        self.not_outlived(2, |failed| failed.iter().take(2).all(is_of_now))
+    }
+
+    /// The failures of all replicas after an update, until one task has outlived them: the next ones may fail as well.
+    pub fn all_failed_since_update(&self) -> Vec<&'a Task> {
+        let desired = usize::try_from(self.missing.desired).unwrap_or(usize::MAX);
+        let update = self.service.update.as_ref().filter(|u| !u.is_rollback());
+        let started = update.and_then(|u| u.started);
+        if self.failures.len() < desired || !self.cx.recent(started, TRIAL) {
+            return Vec::new();
+        }
+        let is_of_it = |t: &&Task| t.spec.template == self.service.template && t.created >= started;
+        let failed = self.not_outlived(1, |failed| failed.first().is_some_and(is_of_it));
+        if failed.len() < desired { Vec::new() } else { failed }
+    }
+
+    /// The newest failure of each place whose `last` tasks failed soon after their start, and whose next one has not run
+    /// for longer than they did. `counts` chooses among places by their failures, the newest first.
+    fn not_outlived(&self, last: usize, counts: impl Fn(&[&Task]) -> bool) -> Vec<&'a Task> {
+        if self.failures.len() < last || self.service.mode.is_job() {
             return Vec::new();
         }
         let mut places: HashMap<Place<'_>, Vec<&Task>> = HashMap::new();
@@ -155,12 +181,10 @@ impl<'a> ServiceContext<'a> {
             places.entry(task.place()).or_default().push(task);
         }
         let unproven = |task: &&Task| {
-            let failed = places.get(&task.place())?;
-            let &[newest, before, ..] = failed.as_slice() else { return None };
-            let life = self.lived(newest).max(self.lived(before));
-            let looped = life < TRIAL / 3
-                && failed.last()?.since <= self.changed
-                && self.cx.recent(newest.since, TRIAL);
+            let failed = places.get(&task.place()).filter(|failed| counts(failed))?;
+            let newest = *failed.first()?;
+            let life = failed.get(..last)?.iter().map(|t| self.lived(t)).max()?;
+            let looped = life < TRIAL / 3 && self.cx.recent(newest.since, TRIAL);
             let outlives = || {
                 self.cx.store.is_running(task)
                     && was_seen_to_last(self.cx, task, (life + life / 4).max(BLINK))

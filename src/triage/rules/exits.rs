@@ -45,21 +45,23 @@ fn often(s: &ServiceContext<'_>, n: usize) -> String {
     format!("{n}{}×", if s.history_is_full() { "+" } else { "" })
 }
 
-/// A change is no cure until its tasks stay up.
-fn changed_in_a_loop(s: &ServiceContext<'_>) -> Option<Found> {
+/// Tasks that run after failures prove nothing until they have outlived those: neither does a change in a loop.
+fn too_early_to_tell(s: &ServiceContext<'_>) -> Option<Found> {
     // Other rules tell of that.
     if s.fails_now || s.down_since().is_some() {
         return None;
     }
-    let failed = s.loop_before_change();
+    let doubts = [
+        (s.loop_before_change(), "its crash loop is over", "it was changed"),
+        (s.all_failed_since_update(), "it stays up", "every replica failed after its update"),
+        (s.failed_twice(), "it stays up", "a replica failed twice in a row"),
+    ];
+    let (failed, whether, why) = doubts.into_iter().find(|(failed, ..)| !failed.is_empty())?;
     let since = failed.iter().filter_map(|task| task.since).min()?;
-    let message = format!(
-        "{} {} now, too early to tell whether its crash loop is over",
-        s.service.name,
-        s.figures()
-    );
+    let message =
+        format!("{} {} now, too early to tell whether {whether}", s.service.name, s.figures());
     let found = Found::new(Severity::Warning, message, Began::By(since))
-        .why("it was changed, and its tasks have not yet run for longer than those that failed");
+        .why(format!("{why}, and its tasks have not yet run for longer than those that failed"));
     Some(found.tasks(s.cx, failed).remedy(Remedy::Tasks, "its tasks"))
 }
 
@@ -68,7 +70,7 @@ fn changed_in_a_loop(s: &ServiceContext<'_>) -> Option<Found> {
 /// repeats.
 pub fn crash_loop(s: &ServiceContext<'_>) -> Option<Found> {
     if s.looping.is_empty() {
-        return changed_in_a_loop(s);
+        return too_early_to_tell(s);
     }
     let recent = &s.loop_kept();
     let (newest, oldest) = (recent.first()?, recent.last()?);
