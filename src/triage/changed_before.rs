@@ -263,6 +263,25 @@ fn doubt_rollback(store: &Store, problem: &mut Problem, since: Began) {
     }
 }
 
+/// Tells of an update before the last one that did not finish either: the problem may be as old as that, and the tasks
+/// that still run show what worked.
+fn note_earlier_update(store: &Store, problem: &mut Problem, since: Began) {
+    let offer = problem.remedies.iter_mut().find(|(remedy, _)| *remedy == Remedy::Rollback);
+    let service = problem.subject.service().and_then(|id| store.service(id));
+    let Some(((_, said), service)) = offer.zip(service) else { return };
+    let Some(task) = store.older_than_previous(service) else { return };
+    *said = "to an older spec, if skep has kept it: one step back may be no cure".into();
+    if store.changed(service).is_some_and(|at| !is_after(at, since)) {
+        problem.since = Began::by(problem.since.at_latest());
+    }
+    add_why(problem, "an earlier update did not finish either");
+    if task.image_tag() != service.image_tag() {
+        problem.remedies.retain(|(remedy, _)| *remedy != Remedy::Update);
+        let back = format!("back to {}, which still runs", task.image_tag());
+        problem.remedies.insert(0, (Remedy::Update, back));
+    }
+}
+
 /// Whether its last change left its tasks as and where they were. The template's fingerprint lacks the placement.
 fn keeps_tasks(service: &Service) -> bool {
     let placement = |spec: &str| {
@@ -304,6 +323,7 @@ pub(super) fn note_before(
     }
     offer_rollback(store, problem, since);
     doubt_rollback(store, problem, since);
+    note_earlier_update(store, problem, since);
     note_later_change(store, problem, since);
     let after = other.filter(|one| one.kind != DisruptionKind::Updated);
     if let Some(after) = &after {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use skep::{
-    action::plan::{Change, Document, Plan},
+    action::plan::{Change, Confirm, Document, Plan},
     cluster::{Port, PublishMode, Resources, Subject, TaskState, UpdateState},
     grant::ClusterNo,
     triage::{Began, Problem, Remedy, Severity, Thresholds, problems},
@@ -282,4 +282,49 @@ fn a_rollback_warns_of_a_spec_that_failed_until_it_was_replaced() {
     };
     assert!(warns(&[40, 50]));
     assert!(!warns(&[40]) && !warns(&[900, 910]));
+}
+
+/// An update to an image that no node has was paused, and then a variable was added. The manager has forgotten the tasks
+/// of the first update; one task runs, of this template.
+fn paused_twice(running: u64) -> Cluster {
+    let mut c = cluster().manager("m1").node("n2").service("web", 2);
+    c.tasks.truncate(1);
+    Arc::make_mut(&mut c.tasks[0].spec).template = running;
+    let web = c.last();
+    (web.template, web.previous_template, web.image) = (3, Some(2), "shop/api:1.O".into());
+    (web.spec, web.previous) = (spec("shop/api:1.O"), Some("{}".into()));
+    let mut c = c.task(2, TaskState::Rejected, "No such image: shop/api:1.O", 20);
+    Arc::make_mut(&mut c.tasks[1].spec).image = "shop/api:1.O".into();
+    let mut c = c.update(UpdateState::Paused, "update paused");
+    c.last().update.as_mut().unwrap().started = Some(ago(23));
+    c.last().updated = Some(ago(20));
+    c
+}
+
+#[test]
+fn one_step_back_is_no_cure_where_only_tasks_of_an_even_older_spec_run() {
+    let problem = first(&paused_twice(1));
+    assert!(problem.why.contains("an earlier update did not finish either"), "{problem:?}");
+    assert!(matches!(problem.since, Began::By(_)), "it began before the last change: {problem:?}");
+    assert_eq!(
+        problem.remedies[0],
+        (Remedy::Update, "back to shop/api:1.8, which still runs".into())
+    );
+    assert!(!first(&paused_twice(2)).why.contains("earlier update"), "the one before runs");
+
+    let back = |running| {
+        let spec = |env: &[&str]| {
+            let container = json!({ "Image": "shop/api:1.O", "Env": env });
+            json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": container } })
+        };
+        let raw = json!({ "ID": "id-of-web", "Version": { "Index": 7 },
+            "Spec": spec(&["LOG=debug"]), "PreviousSpec": spec(&[]) });
+        let documents = [Document::read(&raw).unwrap()];
+        let plan =
+            Plan::new(ClusterNo(0), &documents, &Change::Rollback, &paused_twice(running).store());
+        let warns = plan.warnings.iter().any(|w| w.contains("even older spec (shop/api:1.8)"));
+        (warns, plan.confirm)
+    };
+    assert_eq!(back(1), (true, Confirm::Type("web".into())));
+    assert_eq!(back(2), (false, Confirm::Yes));
 }

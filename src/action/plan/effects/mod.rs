@@ -150,6 +150,15 @@ pub(super) fn describe(
         dangerous = true;
         warnings.push(format!("the image stays {image}, and {failed}"));
     }
+    if let Some(service) = service.filter(|_| *change == Change::Rollback)
+        && let Some(task) = store.older_than_previous(service)
+    {
+        dangerous = true;
+        warnings.push(format!(
+            "tasks still run an even older spec ({}): the update to the previous one never finished, so it may fail as well",
+            task.image_tag()
+        ));
+    }
     let placed = service.map(|service| foresee(document, after, change, service, store));
     let placed = placed.unwrap_or_default();
     let is_endless = placed.is_endless;
