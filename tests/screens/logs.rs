@@ -1,9 +1,9 @@
 //! Reading logs: what is shown, found, sifted and taken away.
 
 use skep::{
-    cluster::{TaskId, TaskState},
+    cluster::{Delta, TaskId, TaskState},
     session::{Command, Event, LogFrame, Output, Token},
-    ui::Effect,
+    ui::{Effect, OpenCluster, Opening},
 };
 
 use crate::{
@@ -148,6 +148,17 @@ fn a_line_in_full_a_range_and_a_file() {
         .iter()
         .any(|e| matches!(e, Effect::Write { text, fresh: true, .. } if text.lines().count() == 3));
     assert!(written);
+}
+
+#[test]
+fn a_log_is_saved_in_the_home_by_a_tilde() {
+    let opening = Opening { home: Some("/home/ann".into()), ..Opening::default() };
+    let mut driver = Driver::opened(opening, vec![OpenCluster::default()]);
+    driver.connect(0);
+    driver.heard(std::iter::once(Delta::Cluster(shop().info())).chain(shop().deltas(1)).collect());
+    driver.keys("2/shop_db<enter>l:save ~/db.log<enter>");
+    let is_it = |e: &Effect| matches!(e, Effect::Write { path, .. } if path.to_str() == Some("/home/ann/db.log"));
+    assert!(driver.effects.iter().any(is_it), "{:?}", driver.effects);
 }
 
 #[test]

@@ -130,7 +130,7 @@ impl Workspace<'_> {
     }
 
     fn save(&mut self, file: &str, go_on: bool) -> Result<(), String> {
-        let path = std::path::PathBuf::from(file);
+        let path = self.cluster.settings.folders().path(file);
         let log = self.screens.logs.log.as_mut().ok_or("no log is open")?;
         let lines = log.buffer.lines();
         let shown = (0..lines.len()).filter(|at| log.buffer.shows(*at));
