@@ -46,7 +46,7 @@ rules! {
     "node-down", NodeLoss, Critical, Standing, 70, Node(nodes::down), "a node is down; what it took with it is folded into this";
     "node-disconnected", NodeLoss, Critical, Standing, 70, Node(nodes::disconnected), "a node whose agent lost its manager";
     "update-endless", Update, Critical, Symptom, 68, Service(update::endless), "an update that goes on, or ended (failure action continue), while all its new tasks fail";
-    "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update that starts tasks first and has no place for one beside the old one";
+    "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update that does not get on: its new task finds no place, as beside the old one with start-first, or waits with an error";
     "disk-full", Node, Warning, Standing, 61, Node(nodes::disk_full), "a node on which tasks fail for want of disk space";
     "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service runs fewer tasks than it should, and for how long";
     "global-missing", Tasks, Warning, Symptom, 55, Service(service::global_missing), "a global service lacks a task on an eligible node";

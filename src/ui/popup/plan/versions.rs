@@ -268,7 +268,7 @@ fn told(way: &WayBack) -> String {
         true => "; it was undone",
         false => "",
     };
-    let moment = if way.moment().is_some() { "; perhaps no task ever ran it" } else { "" };
+    let moment = if way.moment().is_some() { "; too short to tell whether it works" } else { "" };
     format!("{how}; {since} {}{lasted}, {by}{undone}{moment}", version.at.date_clock())
 }
 
