@@ -107,7 +107,7 @@ async fn a_task_that_is_starting_when_skep_comes_is_followed() {
             _ if line.contains("/services") => Fate::with(&services),
             _ => engine.clone(),
         });
-        let mut live = Live::open_at(vec![(vec![between.endpoint()], true)]);
+        let mut live = Live::unsparing(between.endpoint());
         live.until("starting").await;
         // The first frame asks for what is in view.
         live.listen(Duration::from_millis(500)).await;

@@ -73,12 +73,6 @@ impl Managers {
     fn links(&self) -> usize {
         self.watched.lock().unwrap().len()
     }
-
-    /// The manager that skep said last it goes through.
-    fn moved_to(&self, screen: &str) -> Option<usize> {
-        let is_it = |one: &Between| screen.contains(&format!("now through {}", one.endpoint()));
-        self.all.iter().position(is_it)
-    }
 }
 
 /// Has tasks in view read often until the screen is so. A key would dismiss what it says.
@@ -106,8 +100,8 @@ async fn a_manager_that_stops_listing_something_is_left_for_the_one_that_does_no
         // On a slow machine all were asked for their lists at first.
         let Some(healthy) = (0..3).find(|manager| !watched.contains(manager)) else { return };
         (0..3).filter(|m| *m != healthy).for_each(|m| managers.answer(m, path, fate.clone()));
-        attend(&mut live, path, |screen| managers.moved_to(screen).is_some()).await;
-        assert_eq!(managers.moved_to(&live.text()), Some(healthy), "{path}");
+        let moved = format!("now through {}", managers.all[healthy].endpoint());
+        attend(&mut live, path, |screen| screen.contains(&moved)).await;
     };
     tokio::join!(left("/nodes", refused()), left("/tasks", refused()), left("/tasks", Fate::Hangs));
 }

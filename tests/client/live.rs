@@ -55,15 +55,20 @@ impl Live {
         let spares = endpoints.len() - 1;
         let mut all = vec![(endpoints, false)];
         all.resize(1 + spares, (Vec::new(), false));
-        Self::open_all(all, true)
+        Self::open_all(all, true, Budget::default())
     }
 
     /// The same by their endpoints.
     pub fn open_at(clusters: Vec<(Vec<Endpoint>, bool)>) -> Self {
-        Self::open_all(clusters, false)
+        Self::open_all(clusters, false, Budget::default())
     }
 
-    fn open_all(clusters: Vec<(Vec<Endpoint>, bool)>, mixed: bool) -> Self {
+    /// One manager, all of whose time may be used: slow answers on a busy machine put off no request.
+    pub fn unsparing(endpoint: Endpoint) -> Self {
+        Self::open_all(vec![(vec![endpoint], true)], false, Budget::new(1.0, false))
+    }
+
+    fn open_all(clusters: Vec<(Vec<Endpoint>, bool)>, mixed: bool, budget: Budget) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut sessions = Vec::new();
         let mut open_clusters = Vec::new();
@@ -76,7 +81,7 @@ impl Live {
                 ..OpenCluster::default()
             });
             sessions.push(SessionConfig {
-                budget: Budget::default(),
+                budget,
                 nodes: NodeSettings::default(),
                 managers: endpoints.into_iter().map(Connector::new).collect(),
                 mixed,
