@@ -392,7 +392,7 @@ fn is_too_early(c: &Cluster) -> bool {
     let told = said(c);
     let is_so = |(rule, severity, message): &(&str, Severity, String)| {
         (*rule, *severity) == ("crash-loop", Severity::Warning)
-            && message.starts_with("api 2/2 now, too early to tell")
+            && message.starts_with("api 2/2 now, may fail again")
     };
     assert!(told.iter().all(is_so), "{told:?}");
     !told.is_empty()
@@ -404,6 +404,12 @@ fn a_replica_that_failed_twice_is_well_only_when_it_outlives_both() {
     assert!(is_too_early(&failing_slowly(1, 2, 10)));
     assert!(is_too_early(&failing_slowly(1, 2, 45)));
     assert!(!is_too_early(&failing_slowly(1, 2, 55)));
+    // Work that repeats: one run between the two ended well.
+    let mut repeats = failing_slowly(1, 3, 10);
+    repeats.last().health_check = false;
+    let between = &mut repeats.tasks[1];
+    (between.state, between.err, between.exit_code) = (TaskState::Complete, "".into(), Some(0));
+    assert!(!is_too_early(&repeats));
 }
 
 #[test]
@@ -421,6 +427,14 @@ fn an_update_whose_tasks_all_failed_is_well_only_when_one_outlives_them() {
     assert!(!is_too_early(&updated(2, 55)));
     assert!(!is_too_early(&updated(1, 10)), "the other one stays up");
     assert!(!is_too_early(&failing_slowly(2, 1, 10)), "nothing was changed");
+    let alone = |exit_code| {
+        let mut c = updated(2, 10);
+        c.last().mode = Mode::Replicated(1);
+        c.tasks.retain(|task| task.slot == 1);
+        c.tasks[0].exit_code = Some(exit_code);
+        said(&c).len()
+    };
+    assert_eq!((alone(1), alone(137)), (1, 0), "one docker kill is no sign");
 }
 
 #[test]

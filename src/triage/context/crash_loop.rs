@@ -162,7 +162,10 @@ impl<'a> ServiceContext<'a> {
         }
         let is_of_it = |t: &&Task| t.spec.template == self.service.template && t.created >= started;
         let failed = self.not_outlived(1, |failed| failed.first().is_some_and(is_of_it));
-        if failed.len() < desired { Vec::new() } else { failed }
+        // Whoever kills a container leaves the same trace.
+        let may_be_accident =
+            matches!(failed[..], [one] if matches!(one.exit_code, Some(137 | 143)));
+        if failed.len() < desired || may_be_accident { Vec::new() } else { failed }
     }
 
     /// The newest failure of each place whose `last` tasks failed soon after their start, and whose next one has not run
@@ -179,6 +182,10 @@ impl<'a> ServiceContext<'a> {
             .filter(|t| t.state == TaskState::Failed && !self.is_over(t))
         {
             places.entry(task.place()).or_default().push(task);
+        }
+        // Work that repeats has proven itself by a run that ended well.
+        for done in self.tasks.iter().filter(|t| t.state == TaskState::Complete) {
+            places.entry(done.place()).and_modify(|all| all.retain(|t| t.created > done.created));
         }
         let unproven = |task: &&Task| {
             let failed = places.get(&task.place()).filter(|failed| counts(failed))?;

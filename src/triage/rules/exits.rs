@@ -52,14 +52,17 @@ fn too_early_to_tell(s: &ServiceContext<'_>) -> Option<Found> {
         return None;
     }
     let doubts = [
-        (s.loop_before_change(), "its crash loop is over", "it was changed"),
-        (s.all_failed_since_update(), "it stays up", "every replica failed after its update"),
-        (s.failed_twice(), "it stays up", "a replica failed twice in a row"),
+        (
+            s.loop_before_change(),
+            "too early to tell whether its crash loop is over",
+            "it was changed",
+        ),
+        (s.all_failed_since_update(), "may fail again", "every replica failed after its update"),
+        (s.failed_twice(), "may fail again", "a replica failed twice in a row"),
     ];
-    let (failed, whether, why) = doubts.into_iter().find(|(failed, ..)| !failed.is_empty())?;
+    let (failed, verdict, why) = doubts.into_iter().find(|(failed, ..)| !failed.is_empty())?;
     let since = failed.iter().filter_map(|task| task.since).min()?;
-    let message =
-        format!("{} {} now, too early to tell whether {whether}", s.service.name, s.figures());
+    let message = format!("{} {} now, {verdict}", s.service.name, s.figures());
     let found = Found::new(Severity::Warning, message, Began::By(since))
         .why(format!("{why}, and its tasks have not yet run for longer than those that failed"));
     Some(found.tasks(s.cx, failed).remedy(Remedy::Tasks, "its tasks"))
