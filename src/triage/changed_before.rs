@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use super::{Before, Began, Family, Problem, Remedy, Severity, context::nanos, rule};
 use crate::cluster::{
     Disruption, DisruptionKind, Meaning, Mode, PastChange, Service, ServiceId, Store, Subject,
-    Task, Timestamp, UpdateStatus, unmet,
+    Task, Timestamp, UpdateStatus, older_than_previous, unmet,
 };
 
 const MINUTE: i64 = 60 * 1_000_000_000;
@@ -269,7 +269,7 @@ fn note_earlier_update(store: &Store, problem: &mut Problem, since: Began) {
     let offer = problem.remedies.iter_mut().find(|(remedy, _)| *remedy == Remedy::Rollback);
     let service = problem.subject.service().and_then(|id| store.service(id));
     let Some(((_, said), service)) = offer.zip(service) else { return };
-    let Some(task) = store.older_than_previous(service) else { return };
+    let Some(task) = older_than_previous(service, store) else { return };
     *said = "to an older spec, if skep has kept it: one step back may be no cure".into();
     if store.changed(service).is_some_and(|at| !is_after(at, since)) {
         problem.since = Began::by(problem.since.at_latest());

@@ -284,6 +284,15 @@ fn a_rollback_warns_of_a_spec_that_failed_until_it_was_replaced() {
     assert!(!warns(&[40]) && !warns(&[900, 910]));
 }
 
+/// One more task, of the spec in force in [`paused_twice`].
+fn of_last_update(c: Cluster, slot: u64, state: TaskState, err: &str) -> Cluster {
+    let age = if state == TaskState::Running { 300 } else { 20 };
+    let mut c = c.task(slot, state, err, age);
+    let spec = Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec);
+    (spec.image, spec.template) = ("shop/api:1.O".into(), 3);
+    c
+}
+
 /// An update to an image that no node has was paused, and then a variable was added. The manager has forgotten the tasks
 /// of the first update; one task runs, of this template.
 fn paused_twice(running: u64) -> Cluster {
@@ -293,8 +302,7 @@ fn paused_twice(running: u64) -> Cluster {
     let web = c.last();
     (web.template, web.previous_template, web.image) = (3, Some(2), "shop/api:1.O".into());
     (web.spec, web.previous) = (spec("shop/api:1.O"), Some("{}".into()));
-    let mut c = c.task(2, TaskState::Rejected, "No such image: shop/api:1.O", 20);
-    Arc::make_mut(&mut c.tasks[1].spec).image = "shop/api:1.O".into();
+    let c = of_last_update(c, 2, TaskState::Rejected, "No such image: shop/api:1.O");
     let mut c = c.update(UpdateState::Paused, "update paused");
     c.last().update.as_mut().unwrap().started = Some(ago(23));
     c.last().updated = Some(ago(20));
@@ -312,7 +320,7 @@ fn one_step_back_is_no_cure_where_only_tasks_of_an_even_older_spec_run() {
     );
     assert!(!first(&paused_twice(2)).why.contains("earlier update"), "the one before runs");
 
-    let back = |running| {
+    let back = |c: Cluster| {
         let spec = |env: &[&str]| {
             let container = json!({ "Image": "shop/api:1.O", "Env": env });
             json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": container } })
@@ -320,11 +328,23 @@ fn one_step_back_is_no_cure_where_only_tasks_of_an_even_older_spec_run() {
         let raw = json!({ "ID": "id-of-web", "Version": { "Index": 7 },
             "Spec": spec(&["LOG=debug"]), "PreviousSpec": spec(&[]) });
         let documents = [Document::read(&raw).unwrap()];
-        let plan =
-            Plan::new(ClusterNo(0), &documents, &Change::Rollback, &paused_twice(running).store());
+        let plan = Plan::new(ClusterNo(0), &documents, &Change::Rollback, &c.store());
         let warns = plan.warnings.iter().any(|w| w.contains("even older spec (shop/api:1.8)"));
         (warns, plan.confirm)
     };
-    assert_eq!(back(1), (true, Confirm::Type("web".into())));
-    assert_eq!(back(2), (false, Confirm::Yes));
+    assert_eq!(back(paused_twice(1)), (true, Confirm::Type("web".into())));
+    assert_eq!(back(paused_twice(2)), (false, Confirm::Yes));
+    // Two updates in quick succession, and nothing fails.
+    let mut healthy = paused_twice(1).update(UpdateState::Updating, "update in progress");
+    healthy.tasks.truncate(1);
+    assert_eq!(
+        back(of_last_update(healthy.clone(), 2, TaskState::Running, "")),
+        (false, Confirm::Yes)
+    );
+    let pulls = of_last_update(healthy, 2, TaskState::Preparing, "failed to resolve reference");
+    assert!(back(pulls).0, "engine 29 does not give up on an image");
+    // Scaled in the middle of an update, and one task of it was killed.
+    let mut scaled = of_last_update(paused_twice(1), 3, TaskState::Running, "");
+    scaled.last().previous_template = Some(3);
+    assert!(!back(scaled).0);
 }

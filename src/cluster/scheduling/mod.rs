@@ -15,7 +15,7 @@ pub use drain::{Leaving, breaks_constraints, leaving, running_elsewhere};
 pub use idle_slots::{Idle, IdleSlots, rests};
 pub use no_node::waits_for_node;
 pub use placement::{asked, eligible, may_run, supports, unmet};
-pub use replacement::{BRIEF, ended_too_soon, spec_ends, spec_fails};
+pub use replacement::{BRIEF, ended_too_soon, older_than_previous, spec_ends, spec_fails};
 pub use room::{Limit, OldTasks, Room, room};
 pub use scale_down::stopped_by_scaling;
 pub use spare::{Loss, all_without_spare, not_spared, without_spare};

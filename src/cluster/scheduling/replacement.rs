@@ -24,6 +24,22 @@ pub fn spec_ends<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
     nothing_lasts(service, store, has_ended)
 }
 
+/// A running task of an older spec than the previous one, where the spec in force fails half way through its update and no
+/// task shows that the previous one runs: the update to that never finished either. The manager may have forgotten why.
+pub fn older_than_previous<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
+    let previous = service.previous_template?;
+    service.update.as_ref().filter(|update| update.is_half_way())?;
+    let wanted = || store.tasks_of(&service.id).filter(|t| t.is_wanted());
+    let (of_now, older): (Vec<&Task>, Vec<&Task>) =
+        wanted().filter(|t| store.is_running(t)).partition(|t| t.spec.template == service.template);
+    // Engine 29 does not fail a task whose image can't be pulled.
+    let is_held_up = |t: &Task| t.spec.template == service.template && !t.err.is_empty();
+    let fails =
+        spec_fails(service, store).is_some() || of_now.is_empty() && wanted().any(is_held_up);
+    let is_previous_up = older.iter().any(|t| t.spec.template == previous);
+    older.into_iter().max_by_key(|t| t.created).filter(|_| fails && !is_previous_up)
+}
+
 /// Whether a task ended with exit 0 that should have gone on: soon after its start, or at any time if others reach it
 /// by a port or its health is checked.
 pub fn ended_too_soon(task: &Task, service: &Service) -> bool {

@@ -316,17 +316,6 @@ impl Store {
         failed.iter().copied().max_by_key(|t| t.since).filter(|_| failed.len() > 1)
     }
 
-    /// A running task of an older spec than the previous one, where an update stopped half way and no task shows that the
-    /// previous spec runs: the update to that one never finished either. The manager may have forgotten why.
-    pub fn older_than_previous(&self, service: &Service) -> Option<&Task> {
-        let previous = service.previous_template?;
-        service.update.as_ref().filter(|update| update.is_half_way())?;
-        let running = self.tasks_of(&service.id).filter(|t| self.is_running(t) && t.is_wanted());
-        let older: Vec<&Task> = running.filter(|t| t.spec.template != service.template).collect();
-        let is_previous_up = older.iter().any(|t| t.spec.template == previous);
-        older.into_iter().max_by_key(|t| t.created).filter(|_| !is_previous_up)
-    }
-
     /// The newest failed task of the spec a rollback would return to, if that is one a rollback left.
     pub fn failed_before_rollback(&self, service: &Service) -> Option<&Task> {
         let template = service.previous_template.filter(|t| *t != service.template)?;

@@ -27,7 +27,10 @@ use super::{
     rollout::policy::{is_careful, remarks},
 };
 use crate::{
-    cluster::{Service, Store, Task, UpdateState, endpoint_of, may_run, template_of, unmet},
+    cluster::{
+        Service, Store, Task, UpdateState, endpoint_of, may_run, older_than_previous, template_of,
+        unmet,
+    },
     text::{count, exact},
 };
 
@@ -151,12 +154,13 @@ pub(super) fn describe(
         warnings.push(format!("the image stays {image}, and {failed}"));
     }
     if let Some(service) = service.filter(|_| *change == Change::Rollback)
-        && let Some(task) = store.older_than_previous(service)
+        && let Some(task) = older_than_previous(service, store)
     {
         dangerous = true;
         warnings.push(format!(
-            "tasks still run an even older spec ({}): the update to the previous one never finished, so it may fail as well",
-            task.image_tag()
+            "tasks still run an even older spec ({}): the update to the previous one ({}) never finished, so it may fail as well",
+            task.image_tag(),
+            image_of(after).map_or("", |image| image.split_once('@').map_or(image, |(tag, _)| tag)),
         ));
     }
     let placed = service.map(|service| foresee(document, after, change, service, store));
