@@ -99,7 +99,7 @@ impl Actor {
                 Some(Ok((of, engine, probe))) = looks.join_next() => {
                     self.looked(at, of, engine, probe).await;
                     let may_move = rescue.is_idle() && began.elapsed() > SETTLED && !is_writing();
-                    if may_move && self.managers.has_faster() {
+                    if may_move && !self.managers.faster().is_empty() {
                         rescue.begin(Complaint::Slow, self.race_others(at, Complaint::Slow));
                     }
                 }
@@ -140,21 +140,24 @@ impl Actor {
         let words = why.words(&self.managers.endpoint(at));
         if !matches!(why, Complaint::Slow) {
             self.managers.failed(at, words.clone());
-            if !watch.is_loaded() || matches!(why, Complaint::LacksTasks(_) | Complaint::LacksNodes)
-            {
+            // It may greet as quickly as ever.
+            if !watch.is_loaded() || !is_down {
                 self.managers.avoid(at);
             }
         }
         Some(LinkEnd::Moved(words, winner))
     }
 
-    /// A race among all other managers, because of a complaint about this one.
+    /// A race among the other managers, because of a complaint about this one.
     fn race_others(
         &self,
         but: usize,
         why: Complaint,
     ) -> impl Future<Output = Finish> + Send + use<> {
-        let others = self.managers.candidates(Some(but));
+        let others = match why {
+            Complaint::Slow => self.managers.faster(),
+            _ => self.managers.candidates(Some(but)),
+        };
         let (swarm, budget, out) = (self.swarm.clone(), self.config.budget, self.out.clone());
         race(others, self.managers.avoided(), swarm, Some(why), self.generation, budget, out)
     }

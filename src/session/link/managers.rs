@@ -181,16 +181,18 @@ impl Managers {
         }
     }
 
-    /// Whether another manager has been much faster for a while.
-    pub fn has_faster(&self) -> bool {
-        let Some(ours) = self.in_use.and_then(|at| self.managers[at].round_trip()) else {
-            return false;
+    /// The other managers that have been much faster for a while.
+    pub fn faster(&self) -> Vec<(usize, Engine)> {
+        let ours = self.in_use.and_then(|at| self.managers[at].round_trip());
+        let is_faster = |m: &KnownManager| {
+            let both = m.round_trip().zip(ours);
+            matches!(m.reach, Reach::Ready { .. })
+                && !m.is_avoided()
+                && both.is_some_and(|(t, ours)| t * 3 < ours && t + WORTHWHILE < ours)
         };
-        let others = self
-            .managers
-            .iter()
-            .filter(|m| matches!(m.reach, Reach::Ready { .. }) && !m.is_avoided());
-        others.filter_map(KnownManager::round_trip).any(|t| t * 3 < ours && t + WORTHWHILE < ours)
+        let mut others = self.candidates(self.in_use);
+        others.retain(|(at, _)| is_faster(&self.managers[*at]));
+        others
     }
 
     /// The managers for the screen, if anything changed.
@@ -267,7 +269,7 @@ mod tests {
             managers.uses(Some(0));
             ours.iter().for_each(|millis| answer(&mut managers, 0, *millis));
             theirs.iter().for_each(|millis| answer(&mut managers, 1, *millis));
-            managers.has_faster()
+            !managers.faster().is_empty()
         };
         assert!(has_faster([100, 100, 100], &[10, 10, 10]));
         assert!(!has_faster([100, 100, 100], &[10, 10]), "twice is no while");
@@ -283,13 +285,27 @@ mod tests {
             answer(&mut failed, 0, 100);
             answer(&mut failed, 1, 10);
         }
-        assert!(failed.has_faster());
+        assert!(!failed.faster().is_empty());
         failed.failed(1, "gone".into());
-        assert!(!failed.has_faster(), "one that can't be used");
+        assert!(failed.faster().is_empty(), "one that can't be used");
         answer(&mut failed, 1, 10);
-        assert!(!failed.has_faster(), "what was before it failed does not count");
+        assert!(failed.faster().is_empty(), "what was before it failed does not count");
         failed.uses(None);
-        assert!(!failed.has_faster(), "none is in use");
+        assert!(failed.faster().is_empty(), "none is in use");
+    }
+
+    #[test]
+    fn neither_a_slow_manager_nor_an_avoided_one_is_moved_to_for_speed() {
+        let mut managers = managers(4);
+        managers.uses(Some(0));
+        for _ in 0..REMEMBERED {
+            [100, 100, 1, 1]
+                .into_iter()
+                .enumerate()
+                .for_each(|(at, ms)| answer(&mut managers, at, ms));
+        }
+        managers.avoid(2);
+        assert_eq!(managers.faster().into_iter().map(|(at, _)| at).collect::<Vec<_>>(), [3]);
     }
 
     #[test]
