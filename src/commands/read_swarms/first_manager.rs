@@ -59,8 +59,8 @@ pub async fn first_loaded<T>(
         if !id.is_empty() && swarm.get_or_insert_with(|| id.clone()) != id {
             continue;
         }
-        match tokio::join!(load(&engine, &probe), beside(&engine)) {
-            (Ok((store, at)), more) => {
+        match tokio::try_join!(load(&engine, &probe), async { Ok(beside(&engine).await) }) {
+            Ok(((store, at), more)) => {
                 let is_whole = store.unread().unjudged().is_none();
                 let read = (Loaded { engine, probe, store, at }, more);
                 if is_whole {
@@ -68,7 +68,7 @@ pub async fn first_loaded<T>(
                 }
                 partly.get_or_insert(read);
             }
-            (Err(error), _) => why.push(error.to_string()),
+            Err(error) => why.push(error.to_string()),
         }
     }
 }

@@ -176,7 +176,9 @@ impl Round {
             let said = |endpoint: &Endpoint| format!("{endpoint}: no answer");
             round.slow.extend(waiting.iter().map(said));
             let said = |(endpoint, _): &(Endpoint, _)| format!("{endpoint}: no complete answer");
-            round.slow.extend(round.loading.iter().map(said));
+            // One that was only outrun by another manager of its Swarm is not at fault.
+            let unread = round.loading.iter().filter(|(_, swarm)| !round.is_read(swarm));
+            round.slow.extend(unread.map(said).collect::<Vec<_>>());
         }
         round
     }
