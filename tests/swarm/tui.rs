@@ -9,6 +9,7 @@ use std::{
 };
 
 use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
+use rustix::fs::{Mode, OFlags};
 
 pub struct Tui {
     parser: Arc<Mutex<vt100::Parser>>,
@@ -135,10 +136,22 @@ impl Tui {
         let mut writer = self.writer.lock().unwrap();
         writer.write_all(keys.as_bytes()).expect("the terminal takes keys");
         writer.flush().expect("the terminal takes keys");
-        // A lone Esc must not run into the next key.
+        drop(writer);
+        // A lone Esc must not run into the next key: read together they are that key with Alt.
         if keys.ends_with('\x1b') {
+            let begun = Instant::now();
             std::thread::sleep(Duration::from_millis(100));
+            while self.unread().is_some_and(|bytes| bytes > 0) && begun.elapsed() < SOON {
+                std::thread::sleep(Duration::from_millis(10));
+            }
         }
+    }
+
+    /// Bytes that were typed, and that the program has not read yet.
+    fn unread(&self) -> Option<u64> {
+        let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::CLOEXEC;
+        let terminal = rustix::fs::open(self.master.tty_name()?, flags, Mode::empty()).ok()?;
+        rustix::io::ioctl_fionread(terminal).ok()
     }
 
     pub fn resize(&self, cols: u16, rows: u16) {
