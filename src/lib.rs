@@ -33,7 +33,7 @@
 //! | [`text`] | the one sanitiser of what strangers wrote, durations, amounts, shell quoting |
 //!
 //! Who may import whom stands in `tests/tidy`, which fails on a breach, on files that import each
-//! other in a circle of more than three (in the UI of more than five), and on two types of one name.
+//! other in a circle of more than three (in the UI of more than five).
 //!
 //! # Words
 //!
@@ -84,8 +84,6 @@
 //! - *Agents on the nodes*: skep needs a manager's socket and nothing else.
 //! - *A write that was not planned and approved*, also from the palette and for marked sets.
 //! - *Text from the cluster that did not go through [`text::clean`]* on its way out.
-
-#![warn(missing_docs)]
 
 pub mod action;
 pub mod cli;

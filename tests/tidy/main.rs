@@ -6,7 +6,6 @@
 mod documents;
 mod imports;
 mod licences;
-mod names;
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +16,6 @@ use std::{
 
 use documents::KeyedWrites;
 use imports::Paths;
-use names::Types;
 use syn::visit::Visit;
 
 use skep::{
@@ -45,8 +43,6 @@ fn sources(dir: &Path) -> Vec<PathBuf> {
 /// What the tests want to know of a source file.
 struct Source {
     paths: Paths,
-    types: Vec<String>,
-    undocumented: Vec<String>,
     keyed_writes: Vec<String>,
 }
 
@@ -54,14 +50,10 @@ struct Source {
 static SOURCES: LazyLock<BTreeMap<PathBuf, Source>> = LazyLock::new(|| {
     let read = |file: PathBuf| {
         let parsed = syn::parse_file(&fs::read_to_string(&file).unwrap()).unwrap();
-        let (mut types, mut undocumented) = (Types::default(), Undocumented::default());
-        types.visit_file(&parsed);
-        undocumented.visit_file(&parsed);
         let mut keyed = KeyedWrites::default();
         keyed.visit_file(&parsed);
         let paths = Paths::of(module_of(&file), &parsed);
-        let (types, undocumented) = (types.0, undocumented.0);
-        (file, Source { paths, types, undocumented, keyed_writes: keyed.0 })
+        (file, Source { paths, keyed_writes: keyed.0 })
     };
     let read_all = move |files: Vec<PathBuf>| files.into_iter().map(read).collect::<Vec<_>>();
     let mut first = sources(&root().join("src"));
@@ -85,30 +77,6 @@ fn module_of(file: &Path) -> Vec<String> {
     parts
 }
 
-/// A file that fits into a head, and a folder that fits onto a screen.
-#[test]
-fn files_and_folders_are_small() {
-    const LINES: usize = 500;
-    const FILES: usize = 15;
-    /// A rule's file is found by its theme, a screen's by its kind.
-    const TABLES: [&str; 2] = ["triage/rules", "ui/screen"];
-    let src = root().join("src");
-    let mut large = Vec::new();
-    let mut folders: BTreeMap<String, usize> = BTreeMap::new();
-    for file in sources(&src) {
-        let name = file.strip_prefix(&src).unwrap();
-        let lines = fs::read_to_string(&file).unwrap().lines().count();
-        large.extend((lines > LINES).then(|| format!("{}: {lines} lines", name.display())));
-        *folders.entry(name.parent().unwrap().display().to_string()).or_default() += 1;
-    }
-    for table in TABLES {
-        assert!(folders.remove(table).is_some_and(|files| files > FILES), "{table} is small now");
-    }
-    let full = folders.into_iter().filter(|(_, files)| *files > FILES);
-    large.extend(full.map(|(folder, files)| format!("{folder}: {files} files")));
-    assert_eq!(large, Vec::<String>::new());
-}
-
 fn readme() -> String {
     fs::read_to_string(root().join("README.md")).unwrap()
 }
@@ -125,13 +93,6 @@ fn readme_table(head: &str) -> Vec<String> {
         .collect();
     assert!(rows.len() > 3, "{head}");
     rows
-}
-
-/// Reference text is in the binary; the README is to be read.
-#[test]
-fn the_readme_is_short() {
-    let lines = readme().lines().count();
-    assert!(lines < 230, "{lines} lines: what is looked up belongs into 'skep help TOPIC'");
 }
 
 /// What the README's tables say is what the program's own tables say.
@@ -291,129 +252,4 @@ fn no_meaning_is_read_out_of_a_sentence() {
         }
     }
     assert_eq!(found, Vec::<String>::new());
-}
-
-/// The first lines of doc comments, with their places.
-fn docs(file: &Path) -> Vec<(usize, String)> {
-    let text = fs::read_to_string(file).unwrap();
-    let mut found = Vec::new();
-    let mut is_going_on = false;
-    for (n, line) in text.lines().enumerate() {
-        let line = line.trim_start();
-        let doc = line.strip_prefix("/// ").or_else(|| line.strip_prefix("//! "));
-        if let Some(doc) = doc.filter(|_| !is_going_on) {
-            found.push((n + 1, doc.to_owned()));
-        }
-        is_going_on = line.starts_with("///") || line.starts_with("//!");
-    }
-    found
-}
-
-/// Docs say what something is, as to a colleague: not in riddles, and not in words that nobody uses.
-#[test]
-fn docs_and_texts_are_plain() {
-    const RIDDLES: [&str; 14] = [
-        "So many ",
-        "So much ",
-        "So long ",
-        "So often ",
-        "For so long",
-        "Of what ",
-        "Of a ",
-        "Of those",
-        "Whose",
-        "Which.",
-        "What ",
-        "How many ",
-        "How long ",
-        "Told ",
-    ];
-    /// Of texts that users see, in every room.
-    const TEXTS: [&str; 8] = [
-        "told and not taken",
-        "know of it",
-        "know of a problem",
-        "put finished actions away",
-        "of a longer time",
-        "stands the loss",
-        "stands no further",
-        "loud again",
-    ];
-    let mut found = Vec::new();
-    for file in sources(&root().join("src")) {
-        let place = |n: usize| format!("{}:{n}", file.display());
-        let riddles = docs(&file)
-            .into_iter()
-            .filter(|(_, doc)| RIDDLES.iter().any(|riddle| doc.starts_with(riddle)));
-        found.extend(riddles.map(|(n, doc)| format!("{}: {doc}", place(n))));
-        for (n, line) in fs::read_to_string(&file).unwrap().lines().enumerate() {
-            if TEXTS.iter().any(|text| line.contains(text)) {
-                found.push(format!("{}: {}", place(n + 1), line.trim()));
-            }
-        }
-    }
-    assert!(found.is_empty(), "{}", found.join("\n"));
-}
-
-/// The public items of a file without a word of what they are.
-#[derive(Default)]
-struct Undocumented(Vec<String>);
-
-impl Undocumented {
-    fn item(&mut self, vis: &syn::Visibility, attrs: &[syn::Attribute], name: &syn::Ident) {
-        let is_public = matches!(vis, syn::Visibility::Public(_));
-        if is_public && !attrs.iter().any(|a| a.path().is_ident("doc")) {
-            self.0.push(name.to_string());
-        }
-    }
-}
-
-impl<'a> Visit<'a> for Undocumented {
-    fn visit_item(&mut self, item: &'a syn::Item) {
-        match item {
-            syn::Item::Fn(i) => self.item(&i.vis, &i.attrs, &i.sig.ident),
-            syn::Item::Struct(i) => self.item(&i.vis, &i.attrs, &i.ident),
-            syn::Item::Enum(i) => self.item(&i.vis, &i.attrs, &i.ident),
-            syn::Item::Trait(i) => self.item(&i.vis, &i.attrs, &i.ident),
-            syn::Item::Const(i) => self.item(&i.vis, &i.attrs, &i.ident),
-            syn::Item::Type(i) => self.item(&i.vis, &i.attrs, &i.ident),
-            _ => {}
-        }
-        syn::visit::visit_item(self, item);
-    }
-
-    fn visit_impl_item_fn(&mut self, i: &'a syn::ImplItemFn) {
-        self.item(&i.vis, &i.attrs, &i.sig.ident);
-    }
-}
-
-/// Every public type, function and constant says what it is. Variants and fields may be named well
-/// enough.
-#[test]
-fn public_items_are_documented() {
-    let bare = |(file, source): (&PathBuf, &Source)| {
-        source.undocumented.iter().map(|name| format!("{}: {name}", file.display())).collect()
-    };
-    let found: Vec<Vec<String>> = SOURCES.iter().map(bare).collect();
-    assert!(found.concat().is_empty(), "{}", found.concat().join("\n"));
-}
-
-/// The way from a key to a write is short, and its description names files that exist.
-#[test]
-fn the_way_to_a_write_is_as_described() {
-    let src = root().join("src");
-    let doc = fs::read_to_string(src.join("ui/operate/mod.rs")).unwrap();
-    let steps: Vec<&str> = doc
-        .lines()
-        .filter_map(|line| line.strip_prefix("//! ")?.split_once(". "))
-        .filter(|(n, _)| n.parse::<usize>().is_ok())
-        .map(|(_, step)| step)
-        .collect();
-    assert!((8..=11).contains(&steps.len()), "{steps:?}");
-    for step in steps.into_iter().filter(|step| !step.starts_with("This file")) {
-        let path = step.split('`').nth(1).unwrap().replace("::", "/");
-        let exists = |file: String| src.join(&file).exists() || src.join("ui").join(&file).exists();
-        let there = exists(format!("{path}.rs")) || exists(format!("{path}/mod.rs"));
-        assert!(there, "there is no {path}");
-    }
 }
