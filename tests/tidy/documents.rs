@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use syn::{Expr, Lit, visit::Visit};
 
-use crate::{SOURCES, names::is_of_tests, root};
+use crate::{SOURCES, root};
 
 /// Writes to a field of a JSON document by its key, as `spec["Mode"]["Global"] = …`.
 #[derive(Default)]
@@ -44,7 +44,7 @@ fn key(index: &Expr) -> Option<String> {
 
 impl<'a> Visit<'a> for KeyedWrites {
     fn visit_item_mod(&mut self, module: &'a syn::ItemMod) {
-        if !module.attrs.iter().any(is_of_tests) {
+        if !module.attrs.iter().any(is_test_only) {
             syn::visit::visit_item_mod(self, module);
         }
     }
@@ -84,4 +84,9 @@ fn documents_are_changed_without_a_panic() {
     }
     assert_eq!(used.len(), OWN.len(), "others write none now: {used:?}");
     assert_eq!(found, Vec::<String>::new(), "action::plan::document::set says what is wrong");
+}
+
+fn is_test_only(attribute: &syn::Attribute) -> bool {
+    attribute.path().is_ident("cfg")
+        && attribute.parse_args::<syn::Path>().is_ok_and(|condition| condition.is_ident("test"))
 }
