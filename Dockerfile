@@ -1,6 +1,9 @@
-# skep alone, from the static binary (README: Packaging):  docker build -t skep .
-# Runs as:  docker run --rm -it -v /var/run/docker.sock:/var/run/docker.sock skep
-# It has no ssh: give it sockets and tcp:// endpoints.
+# Packages the static binary, which embeds the manual. Build that first; see docs/install.md.
+#
+#   docker build -t skep .
+#   docker run --rm -it -v /var/run/docker.sock:/var/run/docker.sock skep
+#
+# The image has no ssh and no docker CLI, so it supports neither ssh:// endpoints nor stack deploys.
 FROM scratch
 COPY target/x86_64-unknown-linux-gnu/release/skep /skep
 ENV HOME=/home TERM=xterm-256color LANG=C.UTF-8

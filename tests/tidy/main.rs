@@ -6,6 +6,7 @@
 mod documents;
 mod imports;
 mod licences;
+mod manual;
 
 use std::{
     collections::BTreeMap,
@@ -18,14 +19,7 @@ use documents::KeyedWrites;
 use imports::Paths;
 use syn::visit::Visit;
 
-use skep::{
-    commands::help::{COSTS, TOPICS, help, key_rows, rule_rows},
-    triage::RULES,
-    ui::{
-        Keymap,
-        actions::{ACTIONS, KeyContext},
-    },
-};
+use skep::ui::{Keymap, actions::KeyContext};
 
 fn sources(dir: &Path) -> Vec<PathBuf> {
     let mut out = Vec::new();
@@ -75,81 +69,6 @@ fn module_of(file: &Path) -> Vec<String> {
         parts.pop();
     }
     parts
-}
-
-fn readme() -> String {
-    fs::read_to_string(root().join("README.md")).unwrap()
-}
-
-/// The rows of the README's table with this head.
-fn readme_table(head: &str) -> Vec<String> {
-    let readme = readme();
-    let rows: Vec<String> = readme
-        .lines()
-        .skip_while(|line| *line != head)
-        .skip(2)
-        .take_while(|line| line.starts_with('|'))
-        .map(str::to_owned)
-        .collect();
-    assert!(rows.len() > 3, "{head}");
-    rows
-}
-
-/// What the README's tables say is what the program's own tables say.
-#[test]
-fn readme_tables_are_the_programs() {
-    let costs = COSTS
-        .iter()
-        .map(|[figure, ratio, measured]| format!("| {figure} | {ratio} | {measured} |"));
-    for (head, known) in [
-        ("| key | does |", key_rows()),
-        ("| rule | what it catches | severity |", rule_rows().collect()),
-        ("| figure | ratio | measured |", costs.collect()),
-    ] {
-        let other: Vec<String> =
-            readme_table(head).into_iter().filter(|row| !known.contains(row)).collect();
-        assert_eq!(other, Vec::<String>::new(), "{head}");
-    }
-    let topics: Vec<String> =
-        TOPICS.iter().map(|t| format!("| `skep help {}` | {} |", t.name, t.about)).collect();
-    assert_eq!(readme_table("| topic | about |"), topics);
-    assert!((81..100).contains(&RULES.len()) && readme().contains("more than eighty rules"));
-}
-
-/// Nothing that only the help has is missing from it.
-#[test]
-fn the_help_has_every_action_rule_theme_and_context() {
-    let topic = |name| help(Some(name)).unwrap();
-    let (keys, rules) = (topic("keys"), topic("rules"));
-    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    for action in ACTIONS.iter() {
-        for context in action.contexts.iter().filter(|c| **c != KeyContext::Wall) {
-            let line = format!("{} {}", Keymap::default().shown(action, *context), action.id);
-            assert!(words(&keys).contains(&format!("{line} {}", action.words)), "{line}");
-        }
-    }
-    for rule in RULES {
-        assert!(words(&rules).contains(&format!(" {}", rule.catches)), "{}", rule.id);
-    }
-    for context in KeyContext::ALL {
-        assert!(keys.contains(context.id()), "{}", context.id());
-    }
-}
-
-/// The help has every flag of every command.
-#[test]
-fn the_help_has_every_flag() {
-    use clap::CommandFactory;
-    let flags = help(Some("flags")).unwrap();
-    let command = skep::cli::Cli::command();
-    let visible = command.get_subcommands().filter(|sub| !sub.is_hide_set());
-    let missing: Vec<String> = visible
-        .flat_map(clap::Command::get_arguments)
-        .chain(command.get_arguments())
-        .filter_map(|arg| arg.get_long().map(|long| format!("--{long}")))
-        .filter(|long| !flags.contains(long))
-        .collect();
-    assert_eq!(missing, Vec::<String>::new());
 }
 
 /// The design's keys do what the design says.

@@ -1,92 +1,142 @@
-//! Text for 80 columns: headings, paragraphs, and tables of two or three columns.
+//! Lays out headings, paragraphs, lists, code and tables for an 80-column terminal.
 
 use unicode_width::UnicodeWidthStr;
 
 const WIDTH: usize = 80;
 const INDENT: usize = 2;
+const CODE_INDENT: usize = 4;
+const COLUMN_GAP: usize = 2;
 
-/// A text that is being written.
+/// A plain-text page under construction. Blocks are separated by blank lines.
 #[derive(Default)]
-pub(super) struct HelpText(String);
+pub(super) struct Page(String);
 
-impl HelpText {
-    /// A heading, with an empty line before it.
-    pub fn heading(&mut self, words: &str) {
-        self.gap();
-        self.0 += &format!("{}\n", words.to_uppercase());
+impl Page {
+    pub fn title(&mut self, text: &str) {
+        self.start_block();
+        self.line(0, text);
+        self.line(0, &"=".repeat(text.width()));
     }
 
-    /// A paragraph, with an empty line before it unless it follows a heading.
-    pub fn paragraph(&mut self, words: &str) {
-        if !self.follows_heading() {
-            self.gap();
-        }
-        for line in wrap(words, WIDTH - INDENT) {
-            self.line(&line);
+    pub fn heading(&mut self, text: &str) {
+        self.start_block();
+        self.line(0, text);
+        self.line(0, &"-".repeat(text.width()));
+    }
+
+    pub fn paragraph(&mut self, text: &str) {
+        self.start_block();
+        for line in wrap(text, WIDTH - INDENT) {
+            self.line(INDENT, &line);
         }
     }
 
-    /// A line as it is: a command, a table's head.
-    pub fn line(&mut self, words: &str) {
-        let line = format!("{:INDENT$}{words}", "");
-        self.0 += line.trim_end();
+    /// Adds a list, numbered from `start` or bulleted if that is `None`.
+    pub fn list(&mut self, start: Option<u64>, items: &[String]) {
+        self.start_block();
+        for (offset, item) in (0..).zip(items) {
+            let marker = start.map_or("- ".to_owned(), |start| format!("{}. ", start + offset));
+            let indent = INDENT + marker.width();
+            for (index, line) in wrap(item, WIDTH - indent).iter().enumerate() {
+                match index {
+                    0 => self.line(INDENT, &format!("{marker}{line}")),
+                    _ => self.line(indent, line),
+                }
+            }
+        }
+    }
+
+    /// Adds preformatted text. Code is never wrapped, so wide blocks are indented less.
+    pub fn code(&mut self, text: &str) {
+        self.start_block();
+        let widest = text.lines().map(UnicodeWidthStr::width).max().unwrap_or(0);
+        let indent = CODE_INDENT.min(WIDTH.saturating_sub(widest));
+        for line in text.lines() {
+            self.line(indent, line);
+        }
+    }
+
+    /// Adds a table whose first row is the header. Cells wrap within their columns.
+    pub fn table(&mut self, rows: &[Vec<String>]) {
+        self.start_block();
+        let widths = column_widths(rows);
+        let wrap_row = |row: &Vec<String>| -> Vec<Vec<String>> {
+            row.iter().zip(&widths).map(|(cell, width)| wrap(cell, *width)).collect()
+        };
+        let rows: Vec<_> = rows.iter().map(wrap_row).collect();
+        // If the first column wraps, only a blank line shows where the next row begins.
+        let spaced = rows.iter().any(|row| row.first().is_some_and(|cell| cell.len() > 1));
+        for (index, row) in rows.iter().enumerate() {
+            if spaced && index > 1 {
+                self.start_block();
+            }
+            self.table_row(row, &widths);
+            if index == 0 {
+                let rule: Vec<_> = widths.iter().map(|width| vec!["-".repeat(*width)]).collect();
+                self.table_row(&rule, &widths);
+            }
+        }
+    }
+
+    pub fn into_string(self) -> String {
+        self.0
+    }
+
+    fn table_row(&mut self, cells: &[Vec<String>], widths: &[usize]) {
+        for index in 0..cells.iter().map(Vec::len).max().unwrap_or(0) {
+            let mut line = String::new();
+            for (cell, width) in cells.iter().zip(widths) {
+                let text = cell.get(index).map_or("", String::as_str);
+                line += text;
+                line += &" ".repeat((width + COLUMN_GAP).saturating_sub(text.width()));
+            }
+            self.line(INDENT, &line);
+        }
+    }
+
+    fn line(&mut self, indent: usize, text: &str) {
+        self.0 += format!("{:indent$}{text}", "").trim_end();
         self.0.push('\n');
     }
 
-    /// Lines as they are, from the first column on.
-    pub fn lines(&mut self, text: &str) {
-        for line in text.lines() {
-            self.0 += line.trim_end();
-            self.0.push('\n');
-        }
-    }
-
-    /// A term in a column of the given width, and its explanation beside it.
-    pub fn entry(&mut self, what: &str, width: usize, words: &str) {
-        let room = WIDTH - INDENT - width - 1;
-        // A cell too wide for its column gets a line of its own.
-        let mut first = what;
-        if what.width() > width {
-            self.line(what);
-            first = "";
-        }
-        for line in wrap(words, room) {
-            let pad = width.saturating_sub(first.width());
-            self.line(&format!("{first}{:pad$} {line}", ""));
-            first = "";
-        }
-    }
-
-    fn follows_heading(&self) -> bool {
-        let last = self.0.lines().next_back().unwrap_or("");
-        !last.is_empty() && !last.starts_with(' ')
-    }
-
-    fn gap(&mut self) {
+    fn start_block(&mut self) {
         if !self.0.is_empty() {
             self.0.push('\n');
         }
     }
-
-    /// The text, laid out.
-    pub fn into_string(self) -> String {
-        self.0
-    }
 }
 
-/// Lines of at most so many columns, broken between words.
-fn wrap(words: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in words.split(' ').filter(|word| !word.is_empty()) {
-        let line = &lines[lines.len() - 1];
-        if !line.is_empty() && line.width() + 1 + word.width() > width {
-            lines.push(String::new());
+/// Narrows the widest column until the table fits. A column always holds its longest word.
+fn column_widths(rows: &[Vec<String>]) -> Vec<usize> {
+    let columns = rows.first().map_or(0, Vec::len);
+    let measure = |width_of: fn(&str) -> usize| -> Vec<usize> {
+        let cells = |column| rows.iter().filter_map(move |row| row.get(column));
+        let widest = |column: usize| cells(column).map(|cell: &String| width_of(cell)).max();
+        (0..columns).map(|column| widest(column).unwrap_or(0)).collect()
+    };
+    let mut widths = measure(|cell| cell.width());
+    let min_widths = measure(|cell| cell.split(' ').map(|word| word.width()).max().unwrap_or(0));
+    let available = (WIDTH - INDENT + COLUMN_GAP).saturating_sub(columns * COLUMN_GAP);
+    while widths.iter().sum::<usize>() > available {
+        let shrinkable = widths.iter_mut().zip(&min_widths).filter(|(width, min)| **width > **min);
+        match shrinkable.map(|(width, _)| width).max() {
+            Some(width) => *width -= 1,
+            None => break,
         }
-        if let Some(line) = lines.last_mut() {
-            if !line.is_empty() {
+    }
+    widths
+}
+
+/// Breaks `text` at spaces into lines of at most `width` columns.
+fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ').filter(|word| !word.is_empty()) {
+        match lines.last_mut() {
+            Some(line) if line.width() + 1 + word.width() <= width => {
                 line.push(' ');
+                line.push_str(word);
             }
-            line.push_str(word);
+            _ => lines.push(word.to_owned()),
         }
     }
     lines
@@ -97,16 +147,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_wrapped_and_entries_aligned() {
+    fn text_wraps_at_spaces() {
         assert_eq!(wrap("one two three", 7), ["one two", "three"]);
-        let mut text = HelpText::default();
-        text.heading("Keys");
-        text.paragraph("as they are");
-        text.entry("s", 4, "scale");
-        text.entry("longer", 4, "on its own line");
-        assert_eq!(
-            text.into_string(),
-            "KEYS\n  as they are\n  s    scale\n  longer\n       on its own line\n"
-        );
+    }
+
+    #[test]
+    fn wide_table_shrinks_its_widest_column() {
+        let rows = [vec!["short cell".to_owned(), "word ".repeat(40)]];
+        assert_eq!(column_widths(&rows), [10, 66]);
     }
 }

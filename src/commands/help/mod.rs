@@ -1,122 +1,76 @@
-//! `skep help TOPIC`: reference text, readable on a manager without a network in 80 columns. It comes
-//! from the tables that the program itself uses.
+//! `skep help TOPIC`: the pages in `docs/`, embedded in the binary and rendered as plain text.
 
-mod command_line;
-mod config;
-mod connect;
-mod costs;
-mod keys;
 mod layout;
-mod logs;
-mod nodes;
-mod rollouts;
-mod rules;
-mod security;
-mod shell;
-mod stacks;
-mod wall;
+mod markdown;
 
-use self::layout::HelpText;
-pub use self::{costs::COSTS, keys::key_rows, rules::rule_rows};
+use self::layout::Page;
 
-/// A topic of `skep help`.
+/// A page of the manual.
 pub struct Topic {
-    /// Its name on the command line.
+    /// The name on the command line. The page is `docs/NAME.md`.
     pub name: &'static str,
-    /// Its summary.
+    /// Other names that select the page.
+    pub aliases: &'static [&'static str],
+    /// A one-line summary.
     pub about: &'static str,
-    /// Writes it.
-    text: fn(&mut HelpText),
+    markdown: &'static str,
 }
 
-/// Every topic.
-pub const TOPICS: &[Topic] = &[
-    Topic {
-        name: "keys",
-        about: "every key in every context, the ids of actions, and how to change keys",
-        text: keys::text,
-    },
-    Topic {
-        name: "rules",
-        about: "every problem that is found, with its severity and meaning",
-        text: rules::text,
-    },
-    Topic {
-        name: "connect",
-        about: "endpoints, ssh, TLS, several managers and several Swarms",
-        text: connect::text,
-    },
-    Topic {
-        name: "nodes",
-        about: "the engines of all nodes: how each is reached, and what is read of it",
-        text: nodes::text,
-    },
-    Topic {
-        name: "logs",
-        about: "logs of services, stacks, nodes and dead tasks, on the screen and in pipes",
-        text: logs::text,
-    },
-    Topic {
-        name: "shell",
-        about: "a shell or a command in a task's container, on the screen and in scripts",
-        text: shell::text,
-    },
-    Topic {
-        name: "stacks",
-        about: "what a deploy of compose files would change, and deploys that write only that",
-        text: stacks::text,
-    },
-    Topic {
-        name: "rollouts",
-        about: "updates one task first, watched by the Swarm itself: on, or back",
-        text: rollouts::text,
-    },
-    Topic {
-        name: "wall",
-        about: "the read-only screen for months: pages, bell, a command at new findings",
-        text: wall::text,
-    },
-    Topic {
-        name: "config",
-        about: "every setting, themes, and the files skep keeps",
-        text: config::text,
-    },
-    Topic {
-        name: "security",
-        about: "what skep can send, what it hides, what it never does",
-        text: security::text,
-    },
-    Topic {
-        name: "costs",
-        about: "what skep costs a manager, the link and this machine, as measured",
-        text: costs::text,
-    },
-    Topic {
-        name: "flags",
-        about: "every flag and every command with its flags",
-        text: command_line::flags,
-    },
-    Topic {
-        name: "exit-codes",
-        about: "what each command's exit code means",
-        text: command_line::exit_codes,
-    },
-];
-
-/// The text of a topic, or the list of topics; none if there is no such topic.
-pub fn help(name: Option<&str>) -> Option<String> {
-    let mut text = HelpText::default();
-    let Some(name) = name else {
-        text.paragraph("Topics of 'skep help TOPIC':");
-        for topic in TOPICS {
-            text.entry(topic.name, 12, topic.about);
-        }
-        text.paragraph("On the screen ? shows the keys that mean something there.");
-        return Some(text.into_string());
+macro_rules! topics {
+    ($($name:literal $(| $alias:literal)* => $about:literal,)*) => {
+        &[$(Topic {
+            name: $name,
+            aliases: &[$($alias),*],
+            about: $about,
+            markdown: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/", $name, ".md")),
+        }),*]
     };
-    let topic = TOPICS.iter().find(|topic| topic.name == name)?;
-    (topic.text)(&mut text);
-    Some(text.into_string())
+}
+
+/// All pages of the manual, in reading order.
+pub const TOPICS: &[Topic] = topics! {
+    "getting-started" => "A tour of the demo, and your first connection",
+    "install" => "Building skep, the static binary and completions",
+    "connect" => "Endpoints, SSH, TLS, failover and multiple clusters",
+    "views" => "The views, filters and the command palette",
+    "keys" => "Key bindings and how to change them",
+    "rules" => "The problems that skep detects",
+    "plans" => "Scaling, updating, rolling back and draining",
+    "stacks" => "Planning and deploying Compose files, and drift",
+    "rollouts" => "Canary rollouts",
+    "logs" => "Reading, searching and saving logs",
+    "shell" => "Running a shell or a command in a task",
+    "nodes" => "Node access, host metrics and containers",
+    "wall" => "The wall display and its alert hook",
+    "scripting" => "Health checks, snapshots and incident reports",
+    "config" => "Settings, themes and the state directory",
+    "flags" => "All commands and flags",
+    "exit-codes" => "Exit codes of each command",
+    "json" => "JSON output and the audit file format",
+    "security" => "What skep sends, runs, stores and masks",
+    "limits" => "Known limitations, size limits and timeouts",
+    "performance" | "costs" => "Measurements and how to reproduce them",
+    "architecture" => "Layers, data flow and design decisions",
+};
+
+/// Renders the named topic, or the list of topics if `name` is `None`.
+///
+/// Returns `None` if there is no such topic.
+pub fn help(name: Option<&str>) -> Option<String> {
+    let Some(name) = name else { return Some(topic_list()) };
+    let topic = TOPICS.iter().find(|topic| topic.name == name || topic.aliases.contains(&name))?;
+    Some(markdown::render(topic.markdown))
+}
+
+fn topic_list() -> String {
+    let header = vec!["Topic".to_owned(), "Contents".to_owned()];
+    let rows = TOPICS.iter().map(|topic| vec![topic.name.to_owned(), topic.about.to_owned()]);
+    let mut page = Page::default();
+    page.title("The skep manual");
+    page.paragraph("Run `skep help TOPIC` to read a page.");
+    page.table(&std::iter::once(header).chain(rows).collect::<Vec<_>>());
+    page.paragraph("In the UI, press `?` to list the keys for the current view.");
+    page.into_string()
 }
 
 #[cfg(test)]
@@ -135,6 +89,16 @@ mod tests {
                 assert_eq!(line, line.trim_end(), "{name:?}");
             }
         }
+    }
+
+    #[test]
+    fn released_topic_names_still_work() {
+        let released = "keys rules connect nodes logs shell stacks rollouts wall config security \
+                        costs flags exit-codes";
+        for name in released.split(' ') {
+            assert!(help(Some(name)).is_some(), "{name}");
+        }
+        assert_eq!(help(Some("costs")), help(Some("performance")));
         assert_eq!(help(Some("nothing")), None);
     }
 }

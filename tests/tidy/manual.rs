@@ -1,0 +1,272 @@
+//! Checks that the README and `docs/` match the code.
+//!
+//! Text between `<!-- BEGIN GENERATED name -->` and `<!-- END GENERATED -->` is generated here.
+//! Run `SKEP_UPDATE_DOCS=1 cargo test --test tidy manual` to rewrite it.
+
+use std::{collections::BTreeSet, fs, path::PathBuf};
+
+use clap::{Arg, Command, CommandFactory};
+use pulldown_cmark::{Event, Options, Parser, Tag};
+use skep::{
+    cli::Cli,
+    commands::help::TOPICS,
+    config::{Depth, EXAMPLE, TerminalColours, Themes},
+    engine::{READS, SHELL, WRITES},
+    triage::{RULES, Role, Rule},
+    ui::{
+        Keymap,
+        actions::{ACTIONS, Action, KeyContext, ROWS, VIEWS},
+    },
+};
+
+use crate::root;
+
+const BEGIN: &str = "<!-- BEGIN GENERATED ";
+const END: &str = "<!-- END GENERATED -->";
+
+type Generator = fn() -> String;
+
+const GENERATORS: &[(&str, Generator)] = &[
+    ("topics", topics),
+    ("keys", keys),
+    ("key-contexts", || code_list(KeyContext::ALL.iter().map(|context| context.id()))),
+    ("rules", rules),
+    ("flags", flags),
+    ("themes", themes),
+    ("example-config", || format!("```toml\n{EXAMPLE}```\n")),
+    ("read-requests", || requests(READS.iter().map(|path| ("GET", *path)))),
+    ("write-requests", || requests(WRITES.iter().map(|(method, path)| (method.as_str(), *path)))),
+    ("shell-requests", || requests(SHELL.iter().map(|(method, path)| (method.as_str(), *path)))),
+];
+
+fn markdown_files(dir: &str) -> Vec<PathBuf> {
+    let paths = fs::read_dir(root().join(dir)).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
+}
+
+fn all_pages() -> Vec<PathBuf> {
+    [markdown_files("."), markdown_files("docs")].concat()
+}
+
+/// Returns `page` with its generated sections rebuilt, and adds their names to `used`.
+fn regenerate(page: &str, used: &mut BTreeSet<&'static str>) -> String {
+    let mut out = String::new();
+    let mut lines = page.lines();
+    while let Some(line) = lines.next() {
+        out += &format!("{line}\n");
+        let Some(marker) = line.strip_prefix(BEGIN) else { continue };
+        let (name, generate) = GENERATORS
+            .iter()
+            .find(|(name, _)| marker.strip_suffix(" -->") == Some(name))
+            .unwrap_or_else(|| panic!("no generator for {line}"));
+        let end = lines.find(|line| *line == END || line.starts_with(BEGIN));
+        assert_eq!(end, Some(END), "{line} is not closed");
+        used.insert(name);
+        out += &format!("\n{}\n{END}\n", generate());
+    }
+    out
+}
+
+/// Capitalizes a description and escapes Markdown syntax outside its code spans.
+fn prose(text: &str) -> String {
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let first_word = text.split([' ', ',', ':']).next().unwrap_or_default();
+    let capitalize = first_word.chars().all(|c| c.is_ascii_lowercase())
+        && !["skep", "stdout", "docker"].contains(&first_word);
+    let mut out = String::new();
+    let mut in_code = false;
+    for (index, c) in text.chars().enumerate() {
+        in_code ^= c == '`';
+        if !in_code && "\\*<[~".contains(c) {
+            out.push('\\');
+        }
+        out.push(if index == 0 && capitalize { c.to_ascii_uppercase() } else { c });
+    }
+    out
+}
+
+fn code(text: &str) -> String {
+    format!("`{text}`")
+}
+
+fn code_list<'a>(items: impl Iterator<Item = &'a str>) -> String {
+    format!("{}\n", items.map(code).collect::<Vec<_>>().join(", "))
+}
+
+fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    let mut out = format!("| {} |\n|{}\n", header.join(" | "), "---|".repeat(N));
+    for row in rows {
+        out += &format!("| {} |\n", row.map(|cell| cell.replace('|', "\\|")).join(" | "));
+    }
+    out
+}
+
+fn topics() -> String {
+    let link = |name| format!("[{name}](docs/{name}.md)");
+    table(["Topic", "Contents"], TOPICS.iter().map(|topic| [link(topic.name), prose(topic.about)]))
+}
+
+fn rules() -> String {
+    let row = |rule: &Rule| {
+        let severity = if rule.role == Role::Cause { "cause" } else { rule.severity.word() };
+        [code(rule.id), severity.to_owned(), prose(rule.catches)]
+    };
+    table(["Rule", "Severity", "Condition"], RULES.iter().map(row))
+}
+
+fn themes() -> String {
+    code_list(Themes::embedded(TerminalColours { depth: Depth::True, dark: None }).names())
+}
+
+fn requests<'a>(requests: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let lines: Vec<_> = requests.map(|(method, path)| format!("{method:<7}{path}")).collect();
+    format!("```text\n{}\n```\n", lines.join("\n"))
+}
+
+/// Lists each action in the first section that it applies to, and again where its keys differ.
+fn keys() -> String {
+    // The title, the context whose keys are shown, and other contexts that an action must have.
+    let sections: [(&str, KeyContext, &[KeyContext]); 12] = [
+        ("In tables, Events, Problems and Logs", KeyContext::Table, VIEWS),
+        ("In tables, Events and Problems", KeyContext::Table, ROWS),
+        ("In tables", KeyContext::Table, &[]),
+        ("In Logs", KeyContext::Log, &[]),
+        ("In Events", KeyContext::Events, &[]),
+        ("In Problems", KeyContext::Problems, &[]),
+        ("In Clusters", KeyContext::Clusters, &[]),
+        ("On the wall", KeyContext::Wall, &[]),
+        ("On a details page", KeyContext::Page, &[]),
+        ("In a plan", KeyContext::Plan, &[]),
+        ("In the editor", KeyContext::Editor, &[]),
+        ("In a prompt", KeyContext::Prompt, &[]),
+    ];
+    assert!(KeyContext::ALL.iter().all(|context| sections.iter().any(|s| s.1 == *context)));
+    let keymap = Keymap::default();
+    let mut listed = BTreeSet::new();
+    let mut out = Vec::new();
+    for (title, context, others) in sections {
+        let applies = |action: &&Action| {
+            others.iter().chain([&context]).all(|context| action.contexts.contains(context))
+        };
+        let mut rows = Vec::new();
+        for action in ACTIONS.iter().filter(applies) {
+            let keys: Vec<_> = keymap.shown(action, context).split(' ').map(code).collect();
+            if listed.insert((action.id, keys.clone())) {
+                rows.push([keys.join(" "), code(action.id), prose(action.words)]);
+            }
+        }
+        if !rows.is_empty() {
+            out.push(format!("## {title}\n\n{}", table(["Key", "Action", "Description"], rows)));
+        }
+    }
+    out.join("\n")
+}
+
+fn flags() -> String {
+    let mut command = Cli::command();
+    command.build();
+    let (global, ui): (Vec<_>, Vec<_>) = arguments(&command).partition(|arg| arg.is_global_set());
+    let mut sections = vec![
+        format!("## Global flags\n\n{}", flag_table(&global)),
+        format!("## `skep`\n\nStart the terminal UI.\n\n{}", flag_table(&ui)),
+    ];
+    subcommand_sections("skep", &command, &mut sections);
+    sections.join("\n")
+}
+
+fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_id() != "help")
+}
+
+fn subcommand_sections(parent: &str, command: &Command, sections: &mut Vec<String>) {
+    // skep has its own `help` command, but clap also adds one to each nested command.
+    let is_listed =
+        |sub: &&Command| !sub.is_hide_set() && (parent == "skep" || sub.get_name() != "help");
+    for sub in command.get_subcommands().filter(is_listed) {
+        let name = format!("{parent} {}", sub.get_name());
+        let about = sub.get_about().map(ToString::to_string).unwrap_or_default();
+        let mut section = format!("## `{name}`\n\n{}.\n", prose(about.trim_end_matches('.')));
+        if sub.get_visible_aliases().next().is_some() {
+            section += &format!("\nAliases: {}", code_list(sub.get_visible_aliases()));
+        }
+        let own: Vec<_> = arguments(sub).filter(|arg| !arg.is_global_set()).collect();
+        if !own.is_empty() {
+            section += &format!("\n{}", flag_table(&own));
+        }
+        sections.push(section);
+        subcommand_sections(&name, sub, sections);
+    }
+}
+
+fn flag_table(args: &[&Arg]) -> String {
+    table(["Argument", "Description"], args.iter().map(|arg| flag_row(arg)))
+}
+
+fn flag_row(arg: &Arg) -> [String; 2] {
+    let short = arg.get_short().map(|short| format!("-{short}"));
+    let long = arg.get_long().map(|long| format!("--{long}"));
+    let mut usage = short.into_iter().chain(long).collect::<Vec<_>>().join(", ");
+    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    let mut description = format!("{}.", prose(help.trim_end_matches('.')));
+    // A flag such as `--prune[=true]` takes a value only for compatibility with Docker.
+    if arg.get_action().takes_values() && !arg.is_require_equals_set() {
+        for value in arg.get_value_names().unwrap_or_default() {
+            usage += &format!(" {value}");
+        }
+        for default in arg.get_default_values() {
+            description += &format!(" Default: `{}`.", default.to_string_lossy());
+        }
+    }
+    for alias in arg.get_visible_aliases().unwrap_or_default() {
+        description += &format!(" Alias: `--{alias}`.");
+    }
+    [code(usage.trim()), description]
+}
+
+#[test]
+fn generated_sections_are_up_to_date() {
+    let update = std::env::var_os("SKEP_UPDATE_DOCS").is_some_and(|value| value == "1");
+    let mut used = BTreeSet::new();
+    let mut stale = Vec::new();
+    for path in all_pages() {
+        let current = fs::read_to_string(&path).unwrap();
+        let expected = regenerate(&current, &mut used);
+        if current != expected && update {
+            fs::write(&path, expected).unwrap();
+        } else if current != expected {
+            stale.push(path);
+        }
+    }
+    assert_eq!(used, GENERATORS.iter().map(|(name, _)| *name).collect());
+    assert!(
+        stale.is_empty(),
+        "{stale:?} are stale. Run: SKEP_UPDATE_DOCS=1 cargo test --test tidy manual"
+    );
+}
+
+#[test]
+fn every_page_is_a_help_topic() {
+    let pages: BTreeSet<_> = markdown_files("docs").into_iter().collect();
+    let path = |name| root().join(format!("docs/{name}.md"));
+    assert_eq!(pages, TOPICS.iter().map(|topic| path(topic.name)).collect());
+}
+
+#[test]
+fn links_between_pages_resolve() {
+    for path in all_pages() {
+        let page = fs::read_to_string(&path).unwrap();
+        for event in Parser::new_ext(&page, Options::ENABLE_TABLES) {
+            let Event::Start(Tag::Link { dest_url, .. }) = event else { continue };
+            let file = dest_url.split('#').next().unwrap();
+            if file.ends_with(".md") && !file.contains("://") {
+                assert!(path.with_file_name(file).exists(), "{}: {dest_url}", path.display());
+            }
+        }
+    }
+}
+
+#[test]
+fn readme_does_not_overstate_the_rule_count() {
+    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    assert!(readme.contains("More than 80 rules") && RULES.len() > 80);
+}
