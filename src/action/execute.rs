@@ -15,7 +15,7 @@ use crate::{
     cluster::StackDeploy,
     engine::{Engine, EngineError},
     grant::{ClusterNo, WriteGrant},
-    keep::{DeployNote, HistoryWriter, Record, Versions},
+    keep::{AuditResult, DeployNote, HistoryWriter, Record, Versions},
 };
 
 /// Outcome of a step's write.
@@ -125,7 +125,7 @@ impl Executor {
         if let Some(why) = self.is_elsewhere(approved.plan().cluster(), "").await {
             for step in &approved.plan().steps {
                 let why = format!("nothing was sent: {why}");
-                if let Err(why) = self.audit.record(&self.cluster, step, "refused", &why) {
+                if let Err(why) = self.record(step, AuditResult::Rejected, &why) {
                     each(step, StepEvent::Unrecorded(why));
                 }
                 each(step, StepEvent::Ended(Outcome::Refused(why)));
@@ -157,7 +157,7 @@ impl Executor {
         let outcome = if *lost {
             Outcome::Refused("nothing was sent: the link was lost before".into())
         } else {
-            record(self.audit.record(&self.cluster, step, "sent", ""), each);
+            record(self.record(step, AuditResult::Sent, ""), each);
             tokio::select! {
                 outcome = self.step(step) => outcome,
                 () = &mut link_over => {
@@ -171,17 +171,21 @@ impl Executor {
             step.target.kind() != StackObject::Network.word() && !step.after.is_null();
         let (result, detail) = match &outcome {
             Outcome::Taken { version, warnings } if warnings.is_empty() && has_versions => {
-                ("taken", format!("version {version}"))
+                (AuditResult::Applied, format!("version {version}"))
             }
-            Outcome::Taken { warnings, .. } => ("taken", warnings.join("; ")),
-            Outcome::Conflict(_) => ("conflict", "nothing was sent again".into()),
-            Outcome::Outdated(why) => ("conflict", why.clone()),
-            Outcome::Refused(why) => ("refused", why.clone()),
-            Outcome::Unknown(why) => ("unknown", why.clone()),
+            Outcome::Taken { warnings, .. } => (AuditResult::Applied, warnings.join("; ")),
+            Outcome::Conflict(_) => (AuditResult::Conflict, "nothing was sent again".into()),
+            Outcome::Outdated(why) => (AuditResult::Conflict, why.clone()),
+            Outcome::Refused(why) => (AuditResult::Rejected, why.clone()),
+            Outcome::Unknown(why) => (AuditResult::Unknown, why.clone()),
         };
-        record(self.audit.record(&self.cluster, step, result, &detail), each);
+        record(self.record(step, result, &detail), each);
         each(step, StepEvent::Ended(outcome.clone()));
         outcome
+    }
+
+    fn record(&self, step: &Step, result: AuditResult, detail: &str) -> Result<(), String> {
+        self.audit.record(&self.cluster, step, result.stored_name(), detail)
     }
 
     /// The engine, to read with.

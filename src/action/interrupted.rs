@@ -6,6 +6,7 @@ use super::{
     execute::{Executor, find},
     plan::{Document, ReadObject, StackObject, Target, mask_document, to_yaml},
 };
+use crate::keep::AuditResult;
 
 /// Somebody may have done the same by hand since.
 const BY_ANY: &str = "by this write or a later one";
@@ -23,7 +24,7 @@ impl Executor {
                 continue;
             };
             // Otherwise it would be told at each start.
-            if self.audit.record_outcome(line, result, &detail).is_ok() {
+            if self.audit.record_outcome(line, result.stored_name(), &detail).is_ok() {
                 let command = line["command"].as_str().unwrap_or_default();
                 told.push(format!("skep had ended without an answer to '{command}': {detail}"));
             }
@@ -47,23 +48,31 @@ fn target(line: &Value) -> Option<Target> {
 }
 
 /// The result of a write and its details, as far as the object tells them.
-fn outcome(line: &Value, target: &Target, found: &ReadObject) -> Option<(&'static str, String)> {
+fn outcome(line: &Value, target: &Target, found: &ReadObject) -> Option<(AuditResult, String)> {
     let kind = target.kind();
     let is_removal = line["action"] == "remove";
     let is_new = matches!(target, Target::New(..));
     Some(match found {
         ReadObject::Unreadable(_) => return None,
-        ReadObject::Gone if is_removal => ("taken", format!("the {kind} is gone, {BY_ANY}")),
-        ReadObject::Gone if is_new => ("unknown", format!("there is no such {kind}")),
-        ReadObject::Gone => ("unknown", format!("the {kind} is gone since")),
-        ReadObject::There(_) if is_removal => ("unknown", format!("the {kind} is still there")),
-        ReadObject::There(_) if is_new => ("taken", format!("there is such a {kind}, {BY_ANY}")),
-        ReadObject::There(now) if is_as_planned(line, now) => {
-            ("taken", format!("the {kind} is as planned in version {}, {BY_ANY}", now.version))
+        ReadObject::Gone if is_removal => {
+            (AuditResult::Applied, format!("the {kind} is gone, {BY_ANY}"))
         }
-        ReadObject::There(_) => {
-            ("unknown", format!("the {kind} is not as planned, look at it before you try again"))
+        ReadObject::Gone if is_new => (AuditResult::Unknown, format!("there is no such {kind}")),
+        ReadObject::Gone => (AuditResult::Unknown, format!("the {kind} is gone since")),
+        ReadObject::There(_) if is_removal => {
+            (AuditResult::Unknown, format!("the {kind} is still there"))
         }
+        ReadObject::There(_) if is_new => {
+            (AuditResult::Applied, format!("there is such a {kind}, {BY_ANY}"))
+        }
+        ReadObject::There(now) if is_as_planned(line, now) => (
+            AuditResult::Applied,
+            format!("the {kind} is as planned in version {}, {BY_ANY}", now.version),
+        ),
+        ReadObject::There(_) => (
+            AuditResult::Unknown,
+            format!("the {kind} is not as planned, look at it before you try again"),
+        ),
     })
 }
 

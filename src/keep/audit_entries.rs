@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
+use super::AuditResult;
 use crate::cluster::{Entry, Gravity, Meaning, Subject, Timestamp};
 
 /// The entries of a Swarm's lines, one for each write.
@@ -45,12 +46,12 @@ pub(super) fn unsettled(lines: impl Iterator<Item = Value>) -> Vec<Value> {
 }
 
 fn is_open(line: &Value) -> bool {
-    line["result"] == "sent" || line["result"] == "unknown"
+    AuditResult::of_line(line).is_some_and(AuditResult::is_pending)
 }
 
 /// Whether `line` has the result of the write that `sent` announced.
 fn is_result(sent: &Value, line: &Value) -> bool {
-    if line["result"] == "sent" {
+    if AuditResult::of_line(line) == Some(AuditResult::Sent) {
         return false;
     }
     let keys = ["who", "command", "version", "node_id", "service", "network", "secret", "config"];
@@ -76,7 +77,7 @@ fn object(line: &Value) -> Option<(&'static str, Subject)> {
 fn action(line: &Value) -> Option<Entry> {
     let text = |key: &str| line[key].as_str().unwrap_or_default();
     let at = Timestamp::parse(text("at"))?;
-    let (result, who) = (text("result"), text("who"));
+    let who = text("who");
     if text("action") == "shell" {
         return Some(shell(line, Timestamp::parse(text("began")).unwrap_or(at)));
     }
@@ -86,10 +87,10 @@ fn action(line: &Value) -> Option<Entry> {
         "update image of" => "update image",
         done => done,
     };
-    let outcome = match result {
-        "" | "taken" => String::new(),
-        "sent" => " (sent, no answer known)".into(),
-        other => format!(" ({other})"),
+    let outcome = match AuditResult::of_line(line) {
+        Some(AuditResult::Applied) => String::new(),
+        Some(AuditResult::Sent) => " (sent, no answer known)".into(),
+        _ => result_suffix(line),
     };
     Some(Entry {
         seq: 0,
@@ -110,10 +111,10 @@ fn action(line: &Value) -> Option<Entry> {
 fn shell(line: &Value, at: Timestamp) -> Entry {
     let text = |key: &str| line[key].as_str().unwrap_or_default();
     let (node, command, who) = (text("node"), text("command"), text("who"));
-    let ended = match (line["exit"].as_i64(), text("result")) {
+    let ended = match (line["exit"].as_i64(), AuditResult::of_line(line)) {
         (Some(code), _) => format!(" (exit {code})"),
-        (None, "sent") => " (its end is not known)".into(),
-        (None, result) => format!(" ({result})"),
+        (None, Some(AuditResult::Sent)) => " (its end is not known)".into(),
+        (None, _) => result_suffix(line),
     };
     let subject = Subject::Task(text("task_id").into(), text("service_id").into());
     Entry {
@@ -127,6 +128,15 @@ fn shell(line: &Value, at: Timestamp) -> Entry {
         gravity: Gravity::Note,
         meaning: Meaning::Other,
         who: Some(who).filter(|who| !who.is_empty()).map(Into::into),
+    }
+}
+
+/// Formats the result of `line` as ` (conflict)`. A value from a newer skep is shown as stored.
+fn result_suffix(line: &Value) -> String {
+    match (AuditResult::of_line(line), line["result"].as_str()) {
+        (Some(result), _) => format!(" ({result})"),
+        (None, None | Some("")) => String::new(),
+        (None, Some(stored)) => format!(" ({stored})"),
     }
 }
 

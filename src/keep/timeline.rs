@@ -454,7 +454,7 @@ mod tests {
         assert_eq!(
             said,
             [
-                "api redeploy (refused): docker",
+                "api redeploy (rejected): docker",
                 "db redeploy (sent, no answer known): docker",
                 "db redeploy: docker",
                 "web redeploy: docker",
