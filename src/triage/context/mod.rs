@@ -383,8 +383,11 @@ impl<'a> ServiceContext<'a> {
         let waiting = waiting.map(|t| t.created);
         let failures = self.series.iter().filter(|(_, now)| *now).map(|(t, _)| t.since);
         let looping = self.looping.iter().map(|t| t.since);
+        let given_up = self.rests.iter().filter(|(_, idle)| **idle == Idle::GivenUp);
+        let given_up = given_up.filter_map(|(place, _)| self.ended.get(place).copied());
         let all = waiting
             .chain(failures)
+            .chain(given_up)
             .chain(looping)
             .chain(lost)
             .chain([self.down_since(), self.unplaced_since()]);

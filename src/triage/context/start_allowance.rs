@@ -5,7 +5,7 @@ use std::{collections::HashMap, time::Duration};
 use super::{Context, ServiceContext, nanos};
 use crate::cluster::{
     Availability, Idle, Missing, Node, NodeId, NodeState, Place, Service, Store, Task, TaskCheck,
-    TaskState, Timestamp, rests, supports, unmet,
+    TaskState, Timestamp, supports, unmet,
 };
 use crate::triage::error_class::{Why, why};
 
@@ -139,7 +139,7 @@ pub(super) fn resting<'t>(
     if service.mode.is_job() {
         return (missing, HashMap::new());
     }
-    let mut all: HashMap<_, _> = rests(tasks.iter().copied()).into_iter().collect();
+    let mut all: HashMap<_, _> = service.idle_slots(tasks.iter().copied()).into_iter().collect();
     all.retain(|_, rest| {
         let overdue = matches!(rest, Idle::NextRun(at) if cx.lasts(*at, cx.thresholds.grace));
         missing.rests.waiting = missing.rests.waiting.saturating_sub(u64::from(overdue));

@@ -1,7 +1,7 @@
 //! Jobs, and restart policies that give up.
 
 use crate::{
-    cluster::{Idle, Mode, RestartCondition, Task},
+    cluster::{Availability, Idle, Mode, RestartCondition, Task, TaskState},
     text::count,
     triage::{Remedy, ServiceContext, rule::Found},
 };
@@ -42,8 +42,8 @@ pub fn failed(s: &ServiceContext<'_>) -> Option<Found> {
     )
 }
 
-/// Tasks whose last run failed and that are not started again, for the restart policy says so (`Condition`
-/// none, or `MaxAttempts` used up): the service stays short for ever.
+/// Reports a restart policy that prevents the replacement of a task that failed, was stopped by a
+/// drain or a node change, or was a server and exited with code 0.
 pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Found> {
     if !s.is_short() || !matches!(s.service.mode, Mode::Replicated(_) | Mode::Global) {
         return None;
@@ -53,16 +53,33 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Found> {
     let policy = &newest.spec.restart;
     let said = match (&policy.condition, policy.max_attempts) {
         (RestartCondition::None, _) => "its restart policy is none".to_owned(),
+        (RestartCondition::OnFailure, _) if newest.state == TaskState::Complete => {
+            "its restart policy is on-failure".to_owned()
+        }
         (_, 1) => "its one restart attempt is used up".to_owned(),
         (_, n) if n > 0 => format!("its {n} restart attempts are used up"),
         _ => return None,
     };
-    let end = if newest.err.is_empty() { newest.state.to_string() } else { newest.err.to_string() };
+    let end = exit_reason(s, newest);
     Some(
         Found::cause(format!("{end}; not started again: {said}"))
-            .why("the engine gives up on these tasks; only a new update or a forced one starts them again")
+            .why("The restart policy prevents a replacement. Only an update starts a new task.")
             .remedy(Remedy::Force, "start them again")
             .remedy(Remedy::Update, "or another restart policy (Ctrl-e: RestartPolicy)")
             .tasks(s.cx, [*newest]),
     )
+}
+
+/// Describes why `task` is no longer running.
+fn exit_reason(s: &ServiceContext<'_>, task: &Task) -> String {
+    let node = task.node.as_ref().and_then(|id| s.cx.store.node(id));
+    match (&task.state, node) {
+        _ if !task.err.is_empty() => task.err.to_string(),
+        (TaskState::Complete, _) => "exited with code 0".to_owned(),
+        (TaskState::Shutdown, Some(node)) if node.availability == Availability::Drain => {
+            format!("stopped by the drain of {}", node.hostname)
+        }
+        (TaskState::Shutdown, Some(node)) => format!("stopped on {}", node.hostname),
+        (state, _) => state.to_string(),
+    }
 }
