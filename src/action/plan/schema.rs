@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 /// Field by field, from the Engine API's `ServiceSpec`; `*` is any key, `[]` any element.
-/// s text, n whole number from 0, f number, b yes or no, l list, m map.
+/// s text, n whole number, f number, b yes or no, l list, m map.
 const FIELDS: &str = "
 s Name | m Labels | s Labels.* | m TaskTemplate | m Mode | m UpdateConfig | m RollbackConfig | m EndpointSpec | l Networks
 m Networks[] | s Networks[].Target | l Networks[].Aliases | s Networks[].Aliases[] | m Networks[].DriverOpts
@@ -43,7 +43,7 @@ s EndpointSpec.Mode | l EndpointSpec.Ports | m EndpointSpec.Ports[] | s Endpoint
 /// Fields whose words are few.
 const WORDS: &[(&str, &[&str])] = &[
     ("UpdateConfig.FailureAction", &["pause", "continue", "rollback"]),
-    ("RollbackConfig.FailureAction", &["pause", "continue"]),
+    ("RollbackConfig.FailureAction", &["pause", "continue", "rollback"]),
     ("UpdateConfig.Order", &["stop-first", "start-first"]),
     ("RollbackConfig.Order", &["stop-first", "start-first"]),
     ("TaskTemplate.RestartPolicy.Condition", &["none", "on-failure", "any"]),
@@ -54,6 +54,15 @@ const WORDS: &[(&str, &[&str])] = &[
         "TaskTemplate.ContainerSpec.Mounts[].Type",
         &["bind", "volume", "tmpfs", "npipe", "cluster", "image"],
     ),
+];
+
+/// The minimums of the whole-number fields that may be negative. A limit of -1 means unlimited.
+const MINIMUMS: &[(&str, i64)] = &[
+    ("TaskTemplate.ContainerSpec.OomScoreAdj", -1000),
+    ("TaskTemplate.ContainerSpec.Ulimits[].Hard", -1),
+    ("TaskTemplate.ContainerSpec.Ulimits[].Soft", -1),
+    ("TaskTemplate.Resources.Limits.Pids", -1),
+    ("TaskTemplate.Resources.SwapBytes", -1),
 ];
 
 /// Maps skep does not look into.
@@ -82,7 +91,8 @@ fn kind_of(pattern: &str) -> Option<char> {
     })
 }
 
-/// Checks an edited spec. The error is the path of the first slip and what is wrong with it.
+/// Validates the fields that differ from `original`. The engine has already accepted the others.
+/// Returns the path of the first invalid field and the reason.
 pub(super) fn check(spec: &Value, original: &Value) -> Result<(), (Path, String)> {
     if spec["Name"] != original["Name"] {
         return Err((vec![PathStep::Key("Name".into())], "a service can't be renamed".into()));
@@ -117,6 +127,9 @@ fn walk(
                 let exact = format!("{pattern}{dot}{key}");
                 let any = format!("{pattern}{dot}*");
                 let before = original.and_then(|o| o.get(key));
+                if before == Some(inner) {
+                    continue;
+                }
                 path.push(PathStep::Key(key.clone()));
                 let known = kind_of(&exact).map(|k| (k, exact)).or(kind_of(&any).map(|k| (k, any)));
                 match known {
@@ -139,13 +152,19 @@ fn walk(
         Value::Array(items) => {
             let pattern = format!("{pattern}[]");
             let kind = kind_of(&pattern);
+            let old_items = original.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+            // Inserting or deleting an element shifts the others, so the index does not identify an
+            // element. Each edited element is paired with the next old element that is missing.
+            let mut replaced = old_items.iter().filter(|old| !items.contains(old));
             for (index, inner) in items.iter().enumerate() {
+                if old_items.contains(inner) {
+                    continue;
+                }
                 path.push(PathStep::Index(index));
                 if let Some(kind) = kind {
                     fits(kind, inner, &pattern).map_err(|m| (path.clone(), m))?;
                 }
-                let before = original.and_then(|o| o.get(index));
-                walk(inner, before, path, pattern.clone())?;
+                walk(inner, replaced.next(), path, pattern.clone())?;
                 path.pop();
             }
         }
@@ -169,8 +188,12 @@ fn fits(kind: char, value: &Value, pattern: &str) -> Result<(), String> {
     if !fits {
         return Err(format!("must be {wanted}"));
     }
-    if kind == 'n' && value.as_i64().is_some_and(|n| n < 0) && !pattern.ends_with("OomScoreAdj") {
-        return Err("can't be below zero".into());
+    let min = MINIMUMS.iter().find(|(field, _)| *field == pattern).map_or(0, |(_, min)| *min);
+    if kind == 'n' && value.as_i64().is_some_and(|n| n < min) {
+        return Err(match min {
+            0 => "can't be below zero".into(),
+            _ => format!("can't be below {min}"),
+        });
     }
     if pattern.ends_with("Port") && value.as_u64().is_some_and(|n| n > 65_535) {
         return Err("a port is at most 65535".into());
