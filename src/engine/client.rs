@@ -20,8 +20,9 @@ use crate::{
 
 /// The oldest API skep uses: Docker 20.10, the first with service status counts.
 pub(super) const API_MIN: &str = "1.41";
-/// The newest API skep was tried with.
-pub(super) const API_MAX: &str = "1.51";
+/// The newest API that skep supports (Engine 29.7). The engine erases spec fields that are newer
+/// than the version of a write, so this must keep up with new engines.
+pub(super) const API_MAX: &str = "1.55";
 
 /// Cost of one answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
