@@ -11,6 +11,7 @@ mod endpoint;
 mod node_endpoint;
 mod socket_dir;
 mod ssh;
+mod ssh_config;
 mod ssh_holder;
 mod tls;
 mod way;

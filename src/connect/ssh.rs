@@ -23,6 +23,7 @@ use super::{
     Connector, Way,
     endpoint::{DEFAULT_SOCKET, SshTarget},
     socket_dir::{own_program, private_dir},
+    ssh_config::accepts_new_host_keys,
     ssh_holder::HOLD,
 };
 use crate::text::{clean, quote};
@@ -39,8 +40,11 @@ static COMMANDS: Semaphore = Semaphore::const_new(8);
 /// Lines of ssh's own words that are kept.
 const WORDS: usize = 30;
 
-/// Through a master, and nowhere at all if it is gone.
-const THROUGH: [&str; 8] = [
+/// Options for a session that uses the ControlMaster and fails if the master is gone. Without
+/// `ClearAllForwardings`, each session asks the master to open the forwards in the user's config.
+const THROUGH: [&str; 10] = [
+    "-o",
+    "ClearAllForwardings=yes",
     "-o",
     "ControlMaster=no",
     "-o",
@@ -243,6 +247,11 @@ impl Ssh {
 
     /// Starts the master and waits until it is logged in.
     async fn start(&self, ask: SshPrompts) -> Result<Master, SshError> {
+        let host_key_checking = match ask {
+            _ if accepts_new_host_keys(&self.address()).await => "accept-new",
+            SshPrompts::Terminal => "ask",
+            SshPrompts::Never => "yes",
+        };
         let dir =
             private_dir().map_err(|e| plain(format!("no directory for ssh's socket: {e}")))?;
         let mut command = Command::new(own_program().map_err(|e| plain(e.to_string()))?);
@@ -257,10 +266,10 @@ impl Ssh {
         command.args(["-o", "ConnectTimeout=10", "-o", "ClearAllForwardings=yes"]);
         command.args(["-o", "RemoteCommand=none", "-o", "PermitLocalCommand=no"]);
         command.args(["-o", "ForwardAgent=no", "-o", "ForwardX11=no"]);
-        command.args(match ask {
-            SshPrompts::Terminal => ["-o", "StrictHostKeyChecking=ask"].as_slice(),
-            SshPrompts::Never => &["-o", "StrictHostKeyChecking=yes", "-o", "BatchMode=yes"],
-        });
+        command.arg("-o").arg(format!("StrictHostKeyChecking={host_key_checking}"));
+        if ask == SshPrompts::Never {
+            command.args(["-o", "BatchMode=yes"]);
+        }
         if let Some(proxy) = self.proxy().await? {
             command.arg("-o").arg(proxy);
         }
@@ -354,7 +363,10 @@ impl Ssh {
     async fn forward(&self, dir: &Path) -> bool {
         let remote = self.target.socket.as_deref().unwrap_or(DEFAULT_SOCKET);
         let forward = format!("{}:{remote}", dir.join("engine").display());
-        let mut command = self.through(dir);
+        // `-O forward` also requests every forward in the user's config, and `ClearAllForwardings`
+        // would clear our `-L` too. The request only talks to the master, so it needs no config.
+        let mut command = Command::new("ssh");
+        command.args(["-F", "/dev/null"]).args(self.options(dir));
         command.args(["-O", "forward", "-L", &forward]).args(self.address());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         dir.join("engine").exists() || command.status().await.is_ok_and(|status| status.success())
