@@ -300,7 +300,7 @@ pub fn the_rest(lab: &Lab) {
     let mut tui = open(lab, 2);
     tui.on_service("mute");
     tui.keys("l");
-    tui.line(SOON, &["mute.1 can't be read", "'none' keeps nothing"]);
+    tui.line(SOON, &["mute.1 can't be read", "'none' stores no logs"]);
     // Lines from before those that were read first.
     talkers(
         lab,

@@ -3,7 +3,8 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use super::{
-    HealthCheck, Mount, Platform, Resources, RestartCondition, RestartPolicy, open_enum::words,
+    HealthCheck, Mount, Platform, Resources, RestartCondition, RestartPolicy, Service,
+    open_enum::words,
 };
 use crate::cluster::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
@@ -209,6 +210,14 @@ impl Task {
         self.state == TaskState::Complete
             && self.spec.restart.condition == RestartCondition::Any
             && !self.spec.restart.repeats()
+    }
+
+    /// Returns true if missing logs should be attributed to the log driver `none`. The engine
+    /// responds with an empty log in that case. Finished tasks stop counting once `service` has
+    /// another driver, so that the task history does not keep reporting a fixed problem.
+    pub fn discards_logs(&self, service: &Service) -> bool {
+        let is_none = |driver: &Option<Arc<str>>| driver.as_deref() == Some("none");
+        is_none(&self.spec.log_driver) && (self.is_live() || is_none(&service.log_driver))
     }
 
     /// The slot it fills.

@@ -37,6 +37,7 @@ const LOOK: Duration = Duration::from_secs(2);
 /// Interval for checking for silent logs.
 const TICK: Duration = Duration::from_millis(500);
 const VIEW: Token = Token(1);
+const NO_LOG_DRIVER: &str = "the log driver 'none' stores no logs. Choose another with 'docker service update --log-driver'.";
 
 /// A query for logs.
 #[derive(Clone, Debug)]
@@ -133,7 +134,14 @@ pub async fn read_logs(
                     // It is made again.
                     Err(_) => {}
                     Ok(deltas) => {
-                        let tasks = reading.tasks(deltas, query.follow);
+                        let mut tasks = reading.tasks(deltas, query.follow);
+                        tasks.retain(|log| {
+                            let Some(task) = log.of.task().filter(|id| reading.discards_logs(id)) else {
+                                return true;
+                            };
+                            news.extend(reading.unread(&mut unread, task.clone(), NO_LOG_DRIVER.into()));
+                            false
+                        });
                         if first {
                             let ids = tasks.iter().filter_map(|log| log.of.task().cloned());
                             let ids: Vec<TaskId> = ids.collect();
@@ -300,13 +308,14 @@ impl Reading {
         (before != Some(why)).then_some(LogSaid::Trouble(said))
     }
 
+    fn discards_logs(&self, task: &TaskId) -> bool {
+        let Some(task) = self.store.task(task) else { return false };
+        self.store.service(&task.service).is_some_and(|service| task.discards_logs(service))
+    }
+
     /// The reason for a silent log, as far as the Swarm knows it.
     fn why_silent(&self, task: &TaskId) -> Option<String> {
         let task = self.store.task(task)?;
-        let service = self.store.service(&task.service);
-        if service.is_some_and(|s| s.log_driver.as_deref() == Some("none")) {
-            return Some("its log driver 'none' keeps nothing to read".into());
-        }
         let node = self.store.node(task.node.as_ref()?).filter(|n| !n.is_up())?;
         Some(format!("{} is {}", node.hostname, node.state))
     }

@@ -67,6 +67,9 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
             (false, _) if log.buffer.is_filtering() => "looking…".into(),
             (false, _) => "nothing matches the filter; Esc clears it".into(),
             (true, true) => never_ran(cluster, log),
+            (true, false) if log.tasks.iter().all(|task| discards_logs(cluster, &task.of)) => {
+                "Logging is disabled. Choose another log driver to see logs.".into()
+            }
             (true, false) => "no lines yet".into(),
         };
         say(cluster, frame, inner, &said);
@@ -118,13 +121,8 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
 fn troubles(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
     let store = &cluster.model.store;
     let mut found: Vec<(String, String)> = Vec::new();
-    for task in &log.tasks {
-        // The engine itself says nothing and waits (measured).
-        let service = task.of.task().and_then(|id| store.task(id));
-        let service = service.and_then(|t| store.service(&t.service));
-        if service.is_some_and(|s| s.log_driver.as_deref() == Some("none")) {
-            found.push((name(log, &task.of), "its log driver 'none' keeps nothing to read".into()));
-        }
+    for task in log.tasks.iter().filter(|task| discards_logs(cluster, &task.of)) {
+        found.push((name(log, &task.of), "the log driver 'none' stores no logs".into()));
     }
     for task in log.tasks.iter().filter(|t| t.alive) {
         let node = log.writers.get(&task.of).and_then(|w| store.node(w.node.as_ref()?));
@@ -143,6 +141,12 @@ fn troubles(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
     found.sort_by(|a, b| a.0.cmp(&b.0));
     found.dedup_by(|a, b| a.0 == b.0);
     found
+}
+
+fn discards_logs(cluster: &Cluster, writer: &LogWriterId) -> bool {
+    let store = &cluster.model.store;
+    let Some(task) = writer.task().and_then(|id| store.task(id)) else { return false };
+    store.service(&task.service).is_some_and(|service| task.discards_logs(service))
 }
 
 fn say(cluster: &Cluster, frame: &mut Frame<'_>, inner: Rect, said: &str) {
