@@ -1,6 +1,8 @@
-//! An abort from within: memory that runs out, a stack that overflows, a panic in a panic. No destructor
-//! runs then, and the process ends as soon as the handlers of its signal return. So one of them waits
-//! until a thread has given the terminal back.
+//! Restores the terminal when the process aborts, for example on allocation failure, stack
+//! overflow, or a double panic.
+//!
+//! Destructors don't run on abort, and the process dies as soon as the SIGABRT handlers return. One
+//! handler therefore blocks until another thread has restored the terminal.
 
 use std::{
     io::{self, PipeReader, Read, Write, pipe},
@@ -15,14 +17,14 @@ use rustix::{
 };
 use signal_hook::low_level::pipe::register;
 
-/// Time for a hanging terminal to take what gives it back.
+/// How long to wait for an unresponsive terminal to be restored.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Runs `give_back` when the process aborts, before it ends.
+/// Arranges for `give_back` to run when the process aborts.
 pub(in crate::ui) fn before_abort(give_back: fn()) -> io::Result<()> {
     let abort = Signal::ABORT.as_raw();
-    // Handlers run in the order in which they are registered: the first tells of the signal, and the
-    // second writes to a pipe that is full.
+    // Handlers run in registration order. The first wakes the abort thread, and the second blocks
+    // by writing to a full pipe.
     let (heard, tell) = pipe()?;
     register(abort, tell)?;
     let (full, mut hold) = pipe()?;
@@ -30,14 +32,14 @@ pub(in crate::ui) fn before_abort(give_back: fn()) -> io::Result<()> {
     fcntl_setfl(&end, fcntl_getfl(&end)? | OFlags::NONBLOCK)?;
     while hold.write(&[0; 1 << 12]).is_ok_and(|written| written > 0) {}
     register(abort, hold)?;
-    // It was made one that never waits.
+    // The write end must be blocking again for the handler to wait on it.
     fcntl_setfl(&end, fcntl_getfl(&end)? - OFlags::NONBLOCK)?;
     let (ask, asked) = channel();
     let (tell, given_back) = channel();
     thread::Builder::new()
         .name("abort".into())
         .spawn(move || let_go(heard, full, &ask, &given_back))?;
-    thread::Builder::new().name("give back".into()).spawn(move || {
+    thread::Builder::new().name("restore".into()).spawn(move || {
         while asked.recv().is_ok() {
             give_back();
             let _ = tell.send(());
@@ -46,7 +48,8 @@ pub(in crate::ui) fn before_abort(give_back: fn()) -> io::Result<()> {
     Ok(())
 }
 
-/// Lets the handler return once the terminal is given back, or takes nothing any more.
+/// Waits for SIGABRT, then unblocks the handler once the terminal is restored or the attempt has
+/// timed out.
 fn let_go(
     mut heard: PipeReader,
     mut full: PipeReader,

@@ -1,12 +1,12 @@
-//! Draws in ASCII, for terminals and locales without UTF-8.
+//! An ASCII fallback for terminals and locales that don't support UTF-8.
 
 use ratatui::buffer::Buffer;
 
-/// Whether the locale's character set is UTF-8, as far as the environment tells.
+/// Returns true unless the locale environment variables name a character set other than UTF-8.
 pub fn is_utf8(env: impl Fn(&str) -> Option<String>) -> bool {
     let named = ["LC_ALL", "LC_CTYPE", "LANG"].iter().filter_map(|name| env(name));
-    // The first that is set counts. A bare "C", or "POSIX", its other name, is what ssh and containers
-    // leave when nobody chose: only a character set that is named and another one is believed.
+    // The first nonempty variable wins. ssh and containers default to "C" or its alias "POSIX",
+    // which says nothing about the terminal, so only an explicit character set disables UTF-8.
     named.into_iter().find(|value| !value.is_empty()).is_none_or(|value| {
         let set = value.split_once('.').map_or("", |(_, set)| set).to_ascii_lowercase();
         let set = set.split('@').next().unwrap_or_default().replace('-', "");
@@ -14,7 +14,7 @@ pub fn is_utf8(env: impl Fn(&str) -> Option<String>) -> bool {
     })
 }
 
-/// Replaces every cell that is not ASCII by one that is.
+/// Replaces the symbol of every non-ASCII cell with an ASCII approximation.
 pub(in crate::ui) fn flatten(buffer: &mut Buffer) {
     for cell in &mut buffer.content {
         if !cell.symbol().is_ascii() {
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_locale_says_whether_it_is_utf8() {
+    fn utf8_is_assumed_unless_locale_names_another_charset() {
         let with = |pairs: &'static [(&str, &str)]| {
             is_utf8(|name| pairs.iter().find(|(n, _)| *n == name).map(|(_, v)| (*v).to_owned()))
         };
@@ -68,7 +68,7 @@ mod tests {
         assert!(!with(&[("LANG", "de_DE.ISO-8859-15@euro")]));
         assert!(
             with(&[("LC_ALL", "C")]) && with(&[("LC_ALL", "POSIX")]),
-            "two names of one locale"
+            "C and POSIX are the same locale"
         );
         assert!(!with(&[("LC_ALL", "C.ISO-8859-1"), ("LANG", "en_GB.UTF-8")]));
     }

@@ -1,6 +1,9 @@
-//! The loop: signals, keys, then what the sessions told, in batches; then a frame if something
-//! changed: within 10 ms of a key, at most 30 a second for data, fewer over a slow link, none when
-//! nothing changed or the terminal is still busy with the last.
+//! The UI event loop.
+//!
+//! The loop handles signals first, then input, then session events in batches. It draws a frame
+//! within 10 ms of a key press. New data triggers at most 30 frames per second, and fewer over a
+//! slow connection. Nothing is drawn if nothing changed or the terminal is still busy with the last
+//! frame.
 
 use std::{
     collections::VecDeque,
@@ -30,48 +33,50 @@ use crate::{
     },
 };
 
-/// Between frames for data.
+/// The minimum interval between frames triggered by new data.
 const FRAME: Duration = Duration::from_millis(33);
-/// Time limit for applying events at once.
+/// The time budget for applying one batch of session events.
 const HEARING: Duration = Duration::from_millis(2);
-/// Ages and clocks go on.
+/// How often ages and clocks are refreshed.
 const TICK: Duration = Duration::from_secs(1);
-/// A turn of the loop that takes longer is logged.
+/// Loop iterations that take longer than this are logged.
 const SLOW: Duration = Duration::from_millis(50);
 
-/// Bytes a second that data may send to the terminal; what a key changes comes on top.
+/// The output limit in bytes per second for frames triggered by new data. Frames triggered by input
+/// are exempt.
 const RATE: f64 = 128.0 * 1024.0;
-/// The same with `--low-bandwidth`, and the time between frames.
+/// The output limit with `--low-bandwidth`.
 const LOW_RATE: f64 = 6.0 * 1024.0;
+/// The minimum frame interval with `--low-bandwidth`.
 const LOW_FRAME: Duration = Duration::from_millis(500);
 
-/// A slow link never rests longer.
+/// The maximum frame interval, however slow the connection is.
 const LONGEST: Duration = Duration::from_secs(2);
-/// Data never waits longer for one that is behind: what else goes over it may never end, and a screen
-/// that stands still is no live one.
+/// The longest that a frame waits for a congested connection. Other traffic may keep it congested
+/// indefinitely, and the screen must not freeze.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// When a link that is behind is looked at again.
+/// How often a congested connection is checked again.
 const CATCH_UP: Duration = Duration::from_millis(50);
 
-/// Why the loop ended.
+/// The reason that the event loop exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// The user quit.
     Quit,
-    /// The user quit, and a file could not be written: why.
+    /// The user quit, but a file could not be written. Holds the error message.
     Unwritten(String),
-    /// A signal ended it.
+    /// A termination signal arrived or the terminal was closed.
     Signal,
 }
 
-/// A clock that never jumps: our wall clock at the start, and monotonic from there. The time a machine
-/// sleeps is counted, or what is old would look young after it.
+/// A clock that starts at the wall-clock time and then advances monotonically. It includes time
+/// spent suspended, because stale data would otherwise look fresh after the machine wakes.
 struct Clock {
     began: Duration,
     wall: Timestamp,
 }
 
-/// Time since the machine started.
+/// Returns the time since boot.
 fn uptime() -> Duration {
     #[cfg(target_os = "linux")]
     let clock = rustix::time::ClockId::Boottime;
@@ -92,15 +97,16 @@ impl Clock {
     }
 }
 
-/// When the next frame for data may be drawn.
+/// A rate limiter for frames triggered by new data.
 struct Frames {
     least: Duration,
     rate: f64,
-    /// Earliest time of the next frame, because the link is behind or was.
+    /// The earliest time for the next frame, given current or recent congestion.
     again: Instant,
     behind: bool,
-    /// The last one, and when it was drawn.
+    /// When the last frame was drawn.
     drawn: Instant,
+    /// The size of the last frame.
     bytes: u64,
 }
 
@@ -111,13 +117,15 @@ impl Frames {
         Self { least, rate, again: now, behind: false, drawn: now, bytes: 0 }
     }
 
-    /// When that is, after the last one took so long to write.
+    /// Returns when the next frame is due, given that the last one needed `took` to be written.
     fn due(&self, took: Duration) -> Instant {
         (self.drawn + self.between(took)).max(self.again)
     }
 
-    /// Whether the link may take one now. One that was behind rests twice as long as it was: about half
-    /// of it is for keys.
+    /// Returns true if the connection can accept a frame now.
+    ///
+    /// After congestion clears, frames pause for twice as long as it lasted. This leaves about half
+    /// of the bandwidth for responding to input.
     fn may_go(&mut self, behind: bool, now: Instant) -> bool {
         if now - self.drawn >= PATIENCE {
             return true;
@@ -132,29 +140,30 @@ impl Frames {
         !rests
     }
 
-    /// A terminal that took long for the last frame, or got many bytes, is given time.
+    /// Returns the interval before the next frame, which grows if the last frame was large or slow
+    /// to write.
     fn between(&self, took: Duration) -> Duration {
         let link = Duration::from_secs_f64(self.bytes as f64 / self.rate);
         self.least.max(took * 3).max(link).min(LONGEST)
     }
 }
 
-/// Use of the terminal.
+/// Options that control how the event loop uses the terminal.
 #[derive(Clone, Debug, Default)]
 pub struct Means {
-    /// `SSH_CONNECTION`: the two ends of the ssh session the terminal is at the end of.
+    /// The value of `SSH_CONNECTION`, if skep is running in an SSH session.
     pub ssh: Option<String>,
-    /// The link is as slow as can be.
+    /// Whether to minimize output for a very slow connection.
     pub low_bandwidth: bool,
-    /// The mouse is skep's.
+    /// Whether to capture the mouse.
     pub mouse: bool,
 }
 
-/// Runs the UI over the sessions until the user quits or a signal ends it. Afterwards nobody has a link to
-/// a shell any more.
+/// Runs the UI until the user quits or a termination signal arrives. All shell connections have
+/// been dropped by the time this returns.
 ///
 /// # Errors
-/// When the terminal fails.
+/// Fails on a terminal I/O error.
 pub async fn run(
     make: impl FnOnce(Timestamp) -> App,
     sessions: &mut Sessions,
@@ -187,13 +196,13 @@ pub async fn run(
     loop {
         let idle = screen.gauge.is_idle();
         let is_due = dirty && idle && Instant::now() >= frames.due(screen.gauge.took());
-        // Of a burst of keys what they did together is drawn, not each.
+        // Draw once after a burst of keys instead of after every key.
         urgent &= !keys.has_more() || frames.drawn.elapsed() >= FRAME;
         let waits = is_due && !urgent && !frames.may_go(lag.is_behind(), Instant::now());
         if dirty && idle && (urgent || is_due && !waits) {
             let begun = Instant::now();
             let before = screen.gauge.bytes();
-            // As early as it can be seen.
+            // Record the earliest time at which the frame could be visible.
             let now = clock.now();
             screen.draw(|frame| draw(&app, frame))?;
             app.drawn(now);
@@ -213,7 +222,7 @@ pub async fn run(
         let frame_due = frames.due(screen.gauge.took());
         performance.turns.push(turn.elapsed());
         if turn.elapsed() > SLOW {
-            tracing::warn!(ms = turn.elapsed().as_millis(), "a slow turn of the loop");
+            tracing::warn!(ms = turn.elapsed().as_millis(), "slow event loop iteration");
         }
         let mut suspends = false;
         let effects = tokio::select! {
@@ -232,7 +241,7 @@ pub async fn run(
                 turn = Instant::now();
                 urgent = true;
                 match key? {
-                    // The terminal is gone.
+                    // The terminal was closed.
                     None => return Ok(Ended::Signal),
                     Some(TermEvent::Key(key)) if key.kind != KeyEventKind::Release => {
                         if key.code == KeyCode::Char('z') && key.modifiers.contains(KeyModifiers::CONTROL) {
@@ -247,7 +256,7 @@ pub async fn run(
                         app.update(Msg::Mouse(event, Rect::new(0, 0, width, height)), clock.now())
                     }
                     Some(TermEvent::Paste(text)) => app.update(Msg::Paste(text), clock.now()),
-                    // A resize: the terminal's own buffer follows when it draws.
+                    // On a resize, the next draw adjusts the buffer.
                     Some(_) => {
                         dirty = true;
                         Vec::new()
@@ -274,14 +283,14 @@ pub async fn run(
                 turn = Instant::now();
                 let mut next = told;
                 let loading = app.is_loading();
-                // All that waits, for a little while: then keys get their turn.
+                // Apply queued events until the time budget runs out, then let input through.
                 while let Some(told) = next {
                     app.hear(told, clock.now());
                     performance.told += 1;
                     next = if turn.elapsed() < HEARING { sessions.told.try_recv().ok() } else { None };
                 }
                 performance.applying.push(turn.elapsed());
-                // What someone waits for since the start is shown at once.
+                // Draw immediately when the initial load completes.
                 urgent |= loading && !app.is_loading();
                 app.catch_up(clock.now())
             }
@@ -312,7 +321,7 @@ pub async fn run(
             let Some(effect) = outside(effect, &mut app, sessions, &mut files) else { continue };
             match effect {
                 Effect::Quit => {
-                    // The next keys are for the shell.
+                    // Leave any further input for the parent shell.
                     keys.let_go();
                     drop(screen);
                     return Ok(files
@@ -347,7 +356,7 @@ pub async fn run(
     }
 }
 
-/// Carries out what needs no terminal; returns what does.
+/// Applies `effect` if it doesn't need the terminal. Otherwise, returns it to the caller.
 fn outside(
     effect: Effect,
     app: &mut App,
@@ -373,7 +382,7 @@ fn outside(
     None
 }
 
-/// Takes in what the sessions tell while a shell has the terminal.
+/// Keeps processing session events while a shell has the terminal.
 async fn listen(app: &mut App, sessions: &mut Sessions, files: &mut UserFiles, clock: &Clock) {
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -386,17 +395,17 @@ async fn listen(app: &mut App, sessions: &mut Sessions, files: &mut UserFiles, c
                 app.catch_up(clock.now())
             }
             _ = tick.tick() => app.update(Msg::Tick, clock.now()),
-            // What is typed, and said, goes between its steps.
+            // Yield between steps so that the shell's input and output keep flowing.
             () = tokio::task::yield_now(), if app.has_work(false) => app.work(clock.now()),
         };
-        // A bell, or a second shell, has no screen now.
+        // Drop effects that need the terminal, such as the bell or a second shell.
         for effect in effects {
             drop(outside(effect, app, sessions, files));
         }
     }
 }
 
-/// Gives the terminal back and stops until `fg`, where there is one.
+/// Restores the terminal and suspends skep until it is resumed. Does nothing without job control.
 async fn suspend(
     screen: &mut RawTerminal,
     keys: &mut Keyboard,
@@ -416,23 +425,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_for_data_go_as_the_link_does() {
+    fn frame_rate_adapts_to_connection_speed() {
         let quick = Duration::from_millis(1);
         let mut frames = Frames::new(false);
         assert_eq!(frames.between(quick), FRAME);
         frames.bytes = 64 << 10;
-        assert_eq!(frames.between(quick), Duration::from_millis(500), "many bytes are paid for");
+        assert_eq!(
+            frames.between(quick),
+            Duration::from_millis(500),
+            "a large frame should delay the next"
+        );
         frames.bytes = 100;
         let slow = Duration::from_millis(200);
-        assert_eq!(frames.between(slow), slow * 3, "a slow terminal is idle most of the time");
-        assert!(frames.between(Duration::from_secs(60)) <= Duration::from_secs(2), "but not dead");
+        assert_eq!(
+            frames.between(slow),
+            slow * 3,
+            "a slow terminal should be idle most of the time"
+        );
+        assert!(
+            frames.between(Duration::from_secs(60)) <= Duration::from_secs(2),
+            "the interval should be capped"
+        );
         let now = Instant::now();
         frames.drawn = now - slow;
-        assert!(frames.may_go(false, now), "a link that keeps up");
+        assert!(frames.may_go(false, now), "should draw when not congested");
         assert!(!frames.may_go(true, now) && frames.due(quick) == now + CATCH_UP);
-        assert!(!frames.may_go(false, now), "what was behind rests");
+        assert!(!frames.may_go(false, now), "should pause after congestion");
         assert!(frames.due(quick) == now + 2 * slow && frames.may_go(false, now + 2 * slow));
-        assert!(!frames.may_go(true, now) && frames.may_go(true, now + PATIENCE), "but not dead");
+        assert!(
+            !frames.may_go(true, now) && frames.may_go(true, now + PATIENCE),
+            "should draw eventually despite congestion"
+        );
         let mut low = Frames::new(true);
         assert_eq!(low.between(quick), LOW_FRAME);
         low.bytes = 6 << 10;

@@ -1,4 +1,4 @@
-//! A command of the user's at a new critical finding: run without a shell, and never waited for.
+//! Runs the user's `on_critical` command when a new critical finding appears.
 
 use std::{process::Stdio, time::Duration};
 
@@ -6,38 +6,39 @@ use tokio::process::Command;
 
 use crate::text::within;
 
-/// Time limit of the command.
+/// How long the command may run before it is killed.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A value takes no more: names may be of any length.
+/// Environment values are truncated to this many bytes because object names can be of any length.
 const LONGEST_VALUE: usize = 1 << 10;
 
-/// Runs it beside everything else; what becomes of it is in the log.
+/// Runs `command` in the background, without a shell. Failures are only logged.
 pub(in crate::ui) fn run(command: &[String], env: Vec<(&'static str, String)>) {
     let Some((program, args)) = command.split_first() else { return };
     let child = Command::new(program)
         .args(args)
-        // A value of more than 128 KiB starts no program on Linux.
+        // On Linux, exec fails if an environment value exceeds 128 KiB.
         .envs(env.iter().map(|(name, value)| (name, within(value, LONGEST_VALUE).into_owned())))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
-        // What it starts goes with it, and the terminal's signals are not for it.
+        // A separate process group lets us kill the command's children too, and shields the command
+        // from terminal signals.
         .process_group(0)
         .kill_on_drop(true)
         .spawn();
     let program = program.clone();
     let mut child = match child {
         Ok(child) => child,
-        Err(error) => return tracing::error!(%program, %error, "on_critical can't be run"),
+        Err(error) => return tracing::error!(%program, %error, "failed to start on_critical"),
     };
     tokio::spawn(async move {
         match tokio::time::timeout(PATIENCE, child.wait()).await {
             Ok(Ok(status)) if status.success() => {}
             Ok(Ok(status)) => tracing::warn!(%program, %status, "on_critical failed"),
-            Ok(Err(error)) => tracing::warn!(%program, %error, "on_critical is gone"),
+            Ok(Err(error)) => tracing::warn!(%program, %error, "failed to wait for on_critical"),
             Err(_) => {
-                tracing::warn!(%program, "on_critical took too long and was ended");
+                tracing::warn!(%program, "on_critical timed out and was killed");
                 let group = child.id().and_then(|id| i32::try_from(id).ok());
                 if let Some(group) = group.and_then(rustix::process::Pid::from_raw) {
                     let kill = rustix::process::Signal::KILL;
@@ -54,7 +55,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_runs_however_long_the_names_are() {
+    async fn oversized_environment_value_is_truncated() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("called");
         let script = r#"printf '%s' "$SKEP_OBJECT" > "$0.new" && mv "$0.new" "$0""#;
@@ -62,7 +63,7 @@ mod tests {
         run(&command, vec![("SKEP_OBJECT", format!("shop_{}_web", "x".repeat(3 << 20)))]);
         let begun = std::time::Instant::now();
         while !file.exists() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "it was not run");
+            assert!(begun.elapsed() < Duration::from_secs(60), "the hook did not run");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         let said = std::fs::read_to_string(&file).unwrap();

@@ -1,7 +1,8 @@
-//! Input from the terminal: keys, the mouse, pastes, sizes; a whole burst at once.
+//! Decodes terminal input into key, mouse, paste, and resize events.
 //!
-//! crossterm's own reader is not used: one of its sources forgets what comes beyond 1,024 bytes, the other blocks for as
-//! long as an escape sequence is unfinished, and neither ever gives one up.
+//! This replaces crossterm's reader. One of crossterm's event sources loses input beyond 1,024
+//! bytes, the other blocks on an incomplete escape sequence, and neither ever abandons such a
+//! sequence.
 
 use std::{
     collections::VecDeque,
@@ -18,34 +19,35 @@ const ESC: u8 = 0x1b;
 const CTRL_C: u8 = 0x03;
 const BELL: u8 = 0x07;
 const PASTE: &[u8] = b"\x1b[200~";
-/// No sequence but a paste has more bytes.
+/// The maximum length of any escape sequence other than a bracketed paste.
 const LONGEST: usize = 64;
-/// A byte that comes alone so long after a sequence began was typed.
+/// A lone byte that arrives this long after a sequence started is treated as a key press.
 const PAUSE: Duration = Duration::from_millis(500);
-/// An escape is a key if nothing follows it within this time.
+/// An ESC byte is treated as the Esc key if nothing follows within this time.
 const ESCAPE: Duration = Duration::from_millis(25);
-/// A piece of this size may have been cut anywhere: an escape at its end is a key only if a pause follows.
+/// A chunk this large may have been split anywhere, so a trailing ESC waits for `PAUSE` before it
+/// is treated as the Esc key.
 const BURST: usize = 256;
 
-/// The terminal's events in their order.
+/// A stream of terminal input events.
 pub(in crate::ui) struct Keyboard {
-    /// None while others read the terminal.
+    /// `None` while something else is reading the terminal.
     typing: Option<Typing>,
     resized: Signal,
     decoder: KeyDecoder,
-    /// When the last bytes came.
+    /// When input last arrived.
     heard: Instant,
 }
 
 impl Keyboard {
-    /// Reads the terminal once an event is asked for.
+    /// Creates the stream. The terminal is not read until the first event is requested.
     pub fn new() -> io::Result<Self> {
         let resized = signal(SignalKind::window_change())?;
         Ok(Self { typing: None, resized, decoder: KeyDecoder::default(), heard: Instant::now() })
     }
 
-    /// Leaves the terminal to others until the next event is asked for. What came already was typed for
-    /// them.
+    /// Stops reading the terminal until the next event is requested. Buffered input is discarded
+    /// because it was meant for the next reader.
     pub fn let_go(&mut self) {
         if let Some(typing) = self.typing.take() {
             typing.stop();
@@ -53,12 +55,12 @@ impl Keyboard {
         self.decoder = KeyDecoder::default();
     }
 
-    /// Whether more came than was given out.
+    /// Returns true if decoded events are waiting.
     pub fn has_more(&self) -> bool {
         !self.decoder.events.is_empty()
     }
 
-    /// The next event; `None` when the terminal is gone. Safe to drop while it waits.
+    /// Returns the next event, or `None` if the terminal was closed. This method is cancel safe.
     pub async fn next(&mut self) -> io::Result<Option<Event>> {
         let typing = match &mut self.typing {
             Some(typing) => typing,
@@ -85,32 +87,32 @@ impl Keyboard {
     }
 }
 
-/// Makes events of bytes, however they are cut.
+/// An incremental decoder that handles input split at any byte.
 #[derive(Default)]
 struct KeyDecoder {
-    /// Bytes of an event that is not complete.
+    /// The bytes of the current incomplete event.
     begun: Vec<u8>,
-    /// Time that the rest of it was waited for.
+    /// How long the decoder has waited for the rest of that event.
     waited: Duration,
-    /// The last bytes, which may have been taken for keys too early.
+    /// The most recent bytes. Used to recognize a sequence whose start was already emitted as keys.
     last: [u8; PASTE.len()],
-    /// Whether the last piece was a [`BURST`].
+    /// Whether the last chunk had at least [`BURST`] bytes.
     was_burst: bool,
     events: VecDeque<Event>,
 }
 
 impl KeyDecoder {
-    /// Takes in bytes that came together, after so long a silence.
+    /// Decodes a chunk. `silence` is the time since the previous chunk.
     fn feed(&mut self, piece: &[u8], silence: Duration) {
         self.waited += silence;
         let is_typed = piece.len() == 1 && self.waited >= PAUSE;
-        // A slow link may hold up any letter of a paste, and none of them may become a key.
+        // A slow connection can delay any byte of a paste, and pasted text must never run as keys.
         let may_be_pasted = self.begun.starts_with(PASTE) && piece != [ESC];
         if is_typed && !may_be_pasted || piece == [CTRL_C] {
             self.give_up();
         }
         let goes_on = self.last.ends_with(&[ESC]) && is_rest_of_sequence(piece);
-        // These may be typed as well, but not while the escape is still waited on.
+        // These bytes could be typed too, but not within the ESC timeout.
         let may_go_on = self.was_burst || matches!(piece, [b'['] | [b'\\', ..]);
         match self.begun[..] {
             [] if goes_on => self.push(ESC),
@@ -121,7 +123,7 @@ impl KeyDecoder {
         piece.iter().for_each(|byte| self.push(*byte));
     }
 
-    /// Time after which an escape that came last is a key.
+    /// Returns how long to wait before treating a trailing ESC as the Esc key.
     fn patience(&self) -> Duration {
         if self.was_burst { PAUSE } else { ESCAPE }
     }
@@ -136,19 +138,19 @@ impl KeyDecoder {
         if self.breaks_off(byte) {
             self.give_up();
         }
-        // A paste may take any time: only a silence in it counts.
+        // A paste can take arbitrarily long, so only time the gaps within it.
         if self.begun.is_empty() || self.begun.starts_with(PASTE) {
             self.waited = Duration::ZERO;
         }
         self.begun.push(byte);
-        // A terminal that was asked for its colours may answer too late: `ESC ] 11;rgb:1e/1e/2e`, then a bell or `ESC \`.
+        // Discard late responses to the color query: `ESC ] 11;rgb:1e/1e/2e`, then BEL or `ESC \`.
         match self.begun[..] {
             [ESC, b']', .., BELL] | [ESC, b'\\'] => return self.begun.clear(),
             [ESC] | [ESC, b']', ..] => return,
             _ => {}
         }
         let Some(read) = terminput::Event::parse_from(&self.begun).transpose() else { return };
-        // One that is not known goes on to its final letter all the same.
+        // Consume an unrecognized sequence through its final byte.
         let has_parameters = matches!(self.begun[..], [ESC, b'[' | b'O', .., b' '..=b'?']);
         if read.is_err() && has_parameters {
             return;
@@ -158,21 +160,21 @@ impl KeyDecoder {
             .extend(read.ok().and_then(|event| terminput_crossterm::to_crossterm(event).ok()));
     }
 
-    /// Whether what has begun can't go on with this byte.
+    /// Returns true if `byte` can't continue the incomplete sequence.
     fn breaks_off(&self, byte: u8) -> bool {
         match self.begun[..] {
             _ if self.begun.starts_with(PASTE) => false,
-            // With any other, also with Backspace, it is a key with Alt.
+            // ESC followed by any other byte, including Backspace, is an Alt key combination.
             [ESC] => byte == ESC,
             [ESC, b']'] => !byte.is_ascii_digit(),
             [ESC, b']', ..] if byte == BELL => false,
-            // A character of UTF-8.
+            // A multi-byte UTF-8 character.
             [0x80..=0xff, ..] => !matches!(byte, 0x80..=0xbf),
             _ => byte.is_ascii_control() || self.begun.len() == LONGEST,
         }
     }
 
-    /// Drops what has begun; an escape by itself is a key.
+    /// Discards the incomplete sequence. A lone ESC is emitted as the Esc key.
     fn give_up(&mut self) {
         if std::mem::take(&mut self.begun) == [ESC] {
             self.events.push_back(Event::Key(KeyCode::Esc.into()));
@@ -180,7 +182,8 @@ impl KeyDecoder {
     }
 }
 
-/// Whether bytes that came together after an escape belong to it: nobody types these at once.
+/// Returns true if `piece` looks like the rest of an escape sequence. Typed keys never produce
+/// these bytes in a single chunk.
 fn is_rest_of_sequence(piece: &[u8]) -> bool {
     matches!(
         piece,
@@ -213,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unfinished_sequence_takes_no_key_with_it() {
+    fn incomplete_sequence_does_not_swallow_next_key() {
         for begun in ["\x1b[", "\x1bO", "\x1b[<35;1", "\x1b[?1"] {
             assert_eq!(read(&[begun, "q"], PAUSE), [key(KeyCode::Char('q'))], "{begun:?}");
         }
@@ -228,13 +231,13 @@ mod tests {
     }
 
     #[test]
-    fn a_paste_that_is_held_up_does_not_become_keys() {
+    fn delayed_paste_is_not_decoded_as_keys() {
         let pieces = ["\x1b[200~", "s", "0", "\ry\x1b", "[201~"];
         assert_eq!(read(&pieces, PAUSE * 100), [Event::Paste("s0\ry".into())]);
     }
 
     #[test]
-    fn an_escape_is_a_key_unless_a_burst_was_cut_there() {
+    fn trailing_esc_is_a_key_unless_it_ends_a_large_chunk() {
         let [escape, up] = [KeyCode::Esc, KeyCode::Up].map(key);
         assert_eq!(read(&["\x1b\x1b[A\x1b"], Duration::ZERO), [escape.clone(), up.clone(), escape]);
         let burst = "\x1b[A".repeat(BURST) + "\x1b";
@@ -242,24 +245,24 @@ mod tests {
     }
 
     #[test]
-    fn colours_that_the_terminal_tells_too_late_are_no_keys() {
+    fn late_color_responses_are_ignored() {
         let r = [key(KeyCode::Char('r'))];
         let answers =
             ["\x1b]10;rgb:cdcd/", "d6d6/f4f4\x07\x1b]11;rgba:1e/1e/2e/ff\x1b\\\x1b[?62;4cr"];
         assert_eq!(read(&answers, PAUSE), r);
-        assert_eq!(read(&["\x1b]11;rgb:ff", "r"], PAUSE), r, "after one that was cut");
+        assert_eq!(read(&["\x1b]11;rgb:ff", "r"], PAUSE), r, "after a truncated response");
         assert_eq!(read(&["\x1b]r"], Duration::ZERO), r, "after Alt-]");
     }
 
     #[test]
-    fn a_byte_that_is_no_utf_8_takes_no_key_with_it() {
+    fn invalid_utf8_does_not_swallow_next_key() {
         let mut decoder = KeyDecoder::default();
         decoder.feed(b"\xe4q\xf0\x9f\xc3\xa4", Duration::ZERO);
         assert_eq!(decoder.events, ['q', 'ä'].map(KeyCode::Char).map(key));
     }
 
     #[test]
-    fn after_any_bytes_the_next_key_acts() {
+    fn key_is_decoded_after_arbitrary_input() {
         let words =
             "\x1b \x1b[ \x1b[< \x1b[M \x1bO \x1b] [ ; : ? 0 1 32 99999 ~ u M m R A ä \x07 \0";
         let words: Vec<&str> = words.split(' ').collect();
@@ -281,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_paste_or_an_answer_that_is_cut_after_its_escape_does_not_become_keys() {
+    fn paste_or_response_split_after_esc_is_not_decoded_as_keys() {
         let escape = || key(KeyCode::Esc);
         let paste = read(&["\x1b", "[200~s0\ry\x1b[201~"], PAUSE);
         assert_eq!(paste, [escape(), Event::Paste("s0\ry".into())]);
@@ -294,16 +297,20 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_cut_after_its_escape_is_that_key() {
+    fn key_sequence_split_after_esc_is_reassembled() {
         let [escape, left, d] = [KeyCode::Esc, KeyCode::Left, KeyCode::Char('D')].map(key);
         assert_eq!(read(&["\x1b", "[6~"], ESCAPE / 2), [key(KeyCode::PageDown)]);
         assert_eq!(read(&["\x1b]11;rgb:1e/1e/2e\x1b", "\\"], ESCAPE / 2), []);
-        assert_eq!(read(&["\x1b", "[D"], PAUSE), [escape.clone(), left], "and no drain");
-        assert_eq!(read(&["\x1b", "D"], ESCAPE / 2), [escape, d], "and no key with Alt");
+        assert_eq!(
+            read(&["\x1b", "[D"], PAUSE),
+            [escape.clone(), left],
+            "must not emit D, the drain key"
+        );
+        assert_eq!(read(&["\x1b", "D"], ESCAPE / 2), [escape, d], "must not emit Alt-D");
     }
 
     #[test]
-    fn a_paste_that_comes_byte_by_byte_is_a_paste() {
+    fn paste_arriving_byte_by_byte_is_decoded_as_paste() {
         let pieces = ["\x1b", "[", "2", "0", "0", "~", "f", "y\x1b[201~"];
         let paste = Event::Paste("fy".into());
         assert_eq!(read(&pieces, PAUSE).last(), Some(&paste));

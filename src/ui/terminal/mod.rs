@@ -1,4 +1,5 @@
-//! The terminal: its loop, its modes, what is written to it, and programs and files beside it.
+//! Terminal I/O: the event loop, terminal modes, input decoding, and output. Also runs the hooks
+//! and writes the files that the UI requests.
 
 mod abort;
 pub(in crate::ui) mod ascii;

@@ -1,38 +1,39 @@
-//! The performance of skep itself: frames, turns of its loop, memory.
+//! Measures skep's own performance: frame times, event loop latency, and memory use.
 
 use std::{collections::VecDeque, time::Duration};
 
-/// Frames and turns remembered.
+/// The number of recent samples stored per metric.
 const REMEMBERED: usize = 512;
 
-/// Measured by the loop, shown by `:stats`.
+/// Metrics that the event loop collects and `:stats` displays.
 #[derive(Clone, Debug, Default)]
 pub struct Performance {
-    /// Frames drawn, and bytes they sent to the terminal.
+    /// The number of frames drawn.
     pub frames: u64,
+    /// The total number of bytes that frames have sent to the terminal.
     pub bytes: u64,
-    /// Frames that waited because the terminal was still busy with the last.
+    /// The number of frames delayed because the terminal was still busy with the previous frame.
     pub held: u64,
-    /// Between frames for data now.
+    /// The current minimum interval between frames triggered by new data.
     pub between: Duration,
-    /// Drawing times of the last frames.
+    /// The time taken to draw each recent frame.
     pub drawing: Durations,
-    /// Durations for applying events.
+    /// The time taken to apply each recent batch of events.
     pub applying: Durations,
-    /// Durations of the last turns of the loop: a key waits for at most one.
+    /// The duration of each recent loop iteration. A key press waits for at most one iteration.
     pub turns: Durations,
-    /// Number of events applied.
+    /// The number of session events applied.
     pub told: u64,
-    /// Resident memory, bytes.
+    /// The resident set size in bytes.
     pub memory: u64,
 }
 
-/// The last durations of something.
+/// A sliding window of duration samples.
 #[derive(Clone, Debug, Default)]
 pub struct Durations(VecDeque<Duration>);
 
 impl Durations {
-    /// Adds one.
+    /// Adds a sample, discarding the oldest if the window is full.
     pub fn push(&mut self, time: Duration) {
         if self.0.len() == REMEMBERED {
             self.0.pop_front();
@@ -40,7 +41,7 @@ impl Durations {
         self.0.push_back(time);
     }
 
-    /// The median, the 99th percentile, and the worst.
+    /// Returns the median, the 99th percentile, and the maximum.
     pub fn figures(&self) -> [Duration; 3] {
         let mut sorted: Vec<_> = self.0.iter().copied().collect();
         sorted.sort_unstable();
@@ -49,7 +50,7 @@ impl Durations {
     }
 }
 
-/// Resident memory of this process, where the system tells.
+/// Returns the resident set size of this process in bytes, or 0 if it is unavailable.
 pub fn resident() -> u64 {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages = statm.split_whitespace().nth(1).and_then(|n| n.parse::<u64>().ok()).unwrap_or(0);

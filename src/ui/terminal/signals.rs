@@ -1,30 +1,31 @@
-//! Signals: those that end skep, and those by which a shell stops it and lets it go on.
+//! Handles termination signals and shell job control.
 
 use std::{io, time::Duration};
 
 use rustix::process::{self, Pid};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// The signals that end a program, core dumps included.
+/// A listener for the signals that terminate a process by default, including those that dump core.
 pub struct Ends {
     signals: Vec<(Signal, process::Signal)>,
     last: Option<process::Signal>,
 }
 
-/// The usual ways to ask a program to end.
+/// The signals that request a graceful shutdown.
 const ORDERLY: [process::Signal; 3] =
     [process::Signal::TERM, process::Signal::HUP, process::Signal::INT];
 
 impl Ends {
-    /// Listens to them from now on: none ends skep by itself any more.
+    /// Installs the signal handlers. From then on, these signals no longer terminate skep directly.
     ///
     /// # Errors
-    /// The system lets no more be listened to.
+    /// Fails if a handler can't be installed.
     pub fn new() -> io::Result<Self> {
         let others = [
             process::Signal::QUIT,
             process::Signal::ABORT,
-            // Nobody means these for skep, and each would end it with the terminal as it is.
+            // skep has no use for these, but by default they would kill it without restoring the
+            // terminal.
             process::Signal::USR1,
             process::Signal::USR2,
             process::Signal::ALARM,
@@ -36,7 +37,7 @@ impl Ends {
         Ok(Self { signals, last: None })
     }
 
-    /// Waits for one of them; the exit code that goes with it.
+    /// Waits for a termination signal and returns the corresponding exit code.
     pub async fn next(&mut self) -> u8 {
         let signals = self.signals.iter_mut().map(|(signal, which)| {
             Box::pin(async move {
@@ -49,41 +50,43 @@ impl Ends {
         exit_code(came)
     }
 
-    /// The exit code of the last one, unless it was an orderly request to end: a supervisor is to start a wall again.
+    /// Returns the exit code for the last signal received, unless it requested a graceful shutdown.
+    ///
+    /// A nonzero exit code lets a supervisor restart a wall display.
     pub fn failure(&self) -> Option<u8> {
         self.last.filter(|signal| !ORDERLY.contains(signal)).map(exit_code)
     }
 }
 
-/// As a shell tells of a program that a signal has ended.
+/// Returns the exit code that a shell reports for a process killed by `signal`.
 fn exit_code(signal: process::Signal) -> u8 {
     u8::try_from(128 + signal.as_raw()).unwrap_or(u8::MAX)
 }
 
-/// A shell's job control.
+/// A listener for the job control signals SIGTSTP and SIGCONT.
 pub(in crate::ui) struct JobControl {
     stop: Signal,
     go_on: Signal,
 }
 
-/// Order of a shell's job control.
+/// A job control signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::ui) enum JobSignal {
-    /// Give the terminal back and stop.
+    /// SIGTSTP: skep should restore the terminal and suspend itself.
     Stop,
-    /// It went on: the terminal may be in any state.
+    /// SIGCONT: skep was resumed, and the terminal may be in any state.
     GoOn,
 }
 
 impl JobControl {
-    /// Listens to its signals from now on.
+    /// Installs the handlers for SIGTSTP and SIGCONT.
     pub fn new() -> io::Result<Self> {
         let kind = |of: process::Signal| SignalKind::from_raw(of.as_raw());
         let (stop, go_on) = (kind(process::Signal::TSTP), kind(process::Signal::CONT));
         Ok(Self { stop: signal(stop)?, go_on: signal(go_on)? })
     }
 
-    /// Waits for the next of them.
+    /// Waits for the next job control signal.
     pub async fn next(&mut self) -> JobSignal {
         tokio::select! {
             biased;
@@ -92,44 +95,47 @@ impl JobControl {
         }
     }
 
-    /// Stops skep and what runs with it, until `fg`.
+    /// Suspends skep's process group and returns once it is back in the foreground.
     pub async fn stop(&mut self) -> io::Result<()> {
-        // Its own default is gone since it is listened to.
+        // Use SIGSTOP because our handler has replaced the default action of SIGTSTP.
         process::kill_current_process_group(process::Signal::STOP)?;
         self.go_on.recv().await;
         foreground().await
     }
 }
 
-/// Stops skep for as long as it is in the background. Taking the terminal would do so too, but before a signal is heard
-/// that came with the order to go on, as of `kill %1` or `timeout`.
+/// Keeps skep suspended for as long as it is in the background.
+///
+/// Entering raw mode from the background would also suspend skep, but too early to handle a signal
+/// that arrived together with SIGCONT, as with `kill %1` or `timeout`.
 ///
 /// # Errors
-/// The signal can't be sent.
+/// Fails if SIGTTOU can't be sent.
 pub async fn foreground() -> io::Result<()> {
     while is_in_background() {
         tokio::time::sleep(Duration::from_millis(500)).await;
         if is_in_background() {
-            // By this one sudo knows that the terminal is wanted.
+            // SIGTTOU is how sudo learns that its child needs the terminal.
             process::kill_current_process_group(process::Signal::TTOU)?;
         }
     }
     Ok(())
 }
 
-/// Whether another process group has the terminal.
+/// Returns true if another process group is in the terminal's foreground.
 pub(super) fn is_in_background() -> bool {
     ProcessIds::of(process::getpid())
         .is_some_and(|own| own.foreground > 0 && own.foreground != own.group)
 }
 
-/// Whether anybody is there to let skep go on once it is stopped: a shell with job control, which is
-/// in our session and not in our process group. The kernel's rule for what Ctrl-Z may stop; SIGSTOP
-/// has none.
+/// Returns true if a shell with job control could resume skep after it is suspended.
+///
+/// This requires an ancestor in the same session but in a different process group. The kernel
+/// applies the same rule to Ctrl-Z, but not to SIGSTOP.
 pub(in crate::ui) fn can_go_on() -> bool {
     let Some(own) = ProcessIds::of(process::getpid()) else { return false };
     let mut parent = own.parent;
-    // One of our own group, such as sudo, stops with us.
+    // Skip ancestors in our own group, such as sudo, because they are suspended with us.
     while let Some(found) = parent.and_then(ProcessIds::of) {
         if found.session != own.session {
             return false;
@@ -142,25 +148,28 @@ pub(in crate::ui) fn can_go_on() -> bool {
     false
 }
 
-/// The parent of a process, its process group and its session. The last two are 0 where their leaders
-/// are outside of our PID namespace, as in what `docker exec` runs.
+/// The parent, process group, and session of a process.
+///
+/// The group and session are 0 if their leaders are outside our PID namespace, as they are under
+/// `docker exec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ProcessIds {
     parent: Option<Pid>,
     group: i32,
     session: i32,
-    /// The process group that has its terminal; 0 or less if that is not known.
+    /// The foreground process group of the controlling terminal. Zero or negative if unknown.
     foreground: i32,
 }
 
 impl ProcessIds {
-    /// From procfs: rustix takes a 0 for impossible and panics.
+    /// Reads the IDs from procfs, because the rustix wrappers panic on an ID of 0.
     #[cfg(target_os = "linux")]
     fn of(pid: Pid) -> Option<Self> {
         Self::parse(&std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?)
     }
 
-    /// From the system, which tells the parent of nobody but ourselves and has no PID namespaces.
+    /// Queries the IDs with system calls, which is safe without PID namespaces. The parent is only
+    /// available for the current process.
     #[cfg(not(target_os = "linux"))]
     fn of(pid: Pid) -> Option<Self> {
         let parent = if pid == process::getpid() { process::getppid() } else { None };
@@ -170,10 +179,11 @@ impl ProcessIds {
         Some(Self { parent, group, session: number(process::getsid(Some(pid)).ok()?), foreground })
     }
 
-    /// From a line of `/proc/PID/stat`: ID, name in brackets, state, parent, group, session, terminal, its group, more.
+    /// Parses `/proc/PID/stat`, which starts with
+    /// `pid (comm) state ppid pgrp session tty_nr tpgid`.
     #[cfg(any(target_os = "linux", test))]
     fn parse(stat: &str) -> Option<Self> {
-        // The name may hold anything.
+        // The command name may itself contain spaces and parentheses.
         let (_, fields) = stat.rsplit_once(')')?;
         let mut numbers = fields.split_whitespace().skip(1).map_while(|field| field.parse().ok());
         let parent = Pid::from_raw(numbers.next()?);
@@ -191,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_family_is_read_whatever_the_name_and_wherever_its_leaders_are() {
+    fn parses_stat_with_parentheses_in_name_and_zero_ids() {
         let read = ProcessIds::parse("73 (a) S 9 (b) S 12 0 0 34817 74 1077960704");
         assert_eq!(
             read,
@@ -200,7 +210,7 @@ mod tests {
         assert_eq!(
             ProcessIds::parse("1 (init) S 0 1 1").unwrap().parent,
             None,
-            "of the first process"
+            "init has no parent"
         );
         assert_eq!(ProcessIds::parse("1 (init) S 0"), None);
         let own = ProcessIds::of(process::getpid()).unwrap();

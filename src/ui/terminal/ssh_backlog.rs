@@ -1,20 +1,22 @@
-//! How far an ssh session is behind. What is written to its terminal sshd takes at once, however slow
-//! the link: only its socket tells what the other side has not got yet.
+//! Detects congestion on the SSH connection that skep is running over.
+//!
+//! sshd accepts terminal output immediately, however slow the connection is. Only the send queue of
+//! its socket shows how much the client has yet to receive.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     time::{Duration, Instant},
 };
 
-/// While more than this is on its way, nothing is sent but what a key asked for.
+/// While more than this many bytes are unacknowledged, only input triggers new frames.
 const ROOM: u64 = 2 << 10;
-/// Looking costs at most one part in so many of the time.
+/// The polling interval as a multiple of the time that a poll takes. This caps the overhead at 5%.
 const SHARE: u32 = 20;
 
-/// Looks at the socket of the session skep runs in.
+/// Monitors the send queue of the SSH session's socket.
 #[derive(Debug)]
 pub(in crate::ui) struct SshBacklog {
-    /// A list of the system's sockets, and how the line of ours has both its ends.
+    /// The socket tables to search, each with the address pair that identifies the session's row.
     places: Vec<(&'static str, String)>,
     looked: Instant,
     cost: Duration,
@@ -22,18 +24,19 @@ pub(in crate::ui) struct SshBacklog {
 }
 
 impl SshBacklog {
-    /// Reads `SSH_CONNECTION`: the client's address and port, and the server's (sshd(8)).
+    /// Creates a monitor from `SSH_CONNECTION`, which holds the address and port of the client and
+    /// then of the server. See sshd(8).
     pub fn of(connection: Option<&str>) -> Self {
         let places = connection.and_then(places).unwrap_or_default();
         Self { places, looked: Instant::now(), cost: Duration::ZERO, queued: 0 }
     }
 
-    /// Whether data should wait. Where the system does not tell, it never is.
+    /// Returns true if the connection is congested. Always false if the send queue can't be read.
     pub fn is_behind(&mut self) -> bool {
         self.queued() > ROOM
     }
 
-    /// Bytes that the other side has not acknowledged.
+    /// Returns the number of bytes that the client has not acknowledged.
     fn queued(&mut self) -> u64 {
         if !self.places.is_empty() && self.looked.elapsed() >= self.cost * SHARE {
             let begun = Instant::now();
@@ -49,12 +52,13 @@ impl SshBacklog {
     }
 }
 
-/// Where a connection stands in the system's lists (proc_pid_net(5)).
+/// Returns each socket table that may list `connection`, with the address pair formatted for that
+/// table. See proc_pid_net(5).
 fn places(connection: &str) -> Option<Vec<(&'static str, String)>> {
     let mut words = connection.split_whitespace();
     let mut end = || {
         let (address, port) = (words.next()?, words.next()?);
-        // A link-local address has its interface behind it.
+        // A link-local address has a `%interface` suffix.
         let address: IpAddr = address.split('%').next()?.parse().ok()?;
         Some((address, port.parse::<u16>().ok()?))
     };
@@ -63,7 +67,7 @@ fn places(connection: &str) -> Option<Vec<(&'static str, String)>> {
         let end = |(address, port): (IpAddr, u16)| Some(format!("{}:{port:04X}", write(address)?));
         Some(format!(" {} {} ", end(server)?, end(client)?))
     };
-    // A server that listens for both kinds has IPv4 in the list of IPv6.
+    // A dual-stack server's IPv4 connections appear in the IPv6 table.
     let found = [("/proc/net/tcp", ends(v4)), ("/proc/net/tcp6", ends(v6))];
     Some(found.into_iter().filter_map(|(file, ends)| Some((file, ends?))).collect())
 }
@@ -81,13 +85,13 @@ fn v6(address: IpAddr) -> Option<String> {
     Some(words(&Ipv6Addr::octets(&address)))
 }
 
-/// Four bytes at a time, as this machine has them in memory.
+/// Formats `octets` as hexadecimal 32-bit words in native byte order, as procfs does.
 fn words(octets: &[u8]) -> String {
     let word = |four: &[u8]| u32::from_ne_bytes(four.try_into().unwrap_or_default());
     octets.chunks_exact(4).map(|four| format!("{:08X}", word(four))).collect()
 }
 
-/// `tx_queue` of the line with these ends.
+/// Returns the `tx_queue` value of the row that contains `ends`.
 fn unacknowledged(list: &str, ends: &str) -> Option<u64> {
     let line = list.lines().find(|line| line.contains(ends))?;
     let queues = line.split_whitespace().nth(4)?;
@@ -99,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_system_lists_is_found_in_either_list() {
+    fn finds_connection_in_socket_table() {
         let list = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt\n   \
                     1: 014D000A:0016 FE4D000A:C001 01 00001A2B:00000000 01:00000014 00000000 0\n";
         let found = |connection: &str| {
@@ -118,13 +122,13 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_client_that_reads_nothing_puts_its_session_behind() {
+    fn client_that_stops_reading_causes_congestion() {
         use std::{
             io::{Read, Write},
             net::{Shutdown, TcpListener, TcpStream},
         };
         for any in ["127.0.0.1:0", "[::]:0"] {
-            // A machine may have no IPv6.
+            // IPv6 may be unavailable.
             let Ok(listener) = TcpListener::bind(any) else { continue };
             let port = listener.local_addr().unwrap().port();
             let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
@@ -134,7 +138,8 @@ mod tests {
             assert!(!lag.is_behind());
             server.set_nonblocking(true).unwrap();
             while server.write(&[b'x'; 4096]).is_ok() {}
-            // The system's list may miss a line while others come and go, and looking has its pauses.
+            // Retry because polling is rate limited and procfs can skip a row while other sockets
+            // open and close.
             let until = |lag: &mut SshBacklog, behind: bool| {
                 let begun = Instant::now();
                 while lag.is_behind() != behind {

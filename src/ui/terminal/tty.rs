@@ -1,4 +1,4 @@
-//! The terminal, taken and always given back: on quit, error, panic, signals and Ctrl-Z.
+//! Sets up the terminal and restores it on quit, error, panic, signals, and Ctrl-Z.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -26,25 +26,27 @@ use crate::ui::terminal::{
     writer::{Gauge, Writer, close},
 };
 
-/// A frame is one write; unbuffered, a scroll makes thousands (measured).
+/// A terminal that sends each frame in one write. Unbuffered, a single scroll was measured at
+/// thousands of writes.
 pub(in crate::ui) type Tty = Terminal<CrosstermBackend<Writer>>;
 
-/// Columns and rows of the largest screen there is. A terminal may claim any size, and each cell costs memory.
+/// The maximum columns and rows to draw. A terminal can report any size, and each cell costs
+/// memory.
 const LARGEST: (u16, u16) = (1_000, 500);
 
-/// Time for a hanging terminal to take the last output.
+/// How long to wait for an unresponsive terminal to accept the remaining output.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Whether stdout is a terminal.
+/// Returns true if both stdin and stdout are terminals.
 pub fn is_terminal() -> bool {
     io::stdout().is_terminal() && io::stdin().is_terminal()
 }
 
-/// Time limit for a terminal to report its background. All that are known to answer at all do
-/// so within a round trip.
+/// The timeout for the background color query. Every terminal known to support the query responds
+/// within one round trip.
 const ANSWER: Duration = Duration::from_millis(300);
 
-/// Whether the terminal's background is dark, if it tells.
+/// Returns whether the terminal's background is dark, or `None` if the terminal doesn't respond.
 pub fn is_dark() -> Option<bool> {
     use terminal_colorsaurus::{QueryOptions, ThemeMode, theme_mode};
     let mut options = QueryOptions::default();
@@ -52,16 +54,16 @@ pub fn is_dark() -> Option<bool> {
     Some(theme_mode(options).ok()? == ThemeMode::Dark)
 }
 
-/// The terminal while skep has it; gives it back when dropped.
+/// The terminal in raw mode on the alternate screen. Dropping this value restores the terminal.
 pub(in crate::ui) struct RawTerminal {
     pub tty: Tty,
-    /// Progress of the output to the terminal.
+    /// Tracks how much output the terminal has accepted.
     pub gauge: Gauge,
     mouse: bool,
 }
 
-/// Clicks, the wheel and drags; not where the mouse goes without a button, which would be told all the
-/// time. With Shift it is the terminal's own, to select text.
+/// Enables reporting of clicks, scrolling, and drags, but not of plain mouse motion, which would
+/// flood the input. Holding Shift still selects text in the terminal.
 struct EnableMouse;
 
 impl crossterm::Command for EnableMouse {
@@ -71,11 +73,12 @@ impl crossterm::Command for EnableMouse {
 }
 
 impl RawTerminal {
-    /// Takes the terminal.
+    /// Enters raw mode and the alternate screen, and installs the panic and abort handlers.
     pub fn take(mouse: bool) -> io::Result<Self> {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
-            // Only a panic of the UI ends the program; one of a task must not write over the screen.
+            // Only a panic on the UI thread ends the program. Log other panics so that they don't
+            // corrupt the screen.
             if std::thread::current().name() == Some("main") {
                 give_back();
                 before(info);
@@ -89,25 +92,25 @@ impl RawTerminal {
         Ok(Self { tty, gauge, mouse })
     }
 
-    /// Gives the terminal back for a while.
+    /// Restores the terminal until [`Self::take_again`] is called.
     pub fn give_back(&mut self) -> io::Result<()> {
-        // Not `Terminal::flush`: that draws, and its buffer is blank now.
+        // Avoid `Terminal::flush`, which would draw the buffer that is now blank.
         Write::flush(self.tty.backend_mut())?;
         self.gauge.wait(PATIENCE);
         give_back();
         Ok(())
     }
 
-    /// Takes the terminal again, whatever others made of it meanwhile; the next frame is drawn whole.
+    /// Sets up the terminal again, whatever state it is in. The next frame is a full redraw.
     pub fn take_again(&mut self) -> io::Result<()> {
-        // Not `Terminal::clear`: that asks the terminal where its cursor is and fails if it is slow to
-        // tell. A new one knows that nothing is on the screen.
+        // Avoid `Terminal::clear`, which queries the cursor position and fails if the response is
+        // slow. A new `Terminal` already assumes a blank screen.
         let (tty, gauge) = terminal()?;
-        // The last words of the old one are not for the new screen.
+        // Discard the old `Terminal`'s remaining output so that it doesn't reach the new screen.
         close(true);
         drop(std::mem::replace(&mut self.tty, tty));
         std::mem::replace(&mut self.gauge, gauge).wait(PATIENCE);
-        // What it was before skep stays what is given back in the end.
+        // Disable raw mode first so that the original settings are still the ones restored at exit.
         disable_raw_mode()?;
         enter(self.mouse)
     }
@@ -127,15 +130,16 @@ impl RawTerminal {
         Write::flush(self.tty.backend_mut())
     }
 
-    /// Clears the screen; the next frame is drawn whole. Not `Terminal::clear`: see [`Self::take_again`].
+    /// Clears the screen and makes the next frame a full redraw. See [`Self::take_again`] for why
+    /// this avoids `Terminal::clear`.
     pub fn wipe(&mut self) -> io::Result<()> {
         queue!(self.tty.backend_mut(), Clear(ClearType::All))?;
-        // The buffer that the next frame is compared with becomes the blank one.
+        // Swapping makes the next frame diff against a blank buffer.
         self.tty.swap_buffers();
         Ok(())
     }
 
-    /// Copies to the clipboard of the terminal the user sits at, also over SSH and in tmux (OSC 52).
+    /// Copies `text` to the user's clipboard with OSC 52, which also works over SSH and in tmux.
     pub fn copy(&mut self, text: &str) -> io::Result<()> {
         execute!(self.tty.backend_mut(), CopyToClipboard::to_clipboard_from(text))
     }
@@ -148,7 +152,7 @@ impl Drop for RawTerminal {
         }
         let _ = Write::flush(self.tty.backend_mut());
         self.gauge.wait(PATIENCE);
-        // A terminal that takes nothing any more must not keep the process.
+        // Restore on another thread so that a hung terminal can't prevent the process from exiting.
         let (told, given_back) = mpsc::channel();
         std::thread::spawn(move || {
             give_back();
@@ -164,7 +168,7 @@ fn terminal() -> io::Result<(Tty, Gauge)> {
     Ok((Terminal::with_options(CrosstermBackend::new(writer), options)?, gauge))
 }
 
-/// The part of the terminal that is drawn on.
+/// Returns the drawable area, which is the terminal size capped at `LARGEST`.
 fn area() -> io::Result<Rect> {
     let (columns, rows) = crossterm::terminal::size()?;
     Ok(Rect::new(0, 0, columns.min(LARGEST.0), rows.min(LARGEST.1)))
@@ -178,7 +182,8 @@ fn enter(mouse: bool) -> io::Result<()> {
     if mouse { execute!(out, EnableMouse) } else { Ok(()) }
 }
 
-/// Never fails: there is nobody to tell, and the rest must still be tried.
+/// Restores the terminal. Errors are ignored because there is nowhere to report them and the
+/// remaining steps must still run.
 fn give_back() {
     close(true);
     let _ = execute!(

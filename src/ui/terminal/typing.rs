@@ -1,5 +1,5 @@
-//! Input from the terminal or a pipe: read by a thread that can be stopped, so that no key is taken
-//! from who reads the terminal next.
+//! Reads stdin on a thread that can be stopped, so that it never steals input from the next reader
+//! of the terminal.
 
 use std::{
     io::{self, PipeWriter, pipe},
@@ -10,21 +10,21 @@ use std::{
 use rustix::event::{PollFd, PollFlags, poll};
 use tokio::sync::mpsc;
 
-/// Bytes read at once at most.
+/// The maximum number of bytes per read.
 const AT_ONCE: usize = 16 << 10;
-/// Pieces that wait to be taken.
+/// The maximum number of chunks that are read ahead of the consumer.
 const ROOM: usize = 4;
 
-/// Reads stdin.
+/// A handle to the thread that reads stdin.
 pub(super) struct Typing {
     pieces: mpsc::Receiver<Vec<u8>>,
-    /// The thread ends when this is closed.
+    /// Closing this pipe stops the thread.
     stop: PipeWriter,
     thread: JoinHandle<()>,
 }
 
 impl Typing {
-    /// Reads from now on.
+    /// Starts reading stdin.
     pub fn new() -> io::Result<Self> {
         let (stopped, stop) = pipe()?;
         let (send, pieces) = mpsc::channel(ROOM);
@@ -35,12 +35,12 @@ impl Typing {
         Ok(Self { pieces, stop, thread })
     }
 
-    /// The next piece; none at the end. Safe to drop while it waits.
+    /// Returns the next chunk, or `None` at the end of input. This method is cancel safe.
     pub async fn next(&mut self) -> Option<Vec<u8>> {
         self.pieces.recv().await
     }
 
-    /// Reads no more; when it returns nothing else is taken.
+    /// Stops the thread. No more input is consumed once this returns.
     pub fn stop(self) {
         let Self { pieces, stop, thread } = self;
         drop((pieces, stop));

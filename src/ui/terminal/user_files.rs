@@ -1,5 +1,5 @@
-//! Files the user asks for (`:save`, `:tee`, `R`): each is written on a thread of its own, so that a
-//! slow disk holds neither a key nor a file on another disk.
+//! Writes the files that the user requests (`:save`, `:tee`, `R`). Each file has its own thread, so
+//! a slow disk blocks neither keyboard input nor files on other disks.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,69 +17,68 @@ use std::{
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// A file that goes on is given up when so many bytes wait for the disk.
+/// Appending to a file fails once more than this many bytes are queued for it.
 const MOST_WAITING: usize = 16 << 20;
 
-/// Time for the disk at the end of the program.
+/// How long to wait for pending writes at exit.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// A file that is not written after so long is reported.
+/// How long writing a new file may take before the user is warned.
 const LATE: Duration = Duration::from_secs(3);
 
-/// Text for a file.
+/// A request to write text to a file.
 struct FileWrite {
     text: String,
     fresh: bool,
     done: String,
 }
 
-/// A file that is written no further, and why.
+/// A write failure. Nothing more is appended to the file after one.
 #[derive(Debug)]
 pub struct Failed {
-    /// The file.
     pub path: PathBuf,
-    /// The reason.
     pub why: String,
 }
 
-/// News of a file that the user asked for.
+/// A status update for a file that the user requested.
 #[derive(Debug)]
 pub enum FileNews {
-    /// A new file is written; what to say of it, if anything.
+    /// A new file was written. Holds the message to show, which may be empty.
     Written(String),
-    /// It could not be written.
+    /// The file could not be written.
     Failed(Failed),
-    /// It is not written yet: the disk does not answer.
+    /// The write is still pending because the disk is not responding.
     Late(PathBuf),
 }
 
-/// The way to the thread that writes one file.
+/// A handle to the thread that writes one file.
 struct FileQueue {
     jobs: mpsc::Sender<FileWrite>,
-    /// Bytes that are not written yet.
+    /// The number of bytes queued but not yet written.
     waiting: Arc<AtomicUsize>,
 }
 
-/// All files of this run.
+/// The write queues of all files that the user has requested since startup.
 pub(in crate::ui) struct UserFiles {
     queues: BTreeMap<PathBuf, FileQueue>,
     tell: UnboundedSender<(PathBuf, FileNews)>,
     news: UnboundedReceiver<(PathBuf, FileNews)>,
-    /// New files that are not written yet, the oldest first, and when to report that.
+    /// New files that are still pending, oldest first, each with the time at which it is overdue.
     asked: VecDeque<(PathBuf, Instant)>,
 }
 
 impl UserFiles {
-    /// None so far.
     pub fn new() -> Self {
         let (tell, news) = unbounded_channel();
         Self { queues: BTreeMap::new(), tell, news, asked: VecDeque::new() }
     }
 
-    /// Has it written: into a new file if `fresh`, which must not exist yet, else at its end. `done` is said
-    /// of a new file once it is written.
+    /// Queues `text` to be written to `path`.
+    ///
+    /// If `fresh` is true, creates the file, which must not exist yet, and reports `done` on
+    /// success. Otherwise, appends to the file.
     ///
     /// # Errors
-    /// When the disk is so far behind that the file is to be given up.
+    /// Fails if the file has too much unwritten data queued. The caller should stop writing to it.
     pub fn write(
         &mut self,
         path: PathBuf,
@@ -90,19 +89,19 @@ impl UserFiles {
         let start = || FileQueue::start(path.clone(), self.tell.clone());
         let queue = self.queues.entry(path.clone()).or_insert_with(start);
         if !fresh && queue.waiting.load(Ordering::Relaxed) > MOST_WAITING {
-            let why = "the disk does not keep up; no more is written to it".into();
+            let why = "the disk is too slow; stopped writing to this file".into();
             return Err(Failed { path, why });
         }
         queue.waiting.fetch_add(text.len(), Ordering::Relaxed);
         if fresh {
             self.asked.push_back((path, Instant::now() + LATE));
         }
-        // The thread ends after this.
+        // Sending can't fail because the thread outlives the sender.
         let _ = queue.jobs.send(FileWrite { text, fresh, done });
         Ok(())
     }
 
-    /// The next news. Safe to drop while waiting.
+    /// Waits for the next status update. This method is cancel safe.
     pub async fn next(&mut self) -> Option<FileNews> {
         let late = self.asked.front().map(|(_, late)| *late);
         let until_late = tokio::time::sleep_until(late.unwrap_or_else(Instant::now).into());
@@ -119,10 +118,10 @@ impl UserFiles {
         }
     }
 
-    /// Waits for what is still to be written, for a while.
+    /// Waits up to `PATIENCE` for pending writes to complete.
     ///
     /// # Errors
-    /// Each file that is not complete, and why.
+    /// Returns a message that lists each incomplete file and the reason.
     pub async fn finish(self) -> Result<(), String> {
         let Self { queues, tell, mut news, .. } = self;
         drop(tell);
@@ -138,7 +137,7 @@ impl UserFiles {
         let _ = tokio::time::timeout(PATIENCE, all).await;
         for (path, _) in files.iter().filter(|(_, waiting)| waiting.load(Ordering::Relaxed) > 0) {
             faults.push(format!(
-                "{}: not all of it was written: the disk does not answer",
+                "{}: file is incomplete: the disk is not responding",
                 path.display()
             ));
         }
@@ -151,9 +150,10 @@ impl FileQueue {
         let (jobs, queue) = mpsc::channel();
         let waiting = Arc::<AtomicUsize>::default();
         let unwritten = Arc::clone(&waiting);
-        // Not one of the runtime's: it would hold up the program's end for as long as the disk hangs.
+        // Use a plain thread. A runtime thread would block exit for as long as the disk hangs.
         std::thread::spawn(move || {
-            // Nothing is added to a file that failed, above all not to another one that was there before.
+            // Never append after a failure. In particular, if creating the file failed because it
+            // already exists, appending would modify an unrelated file.
             let mut has_failed = false;
             for FileWrite { text, fresh, done } in queue {
                 if fresh || !has_failed {
@@ -174,13 +174,14 @@ impl FileQueue {
 
 fn failed(path: &Path, error: &io::Error) -> FileNews {
     let why = match error.kind() {
-        io::ErrorKind::AlreadyExists => "it exists; give another name".into(),
+        io::ErrorKind::AlreadyExists => "file already exists; choose another name".into(),
         _ => error.to_string(),
     };
     FileNews::Failed(Failed { path: path.to_owned(), why })
 }
 
-/// Made anew for nobody else's eyes, never over another one.
+/// Creates the file with mode 0600 if `fresh` is true, or appends to it otherwise. Never overwrites
+/// an existing file.
 fn write(path: &Path, text: &str, fresh: bool) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.mode(0o600);
@@ -197,9 +198,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_disk_that_hangs_holds_nobody_and_what_waits_for_it_has_an_end() {
+    async fn hung_disk_does_not_block_and_queue_is_bounded() {
         let dir = tempfile::tempdir().unwrap();
-        // Nobody reads this: opening it takes for ever, as on a disk that hangs.
+        // Opening a FIFO that has no reader blocks forever, like a hung disk.
         let pipe = dir.path().join("pipe");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         let mut files = UserFiles::new();
@@ -208,16 +209,16 @@ mod tests {
         let given_up = (0..100).find(|_| write().is_err());
         assert_eq!(given_up, Some(17));
         let error = files.finish().await.unwrap_err();
-        assert!(error.contains("pipe: not all of it was written"), "{error}");
+        assert!(error.contains("pipe: file is incomplete"), "{error}");
     }
 
     #[tokio::test]
-    async fn a_file_that_hangs_is_called_late_and_holds_up_no_other() {
+    async fn hung_file_is_reported_overdue_and_does_not_block_other_files() {
         let dir = tempfile::tempdir().unwrap();
         let pipe = dir.path().join("pipe");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         let mut files = UserFiles::new();
-        // The thread hangs at the pipe until somebody reads it.
+        // The writer thread blocks until the FIFO has a reader.
         files.write(pipe.clone(), "held up".into(), false, String::new()).unwrap();
         files.write(pipe.clone(), "behind it".into(), true, String::new()).unwrap();
         let news = files.next().await;
@@ -233,21 +234,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_goes_to_a_file_that_was_there_before() {
+    async fn existing_file_is_never_modified() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lines");
         std::fs::write(&path, "old\n").unwrap();
         let mut files = UserFiles::new();
         files.write(path.clone(), "new\n".into(), true, String::new()).unwrap();
         files.write(path.clone(), "more\n".into(), false, String::new()).unwrap();
-        let Some(FileNews::Failed(failed)) = files.next().await else { panic!("it was written") };
+        let Some(FileNews::Failed(failed)) = files.next().await else {
+            panic!("expected the write to fail")
+        };
         assert!(failed.path == path && failed.why.contains("exists"), "{failed:?}");
         files.finish().await.unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "old\n");
     }
 
     #[tokio::test]
-    async fn what_is_asked_for_is_written_in_order_before_the_end() {
+    async fn finish_flushes_all_writes_in_order() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lines");
         let mut files = UserFiles::new();

@@ -1,5 +1,4 @@
-//! The way out to the terminal: frames are written by a thread of their own, so that a terminal that
-//! is slow to take them never keeps a key waiting.
+//! Writes frames on a dedicated thread so that a slow terminal never delays keyboard input.
 
 use std::{
     io::{self, Write},
@@ -13,27 +12,27 @@ use std::{
 
 use tokio::sync::Notify;
 
-/// The terminal is not ours: nothing more may be written to it.
+/// Set while skep has released the terminal. Frames are discarded in that state.
 static CLOSED: AtomicBool = AtomicBool::new(false);
 
-/// Says whether the terminal is ours.
+/// Sets whether frames are discarded instead of written to the terminal.
 pub(in crate::ui) fn close(closed: bool) {
     CLOSED.store(closed, Ordering::SeqCst);
 }
 
-/// Progress of the writing.
+/// State shared between the writer thread and the event loop.
 #[derive(Debug, Default)]
 struct WriteProgress {
-    /// Bytes handed over, and written.
+    /// The total number of bytes submitted to the thread.
     given: AtomicU64,
     written: AtomicU64,
-    /// Time of the last write, in microseconds.
+    /// The duration of the last write in microseconds.
     took: AtomicU64,
     failed: AtomicBool,
     done: Notify,
 }
 
-/// Collects what a frame writes; the flush at its end hands it to the thread.
+/// Buffers the output of a frame and sends it to the writer thread on flush.
 #[derive(Debug)]
 pub(in crate::ui) struct Writer {
     frame: Vec<u8>,
@@ -41,17 +40,17 @@ pub(in crate::ui) struct Writer {
     progress: Arc<WriteProgress>,
 }
 
-/// Tells how the writing goes.
+/// A handle for observing the progress of the writer thread.
 #[derive(Clone, Debug)]
 pub(in crate::ui) struct Gauge(Arc<WriteProgress>);
 
 impl Writer {
-    /// Starts the thread that writes to `to`.
+    /// Starts a thread that writes frames to `to`.
     pub fn new(to: impl Write + Send + 'static) -> (Self, Gauge) {
         let (thread, frames) = channel();
         let progress = Arc::new(WriteProgress::default());
         let shared = Arc::clone(&progress);
-        // It ends when its outlet is dropped.
+        // The thread exits when the `Writer` is dropped.
         std::thread::spawn(move || write_all(to, &frames, &shared));
         let gauge = Gauge(Arc::clone(&progress));
         (Self { frame: Vec::new(), thread, progress }, gauge)
@@ -89,17 +88,17 @@ fn write_all(mut to: impl Write, frames: &Receiver<Vec<u8>>, progress: &WritePro
 }
 
 impl Gauge {
-    /// Whether all that was handed over is written.
+    /// Returns true if all submitted frames have been written.
     pub fn is_idle(&self) -> bool {
         self.bytes() == self.0.written.load(Ordering::SeqCst)
     }
 
-    /// Waits for the end of a write.
+    /// Waits for a write to complete.
     pub async fn done(&self) {
         self.0.done.notified().await;
     }
 
-    /// Waits until all is written, but not for ever; whether it is.
+    /// Blocks until all frames are written. Returns false if `limit` elapses first.
     pub fn wait(&self, limit: Duration) -> bool {
         let end = Instant::now() + limit;
         while !self.is_idle() {
@@ -111,17 +110,17 @@ impl Gauge {
         true
     }
 
-    /// Time of the last write.
+    /// Returns the duration of the last write.
     pub fn took(&self) -> Duration {
         Duration::from_micros(self.0.took.load(Ordering::Relaxed))
     }
 
-    /// Bytes handed over so far.
+    /// Returns the total number of bytes submitted.
     pub fn bytes(&self) -> u64 {
         self.0.given.load(Ordering::SeqCst)
     }
 
-    /// The terminal is gone.
+    /// Returns true if a write has failed, which means that the terminal was closed.
     pub fn failed(&self) -> bool {
         self.0.failed.load(Ordering::SeqCst)
     }
@@ -131,7 +130,7 @@ impl Gauge {
 mod tests {
     use super::*;
 
-    /// A terminal that takes a frame only when it is told to.
+    /// A fake terminal that blocks each write until the test releases it.
     struct Slow(Receiver<()>, Arc<AtomicU64>);
 
     impl Write for Slow {
@@ -147,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_terminal_keeps_nobody_waiting() {
+    fn slow_terminal_does_not_block_flush() {
         let (go, wait) = channel();
         let taken = Arc::new(AtomicU64::new(0));
         let (mut writer, gauge) = Writer::new(Slow(wait, Arc::clone(&taken)));

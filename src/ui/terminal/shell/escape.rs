@@ -1,13 +1,13 @@
-//! The way out of a shell that is ours: `~.` after Enter, as in ssh.
+//! Detects the ssh-style escape sequence that disconnects from a shell: Enter, then `~.`.
 
-/// Bytes that come at once and are more than this are pasted: nobody leaves by them.
+/// A chunk of more than this many bytes is treated as a paste and never triggers the escape.
 const TYPED: usize = 32;
 
-/// The last bytes of what a terminal answers when it is asked: a shell asks where the cursor is before each
-/// prompt, and nobody typed that.
+/// The final bytes of terminal responses to queries. Some shells query the cursor position before
+/// each prompt, and the response must not count as typed input.
 const ANSWERS: &[u8] = b"Rcnty";
 
-/// Finds `~.` at the beginning of a line; `~~` is one `~`.
+/// A scanner that detects `~.` at the start of a line. Typing `~~` there sends a single `~`.
 #[derive(Debug, Default)]
 pub(super) struct Escape {
     at: TypedAt,
@@ -18,24 +18,24 @@ pub(super) struct Escape {
 enum TypedAt {
     #[default]
     LineStart,
-    /// After a `~` at the beginning of a line, which is held back.
+    /// After a `~` at the start of a line. The `~` has not been forwarded yet.
     Tilde,
     Inside,
 }
 
-/// Where in a key, or an answer, of several bytes.
+/// The parser state within a multi-byte key or terminal response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Sequence {
     #[default]
     None,
-    /// After ESC, which came at this place.
+    /// After `ESC`. Holds the line position from before the sequence.
     Escape(TypedAt),
-    /// After ESC [.
+    /// After `ESC [`, reading parameters.
     Numbers(TypedAt),
 }
 
 impl Escape {
-    /// The bytes that go out of these; `None` if they end the shell.
+    /// Returns the bytes to forward to the shell, or `None` if the user typed the escape sequence.
     pub fn take(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         let is_typed = bytes.len() <= TYPED;
         let mut out = Vec::with_capacity(bytes.len() + 1);
@@ -75,7 +75,7 @@ impl Escape {
 mod tests {
     use super::*;
 
-    /// The bytes that go out of pieces that come one after the other; none if they lead out.
+    /// Feeds in the chunks in order and returns the forwarded text, or `None` on a disconnect.
     fn goes_out(pieces: &[&str]) -> Option<String> {
         let mut escape = Escape::default();
         let mut out = String::new();
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_tilde_and_a_dot_after_enter_lead_out() {
+    fn only_tilde_dot_at_line_start_disconnects() {
         for out in [&["~."][..], &["~", "."], &["ls\r", "~", "."], &["ls\r~."], &["~x\r", "~."]] {
             assert_eq!(goes_out(out), None, "{out:?}");
         }
@@ -101,9 +101,13 @@ mod tests {
         }
         let pasted = format!("{}\n~.\n", "x".repeat(40));
         let answered = ["ls\r", "\x1b[24;5R", "~", "."];
-        assert_eq!(goes_out(&answered), None, "the terminal's answer is not typed");
+        assert_eq!(goes_out(&answered), None, "a terminal response should not count as input");
         let history = ["\x1b[A", "~", "."];
-        assert_eq!(goes_out(&history).as_deref(), Some("\x1b[A~."), "a key is");
-        assert_eq!(goes_out(&[&pasted]), Some(pasted.clone()), "what is pasted does not");
+        assert_eq!(
+            goes_out(&history).as_deref(),
+            Some("\x1b[A~."),
+            "an arrow key should count as input"
+        );
+        assert_eq!(goes_out(&[&pasted]), Some(pasted.clone()), "a paste should not disconnect");
     }
 }

@@ -1,4 +1,4 @@
-//! The screen handed over to a shell, and taken back whole.
+//! Hands the terminal over to a container shell and restores the UI afterward.
 
 use std::{io, io::Write};
 
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// The screen, and what else the shell takes over.
+/// The terminal resources that a shell borrows from the event loop.
 pub(in crate::ui) struct Handed<'a> {
     pub screen: &'a mut RawTerminal,
     pub keys: &'a mut Keyboard,
@@ -25,11 +25,14 @@ pub(in crate::ui) struct Handed<'a> {
 }
 
 impl Handed<'_> {
-    /// Hands the terminal over until the shell ends, which it tells; none if a signal ended the program.
-    /// `meanwhile` never ends: what is heard goes on being taken in.
+    /// Gives the terminal to the shell until it exits. Returns the shell's outcome, or `None` if
+    /// skep received a termination signal.
+    ///
+    /// `meanwhile` is polled concurrently to keep processing session events. It must never
+    /// complete.
     ///
     /// # Errors
-    /// The terminal fails.
+    /// Fails on a terminal I/O error.
     pub async fn over_to(
         self,
         mut link: ShellLink,
@@ -39,11 +42,14 @@ impl Handed<'_> {
         keys.let_go();
         screen.give_back()?;
         let mut raw = RawKeys::take()?;
-        let hint = format!("skep: a shell in {}; Enter ~. leaves it\r\n", clean(&link.name));
+        let hint = format!(
+            "skep: shell in {}. To disconnect, press Enter and type ~.\r\n",
+            clean(&link.name)
+        );
         let mut out = io::stdout();
         out.write_all(hint.as_bytes())?;
         out.flush()?;
-        // It may have changed since the shell was asked for.
+        // The terminal may have been resized since the shell was requested.
         link.size.send_replace(Some(terminal_size()));
         let name = link.name.clone();
         let end = {
@@ -61,12 +67,12 @@ impl Handed<'_> {
                 }
             }
         };
-        // Without it what still runs is ended.
+        // Dropping the connection terminates anything that the shell left running.
         drop(link);
         drop(raw);
-        // The shell was stopped and went on, not the screen.
+        // Discard the job control signals that were already handled while the shell was active.
         *job_control = JobControl::new()?;
-        // At the end of the program the terminal may be gone.
+        // If skep is exiting, the terminal may no longer exist.
         let Some(end) = end else { return Ok(None) };
         screen.take_again()?;
         Ok(Some(ShellOver { name, end }))

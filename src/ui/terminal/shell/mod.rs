@@ -1,4 +1,4 @@
-//! The terminal, or pipes, handed over to a command in a container, and taken back.
+//! Connects the terminal, or piped stdin and stdout, to a command running in a container.
 
 mod escape;
 pub(in crate::ui) mod hand_over;
@@ -18,27 +18,30 @@ use crate::{
     ui::terminal::signals::JobSignal,
 };
 
-/// Said in the middle of what a command says.
-const FULL: &str = "\r\nskep: the program reads nothing; more than 8 MiB of input is dropped until it does. Enter ~. leaves it\r\n";
+/// The warning inserted into the command's output when the input buffer overflows.
+const FULL: &str = "\r\nskep: the program is not reading its input, so input beyond 8 MiB is discarded. To disconnect, press Enter and type ~.\r\n";
 
-/// Our end of a command: a terminal where stdin and stdout are one.
+/// Returns the I/O options for a command. A TTY is requested if stdin and stdout are both
+/// terminals.
 pub fn shell_means() -> ShellMeans {
     let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
     ShellMeans { size: is_terminal.then(terminal_size), stdin: true }
 }
 
-/// The size of the terminal; a usual one where it does not tell.
+/// Returns the size of the terminal, or 80x24 if it is unknown.
 pub(in crate::ui) fn terminal_size() -> TerminalSize {
     let (columns, rows) = crossterm::terminal::size().unwrap_or((80, 24));
     TerminalSize { columns, rows }
 }
 
-/// Carries bytes between a command and the terminal, if there is one, or pipes until it ends, which it
-/// returns, with why some of its output could not be written. On a terminal `~.` after Enter ends it, as in
-/// ssh, and a shell's job control stops skep and lets it go on.
+/// Relays bytes between a command and skep's standard streams until the command exits.
+///
+/// Returns how the command ended and the error, if any, that prevented writing its output. On a
+/// terminal, Enter followed by `~.` disconnects as in ssh, and job control signals suspend and
+/// resume skep.
 ///
 /// # Errors
-/// The terminal can't be read.
+/// Fails if the terminal can't be read.
 pub async fn carry(
     link: &mut ShellLink,
     mut terminal: Option<&mut RawKeys>,
@@ -46,7 +49,8 @@ pub async fn carry(
     let mut typing = Typing::new()?;
     let writing = Writing::new()?;
     let mut resized = signal(SignalKind::window_change())?;
-    // Keys are always read, for the way out. A pipe waits.
+    // Always read from a terminal so that the escape sequence works. A pipe gets backpressure
+    // instead.
     let mut escape = terminal.as_ref().map(|_| Escape::default());
     let mut unsent = Unsent::default();
     let mut unwritten = None;
@@ -56,10 +60,10 @@ pub async fn carry(
             said = link.output.recv(), if unwritten.is_none() => match said {
                 Some(ShellOutput::Said(output, bytes)) => unwritten = Some((output, bytes)),
                 Some(ShellOutput::Ended(end)) => break end,
-                None => break ShellEnd::Lost("its connection is gone".into()),
+                None => break ShellEnd::Lost("the connection was closed".into()),
             },
             room = writing.room(), if unwritten.is_some() => {
-                // Nobody reads it any more.
+                // The writer thread exits when the output is closed.
                 let (Some(room), Some(piece)) = (room, unwritten.take()) else {
                     break ShellEnd::Left;
                 };
@@ -70,7 +74,7 @@ pub async fn carry(
             }
             (job, raw) = job_of(&mut terminal) => {
                 raw.obey(job).await?;
-                // Nobody told of it meanwhile.
+                // Resize signals are not delivered while skep is suspended.
                 link.size.send_replace(Some(terminal_size()));
             }
             room = link.input.reserve(), if !unsent.is_empty() => {
@@ -81,7 +85,7 @@ pub async fn carry(
                 let Some(typed) = typed else {
                     is_typing = false;
                     unsent.end();
-                    // The terminal is gone.
+                    // End of input on a terminal means that it was closed.
                     if escape.is_some() {
                         break ShellEnd::Left;
                     }
@@ -107,7 +111,7 @@ pub async fn carry(
     Ok((end, writing.finish(unwritten).await))
 }
 
-/// The next order of a shell's job control; never without a terminal.
+/// Waits for the next job control signal. Never completes if there is no terminal.
 async fn job_of<'a>(terminal: &'a mut Option<&mut RawKeys>) -> (JobSignal, &'a mut RawKeys) {
     match terminal {
         Some(raw) => (raw.job().await, raw),

@@ -1,4 +1,4 @@
-//! The terminal while a command in a container has its keys.
+//! Keeps the terminal in raw mode while its input goes to a command in a container.
 
 use std::io::{self, Write};
 
@@ -6,40 +6,44 @@ use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 
 use crate::ui::terminal::signals::{JobControl, JobSignal, can_go_on};
 
-/// Undoes modes that a command may have left: the other screen, a hidden cursor, no wrapping, the mouse, pastes
-/// in brackets, a keypad and cursor keys of their own, a scrolled part, colours, another set of letters.
-/// The other screen is entered first: leaving it puts the cursor where it was when it was entered last.
+/// Resets the modes that a command may have left set: alternate screen, hidden cursor, disabled
+/// line wrap, mouse reporting, bracketed paste, application keypad and cursor keys, scroll region,
+/// colors, and alternate character set.
+///
+/// The sequence enters the alternate screen first because leaving it moves the cursor to where it
+/// was at the last entry.
 const RESET: &str = "\x1b[?1049h\x1b[?1049l\x1b[?25h\x1b[?7h\x1b[?1000;1002;1003;1004;1005;1006;1015l\x1b[?2004l\x1b[?1l\x1b>\x1b7\x1b[r\x1b8\x1b[0m\x0f\x1b(B";
 
-/// A terminal whose keys go out as they come; as it was before when this is dropped.
+/// A guard that holds the terminal in raw mode and restores it when dropped.
 pub struct RawKeys {
     job_control: JobControl,
-    /// A command may have left modes of its own.
+    /// Whether to reset the modes that the command may have left set.
     has_modes: bool,
 }
 
 impl RawKeys {
-    /// Takes the terminal's keys.
+    /// Enables raw mode.
     ///
     /// # Errors
-    /// It is no terminal.
+    /// Fails if there is no terminal.
     pub fn take() -> io::Result<Self> {
         let job_control = JobControl::new()?;
         enable_raw_mode()?;
         Ok(Self { job_control, has_modes: true })
     }
 
-    /// Gives them back, and leaves the terminal's modes as a command that ended by itself left them.
+    /// Disables raw mode without resetting other modes. Use this when the command exited normally.
     pub fn keep_modes(mut self) {
         self.has_modes = false;
     }
 
-    /// The next order of the job control of the shell that skep was started from.
+    /// Waits for the next job control signal from the shell that started skep.
     pub(super) async fn job(&mut self) -> JobSignal {
         self.job_control.next().await
     }
 
-    /// Obeys one. The terminal is the shell's until it lets skep go on, and then taken again.
+    /// Handles a job control signal. Restores the terminal before suspending and re-enables raw
+    /// mode after resuming.
     pub(super) async fn obey(&mut self, job: JobSignal) -> io::Result<()> {
         if job == JobSignal::Stop {
             if !can_go_on() {
@@ -48,7 +52,8 @@ impl RawKeys {
             give_back(self.has_modes);
             self.job_control.stop().await?;
         }
-        // Whatever others made of it: what it was before skep stays what is given back in the end.
+        // Another program may have changed the terminal settings. Disable raw mode first so that
+        // the original settings are still the ones restored at exit.
         disable_raw_mode()?;
         enable_raw_mode()
     }

@@ -1,28 +1,28 @@
-//! Typed input that the command has not taken yet.
+//! Buffers input that the command has not accepted yet.
 
 use std::collections::VecDeque;
 
 use crate::session::ShellInput;
 
-/// Bytes that wait at most. More is only searched for the way out.
+/// The maximum number of bytes to buffer. Further input is only scanned for the escape sequence.
 const MOST: usize = 8 << 20;
 
-/// Typed input, the oldest first.
+/// A bounded queue of input for the command.
 #[derive(Debug, Default)]
 pub(super) struct Unsent {
     pieces: VecDeque<ShellInput>,
     bytes: usize,
-    /// Something was dropped, and little was taken since.
+    /// Whether input has been dropped since the queue was last at most half full.
     drops: bool,
 }
 
 impl Unsent {
-    /// Whether all was taken.
     pub fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }
 
-    /// Adds bytes. True for the first that find no room and are dropped.
+    /// Queues `bytes`, or drops them if the queue is full. Returns true only for the first drop, so
+    /// that the caller warns once.
     pub fn push(&mut self, bytes: Vec<u8>) -> bool {
         if bytes.is_empty() {
             return false;
@@ -35,12 +35,12 @@ impl Unsent {
         false
     }
 
-    /// There is no more to come.
+    /// Queues the end-of-input marker.
     pub fn end(&mut self) {
         self.pieces.push_back(ShellInput::End);
     }
 
-    /// Takes the next.
+    /// Removes and returns the oldest input.
     pub fn pop(&mut self) -> Option<ShellInput> {
         let next = self.pieces.pop_front();
         if let Some(ShellInput::Bytes(bytes)) = &next {
@@ -56,17 +56,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_holds_no_more_than_its_bound_and_tells_once() {
+    fn overflow_is_dropped_and_reported_once() {
         let mut unsent = Unsent::default();
         let piece = || vec![b'x'; MOST / 4];
         assert!(!(0..4).any(|_| unsent.push(piece())));
-        assert!(unsent.push(vec![b'y']) && !unsent.push(vec![b'y']), "it is told once");
+        assert!(
+            unsent.push(vec![b'y']) && !unsent.push(vec![b'y']),
+            "only the first drop should be reported"
+        );
         assert!(unsent.pop().is_some());
-        assert!(!unsent.push(piece()), "there is room again");
-        assert!(!unsent.push(vec![b'y']), "but it is as full as before");
+        assert!(!unsent.push(piece()), "popping should free space");
+        assert!(!unsent.push(vec![b'y']), "should not report again until half drained");
         assert!((0..2).all(|_| unsent.pop().is_some()));
         assert!(!(0..2).any(|_| unsent.push(piece())));
-        assert!(unsent.push(vec![b'y']), "it is told again");
+        assert!(unsent.push(vec![b'y']), "should report again after draining");
         unsent.end();
         let all: Vec<ShellInput> = std::iter::from_fn(|| unsent.pop()).collect();
         assert_eq!(all.len(), 5);

@@ -1,4 +1,4 @@
-//! Output of a command, written by a thread of its own: a terminal that is slow to take it holds up no key.
+//! Writes a command's output on a dedicated thread so that a slow terminal never blocks input.
 
 use std::{
     fs::File,
@@ -12,21 +12,22 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::session::Output;
 
-/// Pieces that wait for the terminal.
+/// The maximum number of chunks queued for the terminal.
 const ROOM: usize = 4;
-/// Time for a hanging terminal to take the last of them.
+/// How long to wait for an unresponsive terminal to accept the remaining output.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Writes to stdout and stderr.
+/// A handle to the thread that writes to stdout and stderr.
 pub(super) struct Writing {
     pieces: mpsc::Sender<(Output, Bytes)>,
     done: oneshot::Receiver<io::Result<()>>,
 }
 
 impl Writing {
-    /// Starts the thread that writes.
+    /// Starts the writer thread.
     pub fn new() -> io::Result<Self> {
-        // Not their own handles: who waits for a terminal that hangs would hold their locks.
+        // Duplicate the descriptors. A write that blocks on a hung terminal would otherwise hold
+        // the global stdout or stderr lock.
         let mut stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         let mut stderr = File::from(io::stderr().as_fd().try_clone_to_owned()?);
         let (pieces, mut queue) = mpsc::channel::<(Output, Bytes)>(ROOM);
@@ -47,18 +48,18 @@ impl Writing {
         Ok(Self { pieces, done })
     }
 
-    /// Waits for room for a piece; none if nobody takes it any more.
+    /// Waits for space in the queue. Returns `None` if the writer thread has exited.
     pub async fn room(&self) -> Option<mpsc::Permit<'_, (Output, Bytes)>> {
         self.pieces.reserve().await.ok()
     }
 
-    /// Says something of our own, where there is room for it.
+    /// Prints a message from skep itself. The message is dropped if the queue is full.
     pub fn say(&self, text: &'static str) {
         let _ = self.pieces.try_send((Output::Stdout, Bytes::from_static(text.as_bytes())));
     }
 
-    /// Waits until all is written, with a last piece, but not for ever. Returns why something could not be;
-    /// that nobody reads it any more is no reason.
+    /// Writes `last` and waits up to `PATIENCE` for all output to be written. Returns the write
+    /// error, if any. A broken pipe is not treated as an error.
     pub async fn finish(self, last: Option<(Output, Bytes)>) -> Option<io::Error> {
         let Self { pieces, done } = self;
         let written = async {
