@@ -1,4 +1,4 @@
-//! The bottom line: the keys that mean something here and now, or what was just said.
+//! The footer, which shows the current toast or the key hints for the current screen.
 
 use std::borrow::Cow;
 
@@ -43,12 +43,12 @@ pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
     if !screen.follows() {
         offered.insert(0, (Act::Bottom, "follow"));
     }
-    let hint = if cluster.settings.hint { " every key: " } else { " help " };
+    let hint = if cluster.settings.hint { " all keys: " } else { " help " };
     let keymap = &cluster.settings.keymap;
     let context = below.context();
     let help = keymap.first(Act::Help, context).unwrap_or_default();
     let hinted = if help.is_empty() { 0 } else { hint.len() + text::width(&help) + 1 };
-    // The hint tells the key of the help in its own place.
+    // Skip the help key if it already has its own hint on the right.
     for (act, words) in offered.into_iter().filter(|(act, _)| hinted == 0 || *act != Act::Help) {
         let Some(key) = keymap.first(act, context) else { continue };
         let key = format!(" {key} ");
@@ -71,10 +71,10 @@ pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
     }
 }
 
-/// Rows that a message may take: room for what went wrong and for the commands that mend it.
+/// The maximum height of a toast, which must fit an error and the commands that fix it.
 const ROWS: usize = 8;
 
-/// The last message in full: a long one grows upwards.
+/// Draws a toast. A long message wraps and extends upward from the footer.
 pub(in crate::ui) fn said(cluster: &Cluster, said: &str, frame: &mut Frame<'_>, area: Rect) {
     let width = area.width.saturating_sub(2).max(1) as usize;
     let rows = ROWS.min(area.y as usize + 1);
@@ -94,12 +94,12 @@ pub(in crate::ui) fn said(cluster: &Cluster, said: &str, frame: &mut Frame<'_>, 
     frame.render_widget(Text::from(lines), place);
 }
 
-/// Marks on rows that are shown and on others: an action is for the former only.
+/// Formats the counts of shown and hidden marked rows. Actions apply only to the shown rows.
 fn marked(marks: (usize, usize)) -> Option<String> {
     match marks {
         (0, 0) => None,
         (seen, 0) => Some(format!(" {seen} marked:")),
-        (0, hidden) => Some(format!(" {hidden} marked, hidden: not acted on:")),
-        (seen, hidden) => Some(format!(" {seen} marked (not {hidden} hidden):")),
+        (0, hidden) => Some(format!(" {hidden} marked but hidden (ignored):")),
+        (seen, hidden) => Some(format!(" {seen} marked ({hidden} hidden ignored):")),
     }
 }

@@ -1,4 +1,5 @@
-//! The top line, and the strip below it with the worst problem or the lost link.
+//! The header line and the status strip below it, which shows a connection error or the most severe
+//! problem.
 
 use ratatui::{
     Frame,
@@ -18,7 +19,8 @@ use crate::{
     },
 };
 
-/// No room for panes: what matters, in as many lines as there are, and a note.
+/// Draws the fallback view for a terminal that is too small for panes: a summary, as many problems
+/// as fit, and an optional note.
 pub(in crate::ui) fn tiny(
     cluster: &Cluster,
     note: Option<&'static str>,
@@ -40,8 +42,8 @@ pub(in crate::ui) fn tiny(
 
 const TITLE: &str = " skep ";
 
-/// The title, and the columns for the own name and for that of another cluster in trouble: they give way one after the
-/// other until the state of the link fits.
+/// Header layouts to try, widest first, until the connection status fits. Each has the title, the
+/// width for this cluster's name, and the width for the name of another cluster with problems.
 const NAME_ROOMS: [(&str, usize, usize); 5] =
     [(TITLE, 24, 12), ("", 24, 12), ("", 24, 6), ("", 12, 6), ("", 6, 3)];
 
@@ -56,8 +58,8 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     let (title, own, other) = NAME_ROOMS.into_iter().find(fits).unwrap_or(NAME_ROOMS[0]);
     let left = start(cluster, title, own).into_iter().chain(figures(cluster));
     let right_width = right(cluster, other).width();
-    // What does not fit is dropped from the end of the left part, never the mode and the clock; a word
-    // never stays without its figure.
+    // Drop whole groups from the end of the left side, so that a label never appears without its
+    // value. The mode and the clock on the right always stay.
     let mut spans = Vec::new();
     let mut used = 0;
     for group in left {
@@ -74,7 +76,7 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     frame.render_widget(right, Rect { x, width: area.right() - x, ..area });
 }
 
-/// The title, the cluster and the state of its link.
+/// Returns the title, cluster name, and connection status.
 fn start(cluster: &Cluster, title: &'static str, name_room: usize) -> Vec<Vec<Span<'static>>> {
     let mut groups = vec![vec![Span::styled(title, cluster.style(Slot::Title))]];
     if cluster.settings.named || cluster.others.names.len() > 1 {
@@ -84,7 +86,7 @@ fn start(cluster: &Cluster, title: &'static str, name_room: usize) -> Vec<Vec<Sp
     groups
 }
 
-/// Groups of related items, the most important first.
+/// Returns the header's metrics as groups of spans, most important first.
 fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
     let dim = cluster.style(Slot::Dim);
     let store = &cluster.model.store;
@@ -93,7 +95,7 @@ fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
     let pair = |word: &'static str, figure: String, slot: Slot| {
         vec![Span::styled(word, dim), Span::styled(figure, cluster.style(slot))]
     };
-    // Of a Swarm without a leader it is known who answers; all else is as it was once.
+    // Without a leader, only the number of responding managers is current. The rest is stale.
     let leaderless = cluster.leaderless();
     if let Some(told) = leaderless.filter(|told| told.total() > 0) {
         let figure = format!("{}/{}", told.answering.len(), told.total());
@@ -135,7 +137,7 @@ fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         } else if leaderless.is_some() {
             nodes = pair("  nodes ", format!("?/{all}"), Slot::Warn);
         }
-        // Nothing is known to be lost: no alarm, but a word.
+        // No node is known to be down, so show a warning instead of an alarm.
         else if health.unknown > 0 && health.ready + health.unknown == all {
             nodes = vec![
                 Span::styled("  nodes ", dim),
@@ -143,7 +145,7 @@ fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
             ];
         }
         groups.push(nodes);
-        // One manager that is away matters more than what is short: the next one may end the Swarm.
+        // Show an unreachable manager before the services, because losing another may break quorum.
         let (reachable, managers) = (health.reachable, health.managers);
         let managers = match (leaderless.is_some(), store.nodes_known()) {
             (true, _) => None,
@@ -159,7 +161,7 @@ fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
             false => unknown("  services "),
         });
         if health.updating > 0 {
-            // The sign that they have in the tables.
+            // Use the same glyph as updating services have in the tables.
             let said = format!(" ◐{}", health.updating);
             groups.push(vec![Span::styled(said, cluster.style(Slot::Busy))]);
         }
@@ -179,7 +181,7 @@ fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
     groups
 }
 
-/// The cluster's name in its colour; a production cluster's can't be overlooked.
+/// Returns the cluster's name in its configured color. Production clusters get a prominent label.
 fn badge(cluster: &Cluster, room: usize) -> Span<'static> {
     let name = text::clean(&cluster.settings.name).into_owned();
     let name = text::name(&name, room);
@@ -195,7 +197,7 @@ fn badge(cluster: &Cluster, room: usize) -> Span<'static> {
     }
 }
 
-/// `● live`, or since when not.
+/// Returns the connection status: `● live`, or what is wrong and for how long.
 fn link(cluster: &Cluster) -> Span<'static> {
     match &cluster.link.state {
         LinkState::Connecting { .. } => Span::styled("◌ connecting", cluster.style(Slot::Busy)),
@@ -205,7 +207,7 @@ fn link(cluster: &Cluster) -> Span<'static> {
                 Span::styled(said, cluster.style(Slot::Warn))
             }
             None if cluster.model.live().unread().has_gaps() => {
-                Span::styled("◍ partly read", cluster.style(Slot::Warn))
+                Span::styled("◍ partial data", cluster.style(Slot::Warn))
             }
             None => Span::styled("● live", cluster.style(Slot::Ok)),
         },
@@ -216,7 +218,7 @@ fn link(cluster: &Cluster) -> Span<'static> {
         LinkState::Lost { .. } => {
             let (lost, never) = match cluster.leaderless() {
                 Some(_) => ("✗ no leader", "✗ no leader"),
-                None => ("✗ lost", "✗ no link"),
+                None => ("✗ lost", "✗ offline"),
             };
             let age = if cluster.link.last_heard.is_some() {
                 format!("{lost}, data {} old", text::age(cluster.data_age()))
@@ -228,7 +230,7 @@ fn link(cluster: &Cluster) -> Span<'static> {
     }
 }
 
-/// The end of the line; the name of another cluster takes at most `name_room` columns.
+/// Returns the right side of the header. Another cluster's name takes at most `name_room` columns.
 fn right(cluster: &Cluster, name_room: usize) -> Line<'static> {
     let mut spans = Vec::new();
     if let Some(other) = &cluster.others.worst {
@@ -261,24 +263,26 @@ fn right(cluster: &Cluster, name_room: usize) -> Line<'static> {
     Line::from(spans)
 }
 
-/// The longest time of a next try, to break lines by.
-const LONGEST_WAIT: &str = "next try in 30s (C now)";
-/// Rows that the reason of a lost link may take.
+/// The widest retry countdown. Layout uses this so that the strip's height doesn't change as it
+/// counts.
+const LONGEST_WAIT: &str = "retry in 30s (C: now)";
+/// The maximum height of a connection error.
 const MOST_ROWS: usize = 3;
 
-/// Why the link is lost, as the strip has it, with as many columns as one line has for it.
+/// Returns the connection error to display and the width available for it on a single line.
 fn reason(cluster: &Cluster, again: &str, width: u16) -> Option<(String, usize)> {
     let LinkState::Lost { endpoint, .. } = &cluster.link.state else { return None };
     let why = cluster.why_lost()?;
     let room = (width as usize).saturating_sub(text::width(again) + 7);
     let why = text::clean(&why);
-    // The reason matters more than the path to the engine.
+    // If space is short, drop the endpoint and keep the reason.
     let reason = why.strip_prefix(&format!("{}: ", text::clean(endpoint)));
     let why = reason.filter(|_| text::width(&why) > room).unwrap_or(&why);
     Some((why.to_owned(), room))
 }
 
-/// Rows of the strip: a lost link is told whole, since its end says what to do.
+/// Returns the height of the status strip. Connection errors wrap instead of being truncated
+/// because they end with advice.
 pub(in crate::ui) fn strip_rows(cluster: &Cluster, area: Rect) -> u16 {
     let Some((why, room)) = reason(cluster, LONGEST_WAIT, area.width) else { return 1 };
     if text::width(&why) <= room {
@@ -288,22 +292,22 @@ pub(in crate::ui) fn strip_rows(cluster: &Cluster, area: Rect) -> u16 {
     lost_lines(&why, LONGEST_WAIT, area.width).take(most).count() as u16
 }
 
-/// The reason and the time of the next try, in lines.
+/// Wraps the connection error and the retry countdown to `width`.
 fn lost_lines(why: &str, again: &str, width: u16) -> impl Iterator<Item = String> {
-    // The time is not torn apart.
+    // Non-breaking spaces keep the countdown on one line.
     let said = format!("✗ {why} ·\u{a0}{}", again.replace(' ', "\u{a0}"));
     let lines = text::wrapped(&said, usize::from(width).saturating_sub(2).max(1));
     lines.map(|line| format!(" {}", line.replace('\u{a0}', " "))).collect::<Vec<_>>().into_iter()
 }
 
-/// The lines below: a lost link first, then the worst problem.
+/// Draws the status strip: the connection state if not connected, or else the most severe problem.
 pub(in crate::ui) fn strip(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let line = match &cluster.link.state {
         LinkState::Lost { next, .. } => {
             let wait = cluster.now.until(*next).max(0) as u64;
             let again = match wait.div_ceil(1_000_000_000) {
-                0 => "trying now".to_owned(),
-                s => format!("next try in {s}s (C now)"),
+                0 => "retrying".to_owned(),
+                s => format!("retry in {s}s (C: now)"),
             };
             let style = cluster.style(Slot::Banner);
             let said = |again| reason(cluster, again, area.width).unwrap_or_default();
@@ -351,7 +355,7 @@ fn problem_line(cluster: &Cluster, room: usize) -> Line<'static> {
     };
     let glyph = words::glyph(worst.severity);
     let news = words::news(worst, now);
-    // Its sentence matters more than what stands behind it.
+    // Shorten the trailing details before shortening the problem's message.
     let room = |(since, more, key): &(&str, &str, &str)| {
         let taken: usize = [since, more, key, &news].map(|said| text::width(said)).iter().sum();
         room.saturating_sub(taken + 4)
@@ -376,7 +380,7 @@ fn problem_line(cluster: &Cluster, room: usize) -> Line<'static> {
     ])
 }
 
-/// One line for a terminal that is too small for anything else.
+/// Returns a one-line cluster summary for a terminal that is too small for anything else.
 pub(in crate::ui) fn summary(cluster: &Cluster) -> Line<'static> {
     let store = &cluster.model.store;
     let health = store.health();

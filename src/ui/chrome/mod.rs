@@ -1,4 +1,4 @@
-//! Header, strip and footer of every screen, and the frames of panes and boxes.
+//! The elements shared by every screen: header, status strip, footer, and pane and popup borders.
 
 pub(in crate::ui) mod footer;
 pub(in crate::ui) mod header;

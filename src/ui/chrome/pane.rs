@@ -1,4 +1,4 @@
-//! The frame of a pane, its title, its rows, or why it has none.
+//! Draws panes and popups: borders, titles, table rows, and empty-state messages.
 
 use ratatui::{
     Frame,
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// A pane's frame; returns what is inside.
+/// Draws a pane's border and returns the inner area.
 pub(in crate::ui) fn frame_of(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
@@ -43,7 +43,7 @@ pub(in crate::ui) fn frame_of(
     inner
 }
 
-/// ` Services 3/42 /api `: a pane's title with its counts and filter.
+/// Builds a pane title with its row counts and filter, such as ` Services 3/42 /api `.
 pub(in crate::ui) fn title<'a>(
     cluster: &Cluster,
     name: &str,
@@ -68,13 +68,13 @@ pub(in crate::ui) fn title<'a>(
     Line::from(spans)
 }
 
-/// ` PAUSED +12 `: a list that stopped following what comes, and how much came since; none while it
-/// follows.
+/// Builds the ` PAUSED +12 ` badge, which counts the rows added since a list stopped following.
+/// Returns `None` while the list is following.
 pub(in crate::ui) fn missed(cluster: &Cluster, missed: Option<u64>) -> Option<Span<'static>> {
     missed.map(|n| Span::styled(format!(" PAUSED +{n} "), cluster.style(Slot::Banner)))
 }
 
-/// The rows in a table's window, with its cursor, sort mark and marks.
+/// Draws a table's visible rows with the cursor, sort arrow, and marks.
 pub(in crate::ui) fn rows<'a, T: Row, R: 'a>(
     cluster: &'a Cluster,
     frame: &mut Frame<'_>,
@@ -85,7 +85,7 @@ pub(in crate::ui) fn rows<'a, T: Row, R: 'a>(
     rows_of(cluster, frame, inner, pane, cluster.is_stale(), object);
 }
 
-/// The same, dimmed if they are old.
+/// Like [`rows`], but the caller decides whether the rows are dimmed as stale.
 pub(in crate::ui) fn rows_of<'a, T: Row, R: 'a>(
     cluster: &'a Cluster,
     frame: &mut Frame<'_>,
@@ -101,7 +101,7 @@ pub(in crate::ui) fn rows_of<'a, T: Row, R: 'a>(
         columns,
         rows: &objects,
         context: &cluster.model,
-        // Where nothing can be done to a row, its cursor shows only with the keyboard.
+        // Tables with a fixed order have no row actions, so show their cursor only when focused.
         selected: selected.filter(|_| focused || table.sorted().is_some()),
         marked: &|i| window.get(i).is_some_and(|row| table.marked.contains(&row.id())),
         sort: table.sorted(),
@@ -111,7 +111,7 @@ pub(in crate::ui) fn rows_of<'a, T: Row, R: 'a>(
     view.draw(inner, frame.buffer_mut(), &cluster.settings.appearance.theme);
 }
 
-/// `11/12`, or that it is not told.
+/// Formats the ready and total node counts, such as `11/12`. Unknown values appear as `?`.
 pub(in crate::ui) fn nodes_ready(store: &Store) -> String {
     match (store.nodes_known(), store.leaderless()) {
         (true, None) => format!("{}/{}", store.health().ready, store.nodes().len()),
@@ -120,7 +120,7 @@ pub(in crate::ui) fn nodes_ready(store: &Store) -> String {
     }
 }
 
-/// `40/42`, or that it is not told.
+/// Formats the converged and total service counts, such as `40/42`, or `?` if they are unknown.
 pub(in crate::ui) fn services_converged(store: &Store) -> String {
     match store.services_known() {
         true => format!("{}/{}", store.health().converged, store.services().len()),
@@ -128,18 +128,18 @@ pub(in crate::ui) fn services_converged(store: &Store) -> String {
     }
 }
 
-/// Number of tasks that run, or that it is not told.
+/// Formats the number of running tasks, or `?` if it is unknown.
 pub(in crate::ui) fn tasks_running(store: &Store) -> String {
     store.running().map_or("?".into(), |running| running.to_string())
 }
 
-/// Why a pane has no rows where the endpoint refuses what would be in it.
+/// Returns the empty-state message for a pane whose data the endpoint refuses to provide.
 pub(in crate::ui) fn unknown(cluster: &Cluster, part: Part) -> Option<String> {
     let why = cluster.model.store.unread().why(part)?;
-    Some(format!("unknown: {}", text::clean(why)))
+    Some(format!("unavailable: {}", text::clean(why)))
 }
 
-/// Text of a pane without rows.
+/// Draws the message for a pane that has no rows.
 pub(in crate::ui) fn empty(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
@@ -152,7 +152,7 @@ pub(in crate::ui) fn empty(
     }
     let said = if cluster.link.last_heard.is_none() {
         match &cluster.link.state {
-            LinkState::Lost { .. } => "never connected yet",
+            LinkState::Lost { .. } => "not connected yet",
             _ => "connecting…",
         }
     } else if let Some(hidden) = hidden.filter(Hidden::is_so) {
@@ -173,10 +173,10 @@ pub(in crate::ui) fn empty(
     frame.render_widget(Text::from(lines), place);
 }
 
-/// Room beside a box that is narrower than this is not used.
+/// A popup expands to the full width if it would leave fewer than this many columns beside it.
 const SLIVER: u16 = 8;
 
-/// A box in the middle over everything; returns what is inside.
+/// Draws a centered popup and returns its inner area.
 pub(in crate::ui) fn popup(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
@@ -185,7 +185,7 @@ pub(in crate::ui) fn popup(
     title: Line<'_>,
 ) -> Rect {
     let area = frame.area();
-    // Slivers of what lies below are worth nothing.
+    // A narrow strip of the underlying view would be unreadable anyway.
     let width = if width + SLIVER > area.width { area.width } else { width };
     let height = height.min(area.height);
     let place = Rect {
@@ -198,7 +198,7 @@ pub(in crate::ui) fn popup(
     frame_of(cluster, frame, place, title, true)
 }
 
-/// Room for what lies over a view.
+/// Clears `area` to the theme's background so that an overlay can be drawn there.
 pub(in crate::ui) fn clear(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     frame.render_widget(Clear, area);
     frame.buffer_mut().set_style(area, cluster.settings.appearance.theme.screen());

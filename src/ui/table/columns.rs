@@ -1,4 +1,4 @@
-//! Tables: columns as data, and only the rows in the window are ever turned into text.
+//! Column definitions and table rendering. Only the visible rows are ever formatted.
 
 use std::borrow::Cow;
 
@@ -10,36 +10,35 @@ use crate::{
     ui::{app::model::Model, widget::text},
 };
 
-/// A cell: its text and what it means.
+/// The text and style of a table cell.
 pub struct Cell<'a> {
-    /// Untrusted; cleaned here.
+    /// Untrusted text, which is sanitized when the table is drawn.
     pub text: Cow<'a, str>,
-    /// Its meaning for the style.
+    /// The theme slot that styles the cell.
     pub slot: Slot,
-    /// Whether it names the row's object: its column shrinks last, and the name is cut where names do not
-    /// differ.
+    /// Whether the cell holds the object's name. A name column shrinks last, and names are
+    /// shortened by removing the parts that they have in common.
     pub name: bool,
-    /// Said instead where there is no room for the text.
+    /// Produces shorter text for a given width when `text` doesn't fit.
     pub brief: Option<Box<dyn Fn(usize) -> String + 'a>>,
 }
 
 impl<'a> Cell<'a> {
-    /// A cell.
     pub fn new(text: impl Into<Cow<'a, str>>, slot: Slot) -> Self {
         Self { text: text.into(), slot, name: false, brief: None }
     }
 
-    /// The name of the row's object.
+    /// Creates a cell that holds the name of the row's object.
     pub fn name(text: impl Into<Cow<'a, str>>, slot: Slot) -> Self {
         Self { name: true, ..Self::new(text, slot) }
     }
 
-    /// Adds a shorter text, for a number of columns in which the text does not fit.
+    /// Sets a function that produces shorter text when the full text doesn't fit the column.
     pub fn or(self, brief: impl Fn(usize) -> String + 'a) -> Self {
         Self { brief: Some(Box::new(brief)), ..self }
     }
 
-    /// The part that fits into a number of columns.
+    /// Returns the text to display in a column of the given width.
     fn shown(&self, width: usize) -> Cow<'_, str> {
         match &self.brief {
             Some(brief) if text::width(&self.text) > width => {
@@ -49,87 +48,86 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// Plain text.
+    /// Creates a cell in the default text style.
     pub fn text(text: impl Into<Cow<'a, str>>) -> Self {
         Self::new(text, Slot::Text)
     }
 
-    /// Beside the point.
+    /// Creates a dimmed cell for secondary information.
     pub fn dim(text: impl Into<Cow<'a, str>>) -> Self {
         Self::new(text, Slot::Dim)
     }
 }
 
-/// Sort key of a row.
+/// The value by which a row is sorted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Key<'a> {
-    /// Sorted as a number.
+    /// Sorts numerically.
     Number(i64),
-    /// Sorted as text, with numbers in it as people count.
+    /// Sorts in natural order, so that `node2` comes before `node10`.
     Text(Cow<'a, str>),
-    /// Kept in their order, by name.
+    /// Keeps the existing order, which is by name.
     Place,
 }
 
 impl<'a> Key<'a> {
-    /// A key to sort by this text.
+    /// Creates a text key.
     pub fn text(text: impl Into<Cow<'a, str>>) -> Self {
         Self::Text(text.into())
     }
 
-    /// A key to sort by this time, the newest first; what has none comes last.
+    /// Creates a key that sorts the newest time first. Rows without a time sort last.
     pub fn newest_first(at: Option<Timestamp>) -> Self {
         Self::Number(at.map_or(0, |at| -at.nanos()))
     }
 }
 
-/// A column of rows `R`.
+/// The definition of a column for rows of type `R`.
 pub struct Column<R> {
-    /// Its head.
     pub title: &'static str,
-    /// Never narrower. Whether there is room for all columns is reckoned with this, not with what is in
-    /// them: none comes or goes as rows do.
+    /// The minimum width. This, rather than the content, decides which columns fit, so that columns
+    /// don't appear and disappear as rows change.
     pub min: usize,
-    /// Never wider; content decides in between.
+    /// The maximum width. The content determines the width between `min` and `max`.
     pub max: usize,
-    /// Dropped in this order when there is no room, highest first; 0 is never dropped.
+    /// When space runs out, columns with higher values are dropped first. Zero means never drop.
     pub shed: u8,
-    /// Aligned right.
+    /// Whether the column is right-aligned.
     pub right: bool,
-    /// Its cell.
+    /// Builds this column's cell for a row.
     pub cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
-    /// Its sort key.
+    /// Returns this column's sort key for a row.
     pub key: for<'a> fn(&'a R, &'a Model) -> Key<'a>,
 }
 
-/// Data for drawing a table.
+/// Everything needed to draw a table.
 pub struct TableView<'t, R> {
-    /// All columns.
+    /// All columns, including any that don't fit.
     pub columns: &'t [Column<R>],
-    /// The rows in the window only.
+    /// The visible rows.
     pub rows: &'t [&'t R],
-    /// Context of the cells.
+    /// The model passed to each column's `cell` function.
     pub context: &'t Model,
-    /// Index of the row under the cursor.
+    /// The index in `rows` of the row under the cursor.
     pub selected: Option<usize>,
-    /// Indices of the marked rows.
+    /// Returns true if the row at the given index is marked.
     pub marked: &'t dyn Fn(usize) -> bool,
-    /// Sorted by this column.
+    /// The sort column and whether the order is reversed.
     pub sort: Option<(usize, bool)>,
-    /// Whether it has the keyboard.
+    /// Whether the table has keyboard focus.
     pub focused: bool,
-    /// Everything dimmed: the data is old.
+    /// Whether the data is out of date, which dims every cell.
     pub stale: bool,
 }
 
 const GAP: usize = 2;
-/// A column that may grow this wide holds text that may be cut.
+/// Columns with at least this maximum width hold long text that may be truncated.
 const LONG: usize = 24;
-/// Names this wide can be told apart.
+/// The width at which truncated names are usually still distinguishable.
 const NAME: usize = 20;
 
 impl<R> TableView<'_, R> {
-    /// Draws head and rows.
+    /// Draws the header and the rows.
     pub fn draw(&self, area: Rect, buf: &mut Buffer, theme: &Theme) {
         if area.is_empty() {
             return;
@@ -182,7 +180,8 @@ impl<R> TableView<'_, R> {
                 }
                 _ => "",
             };
-            // The glyph column is one cell: its mark stands in place of a title.
+            // The status glyph column is one cell wide, so its sort arrow takes the place of a
+            // title.
             let title = format!("{}{mark}", column.title);
             let title = text::cut(&title, width);
             put(buf, x, area.y, &title, width, column.right, theme.style(Slot::Dim), area.right());
@@ -207,7 +206,7 @@ impl<R> TableView<'_, R> {
         if marked {
             buf.set_stringn(line.x, line.y, "▌", 1, theme.style(Slot::Marked));
         } else if self.selected == Some(index) && self.focused {
-            // Never by colour alone: the cursor shows without any.
+            // Draw a marker so that the cursor is visible without color.
             buf.set_stringn(line.x, line.y, "›", 1, theme.style(Slot::Focus));
         }
         let mut x = line.x + 1;
@@ -232,7 +231,7 @@ impl<R> TableView<'_, R> {
         }
     }
 
-    /// The width of each column; `None` where it was dropped for want of room.
+    /// Returns the width of each column, or `None` for a column that doesn't fit.
     fn widths(&self, cells: &[Vec<Cell<'_>>], room: usize) -> Vec<Option<usize>> {
         let room = room.saturating_sub(1);
         let content: Vec<usize> = (0..self.columns.len())
@@ -245,7 +244,8 @@ impl<R> TableView<'_, R> {
             .map(|(i, c)| {
                 let sorted = self.sort.is_some_and(|s| s.0 == i);
                 let head = text::width(c.title) + usize::from(sorted);
-                // Room for long texts is taken as they need it; of short words columns stay put.
+                // Long text columns shrink to their content. Short columns keep a stable minimum
+                // width.
                 let least = if c.max >= LONG { 0 } else { c.min };
                 content[i].max(head).clamp(least, c.max)
             })
@@ -259,7 +259,7 @@ impl<R> TableView<'_, R> {
         let named: Vec<bool> = (0..self.columns.len())
             .map(|i| cells.iter().any(|row| row[i].name) && self.columns[i].max >= LONG)
             .collect();
-        // Long texts may be cut, short words not: half a word tells nothing.
+        // Only long text may be truncated, because half of a short word is useless.
         let least = |name: usize, others: usize| -> Vec<usize> {
             let other = |i: usize| (self.columns[i].min / others).max(1);
             let long = |i: usize| if named[i] { name } else { other(i) };
@@ -268,8 +268,8 @@ impl<R> TableView<'_, R> {
             };
             natural.iter().enumerate().map(of).collect()
         };
-        // Those that matter least go first; what the rows are sorted by stays. Short words may turn out longer
-        // than is reckoned with.
+        // Drop the least important columns first, but never the sort column. The second pass
+        // handles short columns whose content is wider than their declared minimum.
         let is_sorted = |i: usize| self.sort.is_some_and(|sorted| sorted.0 == i);
         let reckoned: Vec<usize> =
             self.columns.iter().map(|c| c.min.max(text::width(c.title))).collect();
@@ -285,7 +285,7 @@ impl<R> TableView<'_, R> {
             }
         }
         let mut widths = natural.clone();
-        // Names that can be told apart are worth more than the rest of a long text.
+        // Shrink in stages that favor distinguishable names over other long text.
         for (name, others) in [(usize::MAX, 1), (NAME, 1), (NAME, 2), (4, 2)] {
             let mins = least(name, others);
             while total(&shown, &widths) > room {
@@ -298,7 +298,7 @@ impl<R> TableView<'_, R> {
                 }
             }
         }
-        // Nothing is cut beside room that is empty; names go first.
+        // Give any leftover space to truncated columns, starting with names.
         let mut left = room.saturating_sub(total(&shown, &widths));
         let mut in_order: Vec<usize> = (0..shown.len()).filter(|i| shown[*i]).collect();
         in_order.sort_by_key(|i| !named[*i]);
@@ -310,7 +310,7 @@ impl<R> TableView<'_, R> {
     }
 }
 
-#[allow(clippy::too_many_arguments, reason = "one call a cell, all of them plain")]
+#[allow(clippy::too_many_arguments, reason = "called once per cell with simple values")]
 fn put(
     buf: &mut Buffer,
     x: u16,

@@ -1,14 +1,14 @@
-//! The filter of a table: text, `!` inverts, `/regex/`, `~fuzzy`.
+//! Table filters: plain text, `/regex/`, or `~fuzzy`. A leading `!` inverts the filter.
 
 use regex::{Regex, RegexBuilder};
 
-/// Length from which the beginning of an ID is recognised.
+/// The minimum length at which plain text is also matched as an ID prefix.
 pub const LEAST_OF_ID: usize = 4;
 
-/// A filter as typed.
+/// A parsed table filter.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// The text as it was typed.
+    /// The filter as the user typed it.
     pub text: String,
     kind: Pattern,
     invert: bool,
@@ -19,15 +19,16 @@ enum Pattern {
     #[default]
     All,
     Text(Needle),
-    /// These characters in this order, whatever lies between.
+    /// Matches text that contains these characters in order, with anything in between.
     Fuzzy(Needle),
     Regex(Box<Regex>),
-    /// A regex that is not complete yet: lets everything pass, and says why.
+    /// An invalid or incomplete regex, with its error message. Matches everything.
     Wrong(String),
 }
 
 impl Filter {
-    /// Reads what was typed. Plain text ignores case unless it has a capital.
+    /// Parses a filter. Matching is case-insensitive unless the filter contains an uppercase
+    /// letter.
     pub fn new(text: &str) -> Self {
         let (invert, rest) = match text.strip_prefix('!') {
             Some(rest) => (true, rest),
@@ -54,12 +55,12 @@ impl Filter {
         Self { text: text.to_owned(), kind, invert }
     }
 
-    /// Whether it lets everything pass.
+    /// Returns true if the filter is empty or invalid, in which case it hides nothing.
     pub fn is_empty(&self) -> bool {
         matches!(self.kind, Pattern::All | Pattern::Wrong(_))
     }
 
-    /// Its error.
+    /// Returns the error message if the filter is an invalid regex.
     pub fn error(&self) -> Option<&str> {
         match &self.kind {
             Pattern::Wrong(why) => Some(why),
@@ -67,17 +68,17 @@ impl Filter {
         }
     }
 
-    /// Whether a row with these texts passes.
+    /// Returns true if a row with the given fields passes the filter.
     pub fn passes<T: AsRef<str>>(&self, mut texts: impl Iterator<Item = T>) -> bool {
         self.is_empty() || texts.any(|text| self.hits(text.as_ref())) != self.invert
     }
 
-    /// Whether an object of that id and these texts passes.
+    /// Returns true if an object with the given ID and fields passes the filter.
     pub fn passes_object<T: AsRef<str>>(&self, id: &str, texts: impl FnOnce() -> Vec<T>) -> bool {
         self.passes_ids(&[id], texts)
     }
 
-    /// Whether an object with several ids passes.
+    /// Like [`Self::passes_object`], for an object that has several IDs.
     pub fn passes_ids<T: AsRef<str>>(&self, ids: &[&str], texts: impl FnOnce() -> Vec<T>) -> bool {
         if self.is_empty() {
             return true;
@@ -87,7 +88,7 @@ impl Filter {
         hits != self.invert
     }
 
-    /// Whether it is found in this text, inverted or not.
+    /// Returns true if the pattern matches `text`, ignoring inversion.
     pub fn hits(&self, text: &str) -> bool {
         match &self.kind {
             Pattern::All | Pattern::Wrong(_) => true,
@@ -97,8 +98,10 @@ impl Filter {
         }
     }
 
-    /// Whether it finds this id. An id is random letters, and any short text stands in some: it is meant
-    /// if its beginning is typed, as docker takes it.
+    /// Returns true if the pattern matches `id`.
+    ///
+    /// IDs are random, so short text would match some of them by chance. Plain text therefore
+    /// matches only as a prefix, as in the Docker CLI.
     pub fn hits_id(&self, id: &str) -> bool {
         match &self.kind {
             Pattern::Text(wanted) => {
@@ -109,22 +112,23 @@ impl Filter {
         }
     }
 
-    /// Whether it lets pass what it does not find.
+    /// Returns true if the filter starts with `!`.
     pub fn is_inverted(&self) -> bool {
         self.invert
     }
 
-    /// Whether all that it finds, the other finds as well: it is plain text that was typed on.
+    /// Returns true if this filter is guaranteed to match a subset of what `other` matches, because
+    /// both are plain text and this one extends `other`.
     pub fn narrows(&self, other: &Self) -> bool {
         let (Some(new), Some(old)) = (self.plain(), other.plain()) else { return false };
-        // Ids are looked at only from some length on.
+        // Reaching the minimum ID prefix length can add matches.
         let ids_alike = new.len() < LEAST_OF_ID || old.len() >= LEAST_OF_ID;
-        // So are addresses.
+        // So can starting to look like an IP address.
         let alike = ids_alike && self.address().is_some() == other.address().is_some();
         !self.invert && !other.invert && alike && new.starts_with(old)
     }
 
-    /// The beginning of an IP address that it may look for.
+    /// Returns the filter text if it looks like the start of an IP address.
     pub fn address(&self) -> Option<&str> {
         self.plain().filter(|text| {
             let is_of_one = |b: u8| b.is_ascii_hexdigit() || b == b'.' || b == b':';
@@ -132,7 +136,7 @@ impl Filter {
         })
     }
 
-    /// The text it looks for, if it is plain text.
+    /// Returns the search text if this is a plain text filter.
     pub fn plain(&self) -> Option<&str> {
         match &self.kind {
             Pattern::Text(wanted) => Some(&wanted.text),
@@ -140,7 +144,7 @@ impl Filter {
         }
     }
 
-    /// Where in a text it hits, in bytes; nothing for what has no one place.
+    /// Returns the byte ranges of the matches in `text`. Fuzzy and inverted filters have none.
     pub fn ranges(&self, text: &str) -> Vec<std::ops::Range<usize>> {
         if self.invert {
             return Vec::new();
@@ -151,7 +155,7 @@ impl Filter {
                 regex.find_iter(text).map(|m| m.range()).filter(|r| !r.is_empty()).collect()
             }
             Pattern::Text(wanted) => {
-                // Case is folded only where that keeps every byte in its place.
+                // Only fold case for ASCII text, where lowercasing preserves byte offsets.
                 let exact = wanted.is_exact || !text.is_ascii();
                 let found = |text: &str| {
                     text.match_indices(wanted.text.as_str())
@@ -164,28 +168,26 @@ impl Filter {
     }
 }
 
-/// The text of a filter, and its properties: it is compared with many texts.
+/// A search string with precomputed properties, for matching against many strings.
 #[derive(Clone, Debug)]
 pub struct Needle {
     text: String,
-    /// A capital in it makes it exact.
+    /// Whether the text contains an uppercase letter, which makes matching case-sensitive.
     is_exact: bool,
     is_ascii: bool,
 }
 
 impl Needle {
-    /// A text to look for.
     pub fn new(text: &str) -> Self {
         let is_exact = text.chars().any(char::is_uppercase);
         Self { text: text.to_owned(), is_exact, is_ascii: text.is_ascii() }
     }
 
-    /// The text.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether it stands in this text.
+    /// Returns true if `text` contains the needle.
     pub fn is_in(&self, text: &str) -> bool {
         if self.is_exact {
             return text.contains(self.text.as_str());
@@ -194,7 +196,7 @@ impl Needle {
         else {
             return text.to_lowercase().contains(&self.text);
         };
-        // From one place where it may begin to the next.
+        // Compare only at the positions where the first byte matches.
         let (text, wanted) = (text.as_bytes(), self.text.as_bytes());
         text.len() >= wanted.len()
             && memchr::memchr2_iter(first, first.to_ascii_uppercase(), text).any(|at| {
@@ -203,7 +205,7 @@ impl Needle {
             })
     }
 
-    /// Whether its characters stand in this text, in their order.
+    /// Returns true if the needle is a subsequence of `text`.
     fn is_spread_over(&self, text: &str) -> bool {
         let exact = self.is_exact;
         let mut text = text.chars().map(|c| if exact { c } else { c.to_ascii_lowercase() });
@@ -216,28 +218,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_found_by_its_beginning() {
+    fn plain_text_matches_id_by_prefix() {
         let hits = |filter: &str| Filter::new(filter).hits_id("webz6k1m0a9x");
         assert!(hits("webz") && hits("webz6k1m0a9x") && hits("/6k1m/") && hits(""));
-        assert!(!hits("web") && !hits("6k1m") && !hits("~wz6k"), "what stands in it by chance");
+        assert!(
+            !hits("web") && !hits("6k1m") && !hits("~wz6k"),
+            "chance matches should be ignored"
+        );
     }
 
     #[test]
-    fn what_is_typed_on_finds_no_more() {
+    fn extending_plain_text_narrows_the_filter() {
         let narrows = |new: &str, old: &str| Filter::new(new).narrows(&Filter::new(old));
         assert!(narrows("api", "ap") && narrows("api", "api") && narrows("webz6", "webz"));
         assert!(!narrows("ap", "api") && !narrows("!api", "!ap") && !narrows("/api", "/ap"));
-        assert!(!narrows("webz", "web"), "it may be an id now");
+        assert!(!narrows("webz", "web"), "the longer text may match an ID prefix");
         assert!(!narrows("api", "") && !narrows("~api", "~ap"));
     }
 
     #[test]
-    fn text_inversion_and_regex() {
+    fn supports_plain_inverted_regex_and_fuzzy_patterns() {
         let passes = |filter: &str, text: &str| Filter::new(filter).passes([text].into_iter());
         assert!(passes("api", "shop_API") && !passes("API", "shop_api") && passes("", "x"));
         assert!(!passes("!api", "shop_api") && passes("!api", "shop_web"));
         assert!(passes("/^shop.*[0-9]$/", "shop_api.2") && !passes("/^api", "shop_api"));
-        assert!(passes("/[/", "anything"), "half a regex hides nothing");
+        assert!(passes("/[/", "anything"), "an incomplete regex should hide nothing");
         assert!(Filter::new("/[/").error().is_some());
         assert!(passes("é", "CAFÉ"));
         assert!(passes("~spi", "shop_API") && !passes("~ips", "shop_api"));

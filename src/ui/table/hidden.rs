@@ -1,14 +1,14 @@
-//! Explains why a list is empty that has rows: what hides them, how many there are, and what was searched.
+//! Builds the message shown when filters hide every row of a table.
 
 use crate::ui::{
     table::{Row, Table},
     widget::text,
 };
 
-/// Columns of a filter's text that are told.
+/// The minimum number of columns reserved for the filter text in the message.
 const FILTER: usize = 30;
 
-/// Rows that are all hidden.
+/// The filters that hide a table's rows, the number of rows hidden, and the fields searched.
 #[derive(Debug)]
 pub(in crate::ui) struct Hidden {
     by: Vec<String>,
@@ -18,34 +18,35 @@ pub(in crate::ui) struct Hidden {
 }
 
 impl Hidden {
-    /// Whether something hides them.
+    /// Returns true if any filter is active.
     pub fn is_so(&self) -> bool {
         !self.by.is_empty()
     }
 
-    /// Names something else that hides them.
+    /// Adds the description of another active filter.
     pub fn also(&mut self, by: &str) {
         self.by.push(text::clean(by).into_owned());
     }
 
-    /// In two sentences.
+    /// Formats the message, shortening the filter text to suit a pane that is `room` columns wide.
     pub fn said(&self, room: usize) -> String {
         let by = self.by.join(", ");
         let by = text::cut(&by, room.saturating_sub(40).max(FILTER));
         let hides = if self.by.len() > 1 { "hide" } else { "hides" };
         let said = match self.all {
-            1 => format!("{by} {hides} the only one of these {}: Esc shows it", self.what),
-            all => format!("{by} {hides} all {all} {}: Esc shows them", self.what),
+            1 => format!("{by} {hides} all {} (1). Press Esc to show it.", self.what),
+            all => format!("{by} {hides} all {all} {}. Press Esc to show them.", self.what),
         };
         match self.searched {
-            Some(searched) => format!("{said}\nsearched: {searched}"),
+            Some(searched) => format!("{said}\nSearched: {searched}"),
             None => said,
         }
     }
 }
 
 impl<R: Row> Table<R> {
-    /// Describes what hides its rows, if it has any.
+    /// Describes the filter that hides this table's rows. Returns `None` if the table has no rows
+    /// even without a filter.
     pub(in crate::ui) fn hidden(&self, what: &str, searched: &'static str) -> Option<Hidden> {
         let is_filtered = !self.filter.is_empty();
         let by = is_filtered.then(|| format!("/{}", text::clean(&self.filter.text)));

@@ -1,4 +1,4 @@
-//! The state of a table: its rows in order, and a selection that follows the object.
+//! Table state: the ordered rows, and a selection that stays on its object when rows move.
 
 pub mod columns;
 pub(in crate::ui) mod filter;
@@ -13,11 +13,10 @@ use crate::{
     ui::table::filter::Filter,
 };
 
-/// Rows `R`, told apart by their id.
+/// A table row with a stable identity.
 pub trait Row: Clone {
-    /// Its id.
     type Id: Clone + Eq + Hash + std::fmt::Debug;
-    /// Its id.
+    /// Returns the ID that identifies this row across rebuilds.
     fn id(&self) -> Self::Id;
 }
 
@@ -35,62 +34,62 @@ impl Row for NodeId {
     }
 }
 
-/// Order of the rows.
+/// How a table's rows can be sorted.
 #[derive(Clone, Copy, Debug)]
 pub enum Sorting {
-    /// By one of the columns with these titles.
+    /// The user can sort by column. The function returns the column titles.
     By(fn() -> Vec<&'static str>),
-    /// By time or by harm, which no key changes; told in words.
+    /// The order is fixed, such as by time or severity. Holds the description shown to the user.
     Fixed(&'static str),
 }
 
-/// Rows in order, with cursor, marks, sort and filter.
+/// The rows of a table with its cursor, marks, sort order, and filter.
 #[derive(Debug)]
 pub struct Table<R: Row> {
     rows: Vec<R>,
     selected: Option<R::Id>,
     index: usize,
-    /// First row in the window; drawing moves it so that the cursor stays visible.
+    /// The index of the first visible row. Drawing adjusts it to keep the cursor in view.
     offset: Cell<usize>,
-    /// Rows the window had when it was last drawn.
+    /// The viewport height in rows at the last draw.
     page: Cell<usize>,
-    /// The line of the screen with its first row, when it was last drawn.
+    /// The screen line of the first visible row at the last draw.
     line: Cell<u16>,
-    /// Sorted by this column.
+    /// The index of the sort column.
     pub sort: usize,
-    /// Sorted in reverse.
+    /// Whether the sort order is reversed.
     pub reverse: bool,
-    /// The filter.
     pub filter: Filter,
-    /// Marked for an action.
+    /// The rows that the user has marked for an action.
     pub marked: HashSet<R::Id>,
-    /// Rows before the filter.
+    /// The number of rows before filtering.
     pub all: usize,
     sorting: Sorting,
-    /// Its rows can be marked.
     pub can_be_marked: bool,
-    /// New rows come at its end, and the cursor stays there if it stands there.
+    /// Whether new rows are appended. If so, moving the cursor to the last row starts following.
     newest_last: bool,
-    /// Stays at the last row as rows come.
+    /// Whether the cursor follows the last row as new rows arrive.
     follow: bool,
-    /// The last row when it stopped doing so.
+    /// The row that was last when following stopped.
     stopped_at: Option<R::Id>,
-    /// The cursor was moved: until then it stays at the top, where the worst is.
+    /// Whether the user has moved the cursor. Until then it stays on the top row, the most severe.
     touched: bool,
-    /// Rows are sorted and filtered anew each time, instead of merged from sorted parts.
+    /// Whether a rebuild sorts and filters all rows instead of merging presorted groups.
     pub dear: bool,
-    /// The filter has changed since the cursor was put on what it names.
+    /// Whether the filter has changed since the cursor was last moved to a matching name.
     aims: bool,
-    /// Stamp of the data the rows were built from, and the time.
+    /// The version of the data that the rows were built from, or `None` if they must be rebuilt.
     built: Option<u64>,
     built_at: Option<Timestamp>,
 }
 
-/// Rows are built anew for data at most so often, in nanoseconds a row: a long table costs much to
-/// sort, and keys must not wait for it. Whatever the user does to the table is done at once.
+/// The minimum time between rebuilds caused by new data, in nanoseconds per row. Sorting a long
+/// table is expensive and must not delay input. Changes made by the user always rebuild
+/// immediately.
 const PER_ROW: i64 = 10_000;
+/// Like `PER_ROW`, for rows that are merged from presorted groups.
 const PER_ROW_IN_ORDER: i64 = 1_000;
-/// A table of so few rows costs nothing.
+/// Rebuilds are not throttled for tables with at most this many rows.
 const SHORT: usize = 1_000;
 
 impl<R: Row> Default for Table<R> {
@@ -122,54 +121,55 @@ impl<R: Row> Default for Table<R> {
 }
 
 impl<R: Row> Table<R> {
-    /// An empty table in an order.
+    /// Creates an empty table with the given sorting.
     pub fn ordered(sorting: Sorting) -> Self {
         Self { sorting, ..Self::default() }
     }
 
-    /// An empty table whose newest row is the last, with the cursor there.
+    /// Creates an empty table that appends new rows and follows the last one.
     pub fn newest_last() -> Self {
         Self { newest_last: true, follow: true, ..Self::default() }
     }
 
-    /// The rows in order.
+    /// Returns the rows in display order.
     pub fn rows(&self) -> &[R] {
         &self.rows
     }
 
-    /// The row under the cursor.
+    /// Returns the row under the cursor.
     pub fn current(&self) -> Option<&R> {
         self.rows.get(self.index)
     }
 
-    /// Where the cursor is.
+    /// Returns the index of the row under the cursor.
     pub fn index(&self) -> usize {
         self.index
     }
 
-    /// Whether rows built from `stamp` are still good.
+    /// Returns true if the rows were built from data version `stamp` or if rebuilding is throttled.
     pub fn is_fresh(&self, stamp: u64, now: Timestamp) -> bool {
         self.built.is_some_and(|built| built == stamp || self.rests(now))
     }
 
-    /// Whether it was built a short while ago, for its length.
+    /// Returns true if the last rebuild was too recent to rebuild a table of this size again.
     pub fn rests(&self, now: Timestamp) -> bool {
         let per_row = if self.dear { PER_ROW } else { PER_ROW_IN_ORDER };
         let rest = per_row * i64::try_from(self.all).unwrap_or(i64::MAX / PER_ROW);
         self.all > SHORT && self.built_at.is_some_and(|at| at.until(now) < rest)
     }
 
-    /// Whether nothing was done to the table since its rows were built.
+    /// Returns true if the rows have been built and not invalidated since.
     pub fn is_made(&self) -> bool {
         self.built.is_some()
     }
 
-    /// Forces the rows to be built again.
+    /// Marks the rows as needing a rebuild.
     pub fn stale(&mut self) {
         self.built = None;
     }
 
-    /// Puts new rows in; the cursor stays on its object, or on its place if the object is gone.
+    /// Replaces the rows. The cursor stays on the same object, or at the same index if the object
+    /// is gone.
     pub fn set(&mut self, rows: Vec<R>, all: usize, stamp: u64, now: Timestamp) {
         self.built_at = Some(now);
         self.rows = rows;
@@ -180,7 +180,7 @@ impl<R: Row> Table<R> {
         } else if !self.touched {
             self.index = 0;
         } else if let Some(id) = &self.selected {
-            // Most often it has not moved.
+            // Usually the selected row hasn't moved, so avoid the search.
             let stays = self.rows.get(self.index).is_some_and(|r| r.id() == *id);
             if !stays && let Some(at) = self.rows.iter().position(|r| r.id() == *id) {
                 self.index = at;
@@ -190,15 +190,15 @@ impl<R: Row> Table<R> {
         self.selected = self.current().map(Row::id);
     }
 
-    /// Filters by another text.
+    /// Replaces the filter.
     pub fn filter_by(&mut self, text: &str) {
         self.filter = Filter::new(text);
         self.aims = true;
         self.stale();
     }
 
-    /// After a change of the filter: puts the cursor on the first row whose name it finds, unless it is on one.
-    /// Others may be there for a field that no column shows.
+    /// After the filter changes, moves the cursor to the first row whose name matches, unless the
+    /// current row's name does. Other rows may have matched only on a field that no column shows.
     pub fn aim<'m>(&mut self, name: impl Fn(&R) -> Option<&'m str>) {
         if !std::mem::take(&mut self.aims) || self.filter.is_empty() || self.filter.is_inverted() {
             return;
@@ -211,7 +211,7 @@ impl<R: Row> Table<R> {
         }
     }
 
-    /// Puts the cursor on a row.
+    /// Moves the cursor to `index`, clamped to the last row.
     pub fn to(&mut self, index: usize) {
         self.touched = true;
         self.index = index.min(self.rows.len().saturating_sub(1));
@@ -226,8 +226,8 @@ impl<R: Row> Table<R> {
         self.follow = follow;
     }
 
-    /// Rows that came since it stopped following the newest; `None` while it follows, or where the newest
-    /// does not come last.
+    /// Returns the number of rows added since following stopped. Returns `None` while following, or
+    /// if the table doesn't append new rows.
     pub fn missed(&self) -> Option<u64> {
         if self.follow || !self.newest_last {
             return None;
@@ -236,7 +236,7 @@ impl<R: Row> Table<R> {
         Some(last.map_or(0, |at| self.rows.len() - 1 - at) as u64)
     }
 
-    /// Puts the cursor on a row by its id, which may come only with the next rows.
+    /// Moves the cursor to the row with the given ID. The row may first appear in the next rebuild.
     pub fn select(&mut self, id: R::Id) {
         self.touched = true;
         self.set_follow(false);
@@ -247,14 +247,14 @@ impl<R: Row> Table<R> {
         self.built = None;
     }
 
-    /// Back to the top, as if never moved.
+    /// Returns the cursor to the top row, where it stays until the user moves it again.
     pub fn reset(&mut self) {
         self.touched = false;
         self.index = 0;
         self.built = None;
     }
 
-    /// Marks or unmarks the row under the cursor and goes on to the next.
+    /// Toggles the mark on the current row and moves the cursor down.
     pub fn toggle_mark(&mut self) {
         if let Some(id) = self.current().map(Row::id) {
             if !self.marked.remove(&id) {
@@ -264,20 +264,21 @@ impl<R: Row> Table<R> {
         }
     }
 
-    /// Rows that an action is for: the marked ones in their order, else the one under the cursor. A mark
-    /// on a row that is not among those shown does not count.
+    /// Returns the rows that an action applies to: the marked rows in display order, or the current
+    /// row if none are marked. Marks on hidden rows are ignored.
     pub fn chosen(&self) -> Vec<R::Id> {
         let marked: Vec<R::Id> =
             self.rows.iter().map(Row::id).filter(|id| self.marked.contains(id)).collect();
         if marked.is_empty() { self.current().map(Row::id).into_iter().collect() } else { marked }
     }
 
-    /// The column that it is sorted by, and whether in reverse; none for a list in a fixed order.
+    /// Returns the sort column and whether the order is reversed, or `None` if the order is fixed.
     pub fn sorted(&self) -> Option<(usize, bool)> {
         matches!(self.sorting, Sorting::By(_)).then_some((self.sort, self.reverse))
     }
 
-    /// Sorts by the next column, or the other way round. Returns the order in words.
+    /// Reverses the order if `reverse` is true, or sorts by the next column otherwise. Returns a
+    /// description of the resulting order.
     pub fn sort_anew(&mut self, reverse: bool) -> String {
         let titles = match self.sorting {
             Sorting::By(titles) => titles(),
@@ -298,30 +299,31 @@ impl<R: Row> Table<R> {
         format!("sorted by {by}{way}")
     }
 
-    /// Rows the window had when it was last drawn.
+    /// Returns the viewport height in rows at the last draw.
     pub fn window_size(&self) -> usize {
         self.page.get()
     }
 
-    /// Where on the screen the window begins.
+    /// Records the screen line of the first visible row, for mapping mouse clicks to rows.
     pub fn drawn_from(&self, line: u16) {
         self.line.set(line);
     }
 
-    /// Index of the row in that line of the screen.
+    /// Returns the index of the row drawn at the given screen line.
     pub fn row_in(&self, line: u16) -> Option<usize> {
         let row = usize::from(line).checked_sub(usize::from(self.line.get()))?;
         let at = row + self.offset.get();
         (row < self.page.get() && at < self.rows.len()).then_some(at)
     }
 
-    /// The rows that were last drawn.
+    /// Returns the rows that were visible at the last draw.
     pub fn in_window(&self) -> &[R] {
         let begin = self.offset.get().min(self.rows.len());
         &self.rows[begin..(begin + self.page.get()).min(self.rows.len())]
     }
 
-    /// The rows in a window of `height`, and which of them is under the cursor.
+    /// Scrolls a viewport of `height` rows to include the cursor. Returns the visible rows and the
+    /// cursor's index among them.
     pub fn window(&self, height: usize) -> (&[R], Option<usize>) {
         self.page.set(height);
         let mut offset = self.offset.get();

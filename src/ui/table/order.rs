@@ -1,5 +1,7 @@
-//! The order of rows: names as people count them, and any column on top of that. Sorting is done on
-//! numbers: of 100,000 rows most have the same few texts.
+//! Sorts table rows by name in natural order, and optionally by another column.
+//!
+//! Text keys are converted to integer ranks before sorting, because even 100,000 rows usually have
+//! only a few distinct values.
 
 use std::{borrow::Cow, cmp::Ordering};
 
@@ -10,24 +12,24 @@ use crate::{
     ui::table::columns::Key,
 };
 
-/// Services and nodes in the order of their names.
+/// A cached ordering of services and nodes by name.
 #[derive(Debug, Default)]
 pub struct NameOrder {
     roll: Option<u64>,
-    /// Services by name.
+    /// Services sorted by name.
     pub services: Vec<ServiceId>,
-    /// Nodes by host name.
+    /// Nodes sorted by hostname.
     pub nodes: Vec<NodeId>,
-    /// Replicated jobs: their first slot is 0, like all of a global service.
+    /// The replicated jobs. Their slots start at 0, which is also the slot of every global task.
     pub jobs: HashSet<ServiceId>,
-    /// Ranks of the services.
+    /// The index of each service in `services`.
     pub service_ranks: HashMap<ServiceId, u32>,
-    /// Ranks of the nodes.
+    /// The index of each node in `nodes`.
     pub node_ranks: HashMap<NodeId, u32>,
 }
 
 impl NameOrder {
-    /// Brings the order of names up to date.
+    /// Rebuilds the ordering if the store's service or node names have changed.
     pub fn refresh(&mut self, store: &Store) {
         if self.roll == Some(store.roll()) {
             return;
@@ -50,14 +52,14 @@ impl NameOrder {
             self.nodes.iter().enumerate().map(|(at, id)| (id.clone(), ranked(at))).collect();
     }
 
-    /// Changes whenever a name comes, goes or changes.
+    /// Returns a version number that changes whenever a service or node is added, removed, or
+    /// renamed.
     pub fn roll(&self) -> Option<u64> {
         self.roll
     }
 }
 
-/// Rows ordered by what a column says of them; what it leaves open stays in the order it has. A row
-/// that is `nested` stays under the one before it.
+/// Returns `rows` stably sorted by `key`. A `nested` row stays directly below the row before it.
 pub fn sort<'a, R: Clone>(
     rows: &'a [R],
     reverse: bool,
@@ -71,7 +73,7 @@ pub fn sort<'a, R: Clone>(
         if !nested(row) {
             last = match key(row) {
                 Key::Place => at as u64,
-                // Negative numbers before the others.
+                // Flip the sign bit so that negative numbers sort first.
                 Key::Number(n) => (n as u64) ^ (1 << 63),
                 Key::Text(text) => texts.number(text),
             };
@@ -93,7 +95,7 @@ pub fn sort<'a, R: Clone>(
     keys.into_iter().map(|(_, at)| rows[at as usize].clone()).collect()
 }
 
-/// Texts numbered as they come, and ranked at the end: of 100,000 rows most have the same few.
+/// Interns sort keys so that each distinct string is ranked only once.
 #[derive(Default)]
 struct Texts<'a> {
     numbers: HashMap<Cow<'a, str>, u32>,
@@ -117,7 +119,7 @@ impl<'a> Texts<'a> {
         u64::from(number)
     }
 
-    /// The rank of each text, by its number.
+    /// Returns the sort rank of each interned string, indexed by its ID.
     fn ranks(self) -> Vec<u32> {
         let mut sorted: Vec<_> = self.numbers.into_iter().collect();
         sorted.sort_unstable_by(|a, b| natural(&a.0, &b.0).then_with(|| a.0.cmp(&b.0)));
@@ -129,7 +131,7 @@ impl<'a> Texts<'a> {
     }
 }
 
-/// Names as people count: `node2` before `node10`.
+/// Compares names in natural order, so that `node2` sorts before `node10`.
 pub fn natural(a: &str, b: &str) -> Ordering {
     let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
     let digits = |text: &[u8]| text.iter().take_while(|c| c.is_ascii_digit()).count();
@@ -158,14 +160,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_order_as_people_count() {
+    fn names_sort_in_natural_order() {
         let mut names = ["node10", "node2", "web", "node2b", "a-10-2", "a-9-11", "node02", "a"];
         names.sort_by(|a, b| natural(a, b));
         assert_eq!(names, ["a", "a-9-11", "a-10-2", "node2", "node02", "node2b", "node10", "web"]);
     }
 
     #[test]
-    fn what_a_column_leaves_open_stays_and_nested_rows_stay_under_theirs() {
+    fn sort_is_stable_and_keeps_nested_rows_under_their_parent() {
         let rows =
             [("b", 1, false), ("a", 2, false), ("x", 3, true), ("b", 4, false), ("a", 5, false)];
         let order = |reverse| {

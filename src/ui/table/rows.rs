@@ -1,22 +1,22 @@
-//! Behaviour that every list shares: moving, filtering, sorting, marking.
+//! Behavior shared by all lists: navigation, filtering, sorting, and marking.
 
 use crate::ui::{
     input::actions::Act,
     table::{Row, Table},
 };
 
-/// Something that the keys of moving move.
+/// A view that responds to the navigation keys.
 pub(in crate::ui) trait Moving {
-    /// Moves by lines.
+    /// Moves down by `by` lines, or up if `by` is negative.
     fn step(&mut self, by: isize);
 
     /// Moves to the first or the last line.
     fn jump(&mut self, to_top: bool);
 
-    /// Lines that it had room for when it was last drawn.
+    /// Returns the number of lines that fit in the view at the last draw.
     fn page_size(&self) -> usize;
 
-    /// Moves as an action says; false if it is none of moving.
+    /// Applies a navigation action. Returns false if `act` is any other action.
     fn moves(&mut self, act: Act) -> bool {
         let page = self.page_size().max(1) as isize;
         let half = (page / 2).max(1);
@@ -35,36 +35,37 @@ pub(in crate::ui) trait Moving {
     }
 }
 
-/// A list.
+/// A list that can be filtered, sorted, and marked.
 pub(in crate::ui) trait Rows: Moving {
-    /// The text of its filter.
+    /// Returns the filter as the user typed it.
     fn filter_text(&self) -> &str;
 
-    /// Filters it.
+    /// Replaces the filter.
     fn set_filter(&mut self, text: &str);
 
-    /// Sorts it by the next column, or the other way round. Returns the order in words.
+    /// Reverses the order if `reverse` is true, or sorts by the next column otherwise. Returns a
+    /// description of the resulting order.
     fn sort(&mut self, reverse: bool) -> String;
 
-    /// Whether a column sorts it.
+    /// Returns true if the user can sort the list by column.
     fn can_be_sorted(&self) -> bool;
 
-    /// Whether its rows can be marked.
+    /// Returns true if the user can mark rows.
     fn can_be_marked(&self) -> bool;
 
-    /// Marks what is under the cursor, or takes the mark away.
+    /// Toggles the mark on the row under the cursor.
     fn mark(&mut self);
 
-    /// Whether there are marks, be they on rows that a filter hides.
+    /// Returns true if any row is marked, including rows hidden by the filter.
     fn has_marks(&self) -> bool;
 
-    /// Number of marks on rows that are shown, and on others.
+    /// Returns the numbers of marked rows that are shown and hidden, in that order.
     fn marks(&self) -> (usize, usize);
 
-    /// Takes all marks away.
+    /// Unmarks all rows.
     fn clear_marks(&mut self);
 
-    /// Puts the cursor on the row in that line of the screen; false if there is none.
+    /// Moves the cursor to the row at the given screen line. Returns false if no row is there.
     fn click(&mut self, line: u16) -> bool;
 }
 
