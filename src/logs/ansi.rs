@@ -1,37 +1,33 @@
-//! Colours in log lines, read; everything else a terminal would obey is left out. Pure.
+//! Parses ANSI colors and text styles in log lines and strips all other escape sequences.
 
-/// A colour as a program asked for it.
+/// A color set by an SGR escape sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Colour {
-    /// One of the terminal's sixteen.
+    /// One of the 16 standard terminal colors.
     Basic(u8),
-    /// One of 256.
+    /// An index into the 256-color palette.
     Indexed(u8),
-    /// Its own.
+    /// A 24-bit color.
     Rgb(u8, u8, u8),
 }
 
-/// Style of a piece of a line.
+/// The style of a span of text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TextStyle {
-    /// Colour of the letters.
+    /// The foreground color.
     pub fg: Option<Colour>,
-    /// Colour behind them.
+    /// The background color.
     pub bg: Option<Colour>,
-    /// Bold.
     pub bold: bool,
-    /// Dim.
     pub dim: bool,
-    /// Italic.
     pub italic: bool,
-    /// Underlined.
     pub underlined: bool,
-    /// Both colours exchanged.
+    /// Whether the foreground and background colors are swapped.
     pub reversed: bool,
 }
 
-/// The pieces of a line, each with its look; escape sequences are gone, and with them all that is no
-/// colour.
+/// Splits a line into styled spans. Escape sequences are removed, and only those that set a style
+/// have any effect.
 pub fn pieces(line: &str) -> Vec<(TextStyle, &str)> {
     let mut found = Vec::new();
     let mut look = TextStyle::default();
@@ -58,12 +54,12 @@ pub fn pieces(line: &str) -> Vec<(TextStyle, &str)> {
     found
 }
 
-/// A line as it was written, as text: without its colours and its end.
+/// Decodes a raw log line, removing escape sequences and trailing whitespace.
 pub fn plain_text(line: &[u8]) -> String {
     plain(String::from_utf8_lossy(line).trim_end()).into_owned()
 }
 
-/// The text of a line without its escape sequences.
+/// Returns `line` without its escape sequences.
 pub fn plain(line: &str) -> std::borrow::Cow<'_, str> {
     if !line.bytes().any(|b| b == 0x1b || b == 0xc2) {
         return line.into();
@@ -71,11 +67,11 @@ pub fn plain(line: &str) -> std::borrow::Cow<'_, str> {
     pieces(line).into_iter().map(|(_, text)| text).collect::<String>().into()
 }
 
-/// If an escape sequence begins at `at`: where it ends, and its parameters if it sets colours. One that
-/// never ends takes the rest of the line.
+/// Parses the escape sequence that starts at `at`, if any. Returns its end offset and, for an SGR
+/// sequence, its parameters. An unterminated sequence extends to the end of the line.
 fn sequence(line: &str, at: usize) -> Option<(usize, Option<&str>)> {
     let bytes = line.as_bytes();
-    // ESC, or an 8-bit control, which UTF-8 writes with C2 before it.
+    // A sequence starts with ESC or with a C1 control, whose UTF-8 encoding starts with 0xC2.
     let (kind, begin) = match bytes[at] {
         0x1b => match bytes.get(at + 1) {
             None => return Some((line.len(), None)),
@@ -92,7 +88,7 @@ fn sequence(line: &str, at: usize) -> Option<(usize, Option<&str>)> {
             let parameters = (bytes[end] == b'm').then(|| &line[begin..end]);
             Some((end + 1, parameters))
         }
-        // Strings: to the bell, or to ESC \ or its 8-bit form.
+        // Control strings end with BEL, `ESC \`, or the C1 string terminator.
         b']' | b'P' | b'X' | b'^' | b'_' => {
             let rest = &bytes[begin..];
             let end = rest.iter().enumerate().find_map(|(i, b)| match b {
@@ -103,7 +99,7 @@ fn sequence(line: &str, at: usize) -> Option<(usize, Option<&str>)> {
             });
             Some((end.map_or(line.len(), |n| begin + n), None))
         }
-        // With one more byte: charsets and the like.
+        // These sequences, such as character set selection, take one more character.
         b' ' | b'#' | b'%' | b'('..=b'/' => {
             let more = line[begin..].chars().next().map_or(0, char::len_utf8);
             Some((begin + more, None))
@@ -160,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn colours_are_read() {
+    fn parses_colors_and_styles() {
         let found = pieces("a\x1b[31;1mred\x1b[0m b\x1b[38;5;200mc\x1b[48;2;1;2;3md");
         let texts: Vec<_> = found.iter().map(|(_, t)| *t).collect();
         assert_eq!(texts, ["a", "red", " b", "c", "d"]);
@@ -174,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_else_a_terminal_would_obey_is_gone() {
+    fn strips_non_style_escape_sequences() {
         for (line, text) in [
             ("\x1b[2J\x1b[Hcleared", "cleared"),
             ("\x1b]0;title\x07after", "after"),

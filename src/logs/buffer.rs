@@ -1,4 +1,4 @@
-//! The last lines of a set of sources, merged by time and bounded. Pure.
+//! A bounded buffer of recent log lines from several sources, merged by time.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -8,53 +8,48 @@ use std::{
 use super::{ansi, severity::LogLevel, shape};
 use crate::text::within;
 
-/// LineKind of a line.
+/// The origin of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineKind {
     /// A line of standard output.
     Stdout,
     /// A line of standard error.
     Stderr,
-    /// A remark of skep, drawn as a ruler: a gap, or the end of an attempt.
+    /// A separator inserted by skep, for example to mark a gap or the end of an attempt.
     Ruler,
 }
 
-/// A line as it comes.
+/// A raw log line that has not been added to a buffer yet.
 #[derive(Clone, Debug)]
 pub struct Incoming {
-    /// When the engine took it: nanoseconds since the Unix epoch, 0 where it does not say.
+    /// The engine's timestamp in nanoseconds since the Unix epoch, or 0 if there is none.
     pub at: i64,
-    /// Its kind.
     pub kind: LineKind,
-    /// Its bytes; what is not UTF-8 is replaced.
+    /// The raw bytes. Invalid UTF-8 is replaced when the line is added.
     pub text: Vec<u8>,
 }
 
-/// One line of source `S`.
+/// A buffered log line from a source of type `S`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line<S> {
-    /// Counts up from 1 in its buffer, in the order of coming.
+    /// The line's sequence number in order of arrival, starting at 1.
     pub seq: u64,
-    /// When the engine took it.
+    /// The engine's timestamp in nanoseconds since the Unix epoch.
     pub at: i64,
-    /// Its source.
     pub source: S,
-    /// Its kind.
     pub kind: LineKind,
-    /// Its severity.
     pub severity: LogLevel,
-    /// Whether it continues the line before it.
+    /// Whether this line continues the previous one, as in a stack trace.
     pub continues: bool,
-    /// Whether it passes the filter that was last applied.
+    /// Whether this line passes the most recently applied filter.
     pub passes: bool,
-    /// Its place in time: never before an earlier line of its source, and a line that goes on another
-    /// has that one's, so that nothing comes between.
+    /// The timestamp used for merging, which never decreases within a source. A continuation line
+    /// inherits the value of the previous line so that other sources can't come between them.
     order: i64,
-    /// Text.
     pub text: Box<str>,
 }
 
-/// The last lines of a set of sources, merged by time.
+/// The most recent lines from a set of sources, merged by time.
 #[derive(Debug)]
 pub struct Buffer<S> {
     lines: VecDeque<Line<S>>,
@@ -63,18 +58,18 @@ pub struct Buffer<S> {
     bytes: usize,
     limit: usize,
     passing: usize,
-    /// Lines before this index are yet to be looked at by the filter.
+    /// Lines before this index have not been checked against the current filter yet.
     unseen: usize,
     last: HashMap<S, i64>,
-    /// Why a source could not be read, newest reason.
+    /// The latest error for each source that could not be read.
     troubles: HashMap<S, String>,
 }
 
-/// Number of lines kept.
+/// The default maximum number of lines in a buffer.
 pub const LIMIT: usize = 50_000;
-/// Bytes kept at most, so that long lines are bounded as well.
+/// The maximum total size of a buffer's text, which bounds memory use when lines are long.
 const BYTES: usize = 64 << 20;
-/// Longest line kept; a longer one is cut in its middle.
+/// The maximum size of one line. Longer lines are shortened in the middle.
 pub const LINE_BYTES: usize = 128 << 10;
 
 impl<S> Default for Buffer<S> {
@@ -84,7 +79,7 @@ impl<S> Default for Buffer<S> {
 }
 
 impl<S> Buffer<S> {
-    /// A buffer of so many lines at most.
+    /// Creates a buffer that holds at most `limit` lines.
     pub fn with_limit(limit: usize) -> Self {
         Self {
             lines: VecDeque::new(),
@@ -101,8 +96,8 @@ impl<S> Buffer<S> {
 }
 
 impl<S: Clone + Eq + Hash> Buffer<S> {
-    /// Takes lines of one source in, in the order they came; each goes to its place in time. `filter`
-    /// is what [`Buffer::refilter`] was last told.
+    /// Merges lines from one source into the buffer by time. `incoming` must be in arrival order,
+    /// and `filter` must be the filter in effect since the last [`Buffer::refilter`].
     pub fn extend(
         &mut self,
         source: &S,
@@ -147,7 +142,8 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         }
     }
 
-    /// Older lines of a source than any it has: they come in before, and drop nothing newer.
+    /// Adds lines that predate all buffered lines from `source`. If they don't all fit within the
+    /// line limit, the oldest are skipped instead of evicting newer lines.
     pub fn extend_older(
         &mut self,
         source: &S,
@@ -172,7 +168,7 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         self.unseen = self.unseen.saturating_sub(1);
     }
 
-    /// Merges lines in order among those that are there. Mostly they are the newest.
+    /// Merges sorted lines into the buffer. Usually they are the newest and can simply be appended.
     fn merge(&mut self, fresh: Vec<Line<S>>) {
         let Some(first) = fresh.first().map(|l| l.order) else { return };
         if self.lines.back().is_none_or(|l| l.order <= first) {
@@ -191,12 +187,13 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         }
         self.lines.extend(fresh);
         if among_unseen {
-            // Rare: a filter is being applied just now. It begins again.
+            // The merge shifted lines that were still waiting to be filtered, so restart. This is
+            // rare.
             self.refilter();
         }
     }
 
-    /// A ruler among a source's lines: what skep knows of it at that time.
+    /// Inserts a separator with a note from skep about `source` at time `at`.
     pub fn rule(
         &mut self,
         source: &S,
@@ -224,24 +221,24 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         self.merge(vec![line]);
     }
 
-    /// Where the lines from a time on begin.
+    /// Returns the index of the first line at or after time `at`.
     pub fn first_from(&self, at: i64) -> usize {
         self.lines.partition_point(|line| line.order < at)
     }
 
-    /// Looks at all lines anew with another filter, the newest first; call [`Buffer::go_on`] until it
-    /// is through.
+    /// Starts filtering all lines again, newest first. Call [`Buffer::go_on`] with the new filter
+    /// until it returns false.
     pub fn refilter(&mut self) {
         self.unseen = self.lines.len();
         self.passing = 0;
     }
 
-    /// Looks at up to `most` lines that the filter has not seen. True if there are more.
+    /// Applies `filter` to at most `most` unchecked lines. Returns true if any lines remain.
     pub fn go_on(&mut self, most: usize, filter: impl Fn(&Line<S>) -> bool) -> bool {
         let begin = self.unseen.saturating_sub(most);
         for at in begin..self.unseen {
             let own = filter(&self.lines[at]);
-            // A line that goes on another is shown with it.
+            // Show a continuation line whenever the line that it continues is shown.
             let with_head = self.lines[at].continues && at > begin && {
                 let head = &self.lines[at - 1];
                 head.passes && head.source == self.lines[at].source
@@ -254,27 +251,27 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         begin > 0
     }
 
-    /// Whether a filter is still being applied.
+    /// Returns true if some lines have not been checked against the current filter yet.
     pub fn is_filtering(&self) -> bool {
         self.unseen > 0
     }
 
-    /// Number of lines that pass the filter, of those seen.
+    /// Returns the number of checked lines that pass the filter.
     pub fn passing(&self) -> usize {
         self.passing
     }
 
-    /// Whether the line at this index is shown.
+    /// Returns true if the line at index `at` has been checked and passes the filter.
     pub fn shows(&self, at: usize) -> bool {
         at >= self.unseen && self.lines.get(at).is_some_and(|l| l.passes)
     }
 
-    /// Where a line is now.
+    /// Returns the current index of the line with sequence number `seq`.
     pub fn position(&self, seq: u64) -> Option<usize> {
         self.lines.iter().rposition(|l| l.seq == seq)
     }
 
-    /// Notes why a source can't be read; `None` clears it.
+    /// Records why `source` can't be read, or clears its error if `why` is `None`.
     pub fn trouble(&mut self, source: S, why: Option<String>) {
         match why {
             Some(why) => self.troubles.insert(source, why),
@@ -282,22 +279,22 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         };
     }
 
-    /// The reasons, by source.
+    /// Returns the sources that can't be read, each with its error.
     pub fn troubles(&self) -> impl Iterator<Item = (&S, &str)> {
         self.troubles.iter().map(|(source, why)| (source, why.as_str()))
     }
 
-    /// Oldest first.
+    /// Returns all buffered lines, oldest first.
     pub fn lines(&self) -> &VecDeque<Line<S>> {
         &self.lines
     }
 
-    /// Number of old lines dropped to stay within the bounds.
+    /// Returns the number of lines evicted to stay within the limits.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }
 
-    /// Total number of lines received.
+    /// Returns the total number of lines ever added.
     pub fn total(&self) -> u64 {
         self.next
     }
@@ -320,19 +317,19 @@ mod tests {
     }
 
     #[test]
-    fn sources_are_merged_by_time_and_each_keeps_its_order() {
+    fn merges_sources_by_time_and_preserves_order_within_each() {
         let mut buffer = Buffer::default();
         let any = |_: &Line<&'static str>| true;
         buffer.extend(&"a", [incoming(1, "a1"), incoming(5, "a5"), incoming(9, "a9")], any);
         buffer.extend(&"b", [incoming(2, "b2"), incoming(5, "b5"), incoming(20, "b20")], any);
         assert_eq!(all(&buffer), "a1,b2,a5,b5,a9,b20");
-        // A clock that was set back.
+        // Simulate a clock that was set back.
         buffer.extend(&"a", [incoming(3, "a3")], any);
         assert_eq!(all(&buffer), "a1,b2,a5,b5,a9,a3,b20");
     }
 
     #[test]
-    fn nothing_comes_between_the_lines_of_a_trace() {
+    fn stack_trace_is_not_interleaved_with_other_sources() {
         let mut buffer = Buffer::default();
         let any = |_: &Line<&'static str>| true;
         buffer.extend(
@@ -344,11 +341,11 @@ mod tests {
         assert_eq!(all(&buffer), "boom,\tat x,\tat y,b");
         buffer.refilter();
         while buffer.go_on(100, |l| l.text.contains("boom")) {}
-        assert_eq!(buffer.passing(), 3, "a trace is shown with its head");
+        assert_eq!(buffer.passing(), 3, "a stack trace should be shown with its first line");
     }
 
     #[test]
-    fn the_oldest_go_and_are_counted() {
+    fn oldest_lines_are_evicted_and_counted() {
         let mut buffer = Buffer::with_limit(100);
         for i in 0..107 {
             let line = Incoming { at: i, kind: LineKind::Stdout, text: b"x\xff".to_vec() };
@@ -359,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lines_are_bounded_each_and_together() {
+    fn line_size_and_total_size_are_bounded() {
         let mut buffer = Buffer::default();
         let long = format!("begin{}end", "x".repeat(2 * LINE_BYTES));
         for at in 0..1_000 {
@@ -369,11 +366,14 @@ mod tests {
         assert!(kept <= 64 << 20 && buffer.dropped() > 0, "{kept}");
         let line = &buffer.lines()[0].text;
         assert!(line.starts_with("begin") && line.ends_with("end"));
-        assert!(line.contains("x … ") && line.len() < LINE_BYTES + 30, "it says that it is cut");
+        assert!(
+            line.contains("x … ") && line.len() < LINE_BYTES + 30,
+            "truncation should be marked"
+        );
     }
 
     #[test]
-    fn older_lines_come_in_before() {
+    fn older_lines_are_prepended_without_evicting_newer_ones() {
         let mut buffer = Buffer::with_limit(4);
         buffer.extend(&"t", [incoming(8, "8"), incoming(9, "9")], |_| true);
         let older = (1..6).map(|i| incoming(i, &i.to_string())).collect();

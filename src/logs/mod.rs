@@ -1,5 +1,5 @@
-//! Lines of logs: a bounded buffer merged by time, and what a line says by its look: how bad, whether it
-//! goes on another, JSON, colours. Pure.
+//! Log processing, free of I/O: a bounded buffer that merges sources by time, plus detection of log
+//! levels, continuation lines, JSON, and ANSI colors.
 
 pub mod ansi;
 mod buffer;

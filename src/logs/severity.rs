@@ -1,24 +1,22 @@
-//! The severity of a log line in the usual formats: JSON and logfmt fields, klog, syslog, nginx, log4j,
-//! and plain words.
+//! Detects the level of a log line in common formats: JSON, logfmt, klog, syslog, nginx, log4j, and
+//! plain text.
 
-/// LogLevel of a log line.
+/// The severity of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LogLevel {
-    /// Unknown.
+    /// No level was detected.
     #[default]
     None,
     /// Debug or trace.
     Debug,
-    /// Information.
     Info,
-    /// A warning.
     Warning,
-    /// An error or worse.
+    /// Error or anything more severe.
     Error,
 }
 
 impl LogLevel {
-    /// Its name.
+    /// Returns the lowercase name of the level.
     pub fn word(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -29,7 +27,7 @@ impl LogLevel {
         }
     }
 
-    /// LogLevel of a level's name, in upper or lower case.
+    /// Parses a level name, ignoring case.
     fn named(word: &str) -> Option<Self> {
         let is = |names: &[&str]| names.iter().any(|n| word.eq_ignore_ascii_case(n));
         if is(&[
@@ -56,7 +54,7 @@ impl LogLevel {
         }
     }
 
-    /// pino's and bunyan's numbers.
+    /// Parses a numeric level as used by pino and bunyan.
     fn numbered(digits: &str) -> Option<Self> {
         Some(match digits.parse::<u32>().ok()? {
             50.. => Self::Error,
@@ -67,7 +65,7 @@ impl LogLevel {
         })
     }
 
-    /// LogLevel of a line. Only its beginning is searched: a level stands there, or in a named field.
+    /// Detects the level of `line` from its first 400 characters.
     pub fn of(line: &str) -> Self {
         let head = match line.char_indices().nth(400) {
             Some((end, _)) => &line[..end],
@@ -85,7 +83,7 @@ impl LogLevel {
     }
 }
 
-/// `"level":"error"`, `level=warn`, `"severity": 50`.
+/// Parses a level field such as `"level":"error"`, `level=warn`, or `"severity": 50`.
 fn field(text: &str) -> Option<LogLevel> {
     const NAMES: [&str; 6] = ["level", "severity", "lvl", "loglevel", "levelname", "log.level"];
     let mut at = 0;
@@ -108,7 +106,7 @@ fn field(text: &str) -> Option<LogLevel> {
     None
 }
 
-/// `E0102 15:04:05.678901 …`
+/// Parses a klog prefix such as `E0102 15:04:05.678901`.
 fn klog(text: &str) -> Option<LogLevel> {
     let bytes = text.as_bytes();
     let digits = bytes.get(1..5)?.iter().all(u8::is_ascii_digit);
@@ -124,7 +122,7 @@ fn klog(text: &str) -> Option<LogLevel> {
     }
 }
 
-/// `<11>…`: the facility times eight plus the level.
+/// Parses a syslog priority such as `<11>`, which encodes `facility * 8 + level`.
 fn syslog(text: &str) -> Option<LogLevel> {
     let (number, _) = text.strip_prefix('<')?.split_once('>')?;
     Some(match number.parse::<u32>().ok().filter(|n| *n < 192)? % 8 {
@@ -135,15 +133,17 @@ fn syslog(text: &str) -> Option<LogLevel> {
     })
 }
 
-/// A level as a word of its own near the beginning: `[error]`, `ERROR`, `warn:`. A word in the middle
-/// of a sentence counts only in capitals, and exceptions and panics speak for themselves.
+/// Finds a level keyword near the start of the line, such as `[error]`, `ERROR`, or `warn:`.
+///
+/// A keyword in the middle of a sentence counts only if it is uppercase. Exceptions and panics are
+/// always errors.
 fn word(text: &str) -> Option<LogLevel> {
     const MARKS: [&str; 4] =
         ["Traceback (most recent call last)", "panic: ", "Exception in thread", "Unhandled"];
     if MARKS.iter().any(|mark| text.starts_with(mark)) || text.contains("' panicked at ") {
         return Some(LogLevel::Error);
     }
-    // `java.lang.IllegalStateException: …`, `TypeError: …`
+    // Match `java.lang.IllegalStateException: ...` or `TypeError: ...`.
     let first = text.split([' ', ':']).next().unwrap_or_default();
     let named = first.ends_with("Exception") || first.ends_with("Error");
     if named && first.len() > "Error".len() && text[first.len()..].starts_with(": ") {
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_found_in_the_usual_formats() {
+    fn detects_levels_in_common_formats() {
         use LogLevel::{Debug, Error, Info, None, Warning};
         for (line, wanted) in [
             (r#"{"time":"…","level":"error","msg":"no info"}"#, Error),

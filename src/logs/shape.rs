@@ -1,8 +1,8 @@
-//! Shape of a line: whether it continues another one, and short forms of JSON. Pure.
+//! Detects continuation lines and formats JSON log lines.
 
 use serde_json::Value;
 
-/// Whether a line goes on the one before it, as the frames of a stack trace do.
+/// Returns true if `line` continues the previous line, as a stack trace frame does.
 pub fn continues(line: &str) -> bool {
     let trimmed = line.trim_start();
     if trimmed.is_empty() {
@@ -17,17 +17,19 @@ pub fn continues(line: &str) -> bool {
         || line == ")"
 }
 
-/// Keys that say most, in the order they are shown.
+/// The keys for the level, message, and error, which are shown first and in that order.
 const FIRST: [&[&str]; 3] = [
     &["level", "severity", "lvl", "levelname", "loglevel"],
     &["msg", "message", "@message", "event", "text"],
     &["error", "err", "exception", "error.message"],
 ];
-/// Keys that say what stands beside the line anyhow.
+/// Keys that are hidden by default because the log view already shows the time and source.
 const LEFT_OUT: [&str; 8] = ["time", "ts", "timestamp", "@timestamp", "t", "pid", "hostname", "v"];
 
-/// A JSON object on one line: level, message, error, then the rest as `key=value`, or of the rest only
-/// the chosen `keys`. `None` if the line is no JSON object.
+/// Formats a JSON object on one line: level, message, error, and then other fields as `key=value`.
+///
+/// If `keys` is not empty, only those fields follow the message. Returns `None` if `line` is not a
+/// JSON object.
 pub fn compact(line: &str, keys: &[String]) -> Option<String> {
     let trimmed = line.trim();
     if !(trimmed.starts_with('{') && trimmed.ends_with('}')) {
@@ -74,7 +76,7 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// A JSON line in full, a field a line. `None` if it is no JSON.
+/// Pretty-prints a JSON object or array with one field per line. Returns `None` for anything else.
 pub fn expand(line: &str) -> Option<Vec<String>> {
     let value: Value = serde_json::from_str(line.trim()).ok()?;
     if !value.is_object() && !value.is_array() {
@@ -89,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trace_goes_on() {
+    fn stack_trace_lines_are_continuations() {
         for line in [
             "\tat com.example.Foo.bar(Foo.java:12)",
             "  File \"x.py\", line 1",
@@ -105,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_made_short() {
+    fn json_lines_are_compacted_and_expanded() {
         let line = r#"{"ts":1,"caller":"a.go:1","level":"error","msg":"no such user","err":"EOF","user":{"id":7},"n":3}"#;
         assert_eq!(
             compact(line, &[]).unwrap(),
