@@ -1,4 +1,4 @@
-//! The event stream: one JSON object after the other.
+//! Reads the engine's event stream, which is newline-delimited JSON.
 
 use std::time::Duration;
 
@@ -13,24 +13,26 @@ use super::{
 };
 use crate::cluster::{EngineEvent, Timestamp};
 
-/// The engine answers at once, before there is any event.
+/// The timeout for the response headers, which the engine sends before any event occurs.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Longest event skep reads; a longer one means the stream is garbage.
+/// The maximum size of one event. A longer line means that the stream is invalid.
 const LINE_LIMIT: usize = 4 << 20;
 
-/// Events as they come.
+/// An open stream of engine events.
 pub struct EventStream {
     answer: Box<Answer>,
     reader: EventReader,
 }
 
-/// Reads events, a line each, as their bytes come.
+/// An incremental parser for newline-delimited events.
 #[derive(Debug, Default)]
 pub struct EventReader(Vec<u8>);
 
 impl Engine {
-    /// Opens the stream of Swarm-scoped events from `since` on. Silence on it is normal, so it has
-    /// no deadline: the lists beside it tell whether the engine is alive.
+    /// Opens the stream of Swarm events, starting at `since`.
+    ///
+    /// The stream has no idle timeout because long silences are normal. The regular list requests
+    /// detect an unresponsive engine.
     pub async fn events(&self, since: Timestamp) -> Result<EventStream> {
         let filters = encode(&json!({ "scope": ["swarm"] }));
         let (secs, nanos) = since.secs_and_nanos();
@@ -41,7 +43,8 @@ impl Engine {
 }
 
 impl EventStream {
-    /// The next events; `None` when the engine ended the stream. Safe to drop while waiting.
+    /// Returns the next batch of events, or `None` if the engine closed the stream. This method is
+    /// cancel safe.
     pub async fn next(&mut self) -> Result<Option<Vec<EngineEvent>>> {
         let Some(bytes) = self.answer.piece().await? else { return Ok(None) };
         self.reader.feed(&bytes).map(Some).map_err(|why| self.answer.garbage(why))
@@ -49,10 +52,10 @@ impl EventStream {
 }
 
 impl EventReader {
-    /// Takes bytes in; the events that are complete with them.
+    /// Consumes `bytes` and returns the events that they complete.
     ///
     /// # Errors
-    /// When an event does not end.
+    /// Fails if an event exceeds `LINE_LIMIT`.
     pub fn feed(&mut self, bytes: &[u8]) -> std::result::Result<Vec<EngineEvent>, String> {
         let Self(buffer) = self;
         let mut scanned = buffer.len();
@@ -68,10 +71,10 @@ impl EventReader {
             }
             match decode_event(line) {
                 Ok(event) => events.push(event),
-                Err(error) => tracing::warn!(error, "an event can't be read"),
+                Err(error) => tracing::warn!(error, "failed to decode an event"),
             }
         }
         buffer.drain(..used);
-        if buffer.len() > LINE_LIMIT { Err("an event does not end".into()) } else { Ok(events) }
+        if buffer.len() > LINE_LIMIT { Err("event is too large".into()) } else { Ok(events) }
     }
 }

@@ -1,39 +1,38 @@
-//! A JSON array read element by element as its bytes arrive.
+//! A streaming parser that splits a JSON array into elements as its bytes arrive.
 
 use std::sync::Arc;
 
 use crate::text::brief;
 
-/// Reads the elements of one JSON array of objects, holding at most one unfinished element. A task
-/// list of 250 MB passes through in a few hundred KiB.
+/// Parses a JSON array of objects while buffering at most one incomplete element. A 250 MB task
+/// list needs only a few hundred KiB of memory.
 ///
-/// Elements that lie in the fed bytes are read where they are. One that goes on in the next bytes is
-/// held back, and every byte of it is looked at once to find its end, however it is cut.
+/// Elements that lie entirely within one chunk are parsed in place. An element that spans chunks is
+/// buffered, and each of its bytes is scanned only once to find its end.
 #[derive(Debug, Default)]
 pub struct Pieces {
     state: At,
-    /// The element that has begun and goes on in the next bytes.
+    /// The bytes of an element that continues in the next chunk.
     begun: Vec<u8>,
-    /// Where in that element the bytes held back end.
+    /// The scanner state at the end of the buffered bytes.
     span: EndFinder,
     gaps: Gaps,
 }
 
-/// The elements of a list that could not be read.
+/// A summary of the list elements that failed to decode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gaps {
-    /// Their number.
     pub count: u64,
-    /// The error of the first.
+    /// The error for the first such element.
     pub example: Option<Arc<str>>,
-    /// Names of the first of them, as far as they can be read.
+    /// The names of the first few such elements, where the name was readable.
     pub names: Vec<Arc<str>>,
 }
 
 impl Gaps {
     fn note(&mut self, error: &serde_json::Error) {
         if self.count == 0 {
-            tracing::warn!(%error, "an element of a list can't be read");
+            tracing::warn!(%error, "failed to decode a list element");
         }
         self.count += 1;
         self.example.get_or_insert_with(|| brief(&error.to_string()).into());
@@ -54,22 +53,25 @@ enum At {
     End,
 }
 
-/// One element may be this large before the answer counts as endless.
+/// The maximum size of one element. A larger element makes the response invalid.
 const ELEMENT_LIMIT: usize = 16 << 20;
-/// Room that is kept for the next unfinished element.
+/// The buffer capacity retained for the next incomplete element.
 const KEPT_ROOM: usize = 1 << 20;
 
-/// Calls back for each element: it says how long the element is that the text begins with.
+/// A callback that parses the element at the start of the text and returns its length in bytes.
 trait ReadElement: FnMut(&str) -> Result<usize, serde_json::Error> {}
 impl<F: FnMut(&str) -> Result<usize, serde_json::Error>> ReadElement for F {}
 
 impl Pieces {
-    /// Takes bytes in and calls `read` where an object begins: it says how long the object is. An
-    /// element that can't be read, or is no object, costs only itself, and is counted in
-    /// [`Pieces::gaps`]. Bytes that are no UTF-8 are read as U+FFFD.
+    /// Consumes `bytes` and calls `read` at the start of each object. `read` returns the object's
+    /// length.
+    ///
+    /// Elements that are malformed or are not objects are skipped and counted in [`Pieces::gaps`].
+    /// Invalid UTF-8 is replaced with U+FFFD.
     ///
     /// # Errors
-    /// When the bytes are not an array. `null` is none: Docker writes an empty list as `[]`.
+    /// Fails if the input is not an array. This includes `null`, because Docker encodes an empty
+    /// list as `[]`.
     pub fn feed(
         &mut self,
         bytes: &[u8],
@@ -79,7 +81,8 @@ impl Pieces {
         self.walk(rest, &mut read)
     }
 
-    /// Reads the element that has begun, if these bytes end it; returns what follows it.
+    /// Extends the buffered element and parses it if `bytes` completes it. Returns the remaining
+    /// bytes.
     fn end_begun<'b>(
         &mut self,
         bytes: &'b [u8],
@@ -92,7 +95,7 @@ impl Pieces {
         let (of_it, rest) = bytes.split_at(end.unwrap_or(bytes.len()));
         self.begun.extend_from_slice(of_it);
         if self.begun.len() > ELEMENT_LIMIT {
-            return Err("an element of a list does not end".into());
+            return Err("list element is too large".into());
         }
         if end.is_some() {
             if let Err(error) = read_object(&String::from_utf8_lossy(&self.begun), read) {
@@ -104,9 +107,9 @@ impl Pieces {
         Ok(rest)
     }
 
-    /// Reads all elements that are complete in `bytes`, and holds back the one that is not.
+    /// Parses all complete elements in `bytes` and buffers a trailing incomplete one.
     fn walk(&mut self, bytes: &[u8], read: &mut impl ReadElement) -> Result<(), String> {
-        // Looked at once, not in each of its strings.
+        // Validate UTF-8 once for the whole chunk instead of once per string.
         let text = text_of(bytes);
         let mut at = 0;
         while let Some(byte) = bytes.get(at) {
@@ -125,10 +128,10 @@ impl Pieces {
                 (At::Inside, b']') => self.state = At::End,
                 (At::Inside, b',') => {}
                 (At::Start, other) => {
-                    return Err(format!("no list, it begins with {:?}", *other as char));
+                    return Err(format!("expected a JSON array, found {:?}", *other as char));
                 }
                 (_, other) => {
-                    return Err(format!("a list has {:?} where none may be", *other as char));
+                    return Err(format!("unexpected {:?} in JSON array", *other as char));
                 }
             }
             at += 1;
@@ -136,8 +139,8 @@ impl Pieces {
         Ok(())
     }
 
-    /// Reads the element that `bytes` begin with, and says how long it is; `None` if it goes on: then
-    /// it is held back. `text` is as much of them as is UTF-8.
+    /// Parses the element at the start of `bytes` and returns its length. If the element is
+    /// incomplete, buffers it and returns `None`. `text` is the valid UTF-8 prefix of `bytes`.
     fn element(
         &mut self,
         bytes: &[u8],
@@ -151,7 +154,7 @@ impl Pieces {
         let mut span = EndFinder::of(bytes);
         let Some(length) = span.end(bytes) else {
             if bytes.len() > ELEMENT_LIMIT {
-                return Err("an element of a list does not end".into());
+                return Err("list element is too large".into());
             }
             self.begun.extend_from_slice(bytes);
             self.span = span;
@@ -167,12 +170,12 @@ impl Pieces {
         Ok(Some(length))
     }
 
-    /// Elements that could not be read so far.
+    /// Returns a summary of the elements that have failed to decode.
     pub fn gaps(&self) -> &Gaps {
         &self.gaps
     }
 
-    /// Goes on from where `other` is, which read what comes after.
+    /// Adopts the state of `other`, which parsed the input that follows, and merges its errors.
     pub fn go_on_as(&mut self, other: Self) {
         let mut gaps = std::mem::take(&mut self.gaps);
         *self = other;
@@ -180,35 +183,38 @@ impl Pieces {
         self.gaps = gaps;
     }
 
-    /// One that goes on with an element, or with what comes between two.
+    /// Creates a parser that starts between two elements of an array.
     pub fn inside() -> Self {
         Self { state: At::Inside, ..Self::default() }
     }
 
-    /// Whether what comes next is as [`Pieces::inside`] expects it.
+    /// Returns true if the parser is between two elements, the state that [`Pieces::inside`]
+    /// assumes.
     pub fn is_between(&self) -> bool {
         self.state == At::Inside && self.begun.is_empty()
     }
 
+    /// Checks that the whole array has been parsed.
+    ///
     /// # Errors
-    /// When the array is not complete.
+    /// Fails if the closing bracket has not been seen.
     pub fn finish(&self) -> Result<(), String> {
-        if self.state == At::End { Ok(()) } else { Err("a list broke off before its end".into()) }
+        if self.state == At::End { Ok(()) } else { Err("the list is truncated".into()) }
     }
 }
 
-/// Whether an element begins with this byte: an object, or any other JSON value.
+/// Returns true if a JSON value can start with this byte.
 fn begins_value(first: u8) -> bool {
     matches!(first, b'{' | b'[' | b'"' | b'-' | b'0'..=b'9' | b't' | b'f' | b'n')
 }
 
-/// As much of the bytes as is UTF-8.
+/// Returns the longest prefix of `bytes` that is valid UTF-8.
 fn text_of(bytes: &[u8]) -> &str {
     str::from_utf8(bytes)
         .unwrap_or_else(|error| str::from_utf8(&bytes[..error.valid_up_to()]).unwrap_or_default())
 }
 
-/// Calls `read` for an object; anything else is none of the list's elements.
+/// Calls `read` if `text` starts with an object. Returns an error for any other type of value.
 fn read_object(text: &str, read: &mut impl ReadElement) -> Result<usize, serde_json::Error> {
     let kind = match text.as_bytes().first() {
         Some(b'{') | None => return read(text),
@@ -218,27 +224,27 @@ fn read_object(text: &str, read: &mut impl ReadElement) -> Result<usize, serde_j
         Some(b't' | b'f') => "a boolean",
         Some(_) => "a number",
     };
-    Err(serde::de::Error::custom(format_args!("{kind} is no object")))
+    Err(serde::de::Error::custom(format_args!("expected an object, found {kind}")))
 }
 
-/// Finds the end of a JSON value in its bytes, whatever is in it, as they come.
+/// An incremental scanner that finds the end of a JSON value without validating it.
 #[derive(Debug, Default)]
 struct EndFinder {
     depth: u32,
     in_string: bool,
     escaped: bool,
-    /// A number, `true`, `false` or `null`: only what follows it ends it.
+    /// Whether the value is a number, `true`, `false`, or `null`, which end only at a delimiter.
     is_word: bool,
 }
 
 impl EndFinder {
-    /// Begins with the first byte of a value.
+    /// Creates a scanner for the value at the start of `bytes`.
     fn of(bytes: &[u8]) -> Self {
         let is_word = !matches!(bytes.first(), Some(b'{' | b'[' | b'"'));
         Self { is_word, ..Self::default() }
     }
 
-    /// Length of the rest of the value in the next bytes; `None` if it does not end in them.
+    /// Returns the offset just past the end of the value, or `None` if it continues beyond `bytes`.
     fn end(&mut self, bytes: &[u8]) -> Option<usize> {
         if self.is_word {
             let ends =
@@ -250,7 +256,7 @@ impl EndFinder {
             if self.escaped {
                 self.escaped = false;
             } else if self.in_string {
-                // Texts are most of a task: only what may end one is looked at.
+                // Strings make up most of a task, so skip ahead to the next quote or backslash.
                 at += memchr::memchr2(b'"', b'\\', &bytes[at..])?;
                 if bytes[at] == b'"' {
                     self.in_string = false;
@@ -289,7 +295,7 @@ mod tests {
         serde_json::from_str::<u8>("").expect_err("nothing")
     }
 
-    /// Reads one element as it stands there.
+    /// Appends the raw JSON of one element to `out` and returns its length.
     fn take(element: &str, out: &mut Vec<String>) -> Result<usize, serde_json::Error> {
         let mut read =
             serde_json::Deserializer::from_str(element).into_iter::<&serde_json::value::RawValue>();
@@ -322,23 +328,23 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// However large its elements are and wherever the bytes are cut, a list says the same.
+        /// The result must not depend on the element sizes or the chunk boundaries.
         #[test]
-        fn elements_of_any_size_in_chunks_of_any_size(
+        fn parses_elements_of_any_size_in_chunks_of_any_size(
             sizes in prop::collection::vec(0_u32..23, 1..7),
             chunks in prop::collection::vec(0_u32..19, 1..6),
             salt in 0_usize..1_000,
         ) {
             let element = |(i, size): (usize, &u32)| {
                 let length = (1_usize << size) - salt % (1 << size).min(700);
-                // Quotes, brackets and escapes, where an end might be seen that is none.
+                // Include quotes, brackets, and escapes that could be mistaken for the end.
                 let odd = r#"}\"]{x\\,["#;
                 let text = odd.repeat(length / odd.len() + 2);
                 let text = format!("{}é", &text[(i + salt) % odd.len()..][..length]);
                 serde_json::json!({ "i": i, "text": text, "in": [{ "deep": {} }] }).to_string()
             };
             let elements: Vec<String> = sizes.iter().enumerate().map(element).collect();
-            // Among them some that are no objects, as long.
+            // Mix in values of similar size that are not objects.
             let odd = elements.iter().zip(&sizes).flat_map(|(element, size)| [
                 serde_json::json!(element).to_string(),
                 format!("[{element},{size}]"),
@@ -348,7 +354,7 @@ mod tests {
             let mixed: Vec<&str> = elements.iter().enumerate()
                 .flat_map(|(i, e)| [&**e, &*odd[(i + salt) % odd.len()]]).collect();
             let json = format!(" [{}]\n", mixed.join(" ,\n"));
-            // Not byte by byte through megabytes: 100,000 cuts are enough.
+            // Limit the test to about 100,000 chunks so that large inputs stay fast.
             let least = json.len() / 100_000 + 1;
             let mut pieces = Pieces::default();
             let (mut rest, mut read) = (json.as_bytes(), Vec::new());
@@ -367,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_read_costs_only_itself_however_it_is_cut() {
+    fn malformed_element_is_skipped_at_any_chunk_size() {
         let json = r#"[{"a":1},{"a":[}]},{"b":tru},{"c":"x}"},{"d":nope"}"},{}]"#;
         let whole = split(json, 1000);
         for chunk in 1..json.len() {
@@ -390,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn an_element_that_is_no_object_costs_only_itself() {
+    fn non_object_element_is_skipped_and_counted() {
         for (odd, kind) in [
             ("null", "null"),
             ("true", "a boolean"),
@@ -409,7 +415,7 @@ mod tests {
                 let whole = gaps_of(&json, 1000).expect("a list");
                 assert_eq!(whole.0, [r#"{"a":1}"#, r#"{"b":2}"#], "{json}");
                 assert_eq!(whole.1.count, if json.ends_with('\n') { 3 } else { 1 }, "{json}");
-                let said = format!("{kind} is no object");
+                let said = format!("expected an object, found {kind}");
                 assert_eq!(whole.1.example.as_deref(), Some(&*said), "{json}");
                 for chunk in 1..json.len() {
                     assert_eq!(gaps_of(&json, chunk).as_ref(), Ok(&whole), "{json} by {chunk}");
@@ -419,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_cost_nothing_but_themselves() {
+    fn invalid_utf8_is_replaced_without_losing_elements() {
         let json =
             [&b"[{\"a\":\"x\xff\xc3\"},{\"b\":\"\xc3\xa9\"},{\"c\":tru},{\"d\":1}]"[..]].concat();
         let read = |chunk: usize| {
@@ -436,18 +442,18 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_end_is_no_list() {
+    fn oversized_element_is_rejected() {
         let mut pieces = Pieces::default();
         let chunk = vec![b'x'; 1 << 20];
-        pieces.feed(b"[{\"a\":\"", |_| Err(eof())).expect("it may go on");
+        pieces.feed(b"[{\"a\":\"", |_| Err(eof())).expect("an incomplete element is not an error");
         let fed = (0..64).take_while(|_| pieces.feed(&chunk, |_| Err(eof())).is_ok()).count();
-        assert_eq!(fed, (ELEMENT_LIMIT >> 20) - 1, "all but 16 MiB are borne, no more");
+        assert_eq!(fed, (ELEMENT_LIMIT >> 20) - 1, "should fail once the element exceeds 16 MiB");
         let at_once = [b"[{\"a\":\"".to_vec(), vec![b'x'; ELEMENT_LIMIT]].concat();
         assert!(Pieces::default().feed(&at_once, |_| Err(eof())).is_err());
     }
 
     #[test]
-    fn what_is_no_list_is_said() {
+    fn non_array_or_truncated_input_is_rejected() {
         for json in ["{}", "hello", "[{}", "", "<html>", "null", "null\n", "null[{}]", "[hello]"] {
             assert!(split(json, 3).is_err(), "{json}");
         }

@@ -1,4 +1,5 @@
-//! Lists: nodes and services whole, tasks piece by piece as their bytes arrive.
+//! List and inspect requests. Task lists are decoded as they stream in, and all others are
+//! buffered.
 
 use std::{
     sync::Arc,
@@ -24,44 +25,46 @@ use crate::{
 /// The engine's message when there is no leader.
 const NO_LEADER: &str = "does not have a leader";
 
-/// A list without quorum hangs 20 s; after this long, ask `/info` why.
+/// How long to wait for a list before checking `/info` for the cause. Without quorum, a list
+/// request hangs for 20 seconds.
 const SUSPICION: Duration = Duration::from_millis(2_000);
-/// The headers of a list of 100,000 tasks come after 3.5 s on a small manager.
+/// The header timeout for listing all tasks. A small manager takes 3.5 seconds for 100,000 tasks.
 const ALL_TASKS: Duration = Duration::from_secs(60);
-/// The same for the tasks of some services, and for one look at all: not before the link itself would be
-/// given up.
+/// The header timeout for listing the tasks of specific services, and for a one-off snapshot of all
+/// tasks. It must not expire before the connection itself would be considered lost.
 pub const SOME_TASKS: Duration = Duration::from_secs(20);
-/// The same for a list that is quick on any Swarm.
+/// The header timeout for lists that are fast on a Swarm of any size.
 const SHORT: Duration = Duration::from_secs(15);
 
-/// The same for lists without which the rest is read all the same.
+/// The header timeout for lists that skep can work without.
 const OPTIONAL: Duration = Duration::from_secs(5);
 
-/// Pieces that arrive within this time are read together, up to this size.
+/// Chunks that arrive within this window are decoded as one batch.
 const AT_ONCE: Duration = Duration::from_millis(2);
+/// A batch is decoded as soon as it reaches this many bytes.
 const ENOUGH: usize = 1 << 20;
 
-/// More tasks than any Swarm has in one list, and more bytes of their texts than are kept: such a list
-/// does not end.
+/// More tasks than any real Swarm has. A longer list is rejected.
 const MOST_TASKS: u64 = 1_000_000;
+/// The maximum total size of the strings stored for one task list.
 const MOST_TEXT: usize = 256 << 20;
 
-/// One task is never this large.
+/// The maximum number of bytes to read without completing a task. No real task is this large.
 const IDLE_LIMIT: usize = 32 << 20;
 
-/// A task list under way.
+/// A task list that is being streamed from the engine.
 pub struct TaskList {
     answer: Answer,
     readers: ParallelLists,
-    /// Bytes since the last task: a list that says nothing for long is no list.
+    /// The number of bytes read since the last complete element.
     idle: usize,
-    /// Tasks that were read.
+    /// The number of tasks decoded so far.
     read: u64,
     price: Price,
 }
 
 impl Engine {
-    /// All nodes, and the cost to the manager.
+    /// Lists all nodes and returns the cost of the request.
     pub async fn nodes(&self) -> Result<(Listed<Node>, Price)> {
         let begun = Instant::now();
         let answer = self.list("/nodes", SHORT, Limits::WHOLE).await?;
@@ -72,8 +75,10 @@ impl Engine {
         Ok((nodes, Price { time, bytes: body.len() as u64, decoding: begun.elapsed() }))
     }
 
-    /// All services, and what that cost the manager. Counting their tasks is what is dear: half a
-    /// second for 100,000, where the services alone take a millisecond.
+    /// Lists all services and returns the cost of the request.
+    ///
+    /// Set `counted` to include task counts, which are expensive. Counting 100,000 tasks takes the
+    /// manager half a second, while listing the services alone takes a millisecond.
     pub async fn services(
         &self,
         reader: &mut ServiceReader,
@@ -83,7 +88,7 @@ impl Engine {
         self.read_services(path, |body| reader.read(body)).await
     }
 
-    /// The same after these services were asked for: the others are as they were in the reader's last list.
+    /// Fetches only the services in `ids`, and fills in the rest from the reader's previous list.
     pub async fn some_services(
         &self,
         reader: &mut ServiceReader,
@@ -108,18 +113,18 @@ impl Engine {
         Ok((services, Price { time, bytes: body.len() as u64, decoding: begun.elapsed() }))
     }
 
-    /// All networks of the Swarm, and the cost to the manager.
+    /// Lists all Swarm-scoped networks and returns the cost of the request.
     pub async fn networks(&self) -> Result<(Listed<Network>, Price)> {
         let query = format!("?filters={}", encode(&json!({ "scope": ["swarm"] })));
         self.objects("/networks", &query, decode_networks).await
     }
 
-    /// All secrets, which come without their contents.
+    /// Lists all secrets. The engine never includes their contents.
     pub async fn secrets(&self) -> Result<(Listed<Secret>, Price)> {
         self.objects("/secrets", "", decode_secrets).await
     }
 
-    /// All configs; the engine adds their contents, which are not kept.
+    /// Lists all configs. The engine includes their contents, which skep discards.
     pub async fn configs(&self) -> Result<(Listed<Config>, Price)> {
         self.objects("/configs", "", decode_configs).await
     }
@@ -139,12 +144,13 @@ impl Engine {
         Ok((all, Price { time, bytes: body.len() as u64, decoding: begun.elapsed() }))
     }
 
-    /// Begins a task list.
+    /// Starts streaming the tasks in `scope`.
     pub async fn tasks(&self, scope: &Scope) -> Result<TaskList> {
         self.tasks_within(scope, Duration::MAX).await
     }
 
-    /// As [`Engine::tasks`]: all tasks of a large Swarm take long, and not everybody can wait for them.
+    /// Like [`Engine::tasks`], but waits no longer than `at_most` for the response to start.
+    /// Listing all tasks of a large Swarm takes too long for some callers.
     pub async fn tasks_within(&self, scope: &Scope, at_most: Duration) -> Result<TaskList> {
         let mut deadline = SOME_TASKS;
         let path = match scope {
@@ -168,30 +174,31 @@ impl Engine {
         })
     }
 
-    /// One object's document, with all that skep does not know.
+    /// Fetches an object as JSON, including the fields that skep doesn't model.
     pub async fn document_of(&self, kind: &str, id: &str) -> Result<Value> {
         let body = self.document(kind, id).await?;
         let path = format!("/{kind}/{}", encode_text(id));
         serde_json::from_slice(&body).map_err(|e| self.garbage(&path, &e.to_string()))
     }
 
-    /// Documents of all objects of a kind that have this label.
+    /// Fetches the JSON of all objects of type `kind` that have `label`.
     ///
     /// # Errors
-    /// Why they can't be read.
+    /// Fails if the request fails or the response is invalid.
     pub async fn labelled(&self, kind: &str, label: &str) -> Result<Vec<Value>> {
         let path = format!("/{kind}?filters={}", encode(&json!({ "label": [label] })));
         let body = self.list(&path, SHORT, Limits::WHOLE).await?.whole().await?;
         serde_json::from_slice(&body).map_err(|e| self.garbage(&format!("/{kind}"), &e.to_string()))
     }
 
-    /// One object's document: `kind` is its path, as `services`.
+    /// Fetches an object's raw JSON. `kind` is the API path segment, such as `services`.
     pub async fn document(&self, kind: &str, id: &str) -> Result<Bytes> {
         let path = format!("/{kind}/{}", encode_text(id));
         self.list(&path, SHORT, Limits::WHOLE).await?.whole().await
     }
 
-    /// A GET that turns to `/info` for the reason when the answer is slow to come.
+    /// Sends a GET request. If the response is slow, checks `/info` for a cause such as lost
+    /// quorum.
     async fn list(&self, path: &str, deadline: Duration, limits: Limits) -> Result<Answer> {
         let list = self.get(path, deadline, limits);
         tokio::pin!(list);
@@ -199,7 +206,8 @@ impl Engine {
             if let Ok(answer) = tokio::time::timeout(SUSPICION, &mut list).await {
                 return self.confirmed(path, answer).await;
             }
-            // Asked again and again: a manager takes some seconds to notice that its leader is gone.
+            // Keep checking, because a manager takes a few seconds to notice that the leader is
+            // gone.
             let why = self.ask_why();
             tokio::pin!(why);
             tokio::select! {
@@ -215,8 +223,10 @@ impl Engine {
         }
     }
 
-    /// A list that was not to be had for its context's deadline says nothing of the leader by itself:
-    /// `/info` tells whether there is none, and which managers are left.
+    /// Verifies an apparent loss of quorum against `/info`.
+    ///
+    /// A "context deadline exceeded" error alone doesn't prove that there is no leader. `/info`
+    /// reports whether there is one and which managers remain.
     async fn confirmed(&self, path: &str, answer: Result<Answer>) -> Result<Answer> {
         match answer {
             Err(EngineError::NoQuorum { said, told: None, .. }) if !said.contains(NO_LEADER) => {
@@ -228,7 +238,7 @@ impl Engine {
         }
     }
 
-    /// Says that the answer to a GET of `path` is no engine's.
+    /// Builds the error for a response to `GET path` that is not valid engine output.
     pub(super) fn garbage(&self, path: &str, why: &str) -> EngineError {
         let why = format!("GET {path}: {}", brief(why));
         EngineError::Garbage { endpoint: self.endpoint().to_string(), why }
@@ -236,25 +246,27 @@ impl Engine {
 }
 
 impl TaskList {
-    /// Its cost so far.
+    /// Returns the cost of the request so far.
     pub fn price(&self) -> Price {
         self.price
     }
 
-    /// Elements that could not be read so far.
+    /// Returns a summary of the elements that have failed to decode.
     pub fn gaps(&self) -> &Gaps {
         self.readers.gaps()
     }
 
-    /// Number of tasks read so far.
+    /// Returns the number of tasks decoded so far.
     pub fn count(&self) -> u64 {
         self.read
     }
 
-    /// The next tasks; `None` once the list is complete. What is dropped while it waits is lost.
+    /// Returns the next batch of tasks, or `None` once the list is complete. This method is not
+    /// cancel safe.
     ///
     /// # Errors
-    /// When it breaks off, is no list, falls silent or is too large: then it is not complete.
+    /// Fails if the response is truncated, malformed, stalled, or too large. The tasks returned so
+    /// far are then incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<Task>>> {
         let pieces = self.pieces().await?;
         if pieces.is_empty() {
@@ -274,17 +286,17 @@ impl TaskList {
         }
         if self.readers.text_bytes() > MOST_TEXT {
             let most = MOST_TEXT >> 20;
-            return Err(self.answer.too_large(format!("more than {most} MiB of texts")));
+            return Err(self.answer.too_large(format!("more than {most} MiB of text")));
         }
         let is_idle = tasks.is_empty() && self.gaps().count == unread;
         self.idle = if is_idle { self.idle + bytes } else { 0 };
         if self.idle > IDLE_LIMIT {
-            return Err(self.answer.garbage("a list does not end".into()));
+            return Err(self.answer.garbage("too much data without a complete task".into()));
         }
         Ok(Some(tasks))
     }
 
-    /// The next chunk; none at the end.
+    /// Reads the next batch of chunks. The batch is empty at the end of the response.
     async fn pieces(&mut self) -> Result<Vec<Bytes>> {
         let mut pieces = Vec::new();
         let mut bytes = 0;
@@ -306,12 +318,12 @@ impl TaskList {
     }
 }
 
-/// JSON as a query value.
+/// Serializes JSON and percent-encodes it for use in a query string.
 pub(super) fn encode(value: &Value) -> String {
     encode_text(&value.to_string())
 }
 
-/// Percent-encodes all but letters, digits and `-._~`.
+/// Percent-encodes every byte except ASCII letters, digits, and `-._~`.
 pub(super) fn encode_text(text: &str) -> String {
     use std::fmt::Write;
     text.bytes().fold(String::with_capacity(text.len() * 2), |mut out, byte| {

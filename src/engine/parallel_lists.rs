@@ -1,7 +1,7 @@
-//! A task list read by two: of what came at once, another thread reads the second half meanwhile.
+//! Decodes a task list on two threads. A second thread decodes the second half of each large batch.
 //!
-//! Where an element begins in the middle of a list can only be guessed. The first reader comes there
-//! in the end, and so finds out; what was read from a wrong place is thrown away, and read again.
+//! The split point is only a guess at an element boundary. The first reader confirms the guess when
+//! it reaches that point. If the guess was wrong, the second half is decoded again.
 
 use std::time::{Duration, Instant};
 
@@ -10,22 +10,23 @@ use bytes::Bytes;
 use super::{json_array::Gaps, wire::TaskReader};
 use crate::cluster::Task;
 
-/// Less than this is not worth a second reader.
+/// Batches smaller than this are decoded on a single thread.
 const WORTH: usize = 256 << 10;
-/// Bytes between two tasks in the engine's JSON; a task contains them only if its volumes do.
+/// The bytes between two tasks in the engine's JSON. Within a task, they occur only between
+/// volumes.
 const BETWEEN: &[u8] = br#"},{"ID":""#;
 
-/// Two readers of one list.
+/// A pair of readers that decode one task list in parallel.
 #[derive(Debug, Default)]
 pub(super) struct ParallelLists {
     first: TaskReader,
     second: TaskReader,
-    /// The time both took.
+    /// The combined decoding time of both readers.
     pub took: Duration,
 }
 
 impl ParallelLists {
-    /// Takes bytes in, in the pieces they came in; the tasks that are complete with them, in order.
+    /// Consumes a batch of chunks and returns the tasks that they complete, in order.
     pub async fn feed(&mut self, mut pieces: Vec<Bytes>) -> Result<Vec<Task>, String> {
         let Some((cut, at)) = middle(&pieces) else {
             return self.read(&pieces);
@@ -63,17 +64,17 @@ impl ParallelLists {
         tasks
     }
 
-    /// Elements that could not be read so far.
+    /// Returns a summary of the elements that have failed to decode.
     pub fn gaps(&self) -> &Gaps {
         self.first.gaps()
     }
 
-    /// Bytes of texts that are kept for what was read.
+    /// Returns the total size of the strings stored for the decoded tasks.
     pub fn text_bytes(&self) -> usize {
         self.first.text_bytes() + self.second.text_bytes()
     }
 
-    /// The error, if the list is incomplete.
+    /// Returns an error if the list is incomplete.
     pub fn finish(&self) -> Result<(), String> {
         self.first.finish()
     }
@@ -87,8 +88,8 @@ fn read(reader: &mut TaskReader, pieces: &[Bytes]) -> Result<Vec<Task>, String> 
     Ok(tasks)
 }
 
-/// The piece, and the place in it, from where on the second half begins with an element, by the look
-/// of it.
+/// Finds the first likely start of a task in the second half of the batch. Returns the chunk index
+/// and the offset within that chunk.
 fn middle(pieces: &[Bytes]) -> Option<(usize, usize)> {
     let all: usize = pieces.iter().map(Bytes::len).sum();
     if all < WORTH {
@@ -112,7 +113,7 @@ mod tests {
 
     use super::*;
 
-    /// A long list, and what the engine may say of a task's volumes.
+    /// Builds a list of 2,000 tasks, appending the JSON fragment `volumes` to each.
     fn list(volumes: &str) -> String {
         let task = |i: usize| {
             let text = "x".repeat(i % 700);
@@ -143,9 +144,9 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// Tasks of a byte to 4 MiB of environment, in chunks of a byte to 256 KiB.
+        /// Covers task environments from 1 byte to 4 MiB and chunks from 1 byte to 256 KiB.
         #[test]
-        fn tasks_of_any_size_in_chunks_of_any_size(
+        fn decodes_tasks_of_any_size_in_chunks_of_any_size(
             tasks in prop::collection::vec(0_u32..23, 1..12),
             chunks in prop::collection::vec(0_u32..19, 1..6),
             at_once in 1_usize..40,
@@ -153,7 +154,7 @@ mod tests {
             let task = |(i, size): (usize, &u32)| {
                 let env = "{\\\"ID\\\":".repeat((1 << size) / 8 + 1);
                 let env = &env[..1 << size];
-                // Cut where an escape is whole.
+                // Don't end in the middle of an escape sequence.
                 let env = env.trim_end_matches('\\');
                 format!(
                     r#"{{"ID":"task{i}","Slot":{i},"Spec":{{"ContainerSpec":{{"Image":"i{i}","Env":["{env}"]}}}},"Volumes":[{{"ID":"v"}},{{"ID":"w"}}]}}"#
@@ -168,13 +169,13 @@ mod tests {
             let slots: Vec<u64> = read.iter().map(|t| t.slot).collect();
             prop_assert_eq!(slots, (0..tasks.len() as u64).collect::<Vec<_>>());
             let own_spec = |(i, task): (usize, &Task)| *task.spec.image == *format!("i{i}");
-            prop_assert!(read.iter().enumerate().all(own_spec), "each its own spec");
+            prop_assert!(read.iter().enumerate().all(own_spec), "each task should have its own spec");
         }
     }
 
     #[tokio::test]
-    async fn two_read_what_one_reads() {
-        // Not a task, though it looks as if one began there.
+    async fn parallel_decoding_matches_sequential_decoding() {
+        // The boundary between two volumes looks like the start of a task.
         let volumes = r#","Volumes":[{"ID":"v1"},{"ID":"v2"},{"ID":"v3"}]"#;
         for json in [list(""), list(volumes)] {
             let mut one = TaskReader::default();
@@ -185,14 +186,14 @@ mod tests {
             {
                 assert_eq!(by_two(&json, sizes, at_once).await.as_ref(), Ok(&expected));
             }
-            // Unreadable elements are counted, whichever of the two readers meets them.
+            // Invalid elements are counted no matter which reader finds them.
             let odd = json.replace("\"Slot\":19", "\"Slot\":-19");
             let expected = json.matches("\"Slot\":19").count() as u64;
             let mut pair = ParallelLists::default();
             pair.feed(vec![Bytes::from(odd)]).await.expect("a list");
             assert_eq!((pair.gaps().count, expected), (expected, 111));
             let cut = &json[..json.len() - 2];
-            assert!(by_two(cut, &[1 << 20], 1).await.is_err(), "a list that breaks off");
+            assert!(by_two(cut, &[1 << 20], 1).await.is_err(), "a truncated list should fail");
         }
     }
 }

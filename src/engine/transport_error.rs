@@ -1,18 +1,18 @@
-//! Why a request got no answer at all, as the error it stands for.
+//! Converts the failure of a request that got no response into an [`EngineError`].
 
 use super::error::EngineError;
 use crate::connect::{Connector, SshError, TlsError, tls_trouble};
 
-/// Why a connection broke.
+/// Describes why a connection was lost.
 pub(super) fn why_broken(error: &std::io::Error) -> String {
     match error.kind() {
-        // TLS has a longer word for it, with an address to read on at.
-        std::io::ErrorKind::UnexpectedEof => "the other side closed it".into(),
+        // The TLS library's message for this is verbose and includes a documentation URL.
+        std::io::ErrorKind::UnexpectedEof => "closed by the remote host".into(),
         _ => error.to_string(),
     }
 }
 
-/// Classifies a transport error, from the innermost cause outwards.
+/// Classifies an HTTP client error by inspecting its chain of causes.
 pub(super) fn transport_error(
     connector: &Connector,
     error: &hyper_util::client::legacy::Error,
@@ -36,7 +36,8 @@ pub(super) fn transport_error(
             }
         }
         if let Some(found) = e.downcast_ref::<hyper::Error>() {
-            // A peer that talks before it is asked is no HTTP server; hyper has no name for that.
+            // A peer that sends data before any request is not an HTTP server. hyper has no
+            // predicate for this error, so match on its message.
             let talks_first = found.to_string().contains("unexpected message");
             parse |= found.is_parse() || found.is_parse_too_large() || talks_first;
         }
@@ -44,15 +45,18 @@ pub(super) fn transport_error(
         source = e.source();
     }
     if parse {
-        return EngineError::Garbage { endpoint, why: format!("its answer is not HTTP ({last})") };
+        return EngineError::Garbage {
+            endpoint,
+            why: format!("the response is not HTTP ({last})"),
+        };
     }
-    // The engine's verdict on a connection may be heard before anything was asked over it.
+    // The engine's TLS rejection may have arrived before any request was sent.
     let verdict = connector.verdict();
     if let Some(said) = tls.or(verdict) {
         return EngineError::Tls { endpoint, said };
     }
     if !error.is_connect() {
-        // hyper's words for it.
+        // hyper uses this message when the connection closed before the request was sent.
         return match last.contains("connection was not ready") {
             true => EngineError::Unasked { endpoint },
             false => EngineError::Broken { endpoint, why: last },

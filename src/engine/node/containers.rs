@@ -1,4 +1,4 @@
-//! Containers, as the engine of their own node knows them.
+//! Lists and inspects containers through the engine of the node that they run on.
 
 use std::time::{Duration, Instant};
 
@@ -18,13 +18,13 @@ use crate::{
     text::within,
 };
 
-/// Time limit for the headers of a list of containers.
+/// The timeout for the response headers of a container list.
 const LIST: Duration = Duration::from_secs(10);
 
-/// Bytes of a container's error, or of its health check's output, that are kept.
+/// The maximum number of bytes stored from a container's error or health check output.
 const WORDS: usize = 200;
 
-/// `GET /containers/{id}/json`, as far as it is of the end.
+/// The fields of `GET /containers/{id}/json` that explain why a container exited.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct WireEnded {
@@ -66,17 +66,17 @@ impl WireEnded {
     }
 }
 
-/// A text in one short line.
+/// Collapses `text` into a single line and truncates it.
 fn words(text: &str) -> String {
     let line = within(text, 4 * WORDS).split_whitespace().collect::<Vec<_>>().join(" ");
     within(&line, WORDS).into_owned()
 }
 
 impl Engine {
-    /// The end of a container of this node.
+    /// Fetches the details of why a container on this node exited.
     ///
     /// # Errors
-    /// Why it can't be read.
+    /// Fails if the request fails or the response is invalid.
     pub async fn container_end(&self, container: &str) -> Result<ContainerEnd> {
         let path = format!("/containers/{}/json", encode_text(container));
         let body = self.get(&path, DEADLINE, Limits::OPTIONAL).await?.whole().await?;
@@ -84,10 +84,10 @@ impl Engine {
         read.map(WireEnded::end).map_err(|e| self.garbage("/containers/{id}/json", &e.to_string()))
     }
 
-    /// All containers of this node, and the cost to its engine.
+    /// Lists all containers on this node and returns the cost of the request.
     ///
     /// # Errors
-    /// Why they can't be listed.
+    /// Fails if the request fails or the response is invalid.
     pub async fn containers(&self) -> Result<(Listed<Container>, Price)> {
         let begun = Instant::now();
         let answer = self.get("/containers/json?all=1", LIST, Limits::WHOLE).await?;
@@ -99,10 +99,10 @@ impl Engine {
         Ok((read, Price { time, bytes: body.len() as u64, decoding: begun.elapsed() }))
     }
 
-    /// A container's document.
+    /// Fetches the raw inspect JSON of a container.
     ///
     /// # Errors
-    /// Why it can't be read.
+    /// Fails if the request fails.
     pub async fn container_document(&self, id: &ContainerId) -> Result<Bytes> {
         let path = format!("/containers/{}/json", encode_text(id.as_str()));
         self.get(&path, DEADLINE, Limits::WHOLE).await?.whole().await
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_check_that_failed_is_told_in_a_short_line() {
+    fn last_failed_health_check_is_reported_on_one_line() {
         assert_eq!(end("{}"), ContainerEnd::default());
         let long = "x".repeat(9_000);
         let json = format!(

@@ -1,17 +1,18 @@
-//! Facts of a machine that no engine tells: read with one command over ssh, or here.
+//! Collects host metrics that the engine doesn't report, either locally or with one SSH command.
 
 use std::{fmt::Write, path::Path, time::Duration};
 
 use super::NodeInfo;
 use crate::cluster::{Disk, Machine};
 
-/// Files below `/proc`, the first lines of which are read.
+/// The files to read, relative to `/proc`.
 const FILES: [&str; 6] =
     ["loadavg", "uptime", "meminfo", "pressure/cpu", "pressure/memory", "pressure/io"];
-/// Lines of each; enough for those wanted.
+/// The number of lines to read from each file, which covers all the values needed.
 const LINES: usize = 5;
 
-/// The command that reads them over there. A root that a shell would read otherwise is left out.
+/// Builds the shell command that prints the metrics on a remote host. Disk usage is skipped if
+/// `root` contains characters that the shell would interpret.
 pub(super) fn command(root: &str) -> String {
     let files = FILES.join(" ");
     let mut command = format!(
@@ -24,7 +25,8 @@ pub(super) fn command(root: &str) -> String {
     command
 }
 
-/// The same of this machine, if the engine behind the socket is on it.
+/// Collects the local host's metrics in the format that [`command`] prints. Fails if the engine
+/// behind `socket` runs on another host.
 pub(super) async fn local(socket: &Path, info: &NodeInfo) -> Result<String, String> {
     let own = |name: &str| std::fs::read_to_string(format!("/proc/sys/kernel/{name}"));
     let is_same = |name: &str, theirs: &str| own(name).is_ok_and(|ours| ours.trim() == theirs);
@@ -32,7 +34,7 @@ pub(super) async fn local(socket: &Path, info: &NodeInfo) -> Result<String, Stri
     let is_here = is_same("osrelease", kernel)
         && (is_same("hostname", &info.hostname) || is_engine(socket).await);
     if !is_here {
-        return Err("the engine behind this socket is not on this machine".into());
+        return Err("the engine behind this socket runs on another host".into());
     }
     let mut said = String::new();
     for file in FILES {
@@ -48,7 +50,7 @@ pub(super) async fn local(socket: &Path, info: &NodeInfo) -> Result<String, Stri
     Ok(said)
 }
 
-/// Whether the process that listens there is an engine's, or the system's that starts it.
+/// Returns true if the process listening on `socket` is dockerd, or systemd for socket activation.
 async fn is_engine(socket: &Path) -> bool {
     let Ok(stream) = tokio::net::UnixStream::connect(socket).await else { return false };
     let Some(pid) = stream.peer_cred().ok().and_then(|peer| peer.pid()) else { return false };
@@ -56,14 +58,14 @@ async fn is_engine(socket: &Path) -> bool {
     name.is_ok_and(|name| matches!(name.trim(), "dockerd" | "systemd"))
 }
 
-/// The lines after the name of their file.
+/// Returns the lines between the `@name` marker and the next marker.
 fn section<'a>(said: &'a str, name: &'static str) -> impl Iterator<Item = &'a str> {
     let lines = said.lines().skip_while(move |line| line.strip_prefix('@') != Some(name));
     lines.skip(1).take_while(|line| !line.starts_with('@'))
 }
 
-/// Reads what the command printed; false if that is nothing. Whatever else a login shell printed is passed
-/// over.
+/// Parses the command's output into `machine`. Returns false if it contains no usable metrics.
+/// Other output, such as a login banner, is ignored.
 pub(super) fn read(said: &str, machine: &mut Machine) -> bool {
     let section = |name| section(said, name);
     let number = |text: Option<&str>| {
@@ -96,7 +98,7 @@ pub(super) fn read(said: &str, machine: &mut Machine) -> bool {
     machine.load.is_some() || machine.available.is_some() || machine.disk.is_some()
 }
 
-/// `/dev/sda1 1024000 300000 724000 30% /`; names may hold spaces.
+/// Parses a `df` line such as `/dev/sda1 1024000 300000 724000 30% /`. Names may contain spaces.
 fn disk(line: &str) -> Option<Disk> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let percent = words.iter().rposition(|w| {
@@ -121,7 +123,7 @@ mod tests {
         /dev/my disk 1000 300 700 30% /var/lib/docker\n";
 
     #[test]
-    fn reads_what_is_there_and_nothing_else() {
+    fn parses_valid_metrics_and_ignores_invalid_ones() {
         let mut machine = Machine { memory: Some(1), ..Machine::default() };
         assert!(read(SAID, &mut machine));
         assert_eq!(machine.load, Some([0.52, 0.58, 0.59]));
@@ -133,11 +135,11 @@ mod tests {
         let before = nothing.clone();
         let nonsense = "@loadavg\nNaN -1 x\n@uptime\n-3 0\n@meminfo\nMemTotal: x kB\n@df\na 9% /";
         assert!(!read(nonsense, &mut nothing));
-        assert_eq!(nothing, before, "unknown, never 0");
+        assert_eq!(nothing, before, "invalid values should stay unknown, not become 0");
     }
 
     #[test]
-    fn a_root_that_a_shell_would_read_is_left_out() {
+    fn df_is_skipped_when_root_is_not_shell_safe() {
         assert!(command("/var/lib/docker").ends_with("df -Pk /var/lib/docker 2>/dev/null"));
         for root in ["/a b", "/$(id)", "a", "", "/a;b", "/a'b", "-x"] {
             let command = command(root);

@@ -1,4 +1,5 @@
-//! Requests to the engine of any node, worker or manager: what it is, and what its machine says.
+//! Requests to an individual node's engine, whether worker or manager: identity, health, and host
+//! metrics.
 
 mod containers;
 mod facts;
@@ -17,23 +18,22 @@ use crate::{
     text::brief,
 };
 
-/// Time limit for a sign of life.
+/// The timeout for a liveness check.
 const ALIVE: Duration = Duration::from_secs(4);
 
-/// Result of asking an engine which node it is.
+/// The identity of the node that an engine runs on.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeInfo {
-    /// Its node in the Swarm; `None` if it is in none.
+    /// The Swarm node ID, or `None` if the engine is not part of a Swarm.
     pub node: Option<NodeId>,
-    /// Its host name.
     pub hostname: Arc<str>,
-    /// The engine's part of the facts.
+    /// The host details that the engine itself reports.
     pub machine: Machine,
     /// The engine's root directory.
     root: String,
 }
 
-/// `/info`, as far as it is of the node.
+/// The fields of `/info` that describe the node.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct WireNodeInfo {
@@ -86,10 +86,10 @@ impl WireNodeInfo {
 }
 
 impl Engine {
-    /// Logs in, agrees on an API version, and asks which node this is.
+    /// Logs in, negotiates the API version, and fetches the node's identity.
     ///
     /// # Errors
-    /// Why it can't be used.
+    /// Fails if any of these steps fails.
     pub async fn node_info(&mut self, now: impl Fn() -> Timestamp) -> Result<NodeInfo> {
         self.log_in().await?;
         self.negotiate(now).await?;
@@ -98,55 +98,56 @@ impl Engine {
         info.map(WireNodeInfo::read).map_err(|e| self.garbage("/info", &e.to_string()))
     }
 
-    /// The facts of its machine now. What can't be read is unknown, and it is told why.
+    /// Collects the host's current metrics. If they can't be read, the result records the reason.
     pub async fn machine(&self, info: &NodeInfo) -> Machine {
         let mut machine = info.machine.clone();
         if machine.is_windows {
-            machine.unread = Some("Windows tells no load, memory and disk this way".into());
+            machine.unread =
+                Some("load, memory, and disk usage are not supported on Windows".into());
             return machine;
         }
         let read = match self.endpoint() {
             Endpoint::Unix(path) => facts::local(path, info).await,
             _ => match self.connector().run(&facts::command(&info.root)).await {
                 Some(read) => read.map_err(|e| e.to_string()),
-                None => Err("over tcp only the engine is asked, not its machine".into()),
+                None => Err("host metrics are not available over TCP".into()),
             },
         };
         match read {
             Ok(said) if facts::read(&said, &mut machine) => {}
-            Ok(_) => machine.unread = Some("its machine told nothing that can be read".into()),
+            Ok(_) => machine.unread = Some("the host returned no readable metrics".into()),
             Err(why) => machine.unread = Some(brief(&why).into()),
         }
         machine
     }
 
-    /// Whether it is alive.
+    /// Pings the engine.
     ///
     /// # Errors
-    /// Why it is not.
+    /// Fails if the engine doesn't respond successfully in time.
     pub async fn sign_of_life(&self) -> Result<()> {
         self.get("/_ping", ALIVE, Limits::OPTIONAL).await?.whole().await.map(drop)
     }
 
-    /// Whether the Swarm answers through this manager, which it does not without a leader.
+    /// Checks that this manager can serve Swarm requests, which requires a leader.
     ///
     /// # Errors
-    /// Why it does not.
+    /// Fails if the manager rejects the request or doesn't respond in time.
     pub async fn swarm_answers(&self) -> Result<()> {
         self.get("/swarm", ALIVE, Limits::OPTIONAL).await?.whole().await.map(drop)
     }
 
-    /// A node, asked of a manager.
+    /// Fetches a node. This engine must be a manager.
     ///
     /// # Errors
-    /// Why it can't be read.
+    /// Fails if the request fails or the response is invalid.
     pub async fn node(&self, id: &NodeId) -> Result<Node> {
         let path = format!("/nodes/{}", encode_text(id.as_str()));
         let body = self.get(&path, DEADLINE, Limits::OPTIONAL).await?.whole().await?;
         let list = [b"[", &*body, b"]"].concat();
         let read = decode_nodes(&list).map_err(|why| self.garbage(&path, &why))?;
         let node = read.items.into_iter().next();
-        node.ok_or_else(|| self.garbage(&path, "no node"))
+        node.ok_or_else(|| self.garbage(&path, "the response contains no node"))
     }
 }
 
@@ -160,17 +161,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_windows_machine_is_asked_nothing() {
+    async fn metrics_are_not_collected_on_windows() {
         let info = info(r#"{"OSType":"windows","DockerRootDir":"C:\\ProgramData\\docker"}"#);
-        // Whatever is asked of this endpoint fails, and says so.
+        // Any request to this endpoint would fail with a different error.
         let endpoint = "ssh://nowhere.invalid".parse().unwrap();
         let machine = Engine::new(Connector::new(endpoint)).machine(&info).await;
         assert!(machine.is_windows && machine.load.is_none() && machine.disk.is_none());
-        assert!(machine.unread.is_some_and(|why| why.starts_with("Windows tells no load")));
+        assert!(machine.unread.is_some_and(|why| why.ends_with("not supported on Windows")));
     }
 
     #[test]
-    fn what_an_engine_does_not_tell_is_unknown() {
+    fn missing_info_fields_are_unknown() {
         let bare = info("{}");
         assert_eq!((bare.node, bare.machine), (None, Machine::default()));
         let full = info(

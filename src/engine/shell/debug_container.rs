@@ -1,5 +1,5 @@
-//! A container beside another one, with a shell where that has none: it shares its processes and its
-//! network.
+//! Debug containers, which provide a shell for a container that has none by sharing its PID and
+//! network namespaces.
 
 use std::time::Duration;
 
@@ -16,40 +16,39 @@ use crate::{
     text::brief,
 };
 
-/// Time for the engine to make and start a container.
+/// The timeout for creating or starting a container.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// The label of each.
+/// The label set on every debug container.
 const LABEL: &str = "skep.debug";
 
-/// An image on the node.
+/// An image stored on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
-    /// Its id.
     pub id: String,
-    /// Its names, if it has any.
+    /// The image's names, without digests. May be empty.
     names: Vec<String>,
-    /// Its tags, and the digests by which it was pulled: `api:2`, `sha256:…`.
+    /// The image's tags and the digests that it was pulled by, such as `api:2` and `sha256:...`.
     pub marks: Vec<String>,
-    /// When it was built, in seconds.
+    /// The build time in seconds since the Unix epoch.
     created: i64,
 }
 
-/// A container beside another one.
+/// A container that shares another container's PID and network namespaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DebugContainer {
-    /// Its id.
     pub id: String,
 }
 
 impl Image {
-    /// Its name, or the beginning of its id.
+    /// Returns the image's first name, or its short ID if it has no name.
     pub fn label(&self) -> String {
         let id = self.id.strip_prefix("sha256:").unwrap_or(&self.id);
         self.names.first().cloned().unwrap_or_else(|| id.chars().take(12).collect())
     }
 
-    /// Whether this is one of its names, or its id.
+    /// Returns true if `name` is the image's ID or one of its names. The `:latest` tag may be
+    /// omitted.
     pub fn is_called(&self, name: &str) -> bool {
         let latest = format!("{name}:latest");
         self.label() == name
@@ -59,10 +58,10 @@ impl Image {
 }
 
 impl Engine {
-    /// The images on the node, the newest first.
+    /// Lists the images on the node, newest first.
     ///
     /// # Errors
-    /// What the engine says.
+    /// Fails if the request fails or the response is invalid.
     pub async fn images(&self) -> Result<Vec<Image>> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
@@ -84,7 +83,7 @@ impl Engine {
             let marks = tags.iter().cloned().chain(digests.iter().filter_map(of_digest)).collect();
             let (tags, digests) = (tags.into_iter(), digests.into_iter());
             let names = tags.chain(digests).filter(|name| !name.contains("<none>"));
-            // Swarm pulls by digest: such an image has no tag.
+            // Swarm pulls images by digest, so they may have no tag.
             let names = names.map(|name| before_digest(&brief(&name)));
             Image { names: names.collect(), marks, id: wire.id, created: wire.created }
         };
@@ -93,10 +92,10 @@ impl Engine {
         Ok(images)
     }
 
-    /// The images on the node but a container's own, the newest first.
+    /// Lists the images on the node, newest first, excluding the image that `container` runs.
     ///
     /// # Errors
-    /// What the engine says.
+    /// Fails if a request fails or a response is invalid.
     pub async fn images_but_of(&self, container: &str) -> Result<Vec<Image>> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
@@ -112,10 +111,11 @@ impl Engine {
         Ok(images)
     }
 
-    /// Makes a container of this image beside another; it does not run yet. `mark` is kept in its label.
+    /// Creates a debug container for the container `beside` without starting it. `mark` identifies
+    /// the new container in its name and label.
     ///
     /// # Errors
-    /// What the engine says. The image is never pulled.
+    /// Fails if the engine rejects the request. A missing image is never pulled.
     pub async fn create_debug(
         &self,
         image: &Image,
@@ -148,10 +148,10 @@ impl Engine {
         Ok(DebugContainer { id })
     }
 
-    /// Attaches to a container that does not run yet, and starts it.
+    /// Attaches to a newly created debug container and starts it.
     ///
     /// # Errors
-    /// What the engine says, above all that the image has no such program.
+    /// Fails if the engine rejects the request, most often because the image lacks the program.
     pub async fn start_debug(
         &self,
         container: &DebugContainer,
@@ -165,10 +165,10 @@ impl Engine {
         Ok(ShellStream::new(upgraded, true, self.endpoint().to_string()))
     }
 
-    /// Tells it that its terminal has another size.
+    /// Resizes the debug container's TTY.
     ///
     /// # Errors
-    /// What the engine says.
+    /// Fails if the engine rejects the request.
     pub async fn resize_debug(&self, container: &DebugContainer, size: TerminalSize) -> Result<()> {
         let TerminalSize { columns, rows } = size;
         let id = encode_text(&container.id);
@@ -176,10 +176,10 @@ impl Engine {
         self.post(&path, Bytes::new(), DEADLINE).await.map(drop)
     }
 
-    /// Asks for its state.
+    /// Fetches the state of a debug container.
     ///
     /// # Errors
-    /// What the engine says.
+    /// Fails if the request fails or the response is invalid.
     pub async fn debug_state(&self, container: &DebugContainer) -> Result<ExecState> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
@@ -193,10 +193,10 @@ impl Engine {
         Ok(wire.state)
     }
 
-    /// Removes the debug container of this mark, whatever it does. One that is gone is no error.
+    /// Force-removes the debug container identified by `mark`. Succeeds if it is already gone.
     ///
     /// # Errors
-    /// What the engine says.
+    /// Fails if the engine rejects the request.
     pub async fn remove_debug(&self, mark: &str) -> Result<()> {
         let path = format!("/containers/skep-debug-{}?force=1&v=1", encode_text(mark));
         match self.delete(&path, DEADLINE).await {
@@ -206,7 +206,7 @@ impl Engine {
     }
 }
 
-/// `nginx@sha256:…` without its digest.
+/// Strips the digest from an image reference such as `nginx@sha256:...`.
 fn before_digest(name: &str) -> String {
     name.split_once('@').map_or(name, |(name, _)| name).to_owned()
 }

@@ -1,4 +1,4 @@
-//! A command in a container: created, started, resized, asked for its end.
+//! The engine's exec API: creates, starts, resizes, and inspects commands in containers.
 
 use std::time::Duration;
 
@@ -9,66 +9,62 @@ use serde_json::json;
 use super::stream::ShellStream;
 use crate::engine::{client::Engine, error::Result, gate::Limits, lists::encode_text};
 
-/// The engine answers at once, or not at all.
+/// The timeout for exec requests. A healthy engine responds to them immediately.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Keys that make the engine let go of a command. It holds back each of them until the next key, so its own
-/// (Ctrl-p, Ctrl-q) would break a shell's history; nobody types these.
+/// A detach sequence that users are unlikely to type. The engine delays each key of the sequence
+/// until the next key arrives, so the default (Ctrl-P, Ctrl-Q) would break shell history
+/// navigation.
 const DETACH: &str = "ctrl-^,ctrl-^,q";
 
-/// Columns and rows of a terminal.
+/// The size of a terminal in character cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TerminalSize {
-    /// Columns.
     pub columns: u16,
-    /// Rows.
     pub rows: u16,
 }
 
-/// A command to be run.
+/// The options for running a command in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecSpec {
-    /// The container.
     pub container: String,
     /// The program and its arguments.
     pub command: Vec<String>,
-    /// Variables that it gets, as `NAME=value`.
+    /// Environment variables in `NAME=value` form.
     pub env: Vec<String>,
-    /// The terminal that it has; none if it has none.
+    /// The initial TTY size, or `None` to run without a TTY.
     pub size: Option<TerminalSize>,
-    /// Whether it is told anything.
+    /// Whether to attach stdin.
     pub stdin: bool,
 }
 
-/// A command that was created.
+/// An exec instance created by the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exec {
     id: String,
     size: Option<TerminalSize>,
 }
 
-/// State of a command.
+/// The state of an exec instance or debug container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ExecState {
-    /// Whether it runs.
     #[serde(default)]
     pub running: bool,
-    /// Its exit code, once it ended.
+    /// The exit code, once the command has exited.
     pub exit_code: Option<i64>,
-    /// Its process on the node; 0 if the engine does not tell.
+    /// The PID on the node, or 0 if the engine doesn't report it.
     #[serde(default)]
     pub pid: u64,
 }
 
 impl Exec {
-    /// Its ID.
     pub fn id(&self) -> &str {
         &self.id
     }
 }
 
-/// An id that the engine gave to something new.
+/// The engine's response to a create request.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Created {
@@ -76,10 +72,10 @@ pub(super) struct Created {
 }
 
 impl Engine {
-    /// Has the engine make a command ready.
+    /// Creates an exec instance without starting it.
     ///
     /// # Errors
-    /// The container is gone (404), paused or not running (409).
+    /// Fails if the container doesn't exist (404) or is paused or stopped (409).
     pub async fn create_exec(&self, spec: &ExecSpec) -> Result<Exec> {
         let path = format!("/containers/{}/exec", encode_text(&spec.container));
         let tty = spec.size.is_some();
@@ -98,10 +94,10 @@ impl Engine {
         Ok(Exec { id, size: spec.size })
     }
 
-    /// Starts a command. That there is no such program is said in its stream.
+    /// Starts an exec instance. A missing program is reported on the stream, not as an error.
     ///
     /// # Errors
-    /// What the engine says, or that something in between lets no such connection through.
+    /// Fails if the engine rejects the request or a proxy blocks the connection upgrade.
     pub async fn start_exec(&self, exec: &Exec) -> Result<ShellStream> {
         let path = format!("/exec/{}/start", encode_text(&exec.id));
         let mut body = json!({ "Detach": false, "Tty": exec.size.is_some() });
@@ -111,34 +107,35 @@ impl Engine {
         let upgraded = self.gate.upgrade(&path, Bytes::from(body.to_string()), DEADLINE).await?;
         let stream = ShellStream::new(upgraded, exec.size.is_some(), self.endpoint().to_string());
         if let Some(size) = exec.size.filter(|_| !self.takes_first_size()) {
-            // It has none so far. A command that ended already needs none.
+            // The TTY has no size yet. Ignore errors because the command may already have exited.
             let _ = self.resize_exec(exec, size).await;
         }
         Ok(stream)
     }
 
-    /// Tells a command that its terminal has another size.
+    /// Resizes the TTY of an exec instance.
     ///
     /// # Errors
-    /// What the engine says.
+    /// Fails if the engine rejects the request.
     pub async fn resize_exec(&self, exec: &Exec, size: TerminalSize) -> Result<()> {
         let TerminalSize { columns, rows } = size;
         let path = format!("/exec/{}/resize?h={rows}&w={columns}", encode_text(&exec.id));
         self.post(&path, Bytes::new(), DEADLINE).await.map(drop)
     }
 
-    /// Asks for the state of a command.
+    /// Fetches the state of an exec instance.
     ///
     /// # Errors
-    /// What the engine says: after its container was removed it knows nothing of it.
+    /// Fails if the request fails. The engine forgets an exec instance when its container is
+    /// removed.
     pub async fn exec_state(&self, exec: &str) -> Result<ExecState> {
         let path = format!("/exec/{}/json", encode_text(exec));
         let body = self.get(&path, DEADLINE, Limits::OPTIONAL).await?.whole().await?;
         serde_json::from_slice(&body).map_err(|e| self.garbage(&path, &e.to_string()))
     }
 
-    /// Whether a command's first size is taken with its start (API 1.42); others ignore it and have it
-    /// told afterwards.
+    /// Returns true if the engine accepts `ConsoleSize` when starting an exec (API 1.42 and later).
+    /// Older engines ignore it and need a separate resize request.
     fn takes_first_size(&self) -> bool {
         let (major, minor) = self.api().split_once('.').unwrap_or_default();
         let number = |text: &str| text.parse::<u32>().unwrap_or(0);

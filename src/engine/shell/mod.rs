@@ -1,4 +1,5 @@
-//! Commands in containers, and a container beside one: all behind a [`crate::grant::ShellGrant`].
+//! Runs commands in containers and creates debug containers. Both require a
+//! [`crate::grant::ShellGrant`].
 
 mod debug_container;
 mod exec;

@@ -1,4 +1,4 @@
-//! The processes of a container, as its engine lists them.
+//! Lists the processes in a container, like `docker top`.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -8,25 +8,25 @@ use crate::engine::{client::Engine, error::Result, gate::Limits, lists::encode_t
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Columns of ps: of its command no more than the name, which holds nothing secret.
+/// The `ps` columns to request. `comm` omits the command's arguments, which may contain secrets.
 const COLUMNS: [&str; 5] = ["pid", "ppid", "sid", "stat", "comm"];
 
-/// A process in a container, by its numbers on the node.
+/// A process in a container. All IDs are in the node's PID namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// Its ID.
     pub pid: u64,
     parent: u64,
     session: u64,
-    /// Name of its program.
+    /// The name of the executable.
     pub name: String,
 }
 
 impl Engine {
-    /// The processes of a container.
+    /// Lists the live processes in a container.
     ///
     /// # Errors
-    /// The container is gone (404) or not running (409), or the node's ps has no such columns.
+    /// Fails if the container doesn't exist (404) or isn't running (409), or if `ps` on the node
+    /// doesn't support the columns.
     pub async fn processes(&self, container: &str) -> Result<Vec<Process>> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
@@ -40,12 +40,12 @@ impl Engine {
             serde_json::from_slice(&body).map_err(|e| self.garbage(&path, &e.to_string()))?;
         let rows = list.processes.unwrap_or_default();
         let all: Option<Vec<Option<Process>>> = rows.iter().map(|row| process(row)).collect();
-        let all = all.ok_or_else(|| self.garbage(&path, "a process without its numbers"))?;
+        let all = all.ok_or_else(|| self.garbage(&path, "malformed process entry"))?;
         Ok(all.into_iter().flatten().collect())
     }
 }
 
-/// A row of the list; nothing in it for one that is dead and only waits for its parent.
+/// Parses a row of `ps` output. Returns `None` if it is malformed and `Some(None)` for a zombie.
 fn process(row: &[String]) -> Option<Option<Process>> {
     let [pid, parent, session, state, name] = row else { return None };
     let (pid, parent, session) = (pid.parse().ok()?, parent.parse().ok()?, session.parse().ok()?);
@@ -53,7 +53,8 @@ fn process(row: &[String]) -> Option<Option<Process>> {
     Some((!is_dead).then(|| Process { pid, parent, session, name: name.clone() }))
 }
 
-/// A command's processes: itself, those in its session, and all that one of them started.
+/// Returns the process with PID `command` and all processes related to it, following both child
+/// processes and session membership transitively.
 pub fn family(all: &[Process], command: u64) -> Vec<Process> {
     let mut pids = HashSet::from([command]);
     let mut sessions = HashSet::from([command]);
@@ -85,13 +86,13 @@ mod tests {
     }
 
     #[test]
-    fn a_command_has_what_it_started_wherever_that_went() {
+    fn process_tree_includes_orphans_and_daemonized_children() {
         let all = listed(&[
             "10 1 10 Ss app",
             "11 10 10 S worker",
             "20 1 20 Ss+ sh",
             "21 20 20 S child",
-            // Its parent is gone.
+            // This process was reparented after its parent exited.
             "22 10 20 S orphan",
             "30 21 30 Ss daemon",
             "31 30 30 Z dead",

@@ -1,4 +1,4 @@
-//! The bytes of a command, both ways.
+//! The bidirectional byte stream of a command running in a container.
 
 use bytes::{Buf, Bytes, BytesMut};
 use hyper::upgrade::Upgraded;
@@ -7,35 +7,34 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
 use crate::engine::{Output, error::EngineError, error::Result, transport_error::why_broken};
 
-/// Bytes read at once at most.
+/// The maximum number of bytes per read.
 const AT_ONCE: usize = 32 << 10;
-/// Before each piece of a command without a terminal: the stream, three zeros, the length.
+/// The size of a frame header in a non-TTY stream: stream type, three zero bytes, and payload
+/// length.
 const HEADER: usize = 8;
 
-/// A connection to a command.
+/// A connection to a command's standard streams.
 pub struct ShellStream {
-    /// Its output.
     pub reader: ShellReader,
-    /// Its input.
     pub writer: ShellWriter,
 }
 
-/// Output of a command.
+/// Reads a command's output.
 pub struct ShellReader {
     stream: ReadHalf<TokioIo<Upgraded>>,
     frames: Option<OutputFrames>,
     endpoint: String,
 }
 
-/// Input of a command.
+/// Writes to a command's stdin.
 pub struct ShellWriter {
     stream: WriteHalf<TokioIo<Upgraded>>,
     endpoint: String,
 }
 
 impl ShellStream {
-    /// Over a connection that an engine of this endpoint handed over; `tty`: the bytes are the terminal's,
-    /// else they come in frames.
+    /// Wraps an upgraded connection to `endpoint`. The output is raw if `tty` is true and
+    /// multiplexed into frames otherwise.
     pub(super) fn new(upgraded: Upgraded, tty: bool, endpoint: String) -> Self {
         let (reader, writer) = tokio::io::split(TokioIo::new(upgraded));
         let frames = (!tty).then(OutputFrames::default);
@@ -47,10 +46,10 @@ impl ShellStream {
 }
 
 impl ShellReader {
-    /// The next pieces; `None` at the end. What is dropped while it waits is not lost.
+    /// Returns the next chunks of output, or `None` at the end. This method is cancel safe.
     ///
     /// # Errors
-    /// The connection broke, or what comes is no command's.
+    /// Fails if the connection is lost or a frame header is invalid.
     pub async fn next(&mut self) -> Result<Option<Vec<(Output, Bytes)>>> {
         let mut bytes = BytesMut::with_capacity(AT_ONCE);
         loop {
@@ -75,10 +74,10 @@ impl ShellReader {
 }
 
 impl ShellWriter {
-    /// Sends bytes.
+    /// Writes `bytes` to the command's stdin and flushes them.
     ///
     /// # Errors
-    /// The connection broke.
+    /// Fails if the connection is lost.
     pub async fn send(&mut self, bytes: &[u8]) -> Result<()> {
         let sent = async {
             self.stream.write_all(bytes).await?;
@@ -90,17 +89,17 @@ impl ShellWriter {
         })
     }
 
-    /// There is no more to send; what the command says goes on.
+    /// Closes the command's stdin. Its output remains readable.
     pub async fn finish(&mut self) {
         let _ = self.stream.shutdown().await;
     }
 }
 
-/// The frames of a command without a terminal, as their bytes come.
+/// An incremental decoder for the multiplexed output of a command without a TTY.
 #[derive(Default)]
 struct OutputFrames {
     header: Vec<u8>,
-    /// The frame that is being read: its stream, and bytes still to come.
+    /// The stream and the remaining length of the frame being read.
     open: Option<(Output, usize)>,
 }
 
@@ -125,13 +124,13 @@ impl OutputFrames {
                 if self.header.len() < HEADER {
                     continue;
                 }
-                return Err("what the command says comes in no frames");
+                return Err("invalid frame header in command output");
             };
             let output = match stream {
                 0 | 1 => Output::Stdout,
                 2 => Output::Stderr,
                 3 => Output::Engine,
-                _ => return Err("what the command says comes in no frames"),
+                _ => return Err("invalid frame header in command output"),
             };
             let left = u32::from_be_bytes([a, b, c, d]) as usize;
             self.header.clear();
@@ -146,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_read_however_they_are_cut() {
+    fn frames_are_decoded_at_any_chunk_size() {
         let mut whole = Vec::new();
         for (stream, text) in [(1, "out"), (2, "err"), (1, ""), (1, "more")] {
             whole.extend([stream, 0, 0, 0, 0, 0, 0, text.len() as u8]);
@@ -160,7 +159,7 @@ mod tests {
                     if output == Output::Stderr { &mut err } else { &mut out }.extend(piece);
                 }
             }
-            assert_eq!((&*out, &*err), (&b"outmore"[..], &b"err"[..]), "{size} at once");
+            assert_eq!((&*out, &*err), (&b"outmore"[..], &b"err"[..]), "chunk size {size}");
         }
         let mut garbage = BytesMut::from(&b"HTTP/1.1 200 OK"[..]);
         assert!(OutputFrames::default().feed(&mut garbage).is_err());
