@@ -1,4 +1,4 @@
-//! Events and answers to requests: hands them to the UI, and decides what is read sooner.
+//! Handles engine events and responses: forwards them to the UI and expedites follow-up requests.
 
 use std::{
     sync::Arc,
@@ -22,7 +22,8 @@ use crate::{
     },
 };
 
-/// A list that is refused for less is read again before anyone takes old rows for the present.
+/// How long a list may keep failing before its data is reported as stale. Shorter outages end
+/// before the old rows can mislead anyone.
 const BLIP: Duration = Duration::from_secs(5);
 
 impl Watch {
@@ -41,7 +42,8 @@ impl Watch {
                     self.hurry(&[Changed, InView, Hot], now);
                 }
                 "node" => {
-                    // Any service may have lost a task there, and tasks move for a while.
+                    // Any service may have lost a task on this node, and rescheduling takes a
+                    // while.
                     self.hot_services.touch_all(now);
                     self.hurry(&[Nodes, Pulse, Hot, Sweep], now);
                 }
@@ -60,7 +62,8 @@ impl Watch {
             |event: &EngineEvent| &*event.kind == "service" && &*event.action == "remove";
         let has_removed = events.iter().any(is_removal);
         self.teller.tell(events.into_iter().map(Delta::Event).collect()).await;
-        // While a list is under way, what is removed is left out of that.
+        // If a service request is in flight, removed services are filtered from its response
+        // instead.
         if has_removed
             && let Some(reader) = &mut self.reader
             && let Some(left) = reader.without(self.named_services.removed())
@@ -70,18 +73,18 @@ impl Watch {
         }
     }
 
-    /// Takes in all services as they are now.
+    /// Updates all trackers with the current list of services.
     fn take_services(&mut self, services: &[Arc<Service>], now: Instant) {
         let surprise = self.hot_services.take(services, now);
         self.new_specs.take_in(services);
         for part in self.references.take(services.iter().map(|s| &**s)) {
-            // A service names what no list has: it is new, or its event was lost.
+            // A service references an unlisted object. Either it is new or its event was lost.
             self.hurry(RequestKind::of_objects(part).as_slice(), now);
         }
         self.follow(surprise, now);
     }
 
-    /// Has the tasks of services that moved read at once, unless that is no surprise.
+    /// Fetches the tasks of changed services immediately, unless the change was expected.
     fn follow(&mut self, surprise: Surprise, now: Instant) {
         self.stir(surprise, now);
         if surprise > Surprise::NONE {
@@ -89,7 +92,7 @@ impl Watch {
         }
     }
 
-    /// Takes in a list of tasks, of all services or of some.
+    /// Processes a task list. `is_whole` is true if the list covers all services.
     fn take_tasks(&mut self, read: Streamed, is_whole: bool, now: Instant) {
         let starting = self.hot_services.found_starting(&read);
         let surprise = self.hot_services.told(read, is_whole, now);
@@ -109,7 +112,7 @@ impl Watch {
             self.failed_tasks = scope;
         }
         if finished.result.is_ok() && self.refused.answers(kind) {
-            tracing::info!(?kind, "a list that was refused is answered again");
+            tracing::info!(?kind, "list request recovered");
         }
         match finished.result {
             Ok(Got::Services(mut reader, mut services)) => {
@@ -169,7 +172,7 @@ impl Watch {
                 if let EngineError::Timeout { after, .. } = error
                     && Refusals::part(kind) == Some(Part::Tasks)
                 {
-                    // Services and nodes tell whether the link is lost.
+                    // Leave it to the service and node requests to detect a lost connection.
                     self.tasks_silent(&error, after).await;
                     self.pace(RequestKind::Sweep).hurry(now);
                     return Ok(());
@@ -178,7 +181,7 @@ impl Watch {
                     return Err(error);
                 }
                 if error.costs_a_part() {
-                    // What is refused is unknown; without services there is nothing to watch.
+                    // Mark the list as unavailable. Only the service list is essential.
                     let Some(part) = Refusals::part(kind) else { return Err(error) };
                     if self.refused.add(part, error.is_forbidden(), now) {
                         self.teller.tell(vec![unread(part, &error.brief())]).await;
@@ -188,17 +191,17 @@ impl Watch {
                 let reason = self.engine.ask_why().await;
                 let of_tasks = Refusals::part(kind) == Some(Part::Tasks);
                 if of_tasks && matches!(error, EngineError::NotFound { .. }) {
-                    // A service was removed between two requests: an answer to one, not a lost link.
-                    tracing::debug!(%error, ?kind, "nothing is listed");
+                    // A service was removed between two requests. The connection is fine.
+                    tracing::debug!(%error, ?kind, "no tasks to list");
                     return reason;
                 }
                 self.pace(kind).retry(now);
-                // Once for each time that it begins, not for each time that it goes on.
+                // Warn only on the first failure in a row.
                 let Some(since) = self.refused.fails(kind, now) else {
-                    tracing::warn!(%error, ?kind, "a list was refused");
+                    tracing::warn!(%error, ?kind, "list request failed");
                     return reason;
                 };
-                tracing::debug!(%error, ?kind, "a list was refused again");
+                tracing::debug!(%error, ?kind, "list request failed again");
                 reason?;
                 let failing = now.duration_since(since);
                 if failing >= BLIP {
@@ -209,15 +212,16 @@ impl Watch {
         Ok(())
     }
 
-    /// Whether no node of the last list is among these: something between skep and the managers leads to another
-    /// Swarm, although no connection ended.
+    /// Returns true if `nodes` has no node in common with the previous list. This means that a
+    /// proxy has switched to another Swarm without closing the connection.
     fn are_others(&self, nodes: &[Node]) -> bool {
         let is_gone = |known: &NodeId| nodes.iter().all(|node| node.id != *known);
-        // As a rule the first one is there.
+        // This is cheap, because the first known node is usually still present.
         !self.nodes.is_empty() && !nodes.is_empty() && self.nodes.iter().all(is_gone)
     }
 
-    /// Whether these tasks are all of other services, or all on other nodes, than those that were listed.
+    /// Returns true if the sampled tasks all belong to unknown services or are all on unknown
+    /// nodes.
     fn is_elsewhere(&self, read: &Streamed) -> bool {
         let is_unknown = |node: &NodeId| !self.nodes.is_empty() && !self.nodes.contains(node);
         !read.first.is_empty()
@@ -225,13 +229,13 @@ impl Watch {
                 || read.first.iter().all(|(_, node)| is_unknown(node)))
     }
 
-    /// The link is given up: the next one tells which Swarm it is of.
+    /// Returns the error that drops this connection. Reconnecting then identifies the Swarm.
     async fn exchanged(&mut self) -> EngineError {
         if let Err(error) = self.engine.is_one_swarm().await {
             return error;
         }
         let endpoint = self.engine.endpoint().to_string();
-        let why = "all that it lists is new, perhaps it is another Swarm".into();
+        let why = "all listed objects are new, so this may be a different Swarm".into();
         EngineError::Broken { endpoint, why }
     }
 
@@ -245,8 +249,8 @@ impl Watch {
         self.is_cut_off = voters > 0 && voters - unreachable < needed(voters);
     }
 
-    /// Networks, secrets or configs could not be read: that costs nothing else, and whether the link is
-    /// lost other lists tell.
+    /// Handles a failure to fetch networks, secrets or configs. This never drops the connection,
+    /// because the other lists detect connection loss.
     async fn objects_failed(
         &mut self,
         kind: RequestKind,
@@ -254,19 +258,18 @@ impl Watch {
         error: &EngineError,
         now: Instant,
     ) {
-        tracing::debug!(%error, ?kind, "a list can't be read");
+        tracing::debug!(%error, ?kind, "failed to fetch object list");
         self.pace(kind).retry(now);
         let is_link = error.is_connection()
             && !matches!(error, EngineError::Garbage { .. } | EngineError::Timeout { .. });
-        // What is refused is told once.
+        // Report a rejected list only once.
         if !is_link && (!error.costs_a_part() || self.refused.add(part, error.is_forbidden(), now))
         {
             self.teller.tell(vec![unread(part, &error.brief())]).await;
         }
     }
 
-    /// A list has been refused for a while, though the manager itself answers: what is known of it is no
-    /// picture of now.
+    /// Reports a list as stale after it has kept failing while the manager is otherwise responsive.
     async fn goes_on_failing(
         &mut self,
         kind: RequestKind,
@@ -274,7 +277,7 @@ impl Watch {
         failing: Duration,
     ) -> Result<(), EngineError> {
         match Refusals::part(kind) {
-            // Without services there is nothing to watch; another manager may list them.
+            // The service list is essential, and another manager may be able to provide it.
             None => return Err(error),
             Some(Part::Tasks) => self.tasks_silent(&error, failing).await,
             Some(part) => self.tell_silent(part, &error, failing).await,
@@ -288,16 +291,16 @@ impl Watch {
         self.teller.tell(vec![Delta::Silent(part, error.brief().into(), since)]).await;
     }
 
-    /// Tasks have not been listed for so long: they are unknown now, and asked for until they are.
+    /// Marks tasks as unavailable until a sweep succeeds. `failing` is the length of the outage.
     async fn tasks_silent(&mut self, error: &EngineError, failing: Duration) {
         if self.silent_tasks.is_none() {
-            tracing::warn!(%error, "tasks are not listed");
+            tracing::warn!(%error, "task list is unavailable");
             self.silent_tasks = Some(ListId(self.next_list));
             self.tell_silent(Part::Tasks, error, failing).await;
         }
     }
 
-    /// All tasks were listed: they are known again, unless the list began before they were dropped.
+    /// Marks tasks as available after a sweep, unless the sweep started before they were discarded.
     fn told_all_tasks(&mut self, list: ListId, now: Instant) {
         match self.silent_tasks {
             Some(first) if list < first => self.pace(RequestKind::Sweep).hurry(now),

@@ -1,5 +1,7 @@
-//! Limits the rate of each kind of request: as often as wished, unless that would cost the manager, or
-//! the link, more than its share.
+//! Rate limiting for polling requests.
+//!
+//! Each kind of request runs at its desired interval, unless that would exceed its share of the
+//! manager's time or of the bandwidth.
 
 use std::{
     collections::VecDeque,
@@ -8,12 +10,12 @@ use std::{
 
 use crate::{connect::Endpoint, engine::Price};
 
-/// Limits of the load that skep causes.
+/// Limits on the load that skep causes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Budget {
-    /// The share of the manager's time skep may use, all requests together.
+    /// The fraction of the manager's time that all requests together may use.
     pub share: f64,
-    /// Bytes of answers a second, in the long run.
+    /// The maximum average response traffic, in bytes per second.
     pub rate: f64,
 }
 
@@ -24,72 +26,78 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// The budget that the user chose: a share of time, and less traffic for a slow link.
+    /// Creates a budget from the user's settings.
     pub fn new(share: f64, low_bandwidth: bool) -> Self {
         Self { share, rate: if low_bandwidth { Self::LOW_RATE } else { Self::RATE } }
     }
 
-    /// The budget for an endpoint: a local socket has no link to spare.
+    /// Adjusts the budget for `endpoint`. A Unix socket has no bandwidth limit, except in
+    /// low-bandwidth mode.
     pub(in crate::session) fn over(self, endpoint: &Endpoint) -> Self {
         let spare = self.rate < Self::RATE || !matches!(endpoint, Endpoint::Unix(_));
         Self { rate: if spare { self.rate } else { f64::INFINITY }, ..self }
     }
 
-    /// Default share of the manager's time.
+    /// The default fraction of the manager's time.
     pub const SHARE: f64 = 0.05;
-    /// Limit over a network.
+    /// The default bandwidth limit for network connections, in bytes per second.
     pub const RATE: f64 = 128.0 * 1024.0;
-    /// Limit with `--low-bandwidth`.
+    /// The bandwidth limit with `--low-bandwidth`, in bytes per second.
     pub const LOW_RATE: f64 = 6.0 * 1024.0;
 }
 
-/// Intervals and weight of a kind of request.
+/// The polling intervals and budget weight of one kind of request.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::session) struct Rhythm {
-    /// While something happens.
+    /// The interval while the cluster is active.
     pub busy: Duration,
-    /// When nothing has happened for a while.
+    /// The interval while the cluster is idle.
     pub calm: Duration,
-    /// The longest interval, whatever it costs: skep must keep watching a manager that is slow in
-    /// an outage.
+    /// The longest delay that the budget can impose. skep must keep polling a manager that has
+    /// become slow during an outage.
     pub longest: Duration,
-    /// Its weight when the budget is too small for all.
+    /// The relative share that this kind gets when the budget can't cover all requests.
     pub weight: f64,
 }
 
-/// The pace of one kind of request.
+/// Schedules one kind of request within its share of the budget.
 ///
-/// It pays for what it uses: each answer moves [`Pace::paid`] on by as long as its price buys at
-/// the kind's share. What is asked regularly waits for that. Haste may go ahead of it by one request:
-/// what just happened is looked at at once, and the rhythm waits the longer for it.
+/// Each response advances [`Pace::paid`] by the time that the budget needs to cover its cost, and
+/// regular polling waits until then. An expedited request may borrow one request ahead. A change is
+/// therefore fetched immediately, and the next regular poll is delayed to compensate.
 #[derive(Debug)]
 pub(in crate::session) struct Pace {
     rhythm: Rhythm,
+    /// The desired interval at the current level of activity.
     request: Duration,
-    /// Limit in bytes per second, and the bytes that the least answer counts as.
+    /// The bandwidth limit in bytes per second.
     rate: f64,
+    /// The minimum number of bytes that a response is charged for.
     least: u64,
     share: f64,
-    /// Costs of the last requests.
+    /// The costs of the most recent requests.
     prices: VecDeque<Price>,
     due: Instant,
+    /// The time at which the budget will have covered all requests so far.
     paid: Instant,
     sent: Option<Instant>,
     last_sent: Instant,
-    /// Something happened while a request was under way: its answer may be older than that.
+    /// Whether a change occurred while a request was in flight, so that its response may be stale.
     again: bool,
 }
 
-/// Time without a change after which a Swarm counts as calm.
+/// How long a cluster must go without changes to count as idle.
 pub(in crate::session) const CALM: Duration = Duration::from_secs(20);
 
-/// Prices remembered: the least of them counts, since waiting for a busy manager is no cost to it.
+/// The number of recent costs to store. The lowest time is used, because time spent waiting for a
+/// busy manager is not load caused by skep.
 const REMEMBERED: usize = 5;
-/// Whoever opens a view waits for nothing, but a key held down must not ask for each row it passes.
+/// The minimum interval between requests triggered by opening a view. It prevents a held key from
+/// sending a request for every row.
 const BETWEEN_VIEWS: Duration = Duration::from_millis(150);
 
 impl Pace {
-    /// A request that is due at once.
+    /// Creates a pacer whose first request is due immediately.
     pub fn new(rhythm: Rhythm, budget: Budget, now: Instant) -> Self {
         Self {
             rhythm,
@@ -106,41 +114,41 @@ impl Pace {
         }
     }
 
-    /// Whether one should be sent now.
+    /// Returns true if a request should be sent now.
     pub fn is_due(&self, now: Instant) -> bool {
         self.sent.is_none() && now >= self.due
     }
 
-    /// Whether one is due before half of the other's interval is over.
+    /// Returns true if a request is due within half of `other`'s interval.
     pub fn is_due_with(&self, other: &Self, now: Instant) -> bool {
         self.is_due(now + other.request / 2)
     }
 
-    /// When the next is due; `None` while one is under way.
+    /// Returns when the next request is due, or `None` while one is in flight.
     pub fn due(&self) -> Option<Instant> {
         self.sent.is_none().then_some(self.due)
     }
 
-    /// Whether one is under way.
+    /// Returns true if a request is in flight.
     pub fn is_running(&self) -> bool {
         self.sent.is_some()
     }
 
-    /// When the one under way was sent.
+    /// Returns when the request in flight was sent.
     pub fn sent_at(&self) -> Option<Instant> {
         self.sent
     }
 
-    /// Notes that a request was sent.
+    /// Records that a request was sent.
     pub fn sent(&mut self, now: Instant) {
         self.sent = Some(now);
         self.last_sent = now;
     }
 
-    /// Notes that the answer arrived.
+    /// Records a response and schedules the next request.
     pub fn done(&mut self, price: Price, now: Instant) {
         self.sent = None;
-        // Nothing to ask for cost nothing, and says nothing of the next time.
+        // A skipped request is free and does not predict the cost of the next one.
         if !price.time.is_zero() {
             if self.prices.len() == REMEMBERED {
                 self.prices.pop_front();
@@ -154,17 +162,18 @@ impl Pace {
         }
     }
 
-    /// Notes that there was nothing to ask for, or that another request answered it.
+    /// Skips a request that is unnecessary or already covered by another request.
     pub fn skip(&mut self, now: Instant) {
         self.done(Price::default(), now);
     }
 
-    /// Notes that it can't be asked until then.
+    /// Defers the next request until the given time.
     pub fn put_off(&mut self, until: Instant) {
         self.due = until;
     }
 
-    /// Makes it due because something happened: at once, unless that was so a moment ago.
+    /// Makes a request due immediately after a change, unless a recent request has already borrowed
+    /// from the budget.
     pub fn hurry(&mut self, now: Instant) {
         if self.sent.is_some() {
             self.again = true;
@@ -174,12 +183,12 @@ impl Pace {
         self.due = self.due.min(ahead.max(now));
     }
 
-    /// Makes it due again soon, because it failed.
+    /// Schedules a prompt retry after a failure.
     pub fn retry(&mut self, now: Instant) {
         self.due = self.due.min(now + self.rhythm.busy);
     }
 
-    /// Makes it due at once because someone looks at it.
+    /// Makes a request due regardless of the budget, because the user opened a view that needs it.
     pub fn open(&mut self, now: Instant) {
         if self.sent.is_some() {
             self.again = true;
@@ -190,7 +199,7 @@ impl Pace {
         self.due = self.due.min((self.last_sent + spacing).max(now));
     }
 
-    /// Slows down the longer nothing happens, until it is calm.
+    /// Scales the interval from the active rate to the idle rate as `quiet` approaches [`CALM`].
     pub fn rest(&mut self, quiet: Duration, now: Instant) {
         let part = (quiet.as_secs_f64() / CALM.as_secs_f64()).min(1.0);
         let slower = self.rhythm.calm.as_secs_f64() / self.rhythm.busy.as_secs_f64();
@@ -201,18 +210,19 @@ impl Pace {
         self.request = request;
     }
 
-    /// From now on the smallest answer counts as so many bytes.
+    /// Sets the minimum number of bytes that a response is charged for.
     pub fn count_at_least(&mut self, bytes: u64) {
         self.least = bytes;
     }
 
-    /// Its need without a limit.
+    /// Returns the budget needed to poll at the desired interval.
     fn need(&self) -> Budget {
         let (price, every) = (self.price(), self.request.as_secs_f64());
         Budget { share: price.time.as_secs_f64() / every, rate: price.bytes as f64 / every }
     }
 
-    /// Sets what it may use from now on; what was sent last is paid for anew.
+    /// Assigns a new budget. If `anew` is set, the last request is charged again under the new
+    /// budget and the next one is rescheduled.
     fn allot(&mut self, budget: Budget, anew: Option<Instant>) {
         (self.share, self.rate) = (budget.share, budget.rate);
         if let Some(now) = anew.filter(|_| self.sent.is_none() && !self.prices.is_empty()) {
@@ -221,7 +231,7 @@ impl Pace {
         }
     }
 
-    /// Current interval between two requests, if nothing happens.
+    /// Returns the effective polling interval, including any delay imposed by the budget.
     pub fn interval(&self) -> Duration {
         self.request.max(self.worth())
     }
@@ -233,7 +243,7 @@ impl Pace {
         Price { time, bytes, ..Price::default() }
     }
 
-    /// Time until the budget has paid for one request.
+    /// Returns the time that the budget needs to cover one request.
     fn worth(&self) -> Duration {
         let price = self.price();
         let time = price.time.as_secs_f64() / self.share.max(1e-6);
@@ -242,7 +252,7 @@ impl Pace {
     }
 }
 
-/// Divides a budget; `anew` if it is another one than before.
+/// Distributes `budget` among `paces`. Pass the current time as `anew` if the budget has changed.
 pub(in crate::session) fn share_out(
     budget: Budget,
     paces: &mut [&mut Pace],
@@ -258,8 +268,10 @@ pub(in crate::session) fn share_out(
     }
 }
 
-/// Divides something among needs of some weight: those that need less than their part get what they
-/// need, and the others share the rest. Each keeps a minimum for urgent requests.
+/// Divides `all` among `(demand, weight)` pairs using weighted max-min fairness.
+///
+/// Whatever an entry does not need is shared among the others. The entry still keeps its own
+/// allocation as headroom for urgent requests.
 fn fair(all: f64, needs: &[(f64, f64)]) -> Vec<f64> {
     let mut left = all;
     let mut open: Vec<usize> = (0..needs.len()).collect();
@@ -296,11 +308,11 @@ mod tests {
     }
 
     fn after(pace: &Pace, now: Instant) -> Duration {
-        pace.due().expect("none is under way").duration_since(now)
+        pace.due().expect("no request is in flight").duration_since(now)
     }
 
     #[test]
-    fn a_dear_request_is_made_seldom_and_haste_is_paid_for() {
+    fn expensive_request_is_throttled_and_expediting_borrows_from_budget() {
         let now = Instant::now();
         let mut pace = Pace::new(RHYTHM, BUDGET, now);
         pace.sent(now);
@@ -310,22 +322,22 @@ mod tests {
         let mut pace = Pace::new(RHYTHM, BUDGET, now);
         pace.sent(now);
         pace.done(price(1_000), now);
-        assert_eq!(after(&pace, now), Duration::from_secs(40), "1 s of work at 2.5 %");
+        assert_eq!(after(&pace, now), Duration::from_secs(40), "1 s of work at 2.5%");
         pace.hurry(now);
-        assert_eq!(pace.due(), Some(now), "what just happened is looked at, however dear");
+        assert_eq!(pace.due(), Some(now), "a change is fetched immediately, regardless of cost");
         pace.sent(now);
         pace.done(price(1_000), now);
-        assert_eq!(after(&pace, now), Duration::from_secs(80), "the rhythm pays for haste");
+        assert_eq!(after(&pace, now), Duration::from_secs(80), "the next poll repays the debt");
         pace.hurry(now);
         assert_eq!(
             after(&pace, now),
             Duration::from_secs(40),
-            "and haste does not break the budget"
+            "expediting again must not exceed the budget"
         );
     }
 
     #[test]
-    fn one_slow_answer_changes_little_and_none_makes_it_look_away() {
+    fn slow_outlier_is_ignored_and_interval_is_capped() {
         let now = Instant::now();
         let rhythm = Rhythm { longest: Duration::from_secs(10), ..RHYTHM };
         let mut pace = Pace::new(rhythm, BUDGET, now);
@@ -343,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_during_a_request_is_asked_for_after_it() {
+    fn change_during_request_triggers_another_request() {
         let now = Instant::now();
         let mut pace = Pace::new(RHYTHM, BUDGET, now);
         pace.sent(now);
@@ -353,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_opens_a_view_waits_for_nothing_but_not_for_each_row_passed() {
+    fn opening_a_view_bypasses_budget_but_is_throttled() {
         let now = Instant::now();
         let mut pace = Pace::new(RHYTHM, BUDGET, now);
         for _ in 0..5 {
@@ -366,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn it_slows_down_when_nothing_happens_and_is_quick_again_at_once() {
+    fn polling_slows_when_idle_and_speeds_up_on_activity() {
         let now = Instant::now();
         let mut pace = Pace::new(RHYTHM, BUDGET, now);
         let mut asked = 0;
@@ -378,7 +390,7 @@ mod tests {
             at = pace.due().unwrap();
             asked += 1;
         }
-        assert!((9..=11).contains(&asked), "{asked}, and not one a second");
+        assert!((9..=11).contains(&asked), "expected about 10 requests, got {asked}");
         pace.rest(CALM * 10, at);
         pace.sent(at);
         pace.done(price(1), at);
@@ -389,17 +401,17 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_link_is_not_filled() {
+    fn bandwidth_limit_delays_next_request() {
         let now = Instant::now();
         let budget = Budget { share: 1.0, rate: 100.0 };
         let mut pace = Pace::new(RHYTHM, budget, now);
         pace.sent(now);
         pace.done(price(1), now);
-        assert_eq!(after(&pace, now), Duration::from_secs(20), "1,000 bytes at 50 a second");
+        assert_eq!(after(&pace, now), Duration::from_secs(20), "1,000 bytes at 50 bytes/s");
     }
 
     #[test]
-    fn what_one_does_not_need_the_others_get() {
+    fn unused_budget_is_redistributed() {
         let now = Instant::now();
         let paid = |ms| {
             let mut pace = Pace::new(RHYTHM, BUDGET, now);
@@ -417,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_shared_out_as_time_is_and_a_small_answer_counts_as_one() {
+    fn bandwidth_is_shared_fairly_and_small_responses_are_rounded_up() {
         let now = Instant::now();
         let paid = |bytes| {
             let mut pace = Pace::new(RHYTHM, BUDGET, now);
@@ -436,14 +448,14 @@ mod tests {
 
         small.count_at_least(0);
 
-        // What was asked under another budget is paid for under this one, and the other way round.
+        // When the budget changes, the last request is charged again under the new budget.
         assert!(after(&large, now) > Duration::from_secs(50));
         share_out(BUDGET, &mut [&mut small, &mut large], Some(now));
         assert_eq!(after(&large, now), Duration::from_secs(1));
     }
 
     #[test]
-    fn a_slow_link_is_spared_also_behind_a_socket() {
+    fn unix_socket_is_rate_limited_only_in_low_bandwidth_mode() {
         let (socket, tcp) = (Endpoint::Unix("/s".into()), "tcp://10.0.0.1:2375");
         let tcp = Endpoint::parse(tcp, None).expect("an endpoint");
         let rate = |budget: Budget, endpoint| budget.over(endpoint).rate;
@@ -453,19 +465,19 @@ mod tests {
     }
 
     #[test]
-    fn a_view_that_is_opened_during_a_request_is_read_right_after_it() {
+    fn view_opened_during_request_is_fetched_right_after_it() {
         let now = Instant::now();
         let mut pace = Pace::new(RHYTHM, BUDGET, now);
         for _ in 0..2 {
             pace.sent(now);
             pace.open(now);
             pace.done(price(1_000), now);
-            assert_eq!(pace.due(), Some(now), "however much was paid for before");
+            assert_eq!(pace.due(), Some(now), "earlier costs must not delay the request");
         }
     }
 
     #[test]
-    fn what_failed_is_tried_again_soon_and_what_can_not_be_asked_waits() {
+    fn failed_request_is_retried_soon_and_deferred_request_waits() {
         let now = Instant::now();
         let mut pace = Pace::new(RHYTHM, BUDGET, now);
         pace.sent(now);

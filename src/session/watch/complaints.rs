@@ -1,4 +1,4 @@
-//! Reasons to look for another manager than the one that is watched.
+//! Reasons to fail over from the current manager to another one.
 
 use std::time::{Duration, Instant};
 
@@ -8,28 +8,28 @@ use crate::{
     engine::{Engine, EngineError},
 };
 
-/// After this long without an answer a manager is suspected, and others are asked.
+/// How long the current manager may be unresponsive before other managers are tried.
 const SUSPECT: Duration = Duration::from_secs(2);
 
-/// Something that is wrong with the manager in use.
+/// A problem with the current manager that switching to another manager might fix.
 #[derive(Clone, Debug)]
 pub(in crate::session) enum Complaint {
-    /// Since then it answers nothing at all.
+    /// The manager has not responded to any request since this time.
     Hangs(Instant),
-    /// Its leader reaches too few managers.
+    /// The manager's leader has lost quorum.
     CutOff,
-    /// It was asked for these tasks then, and they have not come yet.
+    /// A request for these tasks, sent at this time, is still pending.
     OwesTasks(Instant, Scope),
-    /// It did not list these tasks.
+    /// The manager failed to list these tasks.
     LacksTasks(Scope),
-    /// It does not list the nodes.
+    /// The node list is forbidden or too large.
     LacksNodes,
-    /// Another one is much faster.
+    /// Another manager is much faster.
     Slow,
 }
 
 impl Complaint {
-    /// Time from which on it counts, unless it does at once.
+    /// Returns the time at which failover should start, or `None` to start immediately.
     pub fn due(&self) -> Option<Instant> {
         match self {
             Self::Hangs(since) | Self::OwesTasks(since, _) => Some(*since + SUSPECT),
@@ -37,12 +37,12 @@ impl Complaint {
         }
     }
 
-    /// Whether the leader may be gone or cut off.
+    /// Returns true if the leader may be down or partitioned.
     pub fn doubts_leader(&self) -> bool {
         matches!(self, Self::Hangs(_) | Self::CutOff | Self::OwesTasks(..))
     }
 
-    /// Asks another manager for the list that is missing. Where it lacks that as well, a move mends nothing.
+    /// Checks that `other` can provide the missing list. If it can't, switching would not help.
     pub async fn is_mended_by(&self, other: &Engine) -> Result<(), EngineError> {
         match self {
             Self::OwesTasks(_, scope) | Self::LacksTasks(scope) => {
@@ -55,27 +55,28 @@ impl Complaint {
         }
     }
 
-    /// Why the manager at this endpoint is left.
+    /// Returns a message that explains why skep is switching away from `endpoint`.
     pub fn words(&self, endpoint: &str) -> String {
         match self {
             Self::Hangs(since) | Self::OwesTasks(since, _) => {
-                format!("{endpoint}: no answer for {:.1} s", since.elapsed().as_secs_f64())
+                format!("{endpoint}: no response for {:.1} s", since.elapsed().as_secs_f64())
             }
-            Self::CutOff => format!("{endpoint}: the leader there reaches too few managers"),
-            Self::LacksTasks(_) => format!("{endpoint}: tasks are not listed"),
-            Self::LacksNodes => format!("{endpoint}: nodes are not listed"),
+            Self::CutOff => format!("{endpoint}: the leader has lost quorum"),
+            Self::LacksTasks(_) => format!("{endpoint}: can't list tasks"),
+            Self::LacksNodes => format!("{endpoint}: can't list nodes"),
             Self::Slow => format!("{endpoint} is slower than another manager"),
         }
     }
 }
 
 impl Watch {
-    /// A complaint about the manager as a whole.
+    /// Returns a failover reason if the manager is partitioned or completely unresponsive.
     pub fn link_complaint(&self) -> Option<Complaint> {
         self.is_cut_off().then_some(Complaint::CutOff).or(self.hangs_since().map(Complaint::Hangs))
     }
 
-    /// A complaint about its tasks, which may be all that it keeps to itself. Very many may take their time.
+    /// Returns a failover reason if task requests are failing or pending, which can happen while
+    /// other requests work. Large task lists are exempt because they are expected to be slow.
     pub fn tasks_complaint(&self) -> Option<Complaint> {
         if self.silent_tasks.is_some() || self.lacks_tasks() {
             return Some(Complaint::LacksTasks(self.failed_tasks.clone()));
@@ -88,7 +89,8 @@ impl Watch {
         Some(Complaint::OwesTasks(self.paces[*kind as usize].sent_at()?, scope.clone()))
     }
 
-    /// When it is itself asked again for a list that it refuses. Others are asked no more often.
+    /// Returns when the rejected list is next retried on this manager. Other managers are not tried
+    /// more often than that.
     pub fn next_try(&self, complaint: &Complaint) -> Option<Instant> {
         match complaint {
             Complaint::LacksTasks(_) => self.refused.again(RequestKind::Sweep),
@@ -97,7 +99,7 @@ impl Watch {
         }
     }
 
-    /// Time since which a request for anything but tasks is unanswered, and nothing at all was received.
+    /// Returns when the manager went silent with a service, node or heartbeat request pending.
     fn hangs_since(&self) -> Option<Instant> {
         let silent = self.owes_since?;
         let lists = [RequestKind::Pulse, RequestKind::Changed, RequestKind::Nodes];

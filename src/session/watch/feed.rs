@@ -1,8 +1,8 @@
-//! The event stream, kept open.
+//! An engine event stream that reopens automatically.
 //!
-//! A proxy ends a stream that is silent for some minutes. That is no lost link: it is opened again from
-//! where the watch began, and what was heard already is left out. An engine keeps 256 events for that
-//! (engine-facts); what it forgot, the lists that follow tell.
+//! Proxies close streams that are idle for a few minutes, which does not mean that the connection
+//! is lost. The stream is reopened from its original start time, and duplicate events are dropped.
+//! The engine replays at most 256 events. Older changes are picked up by the next list requests.
 
 use std::{
     collections::VecDeque,
@@ -17,11 +17,11 @@ use crate::{
     engine::{Engine, EngineError, EventStream},
 };
 
-/// Limit of events the engine replays, and so of those to remember.
+/// The maximum number of events that the engine replays, and so the number to deduplicate against.
 const REPLAYED: usize = 256;
-/// A stream that lived this long is opened again without a delay.
+/// A stream that stayed open for this long is reopened without backoff.
 const LONG: Duration = Duration::from_secs(5);
-/// The clocks of a Swarm's managers differ by less, in nanoseconds.
+/// The maximum plausible clock difference between managers, in nanoseconds.
 const CLOCKS: i64 = 3_600_000_000_000;
 
 type OpeningStream = Pin<Box<dyn Future<Output = Result<EventStream, EngineError>> + Send>>;
@@ -29,22 +29,21 @@ type OpeningStream = Pin<Box<dyn Future<Output = Result<EventStream, EngineError
 enum FeedState {
     Open(EventStream, Instant),
     Opening(OpeningStream),
-    /// No attempt is made before this.
+    /// Backing off until the given time.
     Resting(Instant),
     Refused,
 }
 
-/// An item of the event stream.
 pub(in crate::session) enum FeedItem {
     Events(Vec<EngineEvent>),
-    /// The stream was opened again: lists are needed for what it missed.
+    /// The stream was reopened. Lists must be refreshed in case events were missed.
     Reopened,
 }
 
 pub(in crate::session) struct Feed {
     engine: Engine,
     since: Timestamp,
-    /// The manager's clock less ours, in nanoseconds.
+    /// The manager's clock minus the local clock, in nanoseconds.
     skew: i64,
     state: FeedState,
     recent: VecDeque<EngineEvent>,
@@ -52,7 +51,7 @@ pub(in crate::session) struct Feed {
 }
 
 impl Feed {
-    /// Opens the stream. Where it is refused there is none, and why is the second of the pair.
+    /// Opens the event stream. If events are forbidden, returns an inactive feed and the reason.
     pub async fn open(
         engine: Engine,
         since: Timestamp,
@@ -67,31 +66,31 @@ impl Feed {
         Ok((Self { engine, since, skew, state, recent, backoff }, refused))
     }
 
-    /// Whether events are heard.
+    /// Returns true if the stream is currently open.
     pub fn is_open(&self) -> bool {
         matches!(self.state, FeedState::Open(..))
     }
 
-    /// Whether the stream was only opened anew, and what happened in between was replayed.
+    /// Returns true if the stream was reopened without backoff, so the replay covers the gap.
     pub fn is_steady(&self) -> bool {
         self.backoff.is_fresh()
     }
 
-    /// Whether there is no stream at all.
+    /// Returns true if the endpoint forbids the event stream.
     pub fn is_refused(&self) -> bool {
         matches!(self.state, FeedState::Refused)
     }
 
-    /// Waits for the next item. Safe to drop while waiting.
+    /// Waits for the next item. This method is cancel safe.
     ///
     /// # Errors
-    /// The engine itself is lost, not just the stream.
+    /// Returns an error if the connection to the engine is lost, rather than just the stream.
     pub async fn next(&mut self) -> Result<FeedItem, EngineError> {
         loop {
             match &mut self.state {
                 FeedState::Open(stream, opened) => match stream.next().await {
                     Ok(Some(events)) => return Ok(FeedItem::Events(self.fresh(events))),
-                    // Whatever ended it, the engine is asked before anything is said of the link.
+                    // Reopening checks the engine, so don't report a lost connection yet.
                     Ok(None) | Err(EngineError::Broken { .. } | EngineError::Unasked { .. }) => {
                         if opened.elapsed() > LONG {
                             self.backoff = Backoff::default();
@@ -113,7 +112,7 @@ impl Feed {
                     }
                     Err(error) if error.is_connection() => return Err(error),
                     Err(error) => {
-                        tracing::debug!(%error, "the event stream can't be opened again");
+                        tracing::debug!(%error, "failed to reopen the event stream");
                         self.rest();
                     }
                 },
@@ -126,7 +125,8 @@ impl Feed {
         self.state = FeedState::Resting(Instant::now() + self.backoff.wait());
     }
 
-    /// Often the engine knows why the stream ended: it lost its leader, or it is going down.
+    /// Starts reopening the stream. The engine is checked first, because it often reveals why the
+    /// stream ended: the Swarm lost its leader, or the engine is shutting down.
     fn reopen(&mut self) {
         let (engine, since) = (self.engine.clone(), self.since);
         self.state = FeedState::Opening(Box::pin(async move {
@@ -135,8 +135,8 @@ impl Feed {
         }));
     }
 
-    /// Drops events that were received before. One from before the stream's beginning or from the future
-    /// has a wrong time: it gets that of its arrival.
+    /// Drops duplicate events. An implausible timestamp (well before the stream started, or in the
+    /// future) is replaced with the arrival time.
     fn fresh(&mut self, events: Vec<EngineEvent>) -> Vec<EngineEvent> {
         let mut fresh: Vec<_> = events.into_iter().filter(|e| !self.recent.contains(e)).collect();
         self.recent.extend(fresh.iter().cloned());
@@ -179,28 +179,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_event_with_an_impossible_time_has_that_of_its_arrival() {
+    async fn implausible_event_time_is_replaced_with_arrival_time() {
         let since = wall();
         let mut feed = Feed { since, skew: 0, ..feed() };
         for wrong in [Timestamp::from_secs(-5), since.shifted(2 * CLOCKS)] {
             let event = EngineEvent { at: wrong, ..events(0..1).remove(0) };
             let heard = feed.fresh(vec![event.clone()]);
             assert!(heard[0].at >= since && heard[0].at <= wall(), "{}", heard[0].at);
-            assert_eq!(feed.fresh(vec![event]), [], "known when it is replayed");
+            assert_eq!(feed.fresh(vec![event]), [], "the replayed event is still a duplicate");
         }
         let event = EngineEvent { at: since.shifted(5), ..events(0..1).remove(0) };
         assert_eq!(feed.fresh(vec![event.clone()]), [event]);
     }
 
     #[tokio::test]
-    async fn what_an_engine_replays_is_heard_once() {
+    async fn replayed_events_are_delivered_once() {
         let mut feed = feed();
         assert_eq!(feed.fresh(events(0..3)).len(), 3);
-        assert_eq!(feed.fresh(events(0..5)), events(3..5), "it begins anew, and goes on");
+        assert_eq!(feed.fresh(events(0..5)), events(3..5), "only the new events are delivered");
         assert_eq!(feed.fresh(events(5..5 + REPLAYED)).len(), REPLAYED);
         let all = 5..5 + REPLAYED;
-        assert_eq!(feed.fresh(events(all)), [], "as many as it replays");
-        assert_eq!(feed.recent.len(), REPLAYED, "and no more are kept");
+        assert_eq!(feed.fresh(events(all)), [], "a full replay is deduplicated");
+        assert_eq!(feed.recent.len(), REPLAYED, "the history is bounded");
         assert!(feed.is_refused());
     }
 }

@@ -1,5 +1,7 @@
-//! Signs of life of a Swarm whose manager is asked for nothing else: one that has nothing to tell is not silent. A manager
-//! answers for itself also without a leader, when nothing that is known of the Swarm is true any more.
+//! Distinguishes an idle Swarm from an unresponsive one when no other requests are being sent.
+//!
+//! The heartbeat requests `/swarm`. A plain ping is not enough, because a manager still responds
+//! to it without a leader, when the cluster state is no longer valid.
 
 use std::time::{Duration, Instant};
 
@@ -7,34 +9,36 @@ use tokio::task::JoinSet;
 
 use crate::engine::Engine;
 
-/// After so long without an answer a sign of life is asked for: before the screen calls the manager silent.
+/// How long to go without a response before sending a heartbeat. This is shorter than the time
+/// after which the UI reports the manager as unresponsive.
 const QUIET: Duration = Duration::from_secs(4);
 
-/// Asks whether the manager is there while nothing is heard of it.
+/// Checks that the manager is still responsive while the connection is idle.
 pub(super) struct Heartbeat {
     engine: Engine,
     heard: Instant,
-    /// The question under way, if there is one.
+    /// The heartbeat request in flight, if any.
     asked: JoinSet<bool>,
 }
 
 impl Heartbeat {
-    /// Starts counting from now: the manager has just answered.
+    /// Creates a heartbeat for a manager that has just responded.
     pub fn new(engine: Engine) -> Self {
         Self { engine, heard: Instant::now(), asked: JoinSet::new() }
     }
 
-    /// Notes that something was heard of it.
+    /// Records a response from the manager, which postpones the next heartbeat.
     pub fn heard(&mut self) {
         self.heard = Instant::now();
     }
 
-    /// Whether a sign of life is awaited.
+    /// Returns true if a heartbeat request is in flight.
     pub fn is_asked(&self) -> bool {
         !self.asked.is_empty()
     }
 
-    /// Waits for the next sign of life that had to be asked for. Safe to drop while it waits.
+    /// Sends heartbeats when they are due and returns once one succeeds. This method is cancel
+    /// safe.
     pub async fn next(&mut self) {
         loop {
             if let Some(answered) = self.asked.join_next().await {
@@ -46,7 +50,7 @@ impl Heartbeat {
             tokio::time::sleep_until((self.heard + QUIET).into()).await;
             let engine = self.engine.clone();
             self.asked.spawn(async move {
-                // Who refuses is there as well.
+                // A 403 response also proves that the manager is alive.
                 engine.swarm_answers().await.map_or_else(|error| error.is_forbidden(), |()| true)
             });
         }
@@ -65,7 +69,7 @@ mod tests {
     use crate::connect::{Connector, Endpoint};
 
     #[tokio::test]
-    async fn a_manager_that_is_not_asked_anything_is_asked_whether_it_is_there() {
+    async fn heartbeat_is_sent_after_idle_interval() {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("d.sock");
         let listener = UnixListener::bind(&socket).unwrap();
@@ -79,7 +83,7 @@ mod tests {
         });
         let endpoint = Endpoint::parse(&format!("unix://{}", socket.display()), None).unwrap();
         let mut heartbeat = Heartbeat::new(Engine::new(Connector::new(endpoint)));
-        assert_eq!(heartbeat.next().now_or_never(), None, "it was heard a moment ago");
+        assert_eq!(heartbeat.next().now_or_never(), None, "the manager responded recently");
         assert!(!heartbeat.is_asked());
         heartbeat.heard = Instant::now().checked_sub(QUIET).unwrap();
         heartbeat.next().await;

@@ -1,4 +1,4 @@
-//! Reads lists: in pieces for the screen, at once for commands without one.
+//! Fetches cluster lists, either streamed in batches to the UI or all at once for CLI commands.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -26,59 +26,60 @@ use crate::{
     engine::{Engine, EngineError, Price, Probe, SOME_TASKS, ServiceReader, TaskList},
 };
 
-/// Number of tasks in one message: few enough that keys are handled in between.
+/// The number of tasks per message. Small batches let the UI handle key presses in between.
 const BATCH: usize = 500;
 
-/// Time to wait for networks, secrets and configs once everything else was read.
+/// How long to wait for networks, secrets and configs after everything else has loaded.
 const OBJECTS: Duration = Duration::from_secs(3);
-/// Time in which managers send each other some messages.
+/// How long to wait before rechecking an unreachable manager. Managers exchange several Raft
+/// messages in this time.
 const MISSED: Duration = Duration::from_secs(3);
 
-/// Makes fingerprints of lists, to be compared within this process.
+/// The hasher for task list fingerprints, which are only comparable within this process.
 static PRINTS: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
 
-/// Receiver of what is read, with the link it came over.
+/// Sends deltas to the UI, tagged with the generation of the connection that produced them.
 #[derive(Clone)]
 pub(in crate::session) struct Teller {
     pub out: Out,
     pub generation: Generation,
-    /// The manager's clock minus ours.
+    /// The manager's clock minus the local clock, in nanoseconds.
     pub skew: i64,
 }
 
 impl Teller {
-    /// Sends deltas to the screen, with the manager's time.
+    /// Sends deltas to the UI, timestamped with the manager's clock.
     pub async fn tell(&self, deltas: Vec<Delta>) {
         let at = wall().shifted(self.skew);
-        // The receiver gone means the program ends: the actor sees that by itself.
+        // A closed channel means that skep is exiting, which the actor detects on its own.
         let _ = self.out.send(Event::Heard(self.generation, deltas, at)).await;
     }
 }
 
-/// A task list that was read to its end.
+/// A summary of a task list that was read to the end.
 #[derive(Default)]
 pub(in crate::session) struct Streamed {
     pub price: Price,
-    /// A fingerprint for each service that was asked for: equal lists have equal ones.
+    /// A fingerprint of the tasks of each requested service, used to detect changes.
     pub prints: Vec<(ServiceId, u64)>,
-    /// Figures of each service that has tasks.
+    /// The task counts of each service that has tasks.
     pub listed: hashbrown::HashMap<ServiceId, ListedTasks>,
-    /// Tasks that were told to stop and have not: their services, and the nodes they are on.
+    /// The service and node of each task that is still shutting down.
     pub stopping: HashSet<(ServiceId, NodeId)>,
-    /// Service and node of the first tasks that have a node.
+    /// The service and node of the first few assigned tasks.
     pub first: Vec<(ServiceId, NodeId)>,
 }
 
-/// Figures of the tasks of one service in a list.
+/// Task counts for one service, taken from a task list.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::session) struct ListedTasks {
-    /// Counted as the engine counts them: by their state alone.
+    /// Running tasks, counted by state alone to match the engine's count.
     pub running: u64,
-    /// Failed within [`LATELY`].
+    /// Tasks that failed within [`LATELY`].
     pub failed: u64,
-    /// Meant to run, and took a step towards that within [`JUST_NOW`].
+    /// Tasks that should be running and made progress toward that within [`JUST_NOW`].
     pub starting: u64,
-    /// Ended well by themselves, however long ago.
+    /// Tasks that completed successfully, at any time.
     pub completed: u64,
 }
 
@@ -94,18 +95,19 @@ impl ListedTasks {
         self.completed += u64::from(task.state == TaskState::Complete);
     }
 
-    /// Whether a task is starting that is neither the next of a crash loop nor of work that repeats.
+    /// Returns true if a task is starting, other than as part of a crash loop or recurring job.
     pub fn starts_anew(self) -> bool {
         self.starting > 0 && self.completed == 0 && !self.keeps_failing()
     }
 
-    /// Whether the next failure is to be expected, also while all replicas run.
+    /// Returns true if the service appears to be crash-looping, even if all replicas are running.
     pub fn keeps_failing(self) -> bool {
         self.failed > 1
     }
 }
 
-/// Tasks that tell whether a list is of the same Swarm as others.
+/// The number of tasks sampled to check that a task list comes from the same Swarm as the other
+/// lists.
 const FIRST: usize = 20;
 
 fn note_first(first: &mut Vec<(ServiceId, NodeId)>, task: &Task) {
@@ -114,8 +116,9 @@ fn note_first(first: &mut Vec<(ServiceId, NodeId)>, task: &Task) {
     }
 }
 
-/// Sends one task list, asked for `at` the manager's time, as deltas.
-/// Until a receiver is known the list is read and kept.
+/// Streams a task list to the UI as deltas. `at` is the time of the request on the manager's clock.
+///
+/// Batches are buffered until `teller` resolves.
 pub(in crate::session) async fn stream_list(
     mut tasks: TaskList,
     list: ListId,
@@ -152,7 +155,7 @@ pub(in crate::session) async fn stream_list(
             Ok(Some(piece)) => {
                 held += piece.len();
                 for task in &piece {
-                    // In whatever order they come.
+                    // Sum the hashes so that the fingerprint does not depend on task order.
                     if let Some(print) = prints.get_mut(&task.service) {
                         *print = print.wrapping_add(PRINTS.hash_one((&task.id, task.version)));
                     }
@@ -197,36 +200,37 @@ pub(in crate::session) async fn stream_list(
     result
 }
 
-/// Greets an engine without reading lists.
+/// Connects to an engine and probes it without fetching any lists.
 ///
 /// # Errors
-/// Why it can't be used.
+/// Returns an error if the engine is unreachable or is not a usable manager.
 pub async fn greet(connector: Connector) -> Result<(Engine, Probe), EngineError> {
     let mut engine = Engine::new(connector);
     let probe = engine.probe_once(wall).await?;
     Ok((engine, probe))
 }
 
-/// Reads everything once: for `check` and `snapshot`.
+/// Connects and loads the cluster state once, for `check` and `snapshot`.
 ///
 /// # Errors
-/// Why it can't be read.
+/// Returns an error if the connection fails or a required list can't be fetched.
 pub async fn load_once(connector: Connector) -> Result<(Store, Probe, Timestamp), EngineError> {
     let (engine, probe) = greet(connector).await?;
     let (store, at) = load(&engine, &probe).await?;
     Ok((store, probe, at))
 }
 
-/// Reads everything once through an engine that was greeted.
+/// Loads the cluster state once from an engine that has already been probed.
 ///
 /// # Errors
-/// Why it can't be read.
+/// Returns an error if a required list can't be fetched.
 pub async fn load(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp), EngineError> {
     let endpoint = engine.endpoint().to_string();
     caught(&endpoint, read(engine, probe)).await.and_then(|read| read)
 }
 
-/// Networks, secrets and configs are read beside all else, which waits for them only a little.
+/// Loads all lists. Networks, secrets and configs are fetched concurrently with the rest, and get
+/// only a short grace period if they are slower.
 async fn read(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp), EngineError> {
     let mut beside = ObjectLists::default();
     let (mut store, at) = {
@@ -299,7 +303,7 @@ async fn read_lists(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp)
     if is_mixed(&store, &first) {
         engine.is_one_swarm().await?;
     }
-    // One look tells a manager that is lost from one that was slow once by looking again.
+    // Check again to distinguish a manager that is down from one that was briefly slow.
     if store.nodes().any(Node::missed_a_message) {
         tokio::time::sleep_until((listed + MISSED).into()).await;
         if let Ok((nodes, _)) = engine.nodes().await {
@@ -311,8 +315,10 @@ async fn read_lists(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp)
     Ok((store, at))
 }
 
-/// Whether the lists do not fit together, as if they were of several Swarms: this manager is none of the nodes, or
-/// the `first` tasks are all of other services or on other nodes.
+/// Returns true if the lists appear to come from different Swarms.
+///
+/// That is the case if this manager is not in the node list, or if the tasks in `first` all belong
+/// to unknown services or are all on unknown nodes.
 fn is_mixed(store: &Store, first: &[(ServiceId, NodeId)]) -> bool {
     let manager = NodeId::from(&*store.info().manager_id);
     let is_elsewhere = !manager.as_str().is_empty() && store.node(&manager).is_none();
@@ -321,8 +327,8 @@ fn is_mixed(store: &Store, first: &[(ServiceId, NodeId)]) -> bool {
     store.nodes().len() > 0 && (is_elsewhere || !first.is_empty() && is_of_others)
 }
 
-/// The end of a task list, with the elements that could not be read. A list that could not be read
-/// at all leaves the tasks unchanged.
+/// Returns the deltas that finish a task list and report any entries that could not be decoded.
+/// If no entry could be decoded, the list is aborted and the existing tasks stay unchanged.
 pub(in crate::session) fn ended(tasks: &TaskList, list: ListId) -> Vec<Delta> {
     let (read, gaps) = (tasks.count(), tasks.gaps());
     match gap_words(read, gaps) {

@@ -1,10 +1,13 @@
-//! Watching one connection: the event stream, a pulse, and task lists where they are needed.
+//! Keeps the cluster state current over one connection, using the event stream and polling.
 //!
-//! Swarm tells nothing of tasks by itself. The *pulse* is the service list with the engine's own
-//! counts: it shows which services changed, also when an event was lost. In between only those that
-//! someone changes are asked for. Services that changed, that are unsettled or on the screen get their
-//! tasks read (index-backed, milliseconds). A slow *sweep* of everything is the net below. Each kind has
-//! a part of the budget ([`budget`]), and all slow down when nothing happens.
+//! Swarm emits no events for tasks, so they have to be polled. The *pulse* lists all services with
+//! the engine's task counts. It reveals which services changed, even if an event was lost. Between
+//! pulses, only the services named in recent events are fetched. Tasks are fetched for services
+//! that changed, have not converged, or are on screen. Those requests use an index on the manager
+//! and take milliseconds. A slow *sweep* of all tasks catches anything that was missed.
+//!
+//! Each kind of request gets a share of the [`budget`]. All polling slows down while the cluster is
+//! idle.
 
 mod answers;
 pub(super) mod budget;
@@ -53,7 +56,7 @@ use crate::{
 pub(in crate::session) enum WatchEvent {
     Heard(Result<FeedItem, EngineError>),
     Finished(Result<Finished, EngineError>),
-    /// It is there, and has nothing to tell.
+    /// The manager responded to a heartbeat.
     Lives,
     Due,
 }
@@ -66,42 +69,45 @@ pub(in crate::session) struct Finished {
 
 enum Got {
     Nodes(Listed<Node>),
-    /// The reader is handed on to the next list.
+    /// The service list, and the reader to reuse for the next request.
     Services(ServiceReader, Listed<std::sync::Arc<Service>>),
     Tasks(ListId, Streamed),
     /// Networks, secrets or configs.
     Objects(Box<ObjectsRead>),
 }
 
-/// A manager that was silent for longer may have waited for a new leader: then the nodes are read at once.
+/// A manager that was unresponsive for longer than this may have been waiting for a leader
+/// election, so the node list is refreshed immediately.
 const ELECTED: Duration = Duration::from_secs(3);
 
-/// A live connection being watched.
+/// Polls one manager and forwards the changes to the UI.
 pub(in crate::session) struct Watch {
     engine: Engine,
     teller: Teller,
-    /// Content of the first lists until it is sent to the UI.
+    /// The initial lists, buffered until they are sent to the UI.
     first: Vec<Delta>,
-    /// Releases the first task list, which was requested together with them.
+    /// Unblocks delivery of the first task list, which is requested along with the initial lists.
     opened: Option<oneshot::Sender<Teller>>,
-    /// Time since which a request is unanswered and nothing at all was received.
+    /// When the manager went silent with a request outstanding. Any response resets this.
     owes_since: Option<Instant>,
     feed: Feed,
     heartbeat: Heartbeat,
-    /// Refused lists are requested seldom.
+    /// Lists that the manager rejected. They are retried infrequently.
     refused: Refusals,
-    /// Task requests are not answered: only a list from this number on is complete again.
+    /// Set while task requests are failing. Only a sweep with this ID or a later one restores the
+    /// complete task list.
     silent_tasks: Option<ListId>,
-    /// The lists of tasks that are under way, the oldest first, and the one that failed last.
+    /// The task requests in flight, oldest first.
     asked_tasks: Vec<(RequestKind, Scope)>,
+    /// The scope of the most recent task request that failed.
     failed_tasks: Scope,
-    /// The nodes of the last list.
+    /// The nodes in the latest node list.
     nodes: Vec<NodeId>,
-    /// The one of them that leads.
+    /// The leader, according to the latest node list.
     leader: Option<NodeId>,
-    /// By that list it reaches too few managers to lead.
+    /// Whether the latest node list shows too few reachable managers for a quorum.
     is_cut_off: bool,
-    /// A task list came to its end over this link.
+    /// Whether a task list has been read to the end on this connection.
     tasks_came: bool,
     hot_services: HotServices,
     named_services: NamedServices,
@@ -112,23 +118,25 @@ pub(in crate::session) struct Watch {
     budget: Budget,
     paces: [Pace; RequestKind::ALL.len()],
     meter: Meter,
-    /// When something last happened, and when someone last pressed a key.
+    /// The time of the last cluster activity.
     stirred: Instant,
+    /// The time of the last key press.
     attended: Option<Instant>,
-    /// When someone last changed something.
+    /// The time of the last external change, such as a service update.
     prompted: Option<Instant>,
-    /// Bytes of the last list of services with counts.
+    /// The size in bytes of the latest service list with task counts.
     counted: u64,
-    /// Whether someone does something, and more may be asked for.
+    /// Whether the full budget is available, because of a recent key press or external change.
     is_free: bool,
-    /// The fastest answer: the round trip is no cost to the manager.
+    /// The fastest response time so far. It approximates network latency, which does not count as
+    /// load on the manager.
     quickest: Duration,
     next_list: u64,
 }
 
 impl Watch {
-    /// Opens the event stream (before the lists, so that nothing is missed in between) and reads
-    /// nodes and services. Nothing is sent to the UI yet: another manager may be faster.
+    /// Opens the event stream, then fetches nodes and services. This order ensures that no change
+    /// is missed. Nothing is sent to the UI yet, because another manager may win the race.
     pub async fn begin(
         engine: Engine,
         probe: &Probe,
@@ -166,7 +174,7 @@ impl Watch {
             budget,
             paces: RHYTHMS.map(|rhythm| Pace::new(rhythm, budget, now)),
             meter: Meter::new(now),
-            // Nothing has happened yet.
+            // There has been no activity yet, so start halfway to the idle polling rate.
             stirred: now.checked_sub(CALM / 2).unwrap_or(now),
             attended: None,
             prompted: None,
@@ -175,7 +183,7 @@ impl Watch {
             quickest: probe.round_trip,
             next_list: 1,
         };
-        // The long list is under way while the short ones come.
+        // Request the large task list first so that it loads alongside the smaller lists.
         let (opened, teller) = oneshot::channel();
         watch.opened = Some(opened);
         watch.ask_tasks_for(RequestKind::Sweep, Scope::All, async { teller.await.ok() }, now);
@@ -196,7 +204,7 @@ impl Watch {
                 let manager = &*probe.info.manager_id;
                 let is_here = |id: &NodeId| id.as_str() == manager;
                 if !manager.is_empty() && !watch.nodes.iter().any(is_here) {
-                    // Its nodes may be those of another Swarm.
+                    // The node list lacks this manager, so it may come from another Swarm.
                     watch.engine.is_one_swarm().await?;
                 }
                 let missed = nodes.items.iter().any(Node::missed_a_message);
@@ -216,16 +224,16 @@ impl Watch {
         watch.pace(RequestKind::Pulse).sent(now);
         watch.paid(RequestKind::Pulse, of_services, now);
         watch.pace(RequestKind::Changed).skip(now);
-        // Their tasks are in the list that is under way.
+        // The sweep in progress already covers the tasks of hot services.
         watch.pace(RequestKind::Hot).skip(now);
         Ok(watch)
     }
 
-    /// Sends what was read at the beginning; from now on this is the link of `generation`.
+    /// Makes this the active connection for `generation` and sends the initial lists to the UI.
     pub async fn open(&mut self, generation: Generation) {
         self.teller.generation = generation;
         if generation != Generation(1) {
-            // A leader takes 3 s to notice that it does not reach the manager that was lost.
+            // The leader takes 3 s to notice that the previous manager is unreachable.
             self.pace(RequestKind::Nodes).retry(Instant::now());
         }
         let first = std::mem::take(&mut self.first);
@@ -235,12 +243,12 @@ impl Watch {
         }
     }
 
-    /// Whether this manager leads, by the last list.
+    /// Returns true if `manager` is the leader according to the latest node list.
     pub fn leads(&self, manager: &str) -> bool {
         self.leader.as_ref().is_some_and(|leader| leader.as_str() == manager)
     }
 
-    /// Reads the nodes once more before it is opened.
+    /// Refreshes the node list. Must be called before [`Watch::open`].
     pub async fn read_nodes(&mut self) -> Result<(), EngineError> {
         let (nodes, _) = self.engine.nodes().await?;
         self.take_nodes(&nodes);
@@ -248,51 +256,52 @@ impl Watch {
         Ok(())
     }
 
-    /// Whether the list of nodes is refused or too large.
+    /// Returns true if the node list is forbidden or too large.
     pub fn lacks_nodes(&self) -> bool {
         self.refused.again(RequestKind::Nodes).is_some()
     }
 
-    /// Whether the list of tasks is refused or too large.
+    /// Returns true if the task list is forbidden or too large.
     fn lacks_tasks(&self) -> bool {
         self.refused.again(RequestKind::Sweep).is_some()
     }
 
-    /// Whether the leader, as this manager tells it, reaches too few of the others to lead. With its cable cut it
-    /// answers from memory for 12 s more, and calls everyone else unreachable; the others choose a new
-    /// leader meanwhile.
+    /// Returns true if this manager's node list shows that the leader has lost quorum.
+    ///
+    /// A partitioned leader keeps responding from memory for another 12 s and reports all other
+    /// managers as unreachable. Meanwhile, the others elect a new leader.
     pub fn is_cut_off(&self) -> bool {
         self.is_cut_off
     }
 
-    /// Whether a task list came to its end over this link.
+    /// Returns true if a task list has been read to the end on this connection.
     pub fn had_tasks(&self) -> bool {
         self.tasks_came
     }
 
-    /// Whether all that can be read was read over this link.
+    /// Returns true if everything that is available on this connection has been loaded.
     pub fn is_loaded(&self) -> bool {
         self.tasks_came || self.lacks_tasks()
     }
 
-    /// Has the UI drop the tasks that earlier links brought.
+    /// Tells the UI to discard the tasks received on earlier connections.
     pub async fn forget_tasks(self, why: &EngineError) {
         self.teller.tell(vec![unread(Part::Tasks, &why.brief())]).await;
     }
 
-    /// Sets the services that the UI shows or follows.
+    /// Sets the services that the UI is showing or tracking.
     pub fn watch(&mut self, services: Vec<ServiceId>) {
         self.hot_services.watch(services);
         let now = Instant::now();
         if self.is_attended(now) {
             self.pace(RequestKind::InView).open(now);
         } else {
-            // Tasks in view also change without an event.
+            // Visible tasks can change without an event.
             self.pace(RequestKind::InView).hurry(now);
         }
     }
 
-    /// Asks again for what is refused, since someone wants it.
+    /// Retries rejected and failing lists at the user's request.
     pub fn ask_again(&mut self) {
         for kind in RequestKind::ALL {
             if self.refused.again(kind).is_some() {
@@ -304,24 +313,24 @@ impl Watch {
         }
     }
 
-    /// Specs that came into force since this was asked last.
+    /// Returns the service specs that have become current since the last call.
     pub fn new_specs(&mut self) -> Vec<SpecInForce> {
         self.new_specs.take()
     }
 
-    /// All services, if one changed, came or went since this was asked last.
+    /// Returns all services if any were added, changed or removed since the last call.
     pub fn new_services(&mut self) -> Option<Vec<std::sync::Arc<Service>>> {
         self.new_specs.take_services()
     }
 
-    /// Notes that someone pressed a key.
+    /// Records a key press, which temporarily speeds up polling.
     pub fn attend(&mut self) {
         let now = Instant::now();
         self.attended = Some(now);
         self.share_out(now);
     }
 
-    /// The cost of watching so far.
+    /// Returns the load that this watcher has caused so far.
     pub fn usage(&self) -> Usage {
         let total = self.engine.cost();
         let now = Instant::now();
@@ -338,12 +347,12 @@ impl Watch {
         }
     }
 
-    /// Waits for the next thing to happen. Safe to drop while waiting; what it returned must go to
-    /// [`Watch::take`].
+    /// Waits for the next event, which must be passed to [`Watch::take`]. This method is cancel
+    /// safe.
     pub async fn next(&mut self) -> WatchEvent {
         self.send_due();
-        // A sweep of many tasks takes its time, and what is optional may be late; all else is a matter of
-        // milliseconds.
+        // A large sweep is slow, and the optional lists (networks, secrets, configs) may be late.
+        // All other requests should complete within milliseconds.
         let owes = RequestKind::ALL
             .iter()
             .filter(|kind| **kind != RequestKind::Sweep && kind.objects().is_none())
@@ -357,7 +366,8 @@ impl Watch {
             biased;
             heard = self.feed.next() => WatchEvent::Heard(heard),
             Some(finished) = self.jobs.next() => WatchEvent::Finished(finished),
-            // Not while a list is awaited: a manager may answer pings and still not list anything.
+            // Skip heartbeats while a list is pending: a manager can respond to pings while its
+            // list requests hang.
             () = self.heartbeat.next(), if !owes => WatchEvent::Lives,
             () = tokio::time::sleep_until(next.into()) => WatchEvent::Due,
         }
@@ -366,7 +376,7 @@ impl Watch {
     /// Handles a result of [`Watch::next`]. An error means that the connection failed.
     pub async fn take(&mut self, happening: WatchEvent) -> Result<(), EngineError> {
         if !matches!(happening, WatchEvent::Due) {
-            // It lives. What else it owes it owes from now.
+            // The manager is responsive, so restart the clock for any outstanding requests.
             let owed = self.owes_since.take().map_or(Duration::ZERO, |since| since.elapsed());
             if owed > ELECTED {
                 self.hurry(&[RequestKind::Nodes], Instant::now());
@@ -377,7 +387,7 @@ impl Watch {
             WatchEvent::Heard(heard) => match heard? {
                 FeedItem::Events(events) => self.heard_events(events).await,
                 FeedItem::Reopened => {
-                    tracing::debug!("the event stream was opened again");
+                    tracing::debug!("reopened the event stream");
                     let missed: &[_] = match self.feed.is_steady() {
                         true => &[RequestKind::Pulse],
                         false => &RequestKind::ALL,

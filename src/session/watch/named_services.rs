@@ -1,4 +1,4 @@
-//! Services that events name: they are asked for by their ids, without the others.
+//! Tracks the services named in recent events, so that they can be fetched individually by ID.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -7,11 +7,12 @@ use std::{
 
 use crate::cluster::{EngineEvent, ServiceId};
 
-/// Time for which a service is asked for after an event: its tasks start and stop meanwhile.
+/// How long a service is polled after an event, while its tasks start and stop.
 const MOVING: Duration = Duration::from_secs(15);
-/// Services that a request may name. When more change at once, the list of all is as quick.
+/// The maximum number of services per request. Beyond this, listing all services is just as fast.
 const MOST: usize = 60;
-/// Removed services that are remembered. A list that still has one was asked for a moment before.
+/// The maximum number of removed services to remember. They are filtered out of responses that
+/// were already in flight.
 const REMOVED: usize = 1_000;
 
 #[derive(Debug, Default)]
@@ -21,7 +22,7 @@ pub(super) struct NamedServices {
 }
 
 impl NamedServices {
-    /// Takes in an event of a service.
+    /// Records a service event.
     pub fn hear(&mut self, event: &EngineEvent, now: Instant) {
         let id = ServiceId::from(event.id.clone());
         if &*event.action == "remove" {
@@ -35,13 +36,13 @@ impl NamedServices {
         }
     }
 
-    /// Services that changed lately; none if they are many.
+    /// Returns the recently changed services, or an empty list if there are too many.
     pub fn changing(&mut self, now: Instant) -> Vec<ServiceId> {
         self.changed.retain(|_, at| now.duration_since(*at) < MOVING);
         if self.changed.len() > MOST { Vec::new() } else { self.changed.keys().cloned().collect() }
     }
 
-    /// Services that were removed. An id is never used again.
+    /// Returns the removed services. Service IDs are never reused.
     pub fn removed(&self) -> &HashSet<ServiceId> {
         &self.removed
     }
@@ -53,7 +54,7 @@ mod tests {
     use crate::cluster::Timestamp;
 
     #[test]
-    fn what_an_event_names_is_asked_for_until_it_is_removed_or_calm() {
+    fn service_is_polled_after_event_until_removed_or_idle() {
         let (mut services, start) = (NamedServices::default(), Instant::now());
         let mut hear = |action: &str, id: &str, now| {
             let (kind, attributes) = ("service".into(), Vec::new());
@@ -72,7 +73,7 @@ mod tests {
             hear("update", &format!("{more}"), start + MOVING);
         }
         assert_eq!(hear("remove", "x", start + MOVING).len(), MOST);
-        assert!(hear("update", "y", start + MOVING).is_empty(), "the list of all tells of them");
+        assert!(hear("update", "y", start + MOVING).is_empty(), "the full list covers them");
         assert!(
             services.removed().contains(&ServiceId::from("b")) && services.removed().len() == 2
         );

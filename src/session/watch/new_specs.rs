@@ -1,22 +1,23 @@
-//! Specs that came into force, to be kept.
+//! Detects new service specs so that they can be stored in the history.
 
 use std::{collections::HashMap, sync::Arc};
 
 use crate::cluster::{Service, ServiceId, SpecInForce, deployed_again};
 
-/// Collects specs that are new in the lists of services. A list with thousands of them, of which none
-/// changed, costs a comparison of numbers each.
+/// Collects the specs that have changed between service lists. An unchanged service costs only a
+/// version comparison, so this scales to thousands of services.
 #[derive(Debug, Default)]
 pub(in crate::session) struct NewSpecs {
-    /// Version and spec of each service in the last list, and whether that was written twice.
+    /// The version and spec of each service in the latest list, and whether the same spec was
+    /// deployed twice in a row.
     known: HashMap<ServiceId, (u64, Arc<str>, bool)>,
     new: Vec<SpecInForce>,
-    /// The last list, if a service in it changed, came or went since it was asked for.
+    /// The latest list, if a service was added, changed or removed since it was last taken.
     services: Option<Vec<Arc<Service>>>,
 }
 
 impl NewSpecs {
-    /// Takes a list in.
+    /// Compares a service list with the previous one and records the changes.
     pub fn take_in(&mut self, services: &[Arc<Service>]) {
         let mut is_news = false;
         for service in services.iter().filter(|service| !service.is_unread) {
@@ -26,7 +27,7 @@ impl NewSpecs {
             }
             is_news = true;
             let is_again = deployed_again(service).is_some();
-            // The progress of an update moves the version as well.
+            // The version also changes as a rolling update progresses, so compare the specs.
             if known.is_none_or(|(_, spec, again)| **spec != *service.spec || is_again && !*again) {
                 self.new.push(SpecInForce::from(&**service));
             }
@@ -42,12 +43,12 @@ impl NewSpecs {
         }
     }
 
-    /// Specs that are new since this was asked last.
+    /// Returns the specs that are new since the last call.
     pub fn take(&mut self) -> Vec<SpecInForce> {
         std::mem::take(&mut self.new)
     }
 
-    /// All services, if one changed, came or went since this was asked last.
+    /// Returns all services if any were added, changed or removed since the last call.
     pub fn take_services(&mut self) -> Option<Vec<Arc<Service>>> {
         self.services.take()
     }
@@ -59,7 +60,7 @@ mod tests {
     use crate::cluster::Timestamp;
 
     #[test]
-    fn a_service_that_changed_or_went_is_news_for_the_whole() {
+    fn service_list_is_returned_after_a_change_or_removal() {
         let service = |id: &str, version| {
             let unread = Service::unread(id.into(), id.into(), None);
             Arc::new(Service { version, is_unread: false, ..unread })
@@ -77,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn only_another_spec_is_new() {
+    fn spec_is_new_only_when_changed_or_redeployed() {
         let service = |id: &str, version, spec: &str| {
             let unread = Service::unread(id.into(), id.into(), None);
             Arc::new(Service { version, spec: spec.into(), is_unread: false, ..unread })
@@ -94,13 +95,13 @@ mod tests {
         assert_eq!(told(&[a.clone(), b.clone()]), said(&[("a", 1), ("b", 2)]));
         assert_eq!(told(&[a.clone(), b.clone()]), []);
         let moved = service("a", 3, "{}");
-        assert_eq!(told(&[moved, b.clone()]), [], "an update goes on");
+        assert_eq!(told(&[moved, b.clone()]), [], "only the version changed");
         assert_eq!(told(&[service("a", 4, "{1}"), b.clone()]), said(&[("a", 4)]));
         let unread = Arc::new(Service::unread("b".into(), "b".into(), None));
         assert_eq!(told(&[service("a", 4, "{1}"), unread]), []);
         assert_eq!(told(std::slice::from_ref(&b)), []);
-        assert_eq!(told(&[a.clone(), b.clone()]), said(&[("a", 1)]), "it was gone");
-        // An equal spec: only a deploy writes that.
+        assert_eq!(told(&[a.clone(), b.clone()]), said(&[("a", 1)]), "the service reappeared");
+        // Only a deploy writes a spec that is identical to the previous one.
         let of_stack = Service { stack: Some("shop".into()), ..(*service("b", 5, "{}")).clone() };
         let again = |version| {
             let previous = Some(of_stack.spec.clone());

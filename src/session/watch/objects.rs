@@ -1,4 +1,4 @@
-//! Reads networks, secrets and configs, and looks for those that only services name.
+//! Fetches networks, secrets and configs, and looks up referenced IDs that the lists omit.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -13,31 +13,32 @@ use crate::{
     engine::{Engine, EngineError, Listed, Price},
 };
 
-/// Networks that no list has, looked up with one list: a Swarm has `host` and `bridge` and no others.
+/// The maximum number of unlisted IDs to look up per list. Normally the only unlisted networks are
+/// `host` and `bridge`.
 const MOST_LOOKED_UP: usize = 20;
 
-/// A list of one kind.
+/// A fetched list of networks, secrets or configs.
 pub(in crate::session) struct ObjectsRead {
     pub part: Part,
     pub price: Price,
     pub deltas: Vec<Delta>,
     ids: Vec<Arc<str>>,
-    /// Looked for with it.
+    /// The referenced IDs that were looked up along with the list.
     sought: Vec<Arc<str>>,
 }
 
 impl ObjectsRead {
-    /// Notes what is known now; the deltas for the model.
+    /// Records the listed IDs in `references` and returns the deltas for the model.
     pub fn settle(self, references: &mut References) -> Vec<Delta> {
         references.listed(self.part, self.ids, self.sought);
         self.deltas
     }
 }
 
-/// Reads the list of one kind, and finds out about the ids that services name.
+/// Fetches the list for `part` and looks up the IDs in `sought` that it does not contain.
 ///
 /// # Errors
-/// Why it can't be read.
+/// Returns an error if the list can't be fetched.
 pub(in crate::session) async fn read_objects(
     engine: &Engine,
     part: Part,
@@ -59,7 +60,7 @@ pub(in crate::session) async fn read_objects(
             told(part, list, price, |c| c.id.as_str().into(), Delta::Configs)
         }
     };
-    // Of what can't be read it may be a part.
+    // If some entries could not be decoded, a missing ID may be one of them.
     if is_whole {
         for id in sought.iter().filter(|id| !ids.contains(id)).take(MOST_LOOKED_UP) {
             deltas.extend(found_out(engine, part, id).await);
@@ -68,7 +69,7 @@ pub(in crate::session) async fn read_objects(
     Ok(ObjectsRead { part, price, deltas, ids, sought })
 }
 
-/// Finds out about an id that the list, which was read after the service, does not have.
+/// Resolves an ID that is missing from a list fetched after the service that references it.
 async fn found_out(engine: &Engine, part: Part, id: &Arc<str>) -> Option<Delta> {
     if part != Part::Networks {
         return Some(Delta::Absent(part, Arc::clone(id)));
@@ -77,13 +78,13 @@ async fn found_out(engine: &Engine, part: Part, id: &Arc<str>) -> Option<Delta> 
         Ok(Some(network)) => Some(Delta::UnlistedNetwork(network)),
         Ok(None) => Some(Delta::Absent(part, Arc::clone(id))),
         Err(error) => {
-            tracing::debug!(%error, "a network that a service names can't be looked up");
+            tracing::debug!(%error, "failed to look up a network that a service references");
             None
         }
     }
 }
 
-/// The ids of a list, its price, its deltas, and whether all of it could be read.
+/// Returns a list's IDs, cost and deltas, and whether every entry could be decoded.
 fn told<T>(
     part: Part,
     list: Listed<T>,
@@ -97,12 +98,12 @@ fn told<T>(
     (ids, price, told_list(said, list, delta), is_whole)
 }
 
-/// The lists of one look at a Swarm; each may fail by itself.
+/// The network, secret and config lists of one snapshot. Each list can fail independently.
 #[derive(Default)]
 pub(in crate::session) struct ObjectLists(Vec<(Part, Result<ObjectsRead, EngineError>)>);
 
 impl ObjectLists {
-    /// Reads all three at the same time. May be dropped at any time: what was read stays.
+    /// Fetches all three lists concurrently. If canceled, the lists fetched so far are retained.
     pub async fn read(&mut self, engine: &Engine) {
         let read = |part| async move {
             (part, read_objects(engine, part, Vec::new(), &HashSet::new()).await)
@@ -113,7 +114,7 @@ impl ObjectLists {
         }
     }
 
-    /// Deltas of what was read, and of what was not.
+    /// Returns deltas for the fetched lists, and marks failed or unfinished lists as unavailable.
     pub fn deltas(self, references: &mut References) -> Vec<Delta> {
         let mut deltas = Vec::new();
         let mut missing = OBJECTS.to_vec();
@@ -124,16 +125,15 @@ impl ObjectLists {
                 Err(error) => deltas.push(Delta::Unread(part, error.brief().into())),
             }
         }
-        let late = |part: Part| {
-            Delta::Unread(part, format!("GET /{} was not answered in time", part.word()).into())
-        };
+        let late =
+            |part: Part| Delta::Unread(part, format!("GET /{} timed out", part.word()).into());
         deltas.extend(missing.into_iter().map(late));
         deltas
     }
 }
 
-/// Looks for what services name and the lists before did not have, as when both were read at the same
-/// time.
+/// Looks up objects that services reference but the earlier lists omitted. This can happen when
+/// services and objects are fetched concurrently.
 pub(in crate::session) async fn look_for<'s>(
     engine: &Engine,
     references: &mut References,
@@ -143,7 +143,7 @@ pub(in crate::session) async fn look_for<'s>(
     for part in references.take(services) {
         match read_objects(engine, part, references.wanted(part), &references.gone()).await {
             Ok(read) => deltas.extend(read.settle(references)),
-            Err(error) => tracing::debug!(%error, "what services name can't be looked for"),
+            Err(error) => tracing::debug!(%error, "failed to look up referenced objects"),
         }
     }
     deltas

@@ -1,42 +1,44 @@
-//! References of services to what no list has: looked for once, so that it is known whether it exists.
+//! Tracks networks, secrets and configs that services reference but that are missing from the
+//! lists. Each one is looked up once to determine whether it exists.
 
 use std::{collections::HashSet, sync::Arc};
 
 use crate::cluster::{Part, Service};
 
-/// The kinds that services name by their ids.
+/// The object kinds that services reference by ID.
 pub(in crate::session) const OBJECTS: [Part; 3] = [Part::Networks, Part::Secrets, Part::Configs];
 
-/// Ids of one kind.
+/// The known IDs of one object kind.
 #[derive(Debug, Default)]
 struct Ids {
-    /// A list of it was read.
+    /// Whether this kind has been listed at least once.
     is_listed: bool,
     listed: HashSet<Arc<str>>,
-    /// Named by a service, and to be looked for.
+    /// IDs that a service references and that still need to be looked up.
     wanted: HashSet<Arc<str>>,
-    /// Looked for in vain: not to be looked for again until the next list.
+    /// IDs that have already been looked up. They are not looked up again while they stay
+    /// referenced.
     settled: HashSet<Arc<str>>,
 }
 
-/// Ids of networks, secrets and configs: those listed, and those that only services name.
+/// The IDs of networks, secrets and configs, both listed and only referenced by services.
 #[derive(Debug, Default)]
 pub(in crate::session) struct References {
     kinds: [Ids; OBJECTS.len()],
-    /// Removed lately: a manager that still has a task in a network lists it for up to a minute more
-    /// (measured).
+    /// Recently removed IDs. In measurements, a manager that still had a task attached to a removed
+    /// network kept listing the network for up to a minute.
     removed: Arc<HashSet<Arc<str>>>,
 }
 
-/// Removed objects that are remembered.
+/// The maximum number of removed IDs to remember.
 const REMOVED: usize = 1_000;
 
-/// The position of a kind.
+/// Returns the index of `part` in [`OBJECTS`].
 fn at(part: Part) -> usize {
     OBJECTS.iter().position(|known| *known == part).unwrap_or_default()
 }
 
-/// The ids that a service names.
+/// Returns the IDs of the networks, secrets and configs that `service` references.
 fn named(service: &Service) -> impl Iterator<Item = (Part, &str)> {
     let networks = service.networks.iter().map(|id| (Part::Networks, id.as_str()));
     let secrets = service.secrets.iter().map(|r| (Part::Secrets, r.id.as_str()));
@@ -45,7 +47,8 @@ fn named(service: &Service) -> impl Iterator<Item = (Part, &str)> {
 }
 
 impl References {
-    /// An object was removed: no list that still has it is believed, no id is used twice.
+    /// Records that an object was removed, so that it can be dropped from stale lists. This is safe
+    /// because IDs are never reused.
     pub fn removed(&mut self, id: &str) {
         let removed = Arc::make_mut(&mut self.removed);
         if removed.len() >= REMOVED {
@@ -54,12 +57,13 @@ impl References {
         removed.insert(id.into());
     }
 
-    /// The objects that were removed.
+    /// Returns the IDs of recently removed objects.
     pub fn gone(&self) -> Arc<HashSet<Arc<str>>> {
         Arc::clone(&self.removed)
     }
 
-    /// Takes all services in: the kinds to be listed anew, since a service names what no list has.
+    /// Updates the references from the full service list. Returns the kinds that must be listed
+    /// again because a service references an unknown ID.
     pub fn take<'s>(&mut self, services: impl Iterator<Item = &'s Service>) -> Vec<Part> {
         let mut unknown: [HashSet<Arc<str>>; OBJECTS.len()] =
             std::array::from_fn(|_| HashSet::new());
@@ -80,12 +84,12 @@ impl References {
         parts
     }
 
-    /// The ids of a kind that are looked for: the list that is asked for now tells of them.
+    /// Returns the IDs of one kind that the next list request should resolve.
     pub fn wanted(&self, part: Part) -> Vec<Arc<str>> {
         self.kinds[at(part)].wanted.iter().cloned().collect()
     }
 
-    /// Takes in the ids of a list, and those that were looked for with it.
+    /// Records the IDs in a list, and the IDs that were looked up along with it.
     pub fn listed(&mut self, part: Part, listed: Vec<Arc<str>>, sought: Vec<Arc<str>>) {
         let ids = &mut self.kinds[at(part)];
         ids.wanted.retain(|id| !sought.contains(id));
@@ -116,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_list_has_is_looked_for_once() {
+    fn unlisted_reference_is_looked_up_once() {
         let mut references = References::default();
         references.listed(Part::Networks, ids(&["n1"]), vec![]);
         references.listed(Part::Secrets, ids(&["s1"]), vec![]);
@@ -125,29 +129,29 @@ mod tests {
         let new = service(&["n1", "host"], &["s1", "s2"]);
         let all = || [&known, &new].into_iter();
         assert_eq!(references.take(all()), [Part::Networks, Part::Secrets]);
-        assert_eq!(references.take(all()), [], "they are under way");
+        assert_eq!(references.take(all()), [], "the lookups are already pending");
         assert_eq!(references.wanted(Part::Networks), ids(&["host"]));
 
-        // A kind that could not be listed is not asked for over and over.
+        // A kind that could not be listed is not requested repeatedly.
         let mut none_listed = References::default();
         assert_eq!(none_listed.take(all()), []);
         assert_eq!(none_listed.wanted(Part::Secrets).len(), 2);
 
-        // One was made in the meantime; the other is in no list.
+        // The secret has been created in the meantime. The network is still unlisted.
         let sought = references.wanted(Part::Secrets);
         references.listed(Part::Secrets, ids(&["s1", "s2"]), sought);
-        assert_eq!(references.wanted(Part::Secrets), ids(&[]), "it was looked for");
+        assert_eq!(references.wanted(Part::Secrets), ids(&[]), "the secret was looked up");
         let sought = references.wanted(Part::Networks);
         references.listed(Part::Networks, ids(&["n1"]), sought);
         assert_eq!(references.take(all()), []);
         assert_eq!(references.wanted(Part::Networks), ids(&[]));
-        // Named no more and named again, it may be there by now.
+        // An ID that is dropped and referenced again is looked up again, since it may exist now.
         assert_eq!(references.take([&known].into_iter()), []);
         assert_eq!(references.take(all()), [Part::Networks]);
         let sought = references.wanted(Part::Networks);
         references.listed(Part::Networks, ids(&["n1"]), sought);
 
-        // A list that was on its way before the service was read says nothing of it.
+        // A list that was requested before the service was fetched does not resolve its references.
         let newer = service(&["n1"], &["s3"]);
         assert_eq!(references.take([&newer].into_iter()), [Part::Secrets]);
         references.listed(Part::Secrets, ids(&["s1", "s2"]), vec![]);
@@ -155,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_removed_is_remembered_within_bounds() {
+    fn removed_ids_are_remembered_up_to_a_limit() {
         let mut references = References::default();
         for n in 0..3 * REMOVED {
             references.removed(&n.to_string());

@@ -1,4 +1,4 @@
-//! Parts of the Swarm that the endpoint in use refuses to list.
+//! Tracks the lists that the current endpoint rejects or fails to return.
 
 use std::{
     sync::Arc,
@@ -11,24 +11,25 @@ use crate::{
     engine::{EngineError, Gaps, Listed},
 };
 
-/// A part that is refused is asked for again after this long: a proxy's rules may change.
+/// How often a forbidden list is retried, in case a proxy's rules have changed.
 const AGAIN: Duration = Duration::from_secs(60);
-/// One whose list is too large, after this long.
+/// How often a list that was too large is retried.
 const LARGE: Duration = Duration::from_secs(900);
-/// The least time between two requests that are refused, however many events come.
+/// The minimum interval between retries of a rejected list, no matter how many events arrive.
 const AT_MOST: Duration = Duration::from_secs(2);
 
-/// The parts that are refused: they are asked for seldom.
+/// The rejected and failing lists, and when to retry them.
 #[derive(Debug, Default)]
 pub(in crate::session) struct Refusals {
-    /// Each with the time at which it was refused last, and that at which it is asked for again.
+    /// Each rejected part, with the time of its last rejection and the time of its next retry.
     parts: Vec<(Part, Instant, Instant)>,
-    /// Lists whose last request failed, and since when they do; services are those of no part.
+    /// Each list whose last request failed, with the time of the first failure. `None` stands for
+    /// the service list.
     failing: Vec<(Option<Part>, Instant)>,
 }
 
 impl Refusals {
-    /// The part that a request of this kind reads, if there is something to watch without it.
+    /// Returns the part that `kind` fetches, or `None` for services, which skep can't do without.
     pub fn part(kind: RequestKind) -> Option<Part> {
         match kind {
             RequestKind::Nodes => Some(Part::Nodes),
@@ -38,13 +39,13 @@ impl Refusals {
         }
     }
 
-    /// When this kind of request may be sent again, if it is refused.
+    /// Returns the time of the next retry if this kind of request has been rejected.
     pub fn again(&self, kind: RequestKind) -> Option<Instant> {
         let of = Self::part(kind)?;
         self.parts.iter().find(|(part, ..)| *part == of).map(|(.., again)| *again)
     }
 
-    /// Notes a refusal, or that its list is too large; true if it is news.
+    /// Records that a list is forbidden or too large. Returns true if it was not already rejected.
     pub fn add(&mut self, part: Part, is_forbidden: bool, now: Instant) -> bool {
         let before = self.parts.len();
         self.parts.retain(|(known, ..)| *known != part);
@@ -54,7 +55,7 @@ impl Refusals {
         news
     }
 
-    /// Something happened to this part, or someone wants it: it may be asked for again soon.
+    /// Moves the next retry forward, in response to an event or a user request.
     pub fn hurry(&mut self, kind: RequestKind) {
         for (part, refused, again) in &mut self.parts {
             if Self::part(kind) == Some(*part) {
@@ -65,7 +66,8 @@ impl Refusals {
 }
 
 impl Refusals {
-    /// Notes that a request of this kind failed; since when its list does, unless this is the first time.
+    /// Records a failed request. Returns when the list started failing, or `None` if this is the
+    /// first failure.
     pub fn fails(&mut self, kind: RequestKind, now: Instant) -> Option<Instant> {
         let list = Self::part(kind);
         let since = self.failing.iter().find(|(failing, _)| *failing == list).map(|(_, at)| *at);
@@ -75,7 +77,7 @@ impl Refusals {
         since
     }
 
-    /// Notes that a request of this kind was answered; whether the one before it failed.
+    /// Records a successful request. Returns true if the list was failing or rejected before.
     pub fn answers(&mut self, kind: RequestKind) -> bool {
         let before = self.failing.len() + self.parts.len();
         self.failing.retain(|(failing, _)| *failing != Self::part(kind));
@@ -84,7 +86,7 @@ impl Refusals {
     }
 }
 
-/// The answer, or the reason for the refusal.
+/// Awaits a request. If the list is forbidden or too large, returns the reason as the inner error.
 pub(in crate::session) async fn or_refused<T>(
     what: impl Future<Output = Result<T, EngineError>>,
 ) -> Result<Result<T, String>, EngineError> {
@@ -94,25 +96,26 @@ pub(in crate::session) async fn or_refused<T>(
     }
 }
 
-/// Reports that a part is unknown, and why.
+/// Returns a delta that marks `part` as unavailable.
 pub(in crate::session) fn unread(part: Part, why: &str) -> Delta {
     Delta::Unread(part, why.into())
 }
 
-/// Reports which elements of a list can't be read, or that all can; `read` is the number that
-/// could.
+/// Returns a delta that reports whether all entries of a list could be decoded. `read` is the
+/// number of decoded entries.
 pub(in crate::session) fn told_gaps(part: Part, read: usize, gaps: &Gaps) -> Delta {
     match gap_words(read as u64, gaps) {
         Some(why) => Delta::Gaps(part, why.into()),
-        // Not even the manager that answers is named.
+        // A valid node list contains at least the responding manager.
         None if read == 0 && part == Part::Nodes => {
-            Delta::Gaps(part, "GET /nodes names none, not even this manager".into())
+            Delta::Gaps(part, "GET /nodes returned no nodes, not even this manager".into())
         }
         None => Delta::Read(part),
     }
 }
 
-/// `1 of 3 can't be read (web: invalid type…)`, if any can't.
+/// Describes the entries that could not be decoded, if any. For example:
+/// `1 of 3 can't be read (web: invalid type…)`.
 pub(in crate::session) fn gap_words(read: u64, gaps: &Gaps) -> Option<String> {
     let example = gaps.example.as_deref().unwrap_or("no reason given");
     let all = read + gaps.count;
@@ -125,20 +128,20 @@ pub(in crate::session) fn gap_words(read: u64, gaps: &Gaps) -> Option<String> {
     (gaps.count > 0).then(|| format!("{} of {all} can't be read ({names}{example})", gaps.count))
 }
 
-/// Delta for a list of nodes; a list that can't be read at all leaves the nodes unchanged.
+/// Returns the deltas for a node list. If no entry could be decoded, the nodes stay unchanged.
 pub(in crate::session) fn told_nodes(nodes: Listed<Node>) -> Vec<Delta> {
     let told = told_gaps(Part::Nodes, nodes.len(), &nodes.gaps);
     told_list(told, nodes, Delta::Nodes)
 }
 
-/// The same of services.
+/// Returns the deltas for a service list. If it has only errors, the services stay unchanged.
 pub(in crate::session) fn told_services(services: Listed<Arc<Service>>) -> Vec<Delta> {
     let read = services.iter().filter(|service| !service.is_unread).count();
     let told = told_gaps(Part::Services, read, &services.gaps);
     told_list(told, services, Delta::Services)
 }
 
-/// Adds the list to what is told of it, unless none of it can be read.
+/// Returns the status delta followed by the list's items, unless no entry could be decoded.
 pub(in crate::session) fn told_list<T>(
     told: Delta,
     list: Listed<T>,
@@ -153,15 +156,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_refused_is_asked_for_again_now_and_then() {
+    fn rejected_list_is_retried_periodically() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         assert_eq!(refusals.again(RequestKind::Secrets), None);
-        assert!(refusals.add(Part::Secrets, true, now), "it is news");
+        assert!(refusals.add(Part::Secrets, true, now), "the first rejection is new");
         assert_eq!(refusals.again(RequestKind::Secrets), Some(now + AGAIN));
         assert_eq!(refusals.again(RequestKind::Networks), None);
         refusals.hurry(RequestKind::Secrets);
         assert_eq!(refusals.again(RequestKind::Secrets), Some(now + AT_MOST));
-        assert!(!refusals.add(Part::Secrets, true, now + AT_MOST), "it is told already");
+        assert!(!refusals.add(Part::Secrets, true, now + AT_MOST), "it was already reported");
         assert_eq!(refusals.again(RequestKind::Secrets), Some(now + AT_MOST + AGAIN));
         assert!(refusals.answers(RequestKind::Secrets));
         assert_eq!(refusals.again(RequestKind::Secrets), None);
@@ -171,20 +174,20 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_on_failing_is_told_once() {
+    fn repeated_failures_return_time_of_first_failure() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         let later = now + AT_MOST;
         assert!(!refusals.answers(RequestKind::Hot));
         assert_eq!(refusals.fails(RequestKind::Hot, now), None);
-        assert_eq!(refusals.fails(RequestKind::Pulse, later), None, "another list");
-        assert_eq!(refusals.fails(RequestKind::Sweep, later), Some(now), "tasks as well");
+        assert_eq!(refusals.fails(RequestKind::Pulse, later), None, "services are a separate list");
+        assert_eq!(refusals.fails(RequestKind::Sweep, later), Some(now), "both kinds list tasks");
         assert!(refusals.answers(RequestKind::Hot) && !refusals.answers(RequestKind::Sweep));
         assert_eq!(refusals.fails(RequestKind::Sweep, later), None);
         assert_eq!(refusals.fails(RequestKind::Changed, later), Some(later));
     }
 
     #[test]
-    fn a_list_of_nothing_is_not_believed_where_there_must_be_something() {
+    fn empty_node_list_is_reported_as_incomplete() {
         let gaps = |count| Gaps { count, ..Gaps::default() };
         let nodes = |gaps| told_nodes(Listed { items: Vec::new(), gaps });
         let none = nodes(gaps(0));
@@ -192,7 +195,7 @@ mod tests {
         let unread = nodes(gaps(3));
         assert!(
             matches!(unread.as_slice(), [Delta::Gaps(Part::Nodes, _)]),
-            "they stay as they were"
+            "the existing nodes must stay unchanged"
         );
     }
 }

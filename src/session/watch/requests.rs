@@ -1,4 +1,4 @@
-//! Requests of the lists whose time has come.
+//! Sends the list requests that are due.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// Delay before asking again for something that can't be asked now.
+/// How long to defer a service request while another one is in flight.
 const SOON: Duration = Duration::from_millis(50);
 
 impl Watch {
@@ -38,7 +38,7 @@ impl Watch {
             });
         }
         for kind in [RequestKind::InView, RequestKind::Hot] {
-            // While tasks are not answered, the whole list tells when they are again.
+            // While task requests are failing, only the sweep is used to detect recovery.
             if self.silent_tasks.is_some() {
                 self.pace(kind).skip(now);
             }
@@ -49,7 +49,8 @@ impl Watch {
                 RequestKind::InView => self.hot_services.in_view(now),
                 _ => self.hot_services.hot(now),
             };
-            // One request for both, if the others are few and their turn is soon, or nobody looks closely.
+            // Add the hot services to this request if there are only a few, and either they are due
+            // soon or the user is idle.
             if kind == RequestKind::InView
                 && !services.is_empty()
                 && (!self.is_attended(now)
@@ -61,7 +62,8 @@ impl Watch {
                 self.pace(RequestKind::Hot).skip(now);
             }
             if self.pace(RequestKind::Sweep).is_running() {
-                // It brings them as soon: reading them twice at once takes a manager seconds.
+                // The sweep returns these tasks just as soon, and listing them twice costs the
+                // manager seconds.
                 services.retain(|id| !self.hot_services.is_large(id));
             }
             if services.is_empty() {
@@ -80,19 +82,19 @@ impl Watch {
         }
     }
 
-    /// Lists that are refused wait until they are asked for again.
+    /// Defers rejected lists until their retry time.
     fn put_off_refused(&mut self, now: Instant) {
         for kind in RequestKind::ALL {
             let Some(again) = self.refused.again(kind) else { continue };
             match kind {
-                // The whole list tells when tasks are listed again.
+                // The sweep detects when tasks are available again.
                 RequestKind::InView | RequestKind::Hot => self.pace(kind).skip(now),
                 _ => self.pace(kind).put_off(again.max(now)),
             }
         }
     }
 
-    /// Asks for all services, or for those that someone changes, when their time has come.
+    /// Requests all services, or only the recently changed ones, if either request is due.
     fn ask_services(&mut self, now: Instant) {
         use RequestKind::{Changed, Pulse};
         let Some(kind) = [Pulse, Changed].into_iter().find(|kind| self.pace(*kind).is_due(now))
@@ -100,18 +102,18 @@ impl Watch {
             return;
         };
         let changing = self.named_services.changing(now);
-        // Without a list of all these would be taken for all.
+        // Without a full list to merge into, a partial list would be mistaken for all services.
         let has_all = self.reader.as_ref().is_none_or(ServiceReader::has_read);
         if kind == Changed && (changing.is_empty() || !has_all) {
             return self.pace(kind).skip(now);
         }
-        // One at a time: the reader goes from list to list.
+        // Service requests share one reader, so only one can be in flight.
         let Some(mut reader) = self.reader.take() else {
             return self.pace(kind).put_off(now + SOON);
         };
         self.pace(kind).sent(now);
         if kind == Pulse {
-            // It tells of all.
+            // The full list includes the changed services.
             self.pace(Changed).skip(now);
         }
         let engine = self.engine.clone();
@@ -133,7 +135,7 @@ impl Watch {
         self.ask_tasks_for(kind, scope, std::future::ready(Some(teller)), now);
     }
 
-    /// Sends the request at once, and delivers the answer when there is a receiver.
+    /// Requests tasks immediately, and delivers the response once `teller` resolves.
     pub(super) fn ask_tasks_for(
         &mut self,
         kind: RequestKind,
@@ -160,7 +162,7 @@ impl Watch {
         });
     }
 
-    /// Networks, secrets or configs.
+    /// Requests the list of networks, secrets or configs.
     fn ask_objects(&mut self, kind: RequestKind, now: Instant) {
         let Some(part) = kind.objects() else { return };
         self.pace(kind).sent(now);

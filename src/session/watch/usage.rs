@@ -1,4 +1,4 @@
-//! Counters of the cost of watching.
+//! Measures the load that polling puts on the manager.
 
 use std::time::{Duration, Instant};
 
@@ -6,16 +6,19 @@ use crate::cluster::Part;
 use crate::engine::Price;
 use crate::session::watch::budget::{Budget, Pace};
 
-/// Purpose of a request.
+/// The purpose of a polling request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::session) enum RequestKind {
-    /// All services with their tasks counted.
+    /// All services, with task counts.
     Pulse,
-    /// Services that someone changes, counted.
+    /// Recently changed services, with task counts.
     Changed,
     Nodes,
+    /// The tasks of the services on screen.
     InView,
+    /// The tasks of services that changed recently or have not converged.
     Hot,
+    /// All tasks.
     Sweep,
     Networks,
     Secrets,
@@ -35,15 +38,15 @@ impl RequestKind {
         Self::Configs,
     ];
 
-    /// Those that are read when an event tells of a change, and hardly ever without one.
+    /// The kinds that are refreshed on events and rarely polled otherwise.
     pub const OBJECTS: [Self; 3] = [Self::Networks, Self::Secrets, Self::Configs];
 
-    /// The kind that lists networks, secrets or configs.
+    /// Returns the request kind for `part` if it is networks, secrets or configs.
     pub fn of_objects(part: Part) -> Option<Self> {
         Self::OBJECTS.into_iter().find(|kind| kind.objects() == Some(part))
     }
 
-    /// The part that it lists, if that is networks, secrets or configs.
+    /// Returns the part that this kind fetches if it is networks, secrets or configs.
     pub fn objects(self) -> Option<Part> {
         match self {
             Self::Networks => Some(Part::Networks),
@@ -55,11 +58,11 @@ impl RequestKind {
 
     fn name(self) -> &'static str {
         match self {
-            Self::Pulse => "services, counted",
-            Self::Changed => "services that change",
+            Self::Pulse => "all services",
+            Self::Changed => "changed services",
             Self::Nodes => "nodes",
-            Self::InView => "tasks in view",
-            Self::Hot => "tasks that change",
+            Self::InView => "visible tasks",
+            Self::Hot => "changing tasks",
             Self::Sweep => "all tasks",
             Self::Networks => "networks",
             Self::Secrets => "secrets",
@@ -68,57 +71,56 @@ impl RequestKind {
     }
 }
 
-/// Cost of one kind of request so far.
+/// The cumulative cost of one kind of request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Spent {
-    /// Its name.
+    /// The display name of the request kind.
     pub name: &'static str,
-    /// Number of requests.
     pub requests: u64,
-    /// Bytes of its answers.
+    /// The total size of the responses.
     pub bytes: u64,
-    /// Time the manager spent on it.
+    /// The time that the manager spent on the requests.
     pub time: Duration,
-    /// Time skep spent on reading the answers.
+    /// The time that skep spent decoding the responses.
     pub decoding: Duration,
-    /// Current interval between two requests.
+    /// The current polling interval.
     pub interval: Duration,
 }
 
-/// Cost of watching one manager.
+/// The load that skep has put on one manager.
 #[derive(Clone, Debug, Default)]
 pub struct Usage {
-    /// The share of the manager's time that may be used.
+    /// The fraction of the manager's time that skep may use.
     pub share: f64,
-    /// Bytes a second that may be asked for, if that is limited.
+    /// The bandwidth limit in bytes per second, if any.
     pub rate: Option<f64>,
-    /// Start of the counting.
+    /// The time since measurement started.
     pub over: Duration,
-    /// Whether nothing has happened for a while.
+    /// Whether the cluster is idle.
     pub calm: bool,
-    /// Events heard.
+    /// The number of events received.
     pub events: u64,
-    /// Lists that broke off or could not be had.
+    /// The number of list requests that failed or were interrupted.
     pub failures: u64,
-    /// All requests to this engine, logs and probes as well.
+    /// The total number of requests to this engine, including logs and probes.
     pub requests: u64,
-    /// Bytes of their answers.
+    /// The total size of all responses.
     pub bytes: u64,
-    /// Messages queued for the screen.
+    /// The number of messages queued for the UI.
     pub queued: usize,
-    /// Costs by kind.
+    /// The cost of each kind of request.
     pub spent: Vec<Spent>,
 }
 
 impl Usage {
-    /// The share of the manager's time that was used.
+    /// Returns the fraction of the manager's time that skep has used.
     pub fn used(&self) -> f64 {
         let time: Duration = self.spent.iter().map(|s| s.time).sum();
         time.as_secs_f64() / self.over.as_secs_f64().max(1.0)
     }
 }
 
-/// Counts.
+/// Accumulates request costs and event counts.
 #[derive(Debug)]
 pub(in crate::session) struct Meter {
     since: Instant,
@@ -128,13 +130,12 @@ pub(in crate::session) struct Meter {
 }
 
 impl Meter {
-    /// Nothing counted yet.
     pub fn new(now: Instant) -> Self {
         let spent = RequestKind::ALL.map(|kind| Spent { name: kind.name(), ..Spent::default() });
         Self { since: now, events: 0, failures: 0, spent }
     }
 
-    /// Counts a request.
+    /// Records the cost of one request.
     pub fn add(&mut self, kind: RequestKind, price: Price) {
         let spent = &mut self.spent[kind as usize];
         spent.requests += 1;
@@ -143,7 +144,7 @@ impl Meter {
         spent.decoding += price.decoding;
     }
 
-    /// The cost so far, at the present pace.
+    /// Returns the totals so far, along with the current polling intervals.
     pub fn usage<'p>(
         &self,
         budget: Budget,

@@ -1,4 +1,4 @@
-//! Selects the services whose tasks need to be read now.
+//! Selects the "hot" services, whose tasks are likely to have changed and need to be polled.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -9,34 +9,38 @@ use std::{
 use super::lists::{ListedTasks, Streamed};
 use crate::cluster::{Node, NodeId, Service, ServiceId};
 
-/// Time for which a service stays hot after a change.
+/// How long a service stays hot after a change.
 const HOT: Duration = Duration::from_secs(15);
-/// Hot services a request may name; more are taken in turns.
+/// The maximum number of services per request. Larger sets are polled round-robin.
 const BATCH: usize = 60;
-/// A Swarm of fewer services may get new ones for all of them between two lists.
+/// The minimum number of known services needed to detect a switch to another Swarm. With fewer,
+/// all of them could plausibly be replaced between two polls.
 const SEVERAL: usize = 3;
-/// At most this many are read together with the services in view.
+/// The maximum number of hot services to add to the request for the visible services.
 const FEW: usize = 8;
 
-/// Listing the tasks of a service with more of them than this takes a manager seconds.
+/// Above this number of tasks, a manager takes seconds to list the tasks of a service.
 const LARGE: u64 = 1_000;
 
-/// A service that someone changed is expected to move for this long.
+/// How long a service's tasks are expected to keep changing after an external change.
 const PROMPTED: Duration = Duration::from_secs(15);
-/// Least time between two reads of a service that has not moved lately, or moves all the time by itself.
+/// The minimum polling interval for a service that has not changed recently or is flapping.
 const TURN: Duration = Duration::from_secs(5);
-/// The same while nobody is at the keys. A manager keeps the failures of a fast loop for some 25 s.
+/// Replaces [`TURN`] while the user is idle. A manager retains the failed tasks of a fast crash
+/// loop for about 25 s.
 const SLOW_TURN: Duration = Duration::from_secs(9);
-/// Counts and task lists show the same move one after the other.
+/// Changes within this window count as one, because a change appears in both the counts and the
+/// task list, at different times.
 const ONE_MOVE: Duration = Duration::from_secs(5);
-/// A move this long after the last one is a surprise again.
+/// A service stops counting as flapping after this long without a change.
 const RESTLESS: Duration = Duration::from_secs(60);
-/// After this many moves by itself the next one is no surprise.
+/// The number of spontaneous changes after which a service counts as flapping.
 const MOVES: u32 = 3;
 
-/// Degree of surprise, from none to full. A change that a service makes again and again by itself, such
-/// as a crash loop, surprises less each time: otherwise skep would ask for ever as much as it does for a
-/// while after an event.
+/// How unexpected a change is, from 0 to 1.
+///
+/// A change that recurs on its own, such as a crash loop, is less surprising each time. Otherwise
+/// it would keep skep polling at the fastest rate indefinitely.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub(in crate::session) struct Surprise(pub f64);
 
@@ -49,19 +53,19 @@ impl Surprise {
     }
 }
 
-/// Fingerprint of each service in the last list.
+/// Tracks the state of each service to decide whose tasks to poll.
 #[derive(Debug, Default)]
 pub(in crate::session) struct HotServices {
     known: HashMap<ServiceId, KnownService>,
     watched: Vec<ServiceId>,
     turn: usize,
-    /// Somebody pressed a key a moment ago.
+    /// Whether the user pressed a key recently.
     pub is_attended: bool,
-    /// Nodes that are down: their tasks stay as they were last heard of.
+    /// Nodes that are down. Their tasks remain in the last reported state.
     down: HashSet<NodeId>,
 }
 
-/// A service as the last list of services has it.
+/// The version and task counts of a service in the latest service list.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct ServiceFigures {
     version: u64,
@@ -93,30 +97,31 @@ impl ServiceFigures {
 struct KnownService {
     figures: ServiceFigures,
     changed: Option<Instant>,
-    /// Its tasks were not read since then: that may take longer than it is hot otherwise.
+    /// Whether the tasks have not been fetched since the last change. This keeps the service hot
+    /// even if the fetch is delayed beyond [`HOT`].
     is_unread: bool,
-    /// When they were last read.
+    /// When the tasks were last fetched.
     read: Option<Instant>,
-    /// When someone last changed it.
+    /// The time of the last external change.
     prompted: Option<Instant>,
-    /// Fingerprint of its tasks when they were last read.
+    /// The fingerprint of the last fetched task list.
     print: Option<u64>,
-    /// Its tasks when they were last read.
+    /// The counts from the last fetched task list.
     listed: Option<ListedTasks>,
-    /// They have contradicted its counts ever since all services were last counted.
+    /// Whether the task list has disagreed with the engine's counts ever since the last pulse.
     was_miscounted: bool,
-    /// Nodes with tasks of it that were told to stop, and had not when they were last read. Nothing but their list
-    /// tells when they have: that may take as long as their stop grace period.
+    /// The nodes on which tasks were still shutting down at the last fetch. Only the task list
+    /// shows when they have stopped, which can take the whole stop grace period.
     stopping: Vec<NodeId>,
-    /// Number of its recent moves by itself, and the start of the last one.
+    /// The number of recent spontaneous changes, and when the last one started.
     moves: (u32, Option<Instant>),
 }
 
 impl KnownService {
-    /// Notes that its tasks were read.
+    /// Records that the service's tasks were fetched.
     fn was_read(&mut self, listed: ListedTasks, now: Instant) {
         if self.read.is_none() && listed.keeps_failing() {
-            // It did so before skep came.
+            // The service was already crash-looping before skep started.
             self.moves = (MOVES + 1, Some(now));
         }
         (self.is_unread, self.read, self.listed) = (false, Some(now), Some(listed));
@@ -124,14 +129,15 @@ impl KnownService {
         self.stopping.clear();
     }
 
-    /// Whether the engine counts other running tasks than were listed: one of the two is outdated. A task that is
-    /// replaced between two counts changes neither.
+    /// Returns true if the engine's running count disagrees with the task list, so that one of them
+    /// is stale. A task that is replaced between two polls leaves the count unchanged.
     fn is_miscounted(&self) -> bool {
         self.listed.is_some_and(|listed| listed.running != self.figures.running)
     }
 
-    /// Whether to read its tasks at the next occasion. While something else happens there are many: what waits, or
-    /// fails over and over, has its turn only now and then.
+    /// Returns true if the tasks should be included in the next request. Requests are frequent
+    /// while the cluster is active, so pending and crash-looping services are only included
+    /// periodically.
     fn is_due(&self, is_attended: bool, now: Instant) -> bool {
         let recent = |at: Option<Instant>, within| at.is_some_and(|at| now - at < within);
         let is_restless = self.moves.0 > MOVES && !recent(self.prompted, PROMPTED);
@@ -141,12 +147,12 @@ impl KnownService {
         has_moved && !is_restless || !recent(self.read, turn)
     }
 
-    /// Notes that someone changed it, or its nodes.
+    /// Records an external change to the service or to a node.
     fn touched(&mut self, now: Instant) {
         (self.changed, self.prompted, self.is_unread) = (Some(now), Some(now), true);
     }
 
-    /// Notes that it changed.
+    /// Records an observed change and returns how surprising it is.
     fn moved(&mut self, now: Instant) -> Surprise {
         (self.changed, self.is_unread) = (Some(now), true);
         let recent = |at: Option<Instant>, within| at.is_some_and(|at| now - at < within);
@@ -164,12 +170,12 @@ impl KnownService {
 }
 
 impl HotServices {
-    /// Services that the UI shows or follows.
+    /// Sets the services that the UI is showing or tracking.
     pub fn watch(&mut self, services: Vec<ServiceId>) {
         self.watched = services;
     }
 
-    /// Takes a service list in: how much of a surprise what is new in it is.
+    /// Processes a service list and returns how surprising its changes are.
     pub fn take(&mut self, services: &[Arc<Service>], now: Instant) -> Surprise {
         let first = self.known.is_empty();
         let present: HashSet<&ServiceId> = services.iter().map(|s| &s.id).collect();
@@ -198,8 +204,10 @@ impl HotServices {
         surprise
     }
 
-    /// Notes that the last list had fresh counts of all services. Where those contradict the tasks as they were read,
-    /// the tasks have moved since, though no count did. Once for each contradiction: one may last for ever.
+    /// Compares fresh counts for all services with their last fetched tasks.
+    ///
+    /// A mismatch means that the tasks have changed, even if the counts have not. Each mismatch
+    /// counts as a change only once, because it may persist indefinitely.
     pub fn recounted(&mut self, now: Instant) -> Surprise {
         let mut surprise = Surprise::NONE;
         for known in self.known.values_mut() {
@@ -212,15 +220,16 @@ impl HotServices {
         surprise
     }
 
-    /// The services whose tasks are read for the first time, and are starting anew just now: the event that told
-    /// why came before skep listened.
+    /// Returns the services that have starting tasks on their first fetch. The event that caused
+    /// those tasks was emitted before skep connected.
     pub fn found_starting(&self, read: &Streamed) -> Vec<ServiceId> {
         let is_new = |id: &ServiceId| self.known.get(id).is_some_and(|k| k.read.is_none());
         let starting = read.listed.iter().filter(|(_, l)| l.starts_anew());
         starting.map(|(id, _)| id).filter(|id| is_new(id)).cloned().collect()
     }
 
-    /// Takes in a list of tasks, of all services or of some: how much of a surprise it is.
+    /// Processes a task list and returns how surprising its changes are. `is_whole` is true if the
+    /// list covers all services.
     pub fn told(&mut self, read: Streamed, is_whole: bool, now: Instant) -> Surprise {
         let mut surprise = Surprise::NONE;
         let listed = |id: &ServiceId| read.listed.get(id).copied().unwrap_or_default();
@@ -242,36 +251,38 @@ impl HotServices {
         surprise
     }
 
-    /// Whether these are the services of another Swarm: several were known, and none of them is there.
+    /// Returns true if `services` appears to come from another Swarm, because it contains none of
+    /// the known services.
     pub fn are_others(&self, services: &[Arc<Service>]) -> bool {
         self.known.len() >= SEVERAL
             && !services.is_empty()
             && services.iter().all(|service| !self.known.contains_key(&service.id))
     }
 
-    /// Whether it is in the last list.
+    /// Returns true if `service` is in the latest service list.
     pub fn knows(&self, service: &ServiceId) -> bool {
         self.known.contains_key(service)
     }
 
-    /// Takes a list of nodes in.
+    /// Records which nodes are down.
     pub fn take_nodes(&mut self, nodes: &[Node]) {
         self.down = nodes.iter().filter(|node| !node.is_up()).map(|node| node.id.clone()).collect();
     }
 
-    /// An event named this service.
+    /// Marks a service as changed after an event that names it.
     pub fn touch(&mut self, id: &ServiceId, now: Instant) {
         if let Some(known) = self.known.get_mut(id) {
             known.touched(now);
         }
     }
 
-    /// A node changed: any service may have lost a task.
+    /// Marks all services as changed after a node event, since any of them may have lost a task.
     pub fn touch_all(&mut self, now: Instant) {
         self.known.values_mut().for_each(|known| known.touched(now));
     }
 
-    /// The services on the screen that exist; while nobody is at the keys, those that are due.
+    /// Returns the visible services that still exist. While the user is idle, returns only those
+    /// that are due.
     pub fn in_view(&self, now: Instant) -> Vec<ServiceId> {
         let is_due = |id: &&ServiceId| {
             self.known.get(*id).is_some_and(|k| self.is_attended || k.is_due(false, now))
@@ -279,15 +290,15 @@ impl HotServices {
         self.watched.iter().filter(is_due).take(BATCH).cloned().collect()
     }
 
-    /// Whether its tasks take a manager long to list.
+    /// Returns true if the service has so many tasks that listing them is slow.
     pub fn is_large(&self, id: &ServiceId) -> bool {
         self.known
             .get(id)
             .is_some_and(|known| known.figures.running.max(known.figures.desired) > LARGE)
     }
 
-    /// The others that are unsettled or just changed, if they are so few that they can be asked for with
-    /// those in view.
+    /// Returns the off-screen hot services if there are few enough to add to the request for the
+    /// visible services.
     pub fn few_hot(&self, now: Instant) -> Option<Vec<ServiceId>> {
         let hot = self.all_hot(now);
         (hot.len() <= FEW).then(|| hot.into_iter().cloned().collect())
@@ -305,7 +316,7 @@ impl HotServices {
         self.known.iter().filter(|(id, k)| is_hot(id, k)).map(|(id, _)| id).collect()
     }
 
-    /// The same, at most a batch, in turns.
+    /// Returns the next batch of off-screen hot services, in round-robin order.
     pub fn hot(&mut self, now: Instant) -> Vec<ServiceId> {
         let mut hot = self.all_hot(now);
         if hot.len() <= BATCH {

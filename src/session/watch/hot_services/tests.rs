@@ -1,14 +1,14 @@
-//! Tests of the choice of services.
+//! Tests for selecting the services whose tasks are polled.
 
 use super::*;
 
-/// The tasks of a service, one of which stops on a node.
+/// Builds a task list for one service, optionally with a task that is stopping on `stops_on`.
 fn read(name: &str, print: u64, stops_on: Option<&str>) -> Streamed {
     let stopping = stops_on.map(|node| (name.into(), node.into())).into_iter().collect();
     Streamed { prints: vec![(name.into(), print)], stopping, ..running(3) }
 }
 
-/// A list in which a task of each of the first services runs.
+/// Builds a task list in which the first `services` services each have one running task.
 fn running(services: usize) -> Streamed {
     let runs = ListedTasks { running: 1, ..ListedTasks::default() };
     let one = |i| (format!("s{i:03}").as_str().into(), runs);
@@ -27,11 +27,11 @@ fn list(version: u64, running: u64) -> Vec<Arc<Service>> {
 }
 
 #[test]
-fn a_task_that_crashes_in_a_loop_surprises_less_each_time() {
+fn crash_loop_becomes_less_surprising_with_each_crash() {
     let mut services = HotServices::default();
     let start = Instant::now();
     let at = |secs| start + Duration::from_secs(secs);
-    assert_eq!(services.take(&list(1, 2), at(0)).0, 0.0, "what there is at first is no news");
+    assert_eq!(services.take(&list(1, 2), at(0)).0, 0.0, "the initial list is not a change");
     assert_eq!(told(&mut services, 1, at(1)), 0.0);
     assert_eq!(services.take(&list(1, 1), at(20)).0, 1.0);
     assert_eq!(told(&mut services, 2, at(21)), 1.0, "the same crash");
@@ -40,11 +40,11 @@ fn a_task_that_crashes_in_a_loop_surprises_less_each_time() {
     for more in 0..20 {
         assert_eq!(told(&mut services, 5 + more, at(38 + more * 6)), 0.0);
     }
-    assert_eq!(told(&mut services, 99, at(400)), 1.0, "after a rest it is one again");
+    assert_eq!(told(&mut services, 99, at(400)), 1.0, "a quiet period resets the surprise");
 }
 
 #[test]
-fn what_someone_changed_is_watched_closely() {
+fn external_change_restores_full_surprise() {
     let mut services = HotServices::default();
     let start = Instant::now();
     let at = |secs| start + Duration::from_secs(secs);
@@ -58,7 +58,7 @@ fn what_someone_changed_is_watched_closely() {
     assert_eq!(told(&mut services, 51, at(100)), 1.0);
 }
 
-/// Services that are as they should be, and those that are not.
+/// Builds a service list with the given numbers of converged and unconverged services.
 fn many(settled: usize, unsettled: usize) -> Vec<Arc<Service>> {
     let one = |(i, running)| {
         format!(
@@ -75,11 +75,11 @@ fn named(names: &[&str]) -> Vec<ServiceId> {
 }
 
 #[test]
-fn a_service_is_hot_while_it_is_unsettled_and_a_while_after_a_change() {
+fn service_is_hot_while_unconverged_or_recently_changed() {
     let mut services = HotServices::default();
     let start = Instant::now();
     services.take(&many(2, 1), start);
-    assert_eq!(services.hot(start), named(&["s002"]), "what is as it should be is not");
+    assert_eq!(services.hot(start), named(&["s002"]), "converged services are not hot");
     services.touch(&ServiceId::from("s000"), start);
     let mut hot = services.hot(start + HOT - Duration::from_millis(1));
     hot.sort();
@@ -89,19 +89,19 @@ fn a_service_is_hot_while_it_is_unsettled_and_a_while_after_a_change() {
     services.touch_all(start + HOT);
     assert_eq!(services.hot(start + HOT).len(), 3);
     services.told(running(2), true, start + HOT);
-    // The one that is shown is read for that.
+    // A visible service is polled by the request for visible tasks instead.
     services.is_attended = true;
     services.watch(named(&["s002", "gone"]));
     assert_eq!(services.in_view(start), named(&["s002"]));
     assert_eq!(services.hot(start + HOT * 2), named(&[]));
-    assert_eq!(services.take(&many(2, 0), start).0, 1.0, "one that went is a surprise");
+    assert_eq!(services.take(&many(2, 0), start).0, 1.0, "a removed service is a surprise");
     assert_eq!(services.in_view(start), named(&[]));
-    assert_eq!(services.take(&many(3, 0), start).0, 1.0, "one that came is as well");
+    assert_eq!(services.take(&many(3, 0), start).0, 1.0, "an added service is a surprise");
     assert_eq!(services.take(&many(3, 0), start).0, 0.0);
 }
 
 #[test]
-fn what_fails_or_waits_is_read_seldom_while_something_else_happens() {
+fn pending_service_is_polled_less_often_than_changed_service() {
     let mut services = HotServices::default();
     let start = Instant::now();
     let at = |secs| start + Duration::from_secs(secs);
@@ -113,9 +113,9 @@ fn what_fails_or_waits_is_read_seldom_while_something_else_happens() {
     assert_eq!(services.in_view(at(61)), named(&[]));
     assert_eq!(services.in_view(at(60) + TURN), named(&[]));
     services.is_attended = true;
-    assert_eq!(services.in_view(at(61)), named(&["s003"]), "for who looks at it");
+    assert_eq!(services.in_view(at(61)), named(&["s003"]), "the user is active");
     services.told(read("s000", 1, None), false, at(61));
-    assert_eq!(services.hot(at(62)), named(&["s000"]), "it goes on");
+    assert_eq!(services.hot(at(62)), named(&["s000"]), "the changed service stays hot");
     let mut hot = services.hot(at(60) + TURN);
     hot.sort();
     assert_eq!(hot, named(&["s000", "s002"]));
@@ -124,24 +124,24 @@ fn what_fails_or_waits_is_read_seldom_while_something_else_happens() {
 }
 
 #[test]
-fn a_service_is_hot_until_its_tasks_were_read_and_have_stopped() {
+fn service_stays_hot_until_its_tasks_are_fetched_and_stopped() {
     let mut services = HotServices::default();
     let start = Instant::now();
     let later = start + Duration::from_secs(600);
     services.take(&many(3, 0), start);
     services.touch(&"s000".into(), start);
-    assert_eq!(services.hot(later), named(&["s000"]), "however long it takes to read them");
+    assert_eq!(services.hot(later), named(&["s000"]), "the tasks have not been fetched yet");
     services.told(read("s000", 1, Some("n1")), false, start);
     services.told(read("s001", 1, Some("n2")), false, start);
     services.take(&many(3, 0), start);
     let mut hot = services.hot(later);
     hot.sort();
-    assert_eq!(hot, named(&["s000", "s001"]), "and to stop them");
+    assert_eq!(hot, named(&["s000", "s001"]), "the tasks have not stopped yet");
     services.down = HashSet::from(["n2".into()]);
-    assert_eq!(services.hot(later), named(&["s000"]), "nothing is heard from a node that is down");
+    assert_eq!(services.hot(later), named(&["s000"]), "tasks on a down node are ignored");
     services.told(read("s000", 1, None), false, start);
     assert_eq!(services.hot(later), named(&[]));
-    // A list of all tells it as well.
+    // A sweep also updates the stopping tasks.
     let whole = |stops_on| Streamed { prints: Vec::new(), ..read("s002", 1, stops_on) };
     services.told(whole(Some("n1")), true, start);
     assert_eq!(services.hot(later), named(&["s002"]));
@@ -150,7 +150,7 @@ fn a_service_is_hot_until_its_tasks_were_read_and_have_stopped() {
 }
 
 #[test]
-fn of_many_hot_services_each_has_its_turn() {
+fn many_hot_services_are_polled_round_robin() {
     let mut services = HotServices::default();
     let now = Instant::now();
     services.take(&many(0, FEW), now);
@@ -166,14 +166,14 @@ fn of_many_hot_services_each_has_its_turn() {
         let batch = services.hot(now);
         assert_eq!(batch.len(), BATCH);
         turns.extend(batch);
-        assert_eq!(turns.len(), (turn * BATCH).min(all), "turn {turn}");
+        assert_eq!(turns.len(), (turn * BATCH).min(all), "round {turn}");
     }
     services.watch(many(0, all).iter().map(|service| service.id.clone()).collect());
     assert_eq!(services.in_view(now).len(), BATCH);
 }
 
 #[test]
-fn an_update_is_watched_to_its_end_and_a_job_while_it_runs() {
+fn updating_service_is_hot_and_completed_job_is_not() {
     let one = |rest: &str| {
         let json = format!(r#"[{{"ID":"web","Version":{{"Index":1}},{rest}}}]"#);
         crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
@@ -183,11 +183,11 @@ fn an_update_is_watched_to_its_end_and_a_job_while_it_runs() {
     let updating = r#""Spec":{"Name":"web"},"UpdateStatus":{"State":"updating"},
             "ServiceStatus":{"RunningTasks":1,"DesiredTasks":1}"#;
     services.take(&one(updating), start);
-    assert_eq!(services.hot(at(60)), named(&["web"]), "its counts are right all the time");
+    assert_eq!(services.hot(at(60)), named(&["web"]), "hot despite matching counts");
     for more in 0..20 {
         told(&mut services, more, at(100 + more * 6));
     }
-    assert_eq!(told(&mut services, 99, at(220)), 1.0, "each move is a surprise");
+    assert_eq!(told(&mut services, 99, at(220)), 1.0, "every change is a surprise");
 
     let job = |running, completed| {
         one(&format!(
@@ -197,13 +197,13 @@ fn an_update_is_watched_to_its_end_and_a_job_while_it_runs() {
     };
     let mut services = HotServices::default();
     services.take(&job(0, 3), start);
-    assert_eq!(services.hot(at(60)), named(&[]), "it is over");
-    assert_eq!(services.take(&job(0, 2), at(60)).0, 1.0, "it runs again");
+    assert_eq!(services.hot(at(60)), named(&[]), "the job has completed");
+    assert_eq!(services.take(&job(0, 2), at(60)).0, 1.0, "the job is running again");
 }
 
-/// Its task died and was replaced between two counts, and only the list of all tasks saw the gap.
+/// A task died and was replaced between two pulses, so only the sweep saw it missing.
 #[test]
-fn a_service_is_hot_until_its_tasks_agree_with_its_counts() {
+fn service_stays_hot_until_task_list_matches_counts() {
     let (mut services, start) = (HotServices::default(), Instant::now());
     services.take(&many(3, 0), start);
     services.told(running(2), true, start);
@@ -214,7 +214,7 @@ fn a_service_is_hot_until_its_tasks_agree_with_its_counts() {
 }
 
 #[test]
-fn a_crash_loop_is_read_in_turns_also_while_all_its_replicas_run() {
+fn crash_looping_service_is_polled_even_while_all_replicas_run() {
     let (mut services, start) = (HotServices::default(), Instant::now());
     services.take(&many(1, 0), start);
     let listed =
@@ -226,25 +226,25 @@ fn a_crash_loop_is_read_in_turns_also_while_all_its_replicas_run() {
 }
 
 #[test]
-fn fresh_counts_that_contradict_the_tasks_are_a_surprise_once() {
+fn count_mismatch_is_surprising_only_once() {
     let (mut services, start) = (HotServices::default(), Instant::now());
     let at = |secs| start + Duration::from_secs(secs);
     services.take(&many(3, 0), at(0));
-    assert_eq!(services.recounted(at(0)), Surprise::NONE, "no tasks were read");
+    assert_eq!(services.recounted(at(0)), Surprise::NONE, "no tasks have been fetched");
     services.told(running(3), true, at(0));
     assert_eq!(services.recounted(at(100)), Surprise::NONE);
     services.told(running(2), true, at(200));
     assert_eq!(services.recounted(at(201)), Surprise::FULL);
     assert_eq!(services.hot(at(201)), named(&["s002"]));
     services.told(running(2), true, at(202));
-    assert_eq!(services.recounted(at(300)), Surprise::NONE, "this engine counts in another way");
+    assert_eq!(services.recounted(at(300)), Surprise::NONE, "the mismatch is not new");
     services.told(running(3), true, at(301));
     services.told(running(2), true, at(302));
-    assert_eq!(services.recounted(at(303)), Surprise::FULL, "they agreed in between");
+    assert_eq!(services.recounted(at(303)), Surprise::FULL, "the counts matched in between");
 }
 
 #[test]
-fn what_is_starting_at_first_sight_is_found_unless_it_does_so_all_the_time() {
+fn starting_service_is_detected_on_first_fetch_unless_it_restarts_regularly() {
     let (mut services, now) = (HotServices::default(), Instant::now());
     services.take(&many(1, 3), now);
     let list = || {
@@ -260,5 +260,5 @@ fn what_is_starting_at_first_sight_is_found_unless_it_does_so_all_the_time() {
     };
     assert_eq!(services.found_starting(&list()), named(&["s001"]));
     services.told(list(), true, now);
-    assert_eq!(services.found_starting(&list()), named(&[]), "from then on its counts tell");
+    assert_eq!(services.found_starting(&list()), named(&[]), "only the first fetch counts");
 }
