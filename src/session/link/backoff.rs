@@ -1,8 +1,9 @@
-//! Delay before the next attempt.
+//! Exponential backoff for retries.
 
 use std::time::Duration;
 
-/// Doubles from a quarter of a second to ten, with jitter so that many skeps don't come back at once.
+/// A retry delay that doubles from 250 ms to 10 s. Jitter keeps multiple skep instances from
+/// reconnecting at the same time.
 #[derive(Debug)]
 pub(in crate::session) struct Backoff {
     next: Duration,
@@ -18,12 +19,12 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// Whether nothing has failed since the last link that held.
+    /// Returns true if there has been no retry since the backoff was created or reset.
     pub fn is_fresh(&self) -> bool {
         self.next == FIRST
     }
 
-    /// The delay before the next attempt.
+    /// Returns the delay before the next attempt and doubles the following one.
     pub fn wait(&mut self) -> Duration {
         let wait = self.next;
         self.next = (wait * 2).min(LONGEST);
@@ -36,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_waits_twice_as_long_each_time_up_to_a_limit_and_never_quite_as_others_do() {
+    fn delay_doubles_up_to_limit_with_jitter() {
         let mut backoff = Backoff::default();
         assert!(backoff.is_fresh());
         let mut wanted = FIRST;
@@ -51,6 +52,6 @@ mod tests {
         waits.drain(..10);
         waits.sort();
         waits.dedup();
-        assert!(waits.len() > 10, "not all at once");
+        assert!(waits.len() > 10, "jitter must vary the delays");
     }
 }

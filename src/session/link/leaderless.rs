@@ -1,4 +1,4 @@
-//! State of the managers while the Swarm has no leader.
+//! Summarizes the state of the managers while the Swarm has no leader.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,8 @@ use crate::{
     engine::EngineError,
 };
 
-/// Derives from the answers of all managers whether the Swarm has no leader, and who still answers.
+/// Summarizes which managers still respond, given the error from each one. Returns `None` unless at
+/// least one manager reports that the Swarm has no leader.
 pub fn leaderless<'e>(
     failed: impl IntoIterator<Item = &'e EngineError>,
     since: Timestamp,
@@ -23,7 +24,7 @@ pub fn leaderless<'e>(
                 continue;
             }
         };
-        // Two ways to one manager are one manager.
+        // Count a manager once, even if several endpoints lead to it.
         if told.id.is_empty() || seen.insert(told.id.clone()) {
             all.answering.push(told);
         }

@@ -1,4 +1,4 @@
-//! The managers of one cluster that skep may use, and the state of each.
+//! Tracks the configured managers of one cluster and the connection state of each.
 
 use std::{
     collections::VecDeque,
@@ -12,24 +12,25 @@ use crate::{
     engine::{Engine, EngineError, Probe},
 };
 
-/// Number of round trips remembered for each manager.
+/// The number of round-trip times to store per manager.
 const REMEMBERED: usize = 3;
-/// Another manager is worth a move if a round trip to it is this much shorter, and a third at most.
+/// The minimum round-trip improvement that justifies switching managers. The other manager must
+/// also be more than three times as fast.
 const WORTHWHILE: Duration = Duration::from_millis(30);
-/// Time for which others are preferred to a manager whose lists could not be read.
+/// How long a manager is deprioritized after its lists could not be read.
 const AVOIDED: Duration = Duration::from_secs(900);
 
-/// A manager.
+/// A configured manager and its connection state.
 #[derive(Debug)]
 pub(in crate::session) struct KnownManager {
-    /// The client; clones share its connections.
+    /// The API client. Clones share its connection pool.
     pub engine: Engine,
     node: Option<Arc<str>>,
     reach: Reach,
     round_trips: VecDeque<Duration>,
-    /// When it last answered with lists that could not be read.
+    /// When the manager last returned lists that could not be read.
     unreadable: Option<Instant>,
-    /// Taken by another session: it belongs to another Swarm.
+    /// Whether the manager was handed to another session because it belongs to another Swarm.
     parted: bool,
 }
 
@@ -65,18 +66,18 @@ pub(in crate::session) struct Managers {
 }
 
 impl Managers {
-    /// Managers that were not asked yet.
+    /// Creates the list with every manager marked as untried.
     pub fn new(connectors: Vec<Connector>) -> Self {
         let managers = connectors.into_iter().map(KnownManager::new).collect();
         Self { managers, in_use: None, told: Vec::new() }
     }
 
-    /// Their number.
+    /// Returns the number of managers, excluding those handed to another session.
     pub fn len(&self) -> usize {
         self.managers.iter().filter(|m| !m.parted).count()
     }
 
-    /// Hands a manager to another session; its index stays unused.
+    /// Detaches a manager so that another session can use it. Its index is not reused.
     pub fn part(&mut self, at: usize) -> Option<KnownManager> {
         let manager = self.managers.get_mut(at).filter(|m| !m.parted)?;
         manager.parted = true;
@@ -90,12 +91,12 @@ impl Managers {
         })
     }
 
-    /// Hands all managers to another session.
+    /// Removes and returns all managers so that another session can use them.
     pub fn give_up(&mut self) -> Vec<KnownManager> {
         std::mem::take(&mut self.managers)
     }
 
-    /// Adds managers, with the state they had.
+    /// Adds managers from another session, preserving their state.
     pub fn join(&mut self, managers: Vec<KnownManager>) {
         for mut manager in managers {
             let endpoint = manager.engine.endpoint();
@@ -111,21 +112,21 @@ impl Managers {
         }
     }
 
-    /// All managers that may be tried, except one.
+    /// Returns the index and client of every attached manager except `but`.
     pub fn candidates(&self, but: Option<usize>) -> Vec<(usize, Engine)> {
         let all = self.managers.iter().enumerate();
         let usable = all.filter(|(at, m)| Some(*at) != but && !m.parted);
         usable.map(|(at, m)| (at, m.engine.clone())).collect()
     }
 
-    /// Prefers others for a while to a manager that greets well, but whose lists can't be read.
+    /// Temporarily deprioritizes a manager that passes the probe but whose lists can't be read.
     pub fn avoid(&mut self, at: usize) {
         if let Some(manager) = self.managers.get_mut(at) {
             manager.unreadable = Some(Instant::now());
         }
     }
 
-    /// The managers that are used only if no other can be; the one that failed last comes last.
+    /// Returns the managers to use only as a last resort, with the most recent failure last.
     pub fn avoided(&self) -> Vec<usize> {
         let mut all: Vec<usize> =
             (0..self.managers.len()).filter(|at| self.managers[*at].is_avoided()).collect();
@@ -133,12 +134,12 @@ impl Managers {
         all
     }
 
-    /// The endpoint of a manager.
+    /// Returns the endpoint of a manager, or an empty string if the index is invalid.
     pub fn endpoint(&self, at: usize) -> String {
         self.managers.get(at).map_or(String::new(), |m| m.engine.endpoint().to_string())
     }
 
-    /// A manager answered.
+    /// Records a successful probe of a manager.
     pub fn answered(&mut self, at: usize, engine: Engine, probe: &Probe) {
         let in_use = self.in_use == Some(at);
         let Some(manager) = self.managers.get_mut(at) else { return };
@@ -159,7 +160,7 @@ impl Managers {
         }
     }
 
-    /// The same by its own error, which may say that it is a manager no more.
+    /// Marks a manager as unusable because of `error`, which may show that it is now a worker.
     pub fn failed_by(&mut self, at: usize, error: &EngineError) {
         self.failed(at, error.to_string());
         if let (EngineError::Worker { .. }, Some(manager)) = (error, self.managers.get_mut(at)) {
@@ -167,7 +168,7 @@ impl Managers {
         }
     }
 
-    /// Marks the manager that is watched from now on, if any.
+    /// Sets or clears the current manager.
     pub fn uses(&mut self, at: Option<usize>) {
         if let Some(old) = self.in_use.and_then(|old| self.managers.get_mut(old))
             && let Reach::InUse { round_trip } = old.reach
@@ -181,7 +182,7 @@ impl Managers {
         }
     }
 
-    /// The other managers that have been much faster for a while.
+    /// Returns the managers that have been consistently much faster than the current one.
     pub fn faster(&self) -> Vec<(usize, Engine)> {
         let ours = self.in_use.and_then(|at| self.managers[at].round_trip());
         let is_faster = |m: &KnownManager| {
@@ -195,7 +196,7 @@ impl Managers {
         others
     }
 
-    /// The managers for the screen, if anything changed.
+    /// Returns the status of each manager for the UI, if any has changed since the last call.
     pub fn news(&mut self) -> Option<Vec<ManagerLine>> {
         let lines: Vec<_> = self
             .managers
@@ -214,18 +215,18 @@ impl Managers {
         })
     }
 
-    /// One line that says why no manager can be used.
+    /// Returns a one-line explanation of why no manager is usable.
     pub fn trouble(&self, errors: &[(usize, EngineError)]) -> String {
-        // One that answers and says why tells more than those that say nothing.
+        // A manager that reports a missing leader is more informative than one that is unreachable.
         let leaderless = errors.iter().filter(|(_, e)| e.is_leaderless()).count();
         if leaderless > 0 {
-            let answer = if leaderless == 1 { "answers" } else { "answer" };
+            let answer = if leaderless == 1 { "responds" } else { "respond" };
             return format!(
-                "the Swarm has no leader; of the managers given {leaderless} of {} {answer}",
+                "the Swarm has no leader; {leaderless} of {} configured managers {answer}",
                 errors.len()
             );
         }
-        // The one in use failed first, and its reason says most.
+        // Prefer the current manager's error. It failed first, so it is the most informative.
         let first = errors.iter().find(|(at, _)| Some(*at) == self.in_use).or(errors.first());
         let Some((_, error)) = first else { return "there is no manager to try".into() };
         match errors.len() {
@@ -254,7 +255,7 @@ mod tests {
     }
 
     fn reaches(managers: &mut Managers) -> Vec<Reach> {
-        managers.news().expect("it changed").into_iter().map(|line| line.reach).collect()
+        managers.news().expect("the status changed").into_iter().map(|line| line.reach).collect()
     }
 
     fn timeout(at: usize) -> (usize, EngineError) {
@@ -263,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_is_worth_it_only_to_one_that_has_been_much_faster_for_a_while() {
+    fn manager_counts_as_faster_only_if_consistently_much_faster() {
         let has_faster = |ours: [u64; 3], theirs: &[u64]| {
             let mut managers = managers(2);
             managers.uses(Some(0));
@@ -272,11 +273,11 @@ mod tests {
             !managers.faster().is_empty()
         };
         assert!(has_faster([100, 100, 100], &[10, 10, 10]));
-        assert!(!has_faster([100, 100, 100], &[10, 10]), "twice is no while");
-        assert!(!has_faster([100, 100, 100], &[40, 40, 40]), "not a third");
+        assert!(!has_faster([100, 100, 100], &[10, 10]), "two samples are not enough");
+        assert!(!has_faster([100, 100, 100], &[40, 40, 40]), "not three times as fast");
         assert!(!has_faster([30, 30, 30], &[1, 1, 1]), "too little to gain");
-        assert!(!has_faster([10, 10, 900], &[1, 1, 1]), "one slow answer");
-        assert!(has_faster([100, 100, 100], &[900, 10, 10, 10]), "what was longer ago");
+        assert!(!has_faster([10, 10, 900], &[1, 1, 1]), "one slow response is ignored");
+        assert!(has_faster([100, 100, 100], &[900, 10, 10, 10]), "old samples are ignored");
         assert!(!has_faster([1, 1, 1], &[1, 1, 1]));
 
         let mut failed = managers(2);
@@ -287,15 +288,15 @@ mod tests {
         }
         assert!(!failed.faster().is_empty());
         failed.failed(1, "gone".into());
-        assert!(failed.faster().is_empty(), "one that can't be used");
+        assert!(failed.faster().is_empty(), "a failed manager is excluded");
         answer(&mut failed, 1, 10);
-        assert!(failed.faster().is_empty(), "what was before it failed does not count");
+        assert!(failed.faster().is_empty(), "samples from before the failure are discarded");
         failed.uses(None);
-        assert!(failed.faster().is_empty(), "none is in use");
+        assert!(failed.faster().is_empty(), "there is no current manager");
     }
 
     #[test]
-    fn neither_a_slow_manager_nor_an_avoided_one_is_moved_to_for_speed() {
+    fn faster_managers_exclude_slow_and_avoided_ones() {
         let mut managers = managers(4);
         managers.uses(Some(0));
         for _ in 0..REMEMBERED {
@@ -309,10 +310,10 @@ mod tests {
     }
 
     #[test]
-    fn each_has_the_state_that_was_last_heard_of_it() {
+    fn manager_status_reflects_latest_probe() {
         let mut managers = managers(2);
         assert_eq!(reaches(&mut managers), [Reach::Untried, Reach::Untried]);
-        assert_eq!(managers.news(), None, "it was told");
+        assert_eq!(managers.news(), None, "nothing changed since the last call");
         answer(&mut managers, 1, 7);
         let seven = Duration::from_millis(7);
         assert_eq!(reaches(&mut managers)[1], Reach::Ready { round_trip: seven });
@@ -331,16 +332,16 @@ mod tests {
             .failed_by(1, &EngineError::Worker { endpoint, managers: names.clone(), offer: names });
         assert!(matches!(reaches(&mut managers)[1], Reach::Worker { .. }), "it was demoted");
         let all: Vec<usize> = managers.candidates(Some(0)).into_iter().map(|(at, _)| at).collect();
-        assert_eq!(all, [1], "one that failed is tried again");
+        assert_eq!(all, [1], "a failed manager remains a candidate");
     }
 
     #[test]
-    fn one_that_parted_is_another_sessions_until_it_comes_back() {
+    fn detached_manager_is_excluded_until_it_rejoins() {
         let (mut ours, mut theirs) = (managers(3), Managers::new(Vec::new()));
         answer(&mut ours, 1, 7);
         ours.uses(Some(1));
-        let parted = ours.part(1).expect("it was ours");
-        assert!(ours.part(1).is_none(), "it is not ours any more");
+        let parted = ours.part(1).expect("the manager is attached");
+        assert!(ours.part(1).is_none(), "the manager is already detached");
         assert_eq!((ours.len(), reaches(&mut ours).len()), (2, 2));
         let left: Vec<usize> = ours.candidates(None).into_iter().map(|(at, _)| at).collect();
         assert_eq!(left, [0, 2]);
@@ -350,7 +351,7 @@ mod tests {
         answer(&mut theirs, 0, 7);
         theirs.uses(Some(0));
         ours.join(theirs.give_up());
-        assert_eq!((ours.len(), theirs.len()), (3, 0), "it is the one that ours knew");
+        assert_eq!((ours.len(), theirs.len()), (3, 0), "the original entry is reused");
 
         let mut last = managers(1);
         answer(&mut last, 0, 7);
@@ -358,11 +359,11 @@ mod tests {
         let mut joined = Managers::new(Vec::new());
         joined.join(last.give_up());
         let ready = Reach::Ready { round_trip: Duration::from_millis(7) };
-        assert_eq!(reaches(&mut joined), [ready], "it is in use there no more");
+        assert_eq!(reaches(&mut joined), [ready], "a transferred manager is no longer in use");
     }
 
     #[test]
-    fn why_none_can_be_used_is_told_in_a_line() {
+    fn failure_summary_picks_most_informative_error() {
         let mut managers = managers(2);
         assert_eq!(managers.trouble(&[]), "there is no manager to try");
         assert!(managers.trouble(&[timeout(1)]).starts_with("tcp://m1"));
@@ -373,8 +374,8 @@ mod tests {
         let electing =
             EngineError::NoQuorum { endpoint: "x".into(), said: String::new(), told: None };
         let said = managers.trouble(&[timeout(0), (1, electing.clone())]);
-        assert_eq!(said, "the Swarm has no leader; of the managers given 1 of 2 answers");
+        assert_eq!(said, "the Swarm has no leader; 1 of 2 configured managers responds");
         let said = managers.trouble(&[(0, electing.clone()), (1, electing)]);
-        assert_eq!(said, "the Swarm has no leader; of the managers given 2 of 2 answer");
+        assert_eq!(said, "the Swarm has no leader; 2 of 2 configured managers respond");
     }
 }

@@ -1,4 +1,4 @@
-//! The connection to a Swarm: its managers, which of them is watched through, and when the next try is due.
+//! Manages the connection to a Swarm: manager selection, failover and reconnection backoff.
 
 pub(in crate::session) mod backoff;
 pub(in crate::session) mod leaderless;

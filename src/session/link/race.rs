@@ -1,6 +1,8 @@
-//! Chooses a manager: all are asked at once, and the first that answers in full is used. So the fastest
-//! healthy one wins, and a dead one costs no waiting. One that is cut off from the others, does not list the
-//! nodes or is avoided wins only if no other does better.
+//! Selects a manager by probing all of them concurrently.
+//!
+//! The first manager to return its initial lists wins, so the fastest healthy one is used and a
+//! dead one causes no delay. A manager that is partitioned, can't list nodes, or is being avoided
+//! wins only if there is no better one.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -12,16 +14,17 @@ use crate::session::{
     watch::budget::Budget, watch::complaints::Complaint,
 };
 
-/// Time for the fastest manager to send its lists before the next one is asked as well.
+/// How long the fastest manager has to return its lists before the next manager is also tried.
 const LEAD: Duration = Duration::from_millis(800);
 
-/// Time for a better manager to greet, once one has answered in full that would do.
+/// How long to wait for a better manager to respond once a fallback is available.
 const BETTER: Duration = Duration::from_secs(2);
 
-/// A leader whose cable was cut calls the others unreachable after 3 s.
+/// How long to wait for a leader to detect a partition. It marks the other managers as unreachable
+/// after 3 s.
 const NOTICED: Duration = Duration::from_millis(3_500);
 
-/// A manager that answered in full.
+/// A manager that has returned its initial lists.
 pub(in crate::session) struct Winner {
     pub at: usize,
     pub engine: Engine,
@@ -29,21 +32,24 @@ pub(in crate::session) struct Winner {
     pub watch: Watch,
 }
 
-/// Result of a race.
+/// The outcome of a race.
 #[derive(Default)]
 pub(in crate::session) struct Finish {
     pub winner: Option<Box<Winner>>,
-    /// Managers that answered the greeting.
+    /// Managers that responded to the probe.
     pub answered: Vec<(usize, Engine, Probe)>,
     /// Managers that can't be used.
     pub failed: Vec<(usize, EngineError)>,
-    /// Managers that belong to another Swarm, with its ID.
+    /// Managers that belong to another Swarm, with that Swarm's ID.
     pub strangers: Vec<(usize, String)>,
 }
 
-/// Runs a race. `swarm` is the Swarm they must belong to, if that is known. With a `complaint` about the
-/// manager in use only those take part that mend it. If that one hangs, the leader may be cut off without knowing it
-/// yet: it wins once it had the time to notice, while others win at once, since what they answer is the leader's.
+/// Races the candidates and returns the best manager. `swarm` is the expected Swarm ID, if known.
+///
+/// If `complaint` is set, only managers that don't have the same problem can win. When the current
+/// manager is unresponsive, the leader may be partitioned without knowing it yet. A leader
+/// therefore wins only after it has had time to notice. A follower wins immediately, because its
+/// responses prove that it can reach the leader.
 pub(in crate::session) async fn race(
     candidates: Vec<(usize, Engine)>,
     avoided: Vec<usize>,
@@ -94,7 +100,7 @@ pub(in crate::session) async fn race(
             Some((at, engine, probe)) = probing.next() => match probe {
                 Ok(probe) => {
                     let id = probe.info.id.to_string();
-                    // One that does not say where it belongs is taken at the user's word.
+                    // If a manager does not report a Swarm ID, trust the user's configuration.
                     if !id.is_empty() && swarm.as_ref().is_some_and(|ours| *ours != id) {
                         finish.strangers.push((at, id));
                     } else {

@@ -1,4 +1,4 @@
-//! Races among the other managers while one is in use: when they begin, and how long others are left in peace after one.
+//! Schedules failover races among the other managers, with a cooldown after each race.
 
 use std::{
     task::Poll,
@@ -10,12 +10,12 @@ use tokio::task::JoinSet;
 use super::race::Finish;
 use crate::session::watch::{Watch, complaints::Complaint};
 
-/// Pause after a race that led nowhere.
+/// The cooldown after a race that found no better manager.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Where only a list is missing the pause doubles, up to this.
+/// The maximum cooldown. The cooldown doubles only when a single list is unavailable.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// The races for one kind of complaint, one at a time.
+/// Runs the races for one category of failover reason, one at a time.
 #[derive(Default)]
 struct Lane {
     race: JoinSet<(Complaint, Finish)>,
@@ -23,7 +23,8 @@ struct Lane {
     rests_until: Option<Instant>,
 }
 
-/// Each kind of complaint has its own races: a list that no manager has must not hold up the way out of one that is dead.
+/// Runs failover races. Each category of reason has its own lane, so that a list that no manager
+/// can provide does not delay failover from a dead manager.
 #[derive(Default)]
 pub(in crate::session) struct Rescue {
     link: Lane,
@@ -33,7 +34,8 @@ pub(in crate::session) struct Rescue {
 }
 
 impl Rescue {
-    /// The complaint for which a race is to begin first, and when. Ends the races for those that are over.
+    /// Returns the start time and reason of the next race. Cancels the races whose reason no longer
+    /// applies.
     pub fn due(&mut self, watch: &Watch) -> Option<(Instant, Complaint)> {
         let lanes = [
             (&mut self.link, watch.link_complaint()),
@@ -51,17 +53,17 @@ impl Rescue {
         due.min_by_key(|(at, _)| *at)
     }
 
-    /// Whether no race is under way.
+    /// Returns true if no race is in progress.
     pub fn is_idle(&self) -> bool {
         [&self.link, &self.tasks, &self.nodes, &self.speed].iter().all(|lane| lane.race.is_empty())
     }
 
-    /// Begins a race.
+    /// Spawns `race` in the lane for `why`.
     pub fn begin(&mut self, why: Complaint, race: impl Future<Output = Finish> + Send + 'static) {
         self.lane(&why).race.spawn(async move { (why, race.await) });
     }
 
-    /// Waits for the end of a race. Safe to drop while it waits.
+    /// Waits for a race to finish. This method is cancel safe.
     pub async fn next(&mut self) -> (Complaint, Finish) {
         std::future::poll_fn(|cx| {
             for lane in [&mut self.link, &mut self.tasks, &mut self.nodes, &mut self.speed] {
@@ -74,7 +76,7 @@ impl Rescue {
         .await
     }
 
-    /// Leaves the others in peace after a race for this complaint.
+    /// Starts the cooldown before the next race for this reason.
     pub fn rest(&mut self, why: &Complaint, watch: &Watch) {
         let is_of_link = matches!(why, Complaint::Hangs(_) | Complaint::CutOff);
         let lane = self.lane(why);
