@@ -1,4 +1,4 @@
-//! The containers of one node, listed for as long as somebody looks at them.
+//! Polls the containers of one node while the UI is showing them.
 
 use std::time::{Duration, Instant};
 
@@ -16,25 +16,26 @@ use crate::{
     },
 };
 
-/// Between two lists. One that costs its engine much is made less often.
+/// The polling schedule. The interval grows if the list is expensive for the engine.
 const RHYTHM: Rhythm = Rhythm {
     busy: Duration::from_secs(3),
     calm: Duration::from_secs(3),
     longest: Duration::from_secs(60),
     weight: 1.0,
 };
-/// The wait after a failure that only an answer at a terminal can mend: sshd counts failures.
+/// The retry delay after a failure that needs an interactive login. The delay is long because sshd
+/// counts failed attempts.
 const UNANSWERED: Duration = Duration::from_secs(300);
-const AGAIN: &str = "it is tried again by itself";
+const AGAIN: &str = "skep will retry automatically";
 
-/// The node whose containers are listed.
+/// Polls the containers of at most one node at a time.
 #[derive(Debug, Default)]
 pub(in crate::session) struct ContainerLists {
     running: Option<(NodeId, AbortHandle)>,
 }
 
 impl ContainerLists {
-    /// Lists the containers of this node, and of no other.
+    /// Switches polling to `node`, or stops polling if it is `None`.
     pub fn set(&mut self, node: Option<NodeId>, engines: &NodeEngines, budget: Budget, out: &Out) {
         if self.running.as_ref().map(|(node, _)| node) == node.as_ref() {
             return;
@@ -46,7 +47,7 @@ impl ContainerLists {
         });
     }
 
-    /// Lists them again now, whatever the last failure was.
+    /// Restarts polling immediately, skipping any retry delay.
     pub fn retry(&mut self, engines: &NodeEngines, budget: Budget, out: &Out) {
         if let Some((node, _)) = &self.running {
             let node = node.clone();
@@ -103,7 +104,7 @@ async fn list(node: NodeId, engines: NodeEngines, budget: Budget, out: Out) {
     }
 }
 
-/// Reads a container's document to show.
+/// Fetches a container's raw inspect JSON in the background and sends it to the UI.
 pub(in crate::session) fn document(
     engines: &NodeEngines,
     out: &Out,

@@ -1,4 +1,4 @@
-//! Ends of containers, read where their nodes are within reach already: nothing waits for them.
+//! Fetches container exit details in the background, from nodes that are already connected.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use crate::{
     session::{jobs::caught, outbox::Out, protocol::Event},
 };
 
-/// Reads the ends of these tasks' containers, one after the other. A container that is gone, or whose
-/// node is not within reach, has none.
+/// Fetches the exit details of each task's container in sequence. Skips containers that no longer
+/// exist and nodes that are not connected.
 pub(in crate::session) fn read_ends(
     engines: &NodeEngines,
     out: &Out,

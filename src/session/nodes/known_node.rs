@@ -11,7 +11,7 @@ use crate::{
     session::link::backoff::Backoff,
 };
 
-/// An engine that was reached and checked.
+/// A connection to a node's engine whose identity has been verified.
 #[derive(Clone, Debug)]
 pub(super) struct WithinReach {
     pub engine: Engine,
@@ -19,13 +19,13 @@ pub(super) struct WithinReach {
     pub reach: NodeReach,
 }
 
-/// Somebody who waits until a node's state is known.
+/// A caller that is waiting for a connection attempt to finish.
 pub(super) enum Waiter {
     Engine(oneshot::Sender<Result<Engine, NoReach>>),
     Look(oneshot::Sender<NodeSeen>),
 }
 
-/// State of a node's reach.
+/// The state of the connection to a node.
 #[derive(Default)]
 pub(super) enum ReachState {
     #[default]
@@ -35,27 +35,27 @@ pub(super) enum ReachState {
     Out(NoReach),
 }
 
-/// A node that somebody needed.
+/// The registry's entry for a node that has been requested or watched.
 pub(super) struct KnownNode {
     pub state: ReachState,
     pub machine: Option<Arc<Machine>>,
     pub waiters: Vec<Waiter>,
-    /// When it was needed last.
+    /// When the node was last requested or watched.
     pub used: Instant,
-    /// When its state was found out.
+    /// When `state` last changed.
     pub since: Instant,
-    /// When the last round began, and the last one that read the facts.
+    /// When the last health check started.
     pub round: Option<Instant>,
+    /// When the last health check that included host metrics started.
     pub facts: Option<Instant>,
     pub is_asked: bool,
     pub backoff: Backoff,
     pub retry: Instant,
-    /// Counts changes: what was asked before one is discarded.
+    /// Incremented on every state change, so that the results of older jobs can be discarded.
     pub generation: u64,
 }
 
 impl KnownNode {
-    /// One that nobody has reached yet.
     pub fn new() -> Self {
         let now = Instant::now();
         Self {
@@ -73,7 +73,7 @@ impl KnownNode {
         }
     }
 
-    /// Its state, as it is told.
+    /// Returns the node's status as reported to callers.
     pub fn seen(&self) -> NodeSeen {
         let reach = match &self.state {
             ReachState::Untried => NodeReach::Untried,
@@ -84,14 +84,14 @@ impl KnownNode {
         NodeSeen { reach, machine: self.machine.clone() }
     }
 
-    /// A failure counts no more: it is tried again when it is needed.
+    /// Clears a failed state so that the next request tries to connect again.
     pub fn forget_failure(&mut self) {
         if matches!(self.state, ReachState::Out(_)) {
             self.becomes(ReachState::Untried);
         }
     }
 
-    /// Its state changes.
+    /// Sets a new state and invalidates the jobs in progress.
     pub fn becomes(&mut self, state: ReachState) {
         self.generation += 1;
         self.since = Instant::now();

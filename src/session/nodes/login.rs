@@ -1,4 +1,4 @@
-//! Reaches the engine of one node: finds where it is, logs in, and checks that it is that node's.
+//! Connects to one node's engine: resolves the address, logs in, and verifies the node ID.
 
 use std::sync::Arc;
 
@@ -15,16 +15,17 @@ use crate::{
     text::brief,
 };
 
-/// Logins under way at the same time in this process: sshd refuses bursts.
+/// Limits concurrent logins across the process, because sshd rejects bursts of connections.
 static LOGINS: Semaphore = Semaphore::const_new(8);
 
-/// A login that sshd refused for too many at once is tried so often.
+/// The maximum number of login attempts when sshd reports too many concurrent connections.
 const TRIES: u32 = 3;
 
-/// The label of the engines of the embedded Swarm: there is nothing behind the addresses of its nodes.
+/// The engine label that marks nodes of the embedded Swarm. Their addresses don't lead to real
+/// hosts.
 const EMBEDDED: &str = "skep.embedded";
 
-/// Reaches a node, as the manager in use sees it.
+/// Connects to a node, using the address that the current manager reports for it.
 pub(super) async fn log_in(
     settings: Arc<NodeSettings>,
     manager: Option<OwnNode>,
@@ -32,22 +33,23 @@ pub(super) async fn log_in(
     ask: SshPrompts,
 ) -> Result<WithinReach, NoReach> {
     let Some((manager, own)) = manager else {
-        return Err(NoReach::new("no manager is connected", "it is tried again by itself"));
+        return Err(NoReach::new("no manager is connected", "skep will retry automatically"));
     };
     if node == own {
         let mut engine = manager;
         let info = engine.node_info(wall).await;
-        let info = info.map_err(|e| NoReach::new(e.to_string(), "it is tried again by itself"))?;
+        let info =
+            info.map_err(|e| NoReach::new(e.to_string(), "skep will retry automatically"))?;
         let reach = NodeReach::over(engine.way(), false);
         return checked(engine, info, reach, &node, &own_name(&node));
     }
     let known = manager.node(&node).await;
     let known = known.map_err(|error| NoReach {
         gone: error.misses(node.as_str()),
-        ..NoReach::new(error.to_string(), "is it still in the Swarm?")
+        ..NoReach::new(error.to_string(), "check that the node is still in the Swarm")
     })?;
     if known.engine_labels.iter().any(|(key, _)| &**key == EMBEDDED) {
-        let hint = "on a real Swarm it is reached over ssh: 'skep help nodes'";
+        let hint = "on a real Swarm, skep connects over SSH (see 'skep help nodes')";
         return Err(NoReach::new("the embedded Swarm has no machines to log in to", hint));
     }
     let raft = known.manager.as_ref().map(|m| &*m.addr);
@@ -86,7 +88,8 @@ async fn connect(
     }
 }
 
-/// Makes sure that the engine is the node's: addresses are reused, and names may lead elsewhere.
+/// Verifies that the engine belongs to `node`. Addresses get reused, and a hostname may resolve to
+/// a different machine.
 fn checked(
     engine: Engine,
     info: NodeInfo,
@@ -99,14 +102,11 @@ fn checked(
     }
     let at = engine.endpoint();
     let found = match &info.node {
-        None => format!("{} answers, which is in no Swarm", info.hostname),
-        Some(other) => format!("another node answers, {} ({})", info.hostname, other.short()),
+        None => format!("{} (not in a Swarm)", info.hostname),
+        Some(other) => format!("node {} ({})", info.hostname, other.short()),
     };
-    let why = format!("{at}: {found}, not {hostname}; it is not used");
-    Err(NoReach::new(
-        brief(&why),
-        "correct the node's address in the config file, or its name's in DNS",
-    ))
+    let why = format!("{at}: expected {hostname} but reached {found}");
+    Err(NoReach::new(brief(&why), "fix the node's address in the config file or in DNS"))
 }
 
 fn refused(settings: &NodeSettings, route: &NodeRoute, node: &Node, error: &SshError) -> NoReach {
@@ -114,19 +114,19 @@ fn refused(settings: &NodeSettings, route: &NodeRoute, node: &Node, error: &SshE
     let why = format!("{}{through}: {error}", route.endpoint);
     let hint = match &route.endpoint {
         Endpoint::Ssh(_) if error.answerable => {
-            "run 'skep nodes --login', which asks at the terminal once for all nodes".to_owned()
+            "run 'skep nodes --login' to log in to all nodes interactively".to_owned()
         }
         _ if node.is_up() => hint(settings),
-        _ => "the Swarm does not reach it either: it is down".to_owned(),
+        _ => "the Swarm also reports this node as down".to_owned(),
     };
     NoReach { answerable: error.answerable, ..NoReach::new(brief(&why), hint) }
 }
 
 fn hint(settings: &NodeSettings) -> String {
     if settings.config.is_set() {
-        "check [nodes] in the config file; 'skep help nodes' has every setting".into()
+        "check [nodes] in the config file (see 'skep help nodes')".into()
     } else {
-        "say how to log in, under [nodes] in the config file: 'skep help nodes'".into()
+        "configure the login under [nodes] in the config file (see 'skep help nodes')".into()
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_engine_is_used_only_if_it_says_that_it_is_the_nodes() {
+    fn engine_with_wrong_node_id_is_rejected() {
         let answers = |node: Option<&str>| {
             let engine = Engine::new(Connector::new(Endpoint::default_socket()));
             let mut info = NodeInfo::default();
@@ -145,8 +145,8 @@ mod tests {
         };
         assert!(answers(Some("id3")).is_ok());
         let no = answers(Some("id4")).unwrap_err();
-        assert!(no.why.contains("another node answers, n4 (id4), not n3"), "{}", no.why);
+        assert!(no.why.contains("expected n3 but reached node n4 (id4)"), "{}", no.why);
         let no = answers(None).unwrap_err();
-        assert!(no.why.contains("n4 answers, which is in no Swarm"), "{}", no.why);
+        assert!(no.why.contains("reached n4 (not in a Swarm)"), "{}", no.why);
     }
 }

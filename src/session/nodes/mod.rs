@@ -1,6 +1,7 @@
-//! The engines of a cluster's nodes: each is reached when it is first needed, checked by the ID of its
-//! node, and left again when nobody has needed it for a while. With no node looked at there is no
-//! connection but the manager's.
+//! Node access: direct connections to the engines on a cluster's nodes.
+//!
+//! A connection is opened on first use, verified against the node ID, and closed after a period of
+//! inactivity. Until a node is needed, skep connects only to the manager.
 
 pub(in crate::session) mod containers;
 pub(in crate::session) mod ends;
@@ -19,52 +20,52 @@ use crate::{
     engine::Engine,
 };
 
-/// Why a node's engine can't be used; a line each.
+/// The reason that a node's engine can't be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoReach {
-    /// The reason.
+    /// A one-line description of the error.
     pub why: String,
-    /// The way to mend it.
+    /// A one-line suggestion for fixing the error.
     pub hint: String,
-    /// An answer at the terminal might help.
+    /// Whether an interactive SSH prompt might resolve the error.
     pub answerable: bool,
-    /// The Swarm has no such node any more.
+    /// Whether the node has been removed from the Swarm.
     pub gone: bool,
 }
 
-/// How a node's engine is reached.
+/// How skep is connected to a node's engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum NodeReach {
-    /// Nobody has needed it yet.
+    /// No connection has been attempted.
     #[default]
     Untried,
-    /// Being logged in to.
+    /// A connection attempt is in progress.
     Reaching,
-    /// By a socket of this machine.
+    /// Connected through a local socket.
     Local,
-    /// By ssh.
+    /// Connected over SSH.
     Ssh {
-        /// How on the other side.
+        /// How the engine is accessed on the remote host.
         way: Way,
-        /// Through the connection of the manager in use.
+        /// Whether the current manager is used as a jump host.
         jump: bool,
     },
-    /// By TCP, with or without TLS.
+    /// Connected over TCP, with or without TLS.
     Tcp {
-        /// Whether it is safe.
+        /// The transport, which determines whether the connection is secure.
         way: Way,
     },
-    /// Not at all.
+    /// The node is unreachable.
     None {
-        /// The reason.
+        /// A one-line description of the error.
         why: String,
-        /// The way to mend it.
+        /// A one-line suggestion for fixing the error.
         hint: String,
     },
 }
 
 impl NodeReach {
-    /// `local`, `ssh`, `tcp` or `none`; none also while nobody has tried.
+    /// Returns `local`, `ssh` or `tcp` for a connected node, and `none` otherwise.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Local => "local",
@@ -74,7 +75,7 @@ impl NodeReach {
         }
     }
 
-    /// Whether its engine can be used now.
+    /// Returns true if the node's engine is connected.
     pub fn is_within(&self) -> bool {
         matches!(self, Self::Local | Self::Ssh { .. } | Self::Tcp { .. })
     }
@@ -88,25 +89,24 @@ impl NodeReach {
     }
 }
 
-/// How a node is reached, and what was read of its machine last.
+/// A node's connection status and latest host metrics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeSeen {
-    /// How it is reached.
     pub reach: NodeReach,
-    /// The facts, while it is within reach.
+    /// The host metrics. Only available while the node is connected.
     pub machine: Option<Arc<Machine>>,
 }
 
-/// News of a node.
+/// A change to a node's status.
 pub(in crate::session) type NodeNews = (NodeId, NodeSeen);
 
-/// Hands out the engines of a cluster's nodes. Clones hand out the same; the connections end with the
-/// last of them.
+/// A handle for obtaining the engines of a cluster's nodes. Clones share the same connections,
+/// which close when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct NodeEngines(mpsc::UnboundedSender<NodeRequest>);
 
 impl NodeEngines {
-    /// A registry that has reached nothing yet, and its news.
+    /// Starts an empty registry. Returns a handle and a receiver for node status updates.
     pub fn start(settings: NodeSettings) -> (Self, mpsc::UnboundedReceiver<(NodeId, NodeSeen)>) {
         let (requests, asked) = mpsc::unbounded_channel();
         let (tell, news) = mpsc::unbounded_channel();
@@ -117,44 +117,46 @@ impl NodeEngines {
         (Self(requests), news)
     }
 
-    /// The manager in use and its own node, which its engine serves; it tells where the others are.
+    /// Sets the current manager and its node ID. The manager's engine is used for its own node and
+    /// to look up the addresses of the other nodes.
     pub fn use_manager(&self, engine: Engine, node: NodeId) {
         let _ = self.0.send(NodeRequest::Manager(engine, node));
     }
 
-    /// The engine of a node, reached and checked now if that is needed.
+    /// Returns a node's engine, connecting and verifying its identity if necessary.
     ///
     /// # Errors
-    /// Why it can't be used.
+    /// Returns an error if the node is unreachable or a different engine responds.
     pub async fn engine(&self, node: &NodeId) -> Result<Engine, NoReach> {
         self.engine_asking(node, SshPrompts::Never).await
     }
 
-    /// The same, where ssh may ask at the terminal: never while a screen has it.
+    /// Like [`Self::engine`], but `ask` can allow SSH to prompt on the terminal. Prompts must not
+    /// be allowed while the UI owns the terminal.
     ///
     /// # Errors
-    /// Why it can't be used.
+    /// Returns an error if the node is unreachable or a different engine responds.
     pub async fn engine_asking(&self, node: &NodeId, ask: SshPrompts) -> Result<Engine, NoReach> {
         let (answer, answered) = oneshot::channel();
         let _ = self.0.send(NodeRequest::Engine(node.clone(), ask, answer));
         answered.await.unwrap_or_else(|_| Err(NoReach::ended()))
     }
 
-    /// The engine of a node that is within reach already; nobody logs in for it.
+    /// Returns a node's engine if it is already connected. Never opens a new connection.
     pub async fn within_reach(&self, node: &NodeId) -> Option<Engine> {
         let (answer, answered) = oneshot::channel();
         let _ = self.0.send(NodeRequest::Within(node.clone(), answer));
         answered.await.ok().flatten()
     }
 
-    /// All engines that are within reach already, each with its node.
+    /// Returns all connected engines with their node IDs.
     pub async fn all_within_reach(&self) -> Vec<(Engine, NodeId)> {
         let (answer, answered) = oneshot::channel();
         let _ = self.0.send(NodeRequest::AllWithin(answer));
         answered.await.unwrap_or_default()
     }
 
-    /// How a node is reached and what its machine says, read now.
+    /// Returns a node's connection status and host metrics, connecting if necessary.
     pub async fn look(&self, node: &NodeId) -> NodeSeen {
         let (answer, answered) = oneshot::channel();
         let _ = self.0.send(NodeRequest::Look(node.clone(), answer));
@@ -163,12 +165,12 @@ impl NodeEngines {
             .unwrap_or_else(|_| NodeSeen { reach: NoReach::ended().into(), machine: None })
     }
 
-    /// Tries again now what failed.
+    /// Retries all failed connections.
     pub fn retry(&self) {
         let _ = self.0.send(NodeRequest::Retry);
     }
 
-    /// Keeps these nodes within reach and their facts fresh, and no others.
+    /// Replaces the set of nodes that are kept connected and polled for host metrics.
     pub fn watch(&self, nodes: Vec<NodeId>) {
         let _ = self.0.send(NodeRequest::Watch(nodes));
     }
@@ -176,7 +178,7 @@ impl NodeEngines {
 
 impl NoReach {
     fn ended() -> Self {
-        Self::new("skep is about to end", "start it again")
+        Self::new("skep is shutting down", "restart skep")
     }
 
     fn new(why: impl Into<String>, hint: impl Into<String>) -> Self {

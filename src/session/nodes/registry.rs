@@ -1,4 +1,4 @@
-//! The state of every node's reach, owned by one task.
+//! The task that owns the connection state of every node.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -19,21 +19,22 @@ use crate::{
     session::{jobs::caught, link::backoff::Backoff},
 };
 
-/// Times of a registry.
+/// The registry's timeouts and intervals.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReachTimes {
-    /// A node that nobody has needed for so long is left.
+    /// How long a node may go unused before it is disconnected.
     unused: Duration,
-    /// Between two signs of life of a node that is watched: with the time that one may take, a lost node is
-    /// told within 15 s.
+    /// The interval between health checks of a watched node. Including the check's timeout, a lost
+    /// node is reported within 15 s.
     round: Duration,
-    /// Between two readings of the facts, where more than a few nodes are watched.
+    /// The minimum interval between host metric reads when more than [`FEW`] nodes are watched.
     slow_round: Duration,
-    /// The least of that for each of them: a reading costs a process here and some there.
+    /// The metrics interval is also at least this long per watched node, because each read spawns
+    /// one local process and several remote ones.
     each: Duration,
-    /// The same failure is told again for so long before a request tries anew.
+    /// How long a failure is cached before a request triggers a new attempt.
     fresh: Duration,
-    /// Without a connection that stands, who answers is checked again after this time.
+    /// How often the engine's identity is verified again when there is no persistent connection.
     check_again: Duration,
     tick: Duration,
 }
@@ -52,10 +53,10 @@ impl Default for ReachTimes {
     }
 }
 
-/// Number of watched nodes whose facts are read at every round.
+/// With up to this many watched nodes, host metrics are read on every health check.
 const FEW: usize = 2;
 
-/// The manager in use and its own node.
+/// The current manager's engine and node ID.
 pub(super) type OwnNode = (Engine, NodeId);
 
 #[derive(Debug)]
@@ -63,23 +64,22 @@ pub(super) enum NodeRequest {
     Manager(Engine, NodeId),
     Engine(NodeId, SshPrompts, oneshot::Sender<Result<Engine, NoReach>>),
     Look(NodeId, oneshot::Sender<NodeSeen>),
-    /// The engine of a node that is within reach already.
+    /// Requests a node's engine only if it is already connected.
     Within(NodeId, oneshot::Sender<Option<Engine>>),
-    /// All engines that are within reach already.
+    /// Requests all connected engines.
     AllWithin(oneshot::Sender<Vec<OwnNode>>),
     Watch(Vec<NodeId>),
-    /// Whatever failed is to be tried again now.
+    /// Retries all failed connections.
     Retry,
 }
 
-/// Result of a job.
 enum JobResult {
     Login(Result<Arc<WithinReach>, NoReach>),
-    /// The facts, if they were read; why there was no sign of life.
+    /// The result of a health check: the host metrics if they were requested, or an error message.
     Round(Result<Option<Arc<Machine>>, String>),
 }
 
-/// `L` reaches a node.
+/// Manages the connections to nodes. `L` is the function that connects to one node.
 pub(super) struct Registry<L> {
     login: L,
     tell: mpsc::UnboundedSender<NodeNews>,
@@ -95,13 +95,12 @@ where
     L: Fn(Option<OwnNode>, NodeId, SshPrompts) -> F + Send + 'static,
     F: Future<Output = Result<WithinReach, NoReach>> + Send + 'static,
 {
-    /// A registry that has reached nothing yet.
     pub fn new(login: L, tell: mpsc::UnboundedSender<NodeNews>, times: ReachTimes) -> Self {
         let (nodes, watched) = (HashMap::new(), Vec::new());
         Self { login, tell, manager: None, nodes, watched, times, jobs: JoinSet::new() }
     }
 
-    /// Runs until nobody can ask any more; every connection ends with it.
+    /// Handles requests until all handles are dropped, then closes every connection.
     pub async fn run(mut self, mut asked: mpsc::UnboundedReceiver<NodeRequest>) {
         loop {
             let is_idle = self.nodes.is_empty();
@@ -131,7 +130,7 @@ where
                 }
             }
             NodeRequest::Engine(node, ask, answer) => {
-                // It needs no check: the manager said itself which node it is.
+                // No verification is needed, because the manager reported its own node ID.
                 if let Some((engine, own)) = &self.manager
                     && *own == node
                 {
@@ -164,7 +163,7 @@ where
                 for node in &nodes {
                     let known = self.nodes.entry(node.clone()).or_insert_with(KnownNode::new);
                     known.used = Instant::now();
-                    // Somebody who looks again may have answered meanwhile.
+                    // The user may have logged in since this node was last watched.
                     let is_old = known.since.elapsed() >= self.times.check_again;
                     if is_old && !self.watched.contains(node) {
                         known.forget_failure();
@@ -190,7 +189,7 @@ where
         stands.then(|| within.engine.clone())
     }
 
-    /// Answers now, if the node is within reach, or when that is known.
+    /// Replies to `waiter` with the cached state if it is still valid, or after connecting.
     async fn need(&mut self, node: NodeId, ask: SshPrompts, waiter: Waiter) {
         let known = self.nodes.entry(node.clone()).or_insert_with(KnownNode::new);
         known.used = Instant::now();
@@ -220,13 +219,14 @@ where
         let login = (self.login)(self.manager.clone(), node.clone(), ask);
         self.jobs.spawn(async move {
             let reached = caught(id.short(), login).await;
-            let reached = reached.unwrap_or_else(|e| Err(NoReach::new(e.to_string(), "report it")));
+            let reached = reached
+                .unwrap_or_else(|e| Err(NoReach::new(e.to_string(), "please report this bug")));
             (id, generation, JobResult::Login(reached.map(Arc::new)))
         });
         self.tell(node);
     }
 
-    /// Answers those who wait for a node, if its state is known.
+    /// Replies to a node's waiters if its connection attempt has finished.
     fn answer(&mut self, node: &NodeId) {
         let Some(known) = self.nodes.get_mut(node) else { return };
         let mut looks = Vec::new();
@@ -265,7 +265,7 @@ where
         }
     }
 
-    /// Asks for a sign of life, and for the facts.
+    /// Starts a health check, which also reads the host metrics if `with_facts` is true.
     fn ask(&mut self, node: &NodeId, with_facts: bool) {
         let Some(known) = self.nodes.get_mut(node) else { return };
         let ReachState::Within(within) = &known.state else { return };
@@ -299,7 +299,7 @@ where
                 known.backoff = Backoff::default();
             }
             JobResult::Login(Err(no)) => {
-                // What only an answer can mend is not tried for its own sake: sshd counts failures.
+                // Rarely retry a failure that needs a prompt, because sshd counts failed attempts.
                 let wait = if no.answerable { self.times.unused } else { known.backoff.wait() };
                 known.becomes(ReachState::Out(no));
                 known.retry = Instant::now() + wait;
@@ -313,7 +313,7 @@ where
                 }
             }
             JobResult::Round(Err(why)) => {
-                known.becomes(ReachState::Out(NoReach::new(why, "it is tried again by itself")));
+                known.becomes(ReachState::Out(NoReach::new(why, "skep will retry automatically")));
                 known.retry = Instant::now() + known.backoff.wait();
             }
         }
@@ -328,7 +328,7 @@ where
         }
     }
 
-    /// Does what is due: logins, rounds, and leaving what nobody needs.
+    /// Starts the logins and health checks that are due, and disconnects unused nodes.
     fn tick(&mut self) {
         let now = Instant::now();
         let pace = match self.watched.len() {
@@ -375,7 +375,7 @@ mod tests {
         engine::NodeInfo,
     };
 
-    /// An engine that nothing is asked of.
+    /// Returns an engine whose socket does not exist.
     fn engine() -> Engine {
         Engine::new(Connector::new(Endpoint::Unix("/nowhere".into())))
     }
@@ -385,7 +385,8 @@ mod tests {
         WithinReach { engine: engine(), info, reach: NodeReach::Local }
     }
 
-    /// A registry of which these logins fail, and their number.
+    /// Starts a registry in which login attempt `n` fails if `fails(n)` is true. Also returns the
+    /// status updates and the attempt counter.
     fn registry(
         times: ReachTimes,
         fails: impl Fn(usize) -> bool + Send + Sync + 'static,
@@ -396,7 +397,7 @@ mod tests {
             let fails = fails(counted.fetch_add(1, Relaxed));
             async move {
                 tokio::task::yield_now().await;
-                if fails { Err(NoReach::new("no", "mend it")) } else { Ok(within()) }
+                if fails { Err(NoReach::new("no", "fix it")) } else { Ok(within()) }
             }
         };
         let ((requests, asked), (tell, news)) =
@@ -405,13 +406,13 @@ mod tests {
         (NodeEngines(requests), news, count)
     }
 
-    /// The next news of a node.
+    /// Waits for the next status update and returns a label for it.
     async fn heard(news: &mut mpsc::UnboundedReceiver<NodeNews>) -> &'static str {
-        match news.recv().await.expect("the registry runs").1.reach {
+        match news.recv().await.expect("the registry is running").1.reach {
             NodeReach::Untried => "untried",
-            NodeReach::Reaching => "reaching",
-            NodeReach::None { .. } => "out",
-            _ => "within",
+            NodeReach::Reaching => "connecting",
+            NodeReach::None { .. } => "failed",
+            _ => "connected",
         }
     }
 
@@ -419,35 +420,35 @@ mod tests {
     const LONG: Duration = Duration::from_secs(3600);
 
     #[tokio::test]
-    async fn a_node_is_reached_once_and_left_when_nobody_needs_it() {
+    async fn node_is_connected_once_and_disconnected_when_unused() {
         let times = ReachTimes { unused: SHORT, tick: SHORT, ..ReachTimes::default() };
         let (engines, mut news, count) = registry(times, |_| false);
         let node = NodeId::from("n1");
         let (a, b) = tokio::join!(engines.engine(&node), engines.engine(&node));
         assert!(a.is_ok() && b.is_ok() && count.load(Relaxed) == 1, "both wait for one login");
-        assert_eq!(heard(&mut news).await, "reaching");
-        assert_eq!(heard(&mut news).await, "within");
-        assert_eq!(heard(&mut news).await, "untried", "left when nobody needed it for long");
+        assert_eq!(heard(&mut news).await, "connecting");
+        assert_eq!(heard(&mut news).await, "connected");
+        assert_eq!(heard(&mut news).await, "untried", "an unused node is disconnected");
         assert!(engines.engine(&node).await.is_ok() && count.load(Relaxed) == 2);
     }
 
     #[tokio::test]
-    async fn a_failure_is_told_again_while_it_is_fresh_and_tried_again_while_it_is_watched() {
+    async fn failure_is_cached_for_requests_but_retried_while_watched() {
         let times = ReachTimes { fresh: LONG, tick: SHORT, round: LONG, ..ReachTimes::default() };
         let (engines, mut news, count) = registry(times, |n| n < 2);
         let node = NodeId::from("n1");
         let no = engines.engine(&node).await.unwrap_err();
-        assert_eq!((&*no.why, &*no.hint), ("no", "mend it"));
-        assert_eq!(engines.engine(&node).await.unwrap_err(), no, "it is fresh");
+        assert_eq!((&*no.why, &*no.hint), ("no", "fix it"));
+        assert_eq!(engines.engine(&node).await.unwrap_err(), no, "the failure is cached");
         assert_eq!(count.load(Relaxed), 1);
         engines.watch(vec![node]);
-        for said in ["reaching", "out", "reaching", "out", "reaching", "within"] {
+        for said in ["connecting", "failed", "connecting", "failed", "connecting", "connected"] {
             assert_eq!(heard(&mut news).await, said);
         }
     }
 
     #[tokio::test]
-    async fn what_failed_is_tried_again_when_somebody_asks_or_looks_again() {
+    async fn failed_node_is_retried_on_request_or_when_watched_again() {
         let times = ReachTimes { check_again: Duration::ZERO, tick: LONG, ..ReachTimes::default() };
         let (engines, mut news, count) = registry(times, |n| n < 3);
         let node = NodeId::from("n1");
@@ -457,30 +458,30 @@ mod tests {
             }
         };
         engines.watch(vec![node.clone()]);
-        hears(["reaching", "out"]).await;
+        hears(["connecting", "failed"]).await;
         engines.retry();
-        hears(["reaching", "out"]).await;
+        hears(["connecting", "failed"]).await;
         engines.watch(Vec::new());
         engines.watch(vec![node.clone()]);
-        hears(["reaching", "out"]).await;
+        hears(["connecting", "failed"]).await;
         engines.retry();
-        hears(["reaching", "within"]).await;
+        hears(["connecting", "connected"]).await;
         assert_eq!(count.load(Relaxed), 4);
     }
 
     #[tokio::test]
-    async fn a_node_without_a_sign_of_life_is_told() {
-        // Its engine is at no socket.
+    async fn failed_health_check_is_reported() {
+        // The login succeeds, but the health check fails because the socket does not exist.
         let times = ReachTimes { tick: SHORT, ..ReachTimes::default() };
         let (engines, mut news, _) = registry(times, |n| n > 0);
         engines.watch(vec![NodeId::from("n1")]);
-        for said in ["reaching", "within", "out", "reaching"] {
+        for said in ["connecting", "connected", "failed", "connecting"] {
             assert_eq!(heard(&mut news).await, said);
         }
     }
 
     #[tokio::test]
-    async fn the_managers_own_node_costs_no_login() {
+    async fn current_manager_node_needs_no_login() {
         let (engines, _news, count) = registry(ReachTimes::default(), |_| true);
         let own = NodeId::from("n1");
         engines.use_manager(engine(), own.clone());
