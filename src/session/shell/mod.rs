@@ -1,4 +1,5 @@
-//! Commands in tasks' containers: started on the task's own node, carried to a terminal, and ended with it.
+//! Runs commands in task containers. A command starts on the task's node, is attached to the local
+//! terminal, and is terminated when that terminal goes away.
 
 mod open_shells;
 mod refused;
@@ -15,70 +16,68 @@ pub use start::ShellStarter;
 
 use crate::engine::{Output, TerminalSize};
 
-/// The terminal, or the pipes, at our end.
+/// The local terminal or pipes that a command is attached to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShellMeans {
-    /// The terminal's size; none if it is no terminal.
+    /// The terminal size, or `None` if there is no TTY.
     pub size: Option<TerminalSize>,
-    /// Whether the command is told anything.
+    /// Whether to attach stdin.
     pub stdin: bool,
 }
 
-/// A command that runs. Dropping it ends the command.
+/// A handle to a running command. Dropping it terminates the command.
 #[derive(Debug)]
 pub struct ShellLink {
-    /// Its input.
     pub input: mpsc::Sender<ShellInput>,
-    /// Its output.
     pub output: mpsc::Receiver<ShellOutput>,
-    /// The size of its terminal.
+    /// Resizes the command's terminal.
     pub size: watch::Sender<Option<TerminalSize>>,
-    /// Its task.
+    /// The name of the task that the command runs in.
     pub name: String,
 }
 
-/// Something for a command.
+/// A message to a running command.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ShellInput {
-    /// Typed.
+    /// Data for stdin.
     Bytes(Vec<u8>),
-    /// There is no more to come.
+    /// Closes stdin.
     End,
-    /// It is to be ended.
+    /// Terminates the command.
     Leave,
 }
 
-/// Something of a command.
+/// A message from a running command.
 #[derive(Debug)]
 pub enum ShellOutput {
-    /// Output.
+    /// Data from stdout or stderr.
     Said(Output, Bytes),
-    /// It is over. What it left running is ended after it.
+    /// The command has ended. Any cleanup of leftover processes happens after this message.
     Ended(ShellEnd),
 }
 
 /// How a command ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShellEnd {
-    /// By itself, with this exit code, if it is known.
+    /// The command exited, with its exit code if known.
     Exited(Option<i64>),
-    /// It never began, and why.
+    /// The command failed to start, for the given reason.
     NotStarted(String),
-    /// The connection to it was lost, and why.
+    /// The connection was lost, for the given reason.
     Lost(String),
-    /// Because it was to be ended.
+    /// The user or caller terminated the command.
     Left,
 }
 
-/// Why no command runs.
+/// An error from starting a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShellFault {
-    /// Its node can't be reached, or the answer to its start was lost.
+    /// The node is unreachable, or the response to the start request was lost.
     NotReached(String),
-    /// It was not started.
+    /// The command was rejected or failed to start.
     NotStarted(String),
-    /// The container has no shell. A container beside it may be made of these images on the node: they are
-    /// tried in this order.
+    /// The container has no shell. Holds the images on the node that a debug container could use,
+    /// in the order in which they are tried.
     NoShell(Vec<String>),
 }
 

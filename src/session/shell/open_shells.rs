@@ -1,4 +1,4 @@
-//! The shells of this skep that may run on a node: nobody ends skep before it has tried to end them.
+//! Tracks the shells that may still be running, so that skep can clean them up before it exits.
 
 use std::collections::BTreeMap;
 
@@ -11,34 +11,32 @@ use crate::{
     text::count,
 };
 
-/// Processes that are named at most.
+/// The maximum number of processes to list in a message.
 const MOST_NAMED: usize = 4;
 
-/// News of a shell, beside its end.
+/// A warning about a shell, reported separately from its exit status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellNews {
-    /// The cluster.
     pub cluster: ClusterNo,
-    /// The task.
+    /// The name of the task that the shell ran in.
     pub name: String,
-    /// The news.
     pub what: ShellFact,
 }
 
-/// A fact about a shell.
+/// A problem with recording or cleaning up a shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShellFact {
-    /// Its begin or its end is not in the audit file, and why.
+    /// The shell's start or exit could not be written to the audit log.
     Unrecorded(String),
-    /// It is not noted for the next skep, and why.
+    /// The shell's record could not be saved, so a later run of skep can't clean it up.
     Unnoted(String),
-    /// Its processes may still run: the reason why they could not be ended.
+    /// Cleanup failed, so the shell's processes may still be running.
     Left(String),
-    /// Processes of it still run after it was ended, and nothing more can be done from here.
+    /// These processes survived the cleanup and can only be killed on the node.
     Stays(Vec<Process>),
-    /// Its node has left the Swarm.
+    /// The shell's node has left the Swarm.
     NodeGone,
-    /// Nobody could end what it ran for so long that nobody tries any more: the reason.
+    /// Cleanup has failed for so long that it is no longer retried.
     GivenUp(String),
 }
 
@@ -46,29 +44,29 @@ impl std::fmt::Display for ShellNews {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let name = &self.name;
         match &self.what {
-            ShellFact::Unrecorded(why) => write!(f, "{name}: not in the audit file: {why}"),
+            ShellFact::Unrecorded(why) => write!(f, "{name}: can't write to the audit log: {why}"),
             ShellFact::Unnoted(why) => write!(
                 f,
-                "{name}: if skep is killed no other one ends this shell: it is not noted: {why}"
+                "{name}: this shell won't be cleaned up if skep is killed (can't save its record: {why})"
             ),
-            ShellFact::Left(why) => write!(f, "what ran in {name} may still run: {why}"),
+            ShellFact::Left(why) => write!(f, "processes may still be running in {name}: {why}"),
             ShellFact::NodeGone => {
-                write!(f, "what ran in {name} may still run: its node has left the Swarm")
+                write!(f, "processes may still be running in {name}: its node has left the Swarm")
             }
             ShellFact::GivenUp(why) => write!(
                 f,
-                "what ran in {name} may still run, and is given up after {MOST_DAYS} days: {why}"
+                "processes may still be running in {name} (gave up after {MOST_DAYS} days): {why}"
             ),
             ShellFact::Stays(processes) => {
                 let still = count(processes.len(), "process", "processes");
-                let run = if processes.len() == 1 { "runs" } else { "run" };
+                let run = if processes.len() == 1 { "is" } else { "are" };
                 let shown = processes.iter().take(MOST_NAMED);
                 let shown = shown.map(|one| format!("{} (PID {})", one.name, one.pid));
                 let more = if processes.len() > MOST_NAMED { ", …" } else { "" };
                 let names = shown.collect::<Vec<_>>().join(", ");
                 write!(
                     f,
-                    "{still} of the shell in {name} still {run} on its node and can be ended only there: \
+                    "{still} from the shell in {name} {run} still running and must be killed on the node: \
                      {names}{more}"
                 )
             }
@@ -76,30 +74,30 @@ impl std::fmt::Display for ShellNews {
     }
 }
 
-/// Counts the shells that may run; clones count the same ones.
+/// Tracks the shells that may still be running. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct OpenShells {
     all: watch::Sender<Counted>,
     news: mpsc::UnboundedSender<ShellNews>,
 }
 
-/// Shells that nobody has tried to end yet.
+/// The shells for which cleanup has not been attempted yet.
 #[derive(Debug, Default)]
 struct Counted {
-    /// None may be started any more.
+    /// Set during shutdown to prevent new shells from starting.
     is_closed: bool,
     next: usize,
     open: BTreeMap<usize, (ClusterNo, String)>,
 }
 
-/// A shell that may run, until this is dropped.
+/// A guard that keeps a shell registered as open until it is dropped.
 #[derive(Debug)]
 pub(super) struct OpenShell {
     no: usize,
     teller: ShellTeller,
 }
 
-/// Tells news of a shell.
+/// Reports warnings about one shell.
 #[derive(Clone, Debug)]
 pub(super) struct ShellTeller {
     cluster: ClusterNo,
@@ -108,13 +106,13 @@ pub(super) struct ShellTeller {
 }
 
 impl OpenShells {
-    /// None so far, and their news.
+    /// Creates an empty tracker and a receiver for its warnings.
     pub fn new() -> (Self, mpsc::UnboundedReceiver<ShellNews>) {
         let (news, told) = mpsc::unbounded_channel();
         (Self { all: watch::Sender::default(), news }, told)
     }
 
-    /// Counts one that is about to be started; none when skep is about to end.
+    /// Registers a shell that is about to start. Returns `None` if skep is shutting down.
     pub(super) fn open(&self, cluster: ClusterNo, name: &str) -> Option<OpenShell> {
         let mut opened = None;
         self.all.send_modify(|all| {
@@ -127,13 +125,13 @@ impl OpenShells {
         opened.map(|no| OpenShell { no, teller: self.teller(cluster, name) })
     }
 
-    /// Tells news of a shell that is in a task of this name.
+    /// Returns a reporter for a shell in the task called `name`.
     pub(super) fn teller(&self, cluster: ClusterNo, name: &str) -> ShellTeller {
         ShellTeller { cluster, name: name.to_owned(), of: self.clone() }
     }
 
-    /// Lets no more be started, and waits until each is gone or can't be ended; or until `enough`. Returns
-    /// those that were not heard of by then.
+    /// Rejects new shells and waits until cleanup has been attempted for every open shell, or until
+    /// `enough` completes. Returns a warning for each shell that is still open.
     pub async fn close(&self, enough: impl Future<Output = ()>) -> Vec<ShellNews> {
         self.all.send_modify(|all| all.is_closed = true);
         let mut all = self.all.subscribe();
@@ -142,14 +140,15 @@ impl OpenShells {
             () = enough => {}
         }
         let left = |(cluster, name): &(ClusterNo, String)| {
-            let what = ShellFact::Left("no answer".into());
+            let what = ShellFact::Left("timed out".into());
             ShellNews { cluster: *cluster, name: name.clone(), what }
         };
         self.all.borrow().open.values().map(left).collect()
     }
 }
 
-/// A shell that may run: this skep waits for it, and the next one finds its note.
+/// A shell that may be running. The guard makes this process wait for it on exit, and the persisted
+/// record lets a later run clean it up.
 #[derive(Debug)]
 pub(super) struct Tracked {
     pub held: HeldNote,
@@ -157,12 +156,11 @@ pub(super) struct Tracked {
 }
 
 impl Tracked {
-    /// Its note.
     pub fn note(&self) -> &ShellNote {
         self.held.note()
     }
 
-    /// It is gone.
+    /// Stops tracking a shell that has exited and deletes its record.
     pub fn forget(self) {
         self.held.forget();
         drop(self.open);
@@ -170,19 +168,19 @@ impl Tracked {
 }
 
 impl OpenShell {
-    /// Tells something of it.
+    /// Reports a warning about this shell.
     pub fn tell(&self, what: ShellFact) {
         self.teller.tell(what);
     }
 
-    /// Tells its news, also when it is no longer waited for.
+    /// Returns a reporter that can outlive this guard.
     pub fn teller(&self) -> ShellTeller {
         self.teller.clone()
     }
 }
 
 impl ShellTeller {
-    /// Tells something of it.
+    /// Reports a warning about this shell.
     pub fn tell(&self, what: ShellFact) {
         let (cluster, name) = (self.cluster, self.name.clone());
         let _ = self.of.news.send(ShellNews { cluster, name, what });
@@ -200,16 +198,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_end_waits_for_each_and_starts_none() {
+    async fn close_waits_for_open_shells_and_rejects_new_ones() {
         let (shells, mut news) = OpenShells::new();
-        let one = shells.open(ClusterNo(1), "web.1").expect("it may be started");
+        let one = shells.open(ClusterNo(1), "web.1").expect("the tracker is not closed");
         one.tell(ShellFact::Unrecorded("disk full".into()));
-        let told = news.recv().await.expect("news");
-        assert_eq!(told.to_string(), "web.1: not in the audit file: disk full");
+        let told = news.recv().await.expect("a warning");
+        assert_eq!(told.to_string(), "web.1: can't write to the audit log: disk full");
         let left = shells.close(std::future::ready(())).await;
         assert_eq!(
             left.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            ["what ran in web.1 may still run: no answer"]
+            ["processes may still be running in web.1: timed out"]
         );
         assert!(shells.open(ClusterNo(1), "web.2").is_none());
         let (closed, ()) = tokio::join!(shells.close(std::future::pending()), async {

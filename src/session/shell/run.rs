@@ -1,4 +1,4 @@
-//! A command that runs: its bytes both ways, the size of its terminal, and its end.
+//! Drives a running command: forwards input, output and terminal resizes, and detects its exit.
 
 use std::time::Duration;
 
@@ -19,21 +19,21 @@ use crate::{
     engine::{DebugContainer, Engine, EngineError, Exec, ExecState, ShellWriter, TerminalSize},
 };
 
-/// Pieces that wait for a slow terminal, or for a slow command.
+/// The number of chunks to buffer for a slow terminal or a slow command.
 const ROOM: usize = 4;
-/// Between two looks whether the engine still answers: a cut cable says nothing.
+/// The interval between liveness checks. A dropped network link produces no error on the stream.
 const PULSE: Duration = Duration::from_secs(4);
-/// Time for one of them.
+/// The timeout for one request for the command's state.
 const PATIENCE: Duration = Duration::from_secs(8);
-/// Time for the engine to know of an end, and for the last words after it.
+/// How long to wait for the engine to register an exit, or for the final output after an exit.
 const SETTLES: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_millis(40);
 
-/// Kind of what was started.
+/// The engine object that runs the command.
 pub(super) enum Started {
-    /// A command in the task's container.
+    /// An exec in the task's container.
     Exec(Exec),
-    /// A container beside it.
+    /// A debug container attached to the task's container.
     Debug(DebugContainer),
 }
 
@@ -53,7 +53,7 @@ impl Started {
     }
 }
 
-/// A command that runs.
+/// A running command and the resources needed to clean up after it.
 pub(super) struct Running {
     pub engine: Engine,
     pub started: Started,
@@ -67,7 +67,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Carries its bytes until it ends, or nobody holds the link any more.
+    /// Spawns a task that forwards I/O until the command exits or the returned handle is dropped.
     pub fn link(self, size: Option<TerminalSize>) -> ShellLink {
         let (input, told) = mpsc::channel(ROOM);
         let (say, output) = mpsc::channel(ROOM);
@@ -105,7 +105,7 @@ impl Running {
         let (result, exit, detail) = record;
         let record = ShellRecord { result, exit, detail };
         if let Err(why) = self.audit.record_shell(&swarm, &self.shell, &self.began, Some(&record)) {
-            tracing::error!(why, "the end of a shell is not recorded");
+            tracing::error!(why, "failed to write the shell's exit to the audit log");
             self.tracked.open.tell(ShellFact::Unrecorded(why));
         }
         let is_over = matches!(end, ShellEnd::Exited(_) | ShellEnd::NotStarted(_));
@@ -114,14 +114,14 @@ impl Running {
         if is_over && !is_beside {
             return self.tracked.forget();
         }
-        // With its connection it goes: also one that waits for somebody to read what it says.
+        // Close the connection first, to release any process that is blocked writing output.
         drop((self.writer, self.saying, say));
         self.sweeper.end(self.tracked).await;
     }
 
-    /// How it ended, after the last of what it says.
+    /// Flushes the remaining output and determines how the command ended.
     async fn over(&mut self, say: &mpsc::Sender<ShellOutput>) -> ShellEnd {
-        // A command may say what the engine says where there is none: its exit code tells.
+        // A command's own output can look like an OCI start error, so check the exit code.
         let mut end = None;
         if let Some(words) = self.saying.words() {
             match ended(&self.started, &self.engine).await {
@@ -141,7 +141,7 @@ impl Running {
     }
 }
 
-/// Waits until the engine knows how a command ended.
+/// Polls the engine until it reports how the command ended.
 async fn ended(started: &Started, engine: &Engine) -> ShellEnd {
     let until = tokio::time::Instant::now() + SETTLES;
     loop {
@@ -150,10 +150,10 @@ async fn ended(started: &Started, engine: &Engine) -> ShellEnd {
             Ok(Ok(ExecState { running: false, exit_code, .. })) => {
                 return ShellEnd::Exited(exit_code);
             }
-            // It went with its container.
+            // The exec was removed along with its container.
             Ok(Err(error)) if error.misses_container() => return ShellEnd::Exited(None),
             Ok(Err(error)) => return ShellEnd::Lost(error.to_string()),
-            Err(_) => return ShellEnd::Lost("the engine does not answer any more".into()),
+            Err(_) => return ShellEnd::Lost("the engine stopped responding".into()),
             Ok(Ok(_)) if tokio::time::Instant::now() > until => {
                 return ShellEnd::Lost("the connection was closed".into());
             }
@@ -162,7 +162,7 @@ async fn ended(started: &Started, engine: &Engine) -> ShellEnd {
     }
 }
 
-/// Why nothing is carried any more.
+/// The reason that I/O forwarding stopped.
 enum Stopped {
     /// The stream ended.
     Over,
@@ -170,7 +170,7 @@ enum Stopped {
     Left,
 }
 
-/// Passes on what it says.
+/// Forwards the command's output to `say`.
 async fn saying(saying: &mut Saying, say: &mpsc::Sender<ShellOutput>) -> Stopped {
     loop {
         let pieces = match saying.next().await {
@@ -186,13 +186,13 @@ async fn saying(saying: &mut Saying, say: &mpsc::Sender<ShellOutput>) -> Stopped
     }
 }
 
-/// Passes on what it is told.
+/// Forwards input to the command's stdin.
 async fn telling(writer: &mut ShellWriter, mut told: mpsc::Receiver<ShellInput>) -> Stopped {
     loop {
         match told.recv().await {
             Some(ShellInput::Bytes(bytes)) => {
                 if writer.send(&bytes).await.is_err() {
-                    // What it still says tells why.
+                    // Let the output side report why the stream closed.
                     return std::future::pending().await;
                 }
             }
@@ -202,7 +202,7 @@ async fn telling(writer: &mut ShellWriter, mut told: mpsc::Receiver<ShellInput>)
     }
 }
 
-/// Passes on each size of the terminal. Ends with the link.
+/// Forwards terminal resizes until the handle is dropped.
 async fn sizing(
     started: &Started,
     engine: &Engine,
@@ -213,13 +213,13 @@ async fn sizing(
         if let Some(size) = size
             && let Err(error) = started.resize(engine, size).await
         {
-            tracing::debug!(%error, "a shell keeps its size");
+            tracing::debug!(%error, "failed to resize the shell's terminal");
         }
     }
 }
 
-/// Waits until the engine does not answer any more, or the command is over and its stream is not: what it
-/// left running holds it open.
+/// Returns when the engine stops responding, or when the command has exited but a background
+/// process is holding its stream open.
 async fn silence(started: &Started, engine: &Engine) -> Stopped {
     loop {
         tokio::time::sleep(PULSE).await;
@@ -231,7 +231,7 @@ async fn silence(started: &Started, engine: &Engine) -> Stopped {
                 tokio::time::sleep(SETTLES).await;
                 return Stopped::Over;
             }
-            Err(_) => return Stopped::Lost("the engine does not answer any more".into()),
+            Err(_) => return Stopped::Lost("the engine stopped responding".into()),
         }
     }
 }

@@ -1,32 +1,32 @@
-//! Output of a command, apart from the engine's words in its place.
+//! Separates exec output from OCI start errors sent on the same stream.
 
 use bytes::Bytes;
 
 use super::refused::OCI;
 use crate::engine::{EngineError, Output, ShellReader};
 
-/// The engine's words are never this long.
+/// Output of this many bytes or more can't be an OCI start error.
 const WORDS: usize = 8 << 10;
 
-/// Pieces of a command's output.
 type SaidPieces = Vec<(Output, Bytes)>;
 
-/// Output of a command. Its first bytes are held back while they may be the engine's, which says so in the
-/// stream when there is no such program.
+/// Reads a command's output.
+///
+/// The engine reports start errors, such as a missing executable, in the output stream. The first
+/// bytes are therefore buffered for as long as they could be such an error.
 pub(super) struct Saying {
     reader: ShellReader,
-    /// Read and not given out yet.
+    /// Chunks that have been read but not yet returned.
     held: SaidPieces,
     is_held: bool,
 }
 
 impl Saying {
-    /// Nothing was read yet.
     pub fn new(reader: ShellReader) -> Self {
         Self { reader, held: Vec::new(), is_held: true }
     }
 
-    /// The next pieces; none at the end. What is dropped while it waits is not lost.
+    /// Returns the next chunks, or `None` at the end of the stream. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<SaidPieces>, EngineError> {
         while self.is_held {
             match self.reader.next().await? {
@@ -43,7 +43,7 @@ impl Saying {
         Ok(Some(std::mem::take(&mut self.held)))
     }
 
-    /// Waits for the first words, and keeps them; false if there are none.
+    /// Waits for the first output without consuming it. Returns false if the stream ends first.
     pub async fn begins(&mut self) -> Result<bool, EngineError> {
         match self.next().await? {
             Some(pieces) => self.held = pieces,
@@ -52,13 +52,13 @@ impl Saying {
         Ok(true)
     }
 
-    /// After its end: what may be the engine's words on why it did not begin.
+    /// Returns the buffered text if it looks like an OCI start error. Call after the stream ends.
     pub fn words(&self) -> Option<String> {
         let may_be = self.is_held && self.text().starts_with(OCI.as_bytes());
         may_be.then(|| String::from_utf8_lossy(&self.text()).into_owned())
     }
 
-    /// After its end: what is left to be given out.
+    /// Takes the remaining buffered output. Call after the stream ends.
     pub fn rest(&mut self) -> SaidPieces {
         std::mem::take(&mut self.held)
     }

@@ -1,4 +1,4 @@
-//! Starting a command in a task's container, or a container beside it.
+//! Starts a command in a task's container or in a debug container attached to it.
 
 use std::time::Duration;
 
@@ -22,38 +22,39 @@ use crate::{
     session::nodes::NodeEngines,
 };
 
-/// A shell says something at once, or takes its time.
+/// How long to wait for a shell's first output. A start error arrives immediately, so a shell that
+/// stays silent is assumed to be running.
 const FIRST_WORD: Duration = Duration::from_secs(1);
-/// Images that are tried for a shell.
+/// The maximum number of images to try for a debug container.
 const MOST_IMAGES: usize = 8;
 
-/// Starts commands in the tasks of one cluster. Exists only where a [`ShellGrant`] was minted.
+/// Starts commands in the tasks of one cluster. Creating one requires a [`ShellGrant`].
 #[derive(Clone, Debug)]
 pub struct ShellStarter {
-    /// The grant of the cluster.
     pub grant: ShellGrant,
-    /// Where they are recorded.
+    /// The audit log that records each command.
     pub audit: Audit,
-    /// Where they are noted while they run.
+    /// Persistent records of running shells, used for cleanup after a crash.
     pub shells: Shells,
-    /// Those that may run.
+    /// The shells that this process may still have running.
     pub open: OpenShells,
-    /// The Swarm, in the audit and in notes.
+    /// Identifies the Swarm in the audit log and in shell records.
     pub swarm: String,
-    /// The engines of its nodes.
     pub nodes: NodeEngines,
-    /// The image for a container beside one without a shell.
+    /// The configured image for debug containers.
     pub debug_image: Option<String>,
-    /// Whether ssh may ask at the terminal: never while a screen has it.
+    /// Whether SSH may prompt on the terminal. Must not be allowed while the UI owns the terminal.
     pub ask: SshPrompts,
 }
 
 impl ShellStarter {
-    /// Starts an approved command. Once something may run on the node it goes on however long it is waited
-    /// for, and ends at once if nobody does.
+    /// Starts an approved command.
+    ///
+    /// Once the node is connected, startup continues even if this future is dropped. In that case
+    /// the command is terminated as soon as it has started.
     ///
     /// # Errors
-    /// Why nothing runs.
+    /// Returns an error if the node is unreachable or the command fails to start.
     pub async fn start(
         &self,
         approved: &ApprovedShell,
@@ -64,7 +65,7 @@ impl ShellStarter {
             return Err(ShellFault::NotStarted(NotApproved::OtherCluster.to_string()));
         }
         let engine = self.engine(shell).await?;
-        let ends = || ShellFault::NotStarted("skep is about to end".into());
+        let ends = || ShellFault::NotStarted("skep is shutting down".into());
         let open = self.open.open(shell.cluster(), &shell.name).ok_or_else(ends)?;
         let (starter, shell) = (self.clone(), shell.clone());
         let begun = tokio::spawn(async move { starter.begin(engine, shell, means, open).await });
@@ -121,7 +122,8 @@ impl ShellStarter {
         Err(fault)
     }
 
-    /// Ends what an earlier skep left in this Swarm; says what it could not end.
+    /// Cleans up shells that an earlier run of skep left in this Swarm. Returns a message for each
+    /// shell that could not be cleaned up.
     pub async fn clean_up(&self) -> Vec<String> {
         let (shells, swarm) = (self.shells.clone(), self.swarm.clone());
         let left = tokio::task::spawn_blocking(move || shells.left(&swarm)).await;
@@ -137,21 +139,22 @@ impl ShellStarter {
         let teller = self.open.teller(self.grant.cluster(), &held.note().task);
         let (held, why) = self.sweeper().try_once(held, &teller).await.err()?;
         let task = &held.note().task;
-        let told = format!("a shell that an earlier skep left in {task} may still run: {why}");
+        let told =
+            format!("a shell from an earlier skep session may still be running in {task}: {why}");
         tokio::spawn(self.sweeper().until_done(held, teller));
         Some(told)
     }
 
-    /// Images for a container beside a task's, the first to be tried at first.
+    /// Returns the candidate images for a debug container, in order of preference.
     ///
     /// # Errors
-    /// Why there are none.
+    /// Returns an error if the node is unreachable or has no suitable image.
     pub async fn images_beside(&self, shell: &ShellPlan) -> Result<Vec<String>, ShellFault> {
         let engine = self.engine(shell).await?;
         self.labels(&engine, shell, "").await
     }
 
-    /// The engine of a task's node, open for a shell.
+    /// Returns the engine of the task's node, with exec requests enabled.
     async fn engine(&self, shell: &ShellPlan) -> Result<Engine, ShellFault> {
         let mut reached = self.nodes.engine(&shell.node).await;
         if self.ask == SshPrompts::Terminal && reached.as_ref().is_err_and(|no| no.answerable) {
@@ -167,7 +170,7 @@ impl ShellStarter {
         Ok(engine.for_shell(&self.grant))
     }
 
-    /// Notes a command of this mark before it is started; without an exec it is a container beside.
+    /// Persists a record of a command before it starts. `exec` is `None` for a debug container.
     fn hold(
         &self,
         shell: &ShellPlan,
@@ -216,12 +219,12 @@ impl ShellStarter {
                 let said = format!("{}: {error}; the command may have run", shell.host);
                 return Err((ShellFault::NotReached(said), Some(held)));
             }
-            // It may run all the same.
+            // The command may be running despite the error.
             Err(error) => return Err((by_engine(&error, shell), Some(held))),
         };
         let ShellStream { reader, writer } = stream;
         let mut saying = Saying::new(reader);
-        // Without a terminal a shell has no prompt.
+        // A shell prints a prompt only if it has a TTY.
         if shell.is_shell()
             && means.size.is_some()
             && let Ok(Ok(false)) = tokio::time::timeout(FIRST_WORD, saying.begins()).await
@@ -233,7 +236,8 @@ impl ShellStarter {
         Ok((saying, Started::Exec(exec), writer, held))
     }
 
-    /// Images for a container without a shell, or why there are none.
+    /// Builds the error for a shell that failed to start. If the shell is missing, the error lists
+    /// the candidate images for a debug container.
     async fn no_shell(&self, engine: &Engine, shell: &ShellPlan, said: &str) -> ShellFault {
         let why = in_stream(said);
         if !is_missing(said) {
@@ -252,21 +256,22 @@ impl ShellStarter {
         let refused = |why: String| Err(ShellFault::NotStarted(format!("{before}{why}")));
         match (self.images(engine, shell).await, &self.debug_image) {
             (Err(error), _) => refused(error.to_string()),
-            (Ok(images), Some(wanted)) if images.is_empty() => {
-                refused(format!("debug_image {wanted} is not on its node; skep pulls nothing"))
-            }
-            (Ok(images), None) if images.is_empty() => {
-                refused("its node has no image for a debug container; skep pulls nothing".into())
-            }
+            (Ok(images), Some(wanted)) if images.is_empty() => refused(format!(
+                "debug_image {wanted} is not on the node (skep never pulls images)"
+            )),
+            (Ok(images), None) if images.is_empty() => refused(
+                "the node has no image for a debug container (skep never pulls images)".into(),
+            ),
             (Ok(images), _) => Ok(images.iter().map(Image::label).collect()),
         }
     }
 
-    /// Images for a container beside one: the configured one, or the newest.
+    /// Returns the candidate images for a debug container: the configured image, or else the newest
+    /// images on the node.
     async fn images(&self, engine: &Engine, shell: &ShellPlan) -> Result<Vec<Image>, EngineError> {
         let mut images = match &self.debug_image {
             Some(_) => engine.images().await?,
-            // Its own has none.
+            // Exclude the container's own image, which has no shell.
             None => engine.images_but_of(&shell.container).await?,
         };
         if let Some(wanted) = &self.debug_image {
@@ -276,7 +281,7 @@ impl ShellStarter {
         Ok(images)
     }
 
-    /// Makes a container beside the task's, of this image or of the next one that has a shell.
+    /// Starts a debug container from `image`, falling back to later candidates if it has no shell.
     async fn beside(
         &self,
         engine: &Engine,
@@ -290,8 +295,7 @@ impl ShellStarter {
         let first = images.iter().position(|one| one.is_called(image)).unwrap_or(0);
         let mark = new_mark();
         let held = self.hold(shell, mark.clone(), None, open);
-        let mut fault =
-            ShellFault::NotStarted(format!("{image} is not on {} any more", shell.host));
+        let mut fault = ShellFault::NotStarted(format!("{image} is no longer on {}", shell.host));
         for image in &images[first..] {
             let made = async {
                 let (beside, words) = (&shell.container, shell.words());
@@ -315,7 +319,7 @@ impl ShellStarter {
                     fault = ShellFault::NotStarted(match &self.debug_image {
                         Some(named) => format!("debug_image {named} has no shell either"),
                         None => format!(
-                            "none of the newest images on {} has a shell, the last of them {}; name one with debug_image in the config",
+                            "none of the newest images on {} has a shell (last tried: {}); set debug_image in the config file",
                             shell.host,
                             image.label()
                         ),
@@ -327,7 +331,7 @@ impl ShellStarter {
     }
 }
 
-/// A command that was started.
+/// The parts of a successfully started command.
 type Begun = (Saying, Started, ShellWriter, HeldNote);
-/// Why one was not started, and its note if it may run all the same.
+/// A start error, with the command's record if it may be running anyway.
 type NotBegun = (ShellFault, Option<HeldNote>);

@@ -1,4 +1,5 @@
-//! Ending what a shell left: the engine lets a command go on for ever once its connection is gone.
+//! Kills the processes that a shell left behind. The engine keeps an exec running indefinitely
+//! after its connection closes.
 
 use std::time::Duration;
 
@@ -10,20 +11,20 @@ use crate::{
     session::nodes::NodeEngines,
 };
 
-/// Time for one try.
+/// The timeout for one cleanup attempt.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Between two tries, at first and at most.
+/// The initial delay between cleanup attempts. It doubles up to [`LONGEST`].
 const AGAIN: Duration = Duration::from_secs(2);
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// A sweep says nothing but why it can't be done.
+/// The output limit for the cleanup script, which should print nothing but errors.
 const WORDS: usize = 64 << 10;
 
-/// The variable that all that a shell runs has.
+/// The environment variable that marks every process started from a shell.
 pub(super) const MARK: &str = "SKEP_EXEC";
 
-/// Asks all that has the mark to end, and all in a session of what has it, and what any of these started;
-/// has those end that do not listen, and fails if any is left.
+/// Sends SIGHUP to all marked processes, the other processes in their sessions, and their
+/// descendants. Survivors get SIGKILL. The script fails if any process remains.
 const SCRIPT: &str = r#"sessions=' '
 has() {
   case "$1" in *" $2 "*) ;; *) return 1 ;; esac
@@ -73,12 +74,12 @@ gone && exit 0
 sleep 1
 gone"#;
 
-/// A new mark: nobody guesses it.
+/// Generates a random value for [`MARK`].
 pub(super) fn new_mark() -> String {
     std::iter::repeat_with(fastrand::alphanumeric).take(16).collect()
 }
 
-/// Ends what shells left, on whatever node.
+/// Kills leftover shell processes on any node.
 #[derive(Clone, Debug)]
 pub(super) struct Sweeper {
     pub nodes: NodeEngines,
@@ -86,7 +87,8 @@ pub(super) struct Sweeper {
 }
 
 impl Sweeper {
-    /// Ends a shell of a note, and all that it ran. Returns processes that are known to run on.
+    /// Kills the shell that `note` describes and everything it started. Returns the processes that
+    /// are known to have survived.
     async fn sweep(&self, note: &ShellNote) -> Result<Vec<Process>, Unswept> {
         let done = async {
             let engine = self.nodes.engine(&note.node.as_str().into()).await;
@@ -99,7 +101,8 @@ impl Sweeper {
                 let removed = engine.remove_debug(&note.mark).await;
                 return removed.map(|()| Vec::new()).map_err(|e| Unswept::Failed(e.to_string()));
             };
-            // Before: what it started can't be told from the container's own once it is gone.
+            // List the processes first. Once the shell is gone, its children can't be distinguished
+            // from the container's own processes.
             let before = its_processes(&engine, container, note).await;
             let ended = end_marked(&engine, container, &note.mark).await;
             let stays = match before {
@@ -113,11 +116,13 @@ impl Sweeper {
             }
         };
         let done = tokio::time::timeout(PATIENCE, done).await;
-        done.unwrap_or_else(|_| Err(Unswept::Failed("no answer".into())))
+        done.unwrap_or_else(|_| Err(Unswept::Failed("timed out".into())))
     }
 
-    /// Tries once to end a shell. Its note is dropped if it is gone, or nobody can end it any more, which is
-    /// told; else it comes back with the reason.
+    /// Makes one attempt to clean up a shell.
+    ///
+    /// The record is deleted if the cleanup succeeds, or if it is abandoned, which is reported to
+    /// the user. If a retry might help, the record is returned with the error.
     pub async fn try_once(
         &self,
         held: HeldNote,
@@ -134,7 +139,7 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Ends a shell and what it ran. What can't be ended is told, and tried again where that may help.
+    /// Cleans up a shell. Failures are reported, and retried if that might help.
     pub async fn end(self, Tracked { held, open }: Tracked) {
         if let Err((held, why)) = self.try_once(held, &open.teller()).await {
             open.tell(ShellFact::Left(why));
@@ -144,35 +149,36 @@ impl Sweeper {
         }
     }
 
-    /// Tries until it is done, as long as skep runs. The next skep finds what is left then.
+    /// Retries the cleanup until it finishes or skep exits. The next run picks up any remaining
+    /// records.
     pub async fn until_done(self, mut held: HeldNote, teller: ShellTeller) {
         let mut wait = AGAIN;
         while let Err((again, why)) = self.try_once(held, &teller).await {
             held = again;
-            tracing::warn!(task = held.note().task, why, "a shell may be left");
+            tracing::warn!(task = held.note().task, why, "failed to clean up a shell");
             tokio::time::sleep(wait).await;
             wait = (wait * 2).min(LONGEST);
         }
     }
 }
 
-/// Why a shell could not be ended.
+/// An error from cleaning up a shell.
 enum Unswept {
-    /// Its node has left the Swarm.
+    /// The shell's node has left the Swarm.
     NodeGone,
     Failed(String),
 }
 
-/// The processes of a shell; none if that is not known.
+/// Returns the shell's process tree, or `None` if it can't be determined.
 async fn its_processes(engine: &Engine, container: &str, note: &ShellNote) -> Option<Vec<Process>> {
     let state = engine.exec_state(note.exec.as_ref()?).await.ok()?;
     let all = engine.processes(container).await.ok()?;
-    // After its end another process may have its number.
+    // After the shell exits, its PID may be reused by an unrelated process.
     let is_its_own = state.running || all.iter().all(|process| process.pid != state.pid);
     (state.pid != 0 && is_its_own).then(|| family(&all, state.pid))
 }
 
-/// Those that are still there.
+/// Returns the processes in `before` that are still running.
 async fn still(engine: &Engine, container: &str, before: &[Process]) -> Vec<Process> {
     let Ok(mut all) = engine.processes(container).await else { return Vec::new() };
     all.retain(|one| before.iter().any(|other| other.pid == one.pid));
@@ -180,7 +186,7 @@ async fn still(engine: &Engine, container: &str, before: &[Process]) -> Vec<Proc
 }
 
 async fn end_marked(engine: &Engine, container: &str, mark: &str) -> Result<(), String> {
-    // In two words, so that the sweep does not find itself.
+    // Quote the `=` so that the script's own text does not contain the marker.
     let script = format!("mark={MARK}'='{mark}; {SCRIPT}");
     let spec = ExecSpec {
         container: container.into(),
@@ -191,7 +197,7 @@ async fn end_marked(engine: &Engine, container: &str, mark: &str) -> Result<(), 
     };
     let exec = match engine.create_exec(&spec).await {
         Ok(exec) => exec,
-        // With its container it is gone as well.
+        // The processes died with the container.
         Err(error) if error.misses_container() => return Ok(()),
         Err(EngineError::Refusal { status: 409, said, .. }) if said.contains("not running") => {
             return Ok(());
@@ -203,7 +209,7 @@ async fn end_marked(engine: &Engine, container: &str, mark: &str) -> Result<(), 
     while let Some(pieces) = stream.reader.next().await.map_err(|error| error.to_string())? {
         said.extend(pieces.into_iter().flat_map(|(_, bytes)| bytes));
         if said.len() > WORDS {
-            return Err("its sh says more than one that ends commands".into());
+            return Err("the cleanup script produced too much output".into());
         }
     }
     let mut state = engine.exec_state(exec.id()).await.map_err(|error| error.to_string())?;
@@ -214,6 +220,6 @@ async fn end_marked(engine: &Engine, container: &str, mark: &str) -> Result<(), 
     match state.exit_code {
         Some(0) => Ok(()),
         Some(126 | 127) => Err(super::refused::in_stream(&String::from_utf8_lossy(&said))),
-        _ => Err("something that it ran does not end".into()),
+        _ => Err("some processes could not be killed".into()),
     }
 }
