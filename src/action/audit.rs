@@ -4,7 +4,7 @@ use std::{io, path::PathBuf};
 
 use serde_json::{Value, json};
 
-use super::plan::{DiffLine, Mark, ShellPlan, Step, Target};
+use super::plan::{ShellPlan, Step, Target};
 use crate::{
     keep::{DISK, append_lines},
     text::clean_json,
@@ -54,7 +54,6 @@ impl Audit {
         result: &str,
         detail: &str,
     ) -> Result<(), String> {
-        let diff: Vec<String> = step.diff.iter().filter_map(changed_line).collect();
         let mut line = json!({
             "format": FORMAT,
             "at": jiff::Timestamp::now().to_string(),
@@ -63,7 +62,7 @@ impl Audit {
             "version": step.version,
             "action": step.change.recorded(),
             "command": step.command,
-            "diff": diff,
+            "diff": step.audit_diff(),
             "result": result,
             "detail": detail,
         });
@@ -141,13 +140,5 @@ impl Audit {
             tracing::error!(%error, "the audit file can't be written");
             error.to_string()
         })
-    }
-}
-
-fn changed_line(line: &DiffLine) -> Option<String> {
-    match line.mark {
-        Mark::Old => Some(format!("-{}", line.text)),
-        Mark::New => Some(format!("+{}", line.text)),
-        Mark::Same | Mark::Gap => None,
     }
 }

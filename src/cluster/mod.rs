@@ -50,7 +50,7 @@ pub use secret::{HIDDEN, looks_secret};
 pub use spec::{
     FieldDiff, ROLLED_BACK, SpecInForce, SpecStart, SpecVersion, TemplateParts, UNDONE, changes,
     deployed_again, differences, endpoint_of, in_notation_of, meaning_of, same_field, same_spec,
-    template_of, without_scale, words_of,
+    template_of, with_unit, without_scale, words_of,
 };
 pub use store::{Kind, Missing, StackProgress, Store, SwarmHealth, Tally, TaskRef, Touched};
 pub use time::{Since, Timestamp, clock_off};

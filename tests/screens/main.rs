@@ -10,6 +10,7 @@ mod columns;
 mod containers;
 mod contexts;
 mod demotions;
+mod diffs;
 mod driver;
 mod events;
 mod extremes;

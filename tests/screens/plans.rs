@@ -245,7 +245,7 @@ fn a_long_image_is_edited_at_its_end_and_told_where_it_changes() {
     driver.answer_documents(vec![read]);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("is left out: it is the old image's"), "{screen}");
-    assert!(screen.contains("+     Image: …") && screen.contains("/api:1.9 "), "{screen}");
+    assert!(screen.contains("- Image: …") && screen.contains("/api:1.9 "), "{screen}");
     assert!(screen.contains("/api:1.8@sha256:0123"), "{screen}");
 }
 

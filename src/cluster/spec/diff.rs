@@ -2,18 +2,16 @@
 //! `replicas 3 → 5`, `env DB_PASSWORD changed (masked)`. Works on the engine's own JSON, so that a
 //! field skep has never heard of is told as well, by its path.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
 use super::{
     meaning::{default_of, explicit, is_free, same_field},
+    units::with_unit,
     words::words_of,
 };
-use crate::{
-    cluster::{HIDDEN, IMAGE_LABEL, looks_secret},
-    text::{exact, exact_bytes},
-};
+use crate::cluster::{HIDDEN, IMAGE_LABEL, looks_secret};
 
 /// A longer value is not shown: `Args changed`.
 const SHORT: usize = 40;
@@ -335,16 +333,12 @@ fn shown(name: &str, value: &Value) -> String {
         (_, Value::String(text)) if text.is_empty() => return "empty".into(),
         _ => {}
     }
-    match (name, value.as_f64()) {
-        (
-            "Delay" | "Monitor" | "Interval" | "Timeout" | "StartPeriod" | "StopGracePeriod"
-            | "Window" | "StartInterval",
-            Some(ns),
-        ) => exact(Duration::from_nanos(ns as u64)),
-        ("NanoCPUs", Some(n)) => format!("{} CPU", n / 1e9),
-        ("MemoryBytes", Some(n)) => exact_bytes(n as u64),
+    if let Some(text) = with_unit(name, value) {
+        return text;
+    }
+    match value.as_f64() {
         // A ratio is a 32-bit number in the engine.
-        (_, Some(n)) if value.is_f64() => (n as f32).to_string(),
+        Some(n) if value.is_f64() => (n as f32).to_string(),
         _ => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
     }
 }

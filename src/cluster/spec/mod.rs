@@ -3,6 +3,7 @@
 mod diff;
 mod meaning;
 mod template;
+mod units;
 mod version;
 mod words;
 
@@ -10,6 +11,7 @@ pub use self::{
     diff::{FieldDiff, changes, differences},
     meaning::{in_notation_of, meaning_of, same_field, same_spec},
     template::{TemplateParts, endpoint_of, template_of},
+    units::with_unit,
     version::{
         ROLLED_BACK, SpecInForce, SpecStart, SpecVersion, UNDONE, deployed_again, without_scale,
     },

@@ -1,4 +1,6 @@
-//! The difference of two specs, as lines of YAML with a little around them, and of two texts.
+//! Diffs of two specs and of two texts.
+
+mod by_field;
 
 use std::time::Duration;
 
@@ -6,12 +8,13 @@ use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
 use super::{
+    Step,
     mask::{mask_document, mask_known_in, secrets_of},
     yaml::to_yaml,
 };
 use crate::cluster::HIDDEN;
 
-/// Lines shown around a change.
+/// Lines shown around a change in a text.
 const CONTEXT: usize = 2;
 
 /// Kind of a line in a diff.
@@ -23,7 +26,7 @@ pub enum Mark {
     Old,
     /// Comes.
     New,
-    /// Lines are left out here; the text names where one is.
+    /// A heading that locates the lines below it: the path of a field, or a line number.
     Gap,
 }
 
@@ -36,11 +39,30 @@ pub struct DiffLine {
     pub text: String,
 }
 
-/// The difference of two specs with secrets masked; a changed secret shows as changed.
+/// Returns the changed fields of two specs for display, with units and with secrets masked.
 pub fn specs(before: &Value, after: &Value) -> Vec<DiffLine> {
-    let (hidden_before, hidden_after) = masked(before, after);
-    let (old, new) = (to_yaml(&hidden_before), to_yaml(&hidden_after));
-    grouped(&TextDiff::from_lines(&old, &new), |line| parents(&old, line), "")
+    let (before, after) = masked(before, after);
+    by_field::diff(before, after)
+}
+
+impl Step {
+    /// Returns the changed lines of the spec's YAML, prefixed with `-` or `+`, with secrets masked.
+    ///
+    /// The audit file stores these lines, and recovery from an interrupted write searches the
+    /// current spec for them. They therefore keep their indentation and the engine's raw numbers.
+    pub(in crate::action) fn audit_diff(&self) -> Vec<String> {
+        // A deploy records no diff for the objects that it creates or removes.
+        if self.diff.is_empty() {
+            return Vec::new();
+        }
+        let (before, after) = masked(&self.before, &self.after);
+        let signed = |line: DiffLine| match line.mark {
+            Mark::Old => Some(format!("-{}", line.text)),
+            Mark::New => Some(format!("+{}", line.text)),
+            Mark::Same | Mark::Gap => None,
+        };
+        all_lines(&to_yaml(&before), &to_yaml(&after)).into_iter().filter_map(signed).collect()
+    }
 }
 
 /// Two specs with their secrets masked; a changed one says so.
@@ -55,60 +77,40 @@ pub(super) fn masked(before: &Value, after: &Value) -> (Value, Value) {
     (hidden_before, hidden_after)
 }
 
-/// The difference of two texts: not the least one if that takes longer to find.
-pub fn texts(old: &str, new: &str, patience: Duration) -> Vec<DiffLine> {
-    let diff = TextDiff::configure().timeout(patience).diff_lines(old, new);
-    // The one difference that the text of a line does not show.
-    grouped(&diff, |line| format!("line {}", line + 1), " (no newline at the end)")
-}
-
-/// The changes with a little around them; where lines are left out, the name of the next one. `unended` is
-/// said of a changed line that does not end.
-fn grouped(
-    diff: &TextDiff<'_, '_, str>,
-    name: impl Fn(usize) -> String,
-    unended: &str,
-) -> Vec<DiffLine> {
+/// Returns the changes between two texts with a few lines of context.
+///
+/// The diff may not be minimal if finding the minimal one takes longer than `timeout`.
+pub fn texts(old: &str, new: &str, timeout: Duration) -> Vec<DiffLine> {
+    let diff = TextDiff::configure().timeout(timeout).diff_lines(old, new);
     let mut lines = Vec::new();
-    for (index, group) in diff.grouped_ops(CONTEXT).iter().enumerate() {
+    for group in diff.grouped_ops(CONTEXT) {
         let first = group.first().map_or(0, |op| op.old_range().start);
-        if index > 0 || first > 0 {
-            let text = name(first);
-            if index > 0 || !text.is_empty() {
-                lines.push(DiffLine { mark: Mark::Gap, text });
-            }
+        if first > 0 {
+            lines.push(DiffLine { mark: Mark::Gap, text: format!("line {}", first + 1) });
         }
         for change in group.iter().flat_map(|op| diff.iter_changes(op)) {
-            let mark = match change.tag() {
-                ChangeTag::Equal => Mark::Same,
-                ChangeTag::Delete => Mark::Old,
-                ChangeTag::Insert => Mark::New,
-            };
-            let ends = mark == Mark::Same || !change.missing_newline();
-            let unended = if ends { "" } else { unended };
-            lines.push(DiffLine {
-                mark,
-                text: format!("{}{unended}", change.value().trim_end_matches('\n')),
-            });
+            let mut line = diff_line(&change);
+            if line.mark != Mark::Same && change.missing_newline() {
+                line.text += " (no newline at the end)";
+            }
+            lines.push(line);
         }
     }
     lines
 }
 
-/// The keys above a line of YAML: `TaskTemplate.ContainerSpec`.
-fn parents(text: &str, line: usize) -> String {
-    let lines: Vec<&str> = text.lines().collect();
-    let indent = |l: &str| l.len() - l.trim_start_matches([' ', '-']).len();
-    let mut level = lines.get(line).map_or(0, |l| indent(l));
-    let mut path = Vec::new();
-    for above in lines.iter().take(line).rev() {
-        if indent(above) < level && above.trim_end().ends_with(':') {
-            level = indent(above);
-            path.push(above.trim().trim_start_matches("- ").trim_end_matches(':'));
-        }
-    }
-    path.reverse();
-    path.join(".")
+/// Returns every line of both texts, including the unchanged ones.
+fn all_lines(old: &str, new: &str) -> Vec<DiffLine> {
+    TextDiff::from_lines(old, new).iter_all_changes().map(|change| diff_line(&change)).collect()
+}
+
+fn diff_line(change: &similar::Change<&str>) -> DiffLine {
+    let mark = match change.tag() {
+        ChangeTag::Equal => Mark::Same,
+        ChangeTag::Delete => Mark::Old,
+        ChangeTag::Insert => Mark::New,
+    };
+    DiffLine { mark, text: change.value().trim_end_matches('\n').to_owned() }
 }
 
 /// Where a masked value differs from the one before, says so: else the diff would hide the change.

@@ -1,0 +1,80 @@
+//! The diffs that plans and describe pages show.
+
+use serde_json::{Value, json};
+use skep::action::plan::{Mark, diff_specs};
+
+fn diff(before: &Value, after: &Value) -> Vec<String> {
+    let sign = |mark| match mark {
+        Mark::Same => ' ',
+        Mark::Old => '-',
+        Mark::New => '+',
+        Mark::Gap => '@',
+    };
+    let lines = diff_specs(before, after);
+    lines.iter().map(|line| format!("{}{}", sign(line.mark), line.text)).collect()
+}
+
+#[test]
+fn env_change_is_headed_by_env_and_has_no_other_lines() {
+    let spec = |level: &str| {
+        let container = json!({ "Args": ["a", "b", "c"], "Env": [level, "A=1"], "User": "app" });
+        json!({ "TaskTemplate": { "ContainerSpec": container } })
+    };
+    assert_eq!(
+        diff(&spec("LOG=info"), &spec("LOG=debug")),
+        ["@TaskTemplate.ContainerSpec.Env", "-LOG=info", "+LOG=debug"]
+    );
+}
+
+#[test]
+fn durations_sizes_and_cpus_have_units() {
+    let before = json!({ "Limits": { "MemoryBytes": 268_435_456 }, "UpdateConfig": {} });
+    let after = json!({
+        "Limits": { "MemoryBytes": 134_217_728, "NanoCPUs": 500_000_000 },
+        "UpdateConfig": { "Delay": 300_000_000_000_u64, "Parallelism": 2 },
+        "SwapBytes": -1,
+    });
+    assert_eq!(
+        diff(&before, &after),
+        [
+            "+SwapBytes: -1",
+            "@Limits",
+            "-MemoryBytes: 256 MiB",
+            "+MemoryBytes: 128 MiB",
+            "+NanoCPUs: 0.5 CPU",
+            "@UpdateConfig",
+            "+Delay: 5m",
+            "+Parallelism: 2",
+        ]
+    );
+}
+
+#[test]
+fn units_do_not_hide_a_small_change() {
+    let spec = |bytes: u64| json!({ "MemoryBytes": bytes });
+    assert_eq!(diff(&spec(1 << 30), &spec((1 << 30) + 1)).len(), 2);
+}
+
+#[test]
+fn changed_mount_is_shown_whole_without_its_neighbors() {
+    let spec = |source: &str| {
+        let logs = json!({ "Source": "logs", "Target": "/logs" });
+        json!({ "Mounts": [logs, { "Source": source, "Target": "/data" }] })
+    };
+    assert_eq!(
+        diff(&spec("old"), &spec("new")),
+        ["@Mounts", "-- Source: old", "+- Source: new", "   Target: /data"]
+    );
+}
+
+#[test]
+fn changed_argument_is_shown_with_its_flag() {
+    let spec = |mode: &str| json!({ "Args": ["serve", "--mode", mode, "--verbose"] });
+    assert_eq!(diff(&spec("fast"), &spec("safe")), ["@Args", " --mode", "-fast", "+safe"]);
+}
+
+#[test]
+fn added_empty_object_is_shown() {
+    let (before, after) = (json!({ "Config": {} }), json!({ "Config": { "Runtime": {} } }));
+    assert_eq!(diff(&before, &after), ["@Config", "+Runtime: {}"]);
+}
