@@ -132,7 +132,7 @@ pub struct ClusterConfig {
     #[serde(default)]
     pub production: bool,
     /// Its colour: one of the terminal's sixteen by name, or `#rrggbb`.
-    #[serde(default)]
+    #[serde(default, alias = "color")]
     pub colour: Option<String>,
     /// Where `ca.pem`, `cert.pem` and `key.pem` for its `tcp://` endpoints lie.
     #[serde(default)]
@@ -363,6 +363,7 @@ mod tests {
         let all = ConfigFile::parse(&all).unwrap();
         assert_eq!(all.clusters.len(), 2);
         assert!(all.clusters[0].production && all.theme.is_some() && all.nodes.is_set());
+        assert_eq!(all.clusters[0].colour.as_deref(), Some("red"));
         assert!(!all.history.specs && ConfigFile::default().history.specs);
         assert!(all.clusters[0].nodes.own.contains_key("node3"));
         assert_eq!(all.triage.thresholds().grace.as_secs(), 30);

@@ -86,7 +86,7 @@ struct ThemeFile {
     #[serde(default)]
     keeps_background: bool,
     /// The most colours that it uses.
-    #[serde(default)]
+    #[serde(default, alias = "colors")]
     colours: Option<Colours>,
     paint: BTreeMap<Slot, Paint>,
 }
@@ -102,7 +102,7 @@ impl TryFrom<u16> for Colours {
             0 => Ok(Self(Depth::Mono)),
             16 => Ok(Self(Depth::Ansi16)),
             256 => Ok(Self(Depth::Ansi256)),
-            other => Err(format!("colours = {other}: write 0, 16 or 256, or leave it out")),
+            other => Err(format!("colors = {other}: write 0, 16 or 256, or leave it out")),
         }
     }
 }
@@ -126,7 +126,7 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("dark", include_str!("../../themes/dark.toml")),
     ("light", include_str!("../../themes/light.toml")),
     ("high-contrast", include_str!("../../themes/high-contrast.toml")),
-    ("colour-blind", include_str!("../../themes/colour-blind.toml")),
+    ("color-blind", include_str!("../../themes/color-blind.toml")),
     ("nord", include_str!("../../themes/nord.toml")),
     ("gruvbox", include_str!("../../themes/gruvbox.toml")),
     ("solarized", include_str!("../../themes/solarized.toml")),
@@ -249,17 +249,36 @@ impl Themes {
         self.found.keys().map(String::as_str)
     }
 
-    /// One of them, or the one that suits the terminal.
+    /// Returns the names that start with `prefix`, ignoring case and the spelling of "color".
+    pub fn completions(&self, prefix: &str) -> impl Iterator<Item = &str> {
+        let prefix = prefix.to_lowercase();
+        self.names().filter(move |name| {
+            let name = normalize(name);
+            name.starts_with(&prefix) || name.replace("color", "colour").starts_with(&prefix)
+        })
+    }
+
+    /// Returns the named theme, or the one that suits the terminal if `name` is `None`.
+    ///
+    /// An exact match wins. Otherwise, case and the spelling of "color" are ignored.
     ///
     /// # Errors
     /// One line: no such theme, or what is wrong with it.
     pub fn get(&self, name: Option<&str>) -> Result<Theme, String> {
         let name = name.unwrap_or(self.look.theme());
-        self.found.get(name).cloned().unwrap_or_else(|| {
+        let similar = || {
+            let wanted = normalize(name);
+            self.found.iter().find(|(name, _)| normalize(name) == wanted).map(|(_, theme)| theme)
+        };
+        self.found.get(name).or_else(similar).cloned().unwrap_or_else(|| {
             let all: Vec<&str> = self.names().collect();
             Err(format!("no theme '{name}'; there are: {}", all.join(", ")))
         })
     }
+}
+
+fn normalize(name: &str) -> String {
+    name.to_lowercase().replace("colour", "color")
 }
 
 /// The theme that gives what others leave out.
@@ -410,7 +429,7 @@ mod tests {
         ];
         for (name, sheet) in painted() {
             // Glyph and word say the same; still no theme may draw two states alike.
-            let lacking = if name == "colour-blind" { 25.0 } else { 4.0 };
+            let lacking = if name == "color-blind" { 25.0 } else { 4.0 };
             for (sees, least) in [(plain, 20.0), (protanopia, lacking), (deuteranopia, lacking)] {
                 for (i, a) in STATES.iter().enumerate() {
                     for b in &STATES[i + 1..] {
