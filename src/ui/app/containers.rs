@@ -75,10 +75,17 @@ impl Model {
         }
     }
 
-    /// The task of an object: itself, or the one whose container it is.
+    /// Returns the task that `subject` stands for: the task itself, a container's task, or the only
+    /// running task of a service.
     pub(in crate::ui) fn task_of(&self, subject: &Subject) -> Option<TaskId> {
         match subject {
             Subject::Task(id, _) => Some(id.clone()),
+            Subject::Service(id) => {
+                let store = self.live();
+                let mut running = store.tasks_of(id).filter(|task| store.is_running(task));
+                let first = running.next()?;
+                running.next().is_none().then(|| first.id.clone())
+            }
             Subject::Container(node, id) => {
                 match self.store.membership(self.container(node, id)?, node) {
                     Membership::Task(id) => Some(id),

@@ -5,7 +5,10 @@ use crate::{
     cluster::{Availability, ConfigId, NodeId, Role, ServiceId, Store, Subject},
     ui::{
         app::{settings::Request, workspace::Workspace},
-        input::actions::{self, Act},
+        input::{
+            actions::{self, Act},
+            synonyms,
+        },
         popup::{Asking, Operate},
         screen::{
             kinds::{TogetherView, View},
@@ -21,9 +24,10 @@ const REACH: &str = "reach whom? reach FROM TO";
 impl Workspace<'_> {
     /// Carries a command of the palette out.
     pub(in crate::ui) fn run(&mut self, command: &str) -> Result<(), String> {
-        let (verb, name) = match command.trim().split_once(' ') {
+        let command = synonyms::expand(command.trim());
+        let (verb, name) = match command.split_once(' ') {
             Some((verb, name)) => (verb, Some(name.trim())),
-            None => (command.trim(), None),
+            None => (command.as_str(), None),
         };
         if verb == "theme" {
             let theme = self.cluster.settings.appearance.themes.get(name)?;
@@ -130,6 +134,7 @@ impl Workspace<'_> {
             "remove" => Act::Remove,
             "edit" => Act::Edit,
             "yaml" => Act::Yaml,
+            "shell" => Act::Shell,
             other => return Err(format!("no command '{other}'")),
         };
         let id = named(name)?;
@@ -212,6 +217,7 @@ impl Workspace<'_> {
             Act::Force => self.plan_change(vec![id], Change::Force),
             Act::Remove => self.plan_change(vec![id], Change::Remove),
             Act::Edit => self.edit(id),
+            Act::Shell => self.ask_shell_for(Some(Subject::Service(id))),
             _ => {}
         }
     }

@@ -10,3 +10,4 @@ pub(in crate::ui) mod keymap;
 pub(in crate::ui) mod line_editor;
 pub(in crate::ui) mod mouse;
 pub(in crate::ui) mod stack_line;
+pub(in crate::ui) mod synonyms;

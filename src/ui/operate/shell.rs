@@ -2,7 +2,7 @@
 
 use crate::{
     action::plan::{ApprovedShell, ShellPlan},
-    cluster::TaskId,
+    cluster::{Subject, TaskId},
     session::{ShellEnd, ShellFact, ShellFault, ShellLink, ShellNews, Token},
     ui::{
         app::{Effect, cluster::Cluster, message::ShellOver, workspace::Workspace},
@@ -15,10 +15,16 @@ const NO_SHELL: &str = "There is no shell in this container. One can be made bes
 impl Workspace<'_> {
     /// Asks whether a shell is to be started in the task under the cursor.
     pub(in crate::ui) fn ask_selected_shell(&mut self) {
-        let subject = self.below().subject();
+        self.ask_shell_for(self.below().subject());
+    }
+
+    /// Asks whether to start a shell in the task that `subject` stands for.
+    pub(in crate::ui) fn ask_shell_for(&mut self, subject: Option<Subject>) {
         match subject.and_then(|subject| self.cluster.model.task_of(&subject)) {
             Some(id) => self.ask_shell(&id),
-            None => self.cluster.say("a shell runs in a task's container: select a task first (Enter on a service lists its tasks)"),
+            None => self
+                .cluster
+                .say("Select a running task to open a shell. Enter on a service lists its tasks."),
         }
     }
 

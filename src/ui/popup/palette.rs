@@ -19,6 +19,7 @@ use crate::{
             find::{FoundObject, Fuzzy, find},
             keymap::Keymap,
             line_editor::LineEditor,
+            synonyms,
         },
         popup::behaviour::{Behaviour, Host, Reaction, input_spans, lines_at, title},
         screen::{below::Below, kinds::TogetherView},
@@ -120,7 +121,7 @@ pub struct Suggestion {
 }
 
 /// Commands that take the name of a service.
-const OF_SERVICE: [(&str, &str); 11] = [
+const OF_SERVICE: [(&str, &str); 12] = [
     ("tasks", "tasks of a service"),
     ("logs", "logs of a service"),
     ("describe", "describe a service"),
@@ -130,6 +131,7 @@ const OF_SERVICE: [(&str, &str); 11] = [
     ("rollback", "roll a service back"),
     ("force", "replace a service's tasks"),
     ("remove", "remove a service"),
+    ("shell", "open a shell in a service's only task"),
     ("yaml", "a service's document"),
     ("reach", "can a service reach another"),
 ];
@@ -164,7 +166,9 @@ impl Palette {
     /// Suggestions for the typed text, the best first.
     pub fn suggestions(&self, known: &KnownNames<'_>) -> Vec<Suggestion> {
         let &KnownNames { store, clusters, themes, keymap, recent, context, .. } = known;
-        let typed = self.input.text().trim_start();
+        let literal = self.input.text().trim_start();
+        let expanded = synonyms::expand(literal);
+        let typed = expanded.as_str();
         let (verb, rest) = match typed.split_once(' ') {
             Some((verb, rest)) => (verb, Some(rest.trim())),
             None => (typed, None),
@@ -172,7 +176,7 @@ impl Palette {
         let mut found = Vec::new();
         if let Some(rest) = rest {
             if verb == "theme" {
-                for name in themes.names().filter(|n| n.starts_with(rest)) {
+                for name in themes.completions(rest) {
                     found.push(suggestion(format!("theme {name}"), "theme", ""));
                 }
             } else if verb == "cluster" {
@@ -249,7 +253,7 @@ impl Palette {
             found.push(suggestion("cluster ".into(), "switch to another cluster", "[ ]"));
         }
         if "theme".starts_with(verb) {
-            found.push(suggestion("theme ".into(), "change the colours", ""));
+            found.push(suggestion("theme ".into(), "change the colors", ""));
         }
         if verb.is_empty() {
             let again = recent.iter().map(|c| suggestion(c.clone(), "again", ""));
@@ -258,11 +262,14 @@ impl Palette {
         }
         found.sort_by_key(|s| (s.command.trim() != verb, !s.command.starts_with(verb)));
         let mut objects = self.objects.borrow_mut();
-        let hits = objects.of(typed, known).iter().cloned();
+        let hits = objects.of(literal, known).iter().cloned();
         let (near, far): (Vec<FoundObject>, _) = hits.partition(FoundObject::is_exact);
         // A command that only has the text in it is not what was meant by the name of an object.
         let commands = found.iter().take_while(|s| s.command.starts_with(verb)).count();
         found.splice(commands..commands, near.into_iter().map(to_object));
+        for (synonym, command) in synonyms::completions(literal) {
+            found.push(suggestion(synonym.into(), &format!("same as {command}"), ""));
+        }
         found.extend(far.into_iter().map(to_object));
         if let Some(mut fuzzy) = Fuzzy::new(verb) {
             let others = ACTIONS.iter().filter(|a| a.has_name() && !meant(a));
