@@ -31,9 +31,9 @@ enum Purpose {
 }
 
 impl LinePrompt {
-    /// A filter, to be changed from what it is.
+    /// Opens the filter prompt. Typing replaces the current filter, and a cursor key keeps it.
     pub fn filter(now: &str) -> Self {
-        Self { purpose: Purpose::Filter, input: LineEditor::with(now) }
+        Self { purpose: Purpose::Filter, input: LineEditor::prefilled(now) }
     }
 
     /// A highlight, to be changed from what it is.

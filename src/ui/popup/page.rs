@@ -187,6 +187,9 @@ impl Behaviour for Page {
                 {
                     keys.push((cluster.key_of(Act::Shell, KeyContext::Page), "shell"));
                 }
+                if matches!(subject, Subject::Service(_)) && !cluster.is_read_only() {
+                    keys.push((cluster.key_of(Act::Edit, KeyContext::Page), "edit"));
+                }
                 if matches!(subject, Subject::Stack(name) if !name.is_empty())
                     && !cluster.is_read_only()
                 {

@@ -230,7 +230,7 @@ const COLUMNS: &[Column<ContainerRow>] = &[
         false,
         |r, _| {
             let image = r.container.image.split('@').next().unwrap_or_default();
-            Cell::dim(image).or(|room| text::end(image, room).into_owned())
+            Cell::dim(image).or(|room| crate::ui::widget::image::shorten(image, room))
         },
         |r, _| Key::text(&*r.container.image),
     ),

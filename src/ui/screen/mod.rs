@@ -144,6 +144,11 @@ pub(in crate::ui) trait Screen {
         None
     }
 
+    /// Returns the footer's label for `act` if the label depends on the state of the screen.
+    fn footer_label(&self, _act: Act) -> Option<&'static str> {
+        None
+    }
+
     /// Draws it.
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect);
 

@@ -98,6 +98,9 @@ fn labels(node: &Node) -> String {
     pairs.collect::<Vec<_>>().join(" ")
 }
 
+const LOAD: &str = "LOAD";
+const DISK_FREE: &str = "DISK FREE";
+
 /// The columns.
 pub const COLUMNS: &[Column<Node>] = &[
     Column {
@@ -229,7 +232,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         key: |n, c| Key::text(c.versions(n)[2].unwrap_or_default()),
     },
     Column {
-        title: "LOAD",
+        title: LOAD,
         min: 5,
         max: 7,
         shed: 10,
@@ -253,7 +256,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         },
     },
     Column {
-        title: "DISK FREE",
+        title: DISK_FREE,
         min: 9,
         max: 14,
         shed: 12,
@@ -283,6 +286,21 @@ pub const COLUMNS: &[Column<Node>] = &[
         key: |n, _| Key::text(labels(n)),
     },
 ];
+
+/// Returns the columns to draw.
+///
+/// In a narrow pane, measured load and disk space outrank the reservations. Without any
+/// measurements, those two columns hold only question marks and are among the first to be dropped.
+fn columns(model: &Model) -> Vec<Column<Node>> {
+    let mut machines =
+        model.store.nodes().filter_map(|node| model.seen(&node.id)?.machine.as_ref());
+    let has_measurements = machines.any(|machine| machine.load.is_some() || machine.disk.is_some());
+    let ranked = |column: &Column<Node>| match column.title {
+        LOAD | DISK_FREE if has_measurements => Column { shed: 2, ..*column },
+        _ => Column { ..*column },
+    };
+    COLUMNS.iter().map(ranked).collect()
+}
 
 /// A figure counted from tasks, if they are listed.
 fn told<'a>(c: &Model, cell: impl FnOnce() -> Cell<'a>) -> Cell<'a> {
@@ -365,7 +383,8 @@ impl Screen for Nodes {
             return empty(cluster, frame, inner, hidden, nothing);
         }
         let store = &cluster.model.store;
-        rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |id| store.node(id));
+        let columns = columns(&cluster.model);
+        rows(cluster, frame, inner, (table, &columns, cx.focused), |id| store.node(id));
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

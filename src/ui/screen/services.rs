@@ -21,7 +21,7 @@ use crate::{
             order::sort,
             rows::Rows,
         },
-        widget::{bar::bar, text},
+        widget::{bar::bar, image, text},
     },
 };
 
@@ -310,7 +310,7 @@ pub const COLUMNS: &[Column<Service>] = &[
             if s.is_unread {
                 Cell::new("can't be read", Slot::Warn)
             } else {
-                Cell::text(s.image_tag()).or(|room| text::end(s.image_tag(), room).into_owned())
+                Cell::text(s.image_tag()).or(|room| image::shorten(s.image_tag(), room))
             }
         },
         key: |s, _| Key::text(&*s.image),

@@ -59,13 +59,16 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             "update",
         )),
         writing(newer(with(
-            row(
-                Act::Edit,
+            shown(
+                row(
+                    Act::Edit,
+                    "edit",
+                    &["e"],
+                    "edit the whole spec as YAML",
+                    &[Table, Events, Problems, Page, Prompt],
+                    Service,
+                ),
                 "edit",
-                &["e"],
-                "edit the whole spec as YAML",
-                &[Table, Events, Problems, Page, Prompt],
-                Service,
             ),
             &[(Prompt, &["Ctrl-e"])],
         ))),
@@ -84,13 +87,16 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             row(Act::Force, "force", &["f"], "force update: replace all tasks", SERVICES, Service),
             "force",
         )),
-        writing(newer(row(
-            Act::Shell,
+        writing(newer(shown(
+            row(
+                Act::Shell,
+                "shell",
+                &["!"],
+                "a shell in the task's container, on whatever node it is",
+                SERVICES,
+                Task,
+            ),
             "shell",
-            &["!"],
-            "a shell in the task's container, on whatever node it is",
-            SERVICES,
-            Task,
         ))),
         writing(shown(
             row(
@@ -275,13 +281,16 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             LINES,
             Rows,
         ),
-        row(
-            Act::OnlySeverity,
-            "only-severity",
-            &["V"],
-            "only warnings and errors, only errors, all (in events: changes, failures, all)",
-            LINES,
-            Rows,
+        shown(
+            row(
+                Act::OnlySeverity,
+                "only-severity",
+                &["V"],
+                "only warnings and errors, only errors, all (in events: changes, failures, all)",
+                LINES,
+                Rows,
+            ),
+            "severity",
         ),
         row(Act::Longer, "longer", &["<"], "show a longer period", &[Events], Rows),
         row(Act::Shorter, "shorter", &[">"], "show a shorter period", &[Events], Rows),

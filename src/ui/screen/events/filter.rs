@@ -13,7 +13,7 @@ pub enum Least {
     /// All.
     #[default]
     All,
-    /// No passing states.
+    /// Changes to services, nodes and other objects, without the states of tasks.
     Changes,
     /// Failures only.
     Bad,
@@ -66,7 +66,9 @@ impl EventFilter {
         };
         let bad_enough = match self.least {
             Least::All => true,
-            Least::Changes => entry.gravity != Gravity::Quiet,
+            Least::Changes => {
+                entry.gravity != Gravity::Quiet && !matches!(entry.subject, Subject::Task(..))
+            }
             Least::Bad => entry.gravity == Gravity::Bad,
         };
         bad_enough
@@ -118,7 +120,7 @@ impl EventFilter {
         words.extend(self.kind.as_ref().map(|kind| format!("only kind {kind}")));
         match self.least {
             Least::All => {}
-            Least::Changes => words.push("no passing states".into()),
+            Least::Changes => words.push("only changes".into()),
             Least::Bad => words.push("only failures".into()),
         }
         if self.period().is_some() {

@@ -17,7 +17,10 @@ use crate::{
         app::{cluster::Cluster, trend},
         chrome::{empty, frame_of, missed, rows, title},
         input::actions::{Act, KeyContext},
-        screen::{Count, Cx, Handled, Screen, events::filter::EventFilter},
+        screen::{
+            Count, Cx, Handled, Screen,
+            events::filter::{EventFilter, Least},
+        },
         table::{
             Row, Table,
             columns::{Cell, Column, Key},
@@ -79,11 +82,22 @@ const COLUMNS: &[Column<Entry>] = &[
             Some(effect) => {
                 Cell::new(format!("⇒ {} · {}", led_to(e, effect), e.said()), Slot::Warn)
             }
-            None => Cell::new(e.said(), slot(e)),
+            None => Cell::new(e.said(), slot(e)).or(|_| exit_code_first(&e.said())),
         },
         key: |e, _| Key::text(&*e.text),
     },
 ];
+
+/// Moves the exit code in an engine error to the front of `text`, where truncation can't remove it.
+///
+/// The code is read from the engine's message because events outlive their tasks.
+fn exit_code_first(text: &str) -> String {
+    let reordered = text.split_once(": task: non-zero exit (").and_then(|(before, rest)| {
+        let (code, after) = rest.split_once(')')?;
+        Some(format!("exit {code}: {before}{after}"))
+    });
+    reordered.unwrap_or_else(|| text.to_owned())
+}
 
 /// `12 failures from 8s on`: what it led to, before what it was, for that may be long.
 fn led_to(entry: &Entry, effect: &Consequence) -> String {
@@ -246,6 +260,14 @@ impl Screen for Events {
             }
             _ => None,
         }
+    }
+
+    fn footer_label(&self, act: Act) -> Option<&'static str> {
+        (act == Act::OnlySeverity).then_some(match self.filter.least {
+            Least::All => "changes only",
+            Least::Changes => "failures only",
+            Least::Bad => "all events",
+        })
     }
 
     fn follows(&self) -> bool {

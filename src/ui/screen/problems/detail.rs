@@ -3,6 +3,7 @@
 use crate::{
     cluster::{TaskId, Timestamp},
     config::Slot,
+    logs::{LogLevel, ansi},
     session::LogFrame,
     text::within,
     triage::{Began, Evidence, Family, Problem, Quiet, Remedy, Severity, unknown_beginning},
@@ -15,7 +16,10 @@ use crate::{
     },
 };
 
-use ratatui::text::{Line, Span};
+use ratatui::{
+    style::Modifier,
+    text::{Line, Span},
+};
 
 /// A task, and its last log lines.
 pub(in crate::ui) type LastLines = (TaskId, Result<Vec<LogFrame>, String>);
@@ -121,7 +125,11 @@ pub(in crate::ui) fn details(
     width: usize,
 ) -> Vec<Line<'static>> {
     let mut d = Details { cluster, last_lines, width, lines: Vec::new() };
-    d.tell("what", &p.message, if p.is_loud() { words::slot(p.severity) } else { Slot::Text });
+    // With a log line to show, that line gets the accent. The list above already has the message.
+    let has_log = matches!(last_lines, Some((_, Ok(lines))) if !lines.is_empty());
+    let accent = if p.is_loud() { words::slot(p.severity) } else { Slot::Text };
+    d.tell("what", &p.message, if has_log { Slot::Text } else { accent });
+    log_lines(&mut d, accent);
     let since = match (p.since, p.times) {
         (Began::At(at), 1) => format!("{}, {}", at.clock(), d.ago(at)),
         (Began::At(at), n) => format!("{}, {}; it came {n} times", at.clock(), d.ago(at)),
@@ -149,7 +157,6 @@ pub(in crate::ui) fn details(
         d.tell("changed", &format!("{}: {}{gap}", d.ago(before.at), before.text), Slot::Info);
     }
     remedies(&mut d, p);
-    log_lines(&mut d);
     for (i, alike) in alike(&p.evidence).into_iter().enumerate() {
         let times = || alike.iter().filter_map(|one| one.at);
         let said = match (alike, times().min(), times().max()) {
@@ -229,26 +236,43 @@ fn act(remedy: Remedy) -> Act {
     }
 }
 
-/// Log lines that are shown as evidence.
-const LAST: usize = 3;
+/// Maximum number of log lines shown as evidence.
+const LOG_LINES: usize = 3;
+/// Maximum number of rows for the log line that explains the failure.
+const CAUSE_ROWS: usize = 3;
 
-/// The last lines of the task that is evidence.
-fn log_lines(d: &mut Details<'_>) {
-    let Some((_, lines)) = d.last_lines else { return };
-    match lines {
+/// Adds the failed task's last log lines, and highlights the one most likely to explain the failure.
+fn log_lines(d: &mut Details<'_>, accent: Slot) {
+    let frames = match d.last_lines {
+        None => return,
         // An engine says much, and there is more to read here.
-        Err(why) => d.tell("log", &format!("can't be read: {}", within(why, 160)), Slot::Dim),
-        Ok(lines) if lines.is_empty() => d.tell("log", "it wrote nothing", Slot::Dim),
-        Ok(lines) => {
-            let last = lines.len().saturating_sub(LAST);
-            for (i, line) in lines[last..].iter().enumerate() {
-                let said = String::from_utf8_lossy(line.text.as_ref()).into_owned();
-                let at = line.at.map_or(String::new(), Timestamp::clock);
-                let said = format!("{at}  {}", said.trim_end());
-                let room = d.width.saturating_sub(NAMES + 4);
-                let clean = text::clean(&said).into_owned();
-                d.tell(if i == 0 { "log" } else { "" }, &text::cut(&clean, room), Slot::Dim);
+        Some((_, Err(why))) => {
+            return d.tell("log", &format!("can't be read: {}", within(why, 160)), Slot::Dim);
+        }
+        Some((_, Ok(frames))) => frames,
+    };
+    let lines = frames.iter().map(|frame| (frame.at, ansi::plain_text(&frame.text)));
+    let lines: Vec<_> = lines.filter(|(_, line)| !line.is_empty()).collect();
+    let Some(last) = lines.len().checked_sub(1) else {
+        return d.tell("log", "it wrote nothing", Slot::Dim);
+    };
+    // A stack trace or a shutdown message often follows the error itself.
+    let is_error = |(_, line): &(_, String)| LogLevel::of(line) == LogLevel::Error;
+    let cause = lines.iter().rposition(is_error).unwrap_or(last);
+    let first = cause.min(lines.len().saturating_sub(LOG_LINES));
+    let width = d.width.saturating_sub(NAMES + 4);
+    for (index, (at, line)) in lines.iter().enumerate().skip(first).take(LOG_LINES) {
+        let label = if index == first { "log" } else { "" };
+        let line = format!("{}  {line}", at.map_or(String::new(), Timestamp::clock));
+        let line = text::clean(&line);
+        if index == cause {
+            let start = d.lines.len();
+            d.tell(label, &text::cut(&line, width * CAUSE_ROWS), accent);
+            for span in d.lines[start..].iter_mut().filter_map(|row| row.spans.last_mut()) {
+                span.style = span.style.add_modifier(Modifier::BOLD);
             }
+        } else {
+            d.tell(label, &text::cut(&line, width), Slot::Dim);
         }
     }
 }

@@ -127,6 +127,10 @@ impl Problems {
             .collect();
         self.table.set(rows, found.len(), 0, cluster.now);
         self.leave_resolved(cluster);
+        // The next key must act on the problem being read, even if a worse one arrives above it.
+        if self.problem(cluster).is_some_and(|problem| problem.resolved.is_none()) {
+            self.hold();
+        }
         self.detail.show(self.table.current().map(|row| row.1.as_str()));
     }
 
@@ -197,8 +201,6 @@ impl Problems {
         if problem.resolved.is_some() {
             return cluster.say("this is over already");
         }
-        // A second press must mean the same problem.
-        self.hold();
         let now = cluster.model.now;
         let (quiet, said) = how(&problem, now);
         cluster.triage.quiet(&problem, quiet, now);

@@ -199,7 +199,10 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         max: 30,
         shed: 7,
         right: false,
-        cell: |r, c| Cell::dim(of(r, c).map_or("", Task::image_tag)),
+        cell: |r, c| {
+            let image = of(r, c).map_or("", Task::image_tag);
+            Cell::dim(image).or(|room| crate::ui::widget::image::shorten(image, room))
+        },
         key: |r, c| Key::text(of(r, c).map_or("", |t| &*t.spec.image)),
     },
     Column {

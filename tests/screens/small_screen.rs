@@ -1,0 +1,100 @@
+//! What an operator needs is visible and reachable at 80x24.
+
+use ratatui::style::Modifier;
+use skep::{
+    cluster::{NodeState, TaskState},
+    session::{Command, Event, LogFrame, Output},
+    ui::Effect,
+};
+
+use crate::{
+    cluster_fixture::{ago, cluster, shop},
+    driver::Driver,
+};
+
+fn after(keys: &str) -> Driver {
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys(keys);
+    driver
+}
+
+fn selected_row(driver: &Driver) -> String {
+    driver.screen(80, 24).lines().find(|line| line.contains('›')).unwrap().to_owned()
+}
+
+#[test]
+fn error_in_the_log_of_a_crash_is_visible_and_bold() {
+    let mut driver = after("7");
+    driver.later(1);
+    let task = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Session(_, Command::LastLines(task)) => Some(task.clone()),
+        _ => None,
+    });
+    let frames = ["starting", "FATAL no database", "at a", "at b", "at c"].map(|text| LogFrame {
+        at: Some(ago(13)),
+        output: Output::Stderr,
+        text: text.into(),
+    });
+    driver.send(Event::LastLines(task.unwrap(), Ok(frames.into())));
+    let (screen, buffer) = (driver.screen(80, 24), driver.buffer(80, 24));
+    let is_bold = |text: &str| {
+        let row = screen.lines().position(|line| line.contains(text)).expect(&screen);
+        buffer[(22, row as u16)].modifier.contains(Modifier::BOLD)
+    };
+    assert!(is_bold("FATAL no database"));
+    assert!(!is_bold("at b"));
+}
+
+#[test]
+fn selection_stays_on_its_problem_when_a_worse_one_arrives() {
+    let swarm = || {
+        let mut swarm = cluster().manager("m1").node("n2").service("db", 1);
+        swarm.tasks.clear();
+        swarm.task(1, TaskState::Rejected, "No such image: shop/db:9", 660)
+    };
+    let mut driver = Driver::new(&swarm(), false);
+    driver.keys("7");
+    driver.later(400);
+    let mut worse = swarm();
+    let node = worse.nodes.last_mut().unwrap();
+    (node.version, node.state, node.updated) = (9_000, NodeState::Down, Some(driver.now));
+    driver.heard(worse.deltas(2));
+    driver.later(1);
+    driver.later(11);
+    assert!(selected_row(&driver).contains("db"), "{}", driver.screen(80, 24));
+    driver.keys("k");
+    assert!(selected_row(&driver).contains("n2"), "{}", driver.screen(80, 24));
+}
+
+#[test]
+fn typing_replaces_the_old_filter_unless_the_cursor_moves_first() {
+    assert!(selected_row(&after("2/api<enter>/db<enter>")).contains("shop_db"));
+    assert!(after("2/shop<enter>/<end>_w<enter>").screen(80, 24).contains("/shop_w "));
+}
+
+#[test]
+fn shell_on_a_service_needs_exactly_one_running_task() {
+    let shell_in = |service: &str| {
+        after(&format!("2/{service}<enter>!y")).effects.iter().find_map(|effect| match effect {
+            Effect::Shell(_, _, approved) => Some(approved.plan().name.clone()),
+            _ => None,
+        })
+    };
+    assert_eq!(shell_in("shop_db").as_deref(), Some("shop_db.1"));
+    assert_eq!(shell_in("shop_web"), None);
+}
+
+#[test]
+fn truncated_event_keeps_the_exit_code() {
+    let swarm = cluster().manager("a-manager-with-a-long-name").service("checkout_worker", 1);
+    let swarm = swarm.task(1, TaskState::Failed, "task: non-zero exit (137)", 20);
+    let mut driver = Driver::new(&swarm, false);
+    driver.keys("5");
+    assert!(selected_row(&driver).contains("137"), "{}", driver.screen(80, 24));
+}
+
+#[test]
+fn changes_filter_hides_task_states() {
+    let screen = after("5V").screen(80, 24);
+    assert!(screen.contains("shop/api:1.7") && !screen.contains("shop_api.1"), "{screen}");
+}

@@ -1,0 +1,45 @@
+//! Alternative words and spellings in the palette and in theme names.
+
+use skep::config::{Depth, TerminalColours, Themes};
+
+use crate::{cluster_fixture::shop, driver::Driver, views::document};
+
+fn screen_after(command: &str) -> String {
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys(&format!("2:{command}<enter>"));
+    if driver.asked_documents().is_some() {
+        driver.answer_documents(vec![document("shop_api", 3)]);
+    }
+    // The last row is a hint that names the key for the command.
+    driver.screen(80, 24).lines().take(23).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn synonym_does_the_same_as_its_command() {
+    for (synonym, command) in [
+        ("restart", "force"),
+        ("resta", "force"),
+        ("redeploy shop_api", "force shop_api"),
+        ("rm shop_api", "remove shop_api"),
+        ("ps shop_web", "tasks shop_web"),
+        ("exec shop_db", "shell shop_db"),
+    ] {
+        assert_eq!(screen_after(synonym), screen_after(command), "{synonym}");
+    }
+}
+
+#[test]
+fn synonym_cannot_write_in_read_only_mode() {
+    let mut driver = Driver::new(&shop(), true);
+    driver.keys("2:restart shop_api<enter>");
+    assert!(driver.asked_documents().is_none());
+}
+
+#[test]
+fn theme_names_ignore_case_and_spelling() {
+    let themes = Themes::embedded(TerminalColours { depth: Depth::True, dark: None });
+    for (typed, name) in [("Nord", "nord"), ("Colour-Blind", "color-blind")] {
+        assert_eq!(themes.get(Some(typed)).unwrap().name(), name);
+    }
+    assert_eq!(themes.completions("COLOU").collect::<Vec<_>>(), ["color-blind"]);
+}
