@@ -41,10 +41,11 @@ pub use object::{
 pub use quorum::{Lost, Quorum, Voter};
 pub use relations::{Publisher, Relations};
 pub use scheduling::{
-    BRIEF, Idle, IdleSlots, Leaving, Limit, Loss, NoRoom, OldTasks, Room, Stall, all_without_spare,
-    asked, breaks_constraints, eligible, ended_too_soon, leaving, may_run, no_room_beside,
-    not_spared, older_than_previous, rests, room, running_elsewhere, spec_ends, spec_fails,
-    stalled, stopped_by_scaling, supports, unmet, waits_beside_old, waits_for_node, without_spare,
+    BRIEF, Constraint, Idle, IdleSlots, Leaving, Limit, Loss, NoRestart, NoRoom, OldTasks, Room,
+    Stall, all_without_spare, asked, breaks_constraints, eligible, ended_too_soon, leaving,
+    may_run, no_room_beside, not_spared, older_than_previous, rests, room, running_elsewhere,
+    spec_ends, spec_fails, stalled, stopped_by_scaling, supports, unmet, waits_beside_old,
+    waits_for_node, without_spare,
 };
 pub use secret::{HIDDEN, looks_secret};
 pub use spec::{

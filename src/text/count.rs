@@ -5,3 +5,13 @@ pub fn count(n: impl TryInto<u64>, one: &str, many: &str) -> String {
     let n = n.try_into().unwrap_or(u64::MAX);
     format!("{n} {}", if n == 1 { one } else { many })
 }
+
+/// Joins up to four names, such as `a, b, c, d and 4 more`.
+pub fn name_list<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
+    const MAX_NAMES: usize = 4;
+    let names: Vec<&str> = names.into_iter().collect();
+    match names.split_at_checked(MAX_NAMES) {
+        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}

@@ -11,6 +11,6 @@ mod shell;
 pub use amount::{bytes, bytes_of, cpus, exact_bytes};
 pub use brief::{brief, shortened, within};
 pub use clean::{clean, clean_json, clean_lines};
-pub use count::count;
+pub use count::{count, name_list};
 pub use duration::{age, exact, parse_ago, parse_duration, span, took};
 pub use shell::{is_host, is_user, quote, words};

@@ -13,6 +13,7 @@ use skep::{
     grant::ClusterNo,
 };
 
+use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, NOW, cluster};
 
 const PAUSED: &str = "update paused due to failure or early termination of task ";
@@ -75,8 +76,9 @@ fn plan(document: &Document, change: Change, c: &Cluster) -> Plan {
 #[test]
 fn a_run_that_ends_early_stops_the_update() {
     let mut document = document(&replicas(3));
-    let said =
-        |document: &Document, change| plan(document, change, &one_shot(3)).warnings.join("\n");
+    let said = |document: &Document, change| {
+        plan(document, change, &one_shot(3)).warnings.texts().join("\n")
+    };
     assert!(said(&document, Change::Force).contains("within 5s"));
     assert!(said(&document, Change::Force).contains("and the others may not run"));
     document.spec["UpdateConfig"] = json!({ "Parallelism": 0 });
@@ -102,7 +104,7 @@ fn what_runs_of_a_job_is_stopped_and_no_completions_run_nothing() {
     );
     let zero = plan(&document(&completions(2)), Change::Scale(ScaleTo::Exactly(0)), &job(2, 2));
     assert_eq!(zero.steps[0].touches, "no task of the job runs");
-    assert!(!zero.warnings.join("\n").contains("runs all of it"), "{:?}", zero.warnings);
+    assert!(!zero.warnings.texts().join("\n").contains("runs all of it"), "{:?}", zero.warnings);
 }
 
 #[test]
@@ -111,11 +113,13 @@ fn what_is_done_is_scaled_to_nothing_without_alarm() {
     let done = plan(&document(&replicas(1)), zero(), &one_shot(1));
     assert!(done.warnings.is_empty() && done.confirm == Confirm::Yes, "{:?}", done.warnings);
     let waits = plan(&document(&replicas(1)), zero(), &cron());
-    assert_eq!(waits.warnings, ["its next run will not start"]);
+    assert_eq!(waits.warnings.texts(), ["its next run will not start"]);
     assert!(waits.confirm == Confirm::Yes);
     let serves = cluster().manager("m1").service("backup", 1);
     let serves = plan(&document(&replicas(1)), zero(), &serves);
-    assert!(serves.warnings[0].contains("gone for its users") && serves.confirm != Confirm::Yes);
+    assert!(
+        serves.warnings.texts()[0].contains("gone for its users") && serves.confirm != Confirm::Yes
+    );
 }
 
 #[test]
@@ -136,7 +140,7 @@ fn a_rollback_runs_finished_work_again_be_it_by_a_label() {
     document.previous = Some(previous);
     let back = plan(&document, Change::Rollback, &one_shot(1));
     assert_eq!(back.steps[0].touches, "1 task starts");
-    assert!(back.warnings.join("\n").contains("the work runs again now: 1 task"));
+    assert!(back.warnings.texts().join("\n").contains("the work runs again now: 1 task"));
     let back = plan(&document, Change::Rollback, &cron());
     assert_eq!(back.steps[0].touches, "no task is touched", "it waits on");
     let mut previous = document.spec.clone();
@@ -144,8 +148,8 @@ fn a_rollback_runs_finished_work_again_be_it_by_a_label() {
     document.previous = Some(previous);
     document.spec["UpdateConfig"] = json!({ "FailureAction": "rollback" });
     let back = plan(&document, Change::Rollback, &one_shot(1));
-    assert!(back.warnings.join("\n").contains("the work runs again now: 1 task"));
-    assert!(!back.warnings.join("\n").contains("within"), "no end is watched");
+    assert!(back.warnings.texts().join("\n").contains("the work runs again now: 1 task"));
+    assert!(!back.warnings.texts().join("\n").contains("within"), "no end is watched");
 }
 
 fn later(secs: i64) -> Timestamp {

@@ -13,6 +13,7 @@ use skep::{
     grant::ClusterNo,
 };
 
+use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 fn document(c: &Cluster, name: &str) -> Document {
@@ -106,7 +107,7 @@ fn the_last_node_for_tasks_is_drained_only_by_name() {
     }
     let plan = plan(&c, "w1", NodeChange::Availability(Availability::Drain));
     assert_eq!(plan.confirm, Confirm::Type("w1".into()));
-    assert!(plan.warnings[0].contains("stops for good"), "{:?}", plan.warnings);
+    assert!(plan.warnings.texts()[0].contains("stops for good"), "{:?}", plan.warnings);
 }
 
 #[test]
@@ -204,7 +205,7 @@ fn only_a_worker_that_is_not_ready_is_removed() {
     let removal = plan(&unknown, "w1", NodeChange::Remove);
     assert!(removal.refused.is_empty(), "{removal:?}");
     assert_eq!(removal.confirm, Confirm::Type("w1".into()));
-    assert!(removal.warnings.iter().any(|w| w.contains("if it still runs")), "{removal:?}");
+    assert!(removal.warnings.texts().iter().any(|w| w.contains("if it still runs")), "{removal:?}");
     let plan = plan(&c, "w3", NodeChange::Remove);
     assert_eq!(plan.confirm, Confirm::Type("w3".into()));
     assert_eq!(plan.steps[0].command, "docker node rm w3");
@@ -223,7 +224,7 @@ fn labels_are_told_as_flags_and_constraints_are_minded() {
     let labels = [("zone".to_owned(), Some("b c".to_owned()))].into();
     let plan = plan(&c, "w1", NodeChange::Labels(labels));
     assert_eq!(plan.steps[0].command, "docker node update --label-add 'zone=b c' w1");
-    assert!(plan.warnings[0].contains("web"), "{:?}", plan.warnings);
+    assert!(plan.warnings.texts()[0].contains("web"), "{:?}", plan.warnings);
     assert_eq!(plan.confirm, Confirm::Type("w1".into()));
 }
 
@@ -255,7 +256,7 @@ fn tasks_that_constraints_take_from_a_node_are_told() {
         let touches = &plan.steps[0].touches;
         assert!(touches.starts_with(nowhere) && !touches.contains("no task"), "{touches}");
         assert_eq!(plan.confirm, Confirm::Type("w1".into()));
-        let all = plan.warnings.join("\n");
+        let all = plan.warnings.texts().join("\n");
         assert!(all.contains("would not let it run only any more"), "{all}");
         assert!(all.contains("no other node can take all tasks of only"), "{all}");
     }
@@ -521,7 +522,7 @@ fn a_drain_tells_which_updates_it_stops() {
         }
         (c.tasks[0].created, c.tasks[0].since) = (Some(ago(22)), Some(ago(20)));
         edit(&mut c);
-        let told = plan(&c, "w1", drain()).warnings;
+        let told = plan(&c, "w1", drain()).warnings.texts();
         told.into_iter().find(|w| w.starts_with("api is being")).unwrap_or_default()
     };
     let policy = |action: &str, seconds: u64| json!({ "FailureAction": action, "Monitor": seconds * 1_000_000_000 });
@@ -553,11 +554,11 @@ fn a_removal_and_a_label_tell_which_updates_they_stop() {
     c.tasks[0].created = Some(ago(22));
     c.tasks[0].since = Some(ago(20));
     let why = "only is being updated: this pauses it".to_owned();
-    assert!(plan(&c, "w1", relabel("y")).warnings.contains(&why));
-    assert!(!plan(&c, "w1", relabel("x")).warnings.contains(&why));
+    assert!(plan(&c, "w1", relabel("y")).warnings.texts().contains(&why));
+    assert!(!plan(&c, "w1", relabel("x")).warnings.texts().contains(&why));
     c.nodes[3].state = NodeState::Down;
     c.tasks[0].desired = TaskState::Shutdown;
-    assert!(plan(&c, "w1", NodeChange::Remove).warnings.contains(&why));
+    assert!(plan(&c, "w1", NodeChange::Remove).warnings.texts().contains(&why));
 }
 
 #[test]
@@ -800,7 +801,7 @@ fn a_drain_promises_no_task_of_a_spec_that_fails() {
 fn a_promotion_warns_of_a_node_that_is_down_and_of_an_even_number() {
     let plan =
         plan(&three().down("w1", "heartbeat failure"), "w1", NodeChange::Role(Role::Manager));
-    let said = plan.warnings.join("; ");
+    let said = plan.warnings.texts().join("; ");
     assert!(said.contains("weakens the quorum") && said.contains("an odd number"), "{plan:?}");
     assert_eq!(plan.confirm, Confirm::Type("w1".into()));
 }

@@ -8,6 +8,7 @@ use skep::{
     grant::ClusterNo,
 };
 
+use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, cluster};
 
 fn document(name: &str, replicas: u64) -> Document {
@@ -33,7 +34,7 @@ fn plan(change: Change, cluster: &Cluster) -> Plan {
 fn more_replicas_than_the_placement_allows() {
     let plan = plan(Change::Scale(ScaleTo::Exactly(5)), &swarm());
     assert!(
-        plan.warnings.iter().any(|w| w.contains("1 a node on 2 nodes is 2")),
+        plan.warnings.texts().iter().any(|w| w.contains("1 a node on 2 nodes is 2")),
         "{:?}",
         plan.warnings
     );
@@ -101,7 +102,7 @@ fn nodes_that_are_unknown_are_no_reason_to_warn() {
         let mut swarm = swarm();
         swarm.nodes.iter_mut().for_each(|node| node.state = state.clone());
         let plan = plan(Change::Scale(ScaleTo::Exactly(1)), &swarm);
-        plan.warnings.iter().any(|w| w.contains("no node that is ready and active"))
+        plan.warnings.texts().iter().any(|w| w.contains("no node that is ready and active"))
     };
     assert!(warned(NodeState::Down) && !warned(NodeState::Unknown));
 }
@@ -133,15 +134,15 @@ fn what_failed_last_is_told_before_it_is_done_again() {
     std::sync::Arc::make_mut(&mut on_nine.tasks[0].spec).image = "api:9".into();
     let to_nine = plan(Change::Image("api:9".into()), &on_nine);
     let again = "its last task of api:9 failed: No such image: api:9";
-    assert!(to_nine.warnings.iter().any(|w| w == again), "{:?}", to_nine.warnings);
+    assert!(to_nine.warnings.texts().iter().any(|w| w == again), "{:?}", to_nine.warnings);
     assert_eq!(to_nine.confirm, Confirm::Type("web".into()));
     for change in [Change::Force, Change::Scale(ScaleTo::Exactly(3))] {
         let plan = plan(change, &c);
         let vain = "what starts will fail, as its last task did: No such image: api:9";
-        assert!(plan.warnings.iter().any(|w| w == vain), "{:?}", plan.warnings);
+        assert!(plan.warnings.texts().iter().any(|w| w == vain), "{:?}", plan.warnings);
     }
     let less = plan(Change::Scale(ScaleTo::Exactly(1)), &swarm());
-    assert!(less.warnings.iter().all(|w| !w.contains("will fail")), "{:?}", less.warnings);
+    assert!(less.warnings.texts().iter().all(|w| !w.contains("will fail")), "{:?}", less.warnings);
 }
 
 /// `docker service scale` keeps the replicas that run, where that leaves no node with more than others.
@@ -206,7 +207,7 @@ fn an_image_is_not_blamed_for_what_the_rollback_takes_away() {
         let mut c = c.clone();
         std::sync::Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = template;
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &Change::Rollback, &c.store());
-        (plan.confirm, plan.warnings.iter().any(|w| w.starts_with("the image stays api:1")))
+        (plan.confirm, plan.warnings.texts().iter().any(|w| w.starts_with("the image stays api:1")))
     };
     assert_eq!(back(2), (Confirm::Yes, false));
     assert_eq!(back(1), (Confirm::Type("web".into()), true), "a task of the very same spec failed");
@@ -233,7 +234,7 @@ fn what_fits_exactly_is_not_warned_of() {
     let warned = |replicas| {
         let change = Change::Scale(ScaleTo::Exactly(replicas));
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &change, &c.store());
-        let about = |what: &str| plan.warnings.iter().any(|w| w.contains(what));
+        let about = |what: &str| plan.warnings.texts().iter().any(|w| w.contains(what));
         (about("a host-mode port fits once a node"), about("reservations leave room"))
     };
     assert_eq!(warned(3), (false, false), "3 nodes, and 6 GiB, of which 2 are reserved");
@@ -250,7 +251,7 @@ fn only_a_fixed_port_of_the_node_limits_replicas() {
             { "PublishMode": mode, "PublishedPort": published, "TargetPort": 80 }] });
         let change = Change::Scale(ScaleTo::Exactly(9));
         let plan = Plan::new(ClusterNo(0), &[document], &change, &swarm().store());
-        plan.warnings.iter().any(|w| w.contains("a host-mode port fits once a node"))
+        plan.warnings.texts().iter().any(|w| w.contains("a host-mode port fits once a node"))
     };
     assert!(warned("host", 80));
     assert!(!warned("host", 0) && !warned("ingress", 80));
@@ -260,7 +261,7 @@ fn only_a_fixed_port_of_the_node_limits_replicas() {
 fn an_update_under_way_and_a_tag_without_digest_are_told() {
     let busy = swarm().update(UpdateState::Updating, "update in progress");
     let plan = plan(Change::Image("api:2".into()), &busy);
-    let all = plan.warnings.join("\n");
+    let all = plan.warnings.texts().join("\n");
     assert!(all.contains("already running") && all.contains("no digest"), "{all}");
 }
 
@@ -356,7 +357,7 @@ fn the_digest_of_the_old_tag_goes_with_it() {
         let step = &plan.steps[0];
         assert_eq!(step.after["TaskTemplate"]["ContainerSpec"]["Image"], "api:2");
         assert_eq!(step.command, "docker service update --no-resolve-image --image api:2 web");
-        let said = plan.warnings.join("\n");
+        let said = plan.warnings.texts().join("\n");
         assert!(said.contains("is left out") && said.contains("no digest"), "{said}");
     }
     let short = Change::Image("api:2@sha256:0123".into());
@@ -402,7 +403,7 @@ fn an_update_that_can_never_get_on_is_warned_of() {
             &Change::Force,
             &cluster.store(),
         );
-        plan.warnings.iter().any(|w| w.contains("start-first never gets on"))
+        plan.warnings.texts().iter().any(|w| w.contains("start-first never gets on"))
     };
     for hold in ["port", "reservation", "place"] {
         let (mut cluster, mut document) = holding(hold);
@@ -430,7 +431,7 @@ fn an_update_of_more_replicas_than_fit_is_not_said_to_end() {
     }
     let of = |c: &Cluster, document: &Document, change: &Change| {
         let plan = Plan::new(ClusterNo(0), std::slice::from_ref(document), change, &c.store());
-        (plan.warnings.join("\n"), plan.steps[0].touches.clone())
+        (plan.warnings.texts().join("\n"), plan.steps[0].touches.clone())
     };
     let three = document("web", 3);
     let room = "finish: there is room for 2 of 3 tasks; scale to 2 first, or make room";
@@ -487,7 +488,7 @@ fn an_update_whose_tasks_find_no_node_is_foreseen() {
     let why = "no node has 200 GiB of memory to reserve (at best n";
     let is_it =
         |w: &String| w.starts_with(why) && w.ends_with(" has 8 GiB): new tasks will stay pending");
-    assert!(plan.warnings.iter().any(is_it), "{:?}", plan.warnings);
+    assert!(plan.warnings.texts().iter().any(is_it), "{:?}", plan.warnings);
     assert_eq!(
         plan.steps[0].touches,
         "1 running task stops, and no new one starts; 1 running task runs on"
@@ -514,7 +515,11 @@ fn an_update_whose_tasks_find_no_node_is_foreseen() {
 
     let warned = |c: &Cluster, change: &dyn Fn(&mut serde_json::Value), why: &str| {
         let plan = plan_of(c, change);
-        assert!(plan.warnings.iter().any(|w| w.contains(why)), "{why}: {:?}", plan.warnings);
+        assert!(
+            plan.warnings.texts().iter().any(|w| w.contains(why)),
+            "{why}: {:?}",
+            plan.warnings
+        );
     };
     warned(&c, &reserve(json!({ "NanoCPUs": 8_000_000_000_u64 })), "no node has 8 CPU to reserve");
     warned(&c, &reserve(gpus(2)), "no node has 2 gpu to reserve (at best n2 has 1 gpu)");
@@ -537,7 +542,7 @@ fn an_update_whose_tasks_find_no_node_is_foreseen() {
         std::sync::Arc::make_mut(&mut task.spec).reserved.memory = 4 << 30;
     }
     let fits = plan_of(&c, &reserve(json!({ "MemoryBytes": 4_u64 << 30 })));
-    assert!(fits.warnings.iter().all(|w| !w.contains("reserve")), "{:?}", fits.warnings);
+    assert!(fits.warnings.texts().iter().all(|w| !w.contains("reserve")), "{:?}", fits.warnings);
     assert!(fits.steps[0].touches.starts_with("2 running tasks are replaced"));
     warned(&c, &reserve(json!({ "MemoryBytes": 5_u64 << 30 })), "at best n");
     let label = plan_of(&c, &|spec| spec["Labels"] = json!({ "a": "b" }));
@@ -556,11 +561,11 @@ fn a_start_first_update_without_room_beside_the_old_tasks_is_foreseen() {
     };
     let full = plan(3);
     let why = "start-first, beside the old tasks: no node has 2.5 CPU to reserve";
-    assert!(full.warnings.iter().any(|w| w.starts_with(why)), "{:?}", full.warnings);
+    assert!(full.warnings.texts().iter().any(|w| w.starts_with(why)), "{:?}", full.warnings);
     assert_eq!(full.steps[0].touches, "2 running tasks run on: none can be replaced");
     let free = plan(1);
     assert!(free.steps[0].touches.starts_with("2 running tasks are replaced"));
-    assert!(free.warnings.iter().all(|w| !w.contains("reserve")), "{:?}", free.warnings);
+    assert!(free.warnings.texts().iter().all(|w| !w.contains("reserve")), "{:?}", free.warnings);
 }
 
 #[test]
@@ -646,6 +651,7 @@ fn no_failure_is_promised_while_the_last_task_runs() {
     for age in [40, 33, 26] {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
     }
-    let said = plan(Change::Force, &c.task(1, TaskState::Running, "", 20)).warnings.join("; ");
+    let said =
+        plan(Change::Force, &c.task(1, TaskState::Running, "", 20)).warnings.texts().join("; ");
     assert!(said.contains("may fail") && !said.contains("will fail"), "{said}");
 }

@@ -14,6 +14,7 @@ use skep::{
     triage::{Began, Problem, Remedy, Severity, Thresholds, Triage, blast, problems},
 };
 
+use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 /// Three managers and a worker, each at an address of its own.
@@ -133,13 +134,17 @@ fn plans_count_what_is_lost() {
     // Of three voters two would be left, one of them lost.
     let refused = plan(&c, 1, demote());
     assert!(!refused.is_empty() && refused.confirm == Confirm::Type("m2".into()));
-    assert!(refused.warnings[0].contains("2 of 3 managers"), "{:?}", refused.warnings);
+    assert!(refused.warnings.texts()[0].contains("2 of 3 managers"), "{:?}", refused.warnings);
     // Taking the old entry's vote away mends it.
     let mends = plan(&c, 2, demote());
     assert!(mends.warnings.is_empty(), "{:?}", mends.warnings);
     assert!(mends.steps[0].touches.contains("tolerates one failure"), "{}", mends.steps[0].touches);
     let drained = plan(&c, 1, NodeChange::Availability(Availability::Drain));
-    assert!(drained.warnings[0].contains("2 of 4 managers are left"), "{:?}", drained.warnings);
+    assert!(
+        drained.warnings.texts()[0].contains("2 of 4 managers are left"),
+        "{:?}",
+        drained.warnings
+    );
     let promoted = plan(&c, 3, NodeChange::Role(Role::Manager));
     assert!(
         promoted.steps[0].touches.contains("tolerates one failure"),

@@ -10,6 +10,7 @@ use skep::{
     triage::{Began, Problem, Remedy, Severity, Thresholds, problems},
 };
 
+use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 fn first(cluster: &Cluster) -> Arc<Problem> {
@@ -80,13 +81,13 @@ fn a_rollback_tells_when_it_changes_nothing_or_returns_to_what_failed() {
         |c: &Cluster, d: Document| Plan::new(ClusterNo(0), &[d], &Change::Rollback, &c.store());
     let back = plan(&c, document("api:1.9"));
     let says = "the last rollback left this spec: this returns to it, and its tasks failed (task: non-zero exit (7))";
-    assert!(back.warnings.iter().any(|w| w == says), "{:?}", back.warnings);
+    assert!(back.warnings.texts().iter().any(|w| w == says), "{:?}", back.warnings);
     let same = document("api:1.8");
     let nothing = plan(&c, same);
     assert!(nothing.is_empty() && nothing.refused[0].contains("changes nothing"));
     let update = document("api:1.9");
     c.last().update = None;
-    assert!(!plan(&c, update).warnings.iter().any(|w| w.contains("rollback left")));
+    assert!(!plan(&c, update).warnings.texts().iter().any(|w| w.contains("rollback left")));
 }
 
 #[test]
@@ -278,7 +279,7 @@ fn a_rollback_warns_of_a_spec_that_failed_until_it_was_replaced() {
         };
         let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
         let said = "tasks of the previous spec were failing when it was replaced (task: non-zero exit (7))";
-        plan.warnings.iter().any(|warning| warning == said)
+        plan.warnings.texts().iter().any(|warning| warning == said)
     };
     assert!(warns(&[40, 50]));
     assert!(!warns(&[40]) && !warns(&[900, 910]));
@@ -329,7 +330,8 @@ fn one_step_back_is_no_cure_where_only_tasks_of_an_even_older_spec_run() {
             "Spec": spec(&["LOG=debug"]), "PreviousSpec": spec(&[]) });
         let documents = [Document::read(&raw).unwrap()];
         let plan = Plan::new(ClusterNo(0), &documents, &Change::Rollback, &c.store());
-        let warns = plan.warnings.iter().any(|w| w.contains("even older spec (shop/api:1.8)"));
+        let warns =
+            plan.warnings.texts().iter().any(|w| w.contains("even older spec (shop/api:1.8)"));
         (warns, plan.confirm)
     };
     assert_eq!(back(paused_twice(1)), (true, Confirm::Type("web".into())));

@@ -13,6 +13,7 @@ use skep::{
     grant::ClusterNo,
 };
 
+use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, NOW, cluster};
 
 fn swarm() -> Cluster {
@@ -43,7 +44,11 @@ fn a_service_goes_by_its_name_and_is_done_once_it_is_gone() {
     assert_eq!((&*plan.title, &plan.confirm), ("remove web", &Confirm::Type("web".into())));
     let step = &plan.steps[0];
     assert_eq!((&*step.touches, &*step.command), ("2 running tasks end", "docker service rm web"));
-    assert!(plan.warnings.iter().any(|w| w.contains("created again")), "{:?}", plan.warnings);
+    assert!(
+        plan.warnings.texts().iter().any(|w| w.contains("created again")),
+        "{:?}",
+        plan.warnings
+    );
 
     let mut follow = Follow::new(step, NOW);
     follow.sent(1);
@@ -122,7 +127,7 @@ fn a_service_that_is_made_again_gets_the_secrets_and_configs_of_today() {
         (&"id-of-key".into(), &"id-of-spare".into())
     );
     let said = "service rc gets another secret key of that name: the one that it had is gone";
-    assert!(plan.warnings.iter().any(|w| w == said), "{:?}", plan.warnings);
+    assert!(plan.warnings.texts().iter().any(|w| w == said), "{:?}", plan.warnings);
     // There is none of that name.
     let mut lost = spec;
     lost["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["SecretName"] = "nothing".into();
@@ -138,7 +143,8 @@ fn a_removal_warns_of_users_that_no_spec_in_force_shows() {
     let raw =
         json!({ "ID": "id-of-spare", "Version": { "Index": 1 }, "Spec": { "Name": "spare" } });
     let document = Document::read_object(StackObject::Secret, &raw).unwrap();
-    let said = Plan::new(ClusterNo(0), &[document], &Change::Remove, &store).warnings.join("; ");
+    let said =
+        Plan::new(ClusterNo(0), &[document], &Change::Remove, &store).warnings.texts().join("; ");
     assert!(
         said.contains("can't be rolled back") && said.contains("not all services can be read"),
         "{said}"

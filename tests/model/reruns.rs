@@ -9,6 +9,7 @@ use skep::{
     grant::ClusterNo,
 };
 
+use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, ago, cluster};
 
 fn document(mode: Value) -> Document {
@@ -32,7 +33,7 @@ fn plan(c: &Cluster, document: &Document, change: &Change) -> Plan {
 fn told(c: &Cluster, document: &Document, change: &Change) -> (String, String, bool) {
     let mut plan = plan(c, document, change);
     let typed = matches!(plan.confirm, Confirm::Type(_));
-    (plan.steps.remove(0).touches, plan.warnings.join("\n"), typed)
+    (plan.steps.remove(0).touches, plan.warnings.texts().join("\n"), typed)
 }
 
 fn label(document: &Document) -> Change {

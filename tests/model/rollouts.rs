@@ -12,6 +12,7 @@ use skep::{
     grant::ClusterNo,
 };
 
+use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 const WATCH: Duration = Duration::from_secs(300);
@@ -95,7 +96,7 @@ fn the_other_way_is_one_write_with_the_policy_in_its_diff() {
     );
     assert!(step.touches.contains("1 at a time, 5m apart, start-first; on failure: rollback"));
     assert!(step.command.contains("--update-parallelism 1 --update-failure-action rollback"));
-    let said = turned.warnings.join("\n");
+    let said = turned.warnings.texts().join("\n");
     for text in ["goes on by itself", "change of leader", "keeps this policy"] {
         assert!(said.contains(text), "{text}: {said}");
     }
@@ -170,7 +171,7 @@ fn one_replica_is_told_what_it_means() {
     let mut one = spec("api:1", own());
     one["Mode"]["Replicated"]["Replicas"] = 1.into();
     let plan = plan(&Change::Force, document(&one, None), &swarm());
-    let said = plan.turned(WATCH, &swarm().store()).unwrap().warnings.join("\n");
+    let said = plan.turned(WATCH, &swarm().store()).unwrap().warnings.texts().join("\n");
     assert!(said.contains("there is one task") && !said.contains("goes on by itself"), "{said}");
 }
 
@@ -268,7 +269,10 @@ fn a_write_during_a_careful_rollout_says_that_it_goes_on() {
     let mut labelled = now.clone();
     labelled["Labels"] = json!({ "a": "b" });
     let plan = plan(&Change::Spec(labelled.into()), document(&now, None), &c);
-    assert!(plan.warnings.iter().any(|w| w.contains("next task is replaced at once")), "{plan:?}");
+    assert!(
+        plan.warnings.texts().iter().any(|w| w.contains("next task is replaced at once")),
+        "{plan:?}"
+    );
     assert!(plan.steps[0].touches.contains("3 running tasks are replaced"), "{plan:?}");
 }
 

@@ -61,7 +61,10 @@ impl Follow {
             // While tasks stop there, none is missing yet.
             let over = left == 0 && (!is_short || in_vain.is_some());
             done += if over { one.moves() } else { come };
-            if is_short && (one.homeless > 0 || one.fails.is_some() || in_vain.is_some()) {
+            if let Some(reason) = one.no_restart.filter(|_| is_short) {
+                let (running, desired) = (missing.running, missing.desired);
+                homeless.push(format!("{} {running}/{desired}: {reason}", service.name));
+            } else if is_short && (one.homeless > 0 || one.fails.is_some() || in_vain.is_some()) {
                 let foreseen = one.fails.as_deref().unwrap_or("its task fits on no other node");
                 let why = in_vain.map_or(foreseen, |t| &*t.err);
                 let (running, desired) = (missing.running, missing.desired);

@@ -13,6 +13,7 @@ mod mask;
 mod node;
 mod outdated;
 mod past;
+mod pin;
 mod rebase;
 mod references;
 mod rollout;
@@ -20,16 +21,18 @@ mod schema;
 mod shell;
 mod stack;
 mod target;
+mod warning;
 mod yaml;
 
 pub use change::{Change, ScaleTo};
 pub use diff::{DiffLine, Mark, specs as diff_specs, texts as text_diff};
 pub use document::{Document, ReadObject};
+pub use effects::placement::Shortage;
 pub(in crate::action) use effects::placement::shortage;
 pub use image::without_old_digest;
 pub use mask::{mask_document, mask_env, mask_text, mask_to_edit};
 pub use node::{NodeChange, changed_labels, labels_text, parse_labels};
-use outdated::{Told, told};
+use outdated::Told;
 pub use past::{KeptSpecs, PastDeploy, PastService, PastSpecs, WayBack, drift_of, past_deploys};
 use rebase::rebase;
 use references::follow_names;
@@ -45,7 +48,10 @@ pub use stack::{
 };
 use target::Called;
 pub use target::Target;
+pub use warning::{Impact, OnFailure, Risk, Severity, Warning, WarningKey};
 pub use yaml::{EditError, from_yaml, to_yaml};
+
+use std::{cmp::Reverse, collections::HashSet};
 
 use serde_json::Value;
 
@@ -184,14 +190,14 @@ pub struct Plan {
     restarting: u64,
     /// Number of reachable managers that a demotion leaves.
     managers: Option<usize>,
-    /// Its risks, to compare it with a later plan of the same.
-    told: Told,
+    /// Warnings that the operator has seen in earlier versions of this plan.
+    seen: HashSet<WarningKey>,
     /// `scale web 3 → 5`.
     pub title: String,
     /// One an object.
     pub steps: Vec<Step>,
-    /// Risks.
-    pub warnings: Vec<String>,
+    /// The warnings, most severe first.
+    pub warnings: Vec<Warning>,
     /// Objects that are left out, and why.
     pub refused: Vec<String>,
     /// Confirmation it needs.
@@ -221,7 +227,7 @@ impl Plan {
             ending: 0,
             restarting: 0,
             managers: None,
-            told: Told::new(),
+            seen: HashSet::new(),
             title: String::new(),
             steps: Vec::new(),
             warnings: Vec::new(),
@@ -237,7 +243,7 @@ impl Plan {
         if let Some((change @ NodeChange::Availability(Availability::Drain), ahead)) = &mut ahead {
             change.foresee(documents, ahead);
         }
-        let mut risk = None;
+        let mut quorum_risk = None;
         for document in documents {
             let store = ahead.as_ref().map_or(store, |(_, ahead)| ahead);
             let called = Called::new(document, store);
@@ -252,21 +258,17 @@ impl Plan {
             match after {
                 Err(why) => plan.refused.push(format!("{}: {why}", called.shown)),
                 Ok(after) => {
-                    let touched = effects::describe(document, &after, change, store);
-                    plan.warnings.extend(
-                        touched
-                            .warnings
-                            .into_iter()
-                            .map(|w| if several { format!("{}: {w}", called.shown) } else { w }),
-                    );
-                    if touched.dangerous {
+                    let prediction = effects::describe(document, &after, change, store);
+                    if prediction.is_dangerous() {
                         plan.confirm = Confirm::Type(called.typed.clone());
                     }
-                    risk = touched.swarm;
-                    plan.ending += effects::ending(document, &after, change, store);
-                    if *change != Change::Remove {
-                        plan.restarting += effects::restarts(document, &after, store);
-                    }
+                    let object = several.then(|| called.shown.clone());
+                    let risks = prediction.risks.into_iter();
+                    plan.warnings
+                        .extend(risks.map(|risk| Warning { object: object.clone(), risk }));
+                    quorum_risk = prediction.quorum_risk;
+                    plan.ending += prediction.stops;
+                    plan.restarting += prediction.restarts;
                     plan.documents.push(document.clone());
                     plan.steps.push(Step {
                         target: document.target.clone(),
@@ -275,11 +277,11 @@ impl Plan {
                         version: document.version,
                         change: change.clone(),
                         diff: diff::specs(&document.spec, &after),
-                        touches: touched.text,
+                        touches: prediction.summary,
                         command: command::docker(document, &called.argument, &after, change),
                         before: document.spec.clone(),
                         after,
-                        leaving: touched.leaving,
+                        leaving: prediction.leaving,
                     });
                     if let Some((change, ahead)) = &mut ahead {
                         change.foresee(std::slice::from_ref(document), ahead);
@@ -287,18 +289,15 @@ impl Plan {
                 }
             }
         }
-        plan.warnings.extend(risk);
-        if let Some(parts) = store.unread().unjudged() {
-            plan.warnings.insert(
-                0,
-                format!("not all {parts} can be read: it may do more than is told here"),
-            );
+        plan.warnings.extend(quorum_risk.map(Warning::from));
+        if let Some(lists) = store.unread().unjudged() {
+            plan.warnings.insert(0, Risk::IncompleteData { lists }.into());
         }
+        plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
         if *change == Change::Node(NodeChange::Role(Role::Worker)) {
             let demoted = plan.documents.iter().filter_map(|document| document.target.node());
             plan.managers = Some(demoted.fold(store.quorum(), |all, id| all.without(id)).kept());
         }
-        plan.told = told(plan.warnings.iter());
         if plan.steps.len() > 1 {
             plan.confirm = Confirm::Type(change::many(&plan.steps));
         }
@@ -311,9 +310,13 @@ impl Plan {
         self.cluster
     }
 
-    /// Adds risks that are known elsewhere.
-    pub fn warn(&mut self, warnings: impl IntoIterator<Item = String>) {
-        self.warnings.extend(warnings);
+    /// Adds a risk that can't be derived from the cluster's state.
+    pub fn warn(&mut self, risk: Risk) {
+        if risk.severity() == Severity::Danger {
+            self.ask_typing();
+        }
+        self.warnings.push(risk.into());
+        self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
     }
 
     /// Whether there is anything to do.

@@ -5,15 +5,15 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde_json::Value;
 
 use super::{
-    Document,
+    Document, Risk,
     command::word,
     document::set,
-    effects::{interrupted::interrupted, preview::Preview},
+    effects::{Cause, Prediction, interrupted::interrupted, merge_impacts, predict},
 };
 use crate::{
     cluster::{
-        Availability, Delta, Leaving, Manager, Mode, Node, NodeId, NodeState, Reachability, Role,
-        Service, Store, Task, TaskState, Timestamp, breaks_constraints, eligible, leaving, needed,
+        Availability, Delta, Leaving, Manager, Mode, Node, NodeState, Reachability, Role, Service,
+        Store, Task, TaskState, Timestamp, breaks_constraints, eligible, leaving, needed,
     },
     text::{count, words},
 };
@@ -121,129 +121,92 @@ impl NodeChange {
         store.apply(Delta::Nodes(nodes), Timestamp::from(0));
     }
 
-    /// Its effects and risks.
-    pub(super) fn touches(&self, document: &Document, store: &Store) -> Preview {
-        let mut touched = Preview {
-            text: String::new(),
-            warnings: Vec::new(),
-            swarm: None,
-            dangerous: false,
-            leaving: Vec::new(),
-        };
+    /// Predicts the effect on the node's tasks and on the Swarm's quorum.
+    pub(super) fn predict(&self, document: &Document, store: &Store) -> Prediction {
+        let mut prediction = Prediction::default();
         let Some(node) = node(document, store) else {
-            touched.text = "the node is not on the screen yet".into();
-            return touched;
+            prediction.summary = "effect unknown: the node has not been loaded yet".into();
+            return prediction;
         };
-        let tasks = tasks_on(node, store);
-        match self {
-            Self::Availability(Availability::Drain) => {
-                let others = store.nodes().filter(|n| n.id != node.id && is_open(n)).count();
-                touched.leaving = self.leaving(node, store);
-                touched.text = leave(&touched.leaving, "no task runs there");
-                if tasks > 0 && others == 0 {
-                    touched.warnings.push(
-                        "no other node is ready and active: everything on it stops for good".into(),
-                    );
-                    touched.dangerous = true;
-                }
-                // A drain is mostly the beginning of switching it off.
-                let after = store.quorum().losing(&node.id);
-                if store.quorum().keeps(&node.id) && after.spare().is_none() {
-                    touched.warnings.push(format!(
-                        "it stays a manager and is needed: without it {} of {} managers are left, {} needed",
-                        after.kept(),
-                        after.total(),
-                        after.needed()
-                    ));
-                }
-            }
-            Self::Availability(Availability::Pause) => {
-                touched.text = "no task is touched; new ones go elsewhere".into();
-            }
-            Self::Availability(_) => {
-                touched.text = format!(
-                    "{}; new ones may come. Those that left stay where they are until their \
-                     service is updated (force does that)",
-                    self.reassigned(node, store, &mut touched)
-                );
-            }
-            Self::Role(Role::Manager) => {
-                let now = store.quorum();
-                let (all, kept) = (now.total(), now.kept());
-                touched.text = format!(
-                    "{}; managers {all} → {}: {}",
-                    self.reassigned(node, store, &mut touched),
-                    all + 1,
-                    tolerance((kept + 1).checked_sub(needed(all + 1)))
-                );
-                if !node.is_up() {
-                    touched.warnings.push(format!(
-                        "it is {}: a manager that can't be reached weakens the quorum",
-                        node.state
-                    ));
-                    touched.dangerous = true;
-                }
-                if (all + 1) % 2 == 0 {
-                    touched.swarm = Some(format!(
-                        "{} managers tolerate no more failures than {all}: an odd number is better",
-                        all + 1
-                    ));
-                }
-            }
-            Self::Role(_) => {
-                let after = store.quorum().without(&node.id);
-                let (left, all) = (after.kept(), after.total());
-                touched.text = format!(
-                    "{}; managers {} → {all}: {}",
-                    self.reassigned(node, store, &mut touched),
-                    all + 1,
-                    tolerance(after.spare())
-                );
-                if after.spare() == Some(0) {
-                    touched.swarm = Some(format!(
-                        "quorum holds with {left} of {all} managers, and tolerates no further failure"
-                    ));
-                    touched.dangerous = true;
-                }
-                if node.is_leader() {
-                    touched
-                        .warnings
-                        .push("it leads: nothing can be changed until another is elected".into());
-                }
-            }
-            Self::Labels(_) => touched.text = self.reassigned(node, store, &mut touched),
-            Self::Remove if node.never_joined() => {
-                touched.text = "the Swarm forgets the entry; nothing ever ran there".into();
-            }
-            Self::Remove => {
-                let listed = store.tasks_on(&node.id).filter(|t| !t.state.is_terminal()).count();
-                touched.text = match listed {
-                    0 => "the Swarm forgets it; its containers, if any are left, stay there".into(),
-                    n => format!(
-                        "the Swarm forgets it and gives up {} that it last reported",
-                        count(n, "task", "tasks")
-                    ),
-                };
-                if node.is_up() {
-                    touched.warnings.push(format!(
-                        "it is {}: if it still runs, its tasks go on there and others are started \
-                         beside them; if it may come back, wait until it is down",
-                        node.state
-                    ));
-                }
-                touched.dangerous = true;
-            }
+        if *self == Self::Remove {
+            prediction = predict_removal(node, store);
+        } else {
+            prediction.leaving = leaving(store, node, self.stopped(node, store));
+            prediction.summary = self.summary(node, &prediction.leaving, store);
+            self.add_node_risks(node, store, &mut prediction);
+            add_service_risks(store, &mut prediction);
         }
-        touched.warnings.extend(interrupted(node, store, self.stopped(node, store)));
-        touched
+        prediction.risks.extend(interrupted(node, store, self.stopped(node, store)));
+        prediction
     }
 
-    /// Running tasks that end on the node.
-    pub(super) fn ending(&self, id: &NodeId, store: &Store) -> u64 {
-        match (self, store.node(id)) {
-            (_, None) => 0,
-            (Self::Remove, Some(node)) => tasks_on(node, store) as u64,
-            (_, Some(node)) => self.leaving(node, store).iter().map(|one| one.tasks).sum(),
+    fn add_node_risks(&self, node: &Node, store: &Store, prediction: &mut Prediction) {
+        let Prediction { risks, quorum_risk, leaving, .. } = prediction;
+        let quorum = || store.quorum();
+        match self {
+            Self::Availability(Availability::Drain) => {
+                let has_other_node = store.nodes().any(|n| n.id != node.id && is_open(n));
+                if tasks_on(node, store) > 0 && !has_other_node {
+                    risks.push(Risk::NoOtherNode);
+                }
+                // A node is usually drained in order to shut it down.
+                let after = quorum().losing(&node.id);
+                if quorum().keeps(&node.id) && after.spare().is_none() {
+                    risks.push(Risk::ManagerNeededForQuorum {
+                        node: node.hostname.to_string(),
+                        left: after.kept(),
+                        total: after.total(),
+                        needed: after.needed(),
+                    });
+                }
+                return;
+            }
+            Self::Role(Role::Manager) => {
+                risks.extend((!node.is_up()).then(|| Risk::UnreachableManager(node.state.clone())));
+                let total = quorum().total() + 1;
+                *quorum_risk = (total % 2 == 0).then_some(Risk::EvenManagerCount(total));
+            }
+            Self::Role(_) => {
+                let after = quorum().without(&node.id);
+                let (left, total) = (after.kept(), after.total());
+                *quorum_risk =
+                    (after.spare() == Some(0)).then_some(Risk::NoFaultTolerance { left, total });
+                risks.extend(node.is_leader().then_some(Risk::LeaderElection));
+            }
+            Self::Availability(_) | Self::Labels(_) | Self::Remove => {}
+        }
+        let evicted = leaving.iter().filter_map(|tasks| store.service(&tasks.service));
+        let mut services: Vec<String> = evicted.map(|service| service.name.to_string()).collect();
+        services.sort_unstable();
+        risks.extend((!services.is_empty()).then_some(Risk::ConstraintsViolated { services }));
+    }
+
+    fn summary(&self, node: &Node, leaving: &[Leaving], store: &Store) -> String {
+        let tasks = || self.task_summary(node, leaving, store);
+        let quorum = || store.quorum();
+        let managers = quorum().total();
+        match self {
+            Self::Availability(Availability::Drain) => {
+                eviction_summary(leaving, "no tasks are running on this node")
+            }
+            Self::Availability(Availability::Pause) => {
+                "no tasks are affected; new tasks go to other nodes".into()
+            }
+            Self::Availability(_) => format!(
+                "{}; the node accepts new tasks. Tasks that moved away return only when their \
+                 service is redeployed",
+                tasks()
+            ),
+            Self::Role(Role::Manager) => {
+                let spare = (quorum().kept() + 1).checked_sub(needed(managers + 1));
+                format!("{}; managers {managers} → {}: {}", tasks(), managers + 1, tolerance(spare))
+            }
+            Self::Role(_) => {
+                let after = quorum().without(&node.id);
+                let (total, spare) = (after.total(), after.spare());
+                format!("{}; managers {} → {total}: {}", tasks(), total + 1, tolerance(spare))
+            }
+            Self::Labels(_) | Self::Remove => tasks(),
         }
     }
 
@@ -275,13 +238,9 @@ impl NodeChange {
         after
     }
 
-    /// Effect on the tasks that the Swarm stops on the node.
-    fn leaving(&self, node: &Node, store: &Store) -> Vec<Leaving> {
-        leaving(store, node, self.stopped(node, store))
-    }
-
-    /// Tells the tasks that the Swarm stops on the node: all with a drain, else those that may not run there any more.
-    /// With the node it also gives up those that it has replaced already.
+    /// Returns a predicate for the tasks that the Swarm stops on the node. A drain stops all of them,
+    /// and other changes stop those whose constraints no longer hold. A removal also orphans tasks
+    /// that have already been replaced.
     fn stopped(&self, node: &Node, store: &Store) -> impl Fn(&Task) -> bool {
         let (after, removes) = (self.changed(node), *self == Self::Remove);
         let drains = *self == Self::Availability(Availability::Drain);
@@ -291,37 +250,19 @@ impl NodeChange {
         }
     }
 
-    /// Tasks that stop or start because constraints let other services run there afterwards, in words.
-    fn reassigned(&self, node: &Node, store: &Store, touched: &mut Preview) -> String {
-        touched.leaving = self.leaving(node, store);
-        let names = |is_so: fn(&Leaving) -> bool| {
-            let services = touched.leaving.iter().filter(|one| is_so(one));
-            let services = services.filter_map(|one| store.service(&one.service));
-            let mut names: Vec<&str> = services.map(|service| &*service.name).collect();
-            names.sort_unstable();
-            names.join(", ")
-        };
-        let (stopped, homeless) = (names(|_| true), names(|one| one.is_bound));
-        if !stopped.is_empty() {
-            touched.dangerous = true;
-            touched.warnings.push(format!(
-                "constraints would not let it run {stopped} any more: the Swarm stops those tasks"
-            ));
-        }
-        if !homeless.is_empty() {
-            touched.warnings.push(format!("no other node can take all tasks of {homeless}"));
-        }
+    /// Summarizes the tasks that stop or start because the node meets different constraints.
+    fn task_summary(&self, node: &Node, leaving: &[Leaving], store: &Store) -> String {
         let (global, waiting) = starting(node, &self.changed(node), store);
         let mut parts = Vec::new();
-        if !touched.leaving.is_empty() || global + waiting == 0 {
-            parts.push(leave(&touched.leaving, "no task is touched"));
+        if !leaving.is_empty() || global + waiting == 0 {
+            parts.push(eviction_summary(leaving, "no tasks are affected"));
         }
         if global > 0 {
             let (one, many) = ("task of a global service starts", "tasks of global services start");
             parts.push(count(global, one, many));
         }
         if waiting > 0 {
-            let (one, many) = ("waiting task may start there", "waiting tasks may start there");
+            let (one, many) = ("pending task may start here", "pending tasks may start here");
             parts.push(count(waiting, one, many));
         }
         parts.join("; ")
@@ -358,38 +299,75 @@ fn is_open(node: &Node) -> bool {
     node.state == NodeState::Ready && node.availability == Availability::Active
 }
 
-/// Effect on the tasks that leave a node, in words: not all of them move. `none` is said if none stops.
-fn leave(leaving: &[Leaving], none: &str) -> String {
-    let sum = |of: fn(&Leaving) -> u64| leaving.iter().map(of).sum::<u64>();
-    let mut parts = Vec::new();
-    match sum(Leaving::moves) {
-        0 => {}
-        1 => parts.push("1 task stops, and starts on another node".to_owned()),
-        n => parts.push(format!("{n} tasks stop, and start on other nodes")),
+fn predict_removal(node: &Node, store: &Store) -> Prediction {
+    if node.never_joined() {
+        let summary = "the entry is removed; this node never ran any tasks".into();
+        return Prediction { summary, ..Prediction::default() };
     }
-    match sum(|l| if l.fails.is_some() { l.starts() } else { 0 }) {
-        0 => {}
-        1 => parts.push("1 task stops, and the one in its place fails".to_owned()),
-        n => parts.push(format!("{n} tasks stop, and those in their place fail")),
+    let summary = match store.tasks_on(&node.id).filter(|t| !t.state.is_terminal()).count() {
+        0 => "the node is removed; any containers on it are left as they are".into(),
+        n => format!("the node is removed and {} orphaned", count(n, "task is", "tasks are")),
+    };
+    Prediction {
+        summary,
+        risks: node
+            .is_up()
+            .then(|| Risk::NodeMayBeRunning(node.state.clone()))
+            .into_iter()
+            .collect(),
+        is_destructive: true,
+        stops: tasks_on(node, store) as u64,
+        ..Prediction::default()
     }
-    match sum(|l| l.homeless) {
-        0 => {}
-        1 => parts.push("1 task stops and fits on no other node".to_owned()),
-        n => parts.push(format!("{n} tasks stop and fit on no other node")),
+}
+
+/// Adds the prediction for each service that has tasks evicted.
+fn add_service_risks(store: &Store, node: &mut Prediction) {
+    let mut risks = Vec::new();
+    for leaving in &node.leaving {
+        let Some(service) = store.service(&leaving.service) else { continue };
+        let prediction = predict(service, Cause::Eviction(leaving), store);
+        node.stops += prediction.stops;
+        node.is_destructive |= prediction.is_destructive;
+        risks.extend(prediction.risks);
     }
-    match sum(|l| if l.global { l.tasks } else { 0 }) {
-        0 => {}
-        1 => parts.push("1 task of a global service ends".to_owned()),
-        n => parts.push(format!("{n} tasks of global services end")),
-    }
+    node.risks.extend(merge_impacts(risks.into_iter()));
+}
+
+/// Summarizes where evicted tasks go, or returns `if_none` if no task stops.
+fn eviction_summary(leaving: &[Leaving], if_none: &str) -> String {
+    let part = |tasks: fn(&Leaving) -> u64, singular, plural| {
+        let total: u64 = leaving.iter().map(tasks).sum();
+        (total > 0).then(|| count(total, singular, plural))
+    };
+    let stops = [
+        part(Leaving::moves, "task moves to another node", "tasks move to other nodes"),
+        part(
+            |l| l.starts() - l.moves(),
+            "task stops and its replacement fails",
+            "tasks stop and their replacements fail",
+        ),
+        part(
+            |l| l.homeless,
+            "task stops and fits on no other node",
+            "tasks stop and fit on no other node",
+        ),
+        part(
+            |l| l.not_restarted,
+            "task stops and is not replaced",
+            "tasks stop and are not replaced",
+        ),
+        part(|l| if l.global { l.tasks } else { 0 }, "global task stops", "global tasks stop"),
+    ];
+    let mut parts: Vec<String> = stops.into_iter().flatten().collect();
     if parts.is_empty() {
-        parts.push(none.to_owned());
+        parts.push(if_none.to_owned());
     }
-    match sum(|l| l.waiting) {
-        0 => {}
-        1 => parts.push("1 task waits there for its next start, and moves then".to_owned()),
-        n => parts.push(format!("{n} tasks wait there for their next start, and move then")),
-    }
+    parts.extend(part(
+        |l| l.waiting,
+        "task moves after its restart delay",
+        "tasks move after their restart delay",
+    ));
     parts.join("; ")
 }
 

@@ -1,8 +1,10 @@
 //! Whether a plan that stood on the screen for a while still tells of all the harm that it would do.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
-use super::{Change, Confirm, Document, Plan, StackAction, StackPlan};
+use super::{
+    Change, Confirm, Document, Plan, Severity, StackAction, StackPlan, Warning, WarningKey,
+};
 use crate::cluster::Leaving;
 
 /// Warnings without their figures: those move all the time in a busy Swarm, and say nothing new.
@@ -39,12 +41,19 @@ impl Plan {
             || self.restarting == 0 && later.restarting > 0
             || later.managers < self.managers
             || self.confirm == Confirm::Yes && later.confirm != Confirm::Yes
-            || !later.told.is_subset(&self.told)
+            || !later.warning_keys().is_subset(&self.warning_keys())
     }
 
-    /// Takes the place of an outdated plan, whose warnings are no news.
+    /// Replaces an outdated plan, whose warnings the operator has already seen.
     pub fn succeed(&mut self, outdated: &Self) {
-        self.told.extend(outdated.told.iter().cloned());
+        self.seen.extend(outdated.warning_keys());
+    }
+
+    /// Returns the keys of the warnings in this plan and its predecessors. Notes are left out,
+    /// because a new note is no reason to ask for another confirmation.
+    fn warning_keys(&self) -> HashSet<WarningKey> {
+        let warnings = self.warnings.iter().filter(|warning| warning.severity() > Severity::Note);
+        warnings.flat_map(Warning::keys).chain(self.seen.iter().cloned()).collect()
     }
 
     /// Running tasks that end; those that leave a node and run on no other one; services of which nothing runs

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{eligible, spec_fails, supports, unmet};
+use super::{NoRestart, eligible, no_restart, spec_fails, supports, unmet};
 use crate::cluster::{
     Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store, Task,
     TaskState,
@@ -24,6 +24,10 @@ pub struct Leaving {
     pub running: u64,
     /// Number of wanted tasks that fit on no other node.
     pub homeless: u64,
+    /// The number of tasks that the restart policy will not replace.
+    pub not_restarted: u64,
+    /// The reason why those tasks are not replaced.
+    pub no_restart: Option<NoRestart>,
     /// Some of all those, waiting ones too, fit on no other node.
     pub is_bound: bool,
     /// One a node: they end with it, and are not missed.
@@ -42,7 +46,7 @@ impl Leaving {
 
     /// Number of tasks that start elsewhere, whether they run or fail.
     pub fn starts(&self) -> u64 {
-        if self.global { 0 } else { self.tasks.saturating_sub(self.homeless) }
+        if self.global { 0 } else { self.tasks.saturating_sub(self.homeless + self.not_restarted) }
     }
 }
 
@@ -85,6 +89,8 @@ pub fn leaving(store: &Store, node: &Node, leaves: impl Fn(&Task) -> bool) -> Ve
             waiting: 0,
             running: 0,
             homeless: 0,
+            not_restarted: 0,
+            no_restart: None,
             is_bound: false,
             global: service.mode.is_global(),
             elsewhere: running_elsewhere(store, &service.id, &node.id),
@@ -93,7 +99,9 @@ pub fn leaving(store: &Store, node: &Node, leaves: impl Fn(&Task) -> bool) -> Ve
                 _ => Arc::clone(&task.err),
             }),
         });
-        let is_homeless = !one.global && !takes(&mut places, service, task);
+        let no_restart = no_restart(task, service, store);
+        one.no_restart = one.no_restart.or(no_restart);
+        let is_homeless = !one.global && no_restart.is_none() && !takes(&mut places, service, task);
         one.is_bound |= is_homeless;
         // One of a global service ends at once: its node is its place.
         if task.waits_for_its_delay() && !one.global {
@@ -103,6 +111,7 @@ pub fn leaving(store: &Store, node: &Node, leaves: impl Fn(&Task) -> bool) -> Ve
         one.tasks += 1;
         one.running += u64::from(store.is_running(task));
         one.homeless += u64::from(is_homeless);
+        one.not_restarted += u64::from(no_restart.is_some());
     }
     found.into_values().collect()
 }

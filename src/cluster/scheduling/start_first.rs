@@ -18,8 +18,8 @@ impl NoRoom {
     /// The same in few words.
     pub fn brief(self) -> String {
         match self {
-            Self::Port(port) => format!("host port {port} is the old task's"),
-            Self::Reservation => "no room for what it reserves twice".into(),
+            Self::Port(port) => format!("old task holds host port {port}"),
+            Self::Reservation => "no room for a second reservation".into(),
             Self::MaxPerNode => "replicas-max-per-node".into(),
         }
     }
@@ -28,12 +28,10 @@ impl NoRoom {
     pub fn why(self) -> String {
         match self {
             Self::Port(port) => {
-                format!("host port {port} stays with the old task until the new one runs")
+                format!("the old task holds host port {port} until the new one runs")
             }
-            Self::Reservation => {
-                "what it reserves does not fit a second time beside the old task".into()
-            }
-            Self::MaxPerNode => "replicas-max-per-node allows no task beside the old one".into(),
+            Self::Reservation => "the reservations do not fit while the old task is running".into(),
+            Self::MaxPerNode => "replicas-max-per-node leaves no room for a second task".into(),
         }
     }
 }

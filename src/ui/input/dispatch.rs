@@ -267,6 +267,7 @@ impl Workspace<'_> {
             | Act::ShowPlan
             | Act::TurnRollout
             | Act::RotateConfigs
+            | Act::PinToNode
             | Act::CarryOut
             | Act::Unfold => {}
         }

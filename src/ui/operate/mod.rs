@@ -39,10 +39,9 @@ use crate::{
             labels_text,
         },
     },
-    cluster::{Availability, Kind, NodeId, Role, ServiceId, Subject, TaskId},
+    cluster::{Kind, NodeId, Role, ServiceId, Subject, TaskId},
     grant::WriteGrant,
     session::{Command, StackRequest, Token},
-    triage::{Blast, blast},
     ui::{
         app::{
             cluster::Cluster,
@@ -352,38 +351,12 @@ impl Cluster {
         Some(now)
     }
 
-    /// A plan, with what is known of a node's blast radius.
+    /// Plans a change, including its effect on skep's own connection.
     pub(in crate::ui) fn plan(&self, documents: &[Document], change: &Change) -> Plan {
         let store = self.model.live();
         let mut plan = Plan::new(self.no, documents, change, store);
         if *change == Change::Node(NodeChange::Role(Role::Worker)) {
             self.warn_of_own_manager(&mut plan);
-        }
-        let drain = NodeChange::Availability(Availability::Drain);
-        if *change != Change::Node(drain.clone()) {
-            return plan;
-        }
-        // Tasks that leave one of several drained nodes find no place on the others.
-        let several = (documents.len() > 1).then(|| {
-            let mut after = store.clone();
-            drain.foresee(documents, &mut after);
-            after
-        });
-        let store = several.as_ref().unwrap_or(store);
-        for document in documents {
-            let Target::Node(id) = &document.target else { continue };
-            let Some(node) = store.node(id) else { continue };
-            // It goes on as a manager.
-            let blast = Blast { managers: None, ..blast(store, node) };
-            if blast.hits.is_empty() {
-                continue;
-            }
-            let mut warnings = blast.warnings();
-            warnings.retain(|warning| !plan.warnings.contains(warning));
-            plan.warn(warnings);
-            if blast.hits.iter().any(|hit| hit.ends() || hit.nowhere || hit.is_lost()) {
-                plan.ask_typing();
-            }
         }
         plan
     }

@@ -1,7 +1,7 @@
 //! The demotion of the manager that skep is connected to.
 
 use crate::{
-    action::plan::Plan,
+    action::plan::{Plan, Risk},
     cluster::NodeId,
     session::{ManagerLine, Reach},
     ui::app::{cluster::Cluster, link::LinkState},
@@ -31,29 +31,21 @@ impl Cluster {
             return;
         }
         let ready: Vec<&ManagerLine> = self.managers_but(own).filter(is_ready).collect();
-        let said = match ready.as_slice() {
-            [one] => format!("skep is connected to it, and goes on through {}", one.endpoint),
-            [_, ..] => "skep is connected to it, and goes on through another manager".to_owned(),
+        let risk = match ready.as_slice() {
+            [manager] => Risk::ConnectionMoves { to: Some(manager.endpoint.to_string()) },
+            [_, ..] => Risk::ConnectionMoves { to: None },
             [] => {
-                plan.ask_typing();
-                let why = match self.managers_but(own).next() {
-                    Some(_) => "can use no other manager that it was given",
-                    None => "knows no way to another manager",
-                };
                 let store = self.model.live();
                 let others = store.nodes().filter(|one| {
                     one.manager.is_some() && !is_own(Some(&one.id)) && store.quorum().keeps(&one.id)
                 });
-                let mut others: Vec<&str> = others.map(|one| &*one.hostname).collect();
-                others.sort_unstable();
-                format!(
-                    "skep is connected to it and {why}: it will see nothing of this Swarm any more. \
-                     First start skep with -H for another one: {}",
-                    others.join(", ")
-                )
+                let mut other_managers: Vec<String> =
+                    others.map(|node| node.hostname.to_string()).collect();
+                other_managers.sort_unstable();
+                Risk::ConnectionLost { other_managers }
             }
         };
-        plan.warn([said]);
+        plan.warn(risk);
     }
 
     /// The manager that skep used, if its node says that it is a worker now and no other manager can be used.

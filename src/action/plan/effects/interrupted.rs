@@ -1,23 +1,27 @@
-//! Updates under way that a change of a node pauses or undoes.
+//! Predicts rollouts that a node change pauses or rolls back.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::Value;
 
 use super::reruns::monitor;
-use crate::cluster::{Node, Service, ServiceId, Store, Task, TaskState};
+use crate::{
+    action::plan::{OnFailure, Risk},
+    cluster::{Node, Service, ServiceId, Store, Task, TaskState},
+};
 
-/// New tasks that are watched for so long are watched still once the plan has been read.
-const LONG: Duration = Duration::from_secs(30);
+/// A monitor period of at least this length will still be running after the operator reads the plan.
+const LONG_MONITOR: Duration = Duration::from_secs(30);
 
-/// Says which updates fail because tasks stop on the node. To the engine each new task that ends before it has run for
-/// the monitor period is a failure of its update, for whatever reason it ends: with a drain, for a constraint, or with
-/// the removal of its node (measured on 26.1).
+/// Returns a warning for each rollout that fails because tasks stop on `node`.
+///
+/// The engine counts every new task that stops during the monitor period as a failure, even if a
+/// drain, a constraint or the removal of its node stopped it (measured on 26.1).
 pub(in crate::action::plan) fn interrupted(
     node: &Node,
     store: &Store,
     stops: impl Fn(&Task) -> bool,
-) -> Vec<String> {
+) -> Vec<Risk> {
     let mut ending: BTreeMap<&ServiceId, Vec<&Task>> = BTreeMap::new();
     for task in store.tasks_on(&node.id).filter(|t| !t.state.is_terminal() && stops(t)) {
         ending.entry(&task.service).or_default().push(task);
@@ -26,33 +30,35 @@ pub(in crate::action::plan) fn interrupted(
     ending.into_iter().filter_map(outcome).collect()
 }
 
-/// Outcome of the update of a service of which these tasks end.
-fn outcome(service: &Service, ending: Vec<&Task>, store: &Store) -> Option<String> {
+/// Predicts what happens to the service's rollout when the tasks in `ending` stop.
+fn outcome(service: &Service, ending: Vec<&Task>, store: &Store) -> Option<Risk> {
     let update = service.update.as_ref().filter(|update| update.is_running())?;
-    let goes_back = update.is_rollback();
+    let is_rollback = update.is_rollback();
     let spec: Value = serde_json::from_str(&service.spec).unwrap_or_default();
-    let policy = &spec[if goes_back { "RollbackConfig" } else { "UpdateConfig" }];
+    let policy = &spec[if is_rollback { "RollbackConfig" } else { "UpdateConfig" }];
     let monitor = monitor(policy);
-    let heard = store.tasks_heard(&service.id);
+    let last_seen = store.tasks_heard(&service.id);
     let is_watched = |t: &&Task| {
-        let ran = t.since.zip(heard).filter(|_| t.state == TaskState::Running);
+        let ran = t.since.zip(last_seen).filter(|_| t.state == TaskState::Running);
         t.spec.template == service.template
             && t.created >= update.started
-            && ran.is_none_or(|(since, heard)| since.age(heard) < monitor)
+            && ran.is_none_or(|(since, now)| since.age(now) < monitor)
     };
     let fail = ending.into_iter().filter(is_watched).count();
     let allowed = policy["MaxFailureRatio"].as_f64().unwrap_or(0.0);
     if fail as f64 <= allowed * store.missing(service).desired as f64 {
         return None;
     }
-    let is_certain = monitor >= LONG && allowed == 0.0;
-    let then = match (policy["FailureAction"].as_str(), is_certain) {
-        (Some("continue"), _) => return None,
-        (Some("rollback"), true) if !goes_back => "rolls it back",
-        (Some("rollback"), false) if !goes_back => "may roll it back",
-        (_, true) => "pauses it",
-        (_, false) => "may pause it",
+    let is_certain = monitor >= LONG_MONITOR && allowed == 0.0;
+    let then = match policy["FailureAction"].as_str() {
+        Some("continue") => return None,
+        Some("rollback") if !is_rollback => OnFailure::RollBack,
+        _ => OnFailure::Pause,
     };
-    let is = if goes_back { "rolled back" } else { "updated" };
-    Some(format!("{} is being {is}: this {then}", service.name))
+    Some(Risk::UpdateInterrupted {
+        service: service.name.to_string(),
+        is_rollback,
+        then,
+        is_certain,
+    })
 }

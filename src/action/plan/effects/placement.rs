@@ -1,99 +1,110 @@
-//! Placement of the tasks of a spec: what will keep them off the nodes is told before it is written.
+//! Predicts whether the scheduler can place the tasks of a new spec.
+
+use std::fmt;
 
 use serde_json::Value;
 
-use super::{policy, replaced, replaces, reruns::of_unfinished_update, running, scaling::stopped};
+use super::{SpecUpdate, reruns::of_unfinished_update, running};
 use crate::{
-    action::plan::{Change, Document, change::replicas},
+    action::plan::{Risk, change::replicas},
     cluster::{
-        Limit, Mode, OldTasks, Platform, Port, PublishMode, Resource, Resources, Room, Service,
-        ServiceId, Store, amount, no_room_beside, room,
+        Constraint, Limit, Mode, NoRoom, OldTasks, Platform, Port, PublishMode, Resource,
+        Resources, Room, Service, ServiceId, Store, amount, no_room_beside, room,
     },
     text::count,
 };
 
-/// Effect of a change whose new tasks find no node.
+/// How placement affects a rollout.
 #[derive(Default)]
-pub(super) struct Placed {
-    /// Effect on the running tasks, if the update does not get on.
-    pub text: Option<String>,
-    /// Reasons for which tasks find no node.
-    pub warnings: Vec<String>,
-    /// Running tasks that are stopped all the same, if the update does not get on.
-    pub stops: Option<u64>,
-    /// Those are the last ones.
-    pub ends_all: bool,
-    /// The update gets on and does not end: how many tasks are replaced is not certain.
-    pub is_endless: bool,
+pub(super) struct PlacementOutcome {
+    /// Replaces the usual summary if the rollout stalls.
+    pub summary: Option<String>,
+    pub risks: Vec<Risk>,
+    /// If the rollout stalls, the number of running tasks that it stops first.
+    pub stalled_after: Option<u64>,
+    /// The rollout makes progress but lacks room to finish, so the task counts are upper bounds.
+    pub may_not_finish: bool,
 }
 
-/// Foresees whether the tasks find a node that a service is to have once it has this spec.
-pub(super) fn foresee(
-    document: &Document,
-    after: &Value,
-    change: &Change,
+/// One reason why the scheduler can place only some of a service's tasks.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Shortage {
+    pub limit: Limit,
+    /// The number of tasks that this limit allows.
+    pub fitting: u64,
+    /// The number of tasks that need a node.
+    pub desired: u64,
+    /// The number of nodes that meet the constraints.
+    pub nodes: u64,
+    /// The service with its new placement settings.
+    service: Box<Service>,
+}
+
+pub(super) fn predict(
+    update: SpecUpdate<'_>,
     service: &Service,
     store: &Store,
-) -> Placed {
-    let wished = wished(service, after);
-    let space = room_after(document, after, service, store);
-    let mut placed = Placed { warnings: said(&space, &wished), ..Placed::default() };
-    if let Some(why) = endless(document, after, change, service, &space, store) {
-        placed.warnings.insert(0, why);
-        placed.is_endless = true;
+) -> PlacementOutcome {
+    let updated = with_placement_of(service, update.after);
+    let space = room_after(update, service, store);
+    let mut outcome = PlacementOutcome::default();
+    outcome.risks.extend(cannot_finish(update, service, &space, store));
+    outcome.may_not_finish = !outcome.risks.is_empty();
+    outcome.risks.extend(shortages(&space, &updated).map(Risk::Unschedulable));
+
+    let surviving = update.surviving(service, store);
+    if !update.replaces_tasks() || service.mode.is_job() || surviving == 0 {
+        return outcome;
     }
-    let kept = running(service, store).saturating_sub(stopped(after, service, store));
-    if !replaces(document, after) || service.mode.is_job() || kept == 0 {
-        return placed;
-    }
-    let replaced = replaced(document, after, service, store).min(kept);
-    let config = &after[policy(change)];
-    // Tasks of a global service end at once on nodes that are not meant any more.
-    let is_nowhere = service.mode.is_global() && space.nodes == 0;
-    if config["Order"] == "start-first" && !is_nowhere {
-        let beside = room(&wished, OldTasks::StopLast, &[], store);
-        if let Some(why) = never_ends(&wished, service, store) {
-            let other = if placed.is_endless { "" } else { ". Order stop-first does" };
-            placed.warnings.insert(0, format!("{why}{other}"));
-        } else if space.tasks > 0 && beside.tasks == 0 && replaced > 0 {
-            let said = said(&beside, &wished).into_iter();
-            placed
-                .warnings
-                .extend(said.map(|why| format!("start-first, beside the old tasks: {why}")));
+    let outdated = update.outdated(service, store);
+    let policy = update.policy();
+    // A global service's tasks stop immediately on nodes that are no longer eligible.
+    let has_no_nodes = service.mode.is_global() && space.nodes == 0;
+    if policy["Order"] == "start-first" && !has_no_nodes {
+        let beside = room(&updated, OldTasks::StopLast, &[], store);
+        if let Some(reason) = start_first_blocker(&updated, service, store).filter(|_| outdated > 0)
+        {
+            let stop_first_works = !outcome.may_not_finish;
+            outcome.risks.insert(0, Risk::StartFirstBlocked { reason, stop_first_works });
+        } else if space.tasks > 0 && beside.tasks == 0 && outdated > 0 {
+            outcome.risks.extend(shortages(&beside, &updated).map(Risk::NoRoomBesideOldTasks));
         } else if space.tasks > 0 {
-            return placed;
+            return outcome;
         }
-        placed.stops = Some(0);
-        placed.text = Some(format!("{} on: none can be replaced", tasks_run(kept)));
-    } else if space.tasks == 0 && replaced > 0 {
-        let at_once = match config["Parallelism"].as_u64() {
-            _ if is_nowhere => kept,
-            Some(0) => replaced,
-            at_once => at_once.unwrap_or(1).min(replaced),
+        outcome.stalled_after = Some(0);
+        outcome.summary = Some(format!("no task can be replaced; {}", keep_running(surviving)));
+    } else if space.tasks == 0 && outdated > 0 {
+        let first_batch = match policy["Parallelism"].as_u64() {
+            _ if has_no_nodes => surviving,
+            Some(0) => outdated,
+            parallelism => parallelism.unwrap_or(1).min(outdated),
         };
-        let stops = count(at_once, "running task stops", "running tasks stop");
-        placed.stops = Some(at_once);
-        placed.ends_all = at_once == kept;
-        placed.text = Some(match kept - at_once {
-            0 => format!("{stops}, and no new one starts"),
-            rest => format!("{stops}, and no new one starts; {} on", tasks_run(rest)),
-        });
+        let stops = count(first_batch, "running task stops", "running tasks stop");
+        let mut summary = format!("{stops} and no replacement can start");
+        match surviving - first_batch {
+            0 => outcome.risks.push(Risk::UpdateCausesOutage),
+            rest => summary += &format!("; {}", keep_running(rest)),
+        }
+        outcome.stalled_after = Some(first_batch);
+        outcome.summary = Some(summary);
     }
-    placed
+    outcome
 }
 
-fn tasks_run(n: u64) -> String {
-    count(n, "running task runs", "running tasks run")
+fn keep_running(tasks: u64) -> String {
+    count(tasks, "task keeps running", "tasks keep running")
 }
 
-/// Room for the tasks of a service that is to be made, and what keeps others off the nodes. One that is made anew has
-/// the `id` of the old one; the services in `gone` are removed.
+/// Returns the room for a service that will be created, and the risks if some tasks do not fit.
+///
+/// A service that is recreated passes the `id` of the old one. The services in `removed` free their
+/// resources first.
 pub(in crate::action::plan) fn of_new(
     spec: &Value,
     id: &str,
-    gone: &[ServiceId],
+    removed: &[ServiceId],
     store: &Store,
-) -> (Room, Vec<String>) {
+) -> (Room, Vec<Risk>) {
     let mut new = Service::unread(id.into(), "".into(), None);
     let mode = &spec["Mode"];
     new.mode = if mode.get("Global").is_some() {
@@ -105,58 +116,71 @@ pub(in crate::action::plan) fn of_new(
     } else {
         Mode::Replicated(1)
     };
-    let wished = wished(&new, spec);
-    let room = room(&wished, OldTasks::StopFirst, gone, store);
-    let warnings = said(&room, &wished);
-    (room, warnings)
+    let new = with_placement_of(&new, spec);
+    let room = room(&new, OldTasks::StopFirst, removed, store);
+    let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
+    (room, risks)
 }
 
-/// Room for the tasks of a service once it has this spec.
-pub(super) fn room_after(
-    document: &Document,
-    after: &Value,
-    service: &Service,
-    store: &Store,
-) -> Room {
-    let is_replaced = replaces(document, after) || service.mode.is_job();
+/// Returns the room for the service's tasks under the new spec.
+pub(super) fn room_after(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Room {
+    let is_replaced = update.replaces_tasks() || service.mode.is_job();
     let old = if is_replaced { OldTasks::StopFirst } else { OldTasks::Stay };
-    room(&wished(service, after), old, &[], store)
+    room(&with_placement_of(service, update.after), old, &[], store)
 }
 
-/// The limits in words.
-fn said(room: &Room, wished: &Service) -> Vec<String> {
-    let Room { wanted, nodes, .. } = room;
-    let said = room.limits.iter().map(|(limit, n)| {
-        let rest = match n {
-            0 => "new tasks will stay pending",
-            _ => "the rest will stay pending",
-        };
-        match limit {
+fn shortages(room: &Room, service: &Service) -> impl Iterator<Item = Shortage> {
+    room.limits.iter().map(|(limit, fitting)| Shortage {
+        limit: limit.clone(),
+        fitting: *fitting,
+        desired: room.wanted,
+        nodes: room.nodes,
+        service: Box::new(service.clone()),
+    })
+}
+
+impl Shortage {
+    pub(in crate::action::plan) fn consequence(&self) -> String {
+        match self.fitting {
+            0 if self.service.mode.is_global() && self.limit == Limit::Nodes => {
+                "The service will run nowhere".into()
+            }
+            0 => "New tasks will stay pending".into(),
+            fitting => format!("Only {fitting} of {} tasks can run", self.desired),
+        }
+    }
+}
+
+/// Formats the cause as a clause, such as `host port 80 is free on 1 of 3 nodes`.
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { fitting, nodes, service, .. } = self;
+        let eligible_nodes = count(*nodes, "eligible node", "eligible nodes");
+        match &self.limit {
+            Limit::Nodes if service.constraints.is_empty() => {
+                f.write_str("no node is ready and active")
+            }
             Limit::Nodes => {
-                let which = match wished.constraints.join(", ") {
-                    all if all.is_empty() => all,
-                    all => format!(" meets {all}"),
-                };
-                let then = if wished.mode.is_global() { "it will run nowhere" } else { rest };
-                format!("no node that is ready and active{which}: {then}")
+                let mut parsed = service.constraints.iter().filter_map(|c| Constraint::parse(c));
+                match parsed.find(|constraint| !constraint.has_known_key()) {
+                    Some(Constraint { key, .. }) => {
+                        write!(f, "the constraint key {key} is unknown and matches no node")
+                    }
+                    None => write!(f, "no active node matches {}", service.constraints.join(", ")),
+                }
             }
             Limit::Platform => {
-                let platforms = wished.platforms.iter().map(|p| format!("{}/{}", p.os, p.arch));
-                let platforms: Vec<String> =
-                    platforms.map(|p| p.trim_matches('/').to_owned()).collect();
-                let platforms = platforms.join(", ");
-                format!("the image is made for {platforms}, and no node that may run it is: {rest}")
+                let name =
+                    |p: &Platform| format!("{}/{}", p.os, p.arch).trim_matches('/').to_owned();
+                let platforms: Vec<String> = service.platforms.iter().map(name).collect();
+                write!(f, "no eligible node has the image's platform ({})", platforms.join(", "))
             }
-            Limit::Resource { kind, best, left } if *n == 0 => {
-                let wants = amount(kind, wished.reserved.of(kind));
-                let best = match left {
-                    0 => "none is left".to_owned(),
-                    left => {
-                        let left = amount(kind, *left);
-                        format!("at best {best} has {}", left.trim_end_matches(" of memory"))
-                    }
-                };
-                format!("no node has {wants} to reserve ({best}): {rest}")
+            Limit::Resource { kind, best, left } if *fitting == 0 => {
+                write!(f, "no node has {} to reserve", amount(kind, service.reserved.of(kind)))?;
+                match left {
+                    0 => Ok(()),
+                    left => write!(f, " ({best} has the most, {})", amount(kind, *left)),
+                }
             }
             Limit::Resource { kind, .. } => {
                 let kind = match kind {
@@ -164,48 +188,39 @@ fn said(room: &Room, wished: &Service) -> Vec<String> {
                     Resource::Cpu => "CPU",
                     Resource::Generic(kind) => kind,
                 };
-                format!("reservations leave room for {n} of {wanted} tasks ({kind}): {rest}")
+                write!(f, "the nodes do not have enough unreserved {kind}")
             }
-            // Paused nodes keep the tasks that they have.
-            Limit::MaxPerNode if *n > nodes.saturating_mul(wished.max_per_node) => format!(
-                "{wanted} replicas are more than the placement allows: {} a node leaves room for {n}",
-                wished.max_per_node
-            ),
-            Limit::MaxPerNode => format!(
-                "{wanted} replicas are more than the placement allows: {} a node on {nodes} nodes is {n}",
-                wished.max_per_node
-            ),
-            Limit::Port(_) if n >= nodes => {
-                format!("a host-mode port fits once a node: {wanted} replicas on {n} nodes")
+            Limit::MaxPerNode => {
+                write!(f, "the limit is {} per node, with {eligible_nodes}", service.max_per_node)
+            }
+            Limit::Port(port) if fitting >= nodes => {
+                write!(f, "host port {port} allows one task per node, with {eligible_nodes}")
             }
             Limit::Port(port) => {
-                format!("host port {port} is free on {n} of {nodes} nodes, for {wanted} tasks: {rest}")
+                write!(f, "host port {port} is free on {fitting} of {eligible_nodes}")
             }
-            Limit::Together => {
-                format!("{n} of {wanted} tasks find a node with all that they need: {rest}")
-            }
+            Limit::Together => f.write_str("too few nodes meet all of the requirements at once"),
         }
-    });
-    said.collect()
+    }
 }
 
-/// The service as far as placement goes, once it has this spec.
-pub(super) fn wished(service: &Service, after: &Value) -> Service {
+/// Returns `service` with the replica count and placement settings of the spec `after`.
+pub(super) fn with_placement_of(service: &Service, after: &Value) -> Service {
     let template = &after["TaskTemplate"];
     let placement = &template["Placement"];
     let list = |list: &Value| list.as_array().cloned().unwrap_or_default();
     let text = |value: &Value| value.as_str().unwrap_or_default().into();
-    let mut wished = service.clone();
+    let mut updated = service.clone();
     if let (Mode::Replicated(n) | Mode::ReplicatedJob { total: n, .. }, Some(to)) =
-        (&mut wished.mode, replicas(after))
+        (&mut updated.mode, replicas(after))
     {
         *n = to;
     }
-    wished.constraints = list(&placement["Constraints"]).iter().map(text).collect();
+    updated.constraints = list(&placement["Constraints"]).iter().map(text).collect();
     let platform = |p: &Value| Platform { os: text(&p["OS"]), arch: text(&p["Architecture"]) };
-    wished.platforms = list(&placement["Platforms"]).iter().map(platform).collect();
-    wished.max_per_node = placement["MaxReplicas"].as_u64().unwrap_or(0);
-    wished.reserved = reserved(&template["Resources"]["Reservations"]);
+    updated.platforms = list(&placement["Platforms"]).iter().map(platform).collect();
+    updated.max_per_node = placement["MaxReplicas"].as_u64().unwrap_or(0);
+    updated.reserved = reserved(&template["Resources"]["Reservations"]);
     let host =
         list(&after["EndpointSpec"]["Ports"]).into_iter().filter(|p| p["PublishMode"] == "host");
     let port = |p: Value| Port {
@@ -214,11 +229,11 @@ pub(super) fn wished(service: &Service, after: &Value) -> Service {
         published: p["PublishedPort"].as_u64().and_then(|n| n.try_into().ok()).unwrap_or(0),
         mode: PublishMode::Host,
     };
-    wished.ports = host.map(port).collect();
-    wished
+    updated.ports = host.map(port).collect();
+    updated
 }
 
-/// Resources that a spec reserves for each task.
+/// Reads the resources that a spec reserves for each task.
 fn reserved(spec: &Value) -> Resources {
     let number = |key: &str| spec[key].as_u64().unwrap_or(0);
     let mut reserved = Resources {
@@ -226,69 +241,61 @@ fn reserved(spec: &Value) -> Resources {
         memory: number("MemoryBytes"),
         generic: Vec::new(),
     };
-    // Only whole numbers of a kind can be reserved, no piece by its name (swarmkit `api/genericresource`).
-    for one in spec["GenericResources"].as_array().into_iter().flatten() {
-        let one = &one["DiscreteResourceSpec"];
-        if let (Some(kind), Some(n)) = (one["Kind"].as_str(), one["Value"].as_u64()) {
+    // A service can reserve only a count of a generic resource, not a named unit (swarmkit
+    // `api/genericresource`).
+    for resource in spec["GenericResources"].as_array().into_iter().flatten() {
+        let resource = &resource["DiscreteResourceSpec"];
+        if let (Some(kind), Some(n)) = (resource["Kind"].as_str(), resource["Value"].as_u64()) {
             reserved.add_generic(&kind.into(), n);
         }
     }
     reserved
 }
 
-/// Why a start-first update could never replace a task.
-fn never_ends(wished: &Service, service: &Service, store: &Store) -> Option<String> {
-    let mut wished = wished.clone();
-    wished.update_config.order = "start-first".into();
-    // A port that is new is none of the old tasks'.
-    let holds = |port: &Port| {
+/// Returns the reason why a start-first update could never replace a task.
+fn start_first_blocker(updated: &Service, service: &Service, store: &Store) -> Option<NoRoom> {
+    let mut updated = updated.clone();
+    updated.update_config.order = "start-first".into();
+    // Only ports that the old tasks hold can conflict.
+    let is_held = |port: &Port| {
         let mut held = service.ports.iter().filter(|held| held.mode == PublishMode::Host);
         held.any(|held| held.published == port.published)
     };
-    wished.ports.retain(holds);
-    let why = no_room_beside(&wished, store)?.why();
-    Some(format!("start-first never gets on here: {why}"))
+    updated.ports.retain(is_held);
+    no_room_beside(&updated, store)
 }
 
-/// Says so of an update that has no room for all of its tasks. The engine waits for each new task until it runs,
-/// whatever the order, and an old task that waited for a node may take the place that it makes for a new one (measured
-/// on 26.1 and 29.7).
-fn endless(
-    document: &Document,
-    after: &Value,
-    change: &Change,
+/// Returns a warning if the rollout has room for only some of its tasks.
+///
+/// The engine waits for each new task to run, whatever the update order, and an old pending task
+/// may take the room that was freed for a new one (measured on 26.1 and 29.7).
+fn cannot_finish(
+    update: SpecUpdate<'_>,
     service: &Service,
     space: &Room,
     store: &Store,
-) -> Option<String> {
+) -> Option<Risk> {
     let is_short = space.tasks > 0 && space.tasks < space.wanted;
-    let is_replaced = replaces(document, after)
-        && (running(service, store) < space.wanted
-            || replaced(document, after, service, store) > 0);
-    let is_updated = is_replaced || of_unfinished_update(service, store).is_some();
-    if !is_short || !is_updated || service.mode.is_job() {
-        return None;
-    }
-    let what = if *change == Change::Rollback { "rollback" } else { "update" };
-    // Replicas that the same write adds are not waited for, and may take the places of those that are.
-    let is_certain = replicas(&document.spec).is_none_or(|before| before > space.tasks);
-    let how = if is_certain { "can't" } else { "may not" };
-    let (room, wanted) = (space.tasks, space.wanted);
-    let scale = if service.mode.can_scale() {
-        format!("scale to {room} first, or make room")
-    } else {
-        "make room first".to_owned()
-    };
-    Some(format!("the {what} {how} finish: there is room for {room} of {wanted} tasks; {scale}"))
+    let is_replaced = update.replaces_tasks()
+        && (running(service, store) < space.wanted || update.outdated(service, store) > 0);
+    let rolls_out = is_replaced || of_unfinished_update(service, store).is_some();
+    (is_short && rolls_out && !service.mode.is_job()).then(|| Risk::UpdateCannotFinish {
+        is_rollback: update.is_rollback(),
+        // The engine does not wait for replicas that the same write adds, but they compete for room.
+        is_certain: update.replicas().0.is_none_or(|before| before > space.tasks),
+        room: space.tasks,
+        desired: space.wanted,
+        can_scale: service.mode.can_scale(),
+    })
 }
 
-/// Why not all tasks of a service find a node, and what helps.
+/// Explains why some of the service's tasks can't be placed, and suggests a fix.
 pub(in crate::action) fn shortage(service: &Service, store: &Store) -> Option<String> {
     let old = if service.is_updating() { OldTasks::StopFirst } else { OldTasks::Stay };
     let room = room(service, old, &[], store);
-    let mut said = said(&room, service);
+    let mut parts: Vec<String> = shortages(&room, service).map(|s| s.to_string()).collect();
     if room.tasks > 0 && service.mode.can_scale() {
-        said.push(format!("scale to {}, or make room", room.tasks));
+        parts.push(format!("scale to {} or add capacity", room.tasks));
     }
-    (room.tasks < room.wanted).then(|| said.join("; "))
+    (room.tasks < room.wanted).then(|| parts.join("; "))
 }

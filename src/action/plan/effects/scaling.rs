@@ -1,4 +1,4 @@
-//! Replicas that a write takes away, and the slots that it keeps.
+//! Predicts the tasks that a change of the replica count stops and starts.
 
 use serde_json::Value;
 
@@ -9,13 +9,12 @@ use crate::{
     text::count,
 };
 
-/// Running tasks that end because the service is to have fewer.
+/// Counts the running tasks that a scale-down stops.
 pub(super) fn stopped(after: &Value, service: &Service, store: &Store) -> u64 {
-    let stay = if after.is_null() { Some(0) } else { replicas(after) };
-    stay.map_or(0, |stay| stopped_by_scaling(store, &service.id, stay))
+    replicas(after).map_or(0, |desired| stopped_by_scaling(store, &service.id, desired))
 }
 
-/// Slots of a replicated service that it keeps, and that no task runs in.
+/// Counts the slots of a replicated service that remain and have no running task.
 pub(super) fn empty_slots(
     document: &Document,
     after: &Value,
@@ -26,18 +25,18 @@ pub(super) fn empty_slots(
     Some(kept.saturating_sub(running(service, store) - stopped(after, service, store)))
 }
 
-/// Said of a service that gets fewer replicas, and loses so many running tasks with them.
+/// Summarizes a scale-down that stops `stopped` running tasks.
 pub(super) fn fewer(from: u64, to: u64, stopped: u64) -> String {
-    let less = count(from - to, "replica less", "replicas less");
+    let removed = count(from - to, "replica is removed", "replicas are removed");
     match (from - to, stopped) {
-        (_, 0) => format!("{less}: no running task ends"),
+        (_, 0) => format!("{removed}: no running task stops"),
         (1, _) => format!("1 of {from} replicas stops"),
         (all, n) if n >= all => format!("{all} of {from} replicas stop"),
-        (_, n) => format!("{less}: {}", count(n, "running task ends", "running tasks end")),
+        (_, n) => format!("{removed}: {}", count(n, "running task stops", "running tasks stop")),
     }
 }
 
-/// Said of a service that gets more replicas, where the nodes have room for so many: the others stay pending.
+/// Summarizes a scale-up when the nodes have `room` for a total number of tasks.
 pub(in crate::action::plan) fn more(from: u64, to: u64, room: u64) -> String {
     let starting = room.min(to).saturating_sub(from);
     let starts = count(starting, "replica starts", "replicas start");

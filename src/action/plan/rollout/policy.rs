@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::{
+    action::plan::Risk,
     cluster::{FailureAction, UpdateConfig},
-    text::exact,
 };
 
 /// The field of a spec that holds the policy of updates.
@@ -69,27 +69,12 @@ pub fn lasts(tasks: u64, watch: Duration) -> Duration {
     watch.saturating_mul(u32::try_from(tasks.saturating_add(1)).unwrap_or(u32::MAX))
 }
 
-/// The remark on a careful rollout whose first task is the only one.
-pub fn of_one_task(watch: Duration) -> String {
-    format!(
-        "there is one task, so that the first is all of it: what is left is that the Swarm goes back if it \
-         fails within {}",
-        exact(watch)
-    )
-}
-
-/// Remarks on a careful rollout of so many tasks that nobody should have to find out.
-pub fn remarks(name: &str, tasks: u64, watch: Duration) -> Vec<String> {
-    let goes_on = match tasks {
+/// Returns the notes on a canary rollout of `tasks` tasks.
+pub fn canary_risks(tasks: u64, watch: Duration) -> Vec<Risk> {
+    let schedule = match tasks {
         0 => return Vec::new(),
-        1 => of_one_task(watch),
-        tasks => format!(
-            "the Swarm goes on by itself, {} after each task ({} in all); earlier after a change of leader or \
-             another write to {name}",
-            exact(watch),
-            exact(lasts(tasks, watch))
-        ),
+        1 => Risk::CanaryHasOneTask { watch },
+        tasks => Risk::CanarySchedule { tasks, watch, total: lasts(tasks, watch) },
     };
-    let stays = format!("{name} keeps this policy until its own is restored, which is offered");
-    vec![goes_on, stays]
+    vec![schedule, Risk::CanaryPolicyStays]
 }

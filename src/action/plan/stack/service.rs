@@ -8,13 +8,12 @@ use super::{
 };
 use crate::{
     action::plan::{
-        Change, Document,
+        Change, Document, Risk,
         document::set,
-        effects::{self, placement::of_new, reruns::of_unfinished_update, scaling::more},
-        rollout::{
-            deployed_carefully,
-            policy::{of_one_task, update_policy},
+        effects::{
+            self, SpecUpdate, placement::of_new, reruns::of_unfinished_update, scaling::more,
         },
+        rollout::{deployed_carefully, policy::update_policy},
     },
     cluster::{IMAGE_LABEL, Store, changes, differences},
     text::count,
@@ -111,17 +110,19 @@ pub(super) fn of_service(
         true => Change::GoOn(Box::default()),
         false => Change::Deploy(None),
     };
-    let preview = effects::describe(&document, &change.after, &purpose, store);
-    change.is_dangerous |= preview.dangerous;
-    change.touches = preview.text;
-    change.warnings.extend(preview.warnings);
+    let prediction = effects::describe(&document, &change.after, &purpose, store);
+    change.is_dangerous |= prediction.is_dangerous();
+    change.touches = prediction.summary;
+    change.warnings.extend(prediction.risks.iter().map(Risk::to_string));
     let rest = store.service(&id.as_str().into()).filter(|_| recording.restores_policies);
     let rest = rest.and_then(|service| of_unfinished_update(service, store));
-    let restarts = rest.unwrap_or_else(|| effects::restarts(&document, &change.after, store));
+    let restarts = rest.unwrap_or(prediction.restarts);
     change.restarts = Some(restarts);
-    change.tasks = effects::tasks(&document, &change.after, store);
+    change.tasks = SpecUpdate { document: &document, after: &change.after, change: &purpose }
+        .desired_tasks(store);
     if let Some(watch) = recording.watch.filter(|_| effects::replaces(&document, &change.after)) {
-        let of_one = (can_be_careful && change.tasks == 1).then(|| of_one_task(watch));
+        let of_one = (can_be_careful && change.tasks == 1)
+            .then(|| Risk::CanaryHasOneTask { watch }.to_string());
         change.warnings.extend(careful.err().or(of_one));
     }
     if restarts > 0 {
@@ -220,5 +221,5 @@ fn starts(spec: &Value, id: &str, recording: &Recording, store: &Store) -> (Stri
         }
         _ => "a task starts on each node that may run it".into(),
     };
-    (starts, warnings)
+    (starts, warnings.iter().map(Risk::to_string).collect())
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{Recording, StackAction, StackChange, StackObject, StackPlan, name_of};
 use crate::{
-    action::plan::effects,
+    action::plan::Risk,
     cluster::{Drift, FieldDiff, ServiceDrift, Store, words_of},
 };
 
@@ -92,7 +92,7 @@ fn unseen(plan: &StackPlan, recording: &Recording, store: &Store) -> Option<Stri
     }
     images.retain(|image| !recording.images.iter().any(|node| node.has(image)));
     let images: Vec<&str> = images.into_iter().collect();
-    (!images.is_empty()).then(|| effects::unseen(&images.join(", ")))
+    (!images.is_empty()).then(|| Risk::ImageNotRunning { image: images.join(", ") }.to_string())
 }
 
 /// Images that are written without a digest, a line for each reason.

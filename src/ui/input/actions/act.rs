@@ -84,6 +84,7 @@ pub enum Act {
     ShowPlan,
     TurnRollout,
     RotateConfigs,
+    PinToNode,
     CarryOut,
     Unfold,
 }

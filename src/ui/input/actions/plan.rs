@@ -47,6 +47,14 @@ pub(super) fn actions() -> Vec<Action> {
             Nothing,
         ))),
         writing(newer(row(
+            Act::PinToNode,
+            "pin",
+            &["Ctrl-p"],
+            "pin the service to the node that has its local volume",
+            &[Plan],
+            Nothing,
+        ))),
+        writing(newer(row(
             Act::ShowPlan,
             "show-plan",
             &["Ctrl-s"],

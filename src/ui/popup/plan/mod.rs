@@ -87,6 +87,15 @@ impl Behaviour for PlanBox {
         match act {
             Some(Act::Back) => return Reaction::GivenUp,
             Some(Act::Redraw) => return redraw(),
+            Some(Act::PinToNode) => {
+                let (Some(change), Some((documents, _))) =
+                    (self.plan.pinned_change(), self.plan.parts())
+                else {
+                    return Reaction::Stays;
+                };
+                let plan = cluster.plan(documents, &change);
+                return Reaction::done_then(move |host| host.open_plan(plan, None));
+            }
             Some(Act::TurnRollout) => {
                 match self.plan.turned(cluster.settings.watch, cluster.model.live()) {
                     Ok(plan) => {
@@ -128,13 +137,15 @@ impl Behaviour for PlanBox {
     fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
         let width = (area.width - 4).min(110);
+        let pin_key =
+            self.plan.pin_constraint().and(cluster.key_of(Act::PinToNode, KeyContext::Plan));
         let asked = AskedBox {
             title: format!("Plan: {}", self.plan.title),
             width,
             lines: lines(cluster, self, width as usize - 4),
             scroll: &self.scroll,
             answer: (!self.plan.is_empty()).then_some(&self.answer),
-            keys: Vec::new(),
+            keys: pin_key.map(|key| (key, "pin to node")).into_iter().collect(),
         };
         asked.draw(below, frame, area);
     }

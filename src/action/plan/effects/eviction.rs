@@ -1,0 +1,65 @@
+//! Predicts what happens to a service whose tasks the Swarm stops on one node.
+
+use std::collections::BTreeMap;
+
+use super::Prediction;
+use crate::{
+    action::plan::{Impact, Risk},
+    cluster::{Leaving, Service},
+};
+
+pub(super) fn predict(service: &Service, leaving: &Leaving) -> Prediction {
+    let name = || service.name.to_string();
+    let not_restarted =
+        leaving.no_restart.map(|reason| Risk::NotRestarted { service: name(), reason });
+    let impact = impact(leaving).map(|impact| Risk::Evicted { impact, services: vec![name()] });
+    Prediction {
+        risks: not_restarted.into_iter().chain(impact).collect(),
+        stops: leaving.tasks,
+        ..Prediction::default()
+    }
+}
+
+/// Classifies the loss of capacity. Returns `None` if there is none, or if another risk (a restart
+/// policy or a failing spec) describes it better.
+fn impact(leaving: &Leaving) -> Option<Impact> {
+    let Leaving { running, elsewhere, .. } = *leaving;
+    if leaving.global {
+        return (running > 0 && elsewhere == 0).then_some(Impact::LastGlobalTask);
+    }
+    if leaving.is_bound {
+        return Some(match running {
+            0 => Impact::CannotStart,
+            _ if elsewhere + leaving.starts() == 0 => Impact::Outage,
+            _ => Impact::ReplicasUnplaced,
+        });
+    }
+    if running == 0 || leaving.moves() == 0 {
+        return None;
+    }
+    Some(match elsewhere {
+        0 => Impact::Interruption,
+        _ if elsewhere < running => Impact::MostReplicasMove,
+        _ => Impact::SomeReplicasMove,
+    })
+}
+
+/// Combines the [`Risk::Evicted`] entries of several services into one entry per impact, so that
+/// draining a busy node does not produce a warning for each service.
+pub(in crate::action::plan) fn merge_impacts(risks: impl Iterator<Item = Risk>) -> Vec<Risk> {
+    let mut by_impact: BTreeMap<Impact, Vec<String>> = BTreeMap::new();
+    let mut merged = Vec::new();
+    for risk in risks {
+        match risk {
+            Risk::Evicted { impact, services } => {
+                by_impact.entry(impact).or_default().extend(services)
+            }
+            other => merged.push(other),
+        }
+    }
+    merged.extend(by_impact.into_iter().map(|(impact, mut services)| {
+        services.sort_unstable();
+        Risk::Evicted { impact, services }
+    }));
+    merged
+}

@@ -1,0 +1,46 @@
+//! Predicts failures from a service's recent tasks.
+
+use super::{Cause, reruns::of_paused_update};
+use crate::{
+    action::plan::Risk,
+    cluster::{Service, Store, Task, spec_fails},
+};
+
+/// Returns the task's error, or its state if the engine gave no error.
+pub(super) fn error_of(task: &Task) -> String {
+    if task.err.is_empty() { task.state.word() } else { &task.err }.to_owned()
+}
+
+/// Returns the error of the service's last task with `image`, if that task failed. Passing a
+/// `template` ignores tasks of other specs, whose failures may have had another cause.
+pub(super) fn last_failure(
+    service: &Service,
+    image: &str,
+    template: Option<u64>,
+    store: &Store,
+) -> Option<String> {
+    let tasks = store.tasks_of(&service.id).filter(|task| {
+        task.image_tag() == image && template.is_none_or(|template| task.spec.template == template)
+    });
+    tasks.max_by_key(|task| task.created).filter(|task| task.state.is_failure()).map(error_of)
+}
+
+/// Returns a warning if the change starts tasks from a spec that is already failing.
+pub(super) fn new_tasks_fail(service: &Service, cause: Cause<'_>, store: &Store) -> Option<Risk> {
+    let starts_current_spec = match cause {
+        Cause::Eviction(leaving) => leaving.running > 0 && leaving.starts() > 0,
+        Cause::Update(update) => {
+            let (from, to) = update.replicas();
+            let starts_tasks =
+                to > from || update.replaces_tasks() || of_paused_update(service, store).is_some();
+            starts_tasks && to != Some(0) && update.keeps_template_except("ForceUpdate")
+        }
+    };
+    let failed = spec_fails(service, store).filter(|_| starts_current_spec)?;
+    let has_recovered = |next: &Task| next.created > failed.created && store.is_running(next);
+    Some(Risk::NewTasksFail {
+        service: service.name.to_string(),
+        error: error_of(failed),
+        is_certain: !store.tasks_of(&service.id).any(has_recovered),
+    })
+}

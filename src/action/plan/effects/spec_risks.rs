@@ -1,0 +1,127 @@
+//! Risks that come from the new spec itself or from the state of the service's last update: images,
+//! rollback targets and canary rollouts.
+
+use std::time::Duration;
+
+use super::{
+    SpecUpdate,
+    failures::{error_of, last_failure},
+};
+use crate::{
+    action::plan::{
+        Change, Risk,
+        document::image_of,
+        rollout::policy::{canary_risks, is_careful},
+    },
+    cluster::{Service, Store, UpdateState, older_than_previous},
+};
+
+/// The length of `sha256:` plus the 12 digits that Docker shows of a digest.
+const SHORT_DIGEST_LEN: usize = 19;
+
+/// Collects the risks of `update`. `canary` is the time for which a canary rollout watches each task.
+pub(super) fn collect(
+    update: SpecUpdate<'_>,
+    canary: Option<Duration>,
+    service: Option<&Service>,
+    store: &Store,
+) -> Vec<Risk> {
+    let mut risks = Vec::new();
+    if let Some(watch) = canary {
+        risks.extend(canary_risks(update.desired_tasks(store), watch));
+    }
+    risks.extend(service.and_then(|service| unfinished_update(update, service, store)));
+    if changes_policy(update) {
+        risks.push(Risk::RollbackTargetReplaced);
+    }
+    risks.extend(dropped_digest(update));
+    risks.extend(unpinned_image(update, service, store));
+    if update.is_rollback() {
+        risks.extend(
+            service.into_iter().flat_map(|service| rollback_target(update, service, store)),
+        );
+        let (from, to) = update.replicas();
+        if from != to {
+            let (from, to) = (from.unwrap_or(0), to.unwrap_or(0));
+            risks.push(Risk::RollbackChangesScale { from, to });
+        }
+    }
+    risks
+}
+
+fn changes_policy(update: SpecUpdate<'_>) -> bool {
+    matches!(update.change, Change::Policy(_) | Change::GoOn(_))
+}
+
+fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Risk> {
+    let status = service.update.as_ref()?;
+    let state = status.state.clone();
+    match state {
+        UpdateState::Paused | UpdateState::RollbackPaused => Some(Risk::UpdatePaused {
+            state,
+            message: store.with_names(&status.message).to_string(),
+        }),
+        // A policy change is meant to be applied during a rollout.
+        _ if !status.is_running() || changes_policy(update) => None,
+        _ if is_careful(&service.update_config) && !update.replaces_tasks() => {
+            Some(Risk::CanaryAdvances)
+        }
+        _ => Some(Risk::UpdateInProgress(state)),
+    }
+}
+
+fn new_image(update: SpecUpdate<'_>) -> Option<&str> {
+    image_of(update.after).filter(|new| image_of(&update.document.spec) != Some(new))
+}
+
+/// Returns a warning if the user typed a new tag in front of the old digest.
+fn dropped_digest(update: SpecUpdate<'_>) -> Option<Risk> {
+    let typed = match update.change {
+        Change::Image(image) => image,
+        Change::Spec(spec) => image_of(spec)?,
+        _ => return None,
+    };
+    let (_, digest) = typed.split_once('@').filter(|_| image_of(update.after) != Some(typed))?;
+    Some(Risk::OldDigestDropped { digest: digest.get(..SHORT_DIGEST_LEN).unwrap_or(digest).into() })
+}
+
+fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Store) -> Vec<Risk> {
+    // A stack plan reports the images of all its services together.
+    let is_deploy = matches!(update.change, Change::Deploy(_));
+    let Some(image) = new_image(update).filter(|image| !is_deploy && !image.contains('@')) else {
+        return Vec::new();
+    };
+    let mut risks = vec![Risk::ImageNotPinned { image: image.into() }];
+    if !store.tasks().any(|task| store.is_running(task) && task.image_tag() == image) {
+        risks.push(match service.and_then(|service| last_failure(service, image, None, store)) {
+            Some(error) => Risk::ImageFailedBefore { image: image.into(), error },
+            None => Risk::ImageNotRunning { image: image.into() },
+        });
+    }
+    risks
+}
+
+/// Returns the reasons to doubt that the previous spec works.
+fn rollback_target(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Vec<Risk> {
+    let mut risks = Vec::new();
+    let image = image_of(update.after).unwrap_or_default();
+    // After a second update, the previous spec may have the same failing image.
+    if new_image(update).is_none()
+        && let Some(error) = last_failure(service, image, service.previous_template, store)
+    {
+        risks.push(Risk::RollbackKeepsFailingImage { image: image.into(), error });
+    }
+    if let Some(task) = older_than_previous(service, store) {
+        risks.push(Risk::RollbackTargetNeverRan {
+            running: task.image_tag().into(),
+            target: image.split_once('@').map_or(image, |(tag, _)| tag).into(),
+        });
+    }
+    if service.was_rolled_back() {
+        let error = store.failed_before_rollback(service).map(error_of);
+        risks.push(Risk::RollbackUndoesRollback { error });
+    } else if let Some(task) = store.failed_before_change(service) {
+        risks.push(Risk::RollbackTargetWasFailing { error: error_of(task) });
+    }
+    risks
+}

@@ -1,0 +1,256 @@
+//! Predicts which tasks a new service spec replaces, stops and starts.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde_json::Value;
+
+use super::{
+    Prediction,
+    placement::{self, with_placement_of},
+    reruns::{self, of_paused_update, of_unfinished_update},
+    running,
+    scaling::{empty_slots, fewer, more, stopped},
+};
+use crate::{
+    action::plan::{Change, Document, Risk, change::replicas},
+    cluster::{Service, Store, Task, endpoint_of, may_run, template_of, unmet},
+    text::{count, exact},
+};
+
+/// The number of nodes that a summary names.
+const MAX_NODES_NAMED: usize = 6;
+
+/// A write of a service's spec.
+#[derive(Clone, Copy)]
+pub(in crate::action::plan) struct SpecUpdate<'a> {
+    /// The service as it was read.
+    pub document: &'a Document,
+    /// The new spec.
+    pub after: &'a Value,
+    pub change: &'a Change,
+}
+
+impl<'a> SpecUpdate<'a> {
+    pub(super) fn replaces_tasks(self) -> bool {
+        super::replaces(self.document, self.after)
+    }
+
+    pub(super) fn is_rollback(self) -> bool {
+        *self.change == Change::Rollback
+    }
+
+    /// Returns the replica counts before and after. A global service has none.
+    pub(super) fn replicas(self) -> (Option<u64>, Option<u64>) {
+        (replicas(&self.document.spec), replicas(self.after))
+    }
+
+    /// Returns the policy that controls this rollout.
+    pub(super) fn policy(self) -> &'a Value {
+        &self.after[if self.is_rollback() { "RollbackConfig" } else { "UpdateConfig" }]
+    }
+
+    /// Returns the number of tasks that the service should have afterwards.
+    pub fn desired_tasks(self, store: &Store) -> u64 {
+        let eligible_nodes = || {
+            let service = self.document.target.service().and_then(|id| store.service(id));
+            let updated = service.map(|service| with_placement_of(service, self.after));
+            updated
+                .map_or(0, |updated| store.nodes().filter(|n| may_run(&updated, n)).count() as u64)
+        };
+        replicas(self.after).unwrap_or_else(eligible_nodes)
+    }
+
+    /// Counts the running tasks that remain after a scale-down.
+    pub(super) fn surviving(self, service: &Service, store: &Store) -> u64 {
+        running(service, store).saturating_sub(stopped(self.after, service, store))
+    }
+
+    /// Counts the running tasks that the rollout would replace if every new task could be placed.
+    /// Any write also resumes an unfinished update.
+    pub(super) fn outdated(self, service: &Service, store: &Store) -> u64 {
+        let outdated = if self.replaces_tasks() {
+            self.differing_tasks(service, store)
+        } else {
+            of_unfinished_update(service, store).unwrap_or(0)
+        };
+        outdated.min(self.surviving(service, store))
+    }
+
+    /// Counts the running tasks that differ from the new spec. After a paused update, some tasks
+    /// may already match it.
+    fn differing_tasks(self, service: &Service, store: &Store) -> u64 {
+        let template = template_of(self.after);
+        let constraints = with_placement_of(service, self.after).constraints;
+        // The template's fingerprint excludes placement, so check the task's node instead.
+        let is_well_placed = |task: &Task| {
+            let node = task.node.as_ref().and_then(|node| store.node(node));
+            task.spec.constraints == constraints
+                || node.is_some_and(|node| unmet(&constraints, node).is_none())
+        };
+        // A task keeps the ports that it was created with.
+        let endpoint = endpoint_of(&self.after.to_string());
+        let same_endpoint = self.document.spec["EndpointSpec"] == self.after["EndpointSpec"];
+        let only_placement = self.changes_only_placement();
+        let has_new_ports = |task: &Task| {
+            only_placement
+                || store.memory().endpoint_of(task).map_or(same_endpoint, |own| own == endpoint)
+        };
+        let is_current = |task: &Task| {
+            Some(task.spec.template) == template && is_well_placed(task) && has_new_ports(task)
+        };
+        let tasks = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
+        tasks.filter(|task| !is_current(task)).count() as u64
+    }
+
+    /// Returns true if placement is the only part of the task template that changes. The
+    /// orchestrator then keeps every task whose node meets the new constraints, even if the endpoint
+    /// spec changes too (measured; swarmkit `orchestrator/task.go`).
+    fn changes_only_placement(self) -> bool {
+        self.document.spec["TaskTemplate"]["Placement"] != self.after["TaskTemplate"]["Placement"]
+            && self.keeps_template_except("Placement")
+    }
+
+    /// Returns true if the task template stays the same, apart from `field`.
+    pub(super) fn keeps_template_except(self, field: &str) -> bool {
+        let rest = |spec: &Value| {
+            let mut template = spec["TaskTemplate"].clone();
+            if let Some(template) = template.as_object_mut() {
+                template.shift_remove(field);
+            }
+            template
+        };
+        rest(&self.document.spec) == rest(self.after)
+    }
+
+    pub(super) fn predict(self, service: &Service, store: &Store) -> Prediction {
+        let placement = placement::predict(self, service, store);
+        let stops = stopped(self.after, service, store);
+        let replaced = placement.stalled_after.unwrap_or_else(|| self.outdated(service, store));
+        let mut risks: Vec<Risk> = self.scale_to_zero_risk(service, store).into_iter().collect();
+        if let Some(tasks) = of_paused_update(service, store).filter(|_| !self.replaces_tasks()) {
+            risks.push(Risk::ResumesPausedUpdate { tasks });
+        }
+        risks.extend(self.rerun_risks(service, store));
+        risks.extend(placement.risks);
+        Prediction {
+            summary: placement
+                .summary
+                .unwrap_or_else(|| self.summary(service, placement.may_not_finish, store)),
+            risks,
+            restarts: match service.mode.is_job() {
+                true => store.tally(&service.id).running,
+                false => replaced + stops,
+            },
+            stops,
+            ..Prediction::default()
+        }
+    }
+
+    fn scale_to_zero_risk(self, service: &Service, store: &Store) -> Option<Risk> {
+        let (Some(1..), Some(0)) = self.replicas() else { return None };
+        let missing = store.missing(service);
+        let idle = (running(service, store) == 0 && missing.none()).then_some(missing.rests);
+        match idle {
+            Some(idle) if idle.waiting > 0 => Some(Risk::NextRunCanceled),
+            Some(idle) if idle.done > 0 => None,
+            _ if service.mode.is_job() => Some(Risk::JobScaledToZero),
+            _ => Some(Risk::AllReplicasStop),
+        }
+    }
+
+    fn rerun_risks(self, service: &Service, store: &Store) -> Vec<Risk> {
+        let desired = replicas(self.after);
+        let empty = empty_slots(self.document, self.after, service, store);
+        if desired == Some(0) {
+            Vec::new()
+        } else if let Some(job) = reruns::of_job(service, desired, store) {
+            job.risks
+        } else if self.replaces_tasks() {
+            let mut risks = reruns::of_idle_slots(service, empty, store).risks;
+            if !self.is_rollback() {
+                risks.extend(reruns::early_exit(self.policy(), service, store));
+            }
+            risks
+        } else if self.is_rollback() {
+            reruns::of_rollback(service, empty, store).risks
+        } else {
+            Vec::new()
+        }
+    }
+
+    fn summary(self, service: &Service, may_not_finish: bool, store: &Store) -> String {
+        let (from, to) = self.replicas();
+        if let Some(summary) = reruns::of_job(service, to, store).and_then(|job| job.summary) {
+            return summary;
+        }
+        let up_to = if may_not_finish { "up to " } else { "" };
+        let surviving = self.surviving(service, store);
+        let room = placement::room_after(self, service, store).tasks;
+        let empty = empty_slots(self.document, self.after, service, store)
+            .map(|empty| empty.min(room.saturating_sub(surviving)));
+        let mut parts = Vec::new();
+        if self.replaces_tasks() || of_unfinished_update(service, store).is_some() {
+            parts.push(match self.outdated(service, store) {
+                0 => "no running task is replaced".to_owned(),
+                replaced => format!("{up_to}{}", rollout(self.policy(), replaced, surviving)),
+            });
+        }
+        if self.replaces_tasks() {
+            let starts = reruns::of_idle_slots(service, empty, store).summary;
+            parts.extend(starts.map(|starts| format!("{up_to}{starts}")));
+        } else if self.is_rollback() {
+            parts.extend(reruns::of_rollback(service, empty, store).summary);
+        }
+        match from.zip(to) {
+            Some((from, to)) if to < from => {
+                parts.push(fewer(from, to, stopped(self.after, service, store)));
+            }
+            Some((from, to)) if to > from => parts.push(more(from, to, room)),
+            _ => {}
+        }
+        if parts.is_empty() {
+            return "no tasks are affected".into();
+        }
+        parts.extend(current_nodes(service, store).map(|nodes| format!("running on {nodes}")));
+        parts.join("; ")
+    }
+}
+
+/// Describes how `policy` replaces `replaced` of `running` tasks.
+fn rollout(policy: &Value, replaced: u64, running: u64) -> String {
+    let setting =
+        |key: &str, default| policy[key].as_str().filter(|s| !s.is_empty()).unwrap_or(default);
+    let parallelism = policy["Parallelism"].as_u64().unwrap_or(1);
+    let batch = match parallelism {
+        0 => "all at once".to_owned(),
+        n => format!("{n} at a time"),
+    };
+    let delay = Duration::from_nanos(policy["Delay"].as_u64().unwrap_or(0));
+    let delay = if delay.is_zero() { String::new() } else { format!(", {} apart", exact(delay)) };
+    let order = setting("Order", "stop-first");
+    let stops_all = replaced == running && (parallelism == 0 || parallelism >= replaced);
+    let downtime = if order == "stop-first" && stops_all { " (brief downtime)" } else { "" };
+    format!(
+        "{}, {batch}{delay}, {order}{downtime}; on failure: {}",
+        count(replaced, "running task is replaced", "running tasks are replaced"),
+        setting("FailureAction", "pause"),
+    )
+}
+
+/// Lists the nodes that run the service, such as `node1 ×2, node3`.
+fn current_nodes(service: &Service, store: &Store) -> Option<String> {
+    let mut tasks_by_node: BTreeMap<&str, u64> = BTreeMap::new();
+    let tasks = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
+    for node in tasks.filter_map(|task| task.node.as_ref()) {
+        *tasks_by_node.entry(store.hostname(node)).or_default() += 1;
+    }
+    let mut names: Vec<String> = tasks_by_node
+        .iter()
+        .take(MAX_NODES_NAMED)
+        .map(|(name, n)| if *n > 1 { format!("{name} ×{n}") } else { (*name).to_owned() })
+        .collect();
+    if tasks_by_node.len() > MAX_NODES_NAMED {
+        names.push(format!("{} more", tasks_by_node.len() - MAX_NODES_NAMED));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}

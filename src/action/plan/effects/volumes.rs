@@ -1,0 +1,82 @@
+//! Detects tasks that may start on a node without their local volume's data.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Cause, SpecUpdate,
+    placement::{room_after, with_placement_of},
+    running,
+};
+use crate::{
+    action::plan::Risk,
+    cluster::{Constraint, Mount, Node, NodeId, Service, Store, Task, may_run, supports},
+};
+
+/// Returns a warning if a new task of `service` may find an empty volume where its data used to be.
+pub(super) fn may_move(service: &Service, cause: Cause<'_>, store: &Store) -> Option<Risk> {
+    if service.mode.is_global() || service.mode.is_job() {
+        return None;
+    }
+    let mut volumes = service.mounts.iter().filter(|m| m.is_local_volume() && !m.read_only);
+    let (volume, pin) = match cause {
+        Cause::Eviction(leaving) => (volumes.next().filter(|_| leaving.starts() > 0)?, None),
+        Cause::Update(update) => {
+            let volume = volumes.find(|volume| stays_mounted(volume, update))?;
+            if !replaces_or_revives(update, service, store) {
+                return None;
+            }
+            let updated = with_placement_of(service, update.after);
+            let candidates: Vec<&Node> = store
+                .nodes()
+                .filter(|node| may_run(&updated, node) && supports(&updated.platforms, node))
+                .collect();
+            let homes = nodes_with_data(service, store);
+            // With a template in its name, such as `data{{.Task.Slot}}`, each task has its own volume.
+            let is_per_task = volume.source.contains("{{") && candidates.len() > 1;
+            if homes.is_empty() || !is_per_task && candidates.iter().all(|n| homes.contains(&n.id))
+            {
+                return None;
+            }
+            let home = candidates.iter().find(|node| homes.len() == 1 && homes.contains(&node.id));
+            (volume, home.map(|node| pin_constraint(node, store)))
+        }
+    };
+    let (service, volume) = (service.name.to_string(), volume.source.to_string());
+    Some(Risk::VolumeMayMove { service, volume, pin })
+}
+
+fn stays_mounted(volume: &Mount, update: SpecUpdate<'_>) -> bool {
+    let mounts = update.after["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
+    mounts.into_iter().flatten().any(|mount| mount["Source"] == *volume.source)
+}
+
+/// Returns true if the update schedules a task in place of one that runs or used to run. Additional
+/// replicas do not count, because they have no data yet.
+fn replaces_or_revives(update: SpecUpdate<'_>, service: &Service, store: &Store) -> bool {
+    let (from, to) = update.replicas();
+    let revives = running(service, store) == 0 && (update.replaces_tasks() || from == Some(0));
+    to != Some(0)
+        && (revives || update.outdated(service, store) > 0)
+        && room_after(update, service, store).tasks > 0
+}
+
+/// Returns the nodes of the running tasks or, if there are none, of the last task that ran.
+fn nodes_with_data<'s>(service: &Service, store: &'s Store) -> BTreeSet<&'s NodeId> {
+    let node_of = |task: &'s Task| task.node.as_ref();
+    let current = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
+    let nodes: BTreeSet<_> = current.filter_map(node_of).collect();
+    if !nodes.is_empty() {
+        return nodes;
+    }
+    let all = store.tasks_of(&service.id).chain(store.memory().removed_tasks(&service.id));
+    let ran = all.filter(|task| task.container.is_some() && task.state.is_terminal());
+    ran.max_by_key(|task| task.created).and_then(node_of).into_iter().collect()
+}
+
+/// Returns a constraint that only `node` satisfies, by hostname if possible.
+fn pin_constraint(node: &Node, store: &Store) -> String {
+    let by_hostname = format!("node.hostname=={}", node.hostname);
+    let matching = Constraint::parse(&by_hostname)
+        .map(|constraint| store.nodes().filter(|other| constraint.matches(other)).count());
+    if matching == Some(1) { by_hostname } else { format!("node.id=={}", node.id) }
+}

@@ -1,0 +1,586 @@
+//! The warnings of service and node plans.
+//!
+//! A warning is a typed value. Safety checks use its [`Severity`] and its [`WarningKey`], so the
+//! text in the `Display` implementations can change freely.
+
+use std::{
+    fmt,
+    mem::{Discriminant, discriminant},
+    time::Duration,
+};
+
+use super::effects::placement::Shortage;
+use crate::{
+    cluster::{NoRestart, NoRoom, NodeState, UpdateState},
+    text::{count, exact, name_list},
+};
+
+/// How much attention a warning needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Useful to know, but not harmful.
+    Note,
+    /// The change may not do what the operator expects.
+    Caution,
+    /// The change may cause an outage or lose data. The operator must type a name to confirm it.
+    Danger,
+}
+
+/// A risk, and the object that it applies to.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Warning {
+    /// The object's name. Only set in a plan that changes several objects.
+    pub object: Option<String>,
+    pub risk: Risk,
+}
+
+/// Identifies a warning across two versions of a plan. It ignores counts and error texts, which
+/// change constantly in a busy Swarm.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct WarningKey {
+    object: Option<String>,
+    kind: Discriminant<Risk>,
+    severity: u8,
+    /// The affected service, if the risk names one.
+    service: Option<String>,
+}
+
+/// What happens to a service whose tasks are evicted from a node, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Impact {
+    /// All running tasks stop, and no other node can run them.
+    Outage,
+    /// Some running tasks stop, and no other node can run them.
+    ReplicasUnplaced,
+    /// The tasks are not running yet, and no other node can run them.
+    CannotStart,
+    /// All running tasks stop until their replacements start.
+    Interruption,
+    /// A global service loses its only task.
+    LastGlobalTask,
+    /// Fewer than half of the replicas keep running during the move.
+    MostReplicasMove,
+    /// Some replicas move while the others keep running.
+    SomeReplicasMove,
+}
+
+/// What the engine does when a task fails during an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnFailure {
+    Pause,
+    RollBack,
+}
+
+/// A consequence of a change that the operator should know before applying it.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Risk {
+    /// The named lists can't be read, so the prediction is incomplete.
+    IncompleteData {
+        lists: String,
+    },
+
+    AllReplicasStop,
+    NextRunCanceled,
+    JobScaledToZero,
+    /// A replacement task may start on a node that does not have the volume's data.
+    VolumeMayMove {
+        service: String,
+        volume: String,
+        /// The constraint that would keep the service with its data, if there is one.
+        pin: Option<String>,
+    },
+    /// Some tasks will find no node.
+    Unschedulable(Shortage),
+    /// The update stops every running task, and no replacement can be placed.
+    UpdateCausesOutage,
+    /// A start-first update can't place new tasks while the old ones run.
+    NoRoomBesideOldTasks(Shortage),
+    StartFirstBlocked {
+        reason: NoRoom,
+        stop_first_works: bool,
+    },
+    /// The engine waits forever for tasks that have no room.
+    UpdateCannotFinish {
+        is_rollback: bool,
+        is_certain: bool,
+        room: u64,
+        desired: u64,
+        can_scale: bool,
+    },
+    /// New tasks have the same spec as tasks that are failing.
+    NewTasksFail {
+        service: String,
+        error: String,
+        is_certain: bool,
+    },
+
+    UpdatePaused {
+        state: UpdateState,
+        message: String,
+    },
+    UpdateInProgress(UpdateState),
+    ResumesPausedUpdate {
+        tasks: u64,
+    },
+    CanaryAdvances,
+    CanarySchedule {
+        tasks: u64,
+        watch: Duration,
+        total: Duration,
+    },
+    CanaryHasOneTask {
+        watch: Duration,
+    },
+    CanaryPolicyStays,
+    RollbackTargetReplaced,
+
+    JobRerun {
+        completed: u64,
+    },
+    OneShotRerun {
+        tasks: u64,
+    },
+    ScheduledRunStartsEarly {
+        tasks: u64,
+    },
+    /// The engine counts a clean exit during the monitor period as a failed update.
+    EarlyExitFailsUpdate {
+        monitor: Duration,
+        then: OnFailure,
+    },
+
+    OldDigestDropped {
+        digest: String,
+    },
+    ImageNotPinned {
+        image: String,
+    },
+    ImageNotRunning {
+        image: String,
+    },
+    ImageFailedBefore {
+        image: String,
+        error: String,
+    },
+
+    RollbackKeepsFailingImage {
+        image: String,
+        error: String,
+    },
+    RollbackTargetNeverRan {
+        running: String,
+        target: String,
+    },
+    RollbackUndoesRollback {
+        error: Option<String>,
+    },
+    RollbackTargetWasFailing {
+        error: String,
+    },
+    RollbackChangesScale {
+        from: u64,
+        to: u64,
+    },
+
+    ServiceRemoved,
+    DeployRecreatesService {
+        stack: String,
+    },
+    UndoEndsWithSession,
+    VolumesRemain {
+        volumes: Vec<String>,
+    },
+    ContentLost {
+        kind: &'static str,
+    },
+    RollbackNeedsObject {
+        kind: &'static str,
+    },
+
+    Evicted {
+        impact: Impact,
+        services: Vec<String>,
+    },
+    /// The restart policy prevents a replacement for an evicted task.
+    NotRestarted {
+        service: String,
+        reason: NoRestart,
+    },
+    ConstraintsViolated {
+        services: Vec<String>,
+    },
+    /// Stopping a task counts as a failure of the update that created it.
+    UpdateInterrupted {
+        service: String,
+        is_rollback: bool,
+        then: OnFailure,
+        is_certain: bool,
+    },
+    NoOtherNode,
+    ManagerNeededForQuorum {
+        node: String,
+        left: usize,
+        total: usize,
+        needed: usize,
+    },
+    UnreachableManager(NodeState),
+    EvenManagerCount(usize),
+    NoFaultTolerance {
+        left: usize,
+        total: usize,
+    },
+    LeaderElection,
+    NodeMayBeRunning(NodeState),
+    /// skep is connected to the manager that is demoted, and will use another one.
+    ConnectionMoves {
+        to: Option<String>,
+    },
+    /// skep is connected to the manager that is demoted, and can't use any of the others.
+    ConnectionLost {
+        other_managers: Vec<String>,
+    },
+}
+
+impl From<Risk> for Warning {
+    fn from(risk: Risk) -> Self {
+        Self { object: None, risk }
+    }
+}
+
+impl Warning {
+    pub fn severity(&self) -> Severity {
+        self.risk.severity()
+    }
+
+    /// Returns one key for each service that the warning names, or a single key if it names none.
+    pub fn keys(&self) -> Vec<WarningKey> {
+        let key = |service: Option<&String>| WarningKey {
+            object: self.object.clone(),
+            kind: discriminant(&self.risk),
+            severity: self.severity() as u8,
+            service: service.cloned(),
+        };
+        match &self.risk {
+            Risk::Evicted { services, .. } | Risk::ConstraintsViolated { services } => {
+                services.iter().map(|service| key(Some(service))).collect()
+            }
+            Risk::VolumeMayMove { service, .. }
+            | Risk::NewTasksFail { service, .. }
+            | Risk::NotRestarted { service, .. }
+            | Risk::UpdateInterrupted { service, .. } => vec![key(Some(service))],
+            _ => vec![key(None)],
+        }
+    }
+}
+
+impl Risk {
+    pub fn severity(&self) -> Severity {
+        match self {
+            Self::AllReplicasStop
+            | Self::VolumeMayMove { .. }
+            | Self::UpdateCausesOutage
+            | Self::ResumesPausedUpdate { .. }
+            | Self::ImageFailedBefore { .. }
+            | Self::RollbackKeepsFailingImage { .. }
+            | Self::RollbackTargetNeverRan { .. }
+            | Self::ServiceRemoved
+            | Self::ContentLost { .. }
+            | Self::NotRestarted { .. }
+            | Self::ConstraintsViolated { .. }
+            | Self::NoOtherNode
+            | Self::UnreachableManager(_)
+            | Self::NoFaultTolerance { .. }
+            | Self::ConnectionLost { .. } => Severity::Danger,
+
+            Self::IncompleteData { .. }
+            | Self::NextRunCanceled
+            | Self::JobScaledToZero
+            | Self::Unschedulable(_)
+            | Self::NoRoomBesideOldTasks(_)
+            | Self::StartFirstBlocked { .. }
+            | Self::UpdateCannotFinish { .. }
+            | Self::NewTasksFail { .. }
+            | Self::UpdatePaused { .. }
+            | Self::UpdateInProgress(_)
+            | Self::CanaryAdvances
+            | Self::JobRerun { .. }
+            | Self::OneShotRerun { .. }
+            | Self::ScheduledRunStartsEarly { .. }
+            | Self::EarlyExitFailsUpdate { .. }
+            | Self::ImageNotRunning { .. }
+            | Self::RollbackUndoesRollback { .. }
+            | Self::RollbackTargetWasFailing { .. }
+            | Self::RollbackChangesScale { .. }
+            | Self::RollbackNeedsObject { .. }
+            | Self::UpdateInterrupted { .. }
+            | Self::ManagerNeededForQuorum { .. }
+            | Self::EvenManagerCount(_)
+            | Self::LeaderElection
+            | Self::NodeMayBeRunning(_) => Severity::Caution,
+
+            Self::CanarySchedule { .. }
+            | Self::CanaryHasOneTask { .. }
+            | Self::CanaryPolicyStays
+            | Self::RollbackTargetReplaced
+            | Self::OldDigestDropped { .. }
+            | Self::ImageNotPinned { .. }
+            | Self::DeployRecreatesService { .. }
+            | Self::UndoEndsWithSession
+            | Self::VolumesRemain { .. }
+            | Self::ConnectionMoves { .. } => Severity::Note,
+
+            Self::Evicted { impact, .. } => match impact {
+                Impact::Outage
+                | Impact::ReplicasUnplaced
+                | Impact::CannotStart
+                | Impact::Interruption => Severity::Danger,
+                Impact::LastGlobalTask | Impact::MostReplicasMove => Severity::Caution,
+                Impact::SomeReplicasMove => Severity::Note,
+            },
+        }
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(object) = &self.object {
+            write!(f, "{object}: ")?;
+        }
+        self.risk.fmt(f)
+    }
+}
+
+impl fmt::Display for Risk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message())
+    }
+}
+
+impl Risk {
+    fn message(&self) -> String {
+        let list = |names: &[String]| name_list(names.iter().map(String::as_str));
+        match self {
+            Self::IncompleteData { lists } => {
+                format!("This plan may be incomplete because skep can't read all {lists}.")
+            }
+            Self::AllReplicasStop => "The service goes down because all replicas stop.".into(),
+            Self::NextRunCanceled => "The next scheduled run will not start.".into(),
+            Self::JobScaledToZero => "The job will not run any tasks.".into(),
+            Self::VolumeMayMove { service, volume, pin } => {
+                let hint = pin.as_ref().map(|pin| format!(" Pin it with {pin}."));
+                format!(
+                    "{service} uses the local volume {volume} and starts empty if it moves.{}",
+                    hint.unwrap_or_default()
+                )
+            }
+            Self::Unschedulable(shortage) => format!("{}: {shortage}.", shortage.consequence()),
+            Self::UpdateCausesOutage => {
+                "The service goes down because its tasks stop and no replacement can start.".into()
+            }
+            Self::NoRoomBesideOldTasks(shortage) => {
+                format!("With start-first, no new task fits next to the old ones: {shortage}.")
+            }
+            Self::StartFirstBlocked { reason, stop_first_works } => format!(
+                "The start-first update will hang: {}.{}",
+                reason.why(),
+                if *stop_first_works { " Use stop-first." } else { "" }
+            ),
+            Self::UpdateCannotFinish { is_rollback, is_certain, room, desired, can_scale } => {
+                format!(
+                    "The {} {} finish because only {room} of {desired} tasks fit. {} capacity first.",
+                    if *is_rollback { "rollback" } else { "update" },
+                    if *is_certain { "can't" } else { "may not" },
+                    if *can_scale { format!("Scale to {room} or add") } else { "Add".into() },
+                )
+            }
+            Self::NewTasksFail { service, error, is_certain: true } => {
+                format!("New tasks of {service} will fail like the last one did: {error}")
+            }
+            Self::NewTasksFail { service, error, is_certain: false } => {
+                format!("New tasks of {service} may fail. It was failing until just now: {error}")
+            }
+            Self::UpdatePaused { state, message } => {
+                let action = if *state == UpdateState::Paused { "update" } else { "rollback" };
+                format!("The last {action} is paused: {message}")
+            }
+            Self::UpdateInProgress(state) => format!(
+                "This change supersedes the {} that is in progress.",
+                if *state == UpdateState::Updating { "update" } else { "rollback" }
+            ),
+            Self::ResumesPausedUpdate { tasks } => format!(
+                "This resumes the paused update and replaces {} on the old spec.",
+                count(*tasks, "task that is still", "tasks that are still")
+            ),
+            Self::CanaryAdvances => {
+                "A canary rollout is in progress. This change replaces its next task immediately."
+                    .into()
+            }
+            Self::CanarySchedule { tasks, watch, total } => format!(
+                "Swarm updates {tasks} tasks, one every {} ({} in total). A leader change or another \
+                 update skips the wait.",
+                exact(*watch),
+                exact(*total)
+            ),
+            Self::CanaryHasOneTask { watch } => format!(
+                "The canary is the only task. Swarm rolls back if it fails within {}.",
+                exact(*watch)
+            ),
+            Self::CanaryPolicyStays => {
+                "The canary update policy stays in place afterwards. skep offers to restore the \
+                 original."
+                    .into()
+            }
+            Self::RollbackTargetReplaced => {
+                "After this, `docker service rollback` restores only the update policy.".into()
+            }
+            Self::JobRerun { completed } => format!(
+                "Any change reruns the whole job, including {}.",
+                count(*completed, "completed task", "completed tasks")
+            ),
+            Self::OneShotRerun { tasks } => format!(
+                "{} again.",
+                count(*tasks, "task that has finished runs", "tasks that have finished run")
+            ),
+            Self::ScheduledRunStartsEarly { tasks } => format!(
+                "{} now instead of waiting for the next scheduled run.",
+                count(*tasks, "task starts", "tasks start")
+            ),
+            Self::EarlyExitFailsUpdate { monitor, then } => format!(
+                "If a task exits within {}, even with code 0, Swarm {}.",
+                exact(*monitor),
+                match then {
+                    OnFailure::RollBack => "rolls back and runs it again with the old spec",
+                    OnFailure::Pause => "pauses the update and the other tasks may not run",
+                }
+            ),
+            Self::OldDigestDropped { digest } => {
+                format!("The digest {digest}… is removed because it would keep the old image.")
+            }
+            Self::ImageNotPinned { image } => {
+                format!("{image} has no digest, so nodes may run different images.")
+            }
+            Self::ImageNotRunning { image } => {
+                format!("No task runs {image}. New tasks fail if nodes can't pull it.")
+            }
+            Self::ImageFailedBefore { image, error } => {
+                format!("The last task that used {image} failed: {error}")
+            }
+            Self::RollbackKeepsFailingImage { image, error } => {
+                format!("The rollback keeps the image {image}, whose last task failed: {error}")
+            }
+            Self::RollbackTargetNeverRan { running, target } => format!(
+                "The previous spec ({target}) may fail too. Its rollout never finished, and tasks \
+                 still run an older spec ({running})."
+            ),
+            Self::RollbackUndoesRollback { error: None } => {
+                "This returns to the spec that was rolled back.".into()
+            }
+            Self::RollbackUndoesRollback { error: Some(error) } => {
+                format!("This returns to the spec that was rolled back. Its tasks failed: {error}")
+            }
+            Self::RollbackTargetWasFailing { error } => {
+                format!("The previous spec was failing when it was replaced: {error}")
+            }
+            Self::RollbackChangesScale { from, to } => {
+                format!("The rollback also changes the replica count from {from} to {to}.")
+            }
+            Self::ServiceRemoved => "The service goes down.".into(),
+            Self::DeployRecreatesService { stack } => {
+                format!("The next deploy of stack {stack} recreates this service.")
+            }
+            Self::UndoEndsWithSession => "You can undo this only until you quit skep.".into(),
+            Self::VolumesRemain { volumes } => {
+                format!("Volumes stay on their nodes: {}.", list(volumes))
+            }
+            Self::ContentLost { kind } => format!("The {kind}'s content can't be recovered."),
+            Self::RollbackNeedsObject { kind } => {
+                format!(
+                    "A service can no longer roll back, because its previous spec uses this {kind}."
+                )
+            }
+            Self::Evicted { impact, services } => impact.message(&list(services), services.len()),
+            Self::NotRestarted { service, reason } => {
+                format!("{service} gets no replacement task because {reason}.")
+            }
+            Self::ConstraintsViolated { services } => format!(
+                "Tasks of {} stop because the node no longer meets their constraints.",
+                list(services)
+            ),
+            Self::UpdateInterrupted { service, is_rollback, then, is_certain } => format!(
+                "This {} the {} of {service} that is in progress.",
+                match (then, is_certain) {
+                    (OnFailure::RollBack, true) => "rolls back",
+                    (OnFailure::RollBack, false) => "may roll back",
+                    (OnFailure::Pause, true) => "pauses",
+                    (OnFailure::Pause, false) => "may pause",
+                },
+                if *is_rollback { "rollback" } else { "update" }
+            ),
+            Self::NoOtherNode => {
+                "All tasks on this node stay down because no other node is ready and active.".into()
+            }
+            Self::ManagerNeededForQuorum { node, total: 1, .. } => {
+                format!("{node} is the only manager. Draining is safe; don't shut it down.")
+            }
+            Self::ManagerNeededForQuorum { node, left, total, needed } => format!(
+                "Draining is safe, but don't shut {node} down. That leaves {left} of {total} \
+                 managers, and quorum needs {needed}."
+            ),
+            Self::UnreachableManager(state) => {
+                format!("The node is {state}. An unreachable manager weakens the quorum.")
+            }
+            Self::EvenManagerCount(total) => format!(
+                "{total} managers tolerate no more failures than {}. Prefer an odd number.",
+                total - 1
+            ),
+            Self::NoFaultTolerance { left, total } => format!(
+                "One more manager failure would lose quorum ({left} of {total} managers reachable)."
+            ),
+            Self::LeaderElection => {
+                "This node is the leader. The Swarm accepts no changes until it elects a new one."
+                    .into()
+            }
+            Self::NodeMayBeRunning(state) => format!(
+                "The node is {state}. If it is still running, its tasks will be duplicated. Wait \
+                 until it is down."
+            ),
+            Self::ConnectionMoves { to } => format!(
+                "skep is connected to this manager and will switch to {}.",
+                to.as_deref().unwrap_or("another one")
+            ),
+            Self::ConnectionLost { other_managers } => format!(
+                "skep will lose its only connection to this Swarm. First connect to another \
+                 manager with -H: {}.",
+                other_managers.join(", ")
+            ),
+        }
+    }
+}
+
+impl Impact {
+    /// Describes the impact on `number` services, which are listed in `names`.
+    fn message(self, names: &str, number: usize) -> String {
+        let verb = |singular, plural| if number == 1 { singular } else { plural };
+        let it = verb("it", "them");
+        match self {
+            Self::Outage => {
+                format!("{names} {} down because no other node can run {it}.", verb("goes", "go"))
+            }
+            Self::ReplicasUnplaced => {
+                format!("{names} {} replicas that fit on no other node.", verb("loses", "lose"))
+            }
+            Self::CannotStart => format!("{names} can't start because no other node can run {it}."),
+            Self::Interruption => {
+                format!("{names} {} down until rescheduled.", verb("is", "are"))
+            }
+            Self::LastGlobalTask => format!("{names} {} on no other node.", verb("runs", "run")),
+            Self::MostReplicasMove => {
+                format!("{names} {} below half capacity until rescheduled.", verb("drops", "drop"))
+            }
+            Self::SomeReplicasMove => format!(
+                "{names} {} up with fewer replicas until rescheduled.",
+                verb("stays", "stay")
+            ),
+        }
+    }
+}
