@@ -209,6 +209,28 @@ fn a_one_shot_that_ran_has_not_failed() {
 }
 
 #[test]
+fn failed_task_that_is_never_restarted_fails_at_once() {
+    for (condition, max_attempts) in [(RestartCondition::None, 0), (RestartCondition::OnFailure, 2)]
+    {
+        let mut c = ended(1, condition, 5);
+        c.last().restart.max_attempts = max_attempts;
+        let f = followed(1, &updated(c, &[1], &TaskState::Failed, "task: non-zero exit (3)"));
+        assert!(matches!(f.phase, Phase::Failed(_)) && f.failing.is_some(), "{:?}", f.phase);
+    }
+}
+
+#[test]
+fn failed_task_that_will_be_replaced_is_still_awaited() {
+    let unlimited = ended(1, RestartCondition::OnFailure, 5);
+    let unlimited = updated(unlimited, &[1], &TaskState::Failed, "task: non-zero exit (3)");
+    assert_eq!(followed(1, &unlimited).phase, Phase::Converging);
+
+    let mut old_spec = updated(one_shot(1), &[1], &TaskState::Failed, "task: non-zero exit (3)");
+    old_spec.last().template = 3;
+    assert_eq!(followed(1, &old_spec).phase, Phase::Converging);
+}
+
+#[test]
 fn a_successful_run_that_the_engine_rolled_back_is_told_as_such() {
     let mut c = updated(one_shot(1), &[1], &TaskState::Complete, "");
     c.last().template = 1;

@@ -1,6 +1,7 @@
 //! Following a service until it converges: the docker CLI's rules (`cli/command/service/progress`)
 //! over the store, so that following costs no request of its own; a node until it is as asked. Pure.
 
+mod abandoned;
 mod afterwards;
 mod careful;
 mod crashes;
@@ -300,6 +301,10 @@ impl Follow {
         let is_nowhere = service.mode.is_global() && self.total == 0;
         self.note = is_nowhere.then(|| "it runs nowhere: no node may run it".to_owned());
         self.note = self.note.take().or_else(|| self.by_others.clone());
+        if let Some(message) = self.abandoned_task(service, store) {
+            self.phase = Phase::Failed(message);
+            return;
+        }
         if let Some(why) = self.keeps_crashing(service, store) {
             (self.is_looping, self.phase) = (true, Phase::Failed(why));
             return;
