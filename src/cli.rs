@@ -3,8 +3,8 @@
 use std::{ffi::OsString, path::PathBuf};
 
 use clap::{
-    CommandFactory, Parser, Subcommand,
-    builder::{PossibleValue, PossibleValuesParser},
+    Arg, ArgAction, CommandFactory, Parser, Subcommand,
+    builder::{BoolishValueParser, PossibleValue, PossibleValuesParser},
 };
 
 use crate::commands::help::TOPICS;
@@ -175,9 +175,13 @@ pub enum Sub {
         #[arg(long)]
         debug: bool,
     },
-    /// Stacks: the changes that a deploy of compose files would make, read by your own docker CLI.
+    /// Plan, deploy, list and remove stacks
+    #[command(args_override_self = true)]
     Stack {
-        /// The command.
+        /// Accepted for compatibility with Docker 20.10.
+        #[arg(long, global = true, hide = true, value_parser = ["swarm"])]
+        orchestrator: Option<String>,
+        /// The subcommand.
         #[command(subcommand)]
         command: StackSub,
     },
@@ -208,100 +212,196 @@ pub enum Sub {
     Man,
 }
 
-/// Commands for stacks.
+/// The subcommands of `skep stack`. They accept the command lines of `docker stack`.
 #[derive(Debug, Subcommand)]
 pub enum StackSub {
-    /// Changes that a deploy would make; nothing is written. Exit 0 none, 2 some, 1 error.
+    /// Show what a deploy would change (exit 0 no changes, 2 changes, 1 error)
+    #[command(mut_args = allow_explicit_bool)]
     Plan {
-        /// The files and how they are read.
+        /// The Compose files and their options.
         #[command(flatten)]
         files: StackFiles,
-        /// Print JSON.
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// The same plan, carried out and followed; only differences are written. Exit 0 converged, 1 not.
+    /// Create or update a stack and wait until it converges (exit 0 converged, 1 failed)
+    #[command(visible_alias = "up", mut_args = allow_explicit_bool)]
     Deploy {
-        /// The files and how they are read.
+        /// The Compose files and their options.
         #[command(flatten)]
         files: StackFiles,
-        /// Don't ask.
-        #[arg(long, short)]
-        yes: bool,
-        /// If it fails or does not converge, undo what it did: as a whole, without asking.
-        #[arg(long)]
-        go_back: bool,
-        /// Compare existing secrets with their files also when nothing else is written. The engine does that,
-        /// by a write that changes nothing.
-        #[arg(long)]
-        check_secrets: bool,
-        /// Time to converge, once all is written: 90s, 15m, 2h.
-        #[arg(long, value_name = "TIME", default_value = "15m")]
-        timeout: String,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: DeployArgs,
     },
-    /// All stacks: services, how many of them converged, tasks.
+    /// List stacks
+    #[command(visible_alias = "list")]
     Ls {
-        /// Print JSON.
+        /// Format the output with a Go template, as Docker does
+        #[arg(long, value_name = "TEMPLATE", conflicts_with = "json")]
+        format: Option<String>,
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Differences from the last deploy that skep made or saw. Exit 0 nothing, 2 something, 1 error.
+    /// Show changes made since the last deploy (exit 0 none, 2 changes, 1 error)
     Drift {
-        /// Name of the stack; without it all are compared.
+        /// Stack name [default: all stacks]
         #[arg(value_name = "NAME")]
         name: Option<String>,
-        /// Print JSON.
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Tasks of a stack, the newest of each slot first.
+    /// List the tasks of a stack
+    #[command(mut_args = allow_explicit_bool)]
     Ps {
-        /// Name of the stack.
+        /// Stack name
         #[arg(value_name = "NAME")]
         name: String,
-        /// Print JSON.
+        /// Options that select Docker's output format.
+        #[command(flatten)]
+        docker: DockerListArgs,
+        /// Show IDs instead of names, as Docker does
+        #[arg(long, conflicts_with = "json")]
+        no_resolve: bool,
+        /// Don't truncate Docker's output (skep's own is never truncated)
+        #[arg(long)]
+        no_trunc: bool,
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Removes a stack: services, secrets, configs, networks; volumes stay. Exit 0 once no manager lists any of it.
-    Rm {
-        /// Name of the stack.
+    /// List the services of a stack
+    #[command(mut_args = allow_explicit_bool)]
+    Services {
+        /// Stack name
         #[arg(value_name = "NAME")]
         name: String,
-        /// Don't ask.
+        /// Options that select Docker's output format.
+        #[command(flatten)]
+        docker: DockerListArgs,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Remove stacks with their services, secrets, configs and networks (volumes are kept)
+    #[command(visible_aliases = ["remove", "down"], mut_args = allow_explicit_bool)]
+    Rm {
+        /// Stack names
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// Don't ask for confirmation
         #[arg(long, short)]
         yes: bool,
+        /// Exit after the last removal instead of waiting for all tasks to stop
+        #[arg(long, short)]
+        detach: bool,
+    },
+    /// Print the merged and interpolated Compose files, as Docker does
+    #[command(mut_args = allow_explicit_bool)]
+    Config {
+        /// Compose file, or - for standard input (can be repeated)
+        #[arg(short = 'c', long = "compose-file", value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+        /// Replaces the global option, so that `-c` can name a Compose file.
+        #[arg(long = "context", value_name = "NAME", hide = true)]
+        contexts: Vec<String>,
+        /// Merge the files without substituting variables
+        #[arg(long)]
+        skip_interpolation: bool,
     },
 }
 
-/// Compose files of a stack, with the flags of `docker stack deploy`.
+/// The options that determine the plan of a deploy.
 #[derive(Debug, clap::Args)]
 pub struct StackFiles {
-    /// Name of the stack.
+    /// Stack name
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// Compose file, or - for standard input. May be repeated.
+    /// Compose file, or - for standard input (can be repeated)
     #[arg(short = 'c', long = "compose-file", value_name = "FILE", required = true)]
+    #[arg(value_delimiter = ',')]
     pub files: Vec<PathBuf>,
-    /// Docker context, or cluster of the config file, to connect to: -c before the subcommand.
-    // In place of the global one, whose short flag is docker's for compose files here.
+    /// Docker context or configured cluster to connect to (-c before the subcommand)
+    // Replaces the global option, so that `-c` can name a Compose file as it does in Docker.
     #[arg(long = "context", value_name = "NAME")]
     pub contexts: Vec<String>,
-    /// Remove services that are not in the files.
+    /// Read variables for the Compose files from FILE, such as .env (can be repeated)
+    #[arg(long = "env-file", value_name = "FILE")]
+    pub env_files: Vec<PathBuf>,
+    /// Remove services that are not in the Compose files
     #[arg(long)]
     pub prune: bool,
-    /// Ask the registry for the digests of images: always, changed, never. Default: always.
+    /// When to query the registry for image digests [default: always]
     #[arg(long, value_name = "WHEN", value_parser = ["always", "changed", "never"])]
     pub resolve_image: Option<String>,
-    /// Make a config whose content changed anew, as NAME-HASH, and have services use that.
+    /// Create a new version (NAME-HASH) of each config whose content has changed
     #[arg(long)]
     pub rotate: bool,
-    /// Make this secret anew, as NAME-HASH: nobody can read whether its content changed. May be repeated.
+    /// Create a new version (NAME-HASH) of this secret (can be repeated)
     #[arg(long, value_name = "NAME")]
     pub rotate_secret: Vec<String>,
-    /// Send credentials for registries to the nodes.
+    /// Send registry credentials to the nodes
     #[arg(long)]
     pub with_registry_auth: bool,
+    /// Update one task of each service at a time, and monitor it before continuing
+    #[arg(long)]
+    pub canary: bool,
+}
+
+/// The options that determine how the plan of a deploy is applied.
+#[derive(Debug, clap::Args)]
+pub struct DeployArgs {
+    /// Don't ask for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Exit after the last write instead of waiting for the services to converge
+    #[arg(long, short)]
+    pub detach: bool,
+    /// Don't print progress while services converge
+    #[arg(long, short)]
+    pub quiet: bool,
+    /// Roll back the whole deploy, without asking, if it fails or does not converge
+    #[arg(long, alias = "go-back")]
+    pub rollback_on_failure: bool,
+    /// Compare existing secrets with their files even if nothing else has changed
+    #[arg(long)]
+    pub check_secrets: bool,
+    /// How long to wait for convergence after the last write, such as 90s, 15m or 2h
+    #[arg(long, value_name = "TIME", default_value = "15m")]
+    pub timeout: String,
+}
+
+/// Listing options of `docker stack`. If any is given, the Docker CLI produces the output.
+#[derive(Debug, clap::Args)]
+pub struct DockerListArgs {
+    /// Filter the output, as Docker does (can be repeated)
+    #[arg(long, short, value_name = "KEY=VALUE", conflicts_with = "json")]
+    pub filter: Vec<String>,
+    /// Format the output with a Go template, as Docker does
+    #[arg(long, value_name = "TEMPLATE", conflicts_with = "json")]
+    pub format: Option<String>,
+    /// Print only IDs
+    #[arg(long, short, conflicts_with = "json")]
+    pub quiet: bool,
+}
+
+/// Lets a flag take an optional value, as in `--detach=false`, like every flag of the Docker CLI.
+fn allow_explicit_bool(arg: Arg) -> Arg {
+    if !matches!(arg.get_action(), ArgAction::SetTrue) {
+        return arg;
+    }
+    arg.action(ArgAction::Set)
+        .num_args(0..=1)
+        .require_equals(true)
+        .value_name("BOOL")
+        .value_parser(BoolishValueParser::new())
+        .default_value("false")
+        .default_missing_value("true")
+        .hide_default_value(true)
+        .hide_possible_values(true)
 }
 
 /// The command line, with a command after `--demo` taken for one and not for a scenario.
@@ -341,7 +441,7 @@ mod tests {
         let line = "skep -c prod stack plan shop -c a.yml -cb.yml --json";
         let cli = Cli::try_parse_from(line.split(' ')).unwrap();
         assert_eq!(cli.contexts, ["prod"]);
-        let Some(Sub::Stack { command: StackSub::Plan { files, json } }) = cli.command else {
+        let Some(Sub::Stack { command: StackSub::Plan { files, json }, .. }) = cli.command else {
             panic!("{:?}", cli.command)
         };
         assert_eq!(files.files, [PathBuf::from("a.yml"), "b.yml".into()]);
@@ -352,6 +452,35 @@ mod tests {
         let help =
             Cli::try_parse_from(["skep", "stack", "deploy", "--help"]).unwrap_err().to_string();
         assert_eq!(help.matches(" -c, ").count(), 1, "{help}");
+    }
+
+    fn parse_stack(line: &str) -> StackSub {
+        match Cli::try_parse_from(format!("skep stack {line}").split(' ')).unwrap().command {
+            Some(Sub::Stack { command, .. }) => command,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn docker_flag_syntax_is_accepted() {
+        for (flags, expected) in [
+            ("--prune", [false, false, true, false]),
+            ("-dq", [true, true, false, false]),
+            ("--detach=false --prune=true --go-back", [false, false, true, true]),
+            ("--detach -d=false --rollback-on-failure", [false, false, false, true]),
+        ] {
+            let line = format!("up -c a.yml,b.yml --orchestrator swarm {flags} shop");
+            let StackSub::Deploy { files, options } = parse_stack(&line) else { panic!() };
+            let actual = [options.detach, options.quiet, files.prune, options.rollback_on_failure];
+            assert_eq!((actual, files.files.len()), (expected, 2), "{flags}");
+        }
+        let removal = parse_stack("down --detach=false a b");
+        assert!(
+            matches!(removal, StackSub::Rm { names, detach: false, .. } if names == ["a", "b"])
+        );
+        for line in ["list", "ps --no-trunc -qf name=a a", "services a", "config -c a.yml"] {
+            parse_stack(line);
+        }
     }
 
     #[test]

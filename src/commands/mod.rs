@@ -18,6 +18,7 @@ mod snapshot;
 mod stack;
 mod table;
 mod taken;
+mod target;
 mod tui;
 
 use std::{io::IsTerminal, path::Path, time::Duration};
@@ -40,7 +41,7 @@ pub use self::{
     tui::keymap,
 };
 use crate::{
-    cli::{self, Cli, Sub},
+    cli::{self, Cli, StackSub, Sub},
     cluster::{Since, Timestamp},
     config::{ConfigFile, EXAMPLE, default_path, state_dir},
     connect::{Choice, DockerDir, Endpoint, Wanted, choose, unopened},
@@ -113,6 +114,12 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, Fault> {
     if let Some(serve @ Sub::DemoServe { .. }) = &cli.command {
         return demo_serve::run(serve).await;
     }
+    if let Some(Sub::Stack {
+        command: StackSub::Config { files, skip_interpolation, .. }, ..
+    }) = &cli.command
+    {
+        return stack::config(files, *skip_interpolation).await;
+    }
     let wishes = tui::wishes(&cli, &file)?;
     if let Some(Sub::Contexts) = &cli.command {
         return contexts::run(&file, &docker, env).await;
@@ -170,8 +177,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, Fault> {
             let wish = exec::Wish { task, command, yes: *yes, debug: *debug };
             exec::run(choice, &history(&file, demo.as_ref()), &wish).await
         }
-        Some(Sub::Stack { command }) => {
-            stack::run(choice, command, history(&file, demo.as_ref())).await
+        Some(Sub::Stack { command, .. }) => {
+            let canary_watch = file.rollout.watch.max(tui::SHORTEST_WATCH);
+            stack::run(choice, command, history(&file, demo.as_ref()), canary_watch).await
         }
         Some(Sub::Snapshot { json }) => snapshot::run(choice, &thresholds, *json).await,
         _ => tui::run(&cli, &file, (choice, unopened), demo.as_ref(), wishes).await,

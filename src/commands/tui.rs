@@ -33,7 +33,7 @@ const SWEEPS: Duration = Duration::from_secs(6);
 /// A page of the wall can't be read in less.
 const SHORTEST_TURN: Duration = Duration::from_secs(2);
 /// The engine waits between tasks for at least this long in a careful rollout.
-const SHORTEST_WATCH: Duration = Duration::from_secs(1);
+pub(super) const SHORTEST_WATCH: Duration = Duration::from_secs(1);
 
 /// The keys as the config file has them.
 ///

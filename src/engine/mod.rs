@@ -5,6 +5,7 @@
 //!
 //! Deliberately absent: retries, schedules, state. Those are the session's.
 
+mod attachments;
 mod client;
 mod error;
 mod events;
@@ -23,6 +24,7 @@ mod transport_error;
 mod wire;
 mod writes;
 
+pub use attachments::{AttachedContainer, NetworkInUse};
 pub use client::{Engine, Price};
 pub use error::{EngineError, Result};
 pub use events::{EventReader, EventStream};

@@ -1,6 +1,6 @@
 //! Compose files that stacks were deployed from last, offered again for the next deploy.
 //!
-//! `timeline/<swarm>/deployed-files.json`: paths only, never what is in them.
+//! `timeline/<swarm>/deployed-files.json`: paths and options only, never the contents of the files.
 
 use std::io;
 
@@ -19,13 +19,19 @@ const LIMIT: u64 = 1 << 20;
 /// Stacks that are remembered: those deployed last.
 const STACKS: usize = 500;
 
-/// The compose files of a stack.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The files and options with which a stack was last deployed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeployedFiles {
     /// Name of the stack.
     pub stack: String,
     /// Absolute paths, in the order in which docker merges them.
     pub files: Vec<String>,
+    /// Absolute paths of the files given with `--env-file`.
+    #[serde(default)]
+    pub env_files: Vec<String>,
+    /// The other options that affect the plan, as command-line arguments.
+    #[serde(default)]
+    pub options: Vec<String>,
 }
 
 impl History {
@@ -62,6 +68,12 @@ mod tests {
     use crate::keep::versions::Versions;
 
     #[test]
+    fn records_without_options_are_still_read() {
+        let old = r#"[{"format":1,"stack":"shop","files":["/a.yml"]}]"#;
+        assert_eq!(format::read_all::<DeployedFiles>(old)[0].files, ["/a.yml"]);
+    }
+
+    #[test]
     fn the_last_files_of_each_stack_are_kept() {
         let dir = tempfile::tempdir().unwrap();
         let history = History {
@@ -72,6 +84,8 @@ mod tests {
         let of = |stack: &str, file: &str| DeployedFiles {
             stack: stack.into(),
             files: vec![file.into(), "/b.yml".into()],
+            env_files: vec!["/.env".into()],
+            options: vec!["--prune".into()],
         };
         for one in [of("shop", "/old.yml"), of("web", "/w.yml"), of("shop", "/new.yml")] {
             history.keep_deployed_files("swarm1", &one).unwrap();

@@ -9,13 +9,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader},
     process::{Child, Command},
 };
 
+use super::{
+    input::{BufferedInputs, STDIN},
+    variables::Variables,
+};
 use crate::text::{brief, clean, exact, quote};
 
 /// A CLI that neither asks nor says anything for this long hangs.
@@ -39,8 +42,10 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 pub struct Deploy {
     /// Name of the stack.
     pub stack: String,
-    /// Compose files, relative to `dir`; `-` is `stdin`.
+    /// Compose files, relative to `dir`. `-` is standard input.
     pub files: Vec<PathBuf>,
+    /// Files with variables for the Compose files, relative to `dir`.
+    pub env_files: Vec<PathBuf>,
     /// Remove services that are not in the files.
     pub prune: bool,
     /// Send credentials for registries along.
@@ -49,13 +54,13 @@ pub struct Deploy {
     pub resolve_image: Option<String>,
     /// The folder that it runs in; the present one if there is none.
     pub dir: Option<PathBuf>,
-    /// Its standard input.
-    pub stdin: Option<Bytes>,
+    /// The contents of pipes. See [`Deploy::buffer_pipes`].
+    pub buffered: BufferedInputs,
 }
 
 impl Deploy {
     /// The arguments of docker.
-    fn arguments(&self, detaches: bool) -> Vec<OsString> {
+    fn arguments(&self, files: &[PathBuf], detaches: bool) -> Vec<OsString> {
         let mut all: Vec<OsString> = vec!["stack".into(), "deploy".into()];
         if detaches {
             all.push("--detach=true".into());
@@ -69,7 +74,7 @@ impl Deploy {
         if let Some(when) = &self.resolve_image {
             all.push(format!("--resolve-image={when}").into());
         }
-        for file in &self.files {
+        for file in files {
             // A file whose name begins with a dash is a file all the same.
             all.extend(["--compose-file".into(), file.clone().into_os_string()]);
         }
@@ -79,40 +84,82 @@ impl Deploy {
 
     /// The command, for a shell.
     pub fn command(&self) -> String {
-        let words = self.arguments(false);
+        let words = self.arguments(&self.files, false);
         let words: Vec<String> = words.iter().map(|word| quote(&word.to_string_lossy())).collect();
-        format!("docker {}", words.join(" "))
+        let command = format!("docker {}", words.join(" "));
+        let env_files: Vec<_> =
+            self.env_files.iter().map(|f| quote(&f.to_string_lossy())).collect();
+        if env_files.is_empty() {
+            return command;
+        }
+        format!("{command}   # with the variables from {}", env_files.join(", "))
     }
 
-    /// Starts it against a socket, in a process group of its own. Newer CLIs must be told to detach.
-    pub(super) fn start(&self, socket: &Path, detaches: bool) -> Result<DeployRun, CliFault> {
-        let mut host = OsString::from("unix://");
-        host.push(socket);
-        let mut command = Command::new("docker");
-        command.args(self.arguments(detaches));
-        if let Some(dir) = &self.dir {
+    /// Starts the Docker CLI against `socket`. With `detaches`, it passes `--detach`, which older CLIs reject.
+    pub(super) fn start(
+        &self,
+        socket: &Path,
+        variables: &Variables,
+        detaches: bool,
+    ) -> Result<DeployRun, CliFault> {
+        // Docker resolves relative paths against the directory of the first file, or against the working directory
+        // if that file is standard input. A buffered first file therefore goes to standard input.
+        let stdin = self.files.first().and_then(|file| self.buffered.get(file)).cloned();
+        let dir = match stdin {
+            Some(_) => Some(self.resolve(&Path::new(".").join(self.project_dir()))),
+            None => self.dir.clone(),
+        };
+        let files = self.stage_files(socket, stdin.is_some());
+        let files = files.map_err(|error| CliFault::Socket(error.to_string()))?;
+        let mut command = docker_command(socket, variables.iter());
+        command.args(self.arguments(&files, detaches));
+        command.stdin(if stdin.is_some() { Stdio::piped() } else { Stdio::null() });
+        if let Some(dir) = dir {
             command.current_dir(dir);
         }
-        command.env("DOCKER_HOST", host);
-        for name in ["DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"] {
-            command.env_remove(name);
-        }
-        command
-            .process_group(0)
-            .kill_on_drop(true)
-            .stdin(if self.stdin.is_some() { Stdio::piped() } else { Stdio::null() })
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|error| CliFault::Missing(error.to_string()))?;
-        let group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
-        if let (Some(mut pipe), Some(input)) = (child.stdin.take(), self.stdin.clone()) {
+        let group = ProcessGroup::of(&child);
+        if let (Some(mut pipe), Some(input)) = (child.stdin.take(), stdin) {
             tokio::spawn(async move {
-                // It may have enough before the end.
+                // The CLI may exit before it has read everything.
                 let _ = pipe.write_all(&input).await;
             });
         }
         Ok(DeployRun { child, group })
     }
+
+    /// Returns the paths to pass to the Docker CLI.
+    ///
+    /// Buffered files after the first are written to the socket's private directory and are removed with it.
+    fn stage_files(&self, socket: &Path, changes_dir: bool) -> std::io::Result<Vec<PathBuf>> {
+        let stage = |(index, file): (usize, &PathBuf)| match self.buffered.get(file) {
+            Some(_) if index == 0 => Ok(STDIN.into()),
+            Some(contents) => {
+                let path = socket.with_file_name(format!("compose-{index}.yml"));
+                std::fs::write(&path, contents).map(|()| path)
+            }
+            None if changes_dir => std::path::absolute(self.resolve(file)),
+            None => Ok(file.clone()),
+        };
+        self.files.iter().enumerate().map(stage).collect()
+    }
+}
+
+/// Returns a `docker` command that runs in its own process group and connects only to `socket`.
+pub(super) fn docker_command<'a>(
+    socket: &Path,
+    variables: impl IntoIterator<Item = (&'a String, &'a String)>,
+) -> Command {
+    let mut host = OsString::from("unix://");
+    host.push(socket);
+    let mut command = Command::new("docker");
+    // The variables come first so that they can't redirect the CLI to a real engine.
+    command.envs(variables).env("DOCKER_HOST", host);
+    for name in ["DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"] {
+        command.env_remove(name);
+    }
+    command.process_group(0).kill_on_drop(true).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
 }
 
 /// Why there is no recording.
@@ -129,6 +176,22 @@ pub enum CliFault {
     /// It refuses the files, or the command line.
     #[error("docker: {0}")]
     Refused(String),
+    /// The Docker CLI failed while loading the Compose files.
+    #[error("{}: docker: {message}", files.join(", "))]
+    InvalidFiles {
+        /// The file that causes the error, or all files if the error depends on their combination.
+        files: Vec<String>,
+        /// Docker's error message.
+        message: String,
+    },
+    /// skep can't read a Compose file or an env file.
+    #[error("{file}: {reason}")]
+    Input {
+        /// The file's name.
+        file: String,
+        /// The cause, without any text from the file.
+        reason: String,
+    },
     /// It does not end.
     #[error("docker stack deploy {0}; it was ended, and nothing was written")]
     Hangs(String),
@@ -143,7 +206,7 @@ const NO_DETACH: &str = "unknown flag: --detach";
 impl CliFault {
     /// Whether it is older than 26, where no deploy waits for its tasks.
     pub(super) fn is_without_detach(&self) -> bool {
-        matches!(self, Self::Refused(said) if said.contains(NO_DETACH))
+        matches!(self, Self::InvalidFiles { message: said, .. } if said.contains(NO_DETACH))
     }
 }
 
@@ -157,7 +220,7 @@ pub(super) async fn check_version() -> Result<(), CliFault> {
     command.process_group(0).kill_on_drop(true);
     let child = command.spawn().map_err(|error| CliFault::Missing(error.to_string()))?;
     // Kills its children as well.
-    let _group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+    let _group = ProcessGroup::of(&child);
     let output = match tokio::time::timeout(VERSION_TIME, child.wait_with_output()).await {
         Ok(Ok(output)) => output,
         Ok(Err(error)) => return Err(CliFault::Missing(error.to_string())),
@@ -181,7 +244,18 @@ pub(super) async fn check_version() -> Result<(), CliFault> {
 }
 
 /// A process group. Dropped, what is left of it is killed.
-struct ProcessGroup(Option<Pid>);
+pub(super) struct ProcessGroup(Option<Pid>);
+
+impl ProcessGroup {
+    /// Returns the group that `child` leads.
+    pub fn of(child: &Child) -> Self {
+        Self(child.id().and_then(|id| Pid::from_raw(id.cast_signed())))
+    }
+
+    pub fn id(&self) -> Option<Pid> {
+        self.0
+    }
+}
 
 /// A deploy under way.
 pub(super) struct DeployRun {

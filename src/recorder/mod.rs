@@ -5,31 +5,38 @@
 //! own, and a plan is what this very CLI would send.
 
 mod docker_cli;
+mod env_file;
+mod input;
+mod interpolation;
 mod left_over;
 mod notes;
+mod query;
 mod removed_before;
 mod socket;
+mod unset_variables;
+mod variables;
 
-use std::{io, os::unix::fs::FileTypeExt, path::Path, sync::Arc};
+use std::{io, sync::Arc};
 
 use serde_json::json;
 use tokio::task::JoinSet;
 
 pub use docker_cli::{CliFault, Deploy};
+pub use input::BufferedInputs;
 pub use left_over::end_left_over;
+pub use query::{QueryOutput, query};
 
 use self::{
     docker_cli::check_version,
+    input::display_name,
     removed_before::{foreign_networks, wait_until_gone},
     socket::RecordingSocket,
+    variables::Variables,
 };
 use crate::{
     action::plan::{Recording, StackObject, ignored_silently, unused_networks},
     engine::Engine,
 };
-
-/// The largest compose file that is looked through.
-const LARGEST: u64 = 8 << 20;
 
 /// Networks that are looked up by their ids.
 const MOST_NETWORKS: usize = 50;
@@ -39,47 +46,73 @@ const MOST_NETWORKS: usize = 50;
 /// # Errors
 /// Its words against the files, or that it does not end.
 pub async fn record(engine: &Engine, deploy: &Deploy) -> Result<Recording, CliFault> {
-    refuse_devices(deploy).await?;
-    let (mut recorded, mut detaches) = (record_once(engine, deploy, true).await, true);
+    deploy.reject_devices().await?;
+    let variables = &Variables::load(deploy).await?;
+    let (mut recorded, mut detaches) = (record_once(engine, deploy, variables, true).await, true);
     if recorded.as_ref().is_err_and(CliFault::is_without_detach) {
         // Asked only now: it takes as long as half a small deploy.
         check_version().await?;
         detaches = false;
-        recorded = record_once(engine, deploy, detaches).await;
+        recorded = record_once(engine, deploy, variables, detaches).await;
     }
-    let mut recording = recorded?;
+    let mut recording = match recorded {
+        Ok(recording) => recording,
+        Err(error) => return Err(locate_error(engine, deploy, variables, detaches, error).await),
+    };
     if let Some(took) = wait_until_gone(engine, &recording).await {
-        recording = record_once(engine, deploy, detaches).await?;
+        recording = record_once(engine, deploy, variables, detaches).await?;
         let said = format!("the stack was removed just before: its last tasks took {took} to end");
         recording.warnings.push(said);
     }
     recording.foreign_networks = foreign_networks(engine, &recording).await;
-    recording.warnings.extend(own_warnings(deploy).await);
+    let files = compose_texts(deploy).await;
+    recording.warnings.extend(own_warnings(&files));
+    let unset = variables.find_unset(deploy, &files).await;
+    recording.warnings.extend((!unset.is_empty()).then(|| unset.to_string()));
     recording.command = deploy.command();
     name_networks(engine, &mut recording).await;
     Ok(recording)
 }
 
-/// The CLI reads a file to its end, which a device such as `/dev/zero` has not.
-async fn refuse_devices(deploy: &Deploy) -> Result<(), CliFault> {
-    for file in deploy.files.iter().filter(|file| file.as_os_str() != "-") {
-        let path = deploy.dir.as_ref().map_or_else(|| file.clone(), |dir| dir.join(file));
-        let kind = tokio::fs::metadata(path).await.map(|found| found.file_type());
-        if kind.is_ok_and(|kind| kind.is_char_device() || kind.is_block_device()) {
-            return Err(CliFault::Refused(format!("{} is a device, and no file", file.display())));
+/// Narrows a loading error down to one file, because Docker's messages don't name the file.
+///
+/// The culprit is the file that produces the same message when it is loaded alone.
+async fn locate_error(
+    engine: &Engine,
+    deploy: &Deploy,
+    variables: &Variables,
+    detaches: bool,
+    error: CliFault,
+) -> CliFault {
+    let CliFault::InvalidFiles { message, .. } = &error else { return error };
+    for file in &deploy.files {
+        // A wrong encoding is clearer than the YAML error that it causes.
+        if let Some(encoding_error) = deploy.check_encoding(file).await {
+            return encoding_error;
+        }
+        if deploy.files.len() == 1 {
+            break;
+        }
+        let resolve_image = Some("never".into());
+        let alone = Deploy { files: vec![file.clone()], resolve_image, ..deploy.clone() };
+        if let Err(candidate) = record_once(engine, &alone, variables, detaches).await
+            && matches!(&candidate, CliFault::InvalidFiles { message: same, .. } if same == message)
+        {
+            return candidate;
         }
     }
-    Ok(())
+    error
 }
 
 async fn record_once(
     engine: &Engine,
     deploy: &Deploy,
+    variables: &Variables,
     detaches: bool,
 ) -> Result<Recording, CliFault> {
     let io = |error: io::Error| CliFault::Socket(error.to_string());
     let socket = Arc::new(RecordingSocket::bind(engine.clone()).map_err(io)?);
-    let run = deploy.start(&socket.path(), detaches)?;
+    let run = deploy.start(&socket.path(), variables, detaches)?;
     socket.serve_only(run.group());
     let serving = Arc::clone(&socket);
     // It ends with this, also when nobody waits for the recording any more.
@@ -87,7 +120,17 @@ async fn record_once(
     server.spawn(async move { serving.serve().await });
     let ended = run.ended(|| socket.last_request()).await;
     server.shutdown().await;
-    let warnings = ended.map_err(|fault| socket.explain(fault))?;
+    let warnings = ended.map_err(|fault| match socket.explain(fault) {
+        CliFault::Refused(message) if socket.has_loaded_files() => {
+            CliFault::Refused(variables.redact(&message))
+        }
+        CliFault::Refused(message) => CliFault::InvalidFiles {
+            files: deploy.files.iter().map(|file| display_name(file)).collect(),
+            message: variables.redact(&message),
+        },
+        other => other,
+    })?;
+    let warnings = warnings.iter().map(|warning| variables.redact(warning)).collect();
     if socket.last_request().is_none() {
         let said = "it ended without a word to the engine: is it the docker CLI?";
         return Err(CliFault::Missing(said.into()));
@@ -116,27 +159,17 @@ async fn name_networks(engine: &Engine, recording: &mut Recording) {
     }
 }
 
-/// A file that the CLI has read; none if it can be read only once, or is larger than any compose file.
-async fn read_again(file: &Path) -> Option<Vec<u8>> {
-    let found = tokio::fs::metadata(file).await.ok()?;
-    if !found.is_file() || found.len() > LARGEST {
-        return None;
+/// Returns the text of each Compose file that can be read again.
+async fn compose_texts(deploy: &Deploy) -> Vec<String> {
+    let mut texts = Vec::new();
+    for file in &deploy.files {
+        texts.extend(deploy.read_text(file).await.ok());
     }
-    tokio::fs::read(file).await.ok()
+    texts
 }
 
-/// Warnings of our own about the files: docker gives none for these.
-async fn own_warnings(deploy: &Deploy) -> Vec<String> {
-    let mut files = Vec::new();
-    for file in &deploy.files {
-        let text = if file.as_os_str() == "-" {
-            deploy.stdin.clone().map(Vec::from)
-        } else {
-            let file = deploy.dir.as_ref().map_or_else(|| file.clone(), |dir| dir.join(file));
-            read_again(&file).await
-        };
-        files.extend(text.and_then(|text| String::from_utf8(text).ok()));
-    }
+/// Returns warnings about the Compose files that Docker does not give.
+fn own_warnings(files: &[String]) -> Vec<String> {
     let mut said: Vec<String> = files.iter().flat_map(|file| ignored_silently(file)).collect();
     let unused = unused_networks(files.iter().map(String::as_str));
     if !unused.is_empty() {

@@ -52,6 +52,8 @@ struct State {
     group: Option<Pid>,
     /// When the CLI last asked for something.
     last: Option<Instant>,
+    /// The CLI has sent a request other than a ping, which it does only after loading the Compose files.
+    has_loaded_files: bool,
     /// Why the manager gave no answer: the CLI's own words say less.
     failed: Option<String>,
     /// Who else connected.
@@ -88,6 +90,11 @@ impl RecordingSocket {
     /// When the CLI last asked for something.
     pub fn last_request(&self) -> Option<Instant> {
         self.state().last
+    }
+
+    /// Returns true if the CLI got past loading the Compose files.
+    pub fn has_loaded_files(&self) -> bool {
+        self.state().has_loaded_files
     }
 
     /// The recording so far.
@@ -162,6 +169,7 @@ impl RecordingSocket {
         self.state().last = Some(Instant::now());
         let (parts, body) = request.into_parts();
         let target = parts.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
+        self.state().has_loaded_files |= parts_of(&target) != ["_ping"];
         let credentials = header(&parts.headers, Engine::REGISTRY_AUTH);
         let answer = match parts.method {
             Method::GET => self.read(&target, credentials).await,

@@ -9,11 +9,12 @@ use crate::{
         execute::find,
         plan::{
             KnownObjects, NodeImages, OwnPolicy, PastDeploy, ReadObject, Recording, Rotation,
-            StackObject, Step, Target, WrittenObjects,
+            StackObject, Step, Target, WrittenObjects, id_of,
         },
     },
     cluster::STACK_LABEL,
     engine::{Engine, EngineError},
+    keep::DeployedFiles,
     recorder::{Deploy, record},
     session::{
         jobs::caught,
@@ -78,6 +79,31 @@ impl StackRequest {
         }
     }
 
+    /// Returns the files and options to offer for the next deploy, or `None` if an input was a pipe.
+    pub fn deployed_files(&self, canary: bool) -> Option<DeployedFiles> {
+        let Self::Deploy(deploy, rotation) = self else { return None };
+        let absolute = |files: &[PathBuf]| -> Option<Vec<String>> {
+            let paths = files.iter().map(|file| std::path::absolute(deploy.resolve(file)).ok());
+            paths.map(|path| path?.into_os_string().into_string().ok()).collect()
+        };
+        let flags = [
+            ("--prune", deploy.prune),
+            ("--with-registry-auth", deploy.registry_auth),
+            ("--rotate", rotation.configs),
+            ("--canary", canary),
+        ];
+        let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.into());
+        let options = flags
+            .chain(rotation.secrets.iter().map(|name| format!("--rotate-secret={name}")))
+            .chain(deploy.resolve_image.iter().map(|when| format!("--resolve-image={when}")));
+        deploy.buffered.is_empty().then_some(DeployedFiles {
+            stack: deploy.stack.clone(),
+            files: absolute(&deploy.files)?,
+            env_files: absolute(&deploy.env_files)?,
+            options: options.collect(),
+        })
+    }
+
     /// Records what it would write; only reads.
     ///
     /// # Errors
@@ -131,7 +157,14 @@ async fn removal(engine: &Engine, stack: &str) -> Result<Recording, String> {
     if StackObject::ALL.iter().all(|kind| read.of(*kind).next().is_none()) {
         return Err(format!("there is nothing of a stack {stack}"));
     }
-    Ok(Recording::removal(stack, read))
+    let mut in_use = Vec::new();
+    for network in read.of(StackObject::Network).filter(|network| network["Attachable"] == true) {
+        // If this lookup fails, the engine still rejects the removal.
+        in_use.extend(engine.network_in_use(id_of(network)).await.ok().flatten());
+    }
+    let mut recording = Recording::removal(stack, read);
+    recording.warnings.extend(in_use.iter().map(ToString::to_string));
+    Ok(recording)
 }
 
 async fn read_all(engine: &Engine, targets: Vec<Target>) -> Result<Vec<ReadObject>, String> {

@@ -119,7 +119,11 @@ fn service(name: &str) -> Target {
 fn a_stack_is_deployed_from_its_files() {
     let mut driver = Driver::new(&shop(), false);
     let files = vec!["/srv/shop/compose.yml".into(), "/srv/shop/prod.yml".into()];
-    driver.send(Event::DeployedFiles(vec![DeployedFiles { stack: "shop".into(), files }]));
+    driver.send(Event::DeployedFiles(vec![DeployedFiles {
+        stack: "shop".into(),
+        files,
+        ..DeployedFiles::default()
+    }]));
     driver.keys("9ju");
     let screen = driver.screen(80, 24);
     assert!(screen.contains("files: /srv/shop/compose.yml /srv/shop/prod.yml"), "{screen}");
@@ -127,7 +131,11 @@ fn a_stack_is_deployed_from_its_files() {
     // Another skep has deployed since; what somebody types meanwhile stays.
     let deployed = |file: &str| {
         let files = vec![file.to_owned()];
-        Event::DeployedFiles(vec![DeployedFiles { stack: "shop".into(), files }])
+        Event::DeployedFiles(vec![DeployedFiles {
+            stack: "shop".into(),
+            files,
+            ..DeployedFiles::default()
+        }])
     };
     driver.send(deployed("/srv/shop/new.yml"));
     assert!(driver.screen(80, 24).contains("files: /srv/shop/new.yml"));

@@ -18,6 +18,7 @@ use super::{
     output::complain,
     permit_shell,
     read_swarms::{Loaded, first_loaded, only_cluster},
+    target::warn_about_ignored_variables,
     tui::whoami,
 };
 use crate::{
@@ -62,6 +63,8 @@ pub(super) async fn run(choice: Choice, history: &History, wish: &Wish<'_>) -> R
     let grant = grant.ok_or_else(|| {
         fault(READ_ONLY)("read-only: nothing can be run in a container from here".into())
     })?;
+    // The target is not announced, because stderr belongs to the command.
+    warn_about_ignored_variables(&cluster);
     let mut ends = Ends::new().map_err(failed)?;
     let (open, mut news) = OpenShells::new();
     let code = tokio::select! {

@@ -78,13 +78,14 @@ pub(in crate::commands) fn problems(taken: &Taken) -> Vec<Value> {
 }
 
 /// The ports of a service, as the docker CLI prints them: `*:8080->80/tcp`.
-fn ports(service: &Service) -> Vec<String> {
+pub(super) fn ports(service: &Service) -> Vec<String> {
     let published = service.ports.iter().filter(|p| p.published > 0 && p.mode != PublishMode::Host);
     published.map(|p| format!("*:{}->{}/{}", p.published, p.target, p.protocol)).collect()
 }
 
-fn service(taken: &Taken, s: &Service) -> Value {
-    let m = taken.store.missing(s);
+/// Returns a service as JSON. Fields may be added but never renamed.
+pub(super) fn service_json(store: &Store, s: &Service) -> Value {
+    let m = store.missing(s);
     let desired = match s.mode {
         // The CLI tells a job's desired tasks from the engine's count.
         Mode::ReplicatedJob { .. } | Mode::GlobalJob => {
@@ -93,8 +94,8 @@ fn service(taken: &Taken, s: &Service) -> Value {
         // What is done is not desired any more, as the CLI counts.
         // One for a node that never joined is.
         Mode::Global => {
-            let for_nobody = |t: &&Task| t.is_wanted() && taken.store.is_for_nobody(t);
-            let for_nobody = taken.store.tasks_of(&s.id).filter(for_nobody).count() as u64;
+            let for_nobody = |t: &&Task| t.is_wanted() && store.is_for_nobody(t);
+            let for_nobody = store.tasks_of(&s.id).filter(for_nobody).count() as u64;
             (m.desired + for_nobody).saturating_sub(m.rests.done + m.rests.given_up)
         }
         _ => m.desired,
@@ -183,7 +184,7 @@ fn cluster(taken: &Taken) -> Value {
     // Unknown is null, never empty; of what is partly unknown there is what can be read.
     let told = |known: bool, value: Value| if known { value } else { Value::Null };
     let known = |part| store.unread().why(part).is_none() || store.unread().is_partly_read(part);
-    let services = services.into_iter().map(|s| service(taken, s)).collect::<Vec<_>>();
+    let services = services.into_iter().map(|s| service_json(store, s)).collect::<Vec<_>>();
     let tasks = tasks.into_iter().map(|t| task_json(&taken.store, t)).collect::<Vec<_>>();
     let mut out = json!({
         "id": told(known(Part::Info), (*store.info().id).into()),

@@ -2,7 +2,6 @@
 
 use std::{
     io::{BufRead, IsTerminal, Write},
-    path::PathBuf,
     time::Duration,
 };
 
@@ -10,26 +9,26 @@ use rustix::termios::{QueueSelector, tcflush};
 use tokio::sync::mpsc;
 
 use super::{
-    plan, plan_removal,
-    progress::{DeployEnd, Progress},
+    plan, plan_without_files,
+    progress::{DeployEnd, Progress, Waiting},
     removed::wait_for_tasks,
     request, stack_plan_text, undo,
 };
 use crate::{
-    action::plan::{ApprovedStack, Confirm, Confirmation, StackPlan},
-    cli::StackFiles,
+    action::plan::{ApprovedStack, Confirm, Confirmation, OwnPolicy, StackPlan},
+    cli::{DeployArgs, StackFiles},
     cluster::{StackDeploy, Timestamp},
     commands::{
-        fault::{FAILED, Fault, READ_ONLY, fault},
+        fault::{FAILED, Fault, READ_ONLY, USAGE, fault},
         output::{complain, print_sentences},
-        permit,
+        permit, target,
         tui::whoami,
     },
     connect::{Connector, Wanted},
     grant::{ClusterNo, WriteGrant},
     keep::{DISK, DeployedFiles, History},
-    session::{Budget, Command, SessionConfig, SessionEvent, Sessions},
-    text::clean,
+    session::{Budget, Command, SessionConfig, SessionEvent, Sessions, StackRequest},
+    text::{clean, parse_ago},
     ui::Ends,
 };
 
@@ -40,7 +39,7 @@ const LAST_WORDS: Duration = Duration::from_secs(5);
 const MOST_PLANS: usize = 4;
 
 /// Answers that were given with the command.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Answers {
     /// The plan is carried out.
     pub yes: bool,
@@ -50,21 +49,30 @@ pub(super) struct Answers {
     pub check_secrets: bool,
 }
 
-/// Plans a deploy, asks, carries it out and follows it; the exit code.
+/// Plans, confirms, applies and follows a deploy. Returns the exit code.
 pub(super) async fn run(
     cluster: Wanted,
     files: &StackFiles,
-    answers: Answers,
-    timeout: Duration,
+    options: &DeployArgs,
+    canary_watch: Option<Duration>,
     history: History,
 ) -> Result<u8, Fault> {
-    let deploy = request(files).await?;
+    let waiting = waiting(options, canary_watch).map_err(fault(USAGE))?;
+    let answers = Answers {
+        yes: options.yes,
+        go_back: options.rollback_on_failure,
+        check_secrets: options.check_secrets,
+    };
+    let request = request(files).await?;
     let kept = history.versions.clone();
-    let mut deployer = Deployer::new(&cluster, DeployKind::Deploy, answers, (timeout, history))?;
-    deployer.files = deployed_files(files);
-    let planned = async || plan(&cluster, &deploy, files, &kept).await;
+    let mut deployer = Deployer::new(&cluster, DeployKind::Deploy, answers, (waiting, history))?;
+    deployer.files = request.deployed_files(files.canary);
+    let planned = async || plan(&cluster, &request, canary_watch, &kept).await;
     let ended = deployer.carry_out(planned).await;
     let has_failed = matches!(ended, Ok(DeployEnd::Failed) | Err(_));
+    if matches!(ended, Ok(DeployEnd::Converged)) && !deployer.own_policies.is_empty() {
+        return deployer.restore_policies(&files.name).await;
+    }
     if !has_failed || deployer.progress.written_objects().is_empty() {
         return ended.map(DeployEnd::code);
     }
@@ -74,29 +82,50 @@ pub(super) async fn run(
     undo::offer(deployer, &files.name).await
 }
 
-/// Removes a stack; the exit code.
+fn waiting(options: &DeployArgs, canary_watch: Option<Duration>) -> Result<Waiting, String> {
+    // clap's own conflicts would also reject `--detach=false`.
+    let needs_waiting = [
+        ("--rollback-on-failure", options.rollback_on_failure),
+        ("--canary", canary_watch.is_some()),
+    ];
+    if let Some((flag, _)) = needs_waiting.iter().find(|(_, is_set)| *is_set && options.detach) {
+        return Err(format!(
+            "--detach can't be used with {flag}, which has to wait for the result"
+        ));
+    }
+    let timeout = parse_ago(&options.timeout)
+        .ok_or_else(|| format!("Invalid --timeout {}. Examples: 90s, 15m, 2h", options.timeout))?;
+    Ok(Waiting {
+        timeout,
+        per_task: canary_watch.unwrap_or_default(),
+        detach: options.detach,
+        quiet: options.quiet,
+    })
+}
+
+/// Removes stacks one after another and returns the exit code. Like Docker, it continues after a failure.
 pub(super) async fn remove(
     cluster: Wanted,
-    name: &str,
-    yes: bool,
+    names: &[String],
+    answers: Answers,
+    detach: bool,
     history: History,
 ) -> Result<u8, Fault> {
-    let answers = Answers { yes, go_back: false, check_secrets: false };
-    // Its services have nothing to converge to.
-    let with = (Duration::MAX, history);
-    let mut deployer = Deployer::new(&cluster, DeployKind::Removal, answers, with)?;
-    let end = deployer.carry_out(async || plan_removal(&cluster, name).await).await?;
-    if end != DeployEnd::Converged {
-        return Ok(end.code());
-    }
-    tokio::select! {
-        biased;
-        code = deployer.ends.next() => {
-            complain(&["all is removed, and some tasks may still be ending".into()]);
-            Ok(code)
+    let waiting = Waiting { timeout: Duration::MAX, detach, ..Waiting::default() };
+    let mut deployer = Deployer::new(&cluster, DeployKind::Removal, answers, (waiting, history))?;
+    let mut exit_code = 0;
+    for name in names {
+        deployer.progress = Progress::new(waiting);
+        match deployer.remove_stack(name).await {
+            Ok(DeployEnd::Left(code)) => return Ok(code),
+            Ok(end) => exit_code = exit_code.max(end.code()),
+            Err(fault) => {
+                complain(&fault.lines);
+                exit_code = exit_code.max(fault.code);
+            }
         }
-        waited = wait_for_tasks(&cluster, name) => waited.map(|()| 0),
     }
+    Ok(exit_code)
 }
 
 /// The purpose of a plan.
@@ -129,6 +158,8 @@ pub(super) struct Deployer<'c> {
     history: History,
     /// The files of the stack, to be offered for its next deploy.
     files: Option<DeployedFiles>,
+    /// The update policies that a canary rollout has temporarily replaced.
+    own_policies: Vec<OwnPolicy>,
     ends: Ends,
 }
 
@@ -137,7 +168,7 @@ impl<'c> Deployer<'c> {
         cluster: &'c Wanted,
         purpose: DeployKind,
         answers: Answers,
-        (timeout, history): (Duration, History),
+        (waiting, history): (Waiting, History),
     ) -> Result<Self, Fault> {
         let grant = permit(ClusterNo(0), cluster.read_only, cluster.production);
         let grant = grant.ok_or_else(|| {
@@ -145,15 +176,55 @@ impl<'c> Deployer<'c> {
             fault(READ_ONLY)(said.into())
         })?;
         let ends = Ends::new().map_err(|error| fault(FAILED)(error.to_string()))?;
-        let progress = Progress::new(timeout);
-        Ok(Self { cluster, answers, progress, purpose, grant, history, files: None, ends })
+        target::announce(cluster);
+        let (progress, own_policies) = (Progress::new(waiting), Vec::new());
+        Ok(Self {
+            cluster,
+            answers,
+            progress,
+            purpose,
+            grant,
+            history,
+            files: None,
+            own_policies,
+            ends,
+        })
     }
 
-    /// The same for undoing what was written, which has so long to converge.
+    /// Prepares to roll back the deploy. The rollback has `timeout` to converge.
     pub fn into_undoing(self, timeout: Duration) -> Self {
         let answers = Answers { yes: self.answers.go_back, ..self.answers };
-        let progress = Progress::new(timeout);
+        let quiet = self.progress.waiting().quiet;
+        let progress = Progress::new(Waiting { timeout, quiet, ..Waiting::default() });
         Self { answers, purpose: DeployKind::Undoing, progress, files: None, ..self }
+    }
+
+    /// Restores the update policies of the Compose files after a successful canary rollout.
+    async fn restore_policies(mut self, stack: &str) -> Result<u8, Fault> {
+        let policies = std::mem::take(&mut self.own_policies);
+        let request = StackRequest::OwnPolicies { stack: stack.into(), policies, goes_on: false };
+        complain(&["The canary rollout succeeded. Restoring the update policies.".into()]);
+        self.progress = Progress::new(self.progress.waiting());
+        let cluster = self.cluster;
+        self.carry_out(async || plan_without_files(cluster, &request).await)
+            .await
+            .map(DeployEnd::code)
+    }
+
+    async fn remove_stack(&mut self, name: &str) -> Result<DeployEnd, Fault> {
+        let (cluster, request) = (self.cluster, StackRequest::Removal(name.into()));
+        let end = self.carry_out(async || plan_without_files(cluster, &request).await).await?;
+        if end != DeployEnd::Converged {
+            return Ok(end);
+        }
+        tokio::select! {
+            biased;
+            code = self.ends.next() => {
+                complain(&["all is removed, and some tasks may still be ending".into()]);
+                Ok(DeployEnd::Left(code))
+            }
+            waited = wait_for_tasks(cluster, name) => waited.map(|()| end),
+        }
     }
 
     /// Asks about a plan once it is made, carries it out and follows it. Where somebody else was faster it is
@@ -194,7 +265,7 @@ impl<'c> Deployer<'c> {
             Ok(Ok(Answered::Nothing(plan))) => {
                 self.keep_unchanged(&plan);
                 let unconverged = plan.unconverged();
-                if is_first && unconverged.is_empty() {
+                if is_first && unconverged.is_empty() || self.progress.waiting().detach {
                     return Ok(DeployEnd::Nothing);
                 }
                 // Somebody else has done the rest, or an earlier deploy: it is still followed.
@@ -211,6 +282,7 @@ impl<'c> Deployer<'c> {
             }
         };
         let plan = approved.plan();
+        self.own_policies.extend(plan.own_policies());
         self.progress.begin(plan.steps(), plan.unconverged());
         self.drive(Some(approved)).await
     }
@@ -272,6 +344,9 @@ impl<'c> Deployer<'c> {
                 sessions.send(ClusterNo(0), Command::Watch(watched));
             }
             if let Some(end) = progress.end() {
+                if end == DeployEnd::Detached {
+                    finish(sessions).await;
+                }
                 return Ok(end);
             }
         }
@@ -291,14 +366,12 @@ impl<'c> Deployer<'c> {
     }
 }
 
-/// The files of a stack by their whole paths; none if one of them is standard input.
-fn deployed_files(from: &StackFiles) -> Option<DeployedFiles> {
-    let whole = |file: &PathBuf| {
-        let path = std::path::absolute(file).ok().filter(|_| file.as_os_str() != "-")?;
-        path.to_str().map(str::to_owned)
-    };
-    let files: Option<Vec<String>> = from.files.iter().map(whole).collect();
-    Some(DeployedFiles { stack: from.name.clone(), files: files? })
+/// Stops the session and waits for its tasks, which record the deploy in the history after the last write.
+async fn finish(mut sessions: Sessions) {
+    let mut events = std::mem::replace(&mut sessions.told, mpsc::channel(1).1);
+    drop(sessions);
+    let _ =
+        tokio::time::timeout(LAST_WORDS, async { while events.recv().await.is_some() {} }).await;
 }
 
 /// Hears what became of the steps that were sent.

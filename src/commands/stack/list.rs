@@ -1,4 +1,4 @@
-//! `skep stack ls` and `ps`.
+//! `skep stack ls`, `ps` and `services`.
 
 use std::cmp::Reverse;
 
@@ -10,12 +10,14 @@ use crate::{
         fault::{FAILED, Fault, fault},
         output::{complain, print},
         read_swarms::first_loaded,
-        snapshot::{task_json, time},
+        snapshot::{ports, service_json, task_json, time},
         table::{columns, json_text},
     },
     connect::Wanted,
     text::{age, clean},
 };
+
+const SHORT_ID_LEN: usize = 12;
 
 /// Reads the Swarm; with the time of its manager.
 pub(super) async fn read(cluster: &Wanted) -> Result<(Store, Timestamp), Fault> {
@@ -73,6 +75,42 @@ pub(super) fn no_stack(name: &str, store: &Store) -> Fault {
         Some(why) => format!("no service of a stack {name} is among those that are read: {why}"),
         None => format!("there is no service of a stack {name}"),
     })
+}
+
+/// Prints the services of a stack.
+pub(super) async fn services(cluster: &Wanted, name: &str, json: bool) -> Result<u8, Fault> {
+    let (store, at) = read(cluster).await?;
+    let relations = store.relations();
+    let stack = relations.stack(name).filter(|_| !name.is_empty());
+    let stack = stack.ok_or_else(|| no_stack(name, &store))?;
+    let services = stack.services.iter().filter_map(|id| store.service(id));
+    let text = if json {
+        let all: Vec<Value> = services.map(|service| service_json(&store, service)).collect();
+        json_text(&json!({ "stack": name, "as_of": time(Some(at)), "services": all }))
+    } else {
+        let head = ["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"];
+        let mut lines = vec![head.map(String::from).into()];
+        lines.extend(services.map(|service| {
+            let counts = store.missing(service);
+            let replicas = match counts.job {
+                Some((done, total)) => format!("{done}/{total} completed"),
+                None => format!("{}/{}", counts.running, counts.desired),
+            };
+            [
+                service.id.as_str().get(..SHORT_ID_LEN).unwrap_or(service.id.as_str()),
+                &service.name,
+                service.mode.word(),
+                &replicas,
+                service.image_tag(),
+                &ports(service).join(", "),
+            ]
+            .map(|cell| clean(cell).into_owned())
+            .into()
+        }));
+        columns(lines)
+    };
+    print(&text)?;
+    Ok(tell_unread(&store))
 }
 
 /// Prints the tasks of a stack.

@@ -5,53 +5,58 @@ mod drift;
 mod followed;
 mod json;
 mod list;
+mod passthrough;
 mod progress;
 mod removed;
 mod text;
 mod undo;
 
-use bytes::Bytes;
-use tokio::io::AsyncReadExt;
+use std::time::Duration;
 
+pub(super) use self::passthrough::config;
 pub use self::{
     drift::{drift_json, drift_text},
     json::stack_plan_json,
     text::stack_plan_text,
 };
 use super::{
-    fault::{FAILED, Fault, USAGE, fault},
+    fault::{FAILED, Fault, fault},
     output::{complain, print, print_sentences},
     read_swarms::{Loaded, first_loaded, only_cluster},
     table::json_text,
 };
 use crate::{
-    action::plan::{KnownObjects, NodeImages, Recording, StackObject, StackPlan},
+    action::plan::{NodeImages, Rotation, StackPlan},
     cli::{StackFiles, StackSub},
-    cluster::{Delta, STACK_LABEL},
+    cluster::Delta,
     connect::{Choice, Wanted},
-    engine::{Engine, EngineError},
+    engine::Engine,
     grant::ClusterNo,
     keep::{History, Versions},
-    recorder::{Deploy, record},
-    text::parse_ago,
+    recorder::Deploy,
+    session::StackRequest,
     ui::Ends,
 };
 
 /// There is something to change, as `terraform plan -detailed-exitcode` says it.
 pub(super) const CHANGES: u8 = 2;
-/// The largest compose file that is read from standard input.
-const LARGEST: u64 = 16 << 20;
 
-/// Runs it; the exit code.
-pub(super) async fn run(choice: Choice, command: &StackSub, history: History) -> Result<u8, Fault> {
+/// Runs a subcommand and returns its exit code. With `--canary`, each new task is monitored for `canary_watch`.
+pub(super) async fn run(
+    choice: Choice,
+    command: &StackSub,
+    history: History,
+    canary_watch: Duration,
+) -> Result<u8, Fault> {
     complain(&choice.notices);
     let cluster = only_cluster(choice.clusters, "stack")?;
     match command {
         StackSub::Plan { files, json } => {
             let mut ends = Ends::new().map_err(|error| fault(FAILED)(error.to_string()))?;
             let planned = async {
-                let deploy = request(files).await?;
-                plan(&cluster, &deploy, files, &history.versions).await
+                let request = request(files).await?;
+                plan(&cluster, &request, files.canary.then_some(canary_watch), &history.versions)
+                    .await
             };
             let plan = tokio::select! {
                 biased;
@@ -69,37 +74,54 @@ pub(super) async fn run(choice: Choice, command: &StackSub, history: History) ->
                 false => 0,
             })
         }
-        StackSub::Deploy { files, yes, go_back, check_secrets, timeout } => {
-            let timeout = parse_ago(timeout).ok_or_else(|| {
-                fault(USAGE)(format!("--timeout {timeout}: write 90s, 15m or 2h"))
-            })?;
-            let answers =
-                deploy::Answers { yes: *yes, go_back: *go_back, check_secrets: *check_secrets };
-            deploy::run(cluster, files, answers, timeout, history).await
+        StackSub::Deploy { files, options } => {
+            deploy::run(cluster, files, options, files.canary.then_some(canary_watch), history)
+                .await
         }
         StackSub::Drift { name, json } => {
             drift::run(&cluster, name.as_deref(), *json, &history.versions).await
         }
-        StackSub::Ls { json } => list::stacks(&cluster, *json).await,
-        StackSub::Ps { name, json } => list::tasks(&cluster, name, *json).await,
-        StackSub::Rm { name, yes } => deploy::remove(cluster, name, *yes, history).await,
+        StackSub::Ls { format: Some(format), .. } => {
+            passthrough::list(&cluster, "ls", &[format!("--format={format}")], None).await
+        }
+        StackSub::Ls { format: None, json } => list::stacks(&cluster, *json).await,
+        StackSub::Ps { name, docker, no_resolve, no_trunc, json } => {
+            let mut options = docker.to_args();
+            options.extend(no_resolve.then(|| "--no-resolve".into()));
+            if options.is_empty() {
+                return list::tasks(&cluster, name, *json).await;
+            }
+            options.extend(no_trunc.then(|| "--no-trunc".into()));
+            passthrough::list(&cluster, "ps", &options, Some(name)).await
+        }
+        StackSub::Services { name, docker, json } => match docker.to_args().as_slice() {
+            [] => list::services(&cluster, name, *json).await,
+            options => passthrough::list(&cluster, "services", options, Some(name)).await,
+        },
+        StackSub::Rm { names, yes, detach } => {
+            let answers = deploy::Answers { yes: *yes, ..deploy::Answers::default() };
+            deploy::remove(cluster, names, answers, *detach, history).await
+        }
+        StackSub::Config { files, skip_interpolation, .. } => {
+            config(files, *skip_interpolation).await
+        }
     }
 }
 
-/// Records the deploy, and plans it. The Swarm is read meanwhile.
+/// Records and plans a deploy, reading the Swarm at the same time.
 async fn plan(
     cluster: &Wanted,
-    deploy: &Deploy,
-    files: &StackFiles,
+    request: &StackRequest,
+    canary_watch: Option<Duration>,
     kept: &Versions,
 ) -> Result<StackPlan, Fault> {
-    let beside = async |engine: &Engine| tokio::join!(record(engine, deploy), engine.images());
+    let beside = async |engine: &Engine| tokio::join!(request.record(engine), engine.images());
     let (Loaded { probe, mut store, at: now, .. }, (recording, images)) =
         first_loaded(cluster, beside).await.map_err(fault(FAILED))?;
-    let mut recording = recording.map_err(|e| fault(FAILED)(e.to_string()))?;
+    let mut recording = recording.map_err(fault(FAILED))?;
     if kept.is_on() {
         let (drifts, unread) = {
-            let stack = store.relations().stack(&deploy.stack);
+            let stack = store.relations().stack(request.stack());
             drift::drifts(&store, stack.into_iter(), kept, now)
         };
         complain(&unread);
@@ -109,51 +131,29 @@ async fn plan(
         node: (&*probe.info.manager_id).into(),
         marks: images.into_iter().flat_map(|image| image.marks).collect(),
     }));
-    recording.rotate_secrets(&files.rotate_secret);
-    recording.rotate_configs(files.rotate);
+    recording.watch = canary_watch;
     Ok(StackPlan::new(ClusterNo(0), &recording, &store))
 }
 
-/// Plans the removal of a stack.
-async fn plan_removal(cluster: &Wanted, name: &str) -> Result<StackPlan, Fault> {
-    let label = format!("{STACK_LABEL}={name}");
-    let read = async |engine: &Engine| {
-        let mut read = KnownObjects::default();
-        for kind in StackObject::ALL {
-            for object in engine.labelled(kind.path(), &label).await? {
-                read.note(kind, object);
-            }
-        }
-        Ok::<_, EngineError>(read)
-    };
-    let (Loaded { store, .. }, read) = first_loaded(cluster, read).await.map_err(fault(FAILED))?;
-    let read = read.map_err(|e| fault(FAILED)(e.to_string()))?;
-    if StackObject::ALL.iter().all(|kind| read.of(*kind).next().is_none()) {
-        return Err(fault(FAILED)(format!("there is nothing of a stack {name}")));
-    }
-    Ok(StackPlan::new(ClusterNo(0), &Recording::removal(name, read), &store))
+/// Plans a request that involves no Compose files, such as a removal.
+async fn plan_without_files(cluster: &Wanted, request: &StackRequest) -> Result<StackPlan, Fault> {
+    let record = async |engine: &Engine| request.record(engine).await;
+    let (loaded, recording) = first_loaded(cluster, record).await.map_err(fault(FAILED))?;
+    Ok(StackPlan::new(ClusterNo(0), &recording.map_err(fault(FAILED))?, &loaded.store))
 }
 
-/// The command line of docker that does it.
-async fn request(files: &StackFiles) -> Result<Deploy, Fault> {
-    let stdin = if files.files.iter().any(|file| file.as_os_str() == "-") {
-        let mut text = Vec::new();
-        let read = tokio::io::stdin().take(LARGEST + 1).read_to_end(&mut text).await;
-        read.map_err(|e| fault(FAILED)(format!("standard input can't be read: {e}")))?;
-        if text.len() as u64 > LARGEST {
-            return Err(fault(FAILED)("standard input is larger than 16 MiB".into()));
-        }
-        Some(Bytes::from(text))
-    } else {
-        None
-    };
-    Ok(Deploy {
+/// Converts the command line into a request, reading any pipes that it names.
+async fn request(files: &StackFiles) -> Result<StackRequest, Fault> {
+    let mut deploy = Deploy {
         stack: files.name.clone(),
         files: files.files.clone(),
+        env_files: files.env_files.clone(),
         prune: files.prune,
         registry_auth: files.with_registry_auth,
         resolve_image: files.resolve_image.clone(),
-        dir: None,
-        stdin,
-    })
+        ..Deploy::default()
+    };
+    deploy.buffer_pipes().await.map_err(|error| fault(FAILED)(error.to_string()))?;
+    let rotation = Rotation { configs: files.rotate, secrets: files.rotate_secret.clone() };
+    Ok(StackRequest::Deploy(Box::new(deploy), rotation))
 }

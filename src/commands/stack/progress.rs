@@ -34,6 +34,8 @@ pub(super) enum DeployEnd {
     Nothing,
     /// All is written, and all services converged.
     Converged,
+    /// All writes succeeded, and `--detach` skips the wait.
+    Detached,
     /// Somebody else was faster, and the rest was not sent: it is to be planned anew.
     Outdated,
     /// A write failed, or a service did not converge.
@@ -46,11 +48,24 @@ impl DeployEnd {
     /// The exit code.
     pub fn code(self) -> u8 {
         match self {
-            Self::Nothing | Self::Converged => 0,
+            Self::Nothing | Self::Converged | Self::Detached => 0,
             Self::Outdated | Self::Failed => FAILED,
             Self::Left(code) => code,
         }
     }
+}
+
+/// How to wait for services after the last write.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Waiting {
+    /// Time for all services to converge.
+    pub timeout: Duration,
+    /// Additional time for each task of the largest service, because a canary rollout pauses after every task.
+    pub per_task: Duration,
+    /// Don't wait at all.
+    pub detach: bool,
+    /// Print only the result of each service.
+    pub quiet: bool,
 }
 
 /// A deploy under way, with as many plans as it takes.
@@ -83,7 +98,7 @@ pub(super) struct Progress {
     skew: Option<i64>,
     begun: Instant,
     written: Option<Instant>,
-    timeout: Duration,
+    waiting: Waiting,
     /// The last line of the audit's trouble: a full disk is told once.
     unrecorded: String,
     /// A line could not be printed, which was told.
@@ -91,8 +106,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Progress of a deploy that has this long to converge, once all is written.
-    pub fn new(timeout: Duration) -> Self {
+    pub fn new(waiting: Waiting) -> Self {
         Self {
             steps: Vec::new(),
             ended: 0,
@@ -113,7 +127,7 @@ impl Progress {
             skew: None,
             begun: Instant::now(),
             written: None,
-            timeout,
+            waiting,
             unrecorded: String::new(),
             is_unprinted: false,
         }
@@ -122,7 +136,7 @@ impl Progress {
     /// Begins with the steps of a plan. What plans before it have written is followed again, and so are
     /// `unconverged` services that it does not write.
     pub fn begin(&mut self, steps: Vec<Step>, unconverged: Vec<Step>) {
-        let old = std::mem::replace(self, Self::new(self.timeout));
+        let old = std::mem::replace(self, Self::new(self.waiting));
         self.written = steps.is_empty().then(Instant::now);
         self.steps = steps;
         self.done = old.done;
@@ -132,6 +146,10 @@ impl Progress {
         self.awaited.extend(unconverged.into_iter().filter(is_new));
         self.services = old.services;
         (self.unrecorded, self.is_unprinted) = (old.unrecorded, old.is_unprinted);
+    }
+
+    pub fn waiting(&self) -> Waiting {
+        self.waiting
     }
 
     /// Objects that were written, or may have been.
@@ -300,7 +318,7 @@ impl Progress {
 
     /// Looks at what is followed, and tells what changed.
     pub fn look(&mut self) {
-        if self.is_blind {
+        if self.is_blind || self.waiting.detach {
             return;
         }
         let now = self.now();
@@ -348,7 +366,7 @@ impl Progress {
             }
             one.follow.update(&self.store, now);
             one.over = one.follow.is_over().then(|| one.over.unwrap_or_else(Instant::now));
-            lines.extend(one.next_line());
+            lines.extend(one.next_line().filter(|_| !self.waiting.quiet || one.follow.is_over()));
         }
         lines.iter().for_each(|line| self.say(line));
         // Whatever else changes, those that are left may need it.
@@ -374,6 +392,9 @@ impl Progress {
             self.left();
             return Some(DeployEnd::Failed);
         }
+        if self.waiting.detach {
+            return Some(DeployEnd::Detached);
+        }
         // Once one has failed, those that only fail on are not waited for.
         let has_failed =
             self.followed.iter().any(|one| matches!(one.follow.phase, Phase::Failed(_)));
@@ -397,12 +418,14 @@ impl Progress {
             }
             return Some(if failed.is_empty() { DeployEnd::Converged } else { DeployEnd::Failed });
         }
-        if written.elapsed() >= self.timeout {
+        let tasks = self.followed.iter().map(|one| one.follow.total).max().unwrap_or_default();
+        let pauses = self.waiting.per_task.saturating_mul(tasks.try_into().unwrap_or(u32::MAX));
+        let timeout = self.waiting.timeout.saturating_add(pauses);
+        if written.elapsed() >= timeout {
             let waits = self.followed.iter().filter(|one| !one.is_told());
             let mut names: Vec<String> = waits.map(|one| waits_for(&one.follow)).collect();
             names.extend(self.awaited.iter().map(|step| step.name.clone()));
-            let said =
-                format!("not converged within {}: {}", exact(self.timeout), names.join(", "));
+            let said = format!("not converged within {}: {}", exact(timeout), names.join(", "));
             complain(&[said]);
             return Some(DeployEnd::Failed);
         }

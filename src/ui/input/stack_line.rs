@@ -4,13 +4,15 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     action::plan::Rotation,
-    session::{Deploy, StackRequest},
+    session::{Deploy, DeployedFiles, StackRequest},
     text::{quote, words},
 };
 
-/// Options, as the hint below the line has them.
-pub const OPTIONS: &str =
-    "--prune --rotate[-secret NAME] --with-registry-auth --resolve-image WHEN";
+/// The lines of the hint that lists the options.
+pub const OPTIONS: [&str; 2] = [
+    "--env-file FILE  --prune  --canary  --rotate  --rotate-secret NAME",
+    "--with-registry-auth  --resolve-image WHEN",
+];
 
 /// Folders that paths are written against.
 #[derive(Clone, Copy, Debug)]
@@ -84,6 +86,9 @@ pub struct StackLine {
     pub files: Vec<String>,
     /// Name of the stack.
     pub name: Option<String>,
+    /// Plan the deploy as a canary rollout.
+    pub canary: bool,
+    env_files: Vec<String>,
     prune: bool,
     rotation: Rotation,
     registry_auth: bool,
@@ -104,6 +109,11 @@ impl StackLine {
                 Some((option, value)) if word.starts_with("--") => (option, Some(value.to_owned())),
                 _ => (word.as_str(), None),
             };
+            let flag = match value.as_deref().map(str::to_lowercase).as_deref() {
+                None | Some("true" | "t" | "1") => Ok(true),
+                Some("false" | "f" | "0") => Ok(false),
+                Some(_) => Err(format!("{option} must be true or false")),
+            };
             let mut value = || {
                 value
                     .clone()
@@ -112,13 +122,22 @@ impl StackLine {
             };
             match option {
                 "-c" | "--compose-file" => read.files.push(value()?),
+                "--env-file" => read.env_files.push(value()?),
                 "--resolve-image" => read.resolve_image = Some(value()?),
-                "--prune" => read.prune = true,
-                "--rotate" => read.rotation.configs = true,
+                "--prune" => read.prune = flag?,
+                "--rotate" => read.rotation.configs = flag?,
                 "--rotate-secret" => read.rotation.secrets.push(value()?),
-                "--with-registry-auth" => read.registry_auth = true,
+                "--with-registry-auth" => read.registry_auth = flag?,
+                "--canary" => read.canary = flag?,
+                // Accepted so that a Docker command line can be pasted. The TUI always follows in the background.
+                "-d" | "--detach" | "-q" | "--quiet" => _ = flag?,
+                "--rollback-on-failure" | "--go-back" => {
+                    return Err(format!(
+                        "{option} is only for the command line. Here, skep offers a rollback if the deploy fails."
+                    ));
+                }
                 _ if option.len() > 1 && option.starts_with('-') => {
-                    return Err(format!("no option {option}; there are: {OPTIONS}"));
+                    return Err(format!("Unknown option {option}. Options: {}", OPTIONS.join(" ")));
                 }
                 _ if is_named || word.contains(['.', '/']) => read.files.push(word),
                 _ => match read.name.replace(word.clone()) {
@@ -130,6 +149,15 @@ impl StackLine {
             }
         }
         Ok(read)
+    }
+
+    /// Returns the line that repeats an earlier deploy.
+    pub fn format(deployed: &DeployedFiles, folders: Folders<'_>) -> String {
+        let files = deployed.files.iter().map(|file| folders.typed(file));
+        let env_files =
+            deployed.env_files.iter().map(|file| format!("--env-file {}", folders.typed(file)));
+        let options = deployed.options.iter().map(|option| quote(option));
+        files.chain(env_files).chain(options).collect::<Vec<_>>().join(" ")
     }
 
     /// The name of the stack: as typed, or else after the folder of the first file.
@@ -154,11 +182,12 @@ impl StackLine {
         let deploy = Deploy {
             stack: stack.ok_or("type the name of the stack after the files")?,
             files: self.files.iter().map(|file| folders.path(file)).collect(),
+            env_files: self.env_files.iter().map(|file| folders.path(file)).collect(),
             prune: self.prune,
             registry_auth: self.registry_auth,
             resolve_image: self.resolve_image.clone(),
             dir: Some(folders.here.to_owned()),
-            stdin: None,
+            ..Deploy::default()
         };
         Ok(StackRequest::Deploy(Box::new(deploy), self.rotation.clone()))
     }
@@ -208,13 +237,32 @@ mod tests {
             ("-", Some("web"), "web: ./-"),
             ("web", None, "type a compose file, as in compose.yml"),
             ("a.yml web api", None, "web or api? A file without a dot is ./api"),
-            ("a.yml --prun", None, "no option --prun; there are: --prune"),
+            ("a.yml --prun", None, "Unknown option --prun."),
             ("a.yml -c", None, "-c lacks its value"),
             ("a.yml 'web", None, "a quote has no end"),
         ] {
             let got = meant(line, stack);
             assert!(got.starts_with(said), "{line}: {got}");
         }
+    }
+
+    #[test]
+    fn remembered_options_reproduce_the_line() {
+        let typed = "a.yml --env-file 'my env' --prune --with-registry-auth --rotate --canary \
+                     --rotate-secret=pw --resolve-image=never";
+        let line = StackLine::parse(typed, true).unwrap();
+        let request = line.request(Some("web"), folders()).unwrap();
+        let remembered = request.deployed_files(line.canary).unwrap();
+        assert_eq!(remembered.env_files, ["/srv/infra/my env"]);
+        assert_eq!(StackLine::format(&remembered, folders()), typed);
+    }
+
+    #[test]
+    fn flags_accept_explicit_values() {
+        let prune = |line| StackLine::parse(line, true).map(|line| line.prune).ok();
+        assert_eq!(prune("a.yml --prune=false --detach=true"), Some(false));
+        assert_eq!(prune("a.yml --prune=true"), Some(true));
+        assert_eq!(prune("a.yml --prune=maybe"), None);
     }
 
     #[test]

@@ -115,7 +115,8 @@ impl Workspace<'_> {
         prompt.is_passed = request.is_some();
         self.popups.push(Popup::StackFiles(prompt));
         if let Some(request) = request {
-            self.plan_stack(StackWish { is_to_do, ..StackWish::new(request) });
+            let is_careful = line.canary;
+            self.plan_stack(StackWish { is_to_do, is_careful, ..StackWish::new(request) });
         }
         Some(Ok(()))
     }
@@ -233,13 +234,11 @@ impl Workspace<'_> {
 }
 
 impl Cluster {
-    /// The files that a stack was deployed from last, as they are typed.
+    /// Returns the files and options of the stack's last deploy, as the user would type them.
     fn last_files(&self, stack: Option<&str>) -> String {
         let known = &self.remembered.files;
         let known = stack.and_then(|stack| known.iter().find(|one| one.stack == stack));
-        let folders = self.settings.folders();
-        let files = known.into_iter().flat_map(|one| &one.files);
-        files.map(|file| folders.typed(file)).collect::<Vec<_>>().join(" ")
+        known.map(|last| StackLine::format(last, self.settings.folders())).unwrap_or_default()
     }
 
     /// Has specs kept as deployed that are as the files have them: there is nothing to write.
@@ -318,11 +317,7 @@ impl Workspace<'_> {
         if let Some(why) = busy {
             return self.cluster.notice(why);
         }
-        if let StackRequest::Deploy(deploy, _) = &request {
-            let here = &self.cluster.settings.folder;
-            let files =
-                deploy.files.iter().filter_map(|file| here.join(file).to_str().map(str::to_owned));
-            let deployed = DeployedFiles { stack: stack.clone(), files: files.collect() };
+        if let Some(deployed) = request.deployed_files(approved.plan().watch().is_some()) {
             let known = &mut self.cluster.remembered.files;
             known.retain(|one| one.stack != stack);
             known.insert(0, deployed.clone());

@@ -99,7 +99,11 @@ impl StackPrompt {
     fn wish(&self, cluster: &Cluster) -> Result<StackWish, String> {
         let line = StackLine::parse(self.input.text(), self.stack.is_some())?;
         let request = line.request(self.stack.as_deref(), cluster.settings.folders())?;
-        Ok(StackWish { is_to_do: self.is_to_do, ..StackWish::new(request) })
+        Ok(StackWish {
+            is_to_do: self.is_to_do,
+            is_careful: line.canary,
+            ..StackWish::new(request)
+        })
     }
 
     /// The line below the files.
@@ -126,7 +130,7 @@ impl StackPrompt {
                     Span::styled(after, dim),
                 ])
             }
-            None => Line::styled(format!(" {OPTIONS}"), dim),
+            None => Line::default(),
         }
     }
 }
@@ -188,8 +192,15 @@ impl Behaviour for StackPrompt {
             (None, true) => "Deploy a stack".into(),
             (None, false) => "Plan a deploy".into(),
         };
-        let height = 4 + wrong.len().max(1) as u16;
-        let inner = popup(cluster, frame, width, height + 1, title(cluster, &name));
+        let below = if wrong.is_empty() {
+            let options =
+                OPTIONS.map(|line| Line::styled(format!(" {line}"), cluster.style(Slot::Dim)));
+            [self.hint(cluster)].into_iter().chain(options).collect()
+        } else {
+            wrong
+        };
+        let height = 5 + below.len() as u16;
+        let inner = popup(cluster, frame, width, height, title(cluster, &name));
         let word = if self.stack.is_some() { " files: " } else { " files, then a name: " };
         let mut line = vec![Span::styled(word, cluster.style(Slot::Dim))];
         line.extend(input_spans(
@@ -206,7 +217,6 @@ impl Behaviour for StackPrompt {
             [key, Span::styled(format!("{words} "), cluster.style(Slot::Dim))]
         });
         let keys = Line::from(keys.collect::<Vec<_>>());
-        let below = if wrong.is_empty() { vec![self.hint(cluster)] } else { wrong };
         let lines = [Line::from(line)].into_iter().chain(below).chain([Line::default(), keys]);
         lines_at(frame, inner, lines.collect());
     }

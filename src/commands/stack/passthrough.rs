@@ -1,0 +1,68 @@
+//! Output that the user's own Docker CLI produces, so that scripts get exactly Docker's format.
+
+use std::ffi::OsString;
+
+use crate::{
+    cli::DockerListArgs,
+    commands::{
+        fault::{FAILED, Fault, fault},
+        output::{complain, print},
+        read_swarms::first_manager,
+    },
+    connect::Wanted,
+    engine::Engine,
+    recorder::query,
+    text::clean,
+    ui::Ends,
+};
+
+impl DockerListArgs {
+    /// Returns the options as arguments for the Docker CLI.
+    pub(super) fn to_args(&self) -> Vec<String> {
+        let filters = self.filter.iter().map(|filter| format!("--filter={filter}"));
+        let format = self.format.iter().map(|format| format!("--format={format}"));
+        filters.chain(format).chain(self.quiet.then(|| "--quiet".into())).collect()
+    }
+}
+
+/// Prints the output of `docker stack SUBCOMMAND OPTIONS [STACK]`.
+pub(super) async fn list(
+    cluster: &Wanted,
+    subcommand: &str,
+    options: &[String],
+    stack: Option<&str>,
+) -> Result<u8, Fault> {
+    let options = options.iter().map(String::as_str);
+    let args = [subcommand].into_iter().chain(options).chain(["--"]).chain(stack);
+    let args: Vec<OsString> = args.map(Into::into).collect();
+    let (engine, _) = first_manager(cluster).await.map_err(fault(FAILED))?;
+    run(Some(&engine), &args).await
+}
+
+/// Prints the output of `docker stack config`, which needs no cluster.
+pub(in crate::commands) async fn config(
+    files: &[std::path::PathBuf],
+    skip_interpolation: bool,
+) -> Result<u8, Fault> {
+    let mut args: Vec<OsString> = vec!["config".into()];
+    args.extend(files.iter().flat_map(|file| ["--compose-file".into(), file.into()]));
+    args.extend(skip_interpolation.then(|| "--skip-interpolation".into()));
+    run(None, &args).await
+}
+
+async fn run(engine: Option<&Engine>, args: &[OsString]) -> Result<u8, Fault> {
+    let mut ends = Ends::new().map_err(|error| fault(FAILED)(error.to_string()))?;
+    let output = tokio::select! {
+        code = ends.next() => return Ok(code),
+        output = query(engine, args) => output.map_err(|error| fault(FAILED)(error.to_string()))?,
+    };
+    print(&sanitize(&output.stdout))?;
+    complain(&output.stderr.lines().map(str::to_owned).collect::<Vec<_>>());
+    Ok(0)
+}
+
+/// Removes control characters, except for the tabs and newlines that templates use as separators.
+fn sanitize(output: &str) -> String {
+    let line = |line: &str| line.split('\t').map(clean).collect::<Vec<_>>().join("\t") + "\n";
+    output.lines().map(line).collect()
+}

@@ -1,0 +1,130 @@
+//! Standalone containers on attachable overlay networks. They prevent the removal of the network.
+
+use std::{fmt, time::Duration};
+
+use serde_json::{Value, json};
+
+use super::{
+    client::Engine,
+    error::Result,
+    gate::Limits,
+    lists::{encode, encode_text},
+};
+use crate::text::clean;
+
+/// Maximum number of containers that are looked up and named for one network.
+const MAX_CONTAINERS: usize = 10;
+const SHORT_ID_LEN: usize = 12;
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A container that belongs to no service and is attached to a Swarm network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AttachedContainer {
+    /// The container's name, or its short ID if the manager does not know the name.
+    pub name: String,
+    /// The hostname of its node, or the node's ID.
+    pub node: String,
+}
+
+/// A network that can't be removed because of standalone containers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NetworkInUse {
+    /// The network's name.
+    pub network: String,
+    /// The first few attached containers.
+    pub containers: Vec<AttachedContainer>,
+    /// The number of further containers.
+    pub omitted: usize,
+}
+
+impl fmt::Display for NetworkInUse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let containers = self.containers.iter().map(|c| format!("{} on {}", c.name, c.node));
+        let mut containers = containers.collect::<Vec<_>>().join(", ");
+        if self.omitted > 0 {
+            containers += &format!(" and {} more", self.omitted);
+        }
+        let (subject, object) =
+            if self.containers.len() == 1 { ("container", "it") } else { ("containers", "them") };
+        write!(
+            f,
+            "Network {} can't be removed while in use by {subject} {}. Stop or disconnect {object} first.",
+            clean(&self.network),
+            clean(&containers)
+        )
+    }
+}
+
+impl Engine {
+    /// Returns the standalone containers on any node that are attached to the network `id`, if there are any.
+    ///
+    /// # Errors
+    /// Fails if the tasks can't be listed.
+    pub async fn network_in_use(&self, id: &str) -> Result<Option<NetworkInUse>> {
+        // The Swarm has a hidden task for each such container, which is listed only with this filter.
+        let filters = encode(&json!({ "runtime": ["attachment"], "desired-state": ["running"] }));
+        let tasks = self.json(&format!("/tasks?filters={filters}")).await?;
+        let attached: Vec<(&Value, &str, &Value)> = items(&tasks)
+            .filter_map(|task| {
+                let container = task["Spec"]["NetworkAttachmentSpec"]["ContainerID"].as_str()?;
+                let link =
+                    items(&task["NetworksAttachments"]).find(|a| a["Network"]["ID"] == id)?;
+                Some((task, container, link))
+            })
+            .collect();
+        let Some((_, _, link)) = attached.first() else { return Ok(None) };
+        let network = link["Network"]["Spec"]["Name"].as_str().unwrap_or(id).to_owned();
+
+        // A manager knows container names only while one of its own containers uses the network.
+        let path = format!("/networks/{}?verbose=true", encode_text(id));
+        let details = self.json(&path).await.unwrap_or_default();
+        let mut containers = Vec::new();
+        for (task, container, link) in attached.iter().take(MAX_CONTAINERS) {
+            let node_id = task["NodeID"].as_str().unwrap_or_default();
+            let node = self.json(&format!("/nodes/{}", encode_text(node_id))).await;
+            let node = node.unwrap_or_default();
+            let short_id = || container.chars().take(SHORT_ID_LEN).collect();
+            containers.push(AttachedContainer {
+                name: container_name(&details, container, link).map_or_else(short_id, Into::into),
+                node: node["Description"]["Hostname"].as_str().unwrap_or(node_id).to_owned(),
+            });
+        }
+        let omitted = attached.len() - containers.len();
+        Ok(Some(NetworkInUse { network, containers, omitted }))
+    }
+
+    async fn json(&self, path: &str) -> Result<Value> {
+        let body = self.get(path, TIMEOUT, Limits::WHOLE).await?.whole().await?;
+        serde_json::from_slice(&body).map_err(|error| self.garbage(path, &error.to_string()))
+    }
+}
+
+/// Finds a container's name in a verbose network inspection: by ID if it is local, and otherwise by address.
+fn container_name<'a>(network: &'a Value, id: &str, attachment: &Value) -> Option<&'a str> {
+    network["Containers"][id]["Name"].as_str().or_else(|| {
+        let (address, _) = attachment["Addresses"][0].as_str()?.split_once('/')?;
+        let mut endpoints = items(&network["Services"][""]["Tasks"]);
+        endpoints.find(|endpoint| endpoint["EndpointIP"] == address)?["Name"].as_str()
+    })
+}
+
+fn items(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn local_and_remote_containers_are_named() {
+        let network = json!({
+            "Containers": { "id1": { "Name": "local" } },
+            "Services": { "": { "Tasks": [{ "Name": "remote", "EndpointIP": "10.0.1.4" }] } },
+        });
+        let at = |address: &str| json!({ "Addresses": [address] });
+        assert_eq!(container_name(&network, "id1", &at("10.0.1.2/24")), Some("local"));
+        assert_eq!(container_name(&network, "id2", &at("10.0.1.4/24")), Some("remote"));
+        assert_eq!(container_name(&Value::Null, "id2", &at("10.0.1.4/24")), None);
+    }
+}

@@ -1,0 +1,82 @@
+//! Runs read-only `docker stack` commands, for output that only the Docker CLI can produce, such as Go templates.
+
+use std::{ffi::OsString, path::Path, process::Stdio, time::Duration};
+
+use tokio::io::AsyncReadExt;
+
+use super::{
+    CliFault,
+    docker_cli::{ProcessGroup, docker_command},
+    socket::RecordingSocket,
+};
+use crate::{
+    engine::Engine,
+    text::{brief, exact},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum size of the output on each of stdout and stderr.
+const MAX_OUTPUT_SIZE: u64 = 256 << 20;
+/// An address at which no engine can listen.
+const NO_SOCKET: &str = "/dev/null/docker.sock";
+
+/// The output of a successful command. It is not sanitized.
+pub struct QueryOutput {
+    /// The standard output.
+    pub stdout: String,
+    /// The standard error.
+    pub stderr: String,
+}
+
+/// Runs `docker stack ARGS` and returns its output.
+///
+/// The Docker CLI reaches `engine` through the recording socket, so it can't write. Without an engine, it reaches
+/// none.
+///
+/// # Errors
+/// Fails if the Docker CLI is missing, exits with an error, or exceeds the time or size limit.
+pub async fn query(engine: Option<&Engine>, args: &[OsString]) -> Result<QueryOutput, CliFault> {
+    let socket = engine.map(|engine| RecordingSocket::bind(engine.clone())).transpose();
+    let socket = socket.map_err(|error| CliFault::Socket(error.to_string()))?;
+    let path = socket.as_ref().map_or_else(|| Path::new(NO_SOCKET).into(), RecordingSocket::path);
+    let mut command = docker_command(&path, []);
+    // `stack config -c -` reads a Compose file from standard input.
+    command.arg("stack").args(args).stdin(Stdio::inherit());
+    let mut child = command.spawn().map_err(|error| CliFault::Missing(error.to_string()))?;
+    let group = ProcessGroup::of(&child);
+    let serve = async {
+        match &socket {
+            Some(socket) => {
+                socket.serve_only(group.id());
+                socket.serve().await;
+            }
+            None => std::future::pending().await,
+        }
+    };
+    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+    let run = async {
+        let (stdout, stderr) = tokio::try_join!(read_output(stdout), read_output(stderr))?;
+        Ok::<_, std::io::Error>((child.wait().await?, QueryOutput { stdout, stderr }))
+    };
+    let result = tokio::select! {
+        biased;
+        () = serve => None,
+        result = tokio::time::timeout(TIMEOUT, run) => result.ok(),
+    };
+    match result {
+        Some(Ok((status, output))) if status.success() => Ok(output),
+        Some(Ok((_, output))) => Err(CliFault::Refused(brief(output.stderr.trim()).into_owned())),
+        Some(Err(error)) => Err(CliFault::Refused(error.to_string())),
+        None => Err(CliFault::Refused(format!("no result after {}", exact(TIMEOUT)))),
+    }
+}
+
+async fn read_output(pipe: Option<impl AsyncReadExt + Unpin>) -> std::io::Result<String> {
+    let mut bytes = Vec::new();
+    if let Some(pipe) = pipe
+        && pipe.take(MAX_OUTPUT_SIZE + 1).read_to_end(&mut bytes).await? as u64 > MAX_OUTPUT_SIZE
+    {
+        return Err(std::io::Error::other("the output is too large"));
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}

@@ -1,0 +1,157 @@
+//! The variables of a deploy: those that env files provide, and those that nothing sets.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use serde_norway::Value;
+
+use super::{
+    CliFault, Deploy, env_file,
+    input::unreadable,
+    interpolation::{Token, tokens},
+    unset_variables::{DotEnv, UnsetVariables},
+};
+
+/// Shorter values, such as `1`, occur in messages by chance and are redacted only where they are quoted.
+const MIN_UNQUOTED_LEN: usize = 4;
+
+/// Variables from `--env-file`. The Docker CLI receives them through its environment, never as arguments.
+///
+/// This type has no `Debug` implementation so that the values can't be logged.
+#[derive(Default)]
+pub(super) struct Variables(BTreeMap<String, String>);
+
+impl Variables {
+    /// Loads the env files of `deploy`. As in Compose, later files win, and skep's environment wins over all files.
+    pub async fn load(deploy: &Deploy) -> Result<Self, CliFault> {
+        let mut variables = BTreeMap::new();
+        for file in &deploy.env_files {
+            let text = deploy.read_text(file).await?;
+            env_file::load(&text, &mut variables, inherited).map_err(|e| unreadable(file, e))?;
+        }
+        Ok(Self(variables))
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter()
+    }
+
+    /// Replaces values in a message of the Docker CLI with `${NAME}`. Its errors quote the values that they reject.
+    pub fn redact(&self, message: &str) -> String {
+        let mut variables: Vec<_> = self.iter().filter(|(_, value)| !value.is_empty()).collect();
+        variables.sort_by_key(|(_, value)| Reverse(value.len()));
+        variables.into_iter().fold(message.to_owned(), |message, (name, value)| {
+            let message = message.replace(&format!("{value:?}"), &format!("\"${{{name}}}\""));
+            match value.len() {
+                MIN_UNQUOTED_LEN.. => message.replace(value, &format!("${{{name}}}")),
+                _ => message,
+            }
+        })
+    }
+
+    /// Finds the unset variables that `compose_files` refer to.
+    pub async fn find_unset(&self, deploy: &Deploy, compose_files: &[String]) -> UnsetVariables {
+        let mut references = References::of(compose_files);
+        let is_unset = |name: &String| !self.0.contains_key(name) && inherited(name).is_none();
+        references.required.retain(is_unset);
+        references.optional.retain(is_unset);
+
+        let path = deploy.project_dir().join(".env");
+        let text = deploy.read_text(&path).await.unwrap_or_default();
+        let defined: BTreeSet<&str> = env_file::defined_names(&text).into_iter().collect();
+        let unset = references.required.union(&references.optional);
+        let names: Vec<String> =
+            unset.filter(|name| defined.contains(name.as_str())).cloned().collect();
+        UnsetVariables {
+            empty: references.required.into_iter().collect(),
+            dot_env: (!names.is_empty()).then_some(DotEnv { path, names }),
+        }
+    }
+}
+
+fn inherited(name: &str) -> Option<String> {
+    std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
+}
+
+/// The variables that Compose files refer to.
+#[derive(Default)]
+struct References {
+    /// Variables that become empty if they are unset.
+    required: BTreeSet<String>,
+    /// Variables that have a default, or that a service passes through as `environment: [NAME]`.
+    optional: BTreeSet<String>,
+}
+
+impl References {
+    fn of(compose_files: &[String]) -> Self {
+        let mut references = Self::default();
+        for text in compose_files {
+            // Docker reports syntax errors itself.
+            let Ok(mut file) = serde_norway::from_str::<Value>(text) else { continue };
+            let _ = file.apply_merge();
+            references.scan(&file);
+            for service in file["services"].as_mapping().into_iter().flat_map(|all| all.values()) {
+                references.optional.extend(passed_through(&service["environment"]));
+            }
+        }
+        references
+    }
+
+    /// Collects the references in all values. Docker does not interpolate keys or comments.
+    fn scan(&mut self, value: &Value) {
+        match value {
+            Value::String(text) => {
+                for token in tokens(text) {
+                    match token {
+                        Token::Variable { name, modifier: "" } => self.required.insert(name.into()),
+                        Token::Variable { name, .. } => self.optional.insert(name.into()),
+                        Token::Text(_) => continue,
+                    };
+                }
+            }
+            Value::Sequence(items) => items.iter().for_each(|item| self.scan(item)),
+            Value::Mapping(entries) => entries.values().for_each(|item| self.scan(item)),
+            Value::Tagged(tagged) => self.scan(&tagged.value),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+}
+
+/// Returns the names that have no value in the `environment` of a service.
+fn passed_through(environment: &Value) -> impl Iterator<Item = String> {
+    let entries = environment.as_mapping().into_iter().flatten();
+    let keys = entries.filter(|(_, value)| value.is_null()).map(|(key, _)| key);
+    let items = environment.as_sequence().into_iter().flatten();
+    keys.chain(items).filter_map(Value::as_str).filter(|name| !name.contains('=')).map(Into::into)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn references_are_found_in_values_only() {
+        let file = "
+# $COMMENT
+services:
+  web:
+    image: app:${TAG:-1}
+    command: echo $$ESCAPED $PLAIN
+    labels: { $KEY: '${BRACED}' }
+    environment: [PASSED, SET=1]
+";
+        let references = References::of(&[file.into()]);
+        assert_eq!(Vec::from_iter(references.required), ["BRACED", "PLAIN"]);
+        assert_eq!(Vec::from_iter(references.optional), ["PASSED", "TAG"]);
+    }
+
+    #[test]
+    fn values_are_redacted_from_messages() {
+        let variables =
+            Variables([("PW".into(), "hunter2".into()), ("N".into(), "1".into())].into());
+        let redacted = variables.redact(r#"line 1: parsing "1": bad port hunter2"#);
+        assert_eq!(redacted, r#"line 1: parsing "${N}": bad port ${PW}"#);
+    }
+}
