@@ -429,7 +429,9 @@ pub fn for_completion() -> clap::Command {
 
 /// The topics of the help.
 fn topics() -> PossibleValuesParser {
-    PossibleValuesParser::new(TOPICS.iter().map(|t| PossibleValue::new(t.name).help(t.about)))
+    PossibleValuesParser::new(TOPICS.iter().map(|topic| {
+        PossibleValue::new(topic.name).aliases(topic.aliases.iter().copied()).help(topic.about)
+    }))
 }
 
 #[cfg(test)]

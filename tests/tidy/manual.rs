@@ -270,3 +270,10 @@ fn readme_does_not_overstate_the_rule_count() {
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
     assert!(readme.contains("More than 80 rules") && RULES.len() > 80);
 }
+
+#[test]
+fn command_line_accepts_topic_aliases() {
+    for alias in TOPICS.iter().flat_map(|topic| topic.aliases.iter().copied()) {
+        Cli::command().try_get_matches_from(["skep", "help", alias]).unwrap();
+    }
+}
