@@ -313,7 +313,7 @@ pub fn bad_input(lab: &Lab) {
     let config = ssh.path("config.toml");
     let cluster =
         |endpoint: &str| format!("[[cluster]]\nname = \"prod\"\nendpoints = [\"{endpoint}\"]\n");
-    fs::write(&config, cluster(&good) + &cluster("tcp://192.0.2.1:1")).unwrap();
+    fs::write(&config, cluster(&good) + &cluster("tcp://127.0.0.1:1")).unwrap();
     let (code, text) = skep_in(&["--config", &config.display().to_string(), "snapshot"], &env);
     assert!(code == 3 && text.contains("two clusters 'prod'") && text.contains("node5"), "{text}");
 }

@@ -164,7 +164,7 @@ mod tests {
     async fn metrics_are_not_collected_on_windows() {
         let info = info(r#"{"OSType":"windows","DockerRootDir":"C:\\ProgramData\\docker"}"#);
         // Any request to this endpoint would fail with a different error.
-        let endpoint = "ssh://nowhere.invalid".parse().unwrap();
+        let endpoint = "ssh://127.0.0.1:1".parse().unwrap();
         let machine = Engine::new(Connector::new(endpoint)).machine(&info).await;
         assert!(machine.is_windows && machine.load.is_none() && machine.disk.is_none());
         assert!(machine.unread.is_some_and(|why| why.ends_with("not supported on Windows")));
