@@ -24,6 +24,7 @@ mod objects;
 mod odd_documents;
 mod old_failures;
 mod plans;
+mod predictions;
 mod quorum;
 mod refusals;
 mod remedies;

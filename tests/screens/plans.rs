@@ -448,3 +448,29 @@ fn a_plan_that_became_impossible_tells_why_and_asks_nothing() {
     driver.keys("<esc>");
     assert!(!driver.screen(120, 40).contains("Plan:"));
 }
+
+#[test]
+fn pin_key_replaces_a_plan_that_may_move_a_local_volume() {
+    let mut c = cluster().manager("m1").node("w1").service("db", 1);
+    c.last().mounts[0].driver = "local".into();
+    let mut db = document("db");
+    db.spec["Mode"]["Replicated"]["Replicas"] = 1.into();
+    db.spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+        json!([{ "Type": "volume", "Source": "data", "Target": "/data" }]);
+    let mut driver = Driver::new(&c, false);
+    driver.keys("2f");
+    driver.answer_documents(vec![db]);
+    insta::assert_snapshot!("plan_volume_may_move", driver.screen(80, 24));
+
+    driver.press(KeyEvent::new(KeyCode::Char('p'), KeyModifiers::CONTROL));
+    driver.app.drawn(driver.now);
+    wait(&mut driver, 500);
+    driver.press(y());
+    let applied = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Session(_, Command::CarryOut(approved)) => Some(approved.plan()),
+        _ => None,
+    });
+    let template = &applied.unwrap().steps[0].after["TaskTemplate"];
+    assert_eq!(template["Placement"]["Constraints"], json!(["node.hostname==m1"]));
+    assert_eq!(template["ForceUpdate"], 1);
+}

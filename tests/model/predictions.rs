@@ -1,0 +1,239 @@
+//! Tests of what plans predict about local volumes, constraints and restart policies.
+
+use std::{sync::Arc, time::Duration};
+
+use serde_json::{Value, json};
+use skep::{
+    action::plan::{
+        Change, Confirm, Document, Impact, NodeChange, Plan, Risk, ScaleTo, Severity, Warning,
+    },
+    cluster::{
+        Availability, Constraint, Mode, NoRestart, RestartCondition, RestartPolicy, TaskState,
+    },
+    grant::ClusterNo,
+};
+
+use crate::cluster_fixture::{Cluster, cluster};
+
+/// Returns a cluster whose one-replica service `db` runs on `w1` and has the volume `data`.
+fn database(volume_driver: &str) -> Cluster {
+    let mut c = cluster().manager("m1").node("w1").service("db", 1);
+    c.last().mounts[0].driver = volume_driver.into();
+    c.tasks[0].node = Some(c.nodes[1].id.clone());
+    c
+}
+
+fn spec(constraints: &[&str]) -> Value {
+    json!({
+        "Name": "db",
+        "Mode": { "Replicated": { "Replicas": 1 } },
+        "TaskTemplate": {
+            "ContainerSpec": {
+                "Image": "shop/api:1.8",
+                "Mounts": [{ "Type": "volume", "Source": "data", "Target": "/data" }],
+            },
+            "Placement": { "Constraints": constraints },
+        },
+    })
+}
+
+fn plan_service(c: &Cluster, spec: &Value, change: &Change) -> Plan {
+    let mut previous = spec.clone();
+    previous["TaskTemplate"]["ContainerSpec"]["Image"] = "shop/api:1.7".into();
+    let raw = json!({ "ID": "id-of-db", "Version": { "Index": 7 }, "Spec": spec, "PreviousSpec": previous });
+    Plan::new(ClusterNo(0), &[Document::read(&raw).unwrap()], change, &c.store())
+}
+
+fn plan_node(c: &Cluster, change: NodeChange) -> Plan {
+    let raw = json!({
+        "ID": "id-of-w1", "Version": { "Index": 2 }, "Description": { "Hostname": "w1" },
+        "Spec": { "Labels": { "disk": "ssd" }, "Role": "worker", "Availability": "active" },
+    });
+    Plan::new(
+        ClusterNo(0),
+        &[Document::read_node(&raw).unwrap()],
+        &Change::Node(change),
+        &c.store(),
+    )
+}
+
+fn drain(c: &Cluster) -> Plan {
+    plan_node(c, NodeChange::Availability(Availability::Drain))
+}
+
+fn remove_label(c: &Cluster) -> Plan {
+    plan_node(c, NodeChange::Labels([("disk".to_owned(), None)].into()))
+}
+
+fn has(plan: &Plan, is_expected: impl Fn(&Risk) -> bool) -> bool {
+    plan.warnings.iter().any(|warning| is_expected(&warning.risk))
+}
+
+fn warns_about_volume(plan: &Plan) -> bool {
+    has(plan, |risk| matches!(risk, Risk::VolumeMayMove { volume, .. } if volume == "data"))
+}
+
+#[test]
+fn every_change_that_may_move_a_local_volume_warns_and_requires_the_name() {
+    let mut c = database("local");
+    let mut edited = spec(&[]);
+    edited["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["A=1"]);
+    let changes = [
+        Change::Force,
+        Change::Image("shop/api:2".into()),
+        Change::Rollback,
+        Change::Spec(Box::new(edited)),
+    ];
+    let mut plans: Vec<Plan> =
+        changes.iter().map(|change| plan_service(&c, &spec(&[]), change)).collect();
+    c.last().constraints = vec!["node.labels.disk==ssd".into()];
+    plans.extend([drain(&c), remove_label(&c)]);
+    for plan in plans {
+        assert!(warns_about_volume(&plan), "{}: {:?}", plan.title, plan.warnings);
+        assert!(matches!(plan.confirm, Confirm::Type(_)), "{}", plan.title);
+    }
+}
+
+#[test]
+fn volume_that_cannot_be_left_behind_causes_no_warning() {
+    let local = database("local");
+    let pinned = plan_service(&local, &spec(&["node.hostname==w1"]), &Change::Force);
+    let scaled = plan_service(&local, &spec(&[]), &Change::Scale(ScaleTo::Exactly(2)));
+    let shared = plan_service(&database("nfs"), &spec(&[]), &Change::Force);
+    for plan in [pinned, scaled, shared] {
+        assert!(!warns_about_volume(&plan) && plan.confirm == Confirm::Yes, "{:?}", plan.warnings);
+    }
+}
+
+#[test]
+fn pinning_keeps_the_change_and_removes_the_volume_warning() {
+    let c = database("local");
+    let plan = plan_service(&c, &spec(&["node.platform.os==linux"]), &Change::Force);
+    let pinned = plan_service(&c, &plan.steps[0].before, &plan.pinned_change().unwrap());
+    let template = &pinned.steps[0].after["TaskTemplate"];
+    assert_eq!(template["ForceUpdate"], 1);
+    assert_eq!(
+        template["Placement"]["Constraints"],
+        json!(["node.platform.os==linux", "node.hostname==w1"])
+    );
+    assert!(!warns_about_volume(&pinned) && pinned.pinned_change().is_none());
+}
+
+#[test]
+fn pin_uses_the_node_id_when_the_hostname_is_ambiguous() {
+    let mut c = database("local");
+    c.nodes[0].hostname = "W1".into();
+    let plan = plan_service(&c, &spec(&[]), &Change::Force);
+    assert_eq!(plan.pin_constraint(), Some("node.id==id-of-w1"));
+}
+
+#[test]
+fn constraints_match_as_in_swarmkit() {
+    let c = database("nfs");
+    for (text, expected) in [
+        ("node.labels.disk == SSD", Some(true)),
+        ("NODE.LABELS.disk==ssd", Some(true)),
+        ("node.labels.DISK==ssd", Some(false)),
+        ("node.labels.zone!=a", Some(true)),
+        ("node.label.zone==a", Some(false)),
+        ("node.label.zone!=a", Some(false)),
+        ("role!=manager", Some(false)),
+        ("node.labels.!=a", Some(false)),
+        ("node.platform.arch==x86_64", Some(true)),
+        ("node.platform.arch==amd64", Some(false)),
+        ("node.ip!=garbage", Some(false)),
+        ("node.role=worker", None),
+        ("node.role==", None),
+        ("node.labels.a==b,c", None),
+    ] {
+        assert_eq!(
+            Constraint::parse(text).map(|parsed| parsed.matches(&c.nodes[1])),
+            expected,
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn constraint_with_an_unknown_key_predicts_an_outage() {
+    let typo = Change::Spec(Box::new(spec(&["node.label.zone==a"])));
+    let plan = plan_service(&database("nfs"), &spec(&[]), &typo);
+    assert_eq!(plan.warnings[0].risk, Risk::UpdateCausesOutage);
+    assert!(has(
+        &plan,
+        |risk| matches!(risk, Risk::Unschedulable(shortage) if shortage.fitting == 0)
+    ));
+    assert_eq!(plan.confirm, Confirm::Type("db".into()));
+}
+
+/// Returns a database with `policy` whose slot was restarted at each of `restarts`, in seconds ago.
+fn restarted(policy: RestartPolicy, restarts: &[i64]) -> Cluster {
+    let mut c = database("nfs");
+    c.last().constraints = vec!["node.labels.disk==ssd".into()];
+    for age in restarts {
+        let previous = c.tasks.last_mut().unwrap();
+        (previous.state, previous.desired) = (TaskState::Shutdown, TaskState::Shutdown);
+        c = c.task(1, TaskState::Running, "", *age);
+    }
+    let mut spec = (*c.tasks[0].spec).clone();
+    spec.restart = policy;
+    for task in &mut c.tasks {
+        (task.node, task.spec) = (Some("id-of-w1".into()), Arc::new(spec.clone()));
+    }
+    c
+}
+
+#[test]
+fn eviction_warns_when_the_restart_policy_prevents_a_replacement() {
+    let policy = |condition, max_attempts, window| RestartPolicy {
+        condition,
+        max_attempts,
+        window: Duration::from_secs(window),
+        ..RestartPolicy::default()
+    };
+    let exhausted = Some(NoRestart::AttemptsExhausted(2));
+    for (policy, restarts, expected) in [
+        (policy(RestartCondition::None, 0, 0), &[][..], Some(NoRestart::Disabled)),
+        (policy(RestartCondition::OnFailure, 0, 0), &[900, 600], None),
+        (policy(RestartCondition::OnFailure, 2, 0), &[900], None),
+        (policy(RestartCondition::OnFailure, 2, 0), &[900, 600], exhausted),
+        (policy(RestartCondition::Any, 2, 120), &[900, 600], None),
+        (policy(RestartCondition::Any, 2, 400), &[900, 600], exhausted),
+    ] {
+        let c = restarted(policy.clone(), restarts);
+        for plan in [drain(&c), remove_label(&c)] {
+            let leaving = &plan.steps[0].leaving[0];
+            assert_eq!(leaving.no_restart, expected, "{policy:?} after {restarts:?}");
+            assert_eq!(leaving.moves(), u64::from(expected.is_none()));
+            assert_eq!(
+                has(&plan, |risk| matches!(risk, Risk::NotRestarted { .. })),
+                expected.is_some()
+            );
+        }
+    }
+}
+
+#[test]
+fn finished_one_shot_is_not_rerun_when_scaled_to_zero() {
+    let mut c = cluster().manager("m1").service("db", 0);
+    c.last().mode = Mode::Replicated(1);
+    c.last().restart.condition = RestartCondition::None;
+    let c = c.task(1, TaskState::Complete, "", 600);
+    let reruns = |replicas: u64| {
+        let mut after = spec(&[]);
+        after["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["A=1"]);
+        after["Mode"]["Replicated"]["Replicas"] = replicas.into();
+        let plan = plan_service(&c, &spec(&[]), &Change::Spec(Box::new(after)));
+        has(&plan, |risk| matches!(risk, Risk::OneShotRerun { .. }))
+    };
+    assert!(reruns(1) && !reruns(0));
+}
+
+#[test]
+fn warning_keys_ignore_counts_but_not_services() {
+    let keys = |risk| Warning::from(risk).keys();
+    assert_eq!(keys(Risk::JobRerun { completed: 1 }), keys(Risk::JobRerun { completed: 9 }));
+    let outage = |name: &str| Risk::Evicted { impact: Impact::Outage, services: vec![name.into()] };
+    assert_ne!(keys(outage("db")), keys(outage("dbs")));
+    assert_eq!(outage("db").severity(), Severity::Danger);
+}
