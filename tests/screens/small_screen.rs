@@ -98,3 +98,13 @@ fn changes_filter_hides_task_states() {
     let screen = after("5V").screen(80, 24);
     assert!(screen.contains("shop/api:1.7") && !screen.contains("shop_api.1"), "{screen}");
 }
+
+#[test]
+fn footer_shows_edit_shell_and_the_event_filter_where_they_apply() {
+    let has_key = |keys: &str, key: char| {
+        after(keys).screen(80, 24).lines().last().unwrap().contains(&format!(" {key} "))
+    };
+    assert!(has_key("2", 'e') && !has_key("3", 'e'));
+    assert!(has_key("2/shop_db<enter>", '!') && !has_key("2/shop_web<enter>", '!'));
+    assert!(has_key("5", 'V') && has_key("5VV", 'V') && !has_key("2", 'V'));
+}

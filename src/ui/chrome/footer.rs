@@ -20,6 +20,41 @@ use crate::{
     },
 };
 
+/// A key and its label, both padded for drawing.
+struct KeyHint {
+    priority: Priority,
+    key: String,
+    label: String,
+}
+
+/// Decides which hints remain when the footer is too narrow for all of them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Priority {
+    Low,
+    Normal,
+    High,
+}
+
+impl Priority {
+    fn of(act: Act) -> Self {
+        match act {
+            Act::Force | Act::Palette => Self::Low,
+            Act::Edit | Act::Shell | Act::OpenLogs | Act::OnlySeverity => Self::High,
+            _ => Self::Normal,
+        }
+    }
+}
+
+/// Removes hints, lowest priority first and from the right, until the rest fit in `width` columns.
+fn drop_until_fit(hints: &mut Vec<KeyHint>, width: usize) {
+    let columns = |hint: &KeyHint| text::width(&hint.key) + text::width(&hint.label);
+    while hints.iter().map(columns).sum::<usize>() > width
+        && let Some(index) = (0..hints.len()).rev().min_by_key(|index| hints[*index].priority)
+    {
+        hints.remove(index);
+    }
+}
+
 pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
     let (cluster, screen) = (below.cluster, below.screen());
     if let Some(toast) = cluster.toast() {
@@ -30,7 +65,7 @@ pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
     if let Some(said) = marked(marks) {
         spans.push(Span::styled(said, cluster.style(Slot::Marked)));
     }
-    let mut used: usize = spans.iter().map(Span::width).sum();
+    let used: usize = spans.iter().map(Span::width).sum();
     let on_stack = matches!(below.subject(), Some(Subject::Stack(name)) if !name.is_empty());
     let mut offered: Vec<(Act, &str)> = match screen.footer() {
         Some(own) => own.to_vec(),
@@ -49,16 +84,17 @@ pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
     let help = keymap.first(Act::Help, context).unwrap_or_default();
     let hinted = if help.is_empty() { 0 } else { hint.len() + text::width(&help) + 1 };
     // Skip the help key if it already has its own hint on the right.
-    for (act, words) in offered.into_iter().filter(|(act, _)| hinted == 0 || *act != Act::Help) {
-        let Some(key) = keymap.first(act, context) else { continue };
-        let key = format!(" {key} ");
-        let words = format!("{words} ");
-        used += text::width(&key) + text::width(&words);
-        if used + hinted > area.width as usize {
-            break;
-        }
+    offered.retain(|(act, _)| hinted == 0 || *act != Act::Help);
+    let key_hint = |(act, label): (Act, &str)| {
+        let key = format!(" {} ", keymap.first(act, context)?);
+        let label = format!("{} ", screen.footer_label(act).unwrap_or(label));
+        Some(KeyHint { priority: Priority::of(act), key, label })
+    };
+    let mut hints: Vec<KeyHint> = offered.into_iter().filter_map(key_hint).collect();
+    drop_until_fit(&mut hints, usize::from(area.width).saturating_sub(used + hinted));
+    for KeyHint { key, label, .. } in hints {
         spans.push(Span::styled(key, cluster.style(Slot::Key)));
-        spans.push(Span::styled(words, cluster.style(Slot::Dim)));
+        spans.push(Span::styled(label, cluster.style(Slot::Dim)));
     }
     frame.render_widget(Line::from(spans), area);
     if hinted > 0 {
