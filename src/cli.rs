@@ -25,7 +25,7 @@ pub struct Cli {
     /// Never write: no value that can write exists in the process.
     #[arg(long, global = true)]
     pub read_only: bool,
-    /// Colours: dark, light, high-contrast, colour-blind, nord, gruvbox, solarized, dracula, sixteen,
+    /// Colors: dark, light, high-contrast, color-blind, nord, gruvbox, solarized, dracula, sixteen,
     /// mono, or one of your own. Default: dark or light, as the terminal's background is.
     #[arg(long, value_name = "NAME")]
     pub theme: Option<String>,

@@ -131,7 +131,7 @@ fn the_card_counts_down_and_leads_out() {
     driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
     let screen = driver.screen(140, 50);
     assert!(
-        screen.contains("Plan: roll back shop_api") && screen.contains("+     Image: shop/api:1.8"),
+        screen.contains("Plan: roll back shop_api") && screen.contains("+ Image: shop/api:1.8"),
         "{screen}"
     );
     assert_eq!(asked(&driver), before + 2);
