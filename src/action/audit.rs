@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::plan::{ShellPlan, Step, Target};
 use crate::{
-    keep::{DISK, append_lines},
+    keep::{AuditResult, DISK, append_lines},
     text::clean_json,
 };
 
@@ -23,8 +23,8 @@ pub struct Audit {
 /// The end of a command in a container, as the audit file has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellRecord {
-    /// `ended`, `refused`, `lost`, `left`.
-    pub result: &'static str,
+    /// How the session ended.
+    pub result: AuditResult,
     /// Its exit code, if it is known.
     pub exit: Option<i64>,
     /// Why.
@@ -82,12 +82,12 @@ impl Audit {
     pub(super) fn record_outcome(
         &self,
         sent: &Value,
-        result: &str,
+        result: AuditResult,
         detail: &str,
     ) -> Result<(), String> {
         let mut line = sent.clone();
         line["at"] = jiff::Timestamp::now().to_string().into();
-        line["result"] = result.into();
+        line["result"] = result.stored_name().into();
         line["detail"] = detail.into();
         line["read_back"] = true.into();
         self.append(&line)
@@ -120,14 +120,14 @@ impl Audit {
             "node_id": shell.node.as_str(),
             "container": &*shell.container,
             "began": began,
-            "result": "sent",
+            "result": AuditResult::Sent.stored_name(),
         });
         if let Some(image) = &shell.beside {
             line["debug_image"] = image.as_str().into();
         }
         if let Some(end) = end {
             line["ended"] = now.into();
-            line["result"] = end.result.into();
+            line["result"] = end.result.stored_name().into();
             line["exit"] = end.exit.into();
             line["detail"] = end.detail.as_str().into();
         }

@@ -24,7 +24,7 @@ impl Executor {
                 continue;
             };
             // Otherwise it would be told at each start.
-            if self.audit.record_outcome(line, result.stored_name(), &detail).is_ok() {
+            if self.audit.record_outcome(line, result, &detail).is_ok() {
                 let command = line["command"].as_str().unwrap_or_default();
                 told.push(format!("skep had ended without an answer to '{command}': {detail}"));
             }

@@ -9,7 +9,7 @@ use skep::{
     commands::{find_task, permit_shell},
     connect::{NodeSettings, SshPrompts},
     grant::{ClusterNo, ShellGrant},
-    keep::{History, Shells, Versions},
+    keep::{AuditResult, History, Shells, Versions},
     session::{NodeEngines, OpenShells, ShellFault, ShellMeans, ShellStarter},
 };
 
@@ -94,7 +94,7 @@ fn the_audit_file_and_the_next_skep_tell_of_it() {
     let now = Timestamp::from(jiff::Timestamp::now());
     let began = now.to_string();
     audit.record_shell("swarm1", &shell, &began, None).unwrap();
-    let end = ShellRecord { result: "ended", exit: Some(7), detail: String::new() };
+    let end = ShellRecord { result: AuditResult::Exited, exit: Some(7), detail: String::new() };
     audit.record_shell("swarm1", &shell, &began, Some(&end)).unwrap();
     let lines: Vec<serde_json::Value> = std::fs::read_to_string(&path)
         .unwrap()

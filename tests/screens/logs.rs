@@ -330,7 +330,7 @@ fn a_range_reaches_to_the_newest_line() {
 fn log_view_explains_the_log_driver_none() {
     let mut swarm = cluster().manager("m1").service("mute", 0);
     swarm.last().log_driver = Some("none".into());
-    let (mut driver, ..) = reading(&swarm.task(1, TaskState::Running, "", 60), "mute");
+    let (driver, ..) = reading(&swarm.task(1, TaskState::Running, "", 60), "mute");
     let screen = driver.screen(80, 24);
     assert!(screen.contains("log driver 'none'") && !screen.contains("no lines yet"), "{screen}");
 }

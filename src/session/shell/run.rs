@@ -17,6 +17,7 @@ use crate::{
         plan::ShellPlan,
     },
     engine::{DebugContainer, Engine, EngineError, Exec, ExecState, ShellWriter, TerminalSize},
+    keep::AuditResult,
 };
 
 /// The number of chunks to buffer for a slow terminal or a slow command.
@@ -97,10 +98,10 @@ impl Running {
         };
         let swarm = self.tracked.note().swarm.clone();
         let record = match &end {
-            ShellEnd::Exited(exit) => ("ended", *exit, String::new()),
-            ShellEnd::NotStarted(why) => ("refused", None, why.clone()),
-            ShellEnd::Lost(why) => ("lost", None, why.clone()),
-            ShellEnd::Left => ("left", None, String::new()),
+            ShellEnd::Exited(exit) => (AuditResult::Exited, *exit, String::new()),
+            ShellEnd::NotStarted(why) => (AuditResult::Rejected, None, why.clone()),
+            ShellEnd::Lost(why) => (AuditResult::Disconnected, None, why.clone()),
+            ShellEnd::Left => (AuditResult::Detached, None, String::new()),
         };
         let (result, exit, detail) = record;
         let record = ShellRecord { result, exit, detail };

@@ -18,7 +18,7 @@ use crate::{
     connect::SshPrompts,
     engine::{Engine, EngineError, Exec, ExecSpec, Image, ShellStream, ShellWriter, TerminalSize},
     grant::ShellGrant,
-    keep::{HeldNote, ShellNote, Shells},
+    keep::{AuditResult, HeldNote, ShellNote, Shells},
     session::nodes::NodeEngines,
 };
 
@@ -111,7 +111,7 @@ impl ShellStarter {
             Err(refused) => refused,
         };
         let may_have_run = left.is_some() && matches!(fault, ShellFault::NotReached(_));
-        let result = if may_have_run { "lost" } else { "refused" };
+        let result = if may_have_run { AuditResult::Disconnected } else { AuditResult::Rejected };
         let end = ShellRecord { result, exit: None, detail: fault.to_string() };
         if let Err(why) = record(Some(&end)) {
             open.tell(ShellFact::Unrecorded(why));
