@@ -7,6 +7,7 @@
     reason = "a test may panic, and says what it skips"
 )]
 
+mod api_version;
 mod between;
 mod bodies;
 mod budget;
@@ -24,6 +25,7 @@ mod hostile;
 mod keyboard;
 #[allow(dead_code, reason = "the soak uses more of it")]
 mod live;
+mod log_driver;
 mod logs;
 mod output;
 mod proxy;
@@ -31,6 +33,7 @@ mod reading;
 mod shells;
 mod signals;
 mod stack_command_line;
+mod ssh_config;
 mod stacks;
 #[path = "../swarm/tui.rs"]
 #[allow(dead_code, reason = "the suite on a real Swarm uses more of it")]
