@@ -1,18 +1,17 @@
-//! When a problem began, as well as that is known.
+//! The start time of a problem, which may be exact, an upper bound, or unknown.
 
 use crate::{
     cluster::{Beginning, Timestamp},
     text,
 };
 
-/// When a problem began.
+/// When a problem started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Began {
-    /// At this time.
+    /// Exactly at this time.
     At(Timestamp),
-    /// At this time or before: the manager has forgotten what was before it.
+    /// At this time or earlier. The manager has pruned the older history.
     By(Timestamp),
-    /// Nothing tells.
     #[default]
     Unknown,
 }
@@ -29,7 +28,7 @@ impl From<Option<Timestamp>> for Began {
     }
 }
 
-/// As an earlier skep saw it.
+/// Converts a start time that an earlier skep session persisted.
 impl From<&Beginning> for Began {
     fn from(one: &Beginning) -> Self {
         if one.exactly { Self::At(one.since) } else { Self::By(one.since) }
@@ -37,12 +36,12 @@ impl From<&Beginning> for Began {
 }
 
 impl Began {
-    /// At this time or before, if that is known.
+    /// Creates an upper bound from `at`, or returns `Unknown` if `at` is `None`.
     pub fn by(at: Option<Timestamp>) -> Self {
         at.map_or(Self::Unknown, Self::By)
     }
 
-    /// The time, if it is known exactly.
+    /// Returns the start time if it is known exactly.
     pub fn exactly(self) -> Option<Timestamp> {
         match self {
             Self::At(at) => Some(at),
@@ -50,7 +49,7 @@ impl Began {
         }
     }
 
-    /// The latest time at which it can have begun.
+    /// Returns the latest time at which the problem can have started.
     pub fn at_latest(self) -> Option<Timestamp> {
         match self {
             Self::At(at) | Self::By(at) => Some(at),
@@ -58,7 +57,8 @@ impl Began {
         }
     }
 
-    /// Its age in the fewest letters: `3m`, or `>3m` if it may be older; empty if nothing tells.
+    /// Formats the age as `3m`, or as `>3m` if the problem may be older. Returns an empty string if
+    /// the start time is unknown.
     pub fn short(self, now: Timestamp) -> String {
         let age = |at: Timestamp| text::age(at.age(now));
         match self {
@@ -68,8 +68,8 @@ impl Began {
         }
     }
 
-    /// Combines two views of one beginning. An exact time holds unless the problem was seen before
-    /// it: the manager forgets old tasks, and what is still so does not get younger by that.
+    /// Returns the earlier of two estimates of the same start time, preferring an exact one in a
+    /// tie. This keeps an ongoing problem from looking newer when the manager prunes old tasks.
     #[must_use]
     pub fn or_earlier(self, other: Self) -> Self {
         let (Some(at), Some(known)) = (self.at_latest(), other.at_latest()) else {
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_beginning_gets_no_younger_and_the_exact_one_holds() {
+    fn earlier_start_time_wins_and_exact_time_breaks_ties() {
         let (early, late) = (Timestamp::from_secs(10), Timestamp::from_secs(20));
         let (at, by) = (Began::At, Began::By);
         for (one, other, right) in [

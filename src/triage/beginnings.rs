@@ -1,5 +1,5 @@
-//! Beginnings of problems, kept for a later skep: the manager forgets old tasks, and with them when a
-//! problem began.
+//! Persists the start times of problems for later sessions. The manager prunes old tasks, after
+//! which a start time can no longer be derived from them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,27 +9,27 @@ use crate::{
     text::age,
 };
 
-/// Written at most so often while they change.
+/// The minimum interval between writes while the start times are changing.
 const CHANGED: Duration = Duration::from_secs(5);
-/// Written anew after this time, so that a later skep sees that the problems went on.
+/// How often unchanged start times are rewritten, so a later session knows they were still open.
 const SAME: Duration = Duration::from_secs(60);
-/// A younger service's creation is told where the beginning is not known.
+/// When a start time is inexact, the creation time is shown for services younger than this.
 const YOUNG: Duration = Duration::from_secs(24 * 3_600);
 
-/// Decides when beginnings are to be written.
+/// Decides when start times need to be persisted.
 #[derive(Debug, Default)]
 pub(super) struct BeginningsKeeper {
-    /// When the problems were last compared with what is written.
+    /// When the problems were last compared with the persisted state.
     compared: Option<Timestamp>,
-    /// When they were last written.
+    /// When the start times were last persisted.
     at: Option<Timestamp>,
     written: Vec<(String, Began)>,
 }
 
 impl BeginningsKeeper {
-    /// The beginnings of what is open, if they are to be written now.
+    /// Returns the start times of open problems if they are due to be persisted.
     pub fn take(&mut self, problems: &[Arc<Problem>], now: Timestamp) -> Option<Vec<Beginning>> {
-        // Keys and events come often, and a Swarm on fire has a thousand problems.
+        // This runs on every keypress and event, and a major outage can have a thousand problems.
         if self.compared.is_some_and(|at| at.age(now) < CHANGED) {
             return None;
         }
@@ -52,7 +52,8 @@ impl BeginningsKeeper {
     }
 }
 
-/// When a problem began, as an earlier skep saw it. What that saw of an update that the engine has undone is over.
+/// Returns the start time that an earlier session persisted for `problem`. Ignores times from
+/// before an automatic rollback completed, because that incident is resolved.
 pub(super) fn kept(store: &Store, problem: &Problem) -> Began {
     let kept = store.memory().beginning(&problem.key());
     let service = problem.subject.service().and_then(|id| store.service(id));
@@ -62,11 +63,11 @@ pub(super) fn kept(store: &Store, problem: &Problem) -> Began {
     kept.map_or(Began::Unknown, Began::from)
 }
 
-/// Description of a beginning that is not known exactly.
+/// Describes a start time that is not known exactly.
 pub fn unknown_beginning(store: &Store, problem: &Problem, now: Timestamp) -> String {
     let Some(at) = problem.since.at_latest() else {
         let of_tasks = store.tasks_refused() && !matches!(problem.subject, Subject::Node(_));
-        return if of_tasks { "unknown: only its tasks tell" } else { "unknown" }.to_owned();
+        return if of_tasks { "unknown (tasks are unavailable)" } else { "unknown" }.to_owned();
     };
     let created = match &problem.subject {
         Subject::Service(id) | Subject::Task(_, id) => store.service(id).and_then(|s| s.created),
@@ -74,7 +75,7 @@ pub fn unknown_beginning(store: &Store, problem: &Problem, now: Timestamp) -> St
     };
     let said = format!("{}, {} ago, or earlier", at.clock(), age(at.age(now)));
     match created.filter(|at| at.age(now) < YOUNG) {
-        Some(at) => format!("{said}; it was created at {}", at.clock()),
+        Some(at) => format!("{said}; the service was created at {}", at.clock()),
         None => said,
     }
 }

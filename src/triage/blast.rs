@@ -1,4 +1,4 @@
-//! Blast radius: what dies with a node.
+//! Predicts the blast radius of losing a node.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -6,46 +6,44 @@ use super::context::names;
 use crate::cluster::{Node, ServiceId, Store, TaskState, leaving, not_spared};
 use crate::text::count;
 
-/// Loss of one service.
+/// How the loss of a node affects one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hit {
-    /// The service.
     pub service: ServiceId,
-    /// Its name.
     pub name: String,
-    /// Tasks that run on the node.
+    /// The number of the service's tasks that are running on the node.
     pub loses: u64,
-    /// Its tasks that run, on any node.
+    /// The number of the service's tasks that are running on all nodes.
     pub of: u64,
-    /// Tasks on the node that do not run: they start, fail or wait there.
+    /// The number of tasks on the node that are starting, failing or waiting.
     pub idle: u64,
-    /// Its tasks there find no other node: it stays short.
+    /// True if no other node can run the lost tasks.
     pub nowhere: bool,
-    /// Error of its spec in force: what starts elsewhere fails.
+    /// The error that the current spec fails with. Replacement tasks will fail the same way.
     pub fails: Option<Arc<str>>,
-    /// One a node: they do not move, and are not missed.
+    /// True for a global service, whose tasks are not rescheduled.
     pub global: bool,
-    /// Less than half of its replicas are left.
+    /// True if fewer than half of the replicas would remain.
     pub halved: bool,
-    /// A local volume of it: its data stay on the node.
+    /// A local volume whose data would stay behind on the node.
     pub volume: Option<Arc<str>>,
 }
 
 impl Hit {
-    /// Whether nothing of it would run until it is started elsewhere.
+    /// Returns true if the service would be down until it is rescheduled.
     pub fn ends(&self) -> bool {
         self.loses > 0 && self.loses >= self.of && !self.global
     }
 
-    /// Whether its tasks there are lost for good: those in their place fail.
+    /// Returns true if the service loses running tasks and their replacements will fail.
     pub fn is_lost(&self) -> bool {
         self.loses > 0 && self.fails.is_some()
     }
 
-    /// Its share in figures: `loses 1 of 3`, `1 task there does not run yet`.
+    /// Summarizes the affected tasks, such as `loses 1 of 3` or `1 task is not running yet`.
     pub fn figures(&self) -> String {
-        let does = if self.idle == 1 { "does" } else { "do" };
-        let idle = format!("{} there {does} not run yet", count(self.idle, "task", "tasks"));
+        let does = if self.idle == 1 { "is" } else { "are" };
+        let idle = format!("{} {does} not running yet", count(self.idle, "task", "tasks"));
         match (self.loses, self.idle) {
             (0, _) => idle,
             (loses, 0) => format!("loses {loses} of {}", self.of),
@@ -54,20 +52,20 @@ impl Hit {
     }
 }
 
-/// Effect of the loss of a node.
+/// The predicted effect of losing a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blast {
-    /// Services with tasks on it, the worst hit first.
+    /// The services that have tasks on the node, most affected first.
     pub hits: Vec<Hit>,
-    /// Tasks that would find no place, of services of which others do.
+    /// The number of tasks that cannot be rescheduled although others of their service can.
     pub homeless: usize,
-    /// Managers left, in total, and needed for quorum; only of a manager.
+    /// The remaining, total and required number of managers. `None` if the node is a worker.
     pub managers: Option<(usize, usize, usize)>,
-    /// Tasks that ran there when it was last heard, if it is down.
+    /// The number of tasks that were running when the node was last seen. `None` if it is up.
     pub lost: Option<usize>,
 }
 
-/// Judges the loss of `node`, as things stand.
+/// Predicts the effect of losing `node` in the cluster's current state.
 pub fn blast(store: &Store, node: &Node) -> Blast {
     let leaving = leaving(store, node, |_| true);
     let halved: HashSet<ServiceId> =
@@ -107,24 +105,24 @@ pub fn blast(store: &Store, node: &Node) -> Blast {
 }
 
 impl Blast {
-    /// In sentences, the worst first.
+    /// Describes all effects, most serious first.
     pub fn sentences(&self) -> Vec<String> {
         let mut said = self.warnings();
         if let Some(lost) = self.lost {
-            let tasks = count(lost, "task ran", "tasks ran");
-            said.push(format!("it is down already: {tasks} there when it was last heard"));
+            let tasks = count(lost, "task was", "tasks were");
+            said.push(format!("already down: {tasks} running when the node was last seen"));
         } else if self.hits.is_empty() {
-            said.push("no task runs there".into());
+            said.push("no tasks are running on this node".into());
         } else if self.homeless == 0
             && self.hits.iter().any(|hit| !hit.global)
             && !self.hits.iter().any(|hit| hit.nowhere)
         {
-            said.push("each of its tasks fits on another node".into());
+            said.push("all tasks can be rescheduled on other nodes".into());
         }
         said
     }
 
-    /// The bad ones of them.
+    /// Describes the effects on quorum and services, without the purely informational lines.
     pub fn warnings(&self) -> Vec<String> {
         let mut said = Vec::new();
         if let Some((left, all, needed)) = self.managers {
@@ -132,7 +130,7 @@ impl Blast {
                 format!("quorum is lost: {left} of {all} managers left, {needed} needed")
             } else if left == needed {
                 format!(
-                    "quorum holds with {left} of {all} managers, and tolerates no further failure"
+                    "quorum holds with {left} of {all} managers but can't survive another failure"
                 )
             } else {
                 format!("quorum holds: {left} of {all} managers left, {needed} needed")
@@ -144,43 +142,41 @@ impl Blast {
         let down = named(|h| h.nowhere && h.ends());
         if !down.is_empty() {
             let (go, it) = if down.len() == 1 { ("goes", "it") } else { ("go", "them") };
-            said.push(format!("{} {go} down: no other node may run {it}", names(down)));
+            said.push(format!("{} {go} down: no other node can run {it}", names(down)));
         }
         let fewer = named(|h| h.nowhere && !h.ends() && h.loses > 0);
         if !fewer.is_empty() {
-            said.push(format!("no other node may run the replicas lost of {}", names(fewer)));
+            said.push(format!("no other node can run the lost replicas of {}", names(fewer)));
         }
         let bound = named(|h| h.nowhere && h.loses == 0);
         if !bound.is_empty() {
             let they = if bound.len() == 1 { "it" } else { "they" };
             said.push(format!(
-                "only this node may run {}: {they} can't start elsewhere",
+                "only this node can run {}, so {they} can't be rescheduled",
                 names(bound)
             ));
         }
         for hit in self.hits.iter().filter(|h| h.is_lost()) {
             let (name, why) = (&hit.name, hit.fails.as_deref().unwrap_or_default());
-            said.push(format!(
-                "{name}: what starts elsewhere will fail, as its last task did: {why}"
-            ));
+            said.push(format!("{name}: replacement tasks will fail like the last one: {why}"));
         }
         let global = named(|h| h.global && h.loses > 0 && h.loses >= h.of);
         if !global.is_empty() {
             let runs = if global.len() == 1 { "runs" } else { "run" };
-            said.push(format!("{} {runs} on no other node", names(global)));
+            said.push(format!("{} {runs} only on this node", names(global)));
         }
         let end = named(|h| h.ends() && !h.nowhere && !h.is_lost());
         if !end.is_empty() {
             said.push(format!(
-                "{} until started elsewhere: {}",
-                count(end.len(), "service ends", "services end"),
+                "{} until rescheduled: {}",
+                count(end.len(), "service is down", "services are down"),
                 names(end)
             ));
         }
         for hit in self.hits.iter().filter(|h| h.ends() && !h.nowhere && !h.is_lost()) {
             if let Some(volume) = &hit.volume {
                 said.push(format!(
-                    "{} starts elsewhere without its data: local volume {volume} stays on this node",
+                    "{} restarts without its data: local volume {volume} stays on this node",
                     hit.name
                 ));
             }
@@ -191,8 +187,8 @@ impl Blast {
                 "{}: {}",
                 count(
                     halved.len(),
-                    "service keeps less than half of its replicas",
-                    "services keep less than half of their replicas"
+                    "service drops below half of its replicas",
+                    "services drop below half of their replicas"
                 ),
                 names(halved)
             ));
@@ -205,17 +201,14 @@ impl Blast {
                 "{}: {}",
                 count(
                     short.len(),
-                    "service loses replicas and goes on",
-                    "services lose replicas and go on"
+                    "service loses replicas but stays up",
+                    "services lose replicas but stay up"
                 ),
                 names(short)
             ));
         }
         if self.homeless > 0 {
-            said.push(format!(
-                "{} would find no other node",
-                count(self.homeless, "task", "tasks")
-            ));
+            said.push(format!("{} can't be rescheduled", count(self.homeless, "task", "tasks")));
         }
         said
     }

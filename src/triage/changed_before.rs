@@ -1,5 +1,5 @@
-//! The change before a problem: of the object itself, of a node that its tasks had to leave, or of another service
-//! that it may use.
+//! Finds the change that preceded a problem. It may be a change to the object itself, to a node
+//! that evicted its tasks, or to a service that it may depend on.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,36 +10,36 @@ use crate::cluster::{
 };
 
 const MINUTE: i64 = 60 * 1_000_000_000;
-/// Longest time between a change and a problem that it may have caused.
+/// The maximum time between a change and a problem that it may have caused.
 const BEFORE: i64 = 30 * MINUTE;
-/// Longest time between a change of a node or of another service, and a problem that it may have caused.
+/// Like [`BEFORE`], but for a change to a node or to another service.
 const SOON: i64 = 3 * MINUTE;
-/// Longest time between an action of skep and the change that it made.
+/// The maximum time between a skep action and the resulting change.
 const TOGETHER: i64 = 15 * 1_000_000_000;
-/// Two clocks may tell one instant so far apart.
+/// The tolerance for comparing timestamps from different clocks.
 const CLOCKS: i64 = 5 * 1_000_000_000;
-/// A problem that is younger may be one failure and the wait for the next task.
+/// A problem younger than this may be a single failure followed by the wait for a new task.
 const ONCE: i64 = 10 * 1_000_000_000;
 
-/// A task that ran for less has not been seen to run well.
+/// A task must run at least this long to count as having been healthy.
 const WELL: Duration = Duration::from_secs(30);
 
-/// Causes that may lie in another service: the program runs and does not find what it needs.
+/// Causes that may originate in another service, because the process starts and then fails.
 const NEEDS_OTHERS: [&str; 4] = ["exit-code", "exit-zero", "unhealthy", "stuck-starting"];
 
-/// Whether a change came only after a problem had begun. That may be told by another clock: a moment after still counts
-/// as before.
+/// Returns true if `change` happened after the problem started, allowing for clock skew.
 pub(super) fn is_after(change: Timestamp, since: Began) -> bool {
     since.at_latest().is_some_and(|since| change > since.shifted(CLOCKS))
 }
 
-/// Whether a problem that began `since` can have come of a change, at most `within` before it.
+/// Returns true if `change` happened at most `within` nanoseconds before the problem started.
 fn is_near(change: Timestamp, since: Began, within: i64) -> bool {
     let exactly = since.exactly();
     !is_after(change, since) && exactly.is_none_or(|since| change.until(since) <= within)
 }
 
-/// Whether the engine had undone a change of a service before a problem began: what fails then ran before it, too.
+/// Returns true if the engine rolled `change` back before the problem started. In that case the
+/// failing spec predates the change.
 fn was_undone(store: &Store, service: &ServiceId, change: Timestamp, since: Began) -> bool {
     let service = store.service(service).filter(|service| service.was_undone());
     service.and_then(|service| service.update.as_ref()).is_some_and(|update| {
@@ -49,18 +49,18 @@ fn was_undone(store: &Store, service: &ServiceId, change: Timestamp, since: Bega
     })
 }
 
-/// Changes of an update that the engine undid, as far as its tasks tell: no spec of it is kept.
+/// Describes an automatically rolled-back update from its tasks, since its spec is not retained.
 fn undone(store: &Store, service: &Service, started: Timestamp) -> String {
     let of_it = |t: &&Task| t.created >= Some(started) && t.spec.template != service.template;
     let task = store.tasks_of(&service.id).filter(of_it).max_by_key(|t| t.created);
     task.map_or(String::new(), |task| match (service.image_tag(), task.image_tag()) {
         (before, after) if before != after => format!("image {before} → {after}"),
-        (image, _) => format!("another spec of the same image {image}"),
+        (image, _) => format!("spec changed, same image {image}"),
     })
 }
 
-/// Changes of nodes that took tasks of a service with them: a drain, another role, or a label that its constraints
-/// ask for. What failed by itself did not have to leave.
+/// Returns the node changes that evicted tasks of `service`: a drain, a role change, or a change to
+/// a label that its constraints use. Tasks that failed on their own are ignored.
 fn evictions(store: &Store, service: &ServiceId) -> Vec<(Timestamp, Subject, Arc<str>)> {
     let mut found = Vec::new();
     for task in store.tasks_of(service).filter(|task| !task.is_wanted() && !task.failed()) {
@@ -91,8 +91,9 @@ fn evictions(store: &Store, service: &ServiceId) -> Vec<(Timestamp, Subject, Arc
     found
 }
 
-/// Last change shortly before: of the service itself, by its own journal or the spec before the last update, or of a
-/// node that its tasks had to leave; of a node likewise, but for its labels.
+/// Returns the last change to the problem's subject shortly before `since`. For a service, this
+/// considers its recorded changes, its last update, and node changes that evicted its tasks. For a
+/// node, label changes are ignored.
 fn own(store: &Store, problem: &Problem, since: Began) -> Option<(Timestamp, Subject, Arc<str>)> {
     if ["disk-full", "node-down", "node-disconnected"].contains(&problem.rule) {
         return None;
@@ -126,20 +127,21 @@ fn own(store: &Store, problem: &Problem, since: Began) -> Option<(Timestamp, Sub
     changes.into_iter().max_by_key(|(at, ..)| *at)
 }
 
-/// Whether the cause of a problem may lie in another service.
+/// Returns true if the problem may be caused by another service.
 pub(super) fn needs_others(problem: &Problem) -> bool {
     problem.cause.is_some_and(|cause| NEEDS_OTHERS.contains(&cause))
 }
 
-/// Whether a service failed again well after the one that was stopped had been scaled up: that has another reason.
+/// Returns true if `service` was still failing well after the stopped service was scaled back up,
+/// which points to a different cause.
 fn is_past(store: &Store, one: &Disruption, service: &ServiceId) -> bool {
     let failed = store.tasks_of(service).filter(|task| task.failed());
     let newest = failed.filter_map(|task| task.since).max();
     one.until.zip(newest).is_some_and(|(until, newest)| newest > until.shifted(MINUTE))
 }
 
-/// The disruption of another service after which a service began to fail. One that was stopped or removed explains more
-/// than one that was updated.
+/// Returns the disruption of another service that preceded the failures. A stop or removal is
+/// preferred over an update, because it is the more likely cause.
 fn disruption<'s>(store: &'s Store, problem: &Problem, since: Began) -> Option<&'s Disruption> {
     let Subject::Service(id) = &problem.subject else { return None };
     let service = store.service(id)?;
@@ -147,7 +149,7 @@ fn disruption<'s>(store: &'s Store, problem: &Problem, since: Began) -> Option<&
         return None;
     }
     let is_gone = |one: &Disruption| one.kind != DisruptionKind::Updated;
-    // It may have failed before and run well since.
+    // The service may have failed earlier, recovered, and then run until the disruption.
     let until_then = |one: &Disruption| {
         let ended = |task: &Task| task.since.is_some_and(|end| is_near(one.at, end.into(), SOON));
         let ran = |task: &Task| task.created.is_some_and(|from| from.age(one.at) >= WELL);
@@ -156,7 +158,7 @@ fn disruption<'s>(store: &'s Store, problem: &Problem, since: Began) -> Option<&
     let may_be_why = |one: &&Disruption| {
         let is_near = match since {
             Began::At(_) => is_near(one.at, since, SOON),
-            // The manager has forgotten when it began.
+            // The exact start time was lost when the manager pruned old tasks.
             Began::By(by) => is_gone(one) && !is_after(one.at, since) && one.at.until(by) <= BEFORE,
             Began::Unknown => false,
         };
@@ -169,9 +171,11 @@ fn disruption<'s>(store: &'s Store, problem: &Problem, since: Began) -> Option<&
     found.max_by_key(|one| (is_gone(one), one.at))
 }
 
-/// Last change shortly before a problem that began `since`, and the disruption of another service, if it is that. `known`
-/// is the one that it was when the problem was looked at before. What was changed until the problem before this one was
-/// `over` is no reason: the service ran well with it.
+/// Returns the last change before a problem that started at `since`, along with the disruption if
+/// the change was to another service.
+///
+/// `known` is the disruption found by the previous evaluation. Changes up to `over`, when the
+/// previous occurrence was resolved, are ignored because the service was healthy after them.
 pub(super) fn before(
     store: &Store,
     problem: &Problem,
@@ -180,7 +184,7 @@ pub(super) fn before(
 ) -> Option<(Before, Option<Disruption>)> {
     let is_new = |at: Timestamp| Some(at) > over;
     let own = own(store, problem, since).filter(|(at, ..)| is_new(*at));
-    // A deploy changes many services at once: its own change is the nearer one.
+    // A deploy changes many services at once, so prefer the service's own change.
     let is_later =
         |one: &&Disruption| own.as_ref().is_none_or(|(at, ..)| one.at > at.shifted(TOGETHER));
     let other = known.or_else(|| disruption(store, problem, since).filter(is_later));
@@ -196,7 +200,7 @@ pub(super) fn before(
     Some((Before { at, text }, other.cloned()))
 }
 
-/// ` (by ann, through skep)`, if a change was made so.
+/// Returns a suffix such as ` (by ann, through skep)` if skep made the change at time `at`.
 pub(super) fn by_whom(store: &Store, about: &Subject, at: Timestamp) -> String {
     let actions = store.memory().changes(about).rev().filter(|c| c.meaning == Meaning::Action);
     let mut near = actions.filter(|c| c.at.until(at).abs() <= TOGETHER);
@@ -204,8 +208,8 @@ pub(super) fn by_whom(store: &Store, about: &Subject, at: Timestamp) -> String {
     who.map_or(String::new(), |who| format!(" (by {who}, through skep)"))
 }
 
-/// Whether the spec in force had run for minutes when its service began to fail: the one before it is no remedy. Only a
-/// leak of memory takes its time.
+/// Returns true if the current spec ran for minutes before failing, so a rollback is unlikely to
+/// help. OOM kills are an exception, because a memory leak takes time to show.
 fn ran_well(store: &Store, problem: &Problem, since: Began) -> bool {
     let Subject::Service(id) = &problem.subject else { return false };
     let Some(service) = store.service(id) else { return false };
@@ -219,7 +223,7 @@ fn ran_well(store: &Store, problem: &Problem, since: Began) -> bool {
             .is_some_and(|(changed, since)| changed.until(since) >= SOON)
 }
 
-/// Offers a rollback where the tasks of a spec found no image or no node as soon as it came.
+/// Suggests a rollback if image or placement errors started right after a spec change.
 fn offer_rollback(store: &Store, problem: &mut Problem, since: Began) {
     let Some(service) = problem.subject.service().and_then(|id| store.service(id)) else { return };
     let cause = problem.cause.and_then(rule).map(|cause| cause.family);
@@ -231,58 +235,60 @@ fn offer_rollback(store: &Store, problem: &mut Problem, since: Began) {
         && !keeps_tasks(service)
         && problem.remedies.iter().all(|(remedy, _)| *remedy != Remedy::Rollback)
     {
-        problem.remedies.push((Remedy::Rollback, "or go back to the spec before".into()));
+        problem.remedies.push((Remedy::Rollback, "or restore the previous spec".into()));
     }
 }
 
-/// Names the last change of a service that came after its problem began: it may be why that goes on.
+/// Mentions the last change made after the problem started, which may explain why it persists.
 fn note_later_change(store: &Store, problem: &mut Problem, since: Began) {
     if problem.cause.is_none() || problem.rule == "update-rolled-back" {
         return;
     }
     let last = store.memory().changes(&problem.subject).rfind(|c| c.meaning == Meaning::Change);
     if let Some(change) = last.filter(|change| is_after(change.at, since)) {
-        add_why(problem, &format!("changed after it began: {}", change.text));
+        add_why(problem, &format!("Changed after the problem started: {}.", change.text));
     }
 }
 
 fn add_why(problem: &mut Problem, more: &str) {
-    problem.why = [&*problem.why, more].join("; ").trim_start_matches("; ").to_owned();
+    problem.why = [&*problem.why, more].join(" ").trim_start().to_owned();
 }
 
-/// Words the offer of a rollback anew where one step back, as `docker service rollback` goes, is no cure.
+/// Rewords the rollback suggestion if going back one version, as `docker service rollback` does,
+/// would not help.
 fn doubt_rollback(store: &Store, problem: &mut Problem, since: Began) {
     let offer = problem.remedies.iter_mut().find(|(remedy, _)| *remedy == Remedy::Rollback);
     let service = problem.subject.service().and_then(|id| store.service(id));
     let Some(((_, said), service)) = offer.zip(service) else { return };
     let cause = problem.cause.and_then(rule).map(|cause| cause.family);
     if matches!(cause, Some(Family::Exit | Family::Image)) && keeps_tasks(service) {
-        *said = "to an older spec: the last change left its containers as they were".into();
+        *said = "pick an older spec; the last change did not affect the containers".into();
     } else if store.changed(service).is_some_and(|at| is_after(at.shifted(-ONCE), since)) {
-        *said = "to an older spec, if one ran well: it failed before the last change, too".into();
+        *said = "pick an older spec that worked; the failures predate the last change".into();
     }
 }
 
-/// Tells of an update before the last one that did not finish either: the problem may be as old as that, and the tasks
-/// that still run show what worked.
+/// Mentions an earlier update that also did not finish. The problem may date from that update, and
+/// the tasks that are still running show which image worked.
 fn note_earlier_update(store: &Store, problem: &mut Problem, since: Began) {
     let offer = problem.remedies.iter_mut().find(|(remedy, _)| *remedy == Remedy::Rollback);
     let service = problem.subject.service().and_then(|id| store.service(id));
     let Some(((_, said), service)) = offer.zip(service) else { return };
     let Some(task) = older_than_previous(service, store) else { return };
-    *said = "to an older spec, if skep has kept it: one step back may be no cure".into();
+    *said = "pick an older spec if skep has one; the previous spec may fail too".into();
     if store.changed(service).is_some_and(|at| !is_after(at, since)) {
         problem.since = Began::by(problem.since.at_latest());
     }
-    add_why(problem, "an earlier update did not finish either");
+    add_why(problem, "An earlier update also did not finish.");
     if task.image_tag() != service.image_tag() {
         problem.remedies.retain(|(remedy, _)| *remedy != Remedy::Update);
-        let back = format!("back to {}, which still runs", task.image_tag());
+        let back = format!("go back to {}, which is still running", task.image_tag());
         problem.remedies.insert(0, (Remedy::Update, back));
     }
 }
 
-/// Whether its last change left its tasks as and where they were. The template's fingerprint lacks the placement.
+/// Returns true if the last change affected neither the tasks nor their placement. Placement is
+/// compared separately because the template fingerprint excludes it.
 fn keeps_tasks(service: &Service) -> bool {
     let placement = |spec: &str| {
         let spec: serde_json::Value = serde_json::from_str(spec).unwrap_or_default();
@@ -295,8 +301,8 @@ fn keeps_tasks(service: &Service) -> bool {
             .is_some_and(|before| placement(before) == placement(&service.spec))
 }
 
-/// Adds to a problem that began `since` what was changed before it, and after the one before it was over. Returns the other
-/// service whose end that was; `known` is the one that it was when the problem was looked at before.
+/// Adds the preceding change to `problem` and adjusts its remedies to match. Returns the stop or
+/// removal of another service if that was the change. See [`before`] for the parameters.
 pub(super) fn note_before(
     store: &Store,
     problem: &mut Problem,
@@ -306,7 +312,7 @@ pub(super) fn note_before(
     if problem.severity == Severity::Advice {
         return None;
     }
-    // It may have been scaled up since.
+    // Look the disruption up again, because the service may have been scaled back up.
     let known = known.filter(|_| needs_others(problem)).and_then(|one| {
         let is_it = |now: &&Disruption| now.service == one.service && now.at == one.at;
         store.memory().disruptions().find(is_it).or(Some(one))
@@ -341,7 +347,13 @@ pub(super) fn note_before(
                 problem.to_scale = Some(after.service.clone());
             }
             DisruptionKind::Removed if store.service_named(&after.name).is_none() => {
-                add_why(problem, &format!("it may need {}: deploy that again", after.name));
+                add_why(
+                    problem,
+                    &format!(
+                        "The service may depend on {}. Try redeploying that service.",
+                        after.name
+                    ),
+                );
             }
             _ => {}
         }
@@ -349,7 +361,7 @@ pub(super) fn note_before(
     after
 }
 
-/// `scaled 1 → 0`, `removed`
+/// Describes a disruption, such as `scaled 1 → 0` or `removed`.
 pub(super) fn ended(one: &Disruption) -> String {
     match one.kind {
         DisruptionKind::Stopped(from) => format!("scaled {from} → 0"),

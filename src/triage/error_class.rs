@@ -1,11 +1,12 @@
-//! Classes of the engine's errors, read from its exact strings. Nothing else looks into them.
+//! Classifies task errors by matching the engine's exact strings.
 //!
-//! Sources: measured on real Swarms of engines 20.10, 26.1 and 28.5, or read in moby
-//! (`daemon/cluster/executor/container`, `distribution/errors.go`) and swarmkit (`manager/scheduler`).
+//! The strings were captured from swarms running Docker 20.10, 26.1 and 28.5, or taken from moby
+//! (`daemon/cluster/executor/container`, `distribution/errors.go`) and swarmkit
+//! (`manager/scheduler`).
 
 use crate::cluster::{Task, TaskState};
 
-/// Why the scheduler finds no node, one of the reasons it gives.
+/// A reason that the scheduler gives for finding no suitable node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NoNode {
     /// `insufficient resources on N nodes`
@@ -26,7 +27,7 @@ pub enum NoNode {
     Volume,
 }
 
-/// Something a task refers to and its node does not have.
+/// The kind of object that a task refers to but its node does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Thing {
     Secret,
@@ -35,26 +36,26 @@ pub enum Thing {
     Volume,
 }
 
-/// Class of an error.
+/// The class of a task error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Why {
     /// `task: non-zero exit (N)`
     Exit(i64),
     /// `task: non-zero exit (N): dockerexec: unhealthy container`
     Unhealthy(i64),
-    /// The container's command can't be executed: exit 126 or 127 with `OCI runtime create failed: … exec:`.
+    /// The command cannot be executed: exit 126 or 127, or `OCI runtime create failed: … exec:`.
     Command(i64),
-    /// `starting container failed: …`, for another reason.
+    /// `starting container failed: …` for any other reason.
     Start,
-    /// `No such image: …`: it could not be pulled, for whatever reason; engines before 29 say no more than that.
+    /// `No such image: …`. The pull failed, and engines before version 29 do not report why.
     NotPulled,
-    /// The registry does not have it: `manifest unknown`, `not found: manifest`
+    /// The image is not in the registry: `manifest unknown`, `not found: manifest`.
     NoImage,
     /// `pull access denied`, `unauthorized`, `no basic auth credentials`, `403 Forbidden`
     RegistryAuth,
     /// `toomanyrequests`
     RateLimit,
-    /// The registry can't be reached or does not answer: `dial tcp`, `no such host`, `x509`, `Client.Timeout`.
+    /// The registry is unreachable: `dial tcp`, `no such host`, `x509`, `Client.Timeout`.
     Registry,
     /// `no matching manifest for linux/arm64`, `exec format error`
     WrongPlatform,
@@ -62,21 +63,21 @@ pub enum Why {
     BindMissing(String),
     /// `port is already allocated`, `bind: address already in use`
     PortTaken,
-    /// `secret … not found` and the like.
+    /// `secret … not found` and similar errors.
     Missing(Thing),
     /// `node is missing network attachments, ip addresses may be exhausted`
     NoAddress,
-    /// Address management refuses: `failed to allocate gateway (10.255.0.1): Address already in use`.
+    /// An IPAM error such as `failed to allocate gateway (10.255.0.1): Address already in use`.
     AddressConflict,
-    /// `no suitable node (…)`, with on how many nodes each.
+    /// `no suitable node (…)`, with the number of nodes for each reason.
     NoNode(Vec<(NoNode, u64)>),
-    /// `no space left on device`: of a disk, or of its inodes.
+    /// `no space left on device`, which can refer to disk space or inodes.
     DiskFull,
-    /// Anything else.
+    /// An unrecognized error.
     Other,
 }
 
-/// Errors that are told by a whole phrase of theirs, in lower case. The first that is found counts.
+/// Lowercase phrases that identify an error class. The first match wins.
 const PHRASES: &[(Why, &[&str])] = &[
     (Why::DiskFull, &["no space left on device", "disk quota exceeded"]),
     (Why::RateLimit, &["toomanyrequests", "too many requests", "pull rate limit"]),
@@ -116,8 +117,8 @@ const PHRASES: &[(Why, &[&str])] = &[
             "no available addresses on this pool",
         ],
     ),
-    // A port that is taken says so, or that it could not be bound; whatever else is "already in use"
-    // is an address of a network (libnetwork `ipamapi`).
+    // Port conflicts mention the port or a failed bind. Any other "already in use" error refers to
+    // a network address (libnetwork `ipamapi`).
     (
         Why::PortTaken,
         &["port is already allocated", "bind: address already in use", "failed to bind host port"],
@@ -148,8 +149,8 @@ const PHRASES: &[(Why, &[&str])] = &[
     ),
 ];
 
-/// Beginning of an error of a request to a registry; that it failed is all that need be said. Log drivers and
-/// volume plugins fail with the same `dial tcp`.
+/// Phrases that mark a failed registry request. `dial tcp` alone is not enough, because log drivers
+/// and volume plugins report it too.
 const REGISTRY: &[&str] = &[
     "get \"http",
     "get http",
@@ -161,7 +162,7 @@ const REGISTRY: &[&str] = &[
     "unexpected http status",
 ];
 
-/// Errors of a request that got no answer: whatever was asked for, nobody has refused it.
+/// Phrases that mark a request that got no response, as opposed to one that was rejected.
 const UNANSWERED: &[&str] = &[
     "dial tcp",
     "dial udp",
@@ -180,11 +181,11 @@ const UNANSWERED: &[&str] = &[
     "http response to https client",
 ];
 
-/// Beginnings of errors of a container that could not be made or started.
+/// Phrases that mark a failure to create or start a container.
 const START: &[&str] =
     &["starting container failed", "oci runtime create failed", "failed to create shim"];
 
-/// Class of a task's error; `None` if it has none.
+/// Classifies a task's error. Returns `None` if the task has no error or was canceled.
 pub fn why(task: &Task) -> Option<Why> {
     let err = &*task.err;
     if err.is_empty() || task.was_called_off() {
@@ -194,7 +195,8 @@ pub fn why(task: &Task) -> Option<Why> {
         let reasons = reasons(inner);
         return Some(if reasons.is_empty() { Why::Other } else { Why::NoNode(reasons) });
     }
-    // A task that is meant for one node, as a global service's, is refused in the same words, without those before them.
+    // A task that is preassigned to a node, as in a global service, gets the same reasons without
+    // the "no suitable node" prefix.
     if task.state == TaskState::Pending {
         let reasons = reasons(err);
         if !reasons.is_empty() {
@@ -203,7 +205,8 @@ pub fn why(task: &Task) -> Option<Why> {
     }
     let lower = err.to_ascii_lowercase();
     let says = |phrases: &[&str]| phrases.iter().any(|phrase| lower.contains(phrase));
-    // An exit's own error comes after it: `task: non-zero exit (137): dockerexec: unhealthy container`.
+    // The exit code may be followed by another error, as in
+    // `task: non-zero exit (137): dockerexec: unhealthy container`.
     if let Some(rest) = err.strip_prefix("task: non-zero exit (") {
         let code = rest.split(')').next().and_then(|n| n.parse().ok()).unwrap_or(-1);
         if says(&["unhealthy container"]) {
@@ -238,12 +241,12 @@ pub fn why(task: &Task) -> Option<Why> {
     })
 }
 
-/// Only what names the executable: `exec: "/app": stat /app: no such file or directory`, `executable
-/// file not found in $PATH`, `permission denied`.
+/// Phrases that refer specifically to the executable, as in `exec: "/app": stat /app: no such file
+/// or directory`. A bare `permission denied` could be about any file.
 const COMMAND: &[&str] = &["exec: \"", "executable file not found in"];
 
-/// `secret db_password not found`, `config reference nginx not found`, `network back not found`: the
-/// whole of it, for a path or a command may hold any of these words.
+/// Parses errors such as `secret db_password not found` or `config reference nginx not found`. The
+/// whole message must match, because a path or command may contain the same words.
 fn not_found(lower: &str) -> Option<Thing> {
     let of = |kind: &str| {
         let rest = lower.strip_prefix(kind)?.strip_prefix(' ')?;
@@ -258,7 +261,8 @@ fn not_found(lower: &str) -> Option<Thing> {
     kinds.iter().find(|(kind, _)| of(kind).is_some()).map(|(_, thing)| *thing)
 }
 
-/// `(insufficient resources on 3 nodes; 1 node not available for new tasks)`
+/// Parses scheduler reasons such as
+/// `(insufficient resources on 3 nodes; 1 node not available for new tasks)`.
 fn reasons(text: &str) -> Vec<(NoNode, u64)> {
     let kinds = [
         ("insufficient resources", NoNode::Resources),
@@ -309,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_told_by_whole_phrases() {
+    fn errors_are_classified_by_whole_phrases() {
         let start = "starting container failed: failed to create task for container: failed to create shim task: OCI runtime create failed: runc create failed: unable to start container process: ";
         let cases: &[(&str, Why)] = &[
             (
@@ -327,7 +331,7 @@ mod tests {
                 Why::PortTaken,
             ),
             ("node is missing network attachments, ip addresses may be exhausted", Why::NoAddress),
-            // A dial that is not to a registry.
+            // A connection error that does not involve a registry.
             (
                 "starting container failed: failed to create task for container: failed to initialize logging driver: dial tcp 10.0.0.9:24224: connect: connection refused",
                 Why::Start,
@@ -341,7 +345,7 @@ mod tests {
                 Why::NoImage,
             ),
             ("No such image: no/such:1", Why::NotPulled),
-            // Words of others' kinds in a command, a path, a volume.
+            // Commands, paths and volumes that contain keywords of other error classes.
             (
                 &format!(
                     "{start}exec: \"/secret-missing\": stat /secret-missing: no such file or directory: unknown"
@@ -363,7 +367,7 @@ mod tests {
             ),
             ("exec /app: exec format error", Why::WrongPlatform),
             (&format!("{start}exec /app: exec format error"), Why::WrongPlatform),
-            // What nobody has told skep of.
+            // Errors that skep does not recognize.
             ("invalid CapAdd: unknown capability: \"CAP_NOSUCH\"", Why::Other),
             ("failed to register layer: write /bin/app: no space left on device", Why::DiskFull),
             ("no suitable node (the moon is full on 3 nodes)", Why::Other),
@@ -374,9 +378,9 @@ mod tests {
         }
     }
 
-    /// Each in the words of an engine that pulls by itself, and of one that has containerd pull.
+    /// Covers the messages of both the classic image store and the containerd image store.
     #[test]
-    fn a_pull_fails_for_many_reasons() {
+    fn pull_errors_are_classified_for_both_image_stores() {
         let old = |said: &str| format!("Get \"https://reg.example:5000/v2/\": {said}");
         let resolve = "failed to resolve reference \"reg.example:5000/team/app:3.1\": ";
         let head = "Head \"https://reg.example:5000/v2/team/app/manifests/3.1\": ";
@@ -447,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scheduler_gives_several_reasons_at_once() {
+    fn multiple_scheduler_reasons_are_parsed() {
         let said = " (insufficient resources on 3 nodes; scheduling constraints not satisfied on 1 node; 1 node not available for new tasks)";
         assert_eq!(reasons(said), [(Resources, 3), (Constraints, 1), (Unavailable, 1)]);
         assert_eq!(reasons(" (max replicas per node limit exceed)"), [(MaxPerNode, 0)]);

@@ -19,36 +19,36 @@ use crate::cluster::{
     Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp,
 };
 
-/// Findings about one object: the rule's place in the table, and the finding.
+/// The findings for one object, each paired with its rule's index in `RULES`.
 pub(super) type Raw = Vec<(usize, Found)>;
 
-/// Services that need one which was scaled to 0 recover within this time after it has replicas again.
+/// The time that dependents get to recover after a service is scaled back up from 0.
 const RECOVERY: Duration = Duration::from_secs(120);
 
-/// A problem before grouping.
+/// A problem that has not yet been grouped with the problems of other objects.
 #[derive(Clone)]
 struct Head {
     problem: Arc<Problem>,
-    /// The object to blame for it.
+    /// The object that caused the problem.
     blames: Option<Subject>,
-    /// Position in its message at which its consequences are inserted.
+    /// The byte offset in the message where consequences are inserted.
     toll_at: usize,
-    /// The other service after whose end it began.
+    /// The stop or removal of another service that preceded the problem.
     after: Option<Disruption>,
 }
 
-/// Findings about one object, made into problems. It holds until something else is found there:
-/// of a thousand problems few change at once.
+/// The problems built from one object's findings. They are cached until the findings change,
+/// because only a few change at a time even when there are thousands.
 pub(super) struct Made {
     heads: Vec<Head>,
     advice: Vec<(usize, Arc<Problem>)>,
-    /// Number of disruptions that were known.
+    /// The store's disruption count at the time the problems were built.
     disrupted: u64,
 }
 
 impl Made {
-    /// Prepares an object's findings. `last` is the result for its previous findings, and `known` returns the beginning
-    /// of a problem, and when the one before it was over.
+    /// Builds the problems for one object. `last` is the previous result for that object. `known`
+    /// returns when a problem started and when its previous occurrence was resolved.
     pub fn new(
         store: &Store,
         subject: &Subject,
@@ -67,7 +67,8 @@ impl Made {
             .collect();
         let head = |(mut problem, blames, toll_at): (Problem, _, _)| {
             problem.folded.sort_by(by_harm);
-            // The manager forgets how it began.
+            // Reuse the disruption found earlier, because the manager prunes the tasks that show
+            // it.
             let last = last.into_iter().flat_map(|last| &last.heads);
             let last = last.filter(|head| head.problem.key() == problem.key());
             let last = last.filter_map(|head| head.after.as_ref()).next();
@@ -79,24 +80,25 @@ impl Made {
         Self { heads, advice, disrupted: store.memory().disrupted() }
     }
 
-    /// Whether that object is to blame for one of its problems.
+    /// Returns true if `subject` caused any of these problems.
     pub fn blames(&self, subject: &Subject) -> bool {
         self.heads.iter().any(|head| head.blames.as_ref() == Some(subject))
     }
 
-    /// Whether it has problems, and a service was stopped, removed or updated since they were made: that may be why.
+    /// Returns true if a service has been stopped, removed or updated since these problems were
+    /// built. That change may be their cause.
     pub fn is_outdated(&self, store: &Store) -> bool {
         !self.heads.is_empty() && self.disrupted != store.memory().disrupted()
     }
 }
 
-/// The greatest harm first.
+/// Orders problems by descending impact, then by object name.
 fn by_harm(a: &Arc<Problem>, b: &Arc<Problem>) -> Ordering {
     b.harm.cmp(&a.harm).then_with(|| a.object.cmp(&b.object))
 }
 
-/// Makes one problem of several services that began to fail after another one was scaled to 0: about that one, while
-/// it has no replicas, or has had some for a moment only.
+/// Groups services that started failing after another service was scaled to 0 into one problem
+/// about that service. The group lasts until shortly after the service is scaled back up.
 fn join_dependents(store: &Store, heads: Vec<Head>, now: Timestamp) -> Vec<Head> {
     let fails = |id: &ServiceId| {
         heads.iter().any(|head| matches!(&head.problem.subject, Subject::Service(own) if own == id))
@@ -137,7 +139,7 @@ fn join_dependents(store: &Store, heads: Vec<Head>, now: Timestamp) -> Vec<Head>
     all
 }
 
-/// The problem of a service that was scaled to 0, and of those that fail since.
+/// Builds the problem for a service that was scaled to 0, with its failing dependents under it.
 fn stopped(
     store: &Store,
     subject: &Subject,
@@ -148,11 +150,11 @@ fn stopped(
     let said = format!(" was {}{}", ended(one), toll(&folded));
     let severity = folded.iter().map(|p| p.severity).max().unwrap_or(Severity::Critical);
     let since = folded.iter().fold(Began::Unknown, |since, p| since.or_earlier(p.since));
-    // They may have failed before it as well.
+    // The dependents may already have been failing before the service was stopped.
     let since = if since.at_latest() < Some(one.at) { one.at.into() } else { since };
     let mut found = Found::new(severity, format!("{}{said}", one.name), since)
         .brief(said)
-        .why("they began to fail after that, and are of its stack or on one network with it");
+        .why("These services started failing afterward and share a stack or network with it.");
     let is_at_0 = store.service(&one.service).is_some_and(|s| s.mode == Mode::Replicated(0));
     if let DisruptionKind::Stopped(from) = one.kind
         && is_at_0
@@ -169,7 +171,7 @@ fn stopped(
     Head { problem: Arc::new(problem), blames: None, toll_at: 0, after: None }
 }
 
-/// Groups all findings into problems, in no order.
+/// Groups all findings into an unsorted list of problems.
 pub(super) fn fold<'m>(
     store: &Store,
     now: Timestamp,
@@ -202,7 +204,7 @@ fn problem(store: &Store, subject: &Subject, at: usize, found: &Found) -> Proble
         Subject::Other => "swarm".to_owned(),
         other => store.name_of(other),
     };
-    // A sentence about an object mostly begins with its name.
+    // Most messages start with the object's name, so the remainder can serve as the short form.
     let rest = || found.message.strip_prefix(&*object).map(str::to_owned);
     let brief = found.brief.clone().or_else(rest).unwrap_or_default();
     Problem {
@@ -228,8 +230,8 @@ fn problem(store: &Store, subject: &Subject, at: usize, found: &Found) -> Proble
     }
 }
 
-/// Leaves the remedies that can work: a rollback to another spec that was not itself undone, the log of a container that
-/// there was.
+/// Drops remedies that cannot work. A rollback needs a previous spec that was not itself rolled
+/// back, and logs need a container that ran.
 fn keep_workable(store: &Store, problem: &mut Problem) {
     let service = match &problem.subject {
         Subject::Service(id) | Subject::Task(_, id) => store.service(id),
@@ -244,20 +246,21 @@ fn keep_workable(store: &Store, problem: &mut Problem) {
     });
 }
 
-/// The worst of a service's symptoms, with the cause that is believed most.
+/// Builds a problem from a service's worst symptom and its most likely cause.
 fn symptoms(store: &Store, subject: &Subject, found: &Raw) -> Option<(Problem, Option<Subject>)> {
     let mut symptoms: Vec<&(usize, Found)> =
         found.iter().filter(|(at, _)| RULES[*at].role == Role::Symptom).collect();
-    // Of equally bad ones that of an update tells more: it has the figures as well.
+    // At equal severity, prefer an update symptom, whose message also has the replica counts.
     symptoms.sort_by_key(|(at, f)| {
         let rule = &RULES[*at];
         (f.is_over, Reverse((f.severity, rule.family == Family::Update, rule.harm)), *at)
     });
     let (at, head) = symptoms.first()?;
-    // A problem that is over was not caused by what fails now.
+    // Current failures cannot have caused a symptom that is already resolved.
     let is_why = |at: usize| RULES[at].role == Role::Cause && !head.is_over;
     let mut causes: Vec<&(usize, Found)> = found.iter().filter(|(at, _)| is_why(*at)).collect();
-    // What was seen last is why it is so now; that a task waits is the least that can be said.
+    // Prefer the cause with the newest evidence. A waiting task explains the least, so it goes
+    // last.
     causes.sort_by_key(|(at, f)| {
         let newest = f.evidence.iter().filter_map(|e| e.at).max();
         (RULES[*at].family == Family::Waiting, Reverse(newest), *at)
@@ -275,9 +278,9 @@ fn symptoms(store: &Store, subject: &Subject, found: &Raw) -> Option<(Problem, O
         main.why = if main.why.is_empty() {
             cause.why.clone()
         } else {
-            format!("{}; {}", main.why, cause.why)
+            format!("{} {}", main.why, cause.why)
         };
-        // The cause's own facts and advice are the sharper ones.
+        // The cause's evidence and remedies are more specific, so list them first.
         let mut evidence = cause.evidence.clone();
         evidence.extend(main.evidence.drain(..).filter(|e| !cause.evidence.contains(e)));
         main.evidence = evidence;
@@ -295,7 +298,7 @@ fn symptoms(store: &Store, subject: &Subject, found: &Raw) -> Option<(Problem, O
         && matches!(main.rule, "service-down" | "service-below")
         && !main.message.ends_with(NEXT_STARTS)
     {
-        main.message += ": its tasks do not start";
+        main.message += ": tasks are not starting";
     }
     main.evidence.truncate(8);
     keep_workable(store, &mut main);
@@ -307,10 +310,10 @@ fn symptoms(store: &Store, subject: &Subject, found: &Raw) -> Option<(Problem, O
     Some((main, blames))
 }
 
-/// Folds problems into the node or the quorum that explains them.
+/// Groups problems under the node, quorum or network problem that explains them.
 fn blame(heads: Vec<Head>) -> Vec<Arc<Problem>> {
     const LOST: [&str; 3] = ["node-down", "node-disconnected", "disk-full"];
-    // What a lost node's own other findings are: the same story.
+    // These findings describe the same incident when their node is lost.
     const SAME: [&str; 3] = ["manager-unreachable", "cert-expiry", "node-flapping"];
     let lost: HashMap<Subject, usize> = heads
         .iter()
@@ -335,7 +338,7 @@ fn blame(heads: Vec<Head>) -> Vec<Arc<Problem>> {
             into[at] = leaderless;
         }
     }
-    // That a network is full is told with the service that gets no address for it.
+    // Report a full network under the service that cannot get an address on it.
     for (at, full) in heads.iter().enumerate().filter(|(_, h)| h.problem.rule == "network-full") {
         let lacks =
             |(_, head): &(usize, &Head)| head.blames.as_ref() == Some(&full.problem.subject);
@@ -357,7 +360,7 @@ fn blame(heads: Vec<Head>) -> Vec<Arc<Problem>> {
             }
             head.severity = head.severity.max(problem.severity);
             head.harm = head.harm.max(problem.harm);
-            // Remedies for quorum come before those for one node.
+            // List the steps that restore quorum before those for a single node.
             if problem.family() == Some(Family::Quorum) {
                 head.remedies.splice(0..0, problem.remedies.iter().cloned());
             }
@@ -388,24 +391,25 @@ fn blame(heads: Vec<Head>) -> Vec<Arc<Problem>> {
     all.into_iter().map(|(head, _)| head).collect()
 }
 
-/// Whether a service lacks tasks, or its update takes long, and all that is known of why is that tasks wait: without a
-/// leader none is started.
+/// Returns true if a service is missing tasks or updating slowly, with no known cause other than
+/// waiting tasks. Lost quorum explains this, because no task starts without a leader.
 fn waits_unexplained(problem: &Problem) -> bool {
     let waits = ["service-down", "service-below", "global-missing", "update-slow"];
     let cause = problem.cause.and_then(rule);
     waits.contains(&problem.rule) && cause.is_none_or(|cause| cause.family == Family::Waiting)
 }
 
-/// The remedy for a service that may run on no node but the lost one.
+/// Returns the remedy for a service that can only run on the lost node.
 fn way_without(problem: &Problem) -> Option<(Remedy, String)> {
     let mut ways = problem.remedies.iter().filter(|_| problem.cause == Some("no-node-available"));
     let (_, words) = ways.find(|(remedy, _)| *remedy == Remedy::Node)?;
-    Some((Remedy::Node, format!("{words}: {} may run nowhere else", problem.object)))
+    Some((Remedy::Node, format!("{words} ({} can't run anywhere else)", problem.object)))
 }
 
-/// `; quorum at risk; shop_db is down; 3 services are short of replicas`
+/// Summarizes the consequences of a problem, for example
+/// `; shop_db is down; 3 services are missing replicas`.
 fn toll(folded: &[Arc<Problem>]) -> String {
-    // Also where an update tells more of it.
+    // Also match a symptom that was grouped under an update problem of the same service.
     let is = |p: &Problem, rule: &str| {
         p.rule == rule || p.folded.iter().any(|f| f.rule == rule && f.subject == p.subject)
     };
@@ -414,7 +418,7 @@ fn toll(folded: &[Arc<Problem>]) -> String {
     };
     let mut said = String::new();
     if folded.iter().any(|p| p.rule == "quorum-risk") {
-        said += "; quorum at risk: one more loss stops the Swarm";
+        said += "; quorum at risk: can't lose another manager";
     }
     let down = named("service-down");
     if !down.is_empty() {
@@ -426,12 +430,12 @@ fn toll(folded: &[Arc<Problem>]) -> String {
     }
     let short = named("service-below").len() + named("global-missing").len();
     if short > 0 {
-        said += &format!("; {} short of replicas", count(short, "service is", "services are"));
+        said += &format!("; {} missing replicas", count(short, "service is", "services are"));
     }
     said
 }
 
-/// Merges advice of one rule about several objects.
+/// Merges one rule's advice for several objects into a single problem.
 fn together(at: usize, mut found: Vec<Arc<Problem>>) -> Arc<Problem> {
     found.sort_unstable_by(|a, b| a.object.cmp(&b.object));
     if let [_] = found.as_slice() {

@@ -1,27 +1,27 @@
-//! The history of a service: the last tasks of each place that the manager keeps after they ended.
+//! Queries on a service's task history. The manager retains only the last few tasks of each slot.
 
 use std::{collections::HashMap, time::Duration};
 
 use super::ServiceContext;
 use crate::cluster::{Place, Task, Timestamp};
 
-/// The first task of a service is made within this time.
+/// The maximum expected delay between the creation of a service and that of its first task.
 const FIRST: Duration = Duration::from_secs(60);
 
 impl<'a> ServiceContext<'a> {
-    /// The tasks that fail again and again.
+    /// Returns the crash-looping tasks that are within the task history limit.
     pub fn loop_kept(&self) -> Vec<&'a Task> {
         self.looping.iter().copied().filter(|task| self.is_kept(task)).collect()
     }
 
-    /// Whether a task is among the last of its place that ended, as many as the manager keeps. Now and then
-    /// it keeps one more: a number that counts those goes up and down while a loop goes on.
+    /// Returns true if `task` is live or within its slot's history limit. The manager sometimes
+    /// retains one extra task, which would make failure counts fluctuate during a crash loop.
     pub(super) fn is_kept(&self, task: &Task) -> bool {
         let from = self.kept_from.get_or_init(|| self.kept_from());
         !task.state.is_terminal() || from.get(&task.place()).is_none_or(|at| task.since >= *at)
     }
 
-    /// When the oldest of those ended, of each place that had more.
+    /// Returns the end time of the oldest task to count, for each slot that exceeds the limit.
     fn kept_from(&self) -> HashMap<Place<'a>, Option<Timestamp>> {
         let mut ends: HashMap<Place<'_>, Vec<Option<Timestamp>>> = HashMap::new();
         for task in self.tasks.iter().filter(|task| task.state.is_terminal()) {
@@ -29,7 +29,7 @@ impl<'a> ServiceContext<'a> {
         }
         let most = self.most_kept();
         if self.cx.store.info().history_limit == 0 {
-            // It is not told.
+            // The manager did not report its history limit.
             return HashMap::new();
         }
         let full = ends.into_iter().filter(|(_, ends)| ends.len() > most);
@@ -40,8 +40,8 @@ impl<'a> ServiceContext<'a> {
         .collect()
     }
 
-    /// Ended tasks of a place that the manager keeps (its limit counts the live task, too); of a job all
-    /// are kept (measured).
+    /// Returns how many finished tasks the manager retains per slot. Its limit includes the live
+    /// task. In testing, it retained all tasks of a job.
     fn most_kept(&self) -> usize {
         if self.service.mode.is_job() {
             return usize::MAX;
@@ -50,7 +50,7 @@ impl<'a> ServiceContext<'a> {
         usize::try_from(kept).unwrap_or(usize::MAX)
     }
 
-    /// Whether a service with one replica may have had tasks that the manager has forgotten.
+    /// Returns true if the manager may have pruned tasks of this single-replica service.
     pub fn forgets(&self) -> bool {
         let ended = self.tasks.iter().filter(|task| task.state.is_terminal()).count();
         let oldest = self.tasks.iter().filter_map(|task| task.created).min();
@@ -58,7 +58,8 @@ impl<'a> ServiceContext<'a> {
         ended >= self.most_kept() && ages.is_none_or(|age| age > FIRST)
     }
 
-    /// Whether the oldest that is known of a place is a failure that goes on, and older tasks are forgotten.
+    /// Returns true if a slot's history is full and its oldest task is part of the current
+    /// failures.
     fn begins_with_failures(&self) -> bool {
         let mut ended: HashMap<Place<'_>, (usize, Option<&Task>)> = HashMap::new();
         for task in self.tasks.iter().copied().filter(|task| task.state.is_terminal()) {
@@ -74,7 +75,7 @@ impl<'a> ServiceContext<'a> {
         })
     }
 
-    /// Whether a slot has failed as often as the manager remembers.
+    /// Returns true if failures fill a slot's entire history, so earlier ones may have been pruned.
     pub fn history_is_full(&self) -> bool {
         let mut slots = HashMap::new();
         let ended = self.looping.iter().filter(|t| !t.state.is_failure());

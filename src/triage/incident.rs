@@ -1,4 +1,4 @@
-//! The incident report: what is known, as Markdown ready for a ticket.
+//! Generates a Markdown incident report that can be pasted into a ticket.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,37 +15,37 @@ use crate::{
     text::{brief, clean, count, span},
 };
 
-/// Data of a report.
+/// The input for an incident report.
 pub struct Incident<'a> {
     /// The user's name for the cluster.
     pub name: &'a str,
-    /// Which manager told.
+    /// The endpoint of the manager that provided the data.
     pub endpoint: &'a str,
-    /// The model, with its timeline.
+    /// The cluster model, including its event timeline.
     pub store: &'a Store,
-    /// The problems, the worst first.
+    /// The problems, worst first.
     pub problems: &'a [Arc<Problem>],
-    /// Now, by the manager's clock.
+    /// The current time on the manager's clock.
     pub now: Timestamp,
-    /// The manager's clock minus ours, in nanoseconds.
+    /// The manager's clock minus the local clock, in nanoseconds.
     pub skew: i64,
-    /// The timeline from here on.
+    /// The start of the period that the timeline covers.
     pub since: Timestamp,
-    /// How skep's link is, if it is not well.
+    /// A description of the connection state, if the connection is unhealthy.
     pub link: Option<&'a str>,
-    /// The ends of the logs that were asked for.
+    /// The log tails that were fetched for the report.
     pub logs: &'a LogEnds,
 }
 
-/// The last lines of tasks that are evidence, or why they can't be read.
+/// The last log lines of each task cited as evidence, or the error from reading them.
 pub type LogEnds = HashMap<TaskId, Result<Vec<(Timestamp, String)>, String>>;
 
-/// Rows of the timeline a ticket can take; the newest.
+/// The maximum number of timeline rows. The oldest rows are dropped first.
 const LINES: usize = 500;
-/// Logs that are read for a report: those of the worst problems.
+/// The maximum number of task logs to fetch. The worst problems take priority.
 const LOGS: usize = 20;
 
-/// The tasks whose last lines belong into a report: of each open problem the first that has a log.
+/// Returns the tasks whose logs to include in a report, at most one per open problem.
 pub fn witnesses(store: &Store, problems: &[Arc<Problem>]) -> Vec<TaskId> {
     let mut tasks: Vec<TaskId> = Vec::new();
     for problem in problems.iter().filter(|p| is_open(p)) {
@@ -56,15 +56,15 @@ pub fn witnesses(store: &Store, problems: &[Arc<Problem>]) -> Vec<TaskId> {
     tasks
 }
 
-/// The task whose last lines are evidence of a problem. Those of a lost node ran well until it was lost, and the
-/// engine forgets a task with its log.
+/// Returns the first task whose logs are evidence for `problem`. Skips pruned tasks, whose logs are
+/// gone, and node problems, whose tasks were healthy until the node was lost.
 pub fn witness<'p>(store: &Store, problem: &'p Problem) -> Option<&'p TaskId> {
     let mut tasks = problem.evidence.iter().filter_map(|e| e.task.as_ref());
     let is_of_node = matches!(problem.subject, Subject::Node(_));
     tasks.find(|id| store.task(id).is_some()).filter(|_| !is_of_node)
 }
 
-/// Why a task's log is not worth asking for.
+/// Returns the reason why a task's logs cannot be fetched, if its node is not up.
 pub fn no_log(store: &Store, task: &TaskId) -> Option<String> {
     let node = store.node(store.task(task)?.node.as_ref()?)?;
     (!node.is_up()).then(|| format!("node {} is {}", node.hostname, node.state))
@@ -74,22 +74,24 @@ fn is_open(p: &Problem) -> bool {
     p.severity > Severity::Advice && p.resolved.is_none()
 }
 
-/// Whether an entry may explain an incident: someone changed something, an update got on, a node or a leader went or came.
+/// Returns true if an entry may explain an incident, such as a user's change, update progress, or a
+/// change in node state or leadership.
 fn explains(e: &Entry) -> bool {
     let meant = !matches!(e.meaning, Meaning::Failure | Meaning::Other);
     meant || matches!(e.subject, Subject::Node(_) | Subject::Service(_))
 }
 
-/// A row of the timeline: the last of entries that tell the same, and how often they did.
+/// A timeline row that merges repeated entries. `entry` is the most recent of them.
 struct TimelineRow<'e> {
     entry: &'e Entry,
     first: Timestamp,
     times: usize,
-    /// Whether all used the same words.
+    /// True if all merged entries have the same text.
     alike: bool,
 }
 
-/// One row for what happened again and again to one object, until something happens that may explain it.
+/// Merges an object's repeated events into one row. An event that may explain the incident starts
+/// new rows.
 fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<TimelineRow<'e>> {
     type RowKey<'e> = (&'e str, &'e str, Meaning, &'e str);
     let mut rows: Vec<TimelineRow<'e>> = Vec::new();
@@ -102,7 +104,7 @@ fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<TimelineRow<'e>> {
                 None => open.clear(),
             }
         }
-        // Its start and its end get a row each.
+        // The outcome is part of the key so that starts and exits get separate rows.
         let key = (&*e.kind, &*e.name, e.meaning, e.outcome());
         let known = if explains(e) { None } else { open.entry(service).or_default().get(&key) };
         if let Some(row) = known.and_then(|at| rows.get_mut(*at)) {
@@ -117,27 +119,27 @@ fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<TimelineRow<'e>> {
     rows
 }
 
-/// A remedy in words: there are no keys in a ticket.
+/// Returns the report's label for a remedy, where the UI would show a key binding.
 fn in_words(remedy: Remedy) -> &'static str {
     match remedy {
-        Remedy::Logs => "read the log",
+        Remedy::Logs => "view logs",
         Remedy::Rollback => "roll back",
         Remedy::Scale => "scale",
         Remedy::Update => "update",
-        Remedy::Force => "force an update",
+        Remedy::Force => "force update",
         Remedy::Drain => "drain",
         Remedy::Activate => "activate",
         Remedy::Demote => "demote",
         Remedy::Delete => "remove",
         Remedy::Describe => "describe",
-        Remedy::Tasks => "look at",
-        Remedy::Node => "look at the nodes",
-        Remedy::Events => "look at the events",
+        Remedy::Tasks => "view tasks",
+        Remedy::Node => "view nodes",
+        Remedy::Events => "view events",
     }
 }
 
 impl Incident<'_> {
-    /// `incident-prod-20261121T140312Z.md`
+    /// Returns a file name such as `incident-prod-20261121T140312Z.md`.
     pub fn file_name(&self) -> String {
         let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
         let name: String = self.name.chars().map(plain).collect();
@@ -146,13 +148,13 @@ impl Incident<'_> {
         format!("incident-{name}-{}Z.md", at.replace(['-', ':'], ""))
     }
 
-    /// Now, by our clock.
+    /// Returns the current time on the local clock.
     fn written(&self) -> Timestamp {
         self.now.shifted(self.skew.saturating_neg())
     }
 
-    /// The report. Text of the cluster is shown as text; values that look secret were masked when they
-    /// were read.
+    /// Renders the report. Text from the cluster is escaped. Values that look like secrets were
+    /// already masked when they were read.
     pub fn markdown(&self) -> String {
         let mut out = String::new();
         self.summary(&mut out);
@@ -173,30 +175,30 @@ impl Incident<'_> {
             let _ = writeln!(out, "| {key} | {} |", plain(&value));
         };
         let written = self.written().date_clock();
-        row("written", format!("{written} by skep {}", env!("CARGO_PKG_VERSION")));
+        row("generated", format!("{written} by skep {}", env!("CARGO_PKG_VERSION")));
         if let Some(off) = clock_off(self.skew) {
-            row("clock", format!("{off} the manager's, which tells all other times"));
+            row("clock", format!("{off} the manager's; all other times use the manager's clock"));
         }
-        row("covers", format!("{} to {} ({span})", self.since.date_clock(), self.now.date_clock()));
-        // Of a Swarm without a leader it may be known only where it was asked.
+        row("period", format!("{} to {} ({span})", self.since.date_clock(), self.now.date_clock()));
+        // Without a leader, the endpoint may be all that is known about the swarm.
         let id = if store.unread().why(Part::Info).is_some() { "unknown," } else { &info.id };
         let through = match (&*info.manager, self.endpoint) {
             ("", endpoint) => endpoint.to_owned(),
             (manager, "") => manager.to_owned(),
             (manager, endpoint) => format!("{manager} ({endpoint})"),
         };
-        let through = if through.is_empty() { through } else { format!("through {through}") };
+        let through = if through.is_empty() { through } else { format!("via {through}") };
         row("swarm", format!("{id} {through}").trim().to_owned());
         if let Some(link) = self.link {
-            row("link", link.to_owned());
+            row("connection", link.to_owned());
         }
         let ready = store.nodes().filter(|n| n.state == NodeState::Ready).count();
-        // Without a leader nothing is listed: what is known is from before, or nothing is.
+        // List requests fail without a leader, so the data is either stale or missing.
         let leaderless = store.leaderless().is_some();
         let never = leaderless && store.nodes().len() == 0;
-        let nothing = || "unknown: the Swarm has no leader".to_owned();
+        let nothing = || "unknown: the swarm has no leader".to_owned();
         let unknown = |part| store.unread().why(part).map(|why| format!("unknown: {why}"));
-        let once = if leaderless { " when last heard: the Swarm has no leader now" } else { "" };
+        let once = if leaderless { " when last seen (the swarm has no leader now)" } else { "" };
         let nodes = || format!("{ready} of {} ready{once}", store.nodes().len());
         let nodes = || if never { nothing() } else { nodes() };
         row("nodes", unknown(Part::Nodes).unwrap_or_else(nodes));
@@ -205,7 +207,7 @@ impl Incident<'_> {
         if never || store.services_known() || store.services().len() > 0 {
             row("services", if never { nothing() } else { services() });
         }
-        let counted = if store.tasks_refused() { ", as the engine counts them" } else { "" };
+        let counted = if store.tasks_refused() { ", according to the engine" } else { "" };
         if never {
             row("tasks", nothing());
         } else if let Some(running) = store.running() {
@@ -222,16 +224,16 @@ impl Incident<'_> {
             of(Severity::Critical),
             count(of(Severity::Warning) as u64, "warning", "warnings"),
             match (open.is_empty(), store.unread().unjudged()) {
-                (false, _) => ". The worst first:".to_owned(),
-                (true, None) => ": nothing is wrong now.".to_owned(),
+                (false, _) => ". Most severe first:".to_owned(),
+                (true, None) => ". No open problems.".to_owned(),
                 (true, Some(parts)) =>
-                    format!(": nothing is wrong in what is told ({parts} unknown)."),
+                    format!(". No open problems in the available data ({parts} unknown)."),
             }
         );
         for problem in open.iter().take(10) {
             let since = match problem.since {
                 Began::At(at) => format!(" (since {})", at.date_clock()),
-                Began::By(at) => format!(" (since {} at the latest)", at.date_clock()),
+                Began::By(at) => format!(" (since {} or earlier)", at.date_clock()),
                 Began::Unknown => String::new(),
             };
             let _ = writeln!(
@@ -263,10 +265,10 @@ impl Incident<'_> {
             };
             let _ = writeln!(out, "- since {said}");
             if problem.times > 1 {
-                let _ = writeln!(out, "- came {} times", problem.times);
+                let _ = writeln!(out, "- occurred {} times", problem.times);
             }
             if let Some(over) = problem.resolved {
-                let _ = writeln!(out, "- over since {}", over.date_clock());
+                let _ = writeln!(out, "- resolved at {}", over.date_clock());
             }
             if !problem.why.is_empty() {
                 let _ = writeln!(out, "- probable cause: {}", plain(&problem.why));
@@ -274,13 +276,13 @@ impl Incident<'_> {
             if let Some(before) = &problem.before {
                 let _ = writeln!(
                     out,
-                    "- changed before, {}: {}",
+                    "- preceding change at {}: {}",
                     before.at.date_clock(),
                     plain(&before.text)
                 );
             }
             for (remedy, words) in &problem.remedies {
-                let _ = writeln!(out, "- to do: {}: {}", in_words(*remedy), plain(words));
+                let _ = writeln!(out, "- next step ({}): {}", in_words(*remedy), plain(words));
             }
             self.log_end(out, problem);
             for evidence in &problem.evidence {
@@ -288,7 +290,7 @@ impl Incident<'_> {
                 let _ = writeln!(out, "- evidence: {at}{}", code(&evidence.text));
             }
             for folded in &problem.folded {
-                let _ = writeln!(out, "- with it: {} (`{}`)", plain(&folded.message), folded.rule);
+                let _ = writeln!(out, "- related: {} (`{}`)", plain(&folded.message), folded.rule);
             }
         }
         if !any {
@@ -296,7 +298,7 @@ impl Incident<'_> {
         }
     }
 
-    /// The last lines of the first task that was asked for them.
+    /// Writes the log tail of the first evidence task whose logs were requested.
     fn log_end(&self, out: &mut String, problem: &Problem) {
         let mut tasks = problem.evidence.iter().filter_map(|e| e.task.as_ref());
         let Some((task, read)) = tasks.find_map(|task| self.logs.get_key_value(task)) else {
@@ -306,13 +308,13 @@ impl Incident<'_> {
         let name = known.map_or_else(|| task.short().to_owned(), |t| self.store.task_name(t));
         match read {
             Err(why) => {
-                let _ = writeln!(out, "- log of {}: can't be read: {}", plain(&name), plain(why));
+                let _ = writeln!(out, "- logs of {} are unavailable: {}", plain(&name), plain(why));
             }
             Ok(lines) if lines.is_empty() => {
-                let _ = writeln!(out, "- log of {}: it wrote nothing", plain(&name));
+                let _ = writeln!(out, "- logs of {} are empty", plain(&name));
             }
             Ok(lines) => {
-                let _ = writeln!(out, "- log of {}, its last lines:", plain(&name));
+                let _ = writeln!(out, "- last log lines of {}:", plain(&name));
                 for (at, line) in lines {
                     let _ = writeln!(out, "  - {} {}", at.clock(), code(&brief(line)));
                 }
@@ -346,10 +348,10 @@ impl Incident<'_> {
         if all > rows.len() {
             let _ = writeln!(
                 out,
-                "{all} entries; what happened again and again is one row, at its first time.\n"
+                "{all} events. Repeated events are merged into one row at their first occurrence.\n"
             );
         }
-        // What explains an incident goes last.
+        // When rows must be dropped, prefer to keep those that may explain the incident.
         let (mut lesser, mut greater) = (0, 0);
         for row in &rows {
             *if explains(row.entry) { &mut greater } else { &mut lesser } += 1;
@@ -360,9 +362,9 @@ impl Incident<'_> {
             greater.saturating_sub(most),
         ];
         if skip != [0, 0] {
-            let _ = writeln!(out, "The oldest {} rows are left out.\n", skip[0] + skip[1]);
+            let _ = writeln!(out, "The oldest {} rows are omitted.\n", skip[0] + skip[1]);
         }
-        let _ = writeln!(out, "| UTC | what | name | |\n|---|---|---|---|");
+        let _ = writeln!(out, "| UTC | type | name | event |\n|---|---|---|---|");
         for row in rows {
             let e = row.entry;
             let skip = &mut skip[usize::from(explains(e))];
@@ -374,7 +376,7 @@ impl Incident<'_> {
             let again = match (row.times, row.alike) {
                 (1, _) => String::new(),
                 (n, true) => format!(" ({n} times until {})", e.at.clock()),
-                (n, false) => format!(" ({n} times until {}, this is the last)", e.at.clock()),
+                (n, false) => format!(" ({n} times until {}, latest shown)", e.at.clock()),
             };
             let (at, kind, name) = (row.first.date_clock(), plain(&e.kind), plain(&e.name));
             let _ = writeln!(out, "| {at} | {kind} | {name} | {bad}{}{again} |", plain(&e.said()));
@@ -403,7 +405,7 @@ impl Incident<'_> {
     }
 }
 
-/// Untrusted text as text: no control characters, nothing Markdown reads as its own.
+/// Removes control characters from untrusted text and escapes Markdown syntax.
 fn plain(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in clean(text).chars() {
@@ -418,7 +420,7 @@ fn plain(text: &str) -> String {
     out
 }
 
-/// The engine's own words, to be found again word by word.
+/// Formats engine output as inline code, so that it can be searched for verbatim.
 fn code(text: &str) -> String {
     format!("`{}`", clean(text).replace('`', "'"))
 }

@@ -1,11 +1,11 @@
-//! Problems: what is wrong and why, since when, what changed before, and what to do first.
+//! Problem detection: what is wrong, why, since when, what changed beforehand, and how to fix it.
 //!
-//! A [`rule::Rule`] is a pure function over the model ([`context::Context`]) that may find something. `grouping`
-//! makes one [`Problem`] of findings that have one cause, and ranks by harm. [`Triage`] keeps that up
-//! to date as the model changes, looking only at what did, and remembers: what flaps, what is over,
-//! what someone has acknowledged.
+//! A [`rule::Rule`] is a pure function that inspects the model ([`context::Context`]) and may
+//! return a finding. `grouping` merges findings with a common cause into one [`Problem`], and
+//! problems are ranked by user impact. [`Triage`] updates the problems incrementally as the model
+//! changes, and tracks which of them recur, are resolved, or have been acknowledged.
 //!
-//! Deliberately absent: a clock, I/O, and any text of the engine read outside of `error_class`.
+//! This module has no clock and does no I/O. Parsing of engine errors belongs in `error_class`.
 
 mod began;
 mod beginnings;
@@ -40,19 +40,19 @@ use std::sync::Arc;
 
 use crate::cluster::{ServiceId, Store, Subject, Timestamp};
 
-/// How bad.
+/// The severity of a finding or problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
-    /// Worth knowing on a quiet day; never on the wall, never in an exit code.
+    /// A recommendation. Never appears on the wall and never affects an exit code.
     Advice,
-    /// To be looked at today.
+    /// Needs attention today.
     Warning,
-    /// Users feel it, or soon will.
+    /// Affects users now, or will soon.
     Critical,
 }
 
 impl Severity {
-    /// In the words of monitoring plugins.
+    /// Returns the severity name that monitoring plugins use.
     pub fn word(self) -> &'static str {
         match self {
             Self::Advice => "advice",
@@ -62,103 +62,105 @@ impl Severity {
     }
 }
 
-/// First step to take. The UI knows the key of each.
+/// A suggested first step. The UI maps each variant to a key binding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Remedy {
-    /// Read the log at that moment.
+    /// Read the logs from the time of the failure.
     Logs,
     /// Roll the service back.
     Rollback,
-    /// Another number of replicas.
+    /// Change the number of replicas.
     Scale,
-    /// Another image or spec.
+    /// Change the image or spec.
     Update,
     /// Replace all tasks.
     Force,
     /// Move a node's tasks away.
     Drain,
-    /// Let a node take tasks again.
+    /// Make a node available for tasks again.
     Activate,
-    /// Make a manager a worker.
+    /// Demote a manager to a worker.
     Demote,
     /// Remove a node.
     Delete,
-    /// Everything about it on one page.
+    /// Open the object's details page.
     Describe,
-    /// Jump to its tasks.
+    /// Go to the object's tasks.
     Tasks,
-    /// Jump to the nodes.
+    /// Go to the node list.
     Node,
-    /// Description.
+    /// Go to the event list.
     Events,
 }
 
-/// A change before a problem began.
+/// A change that was made shortly before a problem started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Before {
-    /// When.
     pub at: Timestamp,
-    /// `image api:1.8 → api:1.9`, with who did it where it was skep.
+    /// A summary such as `image api:1.8 → api:1.9`. Names the user if skep made the change.
     pub text: String,
 }
 
-/// One finding, with all that was folded into it.
+/// A primary finding together with the related findings that were grouped under it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The rule that found it.
+    /// The ID of the rule that reported the problem.
     pub rule: &'static str,
-    /// How bad, the worst of what is folded into it.
+    /// The highest severity among the grouped findings.
     pub severity: Severity,
-    /// The object.
+    /// The affected object.
     pub subject: Subject,
-    /// Its name.
+    /// The display name of the affected object.
     pub object: String,
-    /// One plain sentence, with the numbers.
+    /// A one-line summary that includes the relevant numbers.
     pub message: String,
-    /// The words after the object's name to say it in few words: `: nothing stays up: exit 3, 8×`; empty if
-    /// it does not begin with that name.
+    /// A short summary to append to the object's name, such as ` is crash-looping: exit 3, 8×`.
+    /// Empty if the message does not start with that name.
     pub brief: String,
-    /// When it began.
+    /// When the problem started.
     pub since: Began,
-    /// The rule that explains it.
+    /// The ID of the rule that identified the cause.
     pub cause: Option<&'static str>,
-    /// The probable cause, and what it means.
+    /// An explanation of the probable cause, in full sentences.
     pub why: String,
-    /// Evidence: tasks, their exact errors and exit codes.
+    /// Supporting facts, such as tasks with their exact errors and exit codes.
     pub evidence: Vec<Evidence>,
-    /// Last change shortly before.
+    /// The last change made shortly before the problem started.
     pub before: Option<Before>,
-    /// First steps to take, in words.
+    /// Suggested first steps, each with a description.
     pub remedies: Vec<(Remedy, String)>,
-    /// The service that is to be scaled, if that is another one: this one needs it.
+    /// The service that [`Remedy::Scale`] applies to, if it is a dependency of the affected one.
     pub to_scale: Option<ServiceId>,
-    /// Problems with the same cause.
+    /// Other problems that have the same cause.
     pub folded: Vec<Arc<Problem>>,
-    /// Of 100, what is folded into it included.
+    /// User impact from 0 to 100, including that of the grouped problems.
     pub harm: u8,
-    /// Since when it is over; none while it is not.
+    /// When the problem was resolved, or `None` while it is open.
     pub resolved: Option<Timestamp>,
-    /// How often it came, this time included.
+    /// The number of occurrences, including the current one.
     pub times: u32,
-    /// Someone knows of it.
+    /// Set if a user has acknowledged or muted the problem.
     pub quiet: Option<Quiet>,
-    /// When it came to notice; none if nothing tells.
+    /// When the problem was detected, if known.
     pub noticed: Option<Timestamp>,
 }
 
 impl Problem {
-    /// Family of its rule; none if it is of no rule.
+    /// Returns the family of the problem's rule, or `None` if the rule ID is unknown.
     pub fn family(&self) -> Option<Family> {
         rule(self.rule).map(|rule| rule.family)
     }
 
-    /// Whether it asks for a human: it is not over, nobody knows of it yet, and it is more than advice.
+    /// Returns true if the problem is an open warning or critical problem that has not been
+    /// acknowledged or muted.
     pub fn is_loud(&self) -> bool {
         self.resolved.is_none() && self.quiet.is_none() && self.severity > Severity::Advice
     }
 
-    /// Tells problems apart, and knows one again: what a service suffers from is one problem, whichever
-    /// of its symptoms is the worst at the moment; and so is quorum at risk that is lost then.
+    /// Returns a key that identifies the problem over time.
+    ///
+    /// All symptoms of a service share a key, so the problem keeps its identity when the worst
+    /// symptom changes. The same applies when quorum goes from at risk to lost.
     pub fn key(&self) -> String {
         let kind = match (self.rule, rule(self.rule).map(|r| r.role)) {
             ("quorum-risk" | "quorum-lost", _) => "quorum",
@@ -179,7 +181,7 @@ impl Problem {
     }
 }
 
-/// All findings about a model at a moment, the worst first: what one look can tell, without memory.
+/// Evaluates all rules once, without history, and returns the problems with the worst first.
 pub fn problems(store: &Store, now: Timestamp, thresholds: &Thresholds) -> Vec<Arc<Problem>> {
     let mut triage = Triage::new(thresholds.clone());
     triage.look_at_all(store, now);

@@ -1,23 +1,23 @@
-//! New problems: those that came to notice a moment ago stand in front, whatever else is worse.
+//! Tracks when problems were detected, so that new ones can be listed first.
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use super::{Problem, Severity, urgency::rank};
 use crate::cluster::Timestamp;
 
-/// A problem is new for so long.
+/// How long a problem counts as new.
 const NEW: Duration = Duration::from_secs(5 * 60);
-/// A warning that comes more often than this is no news.
+/// A warning that has occurred more often than this no longer counts as new when it recurs.
 const OFTEN: u32 = 2;
 
 impl Problem {
-    /// Whether it is one that few have seen yet.
+    /// Returns true if the problem needs attention and was detected recently.
     pub fn is_new(&self, now: Timestamp) -> bool {
         self.is_loud() && self.noticed.is_some_and(|at| at.age(now) < NEW)
     }
 }
 
-/// As [`rank`], but of equally severe ones the new come first, and of these the newest.
+/// Sorts like [`rank`], but puts new problems first within each severity, newest first.
 pub(super) fn rank_new_first(problems: &mut [Arc<Problem>], now: Timestamp) {
     rank(problems);
     problems.sort_by_key(|problem| {
@@ -26,35 +26,35 @@ pub(super) fn rank_new_first(problems: &mut [Arc<Problem>], now: Timestamp) {
     });
 }
 
-/// When a problem came to notice.
+/// Records when a problem was detected or last escalated.
 #[derive(Debug)]
 pub(super) struct Noticed {
     at: Option<Timestamp>,
-    /// The worst it has been since.
+    /// The highest severity seen during this occurrence.
     worst: Severity,
-    /// Rules that found it since.
+    /// The rules that have reported the problem during this occurrence.
     rules: Vec<&'static str>,
 }
 
 impl Noticed {
-    /// A record of a problem just found; `at` is `None` if it was there before skep looked.
+    /// Starts tracking `problem`. `at` is `None` if the problem existed before skep started.
     pub fn new(problem: &Problem, at: Option<Timestamp>) -> Self {
         Self { at, worst: problem.severity, rules: vec![problem.rule] }
     }
 
-    /// When it came to notice; none if it was there before.
+    /// Returns the detection time, or `None` if the problem existed before skep started.
     pub fn at(&self) -> Option<Timestamp> {
         self.at
     }
 
-    /// It came back.
+    /// Records that a resolved problem has recurred.
     pub fn comes_again(&mut self, problem: &Problem, times: u32, now: Timestamp) {
         let is_news = problem.severity == Severity::Critical || times <= OFTEN;
         *self = Self::new(problem, if is_news { Some(now) } else { self.at });
     }
 
-    /// It goes on. That it got worse is news, and so is something else that is as bad: an update that
-    /// pauses while a replica is missing.
+    /// Records that the problem is still open. It counts as new again if its severity rises or if
+    /// another rule reports the same severity, as when an update pauses while a replica is missing.
     pub fn goes_on(&mut self, problem: &Problem, now: Timestamp) {
         let is_other = !self.rules.contains(&problem.rule);
         if problem.severity > self.worst || (is_other && problem.severity == self.worst) {

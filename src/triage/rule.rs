@@ -1,142 +1,137 @@
-//! A rule, and what it finds. The table of them is [`super::rules::RULES`].
+//! Types for rules and their findings. The rules are listed in [`super::rules::RULES`].
 
 use super::{Began, Context, Remedy, ServiceContext, Severity};
 use crate::cluster::{Node, Subject, Task, TaskId, Timestamp};
 
-/// How a rule's findings are treated.
+/// Determines how a rule's findings are grouped into problems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Effect that users feel. Of a service only the worst heads a finding; the others and the causes are
-    /// folded into it.
+    /// An effect that users notice. A service's worst symptom becomes the problem, and its other
+    /// symptoms and causes are grouped under it.
     Symptom,
-    /// Why: told with a symptom of the same object, never alone.
+    /// Explains a symptom of the same object. Never reported on its own.
     Cause,
-    /// A finding of its own.
+    /// Reported as a separate problem.
     Standing,
-    /// Worth knowing on a quiet day; those of one rule are told together.
+    /// A recommendation. All findings of one rule are merged into a single problem.
     Advice,
 }
 
-/// Subject of a rule: findings of one family are treated alike.
+/// The category of a rule. Findings in the same family are handled the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
-    /// The managers' majority.
+    /// Raft quorum among the managers.
     Quorum,
     /// A service has fewer tasks than it should.
     Shortage,
     /// A rolling update, or its rollback.
     Update,
-    /// A node is gone.
+    /// A node is down or disconnected.
     NodeLoss,
     /// Jobs and restart policies.
     Job,
-    /// Managers: leader, roles, certificates.
+    /// Manager leadership, roles and certificates.
     Manager,
-    /// Nodes that are there and not well.
+    /// Node health, other than the loss of a node.
     Node,
-    /// Tasks that should be elsewhere, or where none is.
+    /// Tasks that are orphaned or missing from a node.
     Tasks,
     /// Images that can't be pulled.
     Image,
-    /// Reservations that leave no room.
+    /// Resource reservations that exhaust the available capacity.
     Capacity,
     /// Mounts, secrets, configs, networks, ports.
     Part,
-    /// Addresses of networks.
+    /// IP address allocation on networks.
     Address,
-    /// How containers end.
+    /// Container exits.
     Exit,
-    /// No node takes a task.
+    /// The scheduler finds no suitable node for a task.
     Placement,
-    /// A task waits on its way to running.
+    /// A task is stuck in a state before `running`.
     Waiting,
-    /// On which nodes a service runs.
+    /// The distribution of a service's tasks across nodes.
     Spread,
-    /// A setting that a spec lacks.
+    /// A setting that is missing from a spec.
     Spec,
 }
 
-/// The check of a rule, by the object that it reads.
+/// A rule's check function, by the kind of object that it inspects.
 #[derive(Clone, Copy)]
 pub enum Check {
-    /// Each node.
+    /// Runs once per node.
     Node(fn(&Context<'_>, &Node) -> Option<Found>),
-    /// Each service.
+    /// Runs once per service.
     Service(fn(&ServiceContext<'_>) -> Option<Found>),
-    /// The Swarm as a whole.
+    /// Runs once for the whole swarm.
     Swarm(fn(&Context<'_>) -> Option<Found>),
-    /// Networks and stacks, which services share: each has a finding of its own ([`Found::about`]).
+    /// Runs once and returns a finding for each affected network or stack. See [`Found::about`].
     Shared(fn(&Context<'_>) -> Vec<Found>),
 }
 
-/// One rule.
 pub struct Rule {
-    /// Its name, stable for ever: monitoring and configs hold it.
+    /// The rule ID. It must never change, because monitoring and config files refer to it.
     pub id: &'static str,
-    /// Its family.
     pub family: Family,
-    /// The most severe it can be.
+    /// The highest severity that the rule can report.
     pub severity: Severity,
-    /// How it is treated.
     pub role: Role,
-    /// How much it hurts users, of 100: what is felt first is told first.
+    /// User impact from 0 to 100. Problems with a higher impact are listed first.
     pub harm: u8,
-    /// Description of what it catches, for the README.
+    /// What the rule detects. Shown in the manual and as the summary of merged advice.
     pub catches: &'static str,
-    /// The function.
     pub check: Check,
 }
 
 impl Rule {
-    /// Whether what it finds depends on the tasks of other services.
+    /// Returns true if the rule's findings depend on the tasks of other services.
     pub fn counts_others(&self) -> bool {
         matches!(self.family, Family::Placement | Family::Address)
     }
 }
 
-/// Finding of a rule.
+/// The result of a rule that matched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// How bad.
     pub severity: Severity,
-    /// One plain sentence with the numbers. A cause's is a clause that goes after the symptom.
+    /// A one-line summary with the relevant numbers. For a cause, this is a lowercase clause that
+    /// is appended to the symptom's message.
     pub message: String,
-    /// The same in few words: of a symptom what goes after the object's name, of a cause a clause, as
-    /// `exit 3, 8×`.
+    /// A shorter form of `message`. For a symptom, this is the text after the object's name. For a
+    /// cause, it is a clause such as `exit 3, 8×`.
     pub brief: Option<String>,
-    /// Position in the sentence at which what it took with it is told: before the details.
+    /// The byte offset in `message` where consequences are inserted, ahead of any details.
     pub toll_at: usize,
-    /// When it began.
+    /// When the condition started.
     pub since: Began,
-    /// The probable cause, and what it means.
+    /// An explanation of the probable cause, in full sentences.
     pub why: String,
-    /// The tasks and nodes it was read from.
+    /// Facts about tasks and nodes that support the finding.
     pub evidence: Vec<Evidence>,
-    /// First steps to take.
+    /// Suggested first steps, each with a description.
     pub remedies: Vec<(Remedy, String)>,
-    /// The object that it is about, if that is not the one that was looked at.
+    /// The affected object, if it differs from the one that was checked.
     pub about: Option<Subject>,
-    /// Another object that is to blame: a node that took tasks with it.
+    /// Another object that caused the finding, such as a node that went down with its tasks.
     pub blames: Option<Subject>,
-    /// How much it hurts, if that is less than its rule says.
+    /// Overrides the rule's impact with a lower value.
     pub harm: Option<u8>,
-    /// Nothing else is wrong because of it: what is, is told first.
+    /// True if the finding has no ongoing effect. Such a finding ranks below current symptoms.
     pub is_over: bool,
 }
 
-/// A fact a finding was read from.
+/// A fact that supports a finding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// When; none where nothing tells.
+    /// When it happened, if known.
     pub at: Option<Timestamp>,
-    /// The engine's own words.
+    /// A description that quotes the engine verbatim.
     pub text: String,
-    /// The task, if its log tells more.
+    /// The task whose logs may have more information.
     pub task: Option<TaskId>,
 }
 
 impl Found {
-    /// A finding of that severity.
     pub fn new(severity: Severity, message: impl Into<String>, since: impl Into<Began>) -> Self {
         let message = message.into();
         Self {
@@ -155,57 +150,54 @@ impl Found {
         }
     }
 
-    /// To be looked at now.
     pub fn critical(message: impl Into<String>, since: impl Into<Began>) -> Self {
         Self::new(Severity::Critical, message, since)
     }
 
-    /// To be looked at today.
     pub fn warning(message: impl Into<String>, since: impl Into<Began>) -> Self {
         Self::new(Severity::Warning, message, since)
     }
 
-    /// Worth knowing.
     pub fn advice(message: impl Into<String>) -> Self {
         Self::new(Severity::Advice, message, Began::Unknown)
     }
 
-    /// A reason, to be told with a symptom.
+    /// Creates a finding that explains a symptom and is reported together with it.
     pub fn cause(message: impl Into<String>) -> Self {
         Self::new(Severity::Warning, message, Began::Unknown)
     }
 
-    /// With details, told after what it took with it.
+    /// Appends `details` to the message, after the point where consequences are inserted.
     pub fn details(mut self, details: &str) -> Self {
         self.message += details;
         self
     }
 
-    /// About an object that is neither a service nor a node.
+    /// Attributes the finding to an object other than a service or node.
     pub fn about(mut self, subject: Subject) -> Self {
         self.about = Some(subject);
         self
     }
 
-    /// In a few words, where a line has no room for more.
+    /// Sets the short summary, which is used when the full message does not fit.
     pub fn brief(mut self, brief: impl Into<String>) -> Self {
         self.brief = Some(brief.into());
         self
     }
 
-    /// With the probable cause.
+    /// Sets the explanation of the probable cause.
     pub fn why(mut self, why: impl Into<String>) -> Self {
         self.why = why.into();
         self
     }
 
-    /// With something to do.
+    /// Adds a suggested step.
     pub fn remedy(mut self, remedy: Remedy, words: impl Into<String>) -> Self {
         self.remedies.push((remedy, words.into()));
         self
     }
 
-    /// With the tasks it was read from, at most some.
+    /// Adds up to five of `tasks` as evidence.
     pub fn tasks<'t>(
         mut self,
         cx: &Context<'_>,
@@ -215,7 +207,7 @@ impl Found {
         self
     }
 
-    /// With a fact.
+    /// Adds evidence that is not tied to a task.
     pub fn fact(mut self, at: impl Into<Option<Timestamp>>, text: impl Into<String>) -> Self {
         self.evidence.push(Evidence { at: at.into(), text: text.into(), task: None });
         self
@@ -229,19 +221,19 @@ impl Evidence {
         let exit = t.exit_code.map_or(String::new(), |c| format!(", exit {c}"));
         let err = if t.err.is_empty() { t.message.as_ref() } else { t.err.as_ref() };
         let mut text = format!("{} {}{node}{exit}: {err}", cx.store.task_name(t), t.state);
-        // Its own node may know more than the Swarm.
+        // The task's node may have details that the managers don't.
         if let Some(end) = cx.store.end_of(&t.id) {
             if end.out_of_memory {
-                text += "; killed for memory";
+                text += "; OOM-killed";
             }
             if !end.error.is_empty() && !err.contains(&*end.error) {
-                text += &format!("; its engine says: {}", end.error);
+                text += &format!("; engine error: {}", end.error);
             }
             if !end.check.is_empty() {
-                text += &format!("; health check says: {}", end.check);
+                text += &format!("; health check output: {}", end.check);
             }
         }
-        // A task whose container never was or never ran has no log.
+        // A task has no logs if its container was never created or never started.
         let task = (t.container.is_some() && !t.never_started()).then(|| t.id.clone());
         Self { at: t.since, text, task }
     }

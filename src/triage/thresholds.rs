@@ -1,46 +1,46 @@
-//! Thresholds of the rules; each can be set in the config file.
+//! Rule thresholds. All of them can be set in the config file.
 
 use std::{collections::BTreeSet, time::Duration};
 
-/// Time for which a deployment may be short, unless the config says otherwise.
+/// How long a service may be missing replicas by default before it is reported.
 pub const GRACE: Duration = Duration::from_secs(15);
 
-/// The thresholds of the rules.
+/// The limits that rules compare against.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Thresholds {
-    /// Longest time that a deployment may be short of replicas.
+    /// How long a service may be missing replicas before it is reported.
     pub grace: Duration,
-    /// Number of failures within `loop_within` that makes a crash loop.
+    /// The number of failures within `loop_within` that counts as a crash loop.
     pub loop_failures: usize,
-    /// See `loop_failures`.
+    /// The time window for `loop_failures`.
     pub loop_within: Duration,
-    /// Longest time that a task may stay on a drained node.
+    /// How long a task may remain on a drained node.
     pub stuck: Duration,
-    /// Longest time that a task may be preparing.
+    /// How long a task may stay in the `preparing` state.
     pub preparing: Duration,
-    /// Longest time that a task may be starting.
+    /// How long a task may stay in the `starting` state.
     pub starting: Duration,
-    /// Time that every update may take.
+    /// The minimum time before an update is reported as slow.
     pub update_slow: Duration,
-    /// Number of losses within `flaps_within` that makes a node a flapping one.
+    /// The number of outages within `flaps_within` at which a node counts as flapping.
     pub flaps: usize,
-    /// See `flaps`.
+    /// The time window for `flaps`.
     pub flaps_within: Duration,
-    /// Number of new leaders within `leader_changes_within` that is too many.
+    /// The number of leader changes within `leader_changes_within` that triggers a warning.
     pub leader_changes: usize,
-    /// See `leader_changes`.
+    /// The time window for `leader_changes`.
     pub leader_changes_within: Duration,
-    /// Longest time that a rotation of the root certificate may take.
+    /// How long a root CA rotation may take.
     pub rotation: Duration,
-    /// Largest difference of two clocks.
+    /// The maximum allowed difference between a node's clock and the leader's.
     pub clock_skew: Duration,
-    /// Percentage of reservations from which on a node is full.
+    /// The usage percentage at which reservable resources or network addresses count as full.
     pub full_percent: u64,
-    /// Percentage of reservations that is much for a manager.
+    /// The percentage of reserved resources at which a manager counts as heavily loaded.
     pub manager_load_percent: u64,
-    /// Longest time that a service may run `latest` unchanged.
+    /// How long a service may run the `latest` tag without being updated.
     pub latest: Duration,
-    /// Rules that are switched off.
+    /// The IDs of disabled rules.
     pub ignore: BTreeSet<String>,
 }
 

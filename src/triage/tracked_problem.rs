@@ -1,4 +1,4 @@
-//! A problem over time: when it came, went, came again, and was noticed.
+//! Tracks one problem over time as it is detected, resolves and recurs.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,19 +11,19 @@ use super::{
 };
 use crate::cluster::{Store, Subject, Task, Timestamp, UpdateState};
 
-/// A problem that began before and was not seen for at most this time was not over.
+/// A problem that reappears within this time with its old start time was never really resolved.
 const BLINK: Duration = Duration::from_secs(30);
-/// A service that ran for less after a problem was not seen to run well.
+/// A task must run at least this long between two failures to count as a recovery.
 const BRIEFLY: Duration = Duration::from_secs(15);
-/// One that ran for so long did run well, however long it had run before.
+/// A task that runs this long always counts as a recovery, however long earlier tasks ran.
 const LONG: Duration = Duration::from_secs(60);
-/// Two clocks may tell one instant so far apart.
+/// The tolerance for comparing timestamps from different clocks.
 const CLOCKS: Duration = Duration::from_secs(5);
-/// The rule that tells of an update that was undone.
+/// The ID of the rule that reports an automatic rollback.
 const UNDONE: &str = "update-rolled-back";
 
-/// Identity of a cause: its rule, of programs that end by themselves the exit code and the spec that they ran, and the
-/// change before it.
+/// Identifies a cause by its rule ID, the exit code and task template (for `exit-code` only), and
+/// the time of the preceding change.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct CauseIdentity(&'static str, Option<(Option<i64>, u64)>, Option<Timestamp>);
 
@@ -37,12 +37,14 @@ impl CauseIdentity {
     }
 }
 
-/// The way in which a service fails, with whichever spec: a change that neither ends nor worsens it is not its cause.
+/// How a service fails, regardless of its spec. A change that neither fixes nor worsens the failure
+/// is not its cause.
 #[derive(Clone, Copy)]
 struct WayOfFailing {
-    /// The rule of the cause, and the exit code.
+    /// The cause's rule ID and the exit code.
     cause: (&'static str, Option<i64>),
-    /// Its highest severity. A service that is down counts as critical, also in its first minute.
+    /// The highest severity seen. A service that is down counts as critical, even in its first
+    /// minute.
     worst: Severity,
     since: Began,
 }
@@ -65,18 +67,18 @@ impl WayOfFailing {
     }
 }
 
-/// Beginning of a problem of a service that had run well after the one before it.
+/// The start of a new problem in a service that had recovered from the previous one.
 #[derive(Clone, Copy)]
 struct NewStart {
-    /// When the problem before it was over.
+    /// When the previous problem was resolved.
     over: Timestamp,
     /// When the service failed again.
     at: Timestamp,
 }
 
 impl NewStart {
-    /// The first failure after a problem was over, if that task had outlived by far those that failed before. Tasks of a
-    /// slow crash loop live equally long.
+    /// Finds the first failure after `over`, provided that its task ran much longer than the tasks
+    /// that failed earlier. In a slow crash loop, all tasks run for about the same time.
     fn find(store: &Store, problem: &Problem, over: Timestamp) -> Option<Self> {
         let Subject::Service(id) = &problem.subject else { return None };
         let lived = |task: &Task| {
@@ -91,14 +93,14 @@ impl NewStart {
         first.since.filter(|_| ran_well).map(|at| Self { over, at })
     }
 
-    /// When a problem began that seems to have begun at `since`.
+    /// Corrects `since` if it dates from before the previous problem was resolved.
     fn since(self, since: Began) -> Began {
         let is_older = since.at_latest().is_none_or(|at| at <= self.over);
         if is_older { self.at.into() } else { since }
     }
 }
 
-/// Whether all that is told of a service is that an update of it was undone: it runs as it should.
+/// Returns true if the service is healthy and the problem only reports a completed rollback.
 fn is_history(problem: &Problem, store: &Store) -> bool {
     let Subject::Service(id) = &problem.subject else { return false };
     let is_undone = |state: &UpdateState| *state == UpdateState::RollbackCompleted;
@@ -109,16 +111,16 @@ fn is_history(problem: &Problem, store: &Store) -> bool {
         })
 }
 
-/// How often a problem came, by cause: what has another one is another incident.
+/// Counts a problem's occurrences per cause. A different cause is a different incident.
 struct Came {
-    /// The cause this time, as far as it is known.
+    /// The cause of the current occurrence, if known.
     cause: Option<CauseIdentity>,
-    /// Causes of the times before, with how often each was one.
+    /// The causes of earlier occurrences, with a count for each.
     before: Vec<(Option<CauseIdentity>, u32)>,
 }
 
 impl Came {
-    /// It comes again. Returns how often it came for that cause, or at all while none is known.
+    /// Records a recurrence. Returns the count for `cause`, or the total if the cause is unknown.
     fn again(&mut self, cause: Option<CauseIdentity>) -> u32 {
         let over = std::mem::replace(&mut self.cause, cause);
         match self.before.iter_mut().find(|(known, _)| *known == over) {
@@ -129,49 +131,49 @@ impl Came {
         cause.map_or(all, |_| self.times())
     }
 
-    /// How often it came for the same cause.
+    /// Returns the number of occurrences that have the current cause.
     fn times(&self) -> u32 {
         let before = self.before.iter().find(|(known, _)| *known == self.cause);
         1 + before.map_or(0, |(_, times)| *times)
     }
 }
 
-/// Ranks the wordings that a problem had: by severity, then by whether they name a cause, then by harm.
+/// Ranks versions of a problem by severity, then by whether the cause is known, then by impact.
 fn weight(problem: &Problem) -> (Severity, bool, u8) {
     (problem.severity, is_explained(problem), problem.harm)
 }
 
-/// Whether it has a cause. That tasks wait is none.
+/// Returns true if the problem has a known cause other than waiting tasks.
 fn is_explained(problem: &Problem) -> bool {
     problem.cause.and_then(rule).is_some_and(|cause| cause.family != Family::Waiting)
 }
 
-/// A problem over time.
+/// A problem and its history.
 pub(super) struct TrackedProblem {
     pub problem: Arc<Problem>,
-    /// The problem at its worst this time: it is told so once it is over.
+    /// The worst version of the current occurrence. This is shown once the problem is resolved.
     worst: Arc<Problem>,
-    /// When it was seen first, this time.
+    /// When the current occurrence was first seen.
     opened: Timestamp,
-    /// It was there when skep came.
+    /// True if the problem already existed when skep started.
     from_before: bool,
     came: Came,
     failing: Option<WayOfFailing>,
-    /// It is told with another one.
+    /// True if the problem is grouped under another problem.
     pub is_folded: bool,
-    /// When it was over; none while it is not.
+    /// When the problem was resolved, or `None` while it is open.
     pub closed: Option<Timestamp>,
-    /// Only an update that was undone is left of it: what fails next is another incident.
+    /// True if only a completed rollback remains, so the next failure is a new incident.
     is_history: bool,
-    /// Its beginning, if the service ran well between the problem before and this one.
+    /// The start of this occurrence, if the service had recovered from the previous one.
     start: Option<NewStart>,
     noticed: Noticed,
-    /// The problem as it was told last, and what that was made of.
+    /// A cache for [`Self::told`], as the source problem and the annotated result.
     told: Option<(Arc<Problem>, Arc<Problem>)>,
 }
 
 impl TrackedProblem {
-    /// One that was just found, `from_before`: by the first look.
+    /// Starts tracking `problem`. `from_before` is true if the initial evaluation found it.
     pub fn new(problem: &Arc<Problem>, now: Timestamp, from_before: bool) -> Self {
         let came = (!from_before).then_some(now);
         Self {
@@ -190,7 +192,7 @@ impl TrackedProblem {
         }
     }
 
-    /// Takes in what is found of it now.
+    /// Updates the history with the latest version of the problem.
     pub fn go_on(&mut self, mut problem: Arc<Problem>, store: &Store, now: Timestamp) {
         let start = self.new_start(store, &problem);
         if start.is_none() && self.is_the_same(&problem, now) {
@@ -235,7 +237,7 @@ impl TrackedProblem {
         } else if problem.rule == UNDONE {
             self.failing = None;
         }
-        // What is told of it is only made anew if something is new.
+        // Keep the existing `Arc` when nothing changed, so that the cached result stays valid.
         if self.problem != problem {
             self.problem = problem;
         }
@@ -244,11 +246,12 @@ impl TrackedProblem {
         }
     }
 
-    /// The problem, with what skep has seen of it and the user has said.
+    /// Returns the problem annotated with its history and its acknowledged or muted state.
     pub fn told(&mut self, quiet: Option<Quiet>) -> Arc<Problem> {
         let seen = (self.closed, self.came.times(), quiet, self.noticed());
         let says = |p: &Problem| (p.resolved, p.times, p.quiet, p.noticed) == seen;
-        // Its last moments tell little: a service that comes up again only waits for its tasks.
+        // Show a resolved problem at its worst. Its final state usually just says that tasks are
+        // starting.
         let current = if self.closed.is_some() { &self.worst } else { &self.problem };
         if let Some((made_of, told)) = &self.told
             && Arc::ptr_eq(made_of, current)
@@ -261,7 +264,7 @@ impl TrackedProblem {
             let own = Arc::make_mut(&mut problem);
             (own.resolved, own.times, own.quiet, own.noticed) = seen;
             if self.closed.is_some() {
-                // Nothing is to be done about what is over.
+                // A resolved problem needs no action.
                 own.remedies.clear();
                 own.to_scale = None;
             }
@@ -270,12 +273,13 @@ impl TrackedProblem {
         problem
     }
 
-    /// When it came to notice. What was there when skep came did so when it began.
+    /// Returns the detection time, or the start time for a problem that predates this session.
     pub fn noticed(&self) -> Option<Timestamp> {
         self.noticed.at().or(self.problem.since.exactly())
     }
 
-    /// When what is found now began, and when the problem before it was over, if the service ran well then.
+    /// Returns when `found` started and, if the service recovered in between, when the previous
+    /// occurrence was resolved.
     pub fn known_since(&self, store: &Store, found: &Problem) -> (Began, Option<Timestamp>) {
         let start = if self.closed.is_some() { self.new_start(store, found) } else { self.start };
         let since = start.map_or(found.since, |start| start.since(found.since));
@@ -284,7 +288,7 @@ impl TrackedProblem {
         (since.or_earlier(known), start.map(|start| start.over))
     }
 
-    /// When what is found now began, if it was seen before: under the same rule, or failing in the same way.
+    /// Returns the start time recorded earlier for the same rule or the same failure mode.
     fn seen_since(&self, store: &Store, found: &Problem) -> Began {
         let by_rule =
             if self.problem.rule == found.rule { self.problem.since } else { Began::Unknown };
@@ -293,7 +297,7 @@ impl TrackedProblem {
         same.map_or(by_rule, |(known, _)| by_rule.or_earlier(known.since))
     }
 
-    /// The beginning of another problem than the one that is over, if the service ran well in between.
+    /// Returns the start of a new occurrence if the service recovered after the last one.
     fn new_start(&self, store: &Store, found: &Problem) -> Option<NewStart> {
         NewStart::find(store, found, self.closed?)
     }
@@ -302,25 +306,25 @@ impl TrackedProblem {
         self.start.map_or(since, |start| start.since(since))
     }
 
-    /// Whether what is found anew was never over: it began before, and only looked so for a moment. Tasks
-    /// and services are listed one after the other.
+    /// Returns true if `found` continues a problem that only appeared to be resolved. This happens
+    /// because tasks and services are fetched in separate requests.
     fn is_the_same(&self, found: &Problem, now: Timestamp) -> bool {
         let began =
             |end: Timestamp| found.since.at_latest().is_none_or(|at| at <= end.later(CLOCKS));
         self.closed.is_some_and(|closed| closed.age(now) <= BLINK && began(closed))
     }
 
-    /// When a problem began that goes on, with what skep has seen and what an earlier skep has kept.
+    /// Refines an inexact start time using this session's observations and persisted start times.
     fn began(&self, store: &Store, since: Began, problem: &Problem, now: Timestamp) -> Began {
         if since.exactly().is_some() || problem.severity == Severity::Advice {
             return since;
         }
         if !self.from_before {
-            // It was not there when skep came: it began when it was first seen.
+            // The problem appeared during this session, so it started when it was first seen.
             return since.or_earlier(self.opened.into());
         }
         let kept = kept(store, problem);
-        // The moment of the first look itself tells nothing.
+        // The time of the initial evaluation is not a useful bound until some time has passed.
         let seen = if self.opened < now { Began::By(self.opened) } else { Began::Unknown };
         since.or_earlier(kept).or_earlier(seen)
     }

@@ -1,4 +1,4 @@
-//! Triage over time: looks only at what changed, and remembers what came, went and is known.
+//! Incremental triage. Re-evaluates only the objects that changed and tracks problems over time.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet, VecDeque},
@@ -19,50 +19,49 @@ use super::{
 };
 use crate::cluster::{Beginning, Store, Subject, Timestamp, Touched};
 
-/// Tasks looked at in one turn: the rest waits for the next, so that keys do not.
+/// The number of tasks to evaluate per update. The rest is deferred to keep input responsive.
 const TURN: usize = 2_000;
-/// Between two tellings, for each problem beyond a few, in nanoseconds.
+/// The delay between rebuilds, in nanoseconds, for each problem beyond [`FEW`].
 const PER_PROBLEM: i64 = 250_000;
 const FEW: usize = 100;
-/// Between looks at the Swarm as a whole for what only tasks changed.
+/// The minimum interval between swarm-wide checks when only tasks have changed.
 const WHOLE: Duration = Duration::from_secs(5);
-/// Time for which a resolved problem stays on the list.
+/// How long a resolved problem stays in the list.
 const REMEMBERED: Duration = Duration::from_secs(15 * 60);
-/// A problem that comes back within this time is the same again.
+/// A problem that returns within this time counts as a recurrence.
 const AGAIN: Duration = Duration::from_secs(30 * 60);
 
-/// How someone quieted a problem.
+/// How a user has suppressed a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Quiet {
-    /// Until it changes.
+    /// Suppressed until the problem changes.
     #[serde(rename = "Acknowledged")]
     Acknowledged,
-    /// Until then.
+    /// Suppressed until the given time.
     #[serde(rename = "Muted")]
     Muted(Timestamp),
 }
 
-/// A quieted problem, as it is kept on disk.
+/// The persisted form of an acknowledged or muted problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quieted {
-    /// [`Problem::key`].
+    /// The problem's [`Problem::key`].
     #[serde(rename = "key")]
     pub key: String,
-    /// How.
     #[serde(rename = "quiet")]
     pub quiet: Quiet,
-    /// Its features: one that changes is no longer acknowledged.
+    /// A fingerprint of the problem. The acknowledgment is cleared when the fingerprint changes.
     #[serde(rename = "like")]
     pub like: String,
 }
 
-/// Findings kept up to date.
+/// Maintains the list of problems as the model changes.
 pub struct Triage {
     thresholds: Thresholds,
     found: HashMap<Subject, (Raw, Made)>,
     queue: VecDeque<Subject>,
     queued: HashSet<Subject>,
-    /// When time alone may change what a rule says, by time and by object: once each.
+    /// Scheduled re-evaluations for time-dependent rules, with at most one entry per object.
     due: BTreeSet<(Timestamp, Subject)>,
     due_at: HashMap<Subject, Timestamp>,
     whole_at: Option<Timestamp>,
@@ -70,18 +69,17 @@ pub struct Triage {
     cases: HashMap<String, TrackedProblem>,
     quieted: HashMap<String, Quieted>,
     problems: Vec<Arc<Problem>>,
-    /// Findings changed since the problems were made of them.
+    /// True if the findings have changed since the problem list was built.
     stale: bool,
-    /// The first look is over.
+    /// True once the initial evaluation has finished.
     settled: bool,
     aged: Option<Timestamp>,
-    /// When the problems were made.
+    /// When the problem list was last built.
     told: Option<Timestamp>,
     beginnings: BeginningsKeeper,
 }
 
 impl Triage {
-    /// Knows nothing yet.
     pub fn new(thresholds: Thresholds) -> Self {
         Self {
             thresholds,
@@ -103,23 +101,23 @@ impl Triage {
         }
     }
 
-    /// The problems: new ones, then the others, the worst first; known ones, advice and those that are over
-    /// at the end.
+    /// Returns the problems by severity, with new ones first within each severity. Acknowledged or
+    /// muted problems, advice and resolved problems come last.
     pub fn problems(&self) -> &[Arc<Problem>] {
         &self.problems
     }
 
-    /// As [`Triage::problems`].
+    /// Like [`Triage::problems`], but consumes `self`.
     pub fn into_problems(self) -> Vec<Arc<Problem>> {
         self.problems
     }
 
-    /// Whether there is more to look at than one turn takes.
+    /// Returns true if objects are still queued for evaluation.
     pub fn has_work(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    /// Looks at everything at once.
+    /// Evaluates every object without a work limit.
     pub fn look_at_all(&mut self, store: &Store, now: Timestamp) {
         self.enqueue_all(store);
         while let Some(subject) = self.next() {
@@ -128,10 +126,10 @@ impl Triage {
         self.tell(store, now);
     }
 
-    /// Takes in what changed, as far as one turn goes. Returns whether the problems changed.
+    /// Evaluates changed objects, up to the per-update limit. Returns true if the problems changed.
     pub fn update(&mut self, store: &mut Store, now: Timestamp) -> bool {
         let touched = store.take_touched();
-        // Half a model would look like an outage.
+        // A partially loaded model would look like an outage.
         if !store.is_loaded() {
             return false;
         }
@@ -155,13 +153,15 @@ impl Triage {
             };
             self.cx(store, now, subject);
         }
-        // Ages of what is over, and the end of mutes, go by the second.
+        // Expire resolved problems and mutes once per second.
         let second = |at: Timestamp| at.nanos() / 1_000_000_000;
         let aged = self.aged.map(second) != Some(second(now));
-        // Making a thousand problems anew takes milliseconds: not with every task that changes.
+        // Rebuilding a thousand problems takes milliseconds, which is too slow for every task
+        // change.
         let rest =
             PER_PROBLEM * i64::try_from(self.problems.len().saturating_sub(FEW)).unwrap_or(0);
-        // A problem of a stopped service and those that use it also depends on the time and on that service's replicas.
+        // A problem that groups a stopped service with its dependents also depends on the time and
+        // on that service's replica count.
         let is_joint = |p: &Arc<Problem>| p.rule == "service-down" && p.others() > 0;
         self.stale |= aged && self.problems.iter().any(is_joint);
         let rested = self.told.is_none_or(|told| told.until(now) >= rest) || !self.settled;
@@ -173,14 +173,15 @@ impl Triage {
         false
     }
 
-    /// Looks at the Swarm as a whole and at nothing else: of the rest nothing is heard.
+    /// Evaluates only the swarm-wide rules. Used when no other data is arriving.
     pub fn look_at_swarm(&mut self, store: &Store, now: Timestamp) -> bool {
         self.cx(store, now, Subject::Other);
         self.tell(store, now)
     }
 
     fn take_touched(&mut self, store: &Store, touched: Touched, now: Timestamp) {
-        // What was recalled changes no finding, but what is told of it.
+        // Loading persisted history does not change the findings, but it can change how they are
+        // shown.
         self.stale |= touched.all;
         if touched.all || (!self.settled && self.queue.is_empty()) {
             self.enqueue_all(store);
@@ -220,7 +221,7 @@ impl Triage {
         }
     }
 
-    /// Where others' tasks and nodes are counted, their changes count as well.
+    /// Queues the objects whose findings depend on nodes or on the tasks of other services.
     fn enqueue_counting(&mut self) {
         let counts = |raw: &Raw| raw.iter().any(|(at, _)| RULES[*at].counts_others());
         let again: Vec<Subject> =
@@ -242,7 +243,7 @@ impl Triage {
         Some(subject)
     }
 
-    /// Asks every rule for this object.
+    /// Runs all enabled rules on `subject`.
     fn cx(&mut self, store: &Store, now: Timestamp, subject: Subject) {
         let cx = Context::new(store, now, &self.thresholds);
         let ignored = |id: &str| self.thresholds.ignore.contains(id);
@@ -283,7 +284,7 @@ impl Triage {
             }
         }
         self.look_again(&subject, cx.take_again());
-        // Services that failed for want of space there do so no more.
+        // When a node has disk space again, re-evaluate the services that were failing on it.
         let is_full = |raw: &Raw| raw.iter().any(|(at, _)| RULES[*at].id == "disk-full");
         if self.found.get(&subject).is_some_and(|(raw, _)| is_full(raw)) && !is_full(&found) {
             let blaming = self.found.iter().filter(|(_, (_, made))| made.blames(&subject));
@@ -305,7 +306,7 @@ impl Triage {
         }
     }
 
-    /// When a problem began, as far as it was seen, and when the one before it was over.
+    /// Returns when `problem` started and when its previous occurrence was resolved, if known.
     fn known_since(&self, store: &Store, problem: &Problem) -> (Began, Option<Timestamp>) {
         match self.cases.get(&problem.key()) {
             Some(case) => case.known_since(store, problem),
@@ -314,7 +315,7 @@ impl Triage {
         }
     }
 
-    /// Notes when this object is to be looked at again, if it is; what the look before said is void.
+    /// Schedules the next evaluation of `subject`, replacing any earlier schedule.
     fn look_again(&mut self, subject: &Subject, at: Option<Timestamp>) {
         if let Some(before) = self.due_at.remove(subject) {
             self.due.remove(&(before, subject.clone()));
@@ -325,7 +326,7 @@ impl Triage {
         }
     }
 
-    /// Makes the problems anew.
+    /// Rebuilds the problem list from the findings. Returns true if the list may have changed.
     fn tell(&mut self, store: &Store, now: Timestamp) -> bool {
         let open = if self.stale || !self.settled {
             let open = fold(store, now, self.found.values().map(|(_, made)| made));
@@ -352,9 +353,10 @@ impl Triage {
         open || self.problems != before
     }
 
-    /// Puts what is open now to the cases, and closes the others.
+    /// Records the currently open problems and marks all others as resolved.
     fn file(&mut self, store: &Store, open: Vec<Arc<Problem>>, now: Timestamp) {
-        // Those of other objects can outlast it. Advice has no beginning that is told.
+        // Also track grouped problems of other objects, which can outlast their parent. Advice is
+        // skipped because its start time is never shown.
         let folded = open.iter().flat_map(|head| {
             let lasts =
                 |p: &&Arc<Problem>| p.severity > Severity::Advice && p.subject != head.subject;
@@ -379,7 +381,7 @@ impl Triage {
             case.is_folded = false;
             case.go_on(problem, store, now);
         }
-        // Folded into another it goes on: once that is over, it is as old as it was.
+        // Keep tracking grouped problems so that they retain their age when the parent is resolved.
         let mut goes_on = HashSet::new();
         for problem in folded {
             let key = problem.key();
@@ -397,7 +399,7 @@ impl Triage {
             if heads.contains(key) || goes_on.contains(key) {
                 return true;
             }
-            // A problem that was told as a part of another ends with it; advice that was followed is no news.
+            // Grouped problems and advice disappear without being listed as resolved.
             if case.is_folded || case.problem.severity == Severity::Advice {
                 return false;
             }
@@ -411,7 +413,7 @@ impl Triage {
         });
     }
 
-    /// Acknowledges or mutes a problem, or takes that back.
+    /// Acknowledges or mutes a problem. Passing `None` clears either state.
     pub fn quiet(&mut self, problem: &Problem, quiet: Option<Quiet>, now: Timestamp) {
         let key = problem.key();
         match quiet {
@@ -431,21 +433,21 @@ impl Triage {
         rank_new_first(&mut self.problems, now);
     }
 
-    /// The beginnings of what is open, if they are to be written now: not before those of an earlier skep
-    /// were read, which would be lost.
+    /// Returns the start times of open problems if they are due to be persisted. Returns `None`
+    /// until the stored ones have been loaded, so that they are not overwritten.
     pub fn take_beginnings(&mut self, store: &Store, now: Timestamp) -> Option<Vec<Beginning>> {
         let is_recalled = store.memory().is_recalled();
         is_recalled.then(|| self.beginnings.take(&self.problems, now)).flatten()
     }
 
-    /// Acknowledged and muted problems, to be kept.
+    /// Returns the acknowledged and muted problems for persisting.
     pub fn quieted(&self) -> Vec<Quieted> {
         let mut all: Vec<Quieted> = self.quieted.values().cloned().collect();
         all.sort_by(|a, b| a.key.cmp(&b.key));
         all
     }
 
-    /// Takes in what was quieted before.
+    /// Restores the acknowledged and muted problems of an earlier session.
     pub fn recall(&mut self, quieted: Vec<Quieted>) {
         for one in quieted {
             self.quieted.entry(one.key.clone()).or_insert(one);
@@ -454,7 +456,7 @@ impl Triage {
     }
 }
 
-/// Features that make a problem another one than the one that was acknowledged.
+/// Returns a fingerprint that changes when an acknowledged problem needs attention again.
 fn like(problem: &Problem) -> String {
     let cause = problem.cause.unwrap_or("");
     format!("{} {} {cause}", problem.rule, problem.severity.word())

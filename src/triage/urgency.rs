@@ -1,22 +1,23 @@
-//! The order of problems: the most urgent first.
+//! Sorts problems by urgency.
 
 use std::{cmp::Reverse, sync::Arc};
 
 use super::{Problem, Severity, changed_before::needs_others};
 
-/// Urgency of a problem, the most urgent first. It depends on nothing that only a longer watch knows: a skep that has
-/// just started orders as one that watched all along.
+/// A sort key that puts the most urgent problem first. It does not depend on observed history, so
+/// a new session sorts problems the same way as a long-running one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Urgency {
     severity: Reverse<Severity>,
     harm: Reverse<u8>,
     consequences: Reverse<usize>,
-    /// A program that ends may lack another service; a missing image or node is nobody else's fault.
+    /// True if another service may be the real cause. A process can exit because a dependency is
+    /// down, whereas a missing image or node is a root cause.
     may_be_victim: bool,
 }
 
 impl Urgency {
-    /// Before every problem.
+    /// Sorts before every problem.
     pub const MOST: Self = Self {
         severity: Reverse(Severity::Critical),
         harm: Reverse(u8::MAX),
@@ -26,7 +27,7 @@ impl Urgency {
 }
 
 impl Problem {
-    /// Its urgency, then its object and rule, which order those that are equally urgent.
+    /// Returns the problem's sort key. The object name and rule ID break ties.
     pub fn urgency(&self) -> (Urgency, &str, &'static str) {
         let urgency = Urgency {
             severity: Reverse(self.severity),
@@ -37,13 +38,13 @@ impl Problem {
         (urgency, &self.object, self.rule)
     }
 
-    /// Number of other objects that it explains.
+    /// Returns the number of grouped problems that affect other objects.
     pub fn others(&self) -> usize {
         self.folded.iter().filter(|folded| folded.subject != self.subject).count()
     }
 }
 
-/// The most urgent first; known ones below the loud, then advice, and what is over last.
+/// Sorts problems by urgency within these groups: active, acknowledged or muted, advice, resolved.
 pub(crate) fn rank(problems: &mut [Arc<Problem>]) {
     problems.sort_by(|a, b| {
         let over = |p: &Problem| p.resolved.is_some();

@@ -1,4 +1,4 @@
-//! Crash loops: tasks of a service that fail again and again.
+//! Detects crash loops, in which a service's tasks fail repeatedly.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -9,26 +9,26 @@ use super::{
 };
 use crate::cluster::{BRIEF, Place, Task, TaskState, Timestamp};
 
-/// A task that runs for less has not been seen to run.
+/// The minimum time that a task must run to count as running.
 const BLINK: Duration = Duration::from_secs(3);
-/// Within this time after a change its tasks have shown whether they fail like those before.
+/// How long after a change a service is watched for a repeat of its earlier failures.
 const TRIAL: Duration = Duration::from_secs(180);
 
 impl<'a> ServiceContext<'a> {
-    /// Failures since it was last changed, if they are many, or many in a short while. A task that
-    /// begins between two of them is no cure yet.
+    /// Detects a crash loop among the failures since the last change, based on their number and
+    /// rate. A task that has only just started does not end the loop.
     pub(super) fn find_loop(&mut self) {
         let (cx, thresholds) = (self.cx, self.cx.thresholds);
-        // A program that ends well is no failure, unless it ends at once again and again though it should
-        // serve: it went to the background, or it is a one-shot with a server's restart policy. One that
-        // works for a while, ends and is started again repeats its work; not so what others reach by a port, or
-        // what has a health check: a server that is stopped for failing it ends well, too.
+        // Exit code 0 counts as a failure only if a long-running service keeps exiting right away,
+        // either because it daemonizes or because it is a one-shot with the wrong restart policy.
+        // A process that works for a while before exiting is treated as periodic work, unless it
+        // has a port or a health check. A server that is stopped as unhealthy can also exit 0.
         let serves = !self.service.mode.is_job();
         let is_server = self.service.is_server();
         let ended = self.tasks.iter().copied().filter(|t| serves && t.ended_though_it_serves());
         let mut ended: Vec<&Task> = ended.collect();
-        // On a busy node the same program takes longer now and then: one brief end tells for all. What fails now and
-        // then is judged by its failures.
+        // Run times vary on a busy node, so one short run is enough. A service that also has real
+        // failures is judged by those alone.
         let is_brief = || ended.iter().any(|t| self.lived(t) < BRIEF);
         if !is_server && (!self.failures.is_empty() || !is_brief()) {
             ended.clear();
@@ -39,7 +39,7 @@ impl<'a> ServiceContext<'a> {
             lacks_space(t) && t.node.as_ref().is_some_and(|node| has_space_again(cx, node))
         };
         self.over.extend(failed.iter().filter(has_space).map(|task| &task.id));
-        // Tasks of an earlier spec say nothing about the one in force.
+        // Ignore the tasks of earlier specs.
         let renewed = self.renewed();
         let since_then = |t: &&Task| t.since > renewed && t.spec.template == self.service.template;
         failed.retain(|t| since_then(t) && !self.is_over(t));
@@ -49,14 +49,15 @@ impl<'a> ServiceContext<'a> {
         for task in failed {
             let lately = cx.recent(task.since, LATELY);
             let known = places.entry(task.place()).or_default();
-            // Each soon after the one before it: all that goes on is one story, however long.
+            // Older failures belong to the same loop as long as each closely follows the previous
+            // one.
             let goes_on = known.last().is_some_and(|next| soon(task.since, next.since));
             if lately || goes_on {
                 recent.push(task);
                 known.push(task);
             }
         }
-        // A replica that failed once and was started again is no loop, however many replicas did so.
+        // A single failure per replica is not a loop, no matter how many replicas failed.
         places.retain(|_, all| all.len() > 1);
         recent.retain(|t| places.contains_key(&t.place()));
         let within = |limit: Duration, at: Timestamp| at.age(cx.now) <= limit;
@@ -64,20 +65,20 @@ impl<'a> ServiceContext<'a> {
             recent.iter().filter(|t| t.since.is_some_and(|at| within(limit, at))).count()
         };
         let (fast, lately) = (since(thresholds.loop_within), since(LATELY));
-        // The manager keeps few of each place: where all of those failed, it is many. Where they fail at
-        // regular times, the next one will.
+        // The manager retains only a few tasks per slot, so a history full of failures counts as a
+        // loop. So do failures at regular intervals.
         let kept = usize::try_from(cx.store.info().history_limit.saturating_sub(1)).unwrap_or(0);
         let stopped_early = self.stopped_early();
         let enough = |(place, all): (&Place<'_>, &Vec<&Task>)| {
             let least = thresholds.loop_failures;
-            // A task that was stopped in the middle of a loop counts as a failure.
+            // A task that was stopped during a loop counts as a failure.
             let stopped = stopped_early.get(place).copied().filter(|_| all.len() > 1).unwrap_or(0);
             all.len() + stopped >= kept.max(least) || (all.len() >= least && rhythm(all).is_some())
         };
         let full = places.iter().any(enough);
         let many =
             fast >= thresholds.loop_failures || lately >= thresholds.loop_failures + 2 || full;
-        // After two failures right after the start, the third task has to outlive both before it counts as running.
+        // After two early failures, the third task must outlive both before it counts as running.
         let again = |all: &Vec<&Task>| {
             let [newest, before, ..] = all.as_slice() else { return false };
             let life = self.lived(newest);
@@ -89,8 +90,9 @@ impl<'a> ServiceContext<'a> {
         if !many && !places.values().any(again) && !goes_on() {
             return;
         }
-        // A task that has run for much longer than the failed ones did is not about to fail like them.
-        // The first one of a place may have run well until then: its life is no measure.
+        // A task that has run much longer than the failed ones is considered stable. Exclude a
+        // slot's first failure from the comparison, because that task may have been healthy for
+        // long.
         let ran_well = |t: &&Task| {
             let is_first = places.get(&t.place()).is_some_and(|all| all.last() == Some(t));
             is_first && self.lived(t) >= thresholds.grace
@@ -100,15 +102,15 @@ impl<'a> ServiceContext<'a> {
         lives.sort_unstable();
         let longest = lives.last().copied().unwrap_or_default();
         let longer = longest.saturating_mul(2);
-        // A slow loop is one all the time: each of its tasks runs for longer than the grace, and is gone in
-        // a moment. The life of one that ran well before it is no measure of that.
+        // In a slow loop, every task outlives the grace period and still fails. Use the median
+        // lifetime so that one long healthy run does not skew the limit.
         let slow = lives.get(lives.len() / 2).copied().unwrap_or_default();
         let most = if slow > thresholds.grace { slow.saturating_mul(2) } else { thresholds.grace };
-        // A little longer than any of them: no loop runs at quite regular times.
+        // Add a 25% margin, because lifetimes in a loop vary.
         let proof = longest.saturating_add(longest / 4).min(most);
-        // Where nothing failed there is nothing to prove.
+        // Tasks in slots without failures count as stable.
         let failed_here = |t: &Task| places.contains_key(&t.place());
-        // But a replica that was added since has yet to show that it does better.
+        // The exception is a replica added after the loop started, which may fail the same way.
         let began = recent.last().and_then(|t| t.since);
         let is_sound = |t: &Task| !failed_here(t) && t.created <= began;
         self.steady.retain(|t| is_sound(t) || was_seen_to_last(cx, t, proof.max(BLINK)));
@@ -126,7 +128,7 @@ impl<'a> ServiceContext<'a> {
         }
     }
 
-    /// When it was last changed, unless that left its tasks alone, as a label does.
+    /// Returns the time of the last change, unless it did not affect tasks (a label change, say).
     fn renewed(&self) -> Option<Timestamp> {
         let service = self.service;
         let leaves_tasks = !self.failures.is_empty()
@@ -136,8 +138,8 @@ impl<'a> ServiceContext<'a> {
         self.changed.filter(|_| !leaves_tasks)
     }
 
-    /// The last failures of a loop in which the service was changed, until a task in their place has outlived
-    /// them: the change may have mended nothing.
+    /// Returns the last failures of a crash loop that was in progress when the service changed. The
+    /// change may not have fixed the loop, so they are returned until a new task outlives them.
     pub fn loop_before_change(&self) -> Vec<&'a Task> {
         if !self.cx.recent(self.changed, TRIAL) {
             return Vec::new();
@@ -145,14 +147,15 @@ impl<'a> ServiceContext<'a> {
         self.not_outlived(2, |failed| failed.last().is_some_and(|t| t.since <= self.changed))
     }
 
-    /// The last failures of places that failed twice in a row, until a task there has outlived them: a slow loop may have
-    /// begun.
+    /// Returns the last failure of each slot that failed twice in a row, until a new task outlives
+    /// both. This may be the start of a slow crash loop.
     pub fn failed_twice(&self) -> Vec<&'a Task> {
         let is_of_now = |t: &&Task| t.spec.template == self.service.template;
         self.not_outlived(2, |failed| failed.iter().take(2).all(is_of_now))
     }
 
-    /// The failures of all replicas after an update, until one task has outlived them: the next ones may fail as well.
+    /// Returns the failures if every replica failed after an update and no replacement has outlived
+    /// its predecessor yet.
     pub fn all_failed_since_update(&self) -> Vec<&'a Task> {
         let desired = usize::try_from(self.missing.desired).unwrap_or(usize::MAX);
         let update = self.service.update.as_ref().filter(|u| !u.is_rollback());
@@ -162,14 +165,14 @@ impl<'a> ServiceContext<'a> {
         }
         let is_of_it = |t: &&Task| t.spec.template == self.service.template && t.created >= started;
         let failed = self.not_outlived(1, |failed| failed.first().is_some_and(is_of_it));
-        // Whoever kills a container leaves the same trace.
+        // A single exit with code 137 or 143 may just be a manual kill.
         let may_be_accident =
             matches!(failed[..], [one] if matches!(one.exit_code, Some(137 | 143)));
         if failed.len() < desired || may_be_accident { Vec::new() } else { failed }
     }
 
-    /// The newest failure of each place whose `last` tasks failed soon after their start, and whose next one has not run
-    /// for longer than they did. `counts` chooses among places by their failures, the newest first.
+    /// Returns the newest failure of each slot whose `last` tasks failed early and whose current
+    /// task has not outlived them yet. `counts` filters slots by their failures, newest first.
     fn not_outlived(&self, last: usize, counts: impl Fn(&[&Task]) -> bool) -> Vec<&'a Task> {
         if self.failures.len() < last || self.service.mode.is_job() {
             return Vec::new();
@@ -183,7 +186,7 @@ impl<'a> ServiceContext<'a> {
         {
             places.entry(task.place()).or_default().push(task);
         }
-        // Work that repeats has proven itself by a run that ended well.
+        // For periodic work, a successful run clears the failures before it.
         for done in self.tasks.iter().filter(|t| t.state == TaskState::Complete) {
             places.entry(done.place()).and_modify(|all| all.retain(|t| t.created > done.created));
         }
@@ -202,7 +205,7 @@ impl<'a> ServiceContext<'a> {
         current.filter_map(unproven).collect()
     }
 
-    /// Number of tasks of each place that were stopped before they could fail as those before them.
+    /// Counts the tasks in each slot that were stopped before they had time to fail.
     fn stopped_early(&self) -> HashMap<Place<'a>, usize> {
         let renewed = self.renewed();
         let is_of_now = |t: &&Task| t.since > renewed && t.spec.template == self.service.template;
@@ -213,13 +216,13 @@ impl<'a> ServiceContext<'a> {
         stopped
     }
 
-    /// Whether a task that was stopped had outlived by far those that failed in its place before: else its node was
-    /// drained in the middle of a loop, and it would have failed as well.
+    /// Returns false if `task` was stopped before it clearly outlived the previous failure in its
+    /// slot. Such a task, for example one drained during a loop, would probably have failed too.
     pub(super) fn lived_well(&self, task: &Task) -> bool {
         if task.state != TaskState::Shutdown || self.failures.is_empty() {
             return true;
         }
-        // There may be thousands of both.
+        // Index failures by slot, because there may be thousands of failed and stopped tasks.
         let failed = self.failed_in.get_or_init(|| {
             let mut places: HashMap<Place<'_>, Vec<&Task>> = HashMap::new();
             for task in self.failures.iter().copied() {
@@ -234,8 +237,8 @@ impl<'a> ServiceContext<'a> {
         newest.is_none_or(|failed| self.lived(task) >= self.lived(failed).saturating_mul(2))
     }
 
-    /// Longest time that a task that ended can have run: at most since it was created, less the delay with which it
-    /// was started if another had its place before.
+    /// Returns the longest time that a finished task can have run. This is the time from creation
+    /// to exit, minus the restart delay if the task replaced another.
     pub(super) fn lived(&self, task: &Task) -> Duration {
         let is_before =
             |other: &&Task| other.place() == task.place() && other.created < task.created;
@@ -245,7 +248,7 @@ impl<'a> ServiceContext<'a> {
         lived.map_or(Duration::MAX, |lived| lived.saturating_sub(delay))
     }
 
-    /// The time between two failures of a place, if they come at regular times and not fast.
+    /// Returns the interval between a slot's failures if it is regular and at least a minute.
     pub fn rhythm(&self) -> Option<Duration> {
         let mut places: HashMap<Place<'_>, Vec<&Task>> = HashMap::new();
         for task in &self.looping {
@@ -256,12 +259,13 @@ impl<'a> ServiceContext<'a> {
     }
 }
 
-/// Whether something was soon after something else.
+/// Returns true if `next` follows `at` by at most [`LATELY`].
 fn soon(at: Option<Timestamp>, next: Option<Timestamp>) -> bool {
     at.zip(next).is_some_and(|(at, next)| at.age(next) <= LATELY)
 }
 
-/// The time between the ends of these, the newest first: none may be twice another.
+/// Returns the median interval between the exits of `all`, which is sorted newest first. Returns
+/// `None` if the longest interval is more than twice the shortest.
 fn rhythm(all: &[&Task]) -> Option<Duration> {
     let mut gaps: Vec<Duration> =
         all.windows(2).filter_map(|w| Some(w[1].since?.age(w[0].since?))).collect();

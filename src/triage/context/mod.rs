@@ -1,4 +1,5 @@
-//! Input of the rules: the model at a moment, and a service with its tasks sorted once for all rules.
+//! The input to rules: a view of the model at one point in time, and a per-service view whose tasks
+//! are classified once and shared by all rules.
 
 mod crash_loop;
 mod over;
@@ -21,28 +22,25 @@ use crate::cluster::{
     Timestamp, UpdateState, UpdateStatus,
 };
 
-/// Time for which failures count, and are given as a reason.
+/// How long a failure remains relevant and can be reported as a cause.
 pub const LATELY: Duration = Duration::from_secs(15 * 60);
 
-/// The model at a moment.
+/// The model at one point in time.
 pub struct Context<'a> {
-    /// The model.
     pub store: &'a Store,
-    /// Now, by the manager's clock.
+    /// The current time on the manager's clock.
     pub now: Timestamp,
-    /// The thresholds.
     pub thresholds: &'a Thresholds,
     again: Cell<Option<Timestamp>>,
 }
 
 impl<'a> Context<'a> {
-    /// A look at `store`.
     pub fn new(store: &'a Store, now: Timestamp, thresholds: &'a Thresholds) -> Self {
         Self { store, now, thresholds, again: Cell::new(None) }
     }
 
-    /// Whether a state that began at `since` has lasted for `limit`. If not, the object is examined again when it
-    /// will have. A state whose beginning is unknown has lasted long enough.
+    /// Returns true if at least `limit` has passed since `since`, or if `since` is unknown.
+    /// Otherwise, schedules a re-evaluation for when the limit is reached.
     pub fn lasts(&self, since: impl Into<Option<Timestamp>>, limit: Duration) -> bool {
         let Some(since) = since.into().filter(|since| since.age(self.now) < limit) else {
             return true;
@@ -51,7 +49,8 @@ impl<'a> Context<'a> {
         false
     }
 
-    /// Whether `at` is at most `within` ago; if so, asks to be looked at again when it will not be.
+    /// Returns true if `at` is at most `within` ago, and schedules a re-evaluation for when that
+    /// stops being true.
     pub fn recent(&self, at: impl Into<Option<Timestamp>>, within: Duration) -> bool {
         let Some(at) = at.into().filter(|at| at.age(self.now) <= within) else { return false };
         self.again_at(at.shifted(nanos(within)));
@@ -64,12 +63,12 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// The next time at which time alone may change the findings.
+    /// Takes the next time at which the findings may change without any change to the model.
     pub fn take_again(&self) -> Option<Timestamp> {
         self.again.take()
     }
 
-    /// Nodes that can be given tasks.
+    /// Returns the nodes that are ready and active.
     pub fn usable(&self) -> impl Iterator<Item = &'a Node> {
         self.store.nodes().filter(|n| {
             n.state == crate::cluster::NodeState::Ready
@@ -77,8 +76,8 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// When a running task began to run, as far as that can be told. After a change of leader its node tells its state
-    /// anew, as if it had just begun: then the latest time at which it can have begun counts.
+    /// Estimates when a running task started. Nodes report task states again after a leader change,
+    /// which resets the timestamp, so the result is capped at the latest plausible start time.
     pub fn runs_since(&self, task: &Task) -> Option<Timestamp> {
         let start = match task.spec.health {
             TaskCheck::Own(check) => check.patience().max(self.thresholds.grace),
@@ -89,71 +88,70 @@ impl<'a> Context<'a> {
         task.since.into_iter().chain(latest).min()
     }
 
-    /// Since when a node is in its state, as well as can be told: as seen, else as the node's object
-    /// says, which moves with every state but not with reachability.
+    /// Returns when a node entered its current state. Prefers the observed time and falls back to
+    /// the node's `UpdatedAt`, which changes with its state but not with its reachability.
     pub fn state_since(&self, node: &Node) -> Option<Timestamp> {
         let seen = self.store.memory().node(&node.id).and_then(|m| m.state_since);
         seen.or(node.updated)
     }
 }
 
-/// A duration as time stamps count.
+/// Converts a duration to nanoseconds, the unit of timestamps.
 pub fn nanos(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// A service with its tasks.
+/// A service with its tasks classified by state.
 pub struct ServiceContext<'a> {
-    /// The model at a moment.
     pub cx: &'a Context<'a>,
-    /// The service.
     pub service: &'a Service,
-    /// When its spec changed; none where that can't be told.
+    /// When the spec last changed, if known.
     pub changed: Option<Timestamp>,
-    /// Its progress.
+    /// The running and desired task counts.
     pub missing: Missing,
-    /// All its tasks that the manager keeps.
+    /// All tasks that the manager still retains.
     pub tasks: Vec<&'a Task>,
-    /// Meant to run and not running, the oldest first; not those whose next run is yet to come.
+    /// Tasks that should be running but are not, oldest first. Excludes those that are waiting for
+    /// their next scheduled run.
     pub waiting: Vec<&'a Task>,
-    /// Running on a node that is up.
+    /// Tasks that are running on a node that is up.
     pub running: Vec<&'a Task>,
-    /// The ones of those to count on: none that is being stopped, and of a service that fails again and again
-    /// those that have run for a while.
+    /// Running tasks that are considered stable. Excludes tasks that are stopping and, in a crash
+    /// loop, tasks that have not run for long enough.
     pub steady: Vec<&'a Task>,
-    /// Failed, the newest first.
+    /// Failed tasks, newest first.
     pub failures: Vec<&'a Task>,
-    /// The ones of those that say nothing about now.
+    /// Failures that the service has since recovered from.
     over: HashSet<&'a TaskId>,
-    /// Failed lately, or ended though it should serve, the newest first, if that is again and again.
+    /// The failures and unexpected exits that make up a crash loop, newest first.
     pub looping: Vec<&'a Task>,
-    /// Tasks that tell why it does not run as it should, the newest first, and what each says.
+    /// Tasks that explain why the service is unhealthy, with their error classes, newest first.
     pub trouble: Vec<(&'a Task, Why)>,
-    /// Were running on nodes that are down now, and nothing runs in their place.
+    /// Tasks that were running on a node that is now down and have no running replacement.
     pub lost: Vec<&'a Task>,
-    /// Places that rest: done, between two runs, given up.
+    /// Slots that are idle because they are done, between runs, or not allowed to restart.
     pub rests: HashMap<Place<'a>, Idle>,
-    /// When a task of each place ended last, or will have, if one is being stopped.
+    /// The last time a task ended in each slot, or the deadline of a task that is stopping.
     pub(super) ended: HashMap<Place<'a>, Option<Timestamp>>,
-    /// Failures of each place since something ended well there, and whether nothing runs there now.
+    /// The failures since each slot's last clean exit, each with whether the slot is still empty.
     pub(super) series: Vec<(&'a Task, bool)>,
-    /// It is short because something fails, not because something has just begun.
+    /// True if replicas are missing because of an error rather than a normal startup delay.
     pub fails_now: bool,
-    /// Its own tasks fail.
+    /// True if the service's tasks are failing on their own, not because a node was lost.
     pub fails_itself: bool,
-    /// It suffers from something else than the update that the engine has undone: that is over.
+    /// True if the service has a new problem that is unrelated to its completed rollback.
     pub is_past_undoing: bool,
     refusal: OnceCell<Option<Refusal<'a>>>,
     pub(super) kept_from: OnceCell<HashMap<Place<'a>, Option<Timestamp>>>,
-    /// Its failures by their places.
+    /// A cache of the failed tasks by slot.
     failed_in: OnceCell<HashMap<Place<'a>, Vec<&'a Task>>>,
 }
 
 impl<'a> ServiceContext<'a> {
-    /// Sorts a service's tasks.
+    /// Classifies the tasks of `service`.
     pub fn new(cx: &'a Context<'a>, service: &'a Service) -> Self {
         let store = cx.store;
-        // Of a job the runs before the last one are history.
+        // For a job, only the latest run is relevant.
         let tasks: Vec<&Task> =
             store.tasks_of(&service.id).filter(|t| service.is_of_this_run(t)).collect();
         let running: Vec<&Task> = tasks.iter().copied().filter(|t| store.is_running(t)).collect();
@@ -202,9 +200,11 @@ impl<'a> ServiceContext<'a> {
         new
     }
 
-    /// Waiting tasks that say why, failures in places where nothing runs, and all recent ones. Those of
-    /// a spec that is not in force any more tell nothing, unless it was that of the update that failed;
-    /// nor does one after which its place ran well and was stopped on purpose.
+    /// Collects the tasks that explain the service's state: waiting tasks with an error, failures
+    /// in empty slots, and recent failures.
+    ///
+    /// Failures of an old spec are ignored unless they belong to a failed update. So are failures
+    /// in a slot that later had a healthy task that was stopped deliberately.
     fn find_trouble(&mut self, filled: &HashSet<Place<'_>>) {
         let mut ended_well: HashMap<Place<'_>, Option<Timestamp>> = HashMap::new();
         let ended = |t: &&&Task| {
@@ -213,7 +213,7 @@ impl<'a> ServiceContext<'a> {
                     && self.lived(t) >= self.cx.thresholds.grace
                     && engine_restarted(self.cx, t)
         };
-        // One that ran until its node was lost had ended what failed before it.
+        // A task that ran until its node was lost shows that the slot had recovered.
         for task in self.tasks.iter().filter(ended).chain(&self.lost) {
             let end = ended_well.entry(task.place()).or_default();
             *end = task.since.max(*end);
@@ -231,7 +231,7 @@ impl<'a> ServiceContext<'a> {
         let mut trouble: Vec<(&Task, Why)> =
             self.waiting.iter().filter_map(|task| Some((*task, why(task)?))).collect();
         self.fails_now = trouble.iter().any(|(task, _)| self.stays_so(task));
-        // An update that failed is explained by its tasks for as long as it is told.
+        // The tasks of a failed update stay relevant for as long as that update is reported.
         let undone = |u: &UpdateStatus| u.is_rollback() || u.state == UpdateState::Paused;
         let explains_update = self.service.update.as_ref().is_some_and(undone);
         let relevant = self.failures.iter().copied().filter(|t| self.is_relevant(t));
@@ -255,8 +255,8 @@ impl<'a> ServiceContext<'a> {
         self.trouble = trouble;
     }
 
-    /// Whether a failed task tells why it does not run as it should: one of the spec in force, or of an
-    /// update that failed. Once that is undone it is one or the other.
+    /// Returns true if a failed task belongs to the current spec or to a failed update. After a
+    /// completed rollback, only one of the two counts, depending on `is_past_undoing`.
     fn is_relevant(&self, task: &Task) -> bool {
         let is_of_now = task.spec.template == self.service.template;
         let Some(u) = self.service.update.as_ref().filter(|u| u.is_rollback()) else {
@@ -269,21 +269,21 @@ impl<'a> ServiceContext<'a> {
         }
     }
 
-    /// Whether a task was made of an update that the engine has undone: while it went on, and of another
-    /// spec. One that changed but the placement has the same.
+    /// Returns true if `task` was created by an update that the engine rolled back. A
+    /// placement-only update does not change the template, so its tasks are matched by time.
     pub fn is_of_undone(&self, u: &UpdateStatus, task: &Task) -> bool {
         let is_other = task.spec.template != self.service.template;
         task.created >= u.started
             && (is_other || u.completed.is_none() || task.since <= u.completed)
     }
 
-    /// Whether something else has happened since the engine has undone an update: tasks of the spec before
-    /// fail, nothing runs, or it is short again much later.
+    /// Returns true if a new problem has appeared since the rollback completed: the restored spec
+    /// is failing, nothing is running, or replicas are missing much later.
     fn is_past_undoing(&self, fails_now: impl Fn(&Task) -> bool) -> bool {
         let is_over = |u: &&UpdateStatus| u.state == UpdateState::RollbackCompleted;
         let Some(u) = self.service.update.as_ref().filter(is_over) else { return false };
         let fails = self.failures.iter().any(|t| !self.is_of_undone(u, t) && fails_now(t));
-        // The rollback ended with all tasks running: what is lost or made since then is none of it.
+        // All tasks were running when the rollback completed, so later losses are unrelated to it.
         let is_since =
             || !self.lost.is_empty() || self.waiting.iter().any(|t| t.created > u.completed);
         let is_short = self.is_short()
@@ -291,19 +291,20 @@ impl<'a> ServiceContext<'a> {
         fails || is_short || !self.looping.is_empty()
     }
 
-    /// The tasks in trouble of one kind.
+    /// Returns the tasks whose error class matches the predicate.
     pub fn because(&self, is_so: impl Fn(&Why) -> bool) -> Vec<&'a Task> {
         let of_kind = self.trouble.iter().filter(|(_, why)| is_so(why)).map(|(task, _)| *task);
         of_kind.filter(|task| self.is_kept(task)).collect()
     }
 
-    /// Why its waiting tasks find no node. All nodes are asked, once for all rules, and only if some wait.
+    /// Returns why the waiting tasks cannot be scheduled. This checks every node, so the result is
+    /// computed lazily and shared by all rules.
     pub fn refusal(&self) -> Option<&Refusal<'a>> {
         self.refusal.get_or_init(|| Refusal::of(self)).as_ref()
     }
 
-    /// The nodes these tasks are on, by name, in words; empty if they are on none. `at least node1` of failures: the
-    /// manager may have forgotten those on other nodes.
+    /// Formats the hostnames of the nodes that `tasks` are assigned to. Adds the prefix `at least`
+    /// if the manager may have pruned failures on other nodes.
     pub fn hosts(&self, tasks: &[&Task]) -> String {
         let store = self.cx.store;
         let mut on: Vec<&str> =
@@ -315,22 +316,22 @@ impl<'a> ServiceContext<'a> {
         format!("{}{}", if least { "at least " } else { "" }, names(on))
     }
 
-    /// Number of tasks that can be counted on: as the engine counts them where they are not told.
+    /// Returns the number of stable tasks, or the engine's running count if tasks are unavailable.
     pub fn holding(&self) -> u64 {
         if self.cx.store.tasks_refused() { self.missing.running } else { self.steady.len() as u64 }
     }
 
-    /// Whether it is short of tasks, whatever for.
+    /// Returns true if the service is missing tasks for any reason.
     pub fn is_short(&self) -> bool {
         !self.missing.none()
     }
 
-    /// Whether it fails again and again, and what runs now may be gone in a moment.
+    /// Returns true if the service is crash-looping and has fewer stable tasks than desired.
     pub fn is_unsteady(&self) -> bool {
         !self.looping.is_empty() && (self.steady.len() as u64) < self.missing.desired
     }
 
-    /// `2/3`, or of a job `1 of 3 done`.
+    /// Formats the task counts as `2/3`, or as `1 of 3 done` for a job.
     pub fn figures(&self) -> String {
         match self.missing.job {
             Some((done, total)) => format!("{done} of {total} done"),
@@ -346,18 +347,19 @@ impl<'a> ServiceContext<'a> {
         }
     }
 
-    /// Whether none of its tasks ever ran, as far as they are kept, and it was never updated.
+    /// Returns true if the service was never updated and none of its retained tasks ever ran.
     pub fn never_ran(&self) -> bool {
         let ran = |t: &&Task| match t.state {
             TaskState::Running | TaskState::Complete | TaskState::Orphaned => true,
-            // How far one got that was stopped or failed, its last progress tells.
+            // The last status message shows how far a stopped or failed task got.
             TaskState::Failed | TaskState::Shutdown | TaskState::Remove => {
                 t.err.starts_with("task: non-zero exit")
                     || matches!(&*t.message, "started" | "finished")
-                    // One that was stopped says no more than that; its container ran, or was about to.
+                    // A stopped task only reports "shutdown". If it has a container, it ran or was
+                    // about to.
                     || &*t.message == "shutdown" && t.container.is_some()
             }
-            // One that had to leave its node may have run there for long.
+            // An evicted task may have been running for a long time.
             TaskState::Rejected => t.was_evicted(),
             _ => false,
         };
@@ -365,9 +367,11 @@ impl<'a> ServiceContext<'a> {
         is_first && !self.tasks.is_empty() && !self.tasks.iter().any(ran)
     }
 
-    /// Since when it is short or unsteady, as far back as the tasks that are kept tell: its oldest failure
-    /// since it was last changed, the creation of the oldest task that waits, or the loss of a node. When
-    /// the kept history is full it began before that. Unknown where tasks are not told.
+    /// Returns when the service started missing replicas or crash-looping.
+    ///
+    /// This is the earliest of the oldest failure since the last change, the creation of the oldest
+    /// waiting task, and the loss of a node. The result is only an upper bound if the task history
+    /// is full, and is unknown if tasks are unavailable.
     pub fn short_since(&self) -> Began {
         if self.never_ran() {
             return self.service.created.into();
@@ -378,7 +382,7 @@ impl<'a> ServiceContext<'a> {
         let store = self.cx.store;
         let lost = self.lost.iter().filter_map(|t| store.node(t.node.as_ref()?));
         let lost = lost.map(|node| self.cx.state_since(node));
-        // One that ran until its node was lost did not wait since it was made.
+        // A task that ran until its node was lost has not been waiting since its creation.
         let waiting = self.waiting.iter().filter(|t| t.state != TaskState::Running);
         let waiting = waiting.map(|t| t.created);
         let failures = self.series.iter().filter(|(_, now)| *now).map(|(t, _)| t.since);
@@ -395,18 +399,18 @@ impl<'a> ServiceContext<'a> {
         if self.history_is_full() { Began::by(oldest) } else { oldest.into() }
     }
 
-    /// Since when nothing runs because what ran last failed, of whichever spec: what starts in its place, after a
-    /// rollback or an update that is to mend it, does not run yet.
+    /// Returns when the service went down, if its last task failed and no replacement is running
+    /// yet. The failed task may have any spec, so the outage spans updates and rollbacks.
     pub fn down_since(&self) -> Option<Timestamp> {
         let runs = !self.running.is_empty() || !self.lost.is_empty();
         if runs || self.service.mode.is_job() || self.missing.desired == 0 {
             return None;
         }
         let failed: HashSet<_> = self.failures.iter().map(|t| &t.id).collect();
-        // Also one that went with its node.
+        // This includes tasks that ended because their node was lost.
         let ended_well = |t: &&&Task| t.state.is_terminal() && !failed.contains(&t.id);
         let last = self.tasks.iter().filter(ended_well).filter_map(|t| t.since).max();
-        // Until one failed that had run for a while it was up.
+        // The service was up until the last failure of a task that had run for a while.
         let mut ran_until = last;
         let mut down = None;
         for task in self.failures.iter().filter(|t| !self.is_over(t)) {
@@ -419,7 +423,8 @@ impl<'a> ServiceContext<'a> {
         down
     }
 
-    /// Since when a place is empty whose task found no node and was called off: the next one does not run yet.
+    /// Returns when a slot became empty, if its previous task could not be scheduled and was
+    /// canceled, and the replacement is not running yet.
     pub fn unplaced_since(&self) -> Option<Timestamp> {
         let is_unplaced =
             |t: &Task| t.desired == TaskState::Shutdown && t.node.is_none() && !t.err.is_empty();
@@ -442,13 +447,13 @@ impl<'a> ServiceContext<'a> {
         self.waiting.iter().filter_map(|t| *places.get(&t.place())?).min()
     }
 
-    /// The node that took its tasks with it, if that explains what is missing.
+    /// Returns the lost node that explains the missing tasks, if any.
     pub fn lost_node(&self) -> Option<&'a NodeId> {
         self.lost.first().and_then(|t| t.node.as_ref())
     }
 }
 
-/// `a, b, c and 4 more`, in the order given.
+/// Formats names in the given order, such as `a, b, c, d and 4 more`.
 pub fn names<'n>(all: impl IntoIterator<Item = &'n str>) -> String {
     let all: Vec<&str> = all.into_iter().collect();
     let mut said = all.iter().take(4).copied().collect::<Vec<_>>().join(", ");

@@ -1,4 +1,4 @@
-//! Failures that are over: something else came after them in their place.
+//! Identifies failures that a service has since recovered from.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -8,26 +8,29 @@ use std::{
 use super::{Context, ServiceContext, nanos};
 use crate::cluster::{Place, Task, TaskId, TaskState, Timestamp};
 
-/// A task that ran for so long had recovered from what failed before it.
+/// A task that runs this long shows that its slot recovered from earlier failures.
 const RECOVERED: Duration = Duration::from_secs(60);
-/// The tasks of a service that keeps failing are read again within this time.
+/// The maximum time between two fetches of a failing service's tasks.
 const READ_AGAIN: Duration = Duration::from_secs(45);
 
 impl<'a> ServiceContext<'a> {
-    /// Whether a failure says nothing about now.
+    /// Returns true if the service has recovered from this task's failure.
     pub fn is_over(&self, task: &Task) -> bool {
         self.over.contains(&task.id)
     }
 
-    /// Failures after which their place ran for much longer, whatever became of that since: it runs on, was moved, or
-    /// its node was lost. So are those after which the work was done, and those whose next task is no retry.
+    /// Returns the failures that are resolved.
+    ///
+    /// A failure is resolved if a later task in its slot ran much longer, even if that task has
+    /// since been moved or lost with its node. It is also resolved if a later task completed its
+    /// work, or if the next task was not a retry.
     pub(super) fn find_over(&self, failed: &[&'a Task]) -> HashSet<&'a TaskId> {
         let mut over = HashSet::new();
         if failed.is_empty() {
             return over;
         }
         let grace = self.cx.thresholds.grace;
-        // After a single failure no other is expected, and its service is not read for that.
+        // A single failure does not trigger extra polling, so rely on the clock in that case.
         let lasts = |task: &Task, least| match failed.len() {
             1 => self.cx.lasts(self.cx.runs_since(task), least),
             _ => was_seen_to_last(self.cx, task, least),
@@ -40,9 +43,10 @@ impl<'a> ServiceContext<'a> {
         }
         for mut all in places.into_values() {
             all.sort_by_key(|t| (t.created, &t.id));
-            // Going back in time: the task that runs now, and the longest run of one that has ended.
+            // Walk backward in time, tracking the running task and the longest finished run.
             let (mut running, mut ran) = (None, Duration::ZERO);
-            // Once the latest failures are over, so are the earlier ones: the shortest proof counts for all.
+            // Resolving a failure also resolves earlier ones, so use the shortest required run
+            // time.
             let mut least = Duration::MAX;
             for (at, task) in all.iter().copied().enumerate().rev() {
                 if !ids.contains(&task.id) {
@@ -55,8 +59,8 @@ impl<'a> ServiceContext<'a> {
                 }
                 let next = all.get(at + 1);
                 let end = end(task, next.copied());
-                // A retry is made at once, or after the delay that a rejected one waited for. A later task comes of a
-                // scale-up, and what ran in between is gone.
+                // A retry is created immediately, or after the restart delay for a rejected task.
+                // A task created later comes from a scale-up, and the tasks in between are gone.
                 let rejected = task.state == TaskState::Rejected;
                 let delay = if rejected { task.spec.restart.delay } else { Duration::ZERO };
                 let retried_until = end.map(|end| end.shifted(nanos(grace.saturating_add(delay))));
@@ -74,7 +78,8 @@ impl<'a> ServiceContext<'a> {
                 if ran >= least || running.is_some_and(|task| lasts(task, least)) {
                     over.insert(&task.id);
                 }
-                // One that ran for minutes and fails now has ended the failures before it.
+                // A task that ran for a long time resolves earlier failures, even if it then
+                // failed.
                 if life >= RECOVERED {
                     ran = ran.max(life);
                 }
@@ -83,12 +88,13 @@ impl<'a> ServiceContext<'a> {
         over
     }
 
-    /// Longest time that a task can have run which does not go on; for ever if its work is done or its node is lost.
+    /// Returns the longest time that a finished or stopping task can have run. Returns
+    /// `Duration::MAX` if it completed its work or its node was lost.
     fn ran(&self, task: &Task) -> Duration {
         let end = match task.state {
             TaskState::Running if !self.cx.store.is_running(task) => return Duration::MAX,
             TaskState::Complete if !task.ended_though_it_serves() => return Duration::MAX,
-            // It is being stopped.
+            // The task is being stopped.
             TaskState::Running => task.updated,
             _ if task.state.is_terminal() => task.since,
             _ => return Duration::ZERO,
@@ -97,8 +103,8 @@ impl<'a> ServiceContext<'a> {
     }
 }
 
-/// Whether a task was listed as running when it had run for so long. The clock alone proves nothing: it may have failed
-/// like those before it since its service was last read.
+/// Returns true if `task` was observed running at least `limit` after it started. Elapsed time
+/// alone is not enough, because the task may have failed since the last fetch.
 pub(super) fn was_seen_to_last(cx: &Context<'_>, task: &Task, limit: Duration) -> bool {
     let since = cx.runs_since(task);
     if !cx.lasts(since, limit) {
@@ -108,18 +114,19 @@ pub(super) fn was_seen_to_last(cx: &Context<'_>, task: &Task, limit: Duration) -
     let is_seen = heard.is_none_or(|(since, heard)| since.age(heard) >= limit)
         || cx.lasts(since, limit.saturating_add(READ_AGAIN));
     if !is_seen {
-        // A list that changes nothing has no rule look again.
+        // A fetch that changes nothing does not trigger a re-evaluation, so schedule one.
         cx.again_at(cx.now.later(Duration::from_secs(1)));
     }
     is_seen
 }
 
-/// When a task failed. A node that comes back may tell that anew, but the next task was made right after it.
+/// Returns when a task failed. A node that reconnects may report the failure again with a later
+/// timestamp, so the result is capped at the creation time of the next task.
 fn end(task: &Task, next: Option<&Task>) -> Option<Timestamp> {
     task.since.into_iter().chain(next.and_then(|next| next.created)).min()
 }
 
-/// The time from a task's creation to its end.
+/// Returns the time from a task's creation to `end`.
 fn lived(task: &Task, end: Option<Timestamp>) -> Duration {
     task.created.zip(end).map_or(Duration::ZERO, |(created, end)| created.age(end))
 }

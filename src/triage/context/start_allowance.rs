@@ -1,4 +1,5 @@
-//! Delays that are no problem: a start, a stop, the wait for the next run, an engine's restart.
+//! Recognizes expected delays that should not be reported, such as task startup and shutdown,
+//! restart delays, and engine restarts.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -9,25 +10,26 @@ use crate::cluster::{
 };
 use crate::triage::error_class::{Why, why};
 
-/// A task that no node may run waits for so long before that is told: a label may be on its way to another node.
+/// How long to wait before reporting a task that no node can run. A user may be moving a label
+/// from one node to another.
 const SHUT_OUT: Duration = Duration::from_secs(3);
-/// Time within which a task that failed for want of disk space is tried again.
+/// The time within which a task that ran out of disk space is retried.
 const TRIED_AGAIN: Duration = Duration::from_secs(10);
 
 impl ServiceContext<'_> {
-    /// Whether the reason that a waiting task gives will not pass by itself: resources and ports of the task
-    /// before it are free a moment after that has stopped.
+    /// Returns true if a waiting task's error is unlikely to clear on its own. Resource and port
+    /// conflicts often clear shortly after the previous task stops.
     pub fn stays_so(&self, task: &Task) -> bool {
         self.is_shut_out(task) && self.cx.lasts(task.created, SHUT_OUT)
             || self.cx.lasts(self.place_left(task), self.cx.thresholds.grace)
     }
 
-    /// Whether a task had to leave its node and no other may run it, whatever ends there.
+    /// Returns true if a task was evicted and no node can run it, even if resources are freed.
     fn is_shut_out(&self, task: &Task) -> bool {
         let takes_none = |node: &Node| match node.state {
             NodeState::Ready => node.availability != Availability::Active,
             NodeState::Down => true,
-            // It may be back in a moment.
+            // The node may reconnect at any moment.
             _ => false,
         };
         let may_not = |node: &Node| {
@@ -42,13 +44,13 @@ impl ServiceContext<'_> {
             && self.cx.store.nodes().all(may_not)
     }
 
-    /// When the task before it ended, or will have.
+    /// Returns when the previous task in the slot ended, or is due to end.
     fn place_left(&self, task: &Task) -> Option<Timestamp> {
         self.ended.get(&task.place()).copied().unwrap_or_default()
     }
 
-    /// Whether a waiting task has been in its state for longer than that may take. An image is pulled, a health
-    /// check asks at its intervals, a restart waits for its delay.
+    /// Returns true if a waiting task has been in its state for too long. The limit allows for
+    /// image pulls, health check intervals and the restart delay.
     pub fn is_late(&self, task: &Task) -> bool {
         let thresholds = self.cx.thresholds;
         let since = task.since.or(task.created);
@@ -64,7 +66,7 @@ impl ServiceContext<'_> {
             _ if task.desired == TaskState::Ready => {
                 let since = task.created.max(self.place_left(task));
                 let limit = task.spec.restart.delay.saturating_add(thresholds.grace);
-                // It may have run and ended since its service was last asked for.
+                // The task may have run and exited since the service's tasks were last fetched.
                 let heard = self.cx.store.tasks_heard(&self.service.id);
                 if since.zip(heard).is_some_and(|(since, heard)| heard < since.later(limit)) {
                     self.cx.lasts(Some(self.cx.now), thresholds.grace);
@@ -78,11 +80,11 @@ impl ServiceContext<'_> {
         self.cx.lasts(since, limit)
     }
 
-    /// Whether it has been short for longer than its starts may take.
+    /// Returns true if the service has been missing tasks for longer than startup should take.
     pub fn is_overdue(&self) -> bool {
         let (cx, grace) = (self.cx, self.cx.thresholds.grace);
         let changed = self.service.updated;
-        // What starts in place of a lost task has the time of a start, as after a drain.
+        // The replacement for a lost task gets the normal startup time, as it does after a drain.
         let replaced = |lost: &Task| self.waiting.iter().any(|t| t.place() == lost.place());
         if self.lost.iter().any(|lost| !replaced(lost))
             && cx.lasts(self.short_since().exactly().max(changed), grace)
@@ -90,25 +92,25 @@ impl ServiceContext<'_> {
             return true;
         }
         let is_late = self.waiting.iter().any(|task| self.is_late(task));
-        // For what is missing without a task the orchestrator is to make one: after a change, or after
-        // what ended.
+        // If a replica has no task at all, give the orchestrator time to create one after the last
+        // change or exit.
         let nothing_waits = (self.waiting.len() as u64) < self.missing.lacking();
         let ended = self.ended.values().copied().max().unwrap_or_default();
         let emptied = cx.store.emptied(&self.service.id);
         is_late || (nothing_waits && cx.lasts(changed.max(ended).max(emptied), grace))
     }
 
-    /// When a task of a global service ended last on a node.
+    /// Returns when a task of this global service last ended on `node`.
     pub fn ended_on(&self, node: &Node) -> Option<Timestamp> {
         self.ended.get(&(0, Some(&node.id))).copied().unwrap_or_default()
     }
 
-    /// Whether the work of a place is done, or done until its next run.
+    /// Returns true if the slot has completed its work or is waiting for its next run.
     pub fn has_rest(&self, place: Place<'_>) -> bool {
         matches!(self.rests.get(&place), Some(Idle::Done | Idle::NextRun(_)))
     }
 
-    /// Whether the tasks that fail now are on that node.
+    /// Returns true if any currently failing task is on `node`.
     pub fn fails_on(&self, node: &NodeId) -> bool {
         let failed = self.series.iter().filter(|(_, now)| *now).map(|(task, _)| *task);
         let waiting =
@@ -117,19 +119,19 @@ impl ServiceContext<'_> {
     }
 }
 
-/// When a task ended. One that is being stopped will have ended when its grace is over, if its node is there to
-/// stop it. None of one that goes on, or whose end has no time.
+/// Returns when a task ended. For a task that is stopping on a live node, returns the end of its
+/// stop grace period. Returns `None` if the task is still live or the time is unknown.
 pub(super) fn ends(store: &Store, task: &Task) -> Option<Timestamp> {
     let is_up = || task.node.as_ref().and_then(|id| store.node(id)).is_none_or(Node::is_up);
     if task.is_stopping() && is_up() {
         return Some(task.updated?.shifted(nanos(task.spec.stop_grace)));
     }
-    // One that is rejected while it waits for its delay is replaced when that is over.
+    // A task that is rejected during its restart delay is not replaced until the delay expires.
     let delay = if task.waited_for_its_delay() { task.spec.restart.delay } else { Duration::ZERO };
     task.since.filter(|_| task.state.is_terminal()).map(|end| end.shifted(nanos(delay)))
 }
 
-/// Progress of a service, and its places that rest; one whose next run is overdue rests no more.
+/// Returns a service's task counts and idle slots. A slot whose next run is overdue is not idle.
 pub(super) fn resting<'t>(
     cx: &Context<'_>,
     service: &Service,
@@ -148,17 +150,17 @@ pub(super) fn resting<'t>(
     (missing, all)
 }
 
-/// Whether a task failed, or waits, for want of disk space.
+/// Returns true if a task failed or is waiting because the disk is full.
 pub fn lacks_space(task: &Task) -> bool {
     let counts = task.state.is_failure() || !task.state.is_terminal();
     counts && why(task) == Some(Why::DiskFull)
 }
 
-/// Whether a node has disk space again: something has started there since a task last failed for want of it.
+/// Returns true if a task has started on `node` since the last disk-full error there.
 pub fn has_space_again(cx: &Context<'_>, node: &NodeId) -> bool {
     let newest = cx.store.tasks_on(node).filter(|task| lacks_space(task)).map(|t| t.since).max();
     newest.is_some_and(|newest| {
-        // One that has ended since may have been started before.
+        // Use the creation time of finished tasks, which may have started before the error.
         let has_run = |task: &Task| task.container.is_some() && !task.never_started();
         let started = |task: &Task| match task.state {
             TaskState::Running => task.since > newest,
@@ -168,8 +170,8 @@ pub fn has_space_again(cx: &Context<'_>, node: &NodeId) -> bool {
     })
 }
 
-/// Whether a task was killed because its node's engine stopped: then what runs there, of whatever service,
-/// is killed in one moment, and the node is told anew (measured at `--force-new-cluster`).
+/// Returns true if a task was killed because its node's engine stopped. In that case all tasks on
+/// the node are killed at once and the node is updated (observed with `--force-new-cluster`).
 fn engine_stopped(cx: &Context<'_>, task: &Task) -> bool {
     const MOMENT: u64 = 1_500_000_000;
     let killed = |t: &Task| t.state == TaskState::Failed && why(t) == Some(Why::Exit(137));
@@ -177,7 +179,7 @@ fn engine_stopped(cx: &Context<'_>, task: &Task) -> bool {
         return false;
     };
     let others = || cx.store.tasks_on(node).filter(|other| other.id != task.id);
-    // What is killed as soon as it runs may be so in one moment, each for itself.
+    // Replicas that are killed right after starting can die together for unrelated reasons.
     let lived = |t: &Task| t.created.zip(t.since).map(|(created, end)| created.age(end));
     let ran = |t: &Task| lived(t).is_some_and(|lived| lived > cx.thresholds.grace);
     let with_it = |other: &Task| {
@@ -190,19 +192,20 @@ fn engine_stopped(cx: &Context<'_>, task: &Task) -> bool {
         && !others().any(survived)
 }
 
-/// The time around the end or beginning of an engine within which it ends its tasks.
+/// An engine's tasks end within this many nanoseconds of it stopping or starting.
 const AT_ONCE: i64 = 5_000_000_000;
 
-/// The time after the end of an engine within which its node is told anew: it may have to start again, and
-/// the managers may have to elect a leader first.
+/// The maximum delay between an engine stopping and its node being updated. The engine may have to
+/// restart, and the managers may have to elect a leader first.
 const TOLD_LATER: i64 = 60_000_000_000;
 
-/// The time before the end of a task within which its node is told anew if its engine was restarted: a few
-/// milliseconds (measured), and what the two clocks differ. Any longer, and a label that somebody set
-/// explains a memory limit away.
+/// How long before a task's exit a node update still indicates an engine restart. The measured gap
+/// is a few milliseconds, plus clock skew. With a longer window, an unrelated label change could
+/// make an OOM kill look like a restart.
 const RESTARTED: i64 = 2_000_000_000;
 
-/// Whether a node was told anew at most so long before that time, or after it.
+/// Returns true if `node` was updated between `before` nanoseconds before `at` and `later`
+/// nanoseconds after it.
 fn told_anew(cx: &Context<'_>, node: &NodeId, at: Timestamp, (before, later): (i64, i64)) -> bool {
     let around = at.shifted(-before)..=at.shifted(later);
     let near = |told: Option<Timestamp>| told.is_some_and(|told| around.contains(&told));
@@ -211,8 +214,8 @@ fn told_anew(cx: &Context<'_>, node: &NodeId, at: Timestamp, (before, later): (i
         || seen.is_some_and(|m| near(m.back) || near(m.state_since))
 }
 
-/// Whether a task ended because its node's engine was restarted: then all that ran there ends at once, with
-/// exit 255 or without a trace of the container, and the node is told anew.
+/// Returns true if a task ended because its node's engine restarted. In that case all tasks on the
+/// node end at once, with exit code 255 or a missing container, and the node is updated.
 pub(super) fn engine_restarted(cx: &Context<'_>, task: &Task) -> bool {
     let says_so = Task::ended_like_its_engine;
     let Some((node, end)) = task.node.as_ref().zip(task.since).filter(|_| says_so(task)) else {

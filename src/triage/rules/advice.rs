@@ -1,4 +1,4 @@
-//! Advice: to be mended on a quiet day.
+//! Best-practice recommendations for service specs.
 
 use crate::{
     cluster::Service,
@@ -6,32 +6,31 @@ use crate::{
     triage::{Remedy, ServiceContext, rule::Found},
 };
 
-/// Whether it serves others: a published port, or replicas behind a name.
+/// Returns true if the service publishes a port.
 fn serves(service: &Service) -> bool {
     service.ports.iter().any(|p| p.published > 0)
 }
 
-/// A published service without a health check in its spec: a task that hangs counts as running, and an
-/// update can't tell a bad image from a good one. The image may have a check of its own, which the API
-/// does not tell.
+/// Reports a published service whose spec has no health check. The image may define one, but the
+/// API does not expose that.
 pub fn no_health_check(s: &ServiceContext<'_>) -> Option<Found> {
     (serves(s.service) && !s.service.health_check && !s.service.mode.is_job()).then(|| {
         Found::advice(format!("{} has no health check in its spec", s.service.name))
-            .why("a task that hangs counts as running, and updates can't tell a bad image from a good one (unless the image has a check of its own)")
-            .remedy(Remedy::Update, "Ctrl-e: TaskTemplate.ContainerSpec.Healthcheck")
+            .why("Unless the image defines a health check, a hung task counts as running and updates can't detect a bad image.")
+            .remedy(Remedy::Update, "add one (Ctrl-e: TaskTemplate.ContainerSpec.Healthcheck)")
     })
 }
 
-/// Without a memory limit one leaking task takes its node, and all on it, along.
+/// Reports a service that has no memory limit.
 pub fn no_limits(s: &ServiceContext<'_>) -> Option<Found> {
     (s.service.limits.memory == 0 && !s.service.mode.is_job()).then(|| {
         Found::advice(format!("{} has no memory limit", s.service.name))
-            .why("one task that leaks takes its node, and all that runs there, along")
-            .remedy(Remedy::Update, "Ctrl-e: TaskTemplate.Resources.Limits.MemoryBytes")
+            .why("A memory leak in one task can take down its node and everything on it.")
+            .remedy(Remedy::Update, "set one (Ctrl-e: TaskTemplate.Resources.Limits.MemoryBytes)")
     })
 }
 
-/// `latest` that was not updated for long: what a new task pulls tomorrow may be something else.
+/// Reports a service that has run an unpinned `latest` tag for a long time without an update.
 pub fn image_latest(s: &ServiceContext<'_>) -> Option<Found> {
     let tag = s.service.image_tag();
     let name = tag.rsplit('/').next().unwrap_or(tag);
@@ -42,8 +41,8 @@ pub fn image_latest(s: &ServiceContext<'_>) -> Option<Found> {
         return None;
     }
     Some(
-        Found::advice(format!("{} runs {tag} unchanged for {}", s.service.name, span(changed.age(s.cx.now))))
-            .why("the tag moves on: the next task that is started elsewhere pulls another image than the others run")
-            .remedy(Remedy::Update, "name a version"),
+        Found::advice(format!("{} has run {tag} without an update for {}", s.service.name, span(changed.age(s.cx.now))))
+        .why("The tag may now point to a newer image, so a task on another node could run a different version.")
+        .remedy(Remedy::Update, "pin a version"),
     )
 }

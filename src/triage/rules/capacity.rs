@@ -1,4 +1,4 @@
-//! Capacity, as reserved: what tasks really use is not in the API.
+//! Rules for cluster capacity. They use reservations, because the API does not expose actual usage.
 
 use std::collections::BinaryHeap;
 
@@ -8,8 +8,8 @@ use crate::{
     triage::{Began, Context, Remedy, Severity, rule::Found},
 };
 
-/// Reservations take nearly all there is on nodes that can be given tasks. A warning: the next
-/// deployment stays pending. Generic resources alone are advice: a GPU is there to be given away whole.
+/// Reports that reservations use almost all capacity of the available nodes, so new tasks may stay
+/// pending. For generic resources this is only advice, since GPUs are meant to be fully allocated.
 pub fn full(cx: &Context<'_>) -> Option<Found> {
     let (mut used, mut all) = (Resources::default(), Resources::default());
     for node in cx.usable() {
@@ -28,11 +28,11 @@ pub fn full(cx: &Context<'_>) -> Option<Found> {
         }
         let percent = percent(used, all);
         said.push(match &kind {
-            Resource::Cpu => format!("{percent} % of CPU ({} of {} CPU)", cpus(used), cpus(all)),
+            Resource::Cpu => format!("{percent}% of CPU ({} of {} CPU)", cpus(used), cpus(all)),
             Resource::Memory => {
-                format!("{percent} % of memory ({} of {})", bytes(used), bytes(all))
+                format!("{percent}% of memory ({} of {})", bytes(used), bytes(all))
             }
-            Resource::Generic(name) => format!("{percent} % of {name} ({used} of {all})"),
+            Resource::Generic(name) => format!("{percent}% of {name} ({used} of {all})"),
         });
         if !matches!(kind, Resource::Generic(_)) {
             severity = Severity::Warning;
@@ -41,16 +41,15 @@ pub fn full(cx: &Context<'_>) -> Option<Found> {
     (!said.is_empty()).then(|| {
         Found::new(
             severity,
-            format!("{} reserved on the nodes that take tasks", said.join(" and ")),
+            format!("{} reserved on the available nodes", said.join(" and ")),
             Began::Unknown,
         )
-        .why("new tasks find no place although nodes may be idle: reservations count, not use")
-        .remedy(Remedy::Node, "which nodes are full; add one, or reserve less")
+        .why("New tasks may not be scheduled even if nodes are idle. The scheduler counts reservations, not actual usage.")
+        .remedy(Remedy::Node, "see which nodes are full, then add a node or reserve less")
     })
 }
 
-/// Whether what the node with the largest reservations holds would fit on the others: each task, the
-/// largest first, on the node with the most memory left. Advice.
+/// Reports that the tasks of the node with the largest reservations would not fit on the others.
 pub fn spare(cx: &Context<'_>) -> Option<Found> {
     let mut nodes: Vec<&Node> = cx.usable().collect();
     if nodes.len() < 2 {
@@ -70,7 +69,7 @@ pub fn spare(cx: &Context<'_>) -> Option<Found> {
             .map(|(kind, n)| if kind == Resource::Memory { bytes(n) } else { amount(&kind, n) })
             .collect();
         Found::advice(format!(
-            "if {} is lost, {} of the {} reserved there would find no place",
+            "if {} fails, {} can't be rescheduled ({} reserved there)",
             largest.hostname,
             count(homeless, "task", "tasks"),
             held.join(" and "),
@@ -79,11 +78,12 @@ pub fn spare(cx: &Context<'_>) -> Option<Found> {
     })
 }
 
-/// Number of a node's tasks that would find no node with what they reserve, constraints aside.
+/// Counts the tasks of `lost` whose reservations would not fit on another node. Places the largest
+/// task first, on the node with the most free memory, and ignores constraints.
 pub fn homeless(cx: &Context<'_>, lost: &Node) -> usize {
     let others = cx.usable().filter(|n| n.id != lost.id);
     let mut rooms: Vec<Resources> = others.map(|n| cx.store.free_on(n)).collect();
-    // The one with the most memory first.
+    // The heap yields the node with the most free memory first.
     let order = |room: &Resources, at: usize| (room.memory, room.nano_cpus, at);
     let mut by_room: BinaryHeap<(u64, u64, usize)> =
         rooms.iter().enumerate().map(|(at, room)| order(room, at)).collect();
@@ -96,7 +96,8 @@ pub fn homeless(cx: &Context<'_>, lost: &Node) -> usize {
     wants.sort_by_key(|want| std::cmp::Reverse((want.memory, want.nano_cpus, &want.generic)));
     let mut homeless = 0;
     for want in wants {
-        // It may have none of something else: look further, and put those back.
+        // The top node may lack another resource. Try the next ones, and push skipped nodes back
+        // later.
         let mut full = Vec::new();
         let mut place = None;
         while let Some(top) = by_room.pop() {
@@ -106,7 +107,7 @@ pub fn homeless(cx: &Context<'_>, lost: &Node) -> usize {
             }
             let no_memory = top.0 < want.memory;
             full.push(top);
-            // The others have no more.
+            // The remaining nodes have even less memory.
             if no_memory {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Images: not found, not allowed, not the same everywhere.
+//! Rules for image pull failures and inconsistent image digests.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,16 @@ use crate::{
     triage::{Began, Remedy, ServiceContext, error_class::Why, rule::Found},
 };
 
-/// `No such image: X` (rejected): the node has it not and could not pull it. Engines before 29 log why the pull
-/// failed and do not put it into the task (moby `executor/container/controller.go`). So where others of the service
-/// run, credentials or the way to the registry are the likely reason, and where another node says why, that is it.
+/// Explains `No such image: X`, which means that the node could not pull the image.
+///
+/// Engines before version 29 only log the reason (moby `executor/container/controller.go`). If the
+/// image runs on other nodes, credentials or connectivity are the likely cause. If another node
+/// reports a specific reason, the rule for that reason takes over.
 pub fn missing(s: &ServiceContext<'_>) -> Option<Found> {
     let unknown = s.because(|why| *why == Why::NoImage);
     let is_unknown = !unknown.is_empty();
     let tasks = s.because(|why| matches!(why, Why::NoImage | Why::NotPulled));
-    // Its own: after a rollback the service's is another.
+    // Use the task's image, because the service has a different one after a rollback.
     let image = tasks.first()?.image_tag();
     let says_why = |why: &Why| {
         matches!(why, Why::Registry | Why::RegistryAuth | Why::RateLimit | Why::WrongPlatform)
@@ -27,77 +29,77 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Found> {
     let of_it = |t: &&&Task| t.spec.template == tasks[0].spec.template;
     let runs = s.running.iter().filter(of_it).count();
     let found = if runs > 0 {
-        Found::cause(format!("image {image} is not found on {}, and runs elsewhere", on))
-            .why("those nodes can't pull it: no credentials (update with --with-registry-auth), no way to the registry, or it was never pushed and lies on the other nodes only")
-            .remedy(Remedy::Describe, "try docker pull on that node")
+        Found::cause(format!("image {image} not found on {}, but runs on other nodes", on))
+        .why("These nodes can't pull the image. They lack credentials (update with --with-registry-auth), they can't reach the registry, or the image was never pushed.")
+        .remedy(Remedy::Describe, "try docker pull on that node")
     } else {
-        let found = Found::cause(format!("image {image} is not found (on {})", on));
+        let found = Found::cause(format!("image {image} not found (on {})", on));
         let found = if is_unknown {
-            found.why("the registry has no such name or tag: it is wrong, or was not pushed")
+            found.why("The registry has no such name or tag. Check for a typo, or push the image.")
         } else {
             found
-                .why("the engine does not say why: the registry can't be reached from the node or wants credentials (--with-registry-auth), the name or tag is wrong, or it was not pushed")
-                .remedy(Remedy::Describe, "try docker pull on that node: it says why")
+                .why("The engine gives no reason. The name or tag may be wrong, the image may not be pushed, or the registry may be unreachable or need credentials (--with-registry-auth).")
+                .remedy(Remedy::Describe, "run docker pull on that node to see the reason")
         };
         found
-            .remedy(Remedy::Update, "another image")
-            .remedy(Remedy::Rollback, "or go back to the one that ran")
+            .remedy(Remedy::Update, "use another image")
+            .remedy(Remedy::Rollback, "or restore the previous image")
     };
     Some(found.tasks(s.cx, tasks))
 }
 
-/// `pull access denied`, `unauthorized: authentication required`, `no basic auth credentials`.
+/// Explains `pull access denied`, `unauthorized: …` and `no basic auth credentials`.
 pub fn registry_auth(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = s.because(|why| *why == Why::RegistryAuth);
     let image = tasks.first()?.image_tag();
     let on = s.hosts(&tasks);
     Some(
-        Found::cause(format!("the registry refuses {on} the image {image}"))
-            .why("the credentials stored with the service are missing, expired or not allowed to pull, or there is no such repository")
-            .remedy(Remedy::Describe, "docker login, then docker service update --with-registry-auth --force: skep holds no credentials")
+        Found::cause(format!("the registry denied access to {image} on {on}"))
+        .why("The service's registry credentials are missing, expired or lack pull access, or the repository does not exist.")
+        .remedy(Remedy::Describe, "run docker login, then docker service update --with-registry-auth --force (skep stores no credentials)")
             .tasks(s.cx, tasks),
     )
 }
 
-/// `toomanyrequests: You have reached your pull rate limit`.
+/// Explains `toomanyrequests: You have reached your pull rate limit`.
 pub fn registry_limit(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = s.because(|why| *why == Why::RateLimit);
     (!tasks.is_empty()).then(|| {
-        Found::cause("the registry's rate limit is reached")
-            .why("the nodes pull too often from this registry, mostly without being logged in")
+        Found::cause("registry rate limit reached")
+        .why("The nodes are pulling from this registry too often. This usually happens with anonymous pulls.")
             .remedy(Remedy::Describe, "log in with --with-registry-auth, or use a mirror")
             .tasks(s.cx, tasks)
     })
 }
 
-/// `dial tcp: lookup …: no such host`, `x509: …`, timeouts: the registry does not answer.
+/// Explains DNS errors, TLS errors and timeouts when contacting the registry.
 pub fn registry_unreachable(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = s.because(|why| *why == Why::Registry);
     (!tasks.is_empty()).then(|| {
         Found::cause(format!("{} can't reach the registry", s.hosts(&tasks)))
-            .why("name service, routing, a proxy, the registry's certificate, or it is down")
+            .why("The registry is down, or there is a problem with DNS, routing, a proxy or the registry's certificate.")
             .remedy(Remedy::Describe, "try docker pull on that node")
             .tasks(s.cx, tasks)
     })
 }
 
-/// `no matching manifest for linux/arm64`, `exec format error`.
+/// Explains `no matching manifest for linux/arm64` and `exec format error`.
 pub fn platform(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = s.because(|why| *why == Why::WrongPlatform);
     let image = tasks.first()?.image_tag();
     Some(
-        Found::cause(format!("image {image} is not made for {}", s.hosts(&tasks)))
-            .why("the nodes have another architecture than the image was built for")
+        Found::cause(format!("image {image} has the wrong platform for {}", s.hosts(&tasks)))
+            .why("The image was built for a different architecture than these nodes have.")
             .remedy(
                 Remedy::Update,
-                "an image for several platforms, or a constraint on node.platform.arch",
+                "use a multi-platform image, or add a constraint on node.platform.arch",
             )
             .tasks(s.cx, tasks),
     )
 }
 
-/// Running tasks made from one tag with different digests, or one with and one without: they may run
-/// different code. A warning once no update replaces them.
+/// Reports running tasks that have the same tag but different digests, or a digest on only some of
+/// them. They may be running different code. Skipped while an update is in progress.
 pub fn digest_drift(s: &ServiceContext<'_>) -> Option<Found> {
     if s.service.is_updating() {
         return None;
@@ -111,15 +113,15 @@ pub fn digest_drift(s: &ServiceContext<'_>) -> Option<Found> {
     let short = |d: &str| d.trim_start_matches("sha256:").chars().take(8).collect::<String>();
     let said: Vec<String> = found
         .iter()
-        .map(|(d, n)| format!("{} of {}", count(*n, "task", "tasks"), short(d)))
+        .map(|(d, n)| format!("{} with {}", count(*n, "task", "tasks"), short(d)))
         .collect();
     Some(
         Found::warning(
             format!("{} runs different images under {tag}: {}", s.service.name, said.join(", ")),
             Began::Unknown,
         )
-        .why("the tag was pushed again, and some tasks were started since")
+        .why("The tag was pushed again, and only some tasks have started since then.")
         .tasks(s.cx, s.running.iter().copied())
-        .remedy(Remedy::Force, "replace all tasks by the image of today"),
+        .remedy(Remedy::Force, "replace all tasks so they run the current image"),
     )
 }

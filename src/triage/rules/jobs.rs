@@ -1,4 +1,4 @@
-//! Jobs, and restart policies that give up.
+//! Rules for failed jobs and exhausted restart policies.
 
 use crate::{
     cluster::{Availability, Idle, Mode, RestartCondition, Task, TaskState},
@@ -6,7 +6,8 @@ use crate::{
     triage::{Remedy, ServiceContext, rule::Found},
 };
 
-/// A job with failed tasks that is not done, tried again or not. A warning: a job serves nobody.
+/// Reports an unfinished job with failed tasks, whether or not it is still retrying. This is only a
+/// warning, because a job does not serve traffic.
 pub fn failed(s: &ServiceContext<'_>) -> Option<Found> {
     let (done, total) = s.missing.job?;
     let failures: Vec<&Task> = s.failures.iter().copied().filter(|t| !s.is_over(t)).collect();
@@ -18,12 +19,12 @@ pub fn failed(s: &ServiceContext<'_>) -> Option<Found> {
         return None;
     }
     let alive = s.running.len() + s.waiting.len();
-    // Between two tries there is none for the delay of its restart policy.
+    // No task exists during the restart delay between two attempts.
     let last = failures.first();
     let delay = last.map(|t| t.spec.restart.delay).unwrap_or_default();
     let pause = delay.saturating_add(s.cx.thresholds.grace);
     let over = alive == 0 && s.cx.lasts(last.and_then(|t| t.since), pause);
-    let goes_on = if over { "not tried any more" } else { "still trying" };
+    let goes_on = if over { "no longer retrying" } else { "still retrying" };
     let since = s.short_since();
     let shown = failures.iter().copied().chain(s.waiting.iter().copied());
     Some(
@@ -37,8 +38,8 @@ pub fn failed(s: &ServiceContext<'_>) -> Option<Found> {
             since,
         )
         .tasks(s.cx, shown)
-        .remedy(Remedy::Logs, "what the failed task wrote")
-        .remedy(Remedy::Force, "run the job anew"),
+        .remedy(Remedy::Logs, "read the failed task's output")
+        .remedy(Remedy::Force, "run the job again"),
     )
 }
 
@@ -56,16 +57,16 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Found> {
         (RestartCondition::OnFailure, _) if newest.state == TaskState::Complete => {
             "its restart policy is on-failure".to_owned()
         }
-        (_, 1) => "its one restart attempt is used up".to_owned(),
-        (_, n) if n > 0 => format!("its {n} restart attempts are used up"),
+        (_, 1) => "its only restart attempt is used up".to_owned(),
+        (_, n) if n > 0 => format!("all {n} restart attempts are used up"),
         _ => return None,
     };
     let end = exit_reason(s, newest);
     Some(
-        Found::cause(format!("{end}; not started again: {said}"))
+        Found::cause(format!("{end}; not restarted because {said}"))
             .why("The restart policy prevents a replacement. Only an update starts a new task.")
-            .remedy(Remedy::Force, "start them again")
-            .remedy(Remedy::Update, "or another restart policy (Ctrl-e: RestartPolicy)")
+            .remedy(Remedy::Force, "start new tasks")
+            .remedy(Remedy::Update, "or change the restart policy (Ctrl-e: RestartPolicy)")
             .tasks(s.cx, [*newest]),
     )
 }

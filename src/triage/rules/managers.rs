@@ -1,4 +1,4 @@
-//! Managers: leadership, versions, trust.
+//! Rules for manager roles, leadership, engine versions and the root CA.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -19,11 +19,13 @@ fn hostnames(nodes: &[&Node]) -> String {
     names(nodes.iter().map(|n| &*n.hostname))
 }
 
-/// A node whose role was changed and that has not taken it on (`Spec.Role` against `ManagerStatus`). A
-/// warning: who promoted it counts on a manager that is none. It asks the managers for a certificate
-/// of the new role, with growing pauses, and for ever. Measured: 28.5 refuses every 20.10 and 26.1
-/// manager whose own certificate was renewed since its engine started (`missing selected ALPN
-/// property`), which after some weeks is any; once their engines are restarted it goes on by itself.
+/// Reports a promotion or demotion that has not taken effect, so that `Spec.Role` and
+/// `ManagerStatus` disagree. The operator may be counting on a manager that does not exist.
+///
+/// The node requests a certificate for its new role and retries forever with backoff. In testing,
+/// Docker 28.5 rejected any 20.10 or 26.1 manager whose certificate had been renewed since its
+/// engine started (`missing selected ALPN property`), which is true of all managers after a few
+/// weeks. The role change completes once those engines are restarted.
 pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let is_manager = node.manager.is_some();
     let wants = node.role == Role::Manager;
@@ -35,18 +37,18 @@ pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Found> {
     }
     let (to_be, is) = if wants { ("manager", "worker") } else { ("worker", "manager") };
     let found = Found::warning(
-        format!("{} is to be a {to_be}, and still is a {is}", node.hostname),
+        format!("{} should be a {to_be} but is still a {is}", node.hostname),
         node.updated,
     );
     if !wants {
-        // swarmkit `manager/role_manager.go`: one whose going would cost quorum is not let go.
+        // A demotion that would break quorum is deferred (swarmkit `manager/role_manager.go`).
         return Some(
             found
-                .why("the managers do not let one go that quorum needs; or it gets no certificate for its new role")
-                .remedy(Remedy::Node, "bring managers that are away back; the leader's log says what it waits for"),
+                .why("Either the demotion would break quorum, or the node can't get a certificate for its new role.")
+                .remedy(Remedy::Node, "bring unreachable managers back, and check the leader's log for what it is waiting on"),
         );
     }
-    let found = found.why("it gets no certificate for its new role: its engine's log says why ('failed to renew the certificate')");
+    let found = found.why("The node can't get a certificate for its new role. Search its engine log for 'failed to renew the certificate'.");
     let mut older: Vec<&Node> = cx
         .store
         .nodes()
@@ -56,16 +58,16 @@ pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Found> {
     Some(if older.is_empty() {
         found.remedy(Remedy::Node, format!("restart the engine on {}", node.hostname))
     } else {
-        found.remedy(Remedy::Node, format!("engines of other versions: if it says 'missing selected ALPN property', restart those of {}, one at a time", hostnames(&older)))
+        found.remedy(Remedy::Node, format!("engine versions differ; if the log shows 'missing selected ALPN property', restart the engine on {}, one node at a time", hostnames(&older)))
     })
 }
 
-/// A change of the leader and the loss of a manager that are no further apart are one event.
+/// A leader change within this time of a manager outage is attributed to that outage.
 const LOSS: Duration = Duration::from_secs(60);
 
-/// The leader changed several times within minutes, and no node was lost: a manager that restarts or is cut off
-/// again and again, or slow disks and a poor network among them all, since an election follows missed heartbeats
-/// (raft `ElectionTick` 10). A warning.
+/// Reports frequent leader changes that no node outage explains. Elections follow missed heartbeats
+/// (Raft `ElectionTick` is 10), so likely causes are a manager that keeps restarting or losing its
+/// connection, slow disks, or a poor network.
 pub fn leader_changes(cx: &Context<'_>) -> Option<Found> {
     let (limit, within) = (cx.thresholds.leader_changes, cx.thresholds.leader_changes_within);
     let memory = cx.store.memory();
@@ -75,7 +77,8 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Found> {
         .filter(|node| node.role == Role::Manager)
         .filter_map(|node| Some((node, memory.node(&node.id)?)))
         .collect();
-    // A leader that is lost is replaced at once, and told as down up to a minute later: never, if it is back by then.
+    // A lost leader is replaced immediately but marked as down up to a minute later, or never if it
+    // returns before then.
     let near = |all: &VecDeque<Timestamp>, at: Timestamp| {
         all.iter().any(|lost| at.until(*lost).abs() <= nanos(LOSS))
     };
@@ -86,10 +89,10 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Found> {
     if others.len() < limit {
         return None;
     }
-    let leader = cx.store.nodes().find(|n| n.is_leader()).map_or("nobody", |n| &n.hostname);
+    let leader = cx.store.nodes().find(|n| n.is_leader()).map_or("none", |n| &n.hostname);
     let found = Found::warning(
         format!(
-            "the leader changed {} within {}, now {leader}",
+            "the leader changed {} in {} (current leader: {leader})",
             count(recent.len(), "time", "times"),
             span(within)
         ),
@@ -103,51 +106,50 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Found> {
     if away.is_empty() {
         return Some(
             found
-                .why("managers miss each other's heartbeats: a slow disk, an overloaded manager, or a poor network between them")
-                .remedy(Remedy::Node, "look at the managers' load and disks"),
+                .why("Managers are missing heartbeats because of a slow disk, high load, or a poor network between them.")
+                .remedy(Remedy::Node, "check the managers' load and disks"),
         );
     }
     away.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let away = hostnames(&away);
     Some(
         found
-            .why(format!("the other managers did not reach {away} for a while: restarted, overloaded, or cut off"))
-            .remedy(Remedy::Node, format!("look at the host, the engine's log and the network of {away}")),
+            .why(format!("The other managers temporarily could not reach {away}. Likely causes are a restart, high load or a network partition."))
+            .remedy(Remedy::Node, format!("check the host, engine log and network of {away}")),
     )
 }
 
-/// An even number of managers: 2 tolerate no loss, as 1 does; 4 tolerate one, as 3 do. Advice: nothing is
-/// broken.
+/// Reports an even number of managers, which tolerates no more failures than one manager fewer.
 pub fn even(cx: &Context<'_>) -> Option<Found> {
     let quorum = cx.store.quorum();
     let total = quorum.total();
-    // With one of them lost there is more to say than this.
+    // Other rules take over when a manager is lost.
     let whole = quorum.kept() == total;
     (total > 0 && whole && total.is_multiple_of(2)).then(|| {
         let stands = total - quorum.needed();
         Found::advice(format!(
-            "{total} managers stand {}, as {} would",
-            count(stands, "loss", "losses"),
+            "{total} managers tolerate {}, the same as {}",
+            count(stands, "failure", "failures"),
             total - 1
         ))
-        .why("quorum is more than half: an even number only adds another machine that can fail")
+        .why("Quorum requires a majority, so an even number of managers only adds another machine that can fail.")
         .remedy(Remedy::Node, "promote one more node, or demote one")
     })
 }
 
-/// Several nodes under one manager: its loss is the end of the Swarm. Advice.
+/// Reports a multi-node swarm whose only manager is a single point of failure.
 pub fn single(cx: &Context<'_>) -> Option<Found> {
     let managers = cx.store.nodes().filter(|n| n.manager.is_some()).count();
     let nodes = cx.store.nodes().len();
     (managers == 1 && nodes > 1).then(|| {
         Found::advice(format!(
-            "one manager for {nodes} nodes: if it is lost, nothing can be changed"
+            "only one manager for {nodes} nodes: if it fails, the swarm can't be managed"
         ))
         .remedy(Remedy::Node, "promote two more nodes")
     })
 }
 
-/// Engines of different versions. Advice: it is normal while engines are upgraded, and confusing after.
+/// Reports mixed engine versions. This is only advice, because it is normal during an upgrade.
 pub fn engine_skew(cx: &Context<'_>) -> Option<Found> {
     let mut versions: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let is_there = |n: &&Node| !n.engine.is_empty() && cx.store.successor(n).is_none();
@@ -168,12 +170,12 @@ pub fn engine_skew(cx: &Context<'_>) -> Option<Found> {
     let said: Vec<String> = said.into_iter().map(|(_, text)| text).collect();
     Some(
         Found::advice(format!("nodes run {} engine versions: {}", said.len(), said.join("; ")))
-            .why("engines of one version behave alike; Docker supports a mix only while upgrading"),
+            .why("Engine versions can behave differently. Docker supports mixing them only during an upgrade."),
     )
 }
 
-/// A manager that is given tasks which reserve a large part of it: what they do, elections and
-/// scheduling feel. Advice; the manager's own load is not in the API.
+/// Reports a manager whose tasks reserve much of its capacity, which can slow down elections and
+/// scheduling. Reservations are used because the API does not expose the actual load.
 pub fn load(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let workers = cx.store.nodes().any(|n| n.manager.is_none());
     if node.manager.is_none() || node.availability != Availability::Active || !workers {
@@ -186,21 +188,20 @@ pub fn load(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let limit = cx.thresholds.manager_load_percent;
     (cpu >= limit || memory >= limit).then(|| {
         Found::advice(format!(
-            "manager {} also runs {} that reserve {cpu} % of its CPU and {memory} % of its memory",
+            "manager {} also runs {}, reserving {cpu}% of its CPU and {memory}% of its memory",
             node.hostname,
             count(tally.running as usize, "task", "tasks"),
         ))
-        .why("a busy manager answers heartbeats late: elections, and slow scheduling")
+        .why("A busy manager responds late to heartbeats, which triggers elections and slows down scheduling.")
         .remedy(
             Remedy::Describe,
-            "what runs there; drain it, or constrain heavy services to workers",
+            "see what is running there, then drain it or constrain heavy services to workers",
         )
     })
 }
 
-/// Nodes that trust different root certificates (`Description.TLSInfo.TrustRoot`): `docker swarm ca
-/// --rotate` is under way, and ends only when every node has its new certificate. A warning once it
-/// takes long.
+/// Reports nodes that have trusted different root certificates (`Description.TLSInfo.TrustRoot`)
+/// for too long. `docker swarm ca --rotate` does not finish until every node has a new certificate.
 pub fn ca_rotation(cx: &Context<'_>) -> Option<Found> {
     let mut trusts: BTreeMap<u64, Vec<&Node>> = BTreeMap::new();
     for node in cx.store.nodes().filter(|n| n.trust != 0) {
@@ -209,7 +210,7 @@ pub fn ca_rotation(cx: &Context<'_>) -> Option<Found> {
     if trusts.len() < 2 {
         return None;
     }
-    // Those that changed last are the ones that follow the new root.
+    // Assume that the most recently updated group has the new root.
     let newest = trusts.values().max_by_key(|nodes| nodes.iter().map(|n| n.updated).max())?;
     let root = newest[0].trust;
     let mut behind: Vec<&Node> =
@@ -219,16 +220,16 @@ pub fn ca_rotation(cx: &Context<'_>) -> Option<Found> {
     cx.lasts(began, cx.thresholds.rotation).then(|| {
         Found::warning(
             format!(
-                "root CA rotation does not end: {} still {} the old root",
+                "root CA rotation is stuck: {} still {} the old root",
                 hostnames(&behind),
                 if behind.len() == 1 { "trusts" } else { "trust" }
             ),
             began,
         )
-        .why("a rotation waits for every node; one that is down holds it up")
+        .why("A rotation waits for every node, so a node that is down blocks it.")
         .remedy(
             Remedy::Node,
-            format!("bring {} back, or remove it from the Swarm", hostnames(&behind)),
+            format!("bring {} back, or remove it from the swarm", hostnames(&behind)),
         )
     })
 }

@@ -1,4 +1,4 @@
-//! Nodes: lost, flapping, drained with tasks, clocks, certificates.
+//! Rules for node health: outages, flapping, stuck drains, disk space, clocks and certificates.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -23,12 +23,12 @@ fn because(node: &Node) -> String {
     if node.message.is_empty() { String::new() } else { format!(" ({})", node.message) }
 }
 
-/// Whether its host joined again: the entry then stands for no machine.
+/// Returns true if the host has rejoined under a new node ID, which makes this entry stale.
 fn is_old_entry(cx: &Context<'_>, node: &Node) -> bool {
     cx.store.successor(node).is_some()
 }
 
-/// Tasks that ran there when it was lost.
+/// Returns the tasks that were running on `node` when it was lost.
 fn stranded<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
     let mut tasks: Vec<&Task> =
         cx.store.tasks_on(&node.id).filter(|t| t.state == TaskState::Running).collect();
@@ -36,9 +36,10 @@ fn stranded<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
     tasks
 }
 
-/// `Status.State` `down`: the manager heard no heartbeat (`heartbeat failure`), or the node left.
-/// Critical, for its tasks are gone; a warning if it was drained before, as one does to switch it off.
-/// `unknown` is left out: a leader change makes every node unknown for some seconds (measured).
+/// Reports a node whose `Status.State` is `down`, because it missed its heartbeats or left.
+///
+/// This is critical unless the node was drained first, which suggests planned maintenance.
+/// `unknown` does not count, because every node is unknown for a few seconds after a leader change.
 pub fn down(cx: &Context<'_>, node: &Node) -> Option<Found> {
     if node.state != NodeState::Down || is_old_entry(cx, node) {
         return None;
@@ -55,55 +56,57 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let found =
         if drained { Found::warning(message, since) } else { Found::critical(message, since) };
     let found = found.details(&format!("{}{were}", because(node)));
-    // After `--force-new-cluster`: nobody has to demote it first.
+    // A former manager does not need to be demoted after `--force-new-cluster`.
     let was_manager = node.role == Role::Manager && node.manager.is_none();
     let found = if was_manager {
-        found.remedy(Remedy::Delete, "it was a manager before --force-new-cluster: back, it becomes one again; gone for good, remove it")
+        found.remedy(Remedy::Delete, "remove it if it is gone for good; it was a manager before --force-new-cluster and becomes one again if it returns")
     } else {
         found
     };
     Some(
         found
-            .why("its engine stopped, the machine is off, or its network is cut: the manager can't tell which")
+            .why("The engine stopped, the machine is off, or the network is down. The manager can't tell which.")
             .fact(since, format!("{} {}{}", node.hostname, node.state, because(node)))
             .tasks(cx, tasks)
-            .remedy(Remedy::Describe, "what ran there, and what dies with it")
-            .remedy(Remedy::Events, "what happened before"),
+            .remedy(Remedy::Describe, "see what was running there and what is affected")
+            .remedy(Remedy::Events, "see what led up to this"),
     )
 }
 
-/// An entry without a name, `unknown` for ever: its engine was given a certificate and never reported. Docker
-/// counts a task of each global service for it, which never starts. Advice: nothing is broken.
+/// Reports a nameless node entry that stays `unknown` because its engine got a certificate but
+/// never connected. Docker creates a task of each global service for it, and those tasks never
+/// start.
 pub fn never_joined(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let is_one = node.never_joined() && cx.lasts(node.created, cx.thresholds.grace);
     let waiting = || cx.store.tasks_on(&node.id).filter(|t| t.is_wanted());
     is_one.then(|| {
         let tasks = match waiting().count() {
             0 => String::new(),
-            n => format!(", {} for it", count(n, "task waits", "tasks wait")),
+            n => format!(", {} for it", count(n, "task is waiting", "tasks are waiting")),
         };
         Found::advice(format!("node entry {} never joined{tasks}", node.hostname))
-            .why("its engine was given a certificate and was never heard of: the join broke off; where it was tried again there is another entry")
-            .fact(node.created, format!("{} was given a certificate", node.hostname))
+            .why("The join was interrupted: the engine got a certificate but never connected. A later attempt creates a separate entry.")
+            .fact(node.created, format!("{} was issued a certificate", node.hostname))
             .tasks(cx, waiting())
-            .remedy(Remedy::Delete, "remove the entry: nothing runs there")
+            .remedy(Remedy::Delete, "remove the entry; nothing is running on it")
     })
 }
 
-/// Time within which every node reports to a new leader; until then it is `unknown`.
+/// The time that a node gets to report to a new leader. Its state is `unknown` until it does.
 const REPORTS: Duration = Duration::from_secs(20);
 
-/// `Status.State` `disconnected`: the agent's session ended, and it may be back in seconds. Critical
-/// once it lasts. One that stays `unknown` after an election is called down only later: a warning until then.
-/// A state that skep does not know is a warning as well.
+/// Reports a node that stays `disconnected` after its agent's session ended, which is critical.
+///
+/// Also warns about a node in an unrecognized state, and about one that stays `unknown` after an
+/// election, since the manager takes a while to mark it as down.
 pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let since = cx.state_since(node);
     if node.state == NodeState::Unknown && !node.never_joined() && !is_old_entry(cx, node) {
         return cx.lasts(since, REPORTS).then(|| {
-            Found::warning(format!("{} {} does not report", what(node), node.hostname), since)
-                .why("a new leader hears of every node within seconds, and has not heard of this one")
+            Found::warning(format!("{} {} is not reporting", what(node), node.hostname), since)
+                .why("Nodes normally report to a new leader within seconds, but this one has not.")
                 .tasks(cx, stranded(cx, node))
-                .remedy(Remedy::Describe, "what runs there")
+                .remedy(Remedy::Describe, "see what is running there")
         });
     }
     if let NodeState::Other(word) = &node.state
@@ -111,29 +114,29 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Found> {
     {
         let said = match &**word {
             "" => "has no state".to_owned(),
-            word => format!("is in a state that skep does not know: {word}"),
+            word => format!("is in an unrecognized state: {word}"),
         };
         return cx.lasts(since, REPORTS).then(|| {
             Found::warning(format!("{} {} {said}", what(node), node.hostname), since)
                 .why(
-                    "its manager does not say that it is ready: whether its tasks run is not known",
+                    "The manager does not report the node as ready, so its tasks may not be running.",
                 )
                 .tasks(cx, stranded(cx, node))
-                .remedy(Remedy::Describe, "what runs there")
+                .remedy(Remedy::Describe, "see what is running there")
         });
     }
     let is_lost = node.state == NodeState::Disconnected && !is_old_entry(cx, node);
     (is_lost && cx.lasts(since, cx.thresholds.grace)).then(|| {
         Found::critical(format!("{} {} is disconnected", what(node), node.hostname), since)
             .details(&because(node))
-            .why("its agent lost the manager: its tasks may run on, and can't be changed")
+            .why("The node lost its connection to the manager. Its tasks may still be running but can't be changed.")
             .tasks(cx, stranded(cx, node))
-            .remedy(Remedy::Describe, "what runs there")
+            .remedy(Remedy::Describe, "see what is running there")
     })
 }
 
-/// Tasks failed there for want of disk space, and none has started since. A warning: what runs goes on, as long as it
-/// writes nothing.
+/// Reports a node where tasks ran out of disk space and none has started since. This is a warning,
+/// because running tasks are unaffected until they write to disk.
 pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let is_so = |t: &&Task| lacks_space(t) && cx.recent(t.since, LATELY);
     let mut failed: Vec<&Task> = cx.store.tasks_on(&node.id).filter(is_so).collect();
@@ -144,14 +147,15 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Found> {
     }
     Some(
         Found::warning(format!("{} {} has no disk space left", what(node), node.hostname), since)
-            .why("its disk, or the inodes of it, are used up: no task can start there, and those that run fail to write")
+            .why("The node is out of disk space or inodes. New tasks can't start, and running tasks can't write to disk.")
             .tasks(cx, failed)
-            .remedy(Remedy::Node, "free space there: docker system df, docker system prune")
-            .remedy(Remedy::Drain, "or until there is some"),
+            .remedy(Remedy::Node, "free up space on the node (docker system df, docker system prune)")
+            .remedy(Remedy::Drain, "or drain it until space is available"),
     )
 }
 
-/// Lost several times within minutes, up now or not. A warning: its tasks move about each time.
+/// Reports a node that went down several times within minutes, even if it is up now. Every outage
+/// reschedules its tasks.
 pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let (limit, within) = (cx.thresholds.flaps, cx.thresholds.flaps_within);
     let memory = cx.store.memory().node(&node.id).filter(|_| !is_old_entry(cx, node))?;
@@ -160,7 +164,7 @@ pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Found> {
     (lost.len() >= limit).then(|| {
         let mut found = Found::warning(
             format!(
-                "{} {} was lost {} within {}",
+                "{} {} went down {} in {}",
                 what(node),
                 node.hostname,
                 count(lost.len(), "time", "times"),
@@ -168,27 +172,27 @@ pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Found> {
             ),
             lost[0],
         )
-        .why("an unstable network, or an engine that is killed and started again")
-        .remedy(Remedy::Drain, "until it is stable")
-        .remedy(Remedy::Describe, "what runs there");
+        .why("The network is unstable, or the engine keeps restarting.")
+        .remedy(Remedy::Drain, "keep tasks off it until it is stable")
+        .remedy(Remedy::Describe, "see what is running there");
         for at in lost {
-            found = found.fact(at, format!("{} lost", node.hostname));
+            found = found.fact(at, format!("{} went down", node.hostname));
         }
         found
     })
 }
 
-/// Tasks that should still run on a node that is to be empty: the orchestrator replaces them at once,
-/// so those that stay have nowhere to go, or do not stop. A warning.
+/// Reports tasks that remain on a drained node. The orchestrator replaces tasks immediately, so any
+/// that remain either cannot move or are not stopping.
 pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Found> {
     if node.availability != Availability::Drain || node.state != NodeState::Ready {
         return None;
     }
     let mut tasks: Vec<&Task> =
         cx.store.tasks_on(&node.id).filter(|t| !t.state.is_terminal()).collect();
-    // The drain itself moves the node's time, and being told to stop the task's. Those may take as long as
-    // their spec gives them. One that waits for its restart delay is left there until that is over, and then
-    // moved (swarmkit `orchestrator/restart`).
+    // Draining updates the node's timestamp, and the stop request updates the task's. Allow for the
+    // stop grace period on top of that. A task in its restart delay is not moved until the delay
+    // expires (swarmkit `orchestrator/restart`).
     tasks.retain(|t| {
         let (told, grace) = match (t.is_wanted(), &t.state) {
             _ if t.waits_for_its_delay() => (t.created, t.spec.restart.delay),
@@ -205,37 +209,39 @@ pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Found> {
     Some(
         Found::warning(
             format!(
-                "{} still on drained {}",
+                "{} still on drained node {}",
                 count(tasks.len(), "task is", "tasks are"),
                 node.hostname
             ),
             node.updated,
         )
         .why(
-            "they do not stop, not even after their stop-grace-period, or their volumes or jobs hold them there",
+            "The tasks did not stop within their stop-grace-period, or volumes or jobs are keeping them on the node.",
         )
         .tasks(cx, tasks)
-        .remedy(Remedy::Tasks, "the tasks that stay"),
+        .remedy(Remedy::Tasks, "inspect the remaining tasks"),
     )
 }
 
-/// A paused node: easily forgotten, and a reason why tasks find no place. Advice.
+/// Reports a paused node, which is easy to forget and can leave tasks unschedulable.
 pub fn paused(cx: &Context<'_>, node: &Node) -> Option<Found> {
     (node.availability == Availability::Pause && node.state == NodeState::Ready).then(|| {
         let running = cx.store.node_tally(&node.id).running;
         Found::advice(format!(
-            "{} is paused: its {} run on, new ones don't come",
+            "{} is paused: it keeps its {} but gets no new ones",
             node.hostname,
             count(running as usize, "task", "tasks")
         ))
-        .remedy(Remedy::Activate, "let it take tasks again")
+        .remedy(Remedy::Activate, "let it accept tasks again")
     })
 }
 
-/// A node renews its certificate at 50-80 % of its life (swarmkit `ca/renewer.go`), while it is
-/// connected. One that is away can't; after the rest of it has run out it can't come back by itself:
-/// `Swarm certificates have expired`. The API has no certificate's dates, so this is the earliest that
-/// can be: the last fifth of `CAConfig.NodeCertExpiry` since it was lost.
+/// Reports a node that has been offline for so long that its certificate may have expired.
+///
+/// A connected node renews its certificate at 50-80% of its lifetime (swarmkit `ca/renewer.go`). An
+/// offline node cannot, and after expiry it fails with `Swarm certificates have expired`. The API
+/// does not expose certificate dates, so this assumes the worst case, in which a fifth of
+/// `CAConfig.NodeCertExpiry` remained when the node was lost.
 pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let life = cx.store.info().cert_expiry;
     let is_away = matches!(node.state, NodeState::Down | NodeState::Disconnected);
@@ -243,7 +249,7 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Found> {
         return None;
     }
     let lost = cx.state_since(node)?;
-    // Before half of its life it still has the one it joined with.
+    // A node that was lost in the first half of the lifetime still has its original certificate.
     let joined = node.created.filter(|joined| lost <= joined.shifted(nanos(life / 2)));
     let earliest =
         joined.map_or_else(|| lost.shifted(nanos(life / 5)), |joined| joined.shifted(nanos(life)));
@@ -252,21 +258,24 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Found> {
         return None;
     }
     let surely = lost.age(cx.now) > life;
-    let sure = if surely { "has run out" } else { "may have run out" };
+    let sure = if surely { "has expired" } else { "may have expired" };
     Some(
         Found::warning(
-            format!("{}'s certificate {sure}: away for {}, certificates last {}", node.hostname, span(lost.age(cx.now)), span(life)),
+            format!("{}'s certificate {sure}: offline for {}, certificates last {}", node.hostname, span(lost.age(cx.now)), span(life)),
             earliest,
         )
-        .why("nodes renew their certificate only while they are connected, after half to four fifths of its life")
-        .remedy(Remedy::Describe, "once it is up: docker swarm leave there, docker node rm here, and join it again"),
+        .why("Nodes renew their certificates at 50-80% of their lifetime, but only while connected.")
+        .remedy(Remedy::Describe, "once it is up, run docker swarm leave on it and docker node rm on a manager, then rejoin it"),
     )
 }
 
-/// From `accepted` on a task's `Status.Timestamp` is by its node's clock, `CreatedAt` and `UpdatedAt` by
-/// the leader's (measured; swarmkit `agent/exec/controller.go`, `manager/state/store`). A status that
-/// is younger than its own record shows a clock that is ahead, one older than its task a clock that
-/// is behind. A warning: logs and times of the two can't be compared, and TLS fails in the end.
+/// Reports a node whose clock differs from the leader's, which skews logs and eventually breaks
+/// TLS.
+///
+/// From `accepted` onward, a task's `Status.Timestamp` comes from its node's clock, while
+/// `CreatedAt` and `UpdatedAt` come from the leader's (verified by testing; see swarmkit
+/// `agent/exec/controller.go` and `manager/state/store`). A status later than `UpdatedAt` means
+/// that the node's clock is ahead, and one earlier than `CreatedAt` means that it is behind.
 pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let limit = nanos(cx.thresholds.clock_skew);
     let (mut ahead, mut behind, mut seen) = (0_i64, 0_i64, 0);
@@ -285,7 +294,7 @@ pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Found> {
         behind = behind.max(slow);
     }
     let by = ahead.max(behind);
-    // One odd task proves nothing: a state may be told late.
+    // Require at least half of the tasks to agree, because a single status may be reported late.
     if by <= limit || proof.len() * 2 < seen || node.state != NodeState::Ready {
         return None;
     }
@@ -293,11 +302,11 @@ pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let by = span(Duration::from_nanos(by.unsigned_abs()));
     Some(
         Found::warning(
-            format!("the clock of {} is at least {by} {way} the leader's", node.hostname),
+            format!("{}'s clock is at least {by} {way} the leader's", node.hostname),
             Began::Unknown,
         )
-        .why("no time service runs there, or it does not reach its servers")
+        .why("The node is not running a time service, or can't reach its time servers.")
         .tasks(cx, proof)
-        .remedy(Remedy::Describe, "look at chrony or systemd-timesyncd on that node"),
+        .remedy(Remedy::Describe, "check chrony or systemd-timesyncd on that node"),
     )
 }

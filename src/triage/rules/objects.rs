@@ -1,4 +1,4 @@
-//! Networks, secrets, configs and ports: what services name and share.
+//! Rules for objects that services share: networks, secrets, configs, ports and stacks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,13 +14,12 @@ use crate::{
     triage::{Began, Context, Remedy, ServiceContext, Severity, context::names, rule::Found},
 };
 
-/// Age from which on an object that nobody uses was not made for a service that is still to come.
+/// The minimum age of an unused object. A newer one may be meant for an upcoming service.
 const UNUSED: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The engine lets nobody remove what a service names; two clients at the same moment can, and so can a
-/// restore.
-const GONE: &str =
-    "what runs goes on with what it was given; tasks that are started from now on can't be";
+/// Explains a dangling reference. The engine refuses to remove an object that is in use, but a race
+/// between two clients or a restore can still leave one.
+const GONE: &str = "Running tasks are not affected, but new tasks can't start.";
 
 fn gone<'n>(
     s: &ServiceContext<'_>,
@@ -28,7 +27,7 @@ fn gone<'n>(
     named: impl Iterator<Item = (&'n str, &'n str)>,
 ) -> Option<Found> {
     let absent = named.filter_map(|(id, name)| Some((name, s.cx.store.absent_since(part, id)?)));
-    // A service that is just changed may name it no more.
+    // Wait for the grace period, because a service that was just updated may have dropped it.
     let absent: Vec<(&str, Timestamp)> =
         absent.filter(|(_, at)| s.cx.lasts(*at, s.cx.thresholds.grace)).collect();
     let since = absent.iter().map(|(_, at)| *at).min()?;
@@ -37,36 +36,36 @@ fn gone<'n>(
     let which = names(absent.iter().map(|(name, _)| *name));
     Some(
         Found::warning(
-            format!("{} names {what} {which}, which {exist} not exist", s.service.name),
+            format!("{} refers to {what} {which}, which {exist} not exist", s.service.name),
             since,
         )
         .why(GONE)
-        .remedy(Remedy::Update, format!("name another {word}, or none (Ctrl-e)"))
-        .remedy(Remedy::Describe, "what it names"),
+        .remedy(Remedy::Update, format!("use another {word}, or remove the reference (Ctrl-e)"))
+        .remedy(Remedy::Describe, "check the service's references"),
     )
 }
 
-/// A secret that a service names and that is gone.
+/// Reports a service that refers to a secret that no longer exists.
 pub fn secret_gone(s: &ServiceContext<'_>) -> Option<Found> {
     let named = s.service.secrets.iter().map(|r| (r.id.as_str(), &*r.name));
     gone(s, (Part::Secrets, "secret"), named)
 }
 
-/// A config that a service names and that is gone.
+/// Reports a service that refers to a config that no longer exists.
 pub fn config_gone(s: &ServiceContext<'_>) -> Option<Found> {
     let named = s.service.configs.iter().map(|r| (r.id.as_str(), &*r.name));
     gone(s, (Part::Configs, "config"), named)
 }
 
-/// A network that a service joins and that is gone. One that every node has by itself is in no list, and
-/// was looked up.
+/// Reports a service that refers to a network that no longer exists. Node-local predefined networks
+/// are missing from the network list, so they are looked up separately.
 pub fn network_gone(s: &ServiceContext<'_>) -> Option<Found> {
     let named = s.service.networks.iter().map(|id| (id.as_str(), id.short()));
     gone(s, (Part::Networks, "network"), named)
 }
 
-/// A network with hardly an address left. Tasks that are on their way out are not counted: in an update
-/// there are more for a while.
+/// Reports networks that are almost out of addresses. Tasks that are shutting down are not counted,
+/// because an update temporarily uses extra addresses.
 pub fn network_full(cx: &Context<'_>) -> Vec<Found> {
     let store = cx.store;
     if !store.lists(Part::Networks) || store.tasks_refused() {
@@ -75,7 +74,7 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Found> {
     let is_full = |network: &Network| -> Option<AddressUse> {
         let most = network.addresses()?;
         let limit = |used: u64| used * 100 >= most * cx.thresholds.full_percent;
-        // Nearly all networks are told from this alone.
+        // The cheap upper bound rules out almost all networks.
         let found =
             limit(store.address_use_at_most(network)).then(|| store.address_use(network))?;
         limit(found.used() - found.leaving).then_some(found)
@@ -90,8 +89,8 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Found> {
         );
         Found::warning(words, Began::Unknown)
         .about(Subject::Network(network.id.clone()))
-        .why("each task, each service's VIP and each node with a task takes an address, and each container attached by hand, which no manager tells; a subnet can't be made larger")
-        .remedy(Remedy::Scale, "fewer tasks on this network")
+        .why("Every task, service VIP and node with a task uses one address. So do standalone containers, which managers don't report. A subnet can't be resized.")
+        .remedy(Remedy::Scale, "run fewer tasks on this network")
         .remedy(Remedy::Update, "or move services to a network with a larger subnet (Ctrl-e: Networks)")
     };
     let mut full: Vec<(&Network, AddressUse)> =
@@ -100,8 +99,8 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Found> {
     full.into_iter().map(told).collect()
 }
 
-/// One port published by several services. On nodes' own ports they may live beside each other, the
-/// scheduler sees to that; the routing mesh takes its port on every node.
+/// Reports a port that several services publish. Host-mode ports can coexist because the scheduler
+/// keeps them on separate nodes, but the routing mesh binds its port on every node.
 pub fn port_twice(cx: &Context<'_>) -> Option<Found> {
     let mut said: Vec<String> = Vec::new();
     let shared = cx.store.relations().ports().filter(|(.., publishers)| publishers.len() > 1);
@@ -119,18 +118,18 @@ pub fn port_twice(cx: &Context<'_>) -> Option<Found> {
     let (first, others) = said.split_first()?;
     let more = match others.len() {
         0 => String::new(),
-        n => format!(" (and {} like it)", count(n, "port", "ports")),
+        n => format!(" (and {})", count(n, "more port", "more ports")),
     };
     let mut found = Found::warning(format!("port {first}{more}"), Began::Unknown)
-        .why("the routing mesh takes the port on every node, for one service alone; which one gets it is chance")
-        .remedy(Remedy::Update, "another port for one of them (Ctrl-e: EndpointSpec.Ports)");
+        .why("The routing mesh binds the port on every node for a single service. Which service gets it is unpredictable.")
+        .remedy(Remedy::Update, "move one of the services to another port (Ctrl-e: EndpointSpec.Ports)");
     for one in others {
         found = found.fact(None, format!("port {one}"));
     }
     Some(found)
 }
 
-/// Versions of one image in a stack, none of which is on its way to another.
+/// Describes each image that a stack runs in several versions, ignoring recently updated services.
 fn versions(cx: &Context<'_>, stack: &Stack) -> Vec<String> {
     let mut images: BTreeMap<&str, Vec<(&str, Vec<&Service>)>> = BTreeMap::new();
     for image in &stack.images {
@@ -150,43 +149,48 @@ fn versions(cx: &Context<'_>, stack: &Stack) -> Vec<String> {
     };
     let of = |(image, versions): (&str, Vec<(&str, Vec<&Service>)>)| {
         let versions: Vec<String> = versions.iter().map(words).collect();
-        format!("stack {} runs {image} in versions {}", stack.name, versions.join(" and "))
+        format!(
+            "stack {} runs multiple versions of {image}: {}",
+            stack.name,
+            versions.join(" and ")
+        )
     };
     images.into_iter().map(of).collect()
 }
 
-/// Services of a stack on different versions of one image, though nothing is being deployed. Advice.
+/// Reports stacks whose services run different versions of one image outside of a deploy.
 pub fn stack_versions(cx: &Context<'_>) -> Vec<Found> {
     let told = |stack: &Stack| {
         let said = versions(cx, stack);
         let (first, others) = said.split_first()?;
         let more = match others.len() {
             0 => String::new(),
-            n => format!(", and {n} more like it"),
+            n => format!(", and {n} more"),
         };
         let found = Found::advice(format!("{first}{more}"))
             .about(Subject::Stack(stack.name.clone()))
-            .why("a deploy that was not finished, or one service that was changed by hand")
-            .remedy(Remedy::Update, "one version for all of them, if they belong together");
+            .why("A deploy did not finish, or a service was updated manually.")
+            .remedy(Remedy::Update, "use the same version for all of them if they should match");
         Some(others.iter().fold(found, |found, one| found.fact(None, one.clone())))
     };
     let stacks = cx.store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
     stacks.filter_map(told).collect()
 }
 
-/// Time for a deploy to write all its services.
+/// The time that a deploy gets to update all of its services.
 const DEPLOYED: Duration = Duration::from_secs(60);
-/// Services whose difference from the last deploy is told in the sentence.
+/// The maximum number of drifted services to list in the message.
 const DRIFTED: usize = 2;
 
-/// Stacks that somebody changed since their last deploy, which the next one would undo. Advice.
+/// Reports stacks with changes since their last deploy, which the next deploy would revert.
 pub fn stack_drift(cx: &Context<'_>) -> Vec<Found> {
     let told = |stack: &Stack| {
         let drift = cx.store.drift(&stack.name).filter(|drift| drift.deploy.is_some())?;
         let services = stack.services.iter().filter_map(|id| cx.store.service(id));
         let updating: Vec<&str> =
             services.filter(|one| one.is_updating()).map(|one| &*one.name).collect();
-        // A rollout under way is watched by whoever began it, and an autoscaler changes replicas all day.
+        // Skip rollouts in progress, which someone is already watching, and replica changes, which
+        // an autoscaler may make constantly.
         let left = drift.services.iter().filter(|one| {
             !one.is_only_scaled()
                 && !updating.contains(&&*one.name)
@@ -205,27 +209,27 @@ pub fn stack_drift(cx: &Context<'_>) -> Vec<Found> {
         let said = format!("{} differs from its last deploy: {said}", stack.name);
         let found = Found::new(Severity::Advice, said, newest.since)
             .about(Subject::Stack(stack.name.clone()))
-            .why("the next deploy of its files would set this back, unless they have it by then")
-            .remedy(Remedy::Update, "deploy its files again: the plan shows what that sets back");
+            .why("The next deploy reverts this unless you update the Compose file.")
+            .remedy(Remedy::Update, "redeploy the stack; the plan shows what will be reverted");
         Some(briefs.fold(found, |found, one| found.fact(None, one)))
     };
     let stacks = cx.store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
     stacks.filter_map(told).collect()
 }
 
-/// Stacks whose last deploy ended before its last write, so that some services are as they were before. Advice.
+/// Reports stacks whose last deploy stopped before all of its changes were applied.
 pub fn deploy_unfinished(cx: &Context<'_>) -> Vec<Found> {
     let told = |stack: &Stack| {
         let one = cx.store.drift(&stack.name)?.unfinished.as_ref()?;
-        // Whoever deploys may be about to go on, or back.
+        // Give the user time to resume or roll back the deploy.
         if one.is_under_way || !cx.lasts(Some(one.deploy.at), DEPLOYED) {
             return None;
         }
         let said = format!("{}: {}", stack.name, one.said());
         let found = Found::new(Severity::Advice, said, Some(one.deploy.at))
             .about(Subject::Stack(stack.name.clone()))
-            .why("it was cut short, or one of its writes failed: the stack is partly as its files have it")
-            .remedy(Remedy::Update, "deploy its files again: the plan shows what is left");
+            .why("The deploy was interrupted or one of its changes failed, so the stack only partly matches its Compose file.")
+            .remedy(Remedy::Update, "redeploy the stack; the plan shows the remaining changes");
         let left = one.writes.iter().skip(one.done);
         Some(left.fold(found, |found, write| found.fact(None, write.clone())))
     };
@@ -233,14 +237,14 @@ pub fn deploy_unfinished(cx: &Context<'_>) -> Vec<Found> {
     stacks.filter_map(told).collect()
 }
 
-/// Names of what no service uses, now or after a rollback.
+/// Returns the names of objects that no service uses in its current or previous spec.
 fn unused<'o>(
     cx: &Context<'_>,
     part: Part,
     all: impl Iterator<Item = (&'o str, &'o str, Option<Timestamp>, bool)>,
 ) -> Vec<&'o str> {
     let store = cx.store;
-    // Of a list with gaps the missing ones may be those that use it.
+    // With incomplete data, an object may be used by a service that was not listed.
     if !store.lists(part) || !store.services_known() || store.leaderless().is_some() {
         return Vec::new();
     }
@@ -262,34 +266,35 @@ fn told_unused(
     let how_many = count(names_of.len(), one, many);
     let is = if names_of.len() == 1 { "is" } else { "are" };
     (!names_of.is_empty()).then(|| {
-        Found::advice(format!("{how_many} {is} used by no service: {}", names(names_of)))
+        Found::advice(format!("{how_many} {is} not used by any service: {}", names(names_of)))
             .why(why)
-            .remedy(Remedy::Describe, format!("if nothing else needs it: {command}"))
+            .remedy(Remedy::Describe, format!("if no longer needed, run {command}"))
     })
 }
 
-/// Secrets that no service uses. Advice.
+/// Reports secrets that no service uses.
 pub fn secret_unused(cx: &Context<'_>) -> Option<Found> {
     let relations = cx.store.relations();
     let used = |id| !relations.with_secret(id).is_empty();
     let all = cx.store.secrets().map(|s| (s.id.as_str(), &*s.name, s.created, used(&s.id)));
-    let why = "often one that was rotated: whoever reads it later still finds an old password";
+    let why =
+        "Unused secrets are often left over from a rotation and still contain old credentials.";
     let names = unused(cx, Part::Secrets, all);
     told_unused(names, "secret", "secrets", why, "docker secret rm")
 }
 
-/// Configs that no service uses. Advice.
+/// Reports configs that no service uses.
 pub fn config_unused(cx: &Context<'_>) -> Option<Found> {
     let relations = cx.store.relations();
     let used = |id| !relations.with_config(id).is_empty();
     let all = cx.store.configs().map(|c| (c.id.as_str(), &*c.name, c.created, used(&c.id)));
-    let why = "every manager keeps it, and sends it along in every snapshot of the Swarm's state";
+    let why = "Every manager stores unused configs and includes them in each snapshot of the swarm state.";
     let names = unused(cx, Part::Configs, all);
     told_unused(names, "config", "configs", why, "docker config rm")
 }
 
-/// Networks that no service joins. Containers may have joined one that can be attached to, of which no
-/// manager tells. Advice.
+/// Reports networks that no service uses. Attachable networks are skipped, because managers do not
+/// report the standalone containers that may be using them.
 pub fn network_unused(cx: &Context<'_>) -> Option<Found> {
     let relations = cx.store.relations();
     let used = |n: &Network| {
@@ -297,7 +302,7 @@ pub fn network_unused(cx: &Context<'_>) -> Option<Found> {
         n.ingress || n.attachable || n.is_predefined() || joined(&n.id)
     };
     let all = cx.store.networks().map(|n| (n.id.as_str(), &*n.name, n.created, used(n)));
-    let why = "its subnet is taken, and no other network can have it";
+    let why = "An unused network still holds its subnet, so no other network can use that range.";
     let names = unused(cx, Part::Networks, all);
     told_unused(names, "network", "networks", why, "docker network rm")
 }

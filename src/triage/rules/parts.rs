@@ -1,4 +1,4 @@
-//! Parts that a task needs and does not get: mounts, secrets, configs, networks, addresses, ports.
+//! Rules for missing task dependencies: mounts, secrets, configs, networks, addresses and ports.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::{
     },
 };
 
-/// `invalid mount config for type "bind": bind source path does not exist: PATH` (rejected).
+/// Explains `invalid mount config for type "bind": bind source path does not exist: PATH`.
 pub fn bind_missing(s: &ServiceContext<'_>) -> Option<Found> {
     let path = s.trouble.iter().find_map(|(_, why)| match why {
         Why::BindMissing(path) => Some(path.clone()),
@@ -21,9 +21,9 @@ pub fn bind_missing(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = s.because(|why| matches!(why, Why::BindMissing(_)));
     Some(
         Found::cause(format!("bind mount source {path} does not exist on {}", s.hosts(&tasks)))
-            .why("a bind mount needs the path on every node the task may go to; the engine does not make it")
-            .remedy(Remedy::Update, "a volume instead, or a constraint to the nodes that have it (Ctrl-e)")
-            .remedy(Remedy::Describe, "or make the path on those nodes")
+            .why("The source path must exist on every node that can run the task. The engine does not create it.")
+            .remedy(Remedy::Update, "use a volume, or constrain the service to nodes that have the path (Ctrl-e)")
+            .remedy(Remedy::Describe, "or create the path on those nodes")
             .tasks(s.cx, tasks),
     )
 }
@@ -33,59 +33,60 @@ fn thing(s: &ServiceContext<'_>, thing: Thing, word: &str) -> Option<Found> {
     let newest = tasks.first()?;
     Some(
         Found::cause(format!("{word} missing: {}", newest.err))
-            .why(format!("the {word} is gone, or its node was not given it"))
-            .remedy(Remedy::Describe, "what the service refers to")
-            .remedy(Remedy::Update, "mend the reference (Ctrl-e)")
+            .why(format!("The {word} was removed or was not delivered to the node."))
+            .remedy(Remedy::Describe, "check the service's references")
+            .remedy(Remedy::Update, "fix the reference (Ctrl-e)")
             .tasks(s.cx, tasks),
     )
 }
 
-/// `secret … not found`.
+/// Explains `secret … not found`.
 pub fn secret_missing(s: &ServiceContext<'_>) -> Option<Found> {
     thing(s, Thing::Secret, "secret")
 }
 
-/// `config … not found`.
+/// Explains `config … not found`.
 pub fn config_missing(s: &ServiceContext<'_>) -> Option<Found> {
     thing(s, Thing::Config, "config")
 }
 
-/// `network … not found`.
+/// Explains `network … not found`.
 pub fn network_missing(s: &ServiceContext<'_>) -> Option<Found> {
     thing(s, Thing::Network, "network")
 }
 
-/// A volume that is not there or can't be mounted: `error while mounting volume …`.
+/// Explains a volume that is missing or cannot be mounted (`error while mounting volume …`).
 pub fn volume_failed(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = s.because(|why| *why == Why::Missing(Thing::Volume));
     let newest = tasks.first()?;
     let said = newest.err.trim_start_matches("starting container failed: ");
     Some(
-        Found::cause(format!("its volume can't be mounted on {}: {said}", s.hosts(&tasks)))
-            .why("the volume is not there, its plugin does not answer, or its server or path refuses the mount")
-            .remedy(Remedy::Describe, "its mounts and their drivers")
-            .remedy(Remedy::Update, "mend the mount (Ctrl-e: Mounts)")
+        Found::cause(format!("volume mount failed on {}: {said}", s.hosts(&tasks)))
+        .why("The volume is missing, its plugin is not responding, or its server or path rejected the mount.")
+        .remedy(Remedy::Describe, "check the mounts and their drivers")
+        .remedy(Remedy::Update, "fix the mount (Ctrl-e: Mounts)")
             .tasks(s.cx, tasks),
     )
 }
 
-/// `failed to allocate gateway (10.255.0.1): Address already in use`: the engine's address management
-/// (libnetwork `ipamapi`) refuses an address or a subnet of a network. No port is meant.
+/// Explains errors such as `failed to allocate gateway (10.255.0.1): Address already in use`. These
+/// come from IPAM (libnetwork `ipamapi`) and refer to an address or subnet, not to a port.
 pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = s.because(|why| *why == Why::AddressConflict);
     let newest = tasks.first()?;
     let said = newest.err.trim_start_matches("starting container failed: ");
     Some(
-        Found::cause(format!("its network can't be set up on {}: {said}", s.hosts(&tasks)))
-            .why("that engine has given the address or subnet to another network already: two networks overlap, or one that was removed is still held there")
-            .remedy(Remedy::Describe, "its networks; then docker network ls on that node, or restart the engine there")
-            .remedy(Remedy::Update, "or another network (Ctrl-e: Networks)")
+        Found::cause(format!("network setup failed on {}: {said}", s.hosts(&tasks)))
+        .why("The engine has already assigned this address or subnet. Either two networks overlap, or the node still holds a removed network.")
+        .remedy(Remedy::Describe, "check the networks, then run docker network ls on that node or restart its engine")
+        .remedy(Remedy::Update, "or use another network (Ctrl-e: Networks)")
             .tasks(s.cx, tasks),
     )
 }
 
-/// `ip addresses may be exhausted`, and tasks that stay `new` on a network as good as full: the manager
-/// says nothing then (measured: a /29 gives 5 addresses, and one goes to the service's VIP).
+/// Explains `ip addresses may be exhausted`, as well as tasks that stay `new` on a nearly full
+/// network, for which the manager reports no error. In testing, a /29 provided 5 addresses, one of
+/// which went to the service's VIP.
 pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Found> {
     let told = s.because(|why| *why == Why::NoAddress);
     let stuck: Vec<&Task> =
@@ -95,8 +96,7 @@ pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Found> {
         return None;
     }
     let store = s.cx.store;
-    // A network is full when all but a few of its addresses can be accounted for: some go to
-    // nodes, which no list tells.
+    // Assume that every node uses one address, because the API does not list those.
     let joins = told.iter().chain(&stuck).flat_map(|task| &task.spec.networks);
     let full = joins.collect::<BTreeSet<_>>().into_iter().find_map(|id| {
         let network = store.network(id.as_str())?;
@@ -115,9 +115,9 @@ pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Found> {
     let (said, network) = match full {
         Some((network, n)) => {
             let subnets = network.subnet_words();
-            (format!("network {} has no address left: {subnets} has {n}", network.name), true)
+            (format!("network {} is out of addresses ({subnets} has {n})", network.name), true)
         }
-        None => ("a network of it has no address left".to_owned(), false),
+        None => ("one of its networks is out of addresses".to_owned(), false),
     };
     if told.is_empty() && !network {
         return None;
@@ -125,41 +125,41 @@ pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Found> {
     let waits = if stuck.is_empty() {
         String::new()
     } else {
-        format!(", {} wait", count(stuck.len(), "task", "tasks"))
+        format!(", {} waiting", count(stuck.len(), "task", "tasks"))
     };
     let mut found = Found::cause(format!("{said}{waits}"))
-        .why("each task, each service's VIP and each node on the network takes an address; a subnet can't be made larger")
-        .remedy(Remedy::Scale, "fewer tasks on this network")
-        .remedy(Remedy::Update, "or another network with a larger subnet (Ctrl-e: Networks)")
+        .why("Every task, service VIP and node on the network uses one address. A subnet can't be resized.")
+        .remedy(Remedy::Scale, "run fewer tasks on this network")
+        .remedy(Remedy::Update, "or use a network with a larger subnet (Ctrl-e: Networks)")
         .tasks(s.cx, told.into_iter().chain(stuck));
     found.blames = blames;
     Some(found)
 }
 
-/// `no space left on device`: told with the node, if it is one.
+/// Explains `no space left on device`. Blames the node if all failures are on the same one.
 pub fn disk_full(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = s.because(|why| *why == Why::DiskFull);
     let node = tasks.first()?.node.clone();
     let same = tasks.iter().all(|task| task.node == node);
     let mut found = Found::cause(format!("no disk space left on {}", s.hosts(&tasks)))
-        .why("what starts there has to write: its image, its container's files, its volumes")
+        .why("A task needs disk space for its image, container files and volumes.")
         .remedy(
             Remedy::Node,
-            "free space there (docker system df, docker system prune), or drain it",
+            "free up space on the node (docker system df, docker system prune), or drain it",
         )
         .tasks(s.cx, tasks);
     found.blames = node.filter(|_| same).map(Subject::Node);
     Some(found)
 }
 
-/// `port is already allocated`, `address already in use`: not another task of the Swarm (the scheduler
-/// keeps those apart), but something else on the node.
+/// Explains `port is already allocated` and `address already in use`. The scheduler avoids port
+/// conflicts between tasks, so something outside Swarm must be using the port.
 pub fn port_taken(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = s.because(|why| *why == Why::PortTaken);
     (!tasks.is_empty()).then(|| {
-        Found::cause(format!("its port is taken on {}", s.hosts(&tasks)))
-            .why("a process or container outside of the Swarm holds the port on that node")
-            .remedy(Remedy::Describe, "its ports; then ss -ltnp on the node")
+        Found::cause(format!("port already in use on {}", s.hosts(&tasks)))
+            .why("A process or container outside the swarm is using the port on that node.")
+            .remedy(Remedy::Describe, "check the published ports, then run ss -ltnp on the node")
             .tasks(s.cx, tasks)
     })
 }

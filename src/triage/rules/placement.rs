@@ -1,4 +1,4 @@
-//! `no suitable node (…)`: the reason on the eligible nodes, and how much each of them lacks.
+//! Rules that explain `no suitable node (…)` errors and show what each eligible node lacks.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use crate::{
     triage::{Remedy, ServiceContext, context::names, error_class::NoNode, rule::Found},
 };
 
-/// Why no node is found, if this reason leads.
+/// Returns the placement diagnosis if `reason` is its primary reason.
 fn refused<'s, 'a>(s: &'s ServiceContext<'a>, reason: NoNode) -> Option<&'s Refusal<'a>> {
-    // What an update's own order keeps from its new task is told with the update, and freed by its order.
+    // A new task that is blocked by the start-first order is reported by `update-stuck` instead.
     if waits_beside_old(s.service, s.cx.store).is_some_and(|stall| stall.why.is_some()) {
         return None;
     }
@@ -26,7 +26,7 @@ fn sorted<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<&'a Node> {
     nodes
 }
 
-/// The eligible nodes: they meet the constraints, are of the platform and take tasks.
+/// Returns the available nodes that match the task's constraints and platform.
 fn would_do<'a>(refusal: &Refusal<'a>) -> Vec<&'a Node> {
     let spec = refusal.spec;
     let meant = |n: &&Node| {
@@ -35,7 +35,8 @@ fn would_do<'a>(refusal: &Refusal<'a>) -> Vec<&'a Node> {
     sorted(refusal.asked.iter().copied().filter(meant))
 }
 
-/// The finding, with what else is in the way. What the model does not show is said by the engine alone.
+/// Builds a finding from `message` and any secondary reasons. Uses the engine's error instead of
+/// `message` if the model does not explain the failure.
 fn found(s: &ServiceContext<'_>, refusal: &Refusal<'_>, message: String) -> Found {
     let mut said = match refusal.tasks.first().filter(|_| refusal.is_unexplained) {
         Some(task) => task.err.to_string(),
@@ -48,21 +49,23 @@ fn found(s: &ServiceContext<'_>, refusal: &Refusal<'_>, message: String) -> Foun
         } else {
             names(nodes.iter().map(|n| &*n.hostname))
         };
-        said += &format!("; besides, on {on} {}", in_short(s, refusal, *reason));
+        said += &format!("; also, on {on}, {}", in_short(s, refusal, *reason));
     }
     Found::cause(said).tasks(s.cx, refusal.tasks.iter().copied())
 }
 
 fn in_short(s: &ServiceContext<'_>, refusal: &Refusal<'_>, reason: NoNode) -> String {
     match reason {
-        NoNode::Resources => "too little is left to reserve".to_owned(),
-        NoNode::Port => format!("host port {} is taken", numbers(&host_ports(s.service))),
-        NoNode::MaxPerNode => format!("{} of its tasks run already", refusal.spec.max_per_node),
+        NoNode::Resources => "resources are insufficient".to_owned(),
+        NoNode::Port => format!("host port {} is in use", numbers(&host_ports(s.service))),
+        NoNode::MaxPerNode => {
+            format!("the replica limit of {} is reached", refusal.spec.max_per_node)
+        }
         NoNode::Plugin => "a plugin is missing".to_owned(),
-        NoNode::Volume => "its CSI volume can't be reached".to_owned(),
-        NoNode::Unavailable => "no tasks are taken".to_owned(),
+        NoNode::Volume => "its CSI volume is unreachable".to_owned(),
+        NoNode::Unavailable => "new tasks are not accepted".to_owned(),
         NoNode::Constraints => "the constraints are not met".to_owned(),
-        NoNode::Platform => "the platform is another".to_owned(),
+        NoNode::Platform => "the platform is unsupported".to_owned(),
     }
 }
 
@@ -70,7 +73,7 @@ fn numbers(ports: &[u32]) -> String {
     ports.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The constraints that some node does not meet, each once.
+/// Returns the distinct constraints that at least one of `nodes` does not meet.
 pub(super) fn failing<'c>(constraints: &'c [Arc<str>], nodes: &[&Node]) -> Vec<&'c str> {
     let mut failing: Vec<&str> = Vec::new();
     for constraint in nodes.iter().filter_map(|node| unmet(constraints, node)) {
@@ -81,40 +84,40 @@ pub(super) fn failing<'c>(constraints: &'c [Arc<str>], nodes: &[&Node]) -> Vec<&
     failing
 }
 
-/// Whether a label given to a node may meet one of these constraints.
+/// Returns true if any of the constraints refers to a node label.
 fn asks_for_label(failing: &[&str]) -> bool {
     failing.iter().any(|c| c.to_ascii_lowercase().starts_with("node.labels."))
 }
 
-/// A node has room by now: the finding, and what makes the Swarm look again.
+/// Reports that a node could now run the task but the scheduler has not retried.
 fn untried(s: &ServiceContext<'_>, refusal: &Refusal<'_>, room: &str) -> Option<Found> {
     if refusal.free.is_empty() || refusal.is_unexplained {
         return None;
     }
     let on = names(refusal.free.iter().map(|node| &*node.hostname));
     let (remedy, how) = match s.service.mode.can_scale() {
-        true => (Remedy::Scale, "have it try again: one replica less, and back"),
-        false => (Remedy::Force, "have it try again: all its tasks restart"),
+        true => (Remedy::Scale, "scale down by one and back up to trigger a retry"),
+        false => (Remedy::Force, "trigger a retry (restarts all tasks)"),
     };
     Some(
-        Found::cause(format!("{room} on {on}, but the Swarm has not tried again"))
-            .why("the error is that of its last try; it tries again when the service is written")
+        Found::cause(format!("{room} on {on}, but the scheduler has not retried"))
+        .why("The error is from the last scheduling attempt. Swarm retries when the service is updated.")
             .remedy(remedy, how)
             .tasks(s.cx, refusal.tasks.iter().copied()),
     )
 }
 
-/// `scheduling constraints not satisfied on N nodes`, and no node meets them.
+/// Explains `scheduling constraints not satisfied on N nodes` when no node meets the constraints.
 pub fn constraint(s: &ServiceContext<'_>) -> Option<Found> {
     let refusal = refused(s, NoNode::Constraints)?;
     let nodes = sorted(s.cx.store.nodes());
     let failing = failing(&refusal.spec.constraints, &nodes);
     let what = if failing.is_empty() { "its constraints".to_owned() } else { failing.join(", ") };
     let mut found = found(s, refusal, format!("no node meets {what}"))
-        .why("the scheduler places tasks only on nodes that meet every constraint")
-        .remedy(Remedy::Update, "another constraint (Ctrl-e: Placement.Constraints)");
+        .why("The scheduler only places tasks on nodes that meet every constraint.")
+        .remedy(Remedy::Update, "change the constraint (Ctrl-e: Placement.Constraints)");
     if asks_for_label(&failing) {
-        found = found.remedy(Remedy::Node, "or give a node that label there (labels)");
+        found = found.remedy(Remedy::Node, "or add the label to a node (labels)");
     }
     for node in nodes.iter().take(5) {
         for constraint in &failing {
@@ -126,15 +129,15 @@ pub fn constraint(s: &ServiceContext<'_>) -> Option<Found> {
     Some(found)
 }
 
-/// `insufficient resources on N nodes`.
+/// Explains `insufficient resources on N nodes`.
 pub fn resources(s: &ServiceContext<'_>) -> Option<Found> {
     let refusal = refused(s, NoNode::Resources)?;
-    if let Some(found) = untried(s, refusal, "there is room for what it reserves") {
+    if let Some(found) = untried(s, refusal, "enough resources are now free") {
         return Some(found);
     }
     let (want, store) = (&refusal.spec.reserved, s.cx.store);
     let mut nodes = would_do(refusal);
-    // What every node lacks; or else what most do.
+    // Report the resource that the most nodes lack.
     let lacking = |kind: &Resource, n: u64| {
         nodes.iter().filter(|node| store.free_on(node).of(kind) < n).count()
     };
@@ -142,7 +145,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Found> {
     let free = |node: &Node| store.free_on(node).of(&kind);
     nodes.sort_by_key(|node| std::cmp::Reverse(free(node)));
     let best = nodes.first().map_or_else(
-        || "no node may take it".to_owned(),
+        || "no node is eligible".to_owned(),
         |node| {
             let all = amount(&kind, node.capacity().of(&kind));
             format!("{} has {} left of {all}", node.hostname, left(&kind, free(node)))
@@ -152,27 +155,27 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Found> {
     let said = match (&kind, nodes.iter().any(|node| has_any(node))) {
         (Resource::Generic(name), false) => {
             let there = store.nodes().any(has_any);
-            let which = if there { "no node that takes tasks" } else { "no node" };
+            let which = if there { "no available node" } else { "no node" };
             let are = if n == 1 { "is" } else { "are" };
-            format!("{which} has {name}, and {n} {are} to be reserved")
+            format!("{which} has {name}, but {n} {are} required")
         }
-        _ => format!("no node has {} to reserve: at best {best}", amount(&kind, n)),
+        _ => format!("no node has {} to reserve (best: {best})", amount(&kind, n)),
     };
     let found = found(s, refusal, said);
     let (what, more) = if nodes.iter().any(|node| node.capacity().of(&kind) >= n) {
-        (Remedy::Scale, "fewer replicas, or more nodes")
+        (Remedy::Scale, "run fewer replicas, or add nodes")
     } else {
-        (Remedy::Node, "or add one that has as much")
+        (Remedy::Node, "or add a node with enough capacity")
     };
     let mut found = if nodes.iter().any(|node| has_any(node)) {
         found
-            .why("reservations are kept free whether they are used or not; what the tasks really use does not count")
+            .why("The scheduler counts reservations, not actual usage. Reserved resources are unavailable even when idle.")
             .remedy(Remedy::Update, "reserve less (Ctrl-e: Resources.Reservations)")
             .remedy(what, more)
     } else {
         found
-            .why("a node offers what its engine's config names (node-generic-resources)")
-            .remedy(Remedy::Update, "reserve none of it (Ctrl-e: Resources.Reservations)")
+            .why("A node only offers the generic resources listed in its engine config (node-generic-resources).")
+            .remedy(Remedy::Update, "remove the reservation (Ctrl-e: Resources.Reservations)")
             .remedy(Remedy::Node, "or add a node that has it")
     };
     for node in nodes.iter().take(5) {
@@ -186,7 +189,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Found> {
         let misses = if misses.is_empty() {
             String::new()
         } else {
-            format!(", misses {}", misses.join(" and "))
+            format!(", short by {}", misses.join(" and "))
         };
         let text = match &kind {
             Resource::Generic(name) if !has_any(node) => {
@@ -199,7 +202,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Found> {
     Some(found)
 }
 
-/// As [`amount`], of what is named a moment later.
+/// Like [`amount`], but omits the resource name where the message already includes it.
 fn left(kind: &Resource, n: u64) -> String {
     match kind {
         Resource::Generic(_) => n.to_string(),
@@ -207,7 +210,7 @@ fn left(kind: &Resource, n: u64) -> String {
     }
 }
 
-/// `host-mode port already in use on N nodes`: by another service, or by its own other tasks.
+/// Explains `host-mode port already in use on N nodes` and names the services that use the port.
 pub fn port(s: &ServiceContext<'_>) -> Option<Found> {
     let refusal = refused(s, NoNode::Port)?;
     let (ports, store) = (host_ports(s.service), s.cx.store);
@@ -216,7 +219,7 @@ pub fn port(s: &ServiceContext<'_>) -> Option<Found> {
     }
     let nodes = would_do(refusal);
     let mut others: Vec<&str> = Vec::new();
-    // Of each node: whether it is another service there that has the port.
+    // Split the nodes by whether another service is using the port there.
     let (elsewhere, own): (Vec<&Node>, Vec<&Node>) = nodes.iter().copied().partition(|node| {
         let tasks = store.tasks_on(&node.id).filter(|task| task.is_wanted());
         let users = tasks
@@ -237,7 +240,7 @@ pub fn port(s: &ServiceContext<'_>) -> Option<Found> {
     let hosts = |nodes: &[&Node]| names(nodes.iter().map(|node| &*node.hostname));
     let by = if others.is_empty() {
         format!(
-            "by its own tasks: it fits once a node, {} for {}",
+            "by its own tasks: one per node, {} for {}",
             count(nodes.len(), "node", "nodes"),
             count(s.missing.desired as usize, "replica", "replicas")
         )
@@ -251,54 +254,51 @@ pub fn port(s: &ServiceContext<'_>) -> Option<Found> {
             hosts(&own)
         )
     };
-    let found = found(s, refusal, format!("host port {} is taken {by}", numbers(&ports)))
-        .why("a port in host mode can be given to one task on a node");
+    let found = found(s, refusal, format!("host port {} is in use {by}", numbers(&ports)))
+        .why("Only one task per node can publish a given port in host mode.");
     let away: Vec<&str> =
         store.nodes().filter(|node| !node.is_up()).map(|node| &*node.hostname).collect();
     let found = if others.is_empty() && !away.is_empty() {
-        found.remedy(Remedy::Node, format!("bring {} back: it fits there", names(away)))
+        found.remedy(Remedy::Node, format!("bring {} back so the task can run there", names(away)))
     } else if others.is_empty() && s.service.mode.can_scale() {
-        found.remedy(Remedy::Scale, "as many replicas as there are nodes")
+        found.remedy(Remedy::Scale, "run at most one replica per node")
     } else {
         found
     };
-    Some(
-        found.remedy(
-            Remedy::Update,
-            "another port, or publish through the mesh (Ctrl-e: EndpointSpec)",
-        ),
-    )
+    Some(found.remedy(
+        Remedy::Update,
+        "use another port, or publish through the routing mesh (Ctrl-e: EndpointSpec)",
+    ))
 }
 
-/// `max replicas per node limit exceed`.
+/// Explains `max replicas per node limit exceed`.
 pub fn max_per_node(s: &ServiceContext<'_>) -> Option<Found> {
     let refusal = refused(s, NoNode::MaxPerNode)?;
     let nodes = would_do(refusal).len();
     let limit = refusal.spec.max_per_node;
     if limit.saturating_mul(nodes as u64) >= s.missing.desired {
         let said = format!(
-            "a node has room for it now, but the manager does not try again (limit: {limit} a node)"
+            "a node now has room, but the scheduler has not retried (limit: {limit} per node)"
         );
-        let found = found(s, refusal, said).why(
-            "a task that was refused for this limit is not scheduled again when a node comes back",
-        );
-        return Some(found.remedy(Remedy::Force, "have all its tasks placed anew"));
+        let found = found(s, refusal, said)
+            .why("Swarm does not reschedule a task that hit this limit when a node comes back.");
+        return Some(found.remedy(Remedy::Force, "reschedule all tasks"));
     }
     let said = format!(
-        "{limit} a node on {} is {}, not {}",
+        "limit of {limit} per node on {} allows {} of {} replicas",
         count(nodes, "node", "nodes"),
         limit.saturating_mul(nodes as u64),
         s.missing.desired
     );
     Some(
         found(s, refusal, said)
-            .why("--replicas-max-per-node is a limit, not a wish")
-            .remedy(Remedy::Scale, "as many replicas as fit")
-            .remedy(Remedy::Update, "or a higher limit (Ctrl-e: Placement.MaxReplicas)"),
+            .why("--replicas-max-per-node is a hard limit.")
+            .remedy(Remedy::Scale, "reduce the replicas to the number that fits")
+            .remedy(Remedy::Update, "or raise the limit (Ctrl-e: Placement.MaxReplicas)"),
     )
 }
 
-/// `unsupported platform on N nodes`.
+/// Explains `unsupported platform on N nodes`.
 pub fn platform(s: &ServiceContext<'_>) -> Option<Found> {
     let refusal = refused(s, NoNode::Platform)?;
     let wants: Vec<String> =
@@ -311,18 +311,18 @@ pub fn platform(s: &ServiceContext<'_>) -> Option<Found> {
     let which = if refusal.spec.constraints.is_empty() {
         "the nodes".to_owned()
     } else {
-        format!("those that meet {}", refusal.spec.constraints.join(", "))
+        format!("the nodes that meet {}", refusal.spec.constraints.join(", "))
     };
     let said =
-        format!("the image is made for {}, {which} are {}", wants.join(", "), have.join(", "));
+        format!("the image is built for {}, but {which} are {}", wants.join(", "), have.join(", "));
     Some(
         found(s, refusal, said)
-            .why("the service names the platforms its image was built for")
-            .remedy(Remedy::Update, "an image for these nodes"),
+            .why("The service can only run on the platforms that its image was built for.")
+            .remedy(Remedy::Update, "use an image built for these nodes"),
     )
 }
 
-/// `missing plugin on N nodes`: a volume or log driver, or a network's, that no node has.
+/// Explains `missing plugin on N nodes`, which refers to a volume, log or network driver.
 pub fn plugin(s: &ServiceContext<'_>) -> Option<Found> {
     let refusal = refused(s, NoNode::Plugin)?;
     let mounts = refusal.spec.mounts.iter();
@@ -331,26 +331,28 @@ pub fn plugin(s: &ServiceContext<'_>) -> Option<Found> {
         .map(|m| format!("volume driver {}", m.driver))
         .collect();
     drivers.extend(refusal.spec.log_driver.iter().map(|d| format!("log driver {d}")));
-    let what = if drivers.is_empty() { "a plugin".to_owned() } else { drivers.join(" and ") };
+    let what =
+        if drivers.is_empty() { "the required plugin".to_owned() } else { drivers.join(" and ") };
     Some(
         found(s, refusal, format!("no node has {what}"))
-            .why("plugins are installed node by node: docker plugin install")
-            .remedy(Remedy::Update, "another driver (Ctrl-e)")
-            .remedy(Remedy::Describe, "what it asks for"),
+            .why("Plugins must be installed on each node with docker plugin install.")
+            .remedy(Remedy::Update, "use another driver (Ctrl-e)")
+            .remedy(Remedy::Describe, "see which drivers the service needs"),
     )
 }
 
-/// `cannot fulfill requested CSI volume mounts on N nodes`.
+/// Explains `cannot fulfill requested CSI volume mounts on N nodes`.
 pub fn volume(s: &ServiceContext<'_>) -> Option<Found> {
     let refusal = refused(s, NoNode::Volume)?;
     Some(
         found(s, refusal, "no node can reach its CSI volume".to_owned())
-            .why("the volume is drained, in use elsewhere, or not accessible from the nodes that are left")
-            .remedy(Remedy::Describe, "docker volume ls --cluster on a manager"),
+            .why("The volume is drained, in use elsewhere, or not accessible from the remaining nodes.")
+            .remedy(Remedy::Describe, "run docker volume ls --cluster on a manager"),
     )
 }
 
-/// `N nodes not available for new tasks`: those that would do are down, paused or drained.
+/// Explains `N nodes not available for new tasks` when all eligible nodes are down, paused or
+/// drained.
 pub fn unavailable(s: &ServiceContext<'_>) -> Option<Found> {
     let refusal = refused(s, NoNode::Unavailable)?;
     let spec = refusal.spec;
@@ -365,28 +367,28 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Found> {
     let message = if failing.is_empty() {
         let said: Vec<String> =
             out.iter().map(|n| format!("{} is {}", n.hostname, how(n))).collect();
-        format!("the nodes that would do take no tasks: {}", names(said.iter().map(|s| &**s)))
+        format!("no eligible node is available: {}", names(said.iter().map(|s| &**s)))
     } else {
         let states: Vec<String> = out.iter().map(|n| how(n)).collect();
         format!(
-            "only {} {} {}, and {} no tasks ({})",
+            "only {} {} {}, but {} unavailable ({})",
             names(out.iter().map(|n| &*n.hostname)),
             if out.len() == 1 { "meets" } else { "meet" },
             failing.join(", "),
-            if out.len() == 1 { "takes" } else { "take" },
+            if out.len() == 1 { "it is" } else { "they are" },
             names(states.iter().map(|s| &**s)),
         )
     };
     let is_off = out.iter().all(|node| !node.is_up());
-    let mut ways = vec!["bring it back"];
-    ways.extend((!is_off).then_some("let it take tasks again there (activate)"));
-    ways.extend(asks_for_label(&failing).then_some("give another node the label (labels)"));
+    let mut ways = vec!["bring the node back"];
+    ways.extend((!is_off).then_some("make it active again (activate)"));
+    ways.extend(asks_for_label(&failing).then_some("add the label to another node (labels)"));
     let mut found = found(s, refusal, message)
-        .why("a node takes new tasks when it is ready and active")
+        .why("A node only accepts new tasks when it is ready and active.")
         .remedy(Remedy::Node, ways.join(", or "));
     if !failing.is_empty() {
-        found =
-            found.remedy(Remedy::Update, "or another constraint (Ctrl-e: Placement.Constraints)");
+        found = found
+            .remedy(Remedy::Update, "or change the constraint (Ctrl-e: Placement.Constraints)");
     }
     if let [one] = out.as_slice()
         && !one.is_up()

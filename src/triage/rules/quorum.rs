@@ -1,4 +1,4 @@
-//! Quorum: lost, at risk, and the managers that are missing in it.
+//! Rules for lost or endangered quorum and for unreachable managers.
 
 use std::time::Duration;
 
@@ -11,14 +11,15 @@ use crate::{
     triage::{Began, Context, Remedy, context::names, rule::Found},
 };
 
-/// A manager that is unreachable for so long has missed more than one message: two lists say so.
+/// A manager that stays unreachable this long, across two polls, has missed more than one message.
 const MISSED: Duration = Duration::from_secs(6);
 
-/// The voters. A manager that is demoted stops being one before the others strike it off, and is
-/// unreachable in between: it is given a while. So is one that was just lost sight of and whose heartbeats
-/// still come: the engine says `unreachable` after a single message between managers that took over 2 s,
-/// as happens on a busy host and with each new leader. That is a short while if quorum is lost without it, and none for
-/// a leader that another one had to replace.
+/// Returns the quorum, ignoring managers that have only just become unreachable.
+///
+/// A demoted manager is briefly unreachable until the others remove it. The engine also reports
+/// `unreachable` after a single Raft message takes over 2 seconds, which happens on busy hosts and
+/// after every election. Both cases get a grace period. It is shorter if quorum depends on the
+/// manager, and there is none for a leader that had to be replaced.
 fn quorum_of<'a>(cx: &Context<'a>) -> Quorum<'a> {
     let grace = cx.thresholds.grace;
     let quorum = cx.store.quorum();
@@ -32,15 +33,15 @@ fn quorum_of<'a>(cx: &Context<'a>) -> Quorum<'a> {
     })
 }
 
-/// When a manager was lost, if it led then: the others chose another leader because they did not hear it.
+/// Returns when `node` lost leadership, if it was replaced because it became unreachable.
 fn lost_leading(cx: &Context<'_>, node: &Node) -> Option<Timestamp> {
     let seen = cx.store.memory().node(&node.id)?;
     let (led_until, away) = (seen.led_until?, seen.reach_since?);
     (led_until <= away && led_until.age(away) <= SUCCESSION).then_some(led_until)
 }
 
-/// Reachability moves no time stamp of the node: since when is known only if it was seen, or if the
-/// node is down as well.
+/// Returns when a manager became unreachable. Reachability does not update the node's timestamps,
+/// so this is only known if skep observed the change or the node is also down.
 fn away_since(cx: &Context<'_>, node: &Node) -> Option<Timestamp> {
     let seen = || cx.store.memory().node(&node.id).and_then(|m| m.reach_since);
     lost_leading(cx, node).or_else(seen).or(node.updated.filter(|_| node.state == NodeState::Down))
@@ -50,7 +51,7 @@ fn since(cx: &Context<'_>, lost: &[&Voter<'_>]) -> Option<Timestamp> {
     lost.iter().filter_map(|v| away_since(cx, v.node)).max()
 }
 
-/// Names of the lost ones: of a host that joined again it is the old entry that is lost.
+/// Formats the names of lost managers. For a host that rejoined, this names the stale entry.
 fn called(lost: &[&Voter<'_>]) -> String {
     let name = |v: &&Voter<'_>| match v.lost {
         Some(Lost::Replaced(_)) => entry(v.node),
@@ -61,12 +62,12 @@ fn called(lost: &[&Voter<'_>]) -> String {
 }
 
 fn entry(node: &Node) -> String {
-    format!("the old entry {} of {}", node.id.short(), node.hostname)
+    format!("stale entry {} of {}", node.id.short(), node.hostname)
 }
 
-/// The Swarm can decide nothing any more. Critical: no task that fails is replaced.
+/// Reports lost quorum. This is critical because failed tasks are no longer replaced.
 pub fn lost(cx: &Context<'_>) -> Option<Found> {
-    // What the last list told of lost managers stays true until there is a leader.
+    // The last known manager states remain valid until there is a leader again.
     let told = cx.store.leaderless().and_then(|leaderless| leader_lost(cx, leaderless));
     told.or_else(|| managers_lost(cx))
 }
@@ -75,16 +76,16 @@ fn managers_lost(cx: &Context<'_>) -> Option<Found> {
     let q = quorum_of(cx);
     let lost = q.lost();
     (q.total() > 0 && q.spare().is_none()).then(|| {
-        // A manager that reaches no other can't know whether it is the one that is cut off.
+        // A manager that cannot reach any other may itself be the isolated one.
         let alone = match q.kept() {
             1 if q.total() > 1 => match &*cx.store.info().manager {
                 "" => String::new(),
-                manager => format!(", or {manager} is cut off"),
+                manager => format!(", or {manager} is isolated"),
             },
             _ => String::new(),
         };
         let message = format!(
-            "quorum lost{alone}: {} of {} managers reachable, {} needed ({} away)",
+            "quorum lost{alone}: {} of {} managers reachable, {} needed (lost: {})",
             q.kept(),
             q.total(),
             q.needed(),
@@ -94,8 +95,8 @@ fn managers_lost(cx: &Context<'_>) -> Option<Found> {
     })
 }
 
-/// No list comes, and the managers tell so themselves: either too few of them answer, or an election
-/// takes longer than any does.
+/// Reports that the managers have no leader, either because too few of them respond or because an
+/// election is taking too long.
 fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Found> {
     if !leaderless.is_certain() && !cx.lasts(leaderless.since, ELECTION) {
         return None;
@@ -106,54 +107,55 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Found> {
     let others = leaderless.others(cx.store);
     let others = names(others.iter().map(String::as_str));
     let (answer, total) = (leaderless.answering.len(), leaderless.total());
-    // A manager waits for the old leader, up to 30 s, before it says that there is none.
+    // A manager waits up to 30 seconds for the old leader before it reports that there is none.
     let since = Began::By(leaderless.since);
     if total == 0 {
-        let message = "quorum lost: the Swarm has no leader, and its managers tell no more";
+        let message = "quorum lost: the swarm has no leader, and manager details are unavailable";
         return Some(told(message.into(), since, "the other managers"));
     }
-    let answers = if answer == 1 { "answers" } else { "answer" };
+    let answers = if answer == 1 { "responds" } else { "respond" };
     let by = match answering.is_empty() {
         true => String::new(),
         false => format!(" ({})", names(answering.iter().copied())),
     };
     let rest = match (leaderless.is_certain(), others.is_empty()) {
         (_, true) => String::new(),
-        (true, _) => format!("; no answer from {others}"),
-        (false, _) => format!("; not asked or silent: {others}"),
+        (true, _) => format!("; no response from {others}"),
+        (false, _) => format!("; not contacted or not responding: {others}"),
     };
     if answer >= leaderless.needed() {
-        let message = format!("no leader, though {answer} of {total} managers {answers}{by}{rest}");
+        let message =
+            format!("no leader, although {answer} of {total} managers {answers}{by}{rest}");
         let mut found = Found::critical(message, since)
-            .why("enough managers run: they still elect a leader, or can't reach each other")
+            .why("Enough managers are running. They are still electing a leader, or they can't reach each other.")
             .remedy(
                 Remedy::Node,
-                "wait for a minute; then see to the network between them, port 2377",
+                "wait a minute, then check the network between the managers (port 2377)",
             );
-        // It may end by itself, unlike lost quorum.
+        // Rank this below lost quorum, because it may resolve on its own.
         found.harm = Some(90);
         return Some(found);
     }
-    // If the others were not asked, this manager may be the one that is cut off.
+    // If the other managers were not contacted, this one may be the isolated one.
     let alone = match (leaderless.is_certain(), answering.as_slice()) {
-        (false, [one]) => format!(", or {one} is cut off"),
+        (false, [one]) => format!(", or {one} is isolated"),
         _ => String::new(),
     };
     let message = format!(
         "quorum lost{alone}: no leader, {answer} of {total} managers {answers}{by}, {} needed{rest}",
         leaderless.needed()
     );
-    Some(told(message, since, if others.is_empty() { "managers" } else { &others }))
+    Some(told(message, since, if others.is_empty() { "the lost managers" } else { &others }))
 }
 
 fn told(message: String, since: impl Into<Began>, away: &str) -> Found {
     Found::critical(message, since)
-        .why("without a majority of managers nothing can be scheduled, scaled or healed; what runs goes on running")
-        .remedy(Remedy::Node, format!("ask the other managers: if one of them has a leader, only the network is cut; else bring {away} back; only if it is gone for good: docker swarm init --force-new-cluster on one manager"))
+        .why("Without a majority of managers, Swarm can't schedule, scale or replace tasks. Running tasks keep running.")
+        .remedy(Remedy::Node, format!("check the other managers. If one has a leader, this is a network partition. Otherwise, bring {away} back. Only if that is impossible, run docker swarm init --force-new-cluster on one manager"))
 }
 
-/// One more loss stops the Swarm. Critical although nobody feels it yet: what comes next can't be undone
-/// from here.
+/// Reports that losing one more manager would break quorum. Users are not affected yet, but this is
+/// critical because skep cannot repair lost quorum.
 pub fn risk(cx: &Context<'_>) -> Option<Found> {
     let q = quorum_of(cx);
     let lost = q.lost();
@@ -161,13 +163,13 @@ pub fn risk(cx: &Context<'_>) -> Option<Found> {
         return None;
     }
     let message = format!(
-        "quorum at risk: {} of {} managers reachable, one more loss stops the Swarm ({} away)",
+        "quorum at risk: {} of {} managers reachable, can't lose another (lost: {})",
         q.kept(),
         q.total(),
         called(&lost)
     );
     let mut found = Found::critical(message, since(cx, &lost)).why(format!(
-        "{} managers need {} to agree",
+        "A swarm with {} managers needs {} for quorum.",
         q.total(),
         q.needed()
     ));
@@ -176,10 +178,10 @@ pub fn risk(cx: &Context<'_>) -> Option<Found> {
     found = if old.is_empty() {
         found.remedy(
             Remedy::Node,
-            format!("bring {} back, or remove it and have another manager join", called(&lost)),
+            format!("bring {} back, or remove it and add another manager", called(&lost)),
         )
     } else {
-        found.remedy(Remedy::Node, format!("demote {}, and then delete it", called(&old)))
+        found.remedy(Remedy::Node, format!("demote {}, then remove it", called(&old)))
     };
     if let [one] = lost.as_slice() {
         found.blames = Some(Subject::Node(one.node.id.clone()));
@@ -187,10 +189,10 @@ pub fn risk(cx: &Context<'_>) -> Option<Found> {
     Some(found)
 }
 
-/// A manager whose vote is lost: the leader does not reach it (`ManagerStatus.Reachability`), it sends
-/// no heartbeat, or its host joined again. A warning: quorum rules say when it is worse.
+/// Reports a manager that cannot vote because it is unreachable (`ManagerStatus.Reachability`), is
+/// down, or has rejoined under a new ID. The quorum rules escalate this when necessary.
 pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Found> {
-    // The voters are counted for managers alone: there may be thousands of nodes.
+    // Skip workers before computing the quorum, because there may be thousands of them.
     node.manager.as_ref()?;
     let q = quorum_of(cx);
     let lost = q.voter(&node.id)?.lost.clone()?;
@@ -198,39 +200,38 @@ pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let since = away_since(cx, node);
     Some(match lost {
         Lost::Replaced(new) => Found::warning(
-            format!("{} still has a vote: {left}", entry(node)),
+            format!("{} still counts toward quorum: {left}", entry(node)),
             since,
         )
         .why(format!(
-            "the host joined again as {}; its old entry can't vote and still counts in the quorum",
+            "The host rejoined as {}. Its stale entry can't vote but still counts toward quorum.",
             new.short()
         ))
-        .remedy(Remedy::Demote, "take its vote away, and then delete it"),
+        .remedy(Remedy::Demote, "demote the stale entry, then remove it"),
         Lost::Down | Lost::Unreachable => {
             Found::warning(format!("manager {} is unreachable: {left}", node.hostname), since)
                 .why(
-                    "its engine is down, its cable is cut, or port 2377 is closed between managers",
+                    "Its engine is down, its network is disconnected, or port 2377 is blocked between managers.",
                 )
-                .remedy(Remedy::Describe, "its address and what ran there")
+                .remedy(Remedy::Describe, "see its address and what was running there")
         }
     })
 }
 
-/// The old entry of a host that joined again: `down` for ever, and nothing is broken. Advice.
+/// Reports the stale entry of a host that rejoined. The entry is harmless but stays `down` forever.
 pub fn left_behind(cx: &Context<'_>, node: &Node) -> Option<Found> {
-    // One that has a vote is more than untidy: `unreachable` tells of it.
+    // A stale manager entry affects quorum, so `unreachable` reports it instead.
     if node.state != NodeState::Down || node.manager.is_some() {
         return None;
     }
     let back = cx.store.successor(node)?;
-    let message =
-        format!("{} is left behind by a node that is back as {}", entry(node), back.id.short());
+    let message = format!("{} remains after the node rejoined as {}", entry(node), back.id.short());
     let ago = span(back.created?.age(cx.now));
     Some(
         Found::advice(message)
             .why(format!(
-                "the host joined the Swarm again {ago} ago; its old entry stays until it is removed"
+                "The host rejoined the swarm {ago} ago. Its stale entry stays until you remove it."
             ))
-            .remedy(Remedy::Delete, "take the old entry out of the Swarm"),
+            .remedy(Remedy::Delete, "remove the stale entry"),
     )
 }

@@ -1,9 +1,9 @@
-//! Reasons for which the scheduler finds no node, computed for each node from the spec of the waiting task.
+//! Works out, node by node, why the scheduler cannot place a waiting task.
 //!
-//! The engine's error counts each node under the first of its filters that refuses it (ready, resources,
-//! plugins, constraints, platform, host ports, replicas a node, volumes; swarmkit `manager/scheduler`).
-//! So its largest number is mostly that of nodes that were never eligible. Here the reason on the eligible
-//! nodes leads.
+//! The engine's error counts each node under the first filter that rejects it, in this order:
+//! readiness, resources, plugins, constraints, platform, host ports, replicas per node, volumes
+//! (swarmkit `manager/scheduler`). The largest count therefore often refers to nodes that were
+//! never eligible. This module reports the reason that applies to the eligible nodes instead.
 
 use crate::{
     cluster::{
@@ -16,35 +16,35 @@ use crate::{
     },
 };
 
-/// Reasons for which a node is not eligible.
+/// Reasons that make a node ineligible regardless of its current state.
 const NEVER_MEANT: [NoNode; 2] = [NoNode::Constraints, NoNode::Platform];
 
-/// Reasons for which a service's waiting tasks find no node.
+/// An analysis of why a service's waiting tasks cannot be scheduled.
 #[derive(Debug)]
 pub struct Refusal<'a> {
-    /// The tasks that wait.
+    /// The tasks that are waiting for a node.
     pub tasks: Vec<&'a Task>,
-    /// Needs of the newest of them.
+    /// The spec of the newest waiting task.
     pub spec: &'a TaskSpec,
-    /// Obstacle on the eligible nodes.
+    /// The primary reason on the eligible nodes.
     pub leads: NoNode,
-    /// The model shows nothing that is in the way: it is newer than the engine's last try, or does not
-    /// know. Then the engine's words are all there is.
+    /// True if the model shows no obstacle, because it is incomplete or newer than the last
+    /// scheduling attempt. The engine's error is then the only information.
     pub is_unexplained: bool,
-    /// Other obstacles on those nodes, and on which of them.
+    /// Secondary reasons, each with the nodes that it applies to.
     pub besides: Vec<(NoNode, Vec<&'a Node>)>,
-    /// The nodes that were asked: all, or those for which its tasks are meant.
+    /// The nodes that were checked. These are all nodes, unless the tasks are preassigned.
     pub asked: Vec<&'a Node>,
-    /// Nodes on which nothing is in the way any more.
+    /// Nodes that could run the task now.
     pub free: Vec<&'a Node>,
-    /// A node on which nothing is in the way changed a moment ago: the manager is about to place a task there.
+    /// True if a suitable node has just changed, so the manager is about to schedule the task.
     pub is_about_to_end: bool,
 }
 
 impl<'a> Refusal<'a> {
-    /// Of the tasks of `s` that wait for a node, if there are any.
+    /// Analyzes the tasks that are waiting for a node. Returns `None` if there are none.
     pub fn of(s: &ServiceContext<'a>) -> Option<Self> {
-        // Where nodes are not told, which of them misses what can't be said: the engine's words remain.
+        // Without the node list, only the engine's error can be reported.
         if !s.cx.store.nodes_known() {
             return None;
         }
@@ -66,7 +66,7 @@ impl<'a> Refusal<'a> {
         let is_new = |n: &Node| !cx.lasts(cx.state_since(n).max(n.updated), grace);
         let is_about_to_end =
             refused.iter().any(|(node, reasons)| reasons.is_empty() && is_new(node));
-        // A task that is being stopped keeps its port and its memory until it has ended.
+        // A stopping task holds its ports and memory until it exits.
         let stops = |node: &Node| s.cx.store.tasks_on(&node.id).any(Task::is_stopping);
         let free = refused.iter().filter(|(node, reasons)| reasons.is_empty() && !stops(node));
         let free = free.map(|(node, _)| *node).collect();
@@ -83,7 +83,7 @@ impl<'a> Refusal<'a> {
     }
 }
 
-/// Requirements of a task on a node.
+/// The requirements that a task places on a node.
 struct Asked<'s, 'a> {
     s: &'s ServiceContext<'a>,
     spec: &'a TaskSpec,
@@ -92,8 +92,8 @@ struct Asked<'s, 'a> {
 }
 
 impl Asked<'_, '_> {
-    /// All that is in the way on this node: first what rules it out for good. Plugins and volumes are not
-    /// in the model: the engine's word counts where nothing else explains it.
+    /// Returns all reasons why `node` cannot run the task, permanent ones first. Plugins and
+    /// volumes are not in the model, so the engine's error is trusted if nothing else explains it.
     fn refuse(&self, node: &Node) -> Vec<NoNode> {
         let store = self.s.cx.store;
         let own = |t: &&Task| t.service == self.s.service.id && t.is_wanted();
@@ -112,7 +112,8 @@ impl Asked<'_, '_> {
             checks.iter().filter(|(_, refuses)| *refuses).map(|(reason, _)| *reason).collect();
         let said = |reason: &NoNode| self.stated.iter().any(|(r, _)| r == reason);
         let meant = !all.iter().any(|r| NEVER_MEANT.contains(r) || *r == NoNode::Unavailable);
-        // One that is refused for a reason the engine gives is not among those it counts otherwise.
+        // The engine counts each node only once, so skip nodes that already match one of its
+        // reasons.
         if meant && !all.iter().any(said) {
             all.extend([NoNode::Plugin, NoNode::Volume].iter().filter(|r| said(r)));
         }
@@ -130,12 +131,12 @@ impl Asked<'_, '_> {
     }
 }
 
-/// Whether the scheduler gives the node tasks.
+/// Returns true if the node is ready and active.
 pub fn takes_tasks(node: &Node) -> bool {
     node.state == NodeState::Ready && node.availability == Availability::Active
 }
 
-/// The ports a service publishes on the nodes of its tasks.
+/// Returns the ports that a service publishes in host mode.
 pub fn host_ports(service: &Service) -> Vec<u32> {
     let host = service.ports.iter().filter(|p| p.mode == PublishMode::Host && p.published > 0);
     host.map(|p| p.published).collect()
@@ -143,7 +144,7 @@ pub fn host_ports(service: &Service) -> Vec<u32> {
 
 type Besides<'a> = Vec<(NoNode, Vec<&'a Node>)>;
 
-/// The reason that leads, whether the model shows none, and what else is in the way.
+/// Returns the primary reason, whether the model fails to explain it, and the secondary reasons.
 fn lead<'a>(
     refused: &[(&'a Node, Vec<NoNode>)],
     stated: &[(NoNode, u64)],
@@ -154,7 +155,7 @@ fn lead<'a>(
     };
     let would_do = of(&|r| !r.is_some_and(|r| NEVER_MEANT.contains(&r)));
     if would_do.is_empty() {
-        // Some meet the constraints, and are of another platform: those are the nearest.
+        // Nodes that meet the constraints but have the wrong platform are the closest match.
         let platform = of(&|r| r == Some(NoNode::Platform));
         let leads = if platform.is_empty() { NoNode::Constraints } else { NoNode::Platform };
         let nearest = if platform.is_empty() { refused.iter().collect() } else { platform };
@@ -172,7 +173,7 @@ fn lead<'a>(
         // `max replicas per node limit exceed` has no number.
         stated.iter().filter(|(r, _)| *r == reason).map(|(_, n)| (*n).max(1)).sum()
     };
-    // Of equals the first counts: as the engine asks.
+    // Break ties in the order in which the engine applies its filters.
     let most = |of: &[NoNode], counts: &dyn Fn(NoNode) -> u64| {
         let all = of.iter().copied().rev().filter(|r| counts(*r) > 0);
         all.max_by_key(|r| (counts(*r), said(*r)))
@@ -187,7 +188,7 @@ fn lead<'a>(
     (leads, true, Vec::new())
 }
 
-/// Obstacles on these nodes other than the leading reason: on all of them, or on any.
+/// Returns the secondary reasons on `nodes`. With `on_all`, a reason must apply to all of them.
 fn besides<'a>(nodes: &[&(&'a Node, Vec<NoNode>)], leads: NoNode, on_all: bool) -> Besides<'a> {
     let mut found: Besides<'a> = Vec::new();
     for (node, reasons) in nodes.iter().copied() {

@@ -1,4 +1,4 @@
-//! Services that do not run as they should.
+//! Rules for services that are down or missing replicas.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -16,8 +16,8 @@ use crate::{
     },
 };
 
-/// Short for longer than its starts may take, or short with an error. An update that replaces tasks one by
-/// one is short all the time, and healthy.
+/// Returns true if tasks are missing because of an error, or for longer than startup should take.
+/// A healthy rolling update is always missing some tasks and does not count.
 fn is_trouble(s: &ServiceContext<'_>) -> bool {
     if matches!(s.service.mode, Mode::ReplicatedJob { .. } | Mode::GlobalJob) {
         return false;
@@ -28,7 +28,7 @@ fn is_trouble(s: &ServiceContext<'_>) -> bool {
     if !s.is_short() {
         return false;
     }
-    // Neither its tasks nor the engine's count of them.
+    // Neither the tasks nor the engine's task counts are available.
     if s.cx.store.tasks_refused() && s.service.counts.is_none() {
         return false;
     }
@@ -45,22 +45,23 @@ fn is_trouble(s: &ServiceContext<'_>) -> bool {
     failing || s.is_overdue()
 }
 
-/// Whether it may have done its work, or wait for its next run: only its tasks tell.
+/// Returns true if the service may have finished its work or be waiting for its next run. Only its
+/// tasks can confirm this.
 fn may_rest(s: &ServiceContext<'_>) -> bool {
     let restart = &s.service.restart;
     restart.condition != RestartCondition::Any || restart.delay > s.cx.thresholds.grace
 }
 
-/// Harm of a service that never ran: less than quorum at risk.
+/// The impact of a service that has never run. It ranks below `quorum-risk`.
 const NEVER_MISSED: u8 = 72;
 
 fn blamed(s: &ServiceContext<'_>, mut found: Found) -> Found {
     if s.never_ran() {
-        let kept = if s.history_is_full() { "as far as the manager remembers, " } else { "" };
-        found = found.why(format!("{kept}it never ran since it was created"));
+        let kept = if s.history_is_full() { ", according to its task history" } else { "" };
+        found = found.why(format!("The service has never run{kept}."));
         found.harm = Some(NEVER_MISSED);
     }
-    // A task that fails by itself is not the node's doing.
+    // Blame a lost node only if the tasks are not failing on their own.
     if !s.fails_itself
         && s.looping.is_empty()
         && let Some(node) = s.lost_node()
@@ -69,65 +70,66 @@ fn blamed(s: &ServiceContext<'_>, mut found: Found) -> Found {
     }
     if waits_for_unplaced(s) {
         found = found.why(
-            "the Swarm stops the task before it first, and waits up to a minute for one that never had a node; then the new one starts by itself",
+            "Swarm stops the previous task first, and waits up to a minute if that task was never scheduled. The new task then starts automatically.",
         );
     }
     let tasks = s.trouble.iter().map(|(t, _)| *t).chain(s.waiting.iter().copied());
     let found = found.tasks(s.cx, tasks);
     if s.failures.is_empty() {
-        found.remedy(Remedy::Tasks, "its tasks")
+        found.remedy(Remedy::Tasks, "inspect the tasks")
     } else {
-        found.remedy(Remedy::Logs, "what the last one wrote before it ended")
+        found.remedy(Remedy::Logs, "read the last task's output")
     }
 }
 
-/// Whether a task is ready and is not started because the one before it in its place is to stop first: one without a
-/// node has nobody who could say that it has (swarmkit `orchestrator/restart`).
+/// Returns true if a ready task is waiting for an unscheduled predecessor to stop. That task has no
+/// node to confirm the stop, so the wait must time out (swarmkit `orchestrator/restart`).
 fn waits_for_unplaced(s: &ServiceContext<'_>) -> bool {
     let unplaced = |t: &&Task| !t.is_wanted() && !t.state.is_terminal() && t.node.is_none();
     let places: HashSet<_> = s.tasks.iter().copied().filter(unplaced).map(Task::place).collect();
     s.waiting.iter().any(|t| t.waits_for_its_delay() && places.contains(&t.place()))
 }
 
-/// `web 1/3`; of a service that goes up and down the number that stays up.
+/// Formats a summary such as `web 1/3`, or `web is crash-looping (1/3 now)` if `holds` is set.
 fn figures(s: &ServiceContext<'_>, holds: Option<String>) -> String {
     match holds {
         None => format!("{} {}", s.service.name, s.figures()),
-        Some(holds) => format!("{}: {holds} ({} now)", s.service.name, s.figures()),
+        Some(holds) => format!("{} {holds} ({} now)", s.service.name, s.figures()),
     }
 }
 
-/// [`figures`] without the name, and without those that go up and down.
+/// Like [`figures`], but omits the service name and any counts that fluctuate.
 fn in_short(s: &ServiceContext<'_>, holds: Option<String>) -> String {
-    holds.map_or_else(|| format!(" {}", s.figures()), |holds| format!(": {holds}"))
+    holds.map_or_else(|| format!(" {}", s.figures()), |holds| format!(" {holds}"))
 }
 
-/// Whether a task of it runs reliably, or has done its work.
+/// Returns true if at least one task is stable or has completed its work.
 fn serves(s: &ServiceContext<'_>) -> bool {
     s.holding() > 0 || s.missing.rests.done + s.missing.rests.waiting > 0
 }
 
-/// Said of a service that is being mended.
-pub const NEXT_STARTS: &str = ": its last task failed, the next one starts";
+/// The message suffix for a service whose replacement task is starting.
+pub const NEXT_STARTS: &str = ": last task failed, replacement is starting";
 
-/// No task runs, or none for long. Critical: its users get nothing. Scaled to zero is no trouble.
+/// Reports a service that has no stable task. This is critical because the service is unavailable.
+/// A service that is scaled to 0 is not reported.
 pub fn down(s: &ServiceContext<'_>) -> Option<Found> {
     if only_ends(s) {
-        let message = format!("{} does not stay up", s.service.name);
+        let message = format!("{} keeps exiting", s.service.name);
         return Some(blamed(s, Found::new(Severity::Advice, message, s.short_since())));
     }
     if !is_trouble(s) || serves(s) || s.missing.desired == 0 {
         return None;
     }
-    let stops = (!s.running.is_empty()).then_some("what runs is being stopped");
-    let said = s.is_unsteady().then_some("nothing stays up").or(stops).map(str::to_owned);
+    let stops = (!s.running.is_empty()).then_some("is stopping its last tasks");
+    let said = s.is_unsteady().then_some("is crash-looping").or(stops).map(str::to_owned);
     let mut found = Found::critical(figures(s, said.clone()), s.short_since());
     if is_first_try(s) || is_still_pulling(s) {
         found.severity = Severity::Warning;
     }
     let mut brief = in_short(s, said);
     if s.trouble.is_empty() && s.down_since().is_some() {
-        found = found.why("what ran last failed, and what is to take its place does not run yet");
+        found = found.why("The last task failed, and its replacement is not running yet.");
         if !s.is_overdue() {
             found = found.details(NEXT_STARTS);
             brief += NEXT_STARTS;
@@ -136,30 +138,31 @@ pub fn down(s: &ServiceContext<'_>) -> Option<Found> {
     Some(blamed(s, found.brief(brief)))
 }
 
-/// Whether nothing fails, but a program that nobody reaches by a port ends with exit 0 again and again: work that
-/// repeats at short intervals, perhaps, and not for certain a server that has gone to the background.
+/// Returns true if a non-server process keeps exiting with code 0 and nothing else fails. This may
+/// be frequent periodic work rather than a server that daemonizes.
 pub(super) fn only_ends(s: &ServiceContext<'_>) -> bool {
     let fails = s.fails_now || (s.is_short() && s.is_overdue());
     let ends = s.looping.iter().all(|task| task.ended_though_it_serves());
     ends && !fails && !s.looping.is_empty() && !s.service.is_server()
 }
 
-/// Whether it is new, and nothing is wrong but that its image takes long to come: nobody has lost anything.
+/// Returns true if a new service is only waiting for a slow image pull, which is not an outage.
 fn is_still_pulling(s: &ServiceContext<'_>) -> bool {
     let pulls = |t: &&Task| t.state == TaskState::Preparing && t.err.is_empty();
     s.never_ran() && s.trouble.is_empty() && !s.waiting.is_empty() && s.waiting.iter().all(pulls)
 }
 
-/// Time for which a service that is new, or has replicas again, may fail again and again because others are not up yet.
+/// How long a new or restarted service may keep failing while its dependencies come up.
 const FIRST_MINUTE: Duration = Duration::from_secs(60);
 
-/// When a service was scaled up from 0, if that was its last change.
+/// Returns when the service was scaled up from 0, if that was its last change.
 fn scaled_up_from_0(s: &ServiceContext<'_>) -> Option<Timestamp> {
     s.changed.filter(|_| s.service.replicas_before() == Some(0))
 }
 
-/// Whether the programs of a service that has just been created or scaled up from 0 fail and are started again: many do
-/// so until their database is up, and nobody has had this one yet. A new one that failed only once is given longer.
+/// Returns true if the service is failing just after being created or scaled up from 0. Many
+/// services do this until their database is up, and no users depend on them yet. A new service
+/// whose replicas have failed only once gets more time.
 fn is_first_try(s: &ServiceContext<'_>) -> bool {
     let is_first = s.service.update.is_none() && s.service.previous.is_none();
     let start = scaled_up_from_0(s).or(s.service.created);
@@ -170,7 +173,7 @@ fn is_first_try(s: &ServiceContext<'_>) -> bool {
         if once && is_first { s.cx.thresholds.starting.max(FIRST_MINUTE) } else { FIRST_MINUTE };
     let is_new = !s.cx.lasts(start, limit);
     let ran = |t: &&Task| t.state == TaskState::Failed && !t.never_started();
-    // Another try mends neither a command that is not there nor, as a rule, a memory limit.
+    // A retry does not fix a missing command, and rarely fixes a low memory limit.
     let may_wait = |t: &&Task| match why(t) {
         Some(Why::Command(_)) => false,
         Some(Why::Exit(137)) => once,
@@ -180,26 +183,26 @@ fn is_first_try(s: &ServiceContext<'_>) -> bool {
     is_new && goes_on && !failures.is_empty() && failures.iter().all(may_wait)
 }
 
-/// Fewer tasks than wanted. A warning: the rest carry the load.
+/// Reports a service with fewer tasks than desired. This is a warning because it is still up.
 pub fn below(s: &ServiceContext<'_>) -> Option<Found> {
-    // A global one's nodes are named by another rule, where its tasks are told.
+    // `global_missing` covers global services and names the nodes, provided tasks are available.
     let named = s.service.mode == Mode::Global && !s.cx.store.tasks_refused();
     if !is_trouble(s) || !serves(s) || named || only_ends(s) {
         return None;
     }
     let stays = || match s.holding() {
-        1 => format!("1 of {} stays up", s.missing.desired),
-        n => format!("{n} of {} stay up", s.missing.desired),
+        1 => format!("has 1 of {} tasks stable", s.missing.desired),
+        n => format!("has {n} of {} tasks stable", s.missing.desired),
     };
     let said = s.is_unsteady().then(stays);
     let found = Found::warning(figures(s, said.clone()), s.short_since());
     Some(blamed(s, found.brief(in_short(s, said))))
 }
 
-/// A global service that does not run on a node where it could. A warning: agents and proxies are what
-/// global services are for, and that node is blind or cut off.
+/// Reports a global service that is missing from an eligible node. Global services are typically
+/// agents or proxies, so that node may be unmonitored or unreachable.
 pub fn global_missing(s: &ServiceContext<'_>) -> Option<Found> {
-    // Where its tasks are not told, neither is where they are: its count is judged as any other's.
+    // Without tasks, the affected nodes are unknown. `below` checks the count instead.
     if s.cx.store.tasks_refused() {
         return None;
     }
@@ -224,8 +227,8 @@ pub fn global_missing(s: &ServiceContext<'_>) -> Option<Found> {
     Some(blamed(s, found))
 }
 
-/// Since when a global service has had a task to start on a node: one may have begun or failed, or the node may have
-/// come, or been activated again, a moment ago.
+/// Returns when a global service started missing its task on `node`. The result is never earlier
+/// than the node's last change, since it may have just joined or been reactivated.
 fn begun(s: &ServiceContext<'_>, node: &Node) -> Option<Timestamp> {
     let here = |t: &Task| t.node.as_ref() == Some(&node.id);
     let waiting = s.waiting.iter().filter(|t| here(t)).map(|t| t.created);
@@ -234,7 +237,7 @@ fn begun(s: &ServiceContext<'_>, node: &Node) -> Option<Timestamp> {
     began.max(s.cx.state_since(node)).max(node.updated)
 }
 
-/// Whether a global service fails on a node, or takes longer to start there than it may.
+/// Returns true if a global service is failing on `node` or taking too long to start there.
 fn is_lacking(s: &ServiceContext<'_>, node: &Node) -> bool {
     let loops_here = || s.looping.iter().any(|t| t.node.as_ref() == Some(&node.id));
     if (s.is_unsteady() && loops_here()) || s.fails_on(&node.id) {
@@ -247,9 +250,9 @@ fn is_lacking(s: &ServiceContext<'_>, node: &Node) -> bool {
     }
 }
 
-/// `orphaned`: its node was away for so long that the manager gave the task up (swarmkit
-/// `orchestrator/taskreaper`, 24 h). It may still run there. A warning. Not those of a node that was removed:
-/// whoever does that says that nothing runs there.
+/// Reports `orphaned` tasks, which the manager gives up on once their node has been down for 24
+/// hours (swarmkit `orchestrator/taskreaper`). They may still be running there. Tasks of a removed
+/// node are excluded, because removing a node implies that nothing runs on it.
 pub fn orphaned(s: &ServiceContext<'_>) -> Option<Found> {
     let orphans: Vec<&Task> =
         s.failures.iter().copied().filter(|t| t.state == TaskState::Orphaned).collect();
@@ -259,8 +262,8 @@ pub fn orphaned(s: &ServiceContext<'_>) -> Option<Found> {
             format!("{} has {}", s.service.name, count(orphans.len(), "orphaned task", "orphaned tasks")),
             oldest,
         )
-        .why("their node was away for a day: the manager gave them up, but they may still run there, twice")
+        .why("The manager gave up on these tasks after their node was down for a day. They may still be running there as duplicates.")
         .tasks(s.cx, orphans)
-        .remedy(Remedy::Tasks, "where they were"),
+        .remedy(Remedy::Tasks, "see which nodes they were on"),
     )
 }

@@ -1,4 +1,4 @@
-//! Spread of tasks over nodes: the damage of one node's loss.
+//! Rules for how tasks are spread across nodes, and what the loss of a node would cost.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -16,14 +16,14 @@ use crate::{
     },
 };
 
-/// A service that was moved away from its data is told for so long.
+/// How long to report a service that was moved away from its data.
 const MOVED: Duration = Duration::from_secs(3_600);
-/// A service that was on a node for a shorter time only passed through.
+/// A stay on a node that is shorter than this counts as temporary.
 const PASSED: Duration = Duration::from_secs(3_600);
-/// A task that ran for longer has written something.
+/// A task that ran longer than this is assumed to have written data.
 const WROTE: Duration = Duration::from_secs(10);
 
-/// All replicas on one node although others would do. Advice: it works until that node goes.
+/// Reports a service that has all replicas on one node although other nodes are eligible.
 pub fn all_on_one(s: &ServiceContext<'_>) -> Option<Found> {
     if !matches!(s.service.mode, Mode::Replicated(n) if n > 1) || s.running.len() < 2 {
         return None;
@@ -32,26 +32,26 @@ pub fn all_on_one(s: &ServiceContext<'_>) -> Option<Found> {
     if s.running.iter().any(|t| t.node.as_ref() != Some(first)) {
         return None;
     }
-    // Other nodes have refused its tasks because they lack the image.
+    // Spreading would not help if the other nodes cannot pull the image.
     if s.tasks.iter().any(|task| task.err.contains("No such image")) {
         return None;
     }
     let others = s.cx.store.nodes().filter(|n| n.id != *first && eligible(s.service, n)).count();
     (others > 0).then(|| {
         Found::advice(format!(
-            "{}: all {} replicas are on {}, {} would do as well",
+            "{}: all {} replicas are on {}, although {} could run them",
             s.service.name,
             s.running.len(),
             s.cx.store.hostname(first),
             count(others, "other node", "other nodes"),
         ))
-        .why("the scheduler does not move running tasks")
-        .remedy(Remedy::Force, "spread them anew")
+        .why("The scheduler does not move running tasks.")
+        .remedy(Remedy::Force, "rebalance the tasks")
     })
 }
 
-/// A node that came back a while ago and has far fewer tasks than the others: Swarm does not move tasks
-/// back by itself. Advice.
+/// Reports a node that came back a while ago and still has far fewer tasks than the others. Swarm
+/// does not rebalance tasks automatically.
 pub fn unbalanced(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let is_usable = node.state == NodeState::Ready && node.availability == Availability::Active;
     if !is_usable || cx.store.tasks_refused() {
@@ -70,17 +70,16 @@ pub fn unbalanced(cx: &Context<'_>, node: &Node) -> Option<Found> {
     let here = cx.store.node_tally(&node.id).running;
     (average >= 4 && here * 4 <= average).then(|| {
         Found::advice(format!(
-            "{} came back and runs {}, the others {average} each",
+            "{} is back but runs {}, while other nodes average {average}",
             node.hostname,
             count(here as usize, "task", "tasks")
         ))
-        .why("the scheduler gives new tasks to the emptiest node, and does not move those that run")
-        .remedy(Remedy::Tasks, "force an update (f) of services that may move")
+        .why("The scheduler puts new tasks on the least loaded node but does not move running tasks.")
+        .remedy(Remedy::Tasks, "force an update (f) of services that are safe to move")
     })
 }
 
-/// A service that can run on one node only: a local volume holds its data there, or its constraints are
-/// met there alone. Advice.
+/// Reports a service that is tied to one node by its constraints or by a local volume.
 pub fn pinned(s: &ServiceContext<'_>) -> Option<Found> {
     if !matches!(s.service.mode, Mode::Replicated(_)) || s.running.is_empty() {
         return None;
@@ -94,12 +93,12 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Found> {
     {
         return Some(
             Found::advice(format!(
-                "{} can run on {} only: {}",
+                "{} can only run on {}: {}",
                 s.service.name,
                 one.hostname,
                 s.service.constraints.join(", ")
             ))
-            .remedy(Remedy::Describe, "its placement"),
+            .remedy(Remedy::Describe, "check the placement"),
         );
     }
     let volume = s.service.local_volume()?;
@@ -108,24 +107,24 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Found> {
         *on.entry(task.node.as_ref()?).or_default() += 1;
     }
     (nodes > 1).then(|| {
-        Found::advice(format!("{} keeps data in local volume {}: elsewhere it would find it empty", s.service.name, volume.source))
-            .why("a local volume is another one on every node; a task that is moved starts without its data")
-            .remedy(Remedy::Describe, "its mounts and placement")
+        Found::advice(format!("{} uses the local volume {} and starts empty if it moves", s.service.name, volume.source))
+        .why("Each node has its own copy of a local volume, so the data does not move with the task.")
+        .remedy(Remedy::Describe, "check the mounts and placement")
     })
 }
 
-/// A service with one replica was moved, by an update, a drain or the loss of its node, and its local volume was not: it
-/// runs, and its data are elsewhere. A warning for an hour: some volumes are only caches.
+/// Reports a single-replica service that an update, drain or node failure moved away from its local
+/// volume. The warning lasts only an hour, because some volumes are just caches.
 pub fn volume_left(s: &ServiceContext<'_>) -> Option<Found> {
     let volume = s.service.local_volume().filter(|_| s.service.mode == Mode::Replicated(1))?;
     let [now] = s.steady.as_slice() else { return None };
-    // Not since when it runs: a new leader tells that anew.
+    // Use the creation time, because the status timestamp is reset by a leader change.
     let here = now.node.as_ref().filter(|_| s.cx.recent(now.created, MOVED))?;
     let named = format!("\"Source\":\"{}\"", volume.source);
     let had_it = s.service.previous.as_ref().is_some_and(|spec| spec.contains(&named));
-    // One that failed at its start has written nothing; one that failed with its node has.
+    // A task that failed at startup wrote nothing, unlike one that failed with its node.
     let lived = |t: &Task| t.created.zip(t.since).is_some_and(|(made, end)| made.age(end) > WROTE);
-    // One of another spec may have had no such volume.
+    // A task with a different spec may not have had this volume.
     let ran = |t: &&Task| {
         let is_of_it = had_it || t.spec.template == now.spec.template;
         t.id != now.id && is_of_it && t.node.is_some() && (!t.state.is_failure() || lived(t))
@@ -134,7 +133,7 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Found> {
     let mut before: Vec<&Task> = s.tasks.iter().copied().chain(removed).filter(ran).collect();
     before.sort_by_key(|t| t.created);
     let last = before.last()?;
-    // A task that ended well is started again wherever there is room: nobody moved it.
+    // A completed task is restarted on any free node, which does not count as a move.
     if last.state == TaskState::Complete || last.node.as_ref() == Some(here) {
         return None;
     }
@@ -143,15 +142,15 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Found> {
     let used = used_on(&before, now);
     let others: Vec<_> = used.iter().filter(|(node, _)| *node != here).collect();
     let home = home(s, &used);
-    let compare = "its mounts and placement; compare the volumes before you choose one";
+    let compare = "check the mounts and placement, and compare the volumes before choosing one";
     if others.len() < used.len() && home.is_none_or(|home| home == here) {
         let there = names(others.iter().map(|(node, _)| s.cx.store.hostname(node)));
         let message = format!(
-            "{name} is back on {now_on} without what it wrote on {there}: volume {source} is local"
+            "{name} is back on {now_on} without the data it wrote on {there}: volume {source} is local"
         );
         return Some(
             Found::warning(message, now.created)
-                .why(format!("a local volume is another one on every node: {now_on} has the older data, {there} the newer"))
+                .why(format!("Each node has its own copy of a local volume. The older data is on {now_on}, and the newer data is on {there}."))
                 .remedy(Remedy::Describe, compare),
         );
     }
@@ -162,55 +161,57 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Found> {
         told.collect::<Vec<_>>().join(", ")
     };
     let Some(home) = home else {
-        let perhaps = if s.forgets() { " and perhaps others" } else { "" };
+        let perhaps = if s.forgets() { " and possibly other nodes" } else { "" };
         let message = format!(
-            "{name} runs without its data: its task is on {now_on}, volume {source} was used on {}{perhaps}",
+            "{name} is running without its data: its task is on {now_on}, but volume {source} was used on {}{perhaps}",
             times(None)
         );
         return Some(
             Found::warning(message, now.created)
-                .why("a local volume is another one on every node: which of them has the data can't be told from here")
+                .why("Each node has its own copy of a local volume. skep can't tell which copy has the data.")
                 .remedy(Remedy::Describe, compare),
         );
     };
     let there = s.cx.store.hostname(home);
     let mut why =
-        "a local volume is another one on every node: it was moved, and started with an empty one"
+        "Each node has its own copy of a local volume. The task moved and started with an empty one."
             .to_owned();
     if others.len() > 1 {
-        why += &format!(", as it did before on {}", times(Some(home)));
+        why += &format!(" The same happened earlier on {}.", times(Some(home)));
     }
     let message = format!(
-        "{name} runs without its data: volume {source} is on {there}, its task on {now_on}"
+        "{name} is running without its data: volume {source} is on {there}, but its task is on {now_on}"
     );
     let mut found = Found::warning(message, now.created).why(why);
-    // Bound to a node that takes no tasks it would not run at all.
+    // Pinning the service to an unavailable node would take it down.
     let closed = s.cx.store.node(home).and_then(|node| match (&node.state, &node.availability) {
         (NodeState::Ready, Availability::Active) => None,
         (NodeState::Ready, Availability::Drain) => Some("drained".to_owned()),
         (NodeState::Ready, paused) => Some(paused.to_string()),
         (state, _) => Some(state.to_string()),
     });
-    let mut constraint = format!("to bring it back to its data: constraint node.hostname=={there}");
+    let mut constraint =
+        format!("add constraint node.hostname=={there} to move it back to its data");
     if let Some(closed) = closed {
-        let first = format!("first: {there} is {closed} and takes no tasks");
+        let first = format!("make {there} available first (currently {closed})");
         found = found.remedy(Remedy::Node, first);
-        constraint = format!("once {there} takes tasks again, {constraint}");
+        constraint = format!("once {there} is available, {constraint}");
     }
     Some(
         found
             .remedy(Remedy::Update, constraint)
-            .remedy(Remedy::Describe, "its mounts and placement"),
+            .remedy(Remedy::Describe, "check the mounts and placement"),
     )
 }
 
-/// Nodes on which a service's only task ran before `now`, the first one first, and for how long in all. `before` is in
-/// the order of creation.
+/// Returns the nodes that ran the service before the task `now`, in order of first use, with the
+/// total time on each. `before` must be sorted by creation time.
 fn used_on<'a>(before: &[&'a Task], now: &Task) -> Vec<(&'a NodeId, Duration)> {
     let mut used: Vec<(&NodeId, Duration)> = Vec::new();
     for (at, task) in before.iter().enumerate() {
         let Some(node) = &task.node else { continue };
-        // A lost node tells only when it is back that its task has ended.
+        // A lost node reports a task's end only when it returns, so cap it at the next task's
+        // creation.
         let next = before.get(at + 1).map_or(now.created, |next| next.created);
         let end = task.since.filter(|_| task.state.is_terminal()).into_iter().chain(next).min();
         let time = task.created.zip(end).map_or(Duration::ZERO, |(made, end)| made.age(end));
@@ -222,57 +223,58 @@ fn used_on<'a>(before: &[&'a Task], now: &Task) -> Vec<(&'a NodeId, Duration)> {
     used
 }
 
-/// The node whose volume has the data: the only one, or the first one, if the service was there for the longest time and
-/// only passed through the others. None if that can't be told.
+/// Returns the node whose volume has the data, if that is clear. This is the first node used,
+/// provided that the service ran there longest and only briefly anywhere else.
 fn home<'a>(s: &ServiceContext<'_>, used: &[(&'a NodeId, Duration)]) -> Option<&'a NodeId> {
     let ((first, time), others) = used.split_first()?;
     let passed = |(_, other): &(_, Duration)| other < time && *other < PASSED;
-    // The manager may have forgotten earlier tasks, on other nodes.
+    // The manager may have pruned earlier tasks that ran on other nodes.
     let is_first = *time >= PASSED || !s.forgets();
     (is_first && others.iter().all(passed)).then_some(*first)
 }
 
-/// More than half of the replicas on one node, and the others elsewhere: what is left has to bear twice the
-/// load. Advice.
+/// Reports a service that has more than half of its replicas, but not all, on one node. Losing that
+/// node would more than double the load on the rest.
 pub fn half_on_one(s: &ServiceContext<'_>) -> Option<Found> {
-    // While it changes, it is uneven for a while.
+    // An uneven spread is normal while tasks are starting or being updated.
     if s.is_short() || s.service.is_updating() || s.cx.store.tasks_refused() {
         return None;
     }
     let loss = without_spare(s.cx.store, s.service).filter(|loss| !loss.is_whole())?;
     Some(
         Found::advice(format!(
-            "{} keeps {} of {} replicas if {} is lost",
+            "{} drops to {} of {} replicas if {} fails",
             s.service.name,
             loss.keeps,
             loss.desired,
             s.cx.store.hostname(&loss.node)
         ))
-        .why("until the others are started elsewhere, fewer than half have to do the work of all")
-        .remedy(Remedy::Force, "spread them anew")
-        .remedy(Remedy::Scale, "or more replicas, if there are nodes for them"),
+        .why("Fewer than half of the replicas would carry the full load until the rest are rescheduled.")
+        .remedy(Remedy::Force, "rebalance the tasks")
+        .remedy(Remedy::Scale, "or add replicas if other nodes can run them"),
     )
 }
 
-/// One replica: every update and every lost node is an outage. Advice.
+/// Reports a service with one replica, for which every update or node failure is an outage.
 pub fn single_replica(s: &ServiceContext<'_>) -> Option<Found> {
     let is_alone = s.service.mode == Mode::Replicated(1) && s.cx.store.nodes().len() > 1;
-    // A program that does its work and ends serves nobody.
+    // A one-shot process does not need redundancy.
     let ends = s.service.restart.condition == RestartCondition::None
         || s.tasks.iter().any(|t| t.state == TaskState::Complete);
     let serves = s.service.is_server() || !ends;
-    // While it does not run, there is worse to tell.
+    // Other rules take over while the service is down.
     (is_alone && serves && !s.is_short()).then(|| {
         let published = s.service.ports.iter().any(|p| p.published > 0);
         let is = if published { " is published and" } else { "" };
-        Found::advice(format!("{}{is} has one replica", s.service.name))
-            .why("while its task is replaced or its node is away nobody is served")
-            .remedy(Remedy::Scale, "two or more, if it can run twice")
+        Found::advice(format!("{}{is} has only one replica", s.service.name))
+            .why("The service is unavailable whenever its task is replaced or its node is down.")
+            .remedy(Remedy::Scale, "run two or more replicas if the application supports it")
     })
 }
 
-/// A global service that no node may run: none meets its constraints, or those that do are down or drained. The
-/// engine makes no task for it, and docker shows it as converged with 0 of 0. Advice: some are switched on by a label.
+/// Reports a global service whose constraints no available node meets. The engine creates no tasks
+/// for it, and Docker shows it as converged at 0/0. This is only advice, because some services are
+/// deliberately enabled by a label.
 pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Found> {
     let constraints = &s.service.constraints;
     if !s.service.mode.is_global() || constraints.is_empty() || !s.running.is_empty() {
@@ -287,13 +289,13 @@ pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Found> {
     let why = match would_do().next() {
         None => format!("no node meets {}", failing(constraints, &nodes).join(", ")),
         Some(_) => {
-            format!("{} may run it and take no tasks", names(would_do().map(|n| &*n.hostname)))
+            format!("no eligible node is available ({})", names(would_do().map(|n| &*n.hostname)))
         }
     };
     Some(
-        Found::advice(format!("{} runs nowhere: {why}", s.service.name))
-            .why("it is global: a task starts on each node that meets its constraints, and none waits for one")
-            .remedy(Remedy::Node, "give a node what it asks for (labels)")
-            .remedy(Remedy::Update, "or another constraint (Ctrl-e: Placement.Constraints)"),
+        Found::advice(format!("{} is not running on any node: {why}", s.service.name))
+        .why("A global service only gets tasks on nodes that meet its constraints, so no task shows as pending.")
+        .remedy(Remedy::Node, "add the required label to a node (labels)")
+        .remedy(Remedy::Update, "or change the constraint (Ctrl-e: Placement.Constraints)"),
     )
 }

@@ -1,5 +1,5 @@
-//! Tasks that make no progress, by the state they are stuck in. States in their order (swarmkit
-//! `api/types.proto`): new, allocated, pending, assigned, accepted, preparing, ready, starting.
+//! Rules for tasks that are stuck before `running`. The states in order are new, allocated,
+//! pending, assigned, accepted, preparing, ready and starting (swarmkit `api/types.proto`).
 
 use crate::{
     cluster::{NodeState, Subject, Task, TaskCheck, TaskState},
@@ -7,7 +7,7 @@ use crate::{
     triage::{Remedy, ServiceContext, rule::Found},
 };
 
-/// Tasks without an error that are in one of `states` for longer than that may take.
+/// Returns the tasks without an error that have been in one of `states` for too long.
 fn stuck<'a>(s: &ServiceContext<'a>, states: &[TaskState]) -> Vec<&'a Task> {
     let waiting = s.waiting.iter().copied();
     waiting
@@ -22,95 +22,95 @@ fn cause(s: &ServiceContext<'_>, tasks: Vec<&Task>, state: &str, why: &str) -> O
             hosts if hosts.is_empty() => hosts,
             hosts => format!(" on {hosts}"),
         };
-        let said = format!("{} in {state}{}", count(tasks.len(), "task waits", "tasks wait"), on);
-        Found::cause(said).why(why).remedy(Remedy::Tasks, "its tasks").tasks(s.cx, tasks)
+        let said = format!("{} in {state}{}", count(tasks.len(), "task stuck", "tasks stuck"), on);
+        Found::cause(said).why(why).remedy(Remedy::Tasks, "inspect the tasks").tasks(s.cx, tasks)
     })
 }
 
-/// `new`: the allocator has not given it what its networks need.
+/// Explains tasks stuck in `new`, which are waiting for the allocator to assign network resources.
 pub fn new(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = stuck(s, &[TaskState::New]);
     cause(
         s,
         tasks,
         "new",
-        "the manager can't give it an address or a VIP: a network without free addresses, or a leader that is overloaded",
+        "The manager can't allocate an address or VIP. A network is out of addresses, or the leader is overloaded.",
     )
 }
 
-/// `pending` and no error yet: the scheduler has not looked at it.
+/// Explains tasks stuck in `pending` without an error, which the scheduler has not processed yet.
 pub fn pending(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = stuck(s, &[TaskState::Pending]);
     cause(
         s,
         tasks,
         "pending",
-        "the scheduler has not placed it: many tasks wait, or the leader is overloaded",
+        "The scheduler has not assigned a node yet. Many tasks are queued, or the leader is overloaded.",
     )
 }
 
-/// `allocated`: between allocator and scheduler, milliseconds as a rule.
+/// Explains tasks stuck in `allocated`, a state that normally lasts for milliseconds.
 pub fn allocated(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = stuck(s, &[TaskState::Allocated]);
     cause(
         s,
         tasks,
         "allocated",
-        "the scheduler does not take it up: the leader is overloaded, or just changed",
+        "The scheduler has not picked up the task. The leader is overloaded or has just changed.",
     )
 }
 
-/// `assigned` or `accepted`: its node was told, and has not begun. A node that is away hears nothing.
+/// Explains tasks stuck in `assigned` or `accepted`. Blames the node if it is not ready.
 pub fn assigned(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = stuck(s, &[TaskState::Assigned, TaskState::Accepted]);
     let away = tasks.iter().find_map(|t| {
         let node = s.cx.store.node(t.node.as_ref()?)?;
         (node.state != NodeState::Ready).then(|| node.id.clone())
     });
-    let why = "its node does not begin: it is away, or its engine is busy or hangs";
+    let why = "The node has not started the task. It is offline, or its engine is busy or hung.";
     let mut found = cause(s, tasks, "assigned", why)?;
     found.blames = away.map(Subject::Node);
     Some(found)
 }
 
-/// `preparing`: the image is pulled, networks and volumes are set up. A large image on a slow link takes
-/// its time.
+/// Explains tasks stuck in `preparing`, where the node pulls the image and sets up networks and
+/// volumes.
 pub fn preparing(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = stuck(s, &[TaskState::Preparing]);
     let image = tasks.first().map_or("", |task| task.image_tag());
     let why = format!(
-        "the node pulls {image} (a large image, a slow or unreachable registry), or sets up a volume or network"
+        "The node is still pulling {image} or setting up a volume or network. The image may be large, or the registry slow or unreachable."
     );
-    cause(s, tasks, "preparing (image pull, or a volume)", &why)
+    cause(s, tasks, "preparing (image pull or volume setup)", &why)
 }
 
-/// `starting`: the engine starts the container, or it runs and its health check has not passed yet, neither
-/// in the time that its own figures give it, nor for as long as any may take.
+/// Explains tasks stuck in `starting` beyond both the threshold and their health check's own time
+/// limit. Either the container has not started or its health check has not passed.
 pub fn starting(s: &ServiceContext<'_>) -> Option<Found> {
     let tasks = stuck(s, &[TaskState::Starting]);
     if tasks.is_empty() {
         return None;
     }
     let on = s.hosts(&tasks);
-    let wait = count(tasks.len(), "task waits", "tasks wait");
+    let wait = count(tasks.len(), "task stuck", "tasks stuck");
     let (waits_for, why) = match tasks.first().map(|t| t.spec.health) {
         Some(TaskCheck::Own(_)) => (
-            " for the health check to pass",
-            "its health check has not passed: it starts slowly, or the check asks the wrong thing",
+            ", waiting for the health check",
+            "The health check has not passed yet. The application starts slowly, or the check is misconfigured.",
         ),
         Some(TaskCheck::Off) => {
-            ("", "the engine has not started its container: it is busy, or hangs")
+            ("", "The engine has not started the container. It is busy or hung.")
         }
         Some(TaskCheck::OfImage) | None => (
             "",
-            "the engine has not started its container, or, if its image has a health check, that has not passed",
+            "Either the engine has not started the container, or a health check defined in the image has not passed yet.",
         ),
     };
     Some(
         Found::cause(format!("{wait} in starting on {on}{waits_for}"))
             .why(why)
-            .remedy(Remedy::Tasks, "its tasks")
+            .remedy(Remedy::Tasks, "inspect the tasks")
             .tasks(s.cx, tasks)
-            .remedy(Remedy::Logs, "what it writes while it starts"),
+            .remedy(Remedy::Logs, "read the startup output"),
     )
 }

@@ -1,4 +1,4 @@
-//! Updates and rollbacks (`UpdateStatus`).
+//! Rules for updates and rollbacks, based on a service's `UpdateStatus`.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -11,27 +11,28 @@ use crate::{
     triage::{Remedy, ServiceContext, Severity, context::LATELY, rule::Found},
 };
 
-/// An undone update asks for a human for so long; then it is history.
+/// How long an automatic rollback is reported as a warning before it becomes advice.
 const UNDONE: Duration = Duration::from_secs(24 * 3_600);
 
-/// Time after a pause within which a task that has just started may fail as those before it did.
+/// How long after a pause a newly started task is still expected to fail like the earlier ones.
 const SETTLES: Duration = Duration::from_secs(120);
 
 fn status<'s>(s: &ServiceContext<'s>, state: &UpdateState) -> Option<&'s UpdateStatus> {
     s.service.update.as_ref().filter(|u| u.state == *state)
 }
 
-/// When it stopped. A pause has no time of its own, but is the last that was written to the service (measured, 26.1).
+/// Returns when the update stopped. A pause has no timestamp of its own, but it is the last write
+/// to the service (observed on Docker 26.1).
 fn ended(s: &ServiceContext<'_>, u: &UpdateStatus) -> Option<Timestamp> {
     let is_paused = matches!(u.state, UpdateState::Paused | UpdateState::RollbackPaused);
     let paused = s.service.updated.filter(|at| is_paused && Some(*at) > u.started);
     u.completed.or(paused).or_else(|| broke(s, u))
 }
 
-/// When its first task failed, or as near as is known.
+/// Returns when the update's first task failed, or the closest known time.
 fn broke(s: &ServiceContext<'_>, u: &UpdateStatus) -> Option<Timestamp> {
     let failed = failed(s, u);
-    // Services are read before their tasks: which one failed is told in a moment.
+    // Services are fetched before their tasks, so the failed task may not be known yet.
     if failed.is_empty() && s.cx.recent(u.started, LATELY) {
         return None;
     }
@@ -39,16 +40,17 @@ fn broke(s: &ServiceContext<'_>, u: &UpdateStatus) -> Option<Timestamp> {
     first.map_or(u.started, |t| t.since)
 }
 
-/// Failed tasks of the update, the newest first.
+/// Returns the update's failed tasks, newest first.
 fn failed<'s>(s: &ServiceContext<'s>, u: &UpdateStatus) -> Vec<&'s Task> {
     let is_over = u.state == UpdateState::RollbackCompleted;
     let is_of_it = |t: &&Task| if is_over { s.is_of_undone(u, t) } else { t.since >= u.started };
     s.failures.iter().copied().filter(is_of_it).collect()
 }
 
-/// Tasks of the update's spec that did their work and ended with exit 0, if it stopped for nothing else:
-/// the engine takes any end of a task that it still watches for a failure (measured, 20.10 and 28.5), also
-/// that of a one-shot or of a service that repeats its work after a delay.
+/// Returns the update's tasks that completed successfully, if nothing else stopped the update.
+///
+/// The engine treats any exit during the monitor period as a failure, even for one-shot or periodic
+/// services (observed on Docker 20.10 and 28.5).
 fn done<'s>(
     s: &ServiceContext<'s>,
     u: &UpdateStatus,
@@ -59,28 +61,28 @@ fn done<'s>(
     let is_done = |t: &Task| t.state == TaskState::Complete && !t.ended_though_it_serves();
     let well = match named(&tasks, u) {
         Some(task) => is_done(task),
-        // The manager has forgotten it, or the message names none.
+        // The task was pruned, or the status message does not name one.
         None => !tasks.iter().any(|t| t.state.is_failure()),
     };
     tasks.retain(|t| well && is_done(t));
     tasks
 }
 
-/// The task that its message names: `… due to failure or early termination of task X`.
+/// Returns the task named in the status message `… due to failure or early termination of task X`.
 fn named<'s>(tasks: &[&'s Task], u: &UpdateStatus) -> Option<&'s Task> {
     let id = TaskId::from(u.message.split("of task ").nth(1)?.trim());
     tasks.iter().copied().find(|t| t.id == id)
 }
 
-/// The task for which an update was paused, if it was stopped on purpose while the engine watched it, as by a drain.
+/// Returns the task that paused the update, if it was stopped deliberately, for example by a drain.
 fn stopped<'s>(s: &ServiceContext<'s>, u: &UpdateStatus) -> Option<&'s Task> {
     let was_stopped =
         |t: &&Task| t.state == TaskState::Shutdown || t.was_called_off() || t.is_stopping();
     named(&s.tasks, u).filter(was_stopped)
 }
 
-/// Whether the end of the task for which it stopped is yet to be read: a service is read before its tasks, and only that
-/// tells whether something failed or the work is done.
+/// Returns true if the final state of the task that stopped the update has not been fetched yet.
+/// Services are fetched before their tasks, and only the task shows whether it really failed.
 fn is_unread(s: &ServiceContext<'_>, u: &UpdateStatus) -> bool {
     let stopped = u.completed.or(s.service.updated);
     let is_unread = match named(&s.tasks, u) {
@@ -91,8 +93,8 @@ fn is_unread(s: &ServiceContext<'_>, u: &UpdateStatus) -> bool {
     is_unread && s.cx.recent(stopped, s.cx.thresholds.grace)
 }
 
-/// Number of places that a paused update whose tasks only did their work never came to. Nothing if
-/// something failed.
+/// Counts the slots that a paused update did not reach. Returns `None` unless the pause was caused
+/// by tasks that completed successfully.
 fn not_reached(s: &ServiceContext<'_>, u: &UpdateStatus) -> Option<usize> {
     let is_new = |t: &Task| s.cx.store.is_up_to_date(t, s.service);
     if done(s, u, is_new).is_empty() {
@@ -107,25 +109,25 @@ fn not_reached(s: &ServiceContext<'_>, u: &UpdateStatus) -> Option<usize> {
 }
 
 const ANY_END: &str =
-    "the engine takes any end of a task that it watches after an update for a failure, also exit 0";
+    "The engine treats any task exit during the update's monitor period as a failure, even exit 0.";
 
-/// Paused by tasks that did their work and ended with exit 0: nothing is left to do. Advice.
+/// Reports an update that is paused only because its tasks completed successfully.
 pub fn paused_when_done(s: &ServiceContext<'_>) -> Option<Found> {
     let u = status(s, &UpdateState::Paused)
         .or_else(|| status(s, &UpdateState::RollbackPaused))
         .filter(|u| not_reached(s, u) == Some(0))?;
     Some(
-        Found::advice(format!("{}: docker shows its update as {}, but its work is done", s.service.name, u.state))
-            .why(format!("{ANY_END}: nothing is left to do"))
+        Found::advice(format!("{}: Docker shows the update as {}, but all tasks completed", s.service.name, u.state))
+        .why(format!("{ANY_END} No action is needed."))
             .remedy(
                 Remedy::Update,
-                "failure action continue: such updates then end as completed (Ctrl-e: UpdateConfig.FailureAction)",
+                "set the failure action to continue so such updates complete (Ctrl-e: UpdateConfig.FailureAction)",
             ),
     )
 }
 
-/// `paused`: `update paused due to failure or early termination of task X`. Critical: half of the
-/// service may be new and half old, and it stays so until someone acts.
+/// Reports `update paused due to failure or early termination of task X`. This can be critical,
+/// because the service runs a mix of old and new tasks until someone intervenes.
 pub fn paused(s: &ServiceContext<'_>) -> Option<Found> {
     let u = status(s, &UpdateState::Paused).filter(|u| !is_unread(s, u))?;
     match not_reached(s, u) {
@@ -135,9 +137,10 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Found> {
     }
     let message = format!("{} {}: update paused", s.service.name, s.figures());
     if let Some(task) = stopped(s, u) {
-        return Some(stopped_half_way(s, u, (message, task), "go on with the update"));
+        return Some(stopped_half_way(s, u, (message, task), "resume the update"));
     }
-    // While all replicas run, users miss nothing. A new one that has just started may still fail as those before it.
+    // Users are unaffected while all replicas are running, but a task that just started may fail
+    // too.
     let is_fresh = |t: &&Task| {
         t.spec.template == s.service.template
             && !s.cx.lasts(s.cx.runs_since(t), s.cx.thresholds.grace)
@@ -147,19 +150,19 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Found> {
     let severity = if is_worse { Severity::Critical } else { Severity::Warning };
     Some(
         Found::new(severity, message, ended(s, u))
-            .why("tasks of the new spec failed, and the service's failure action is pause")
+            .why("Tasks with the new spec failed, and the failure action is pause.")
             .fact(ended(s, u), &*u.message)
             .tasks(s.cx, failed(s, u))
             .remedy(Remedy::Rollback, "undo the update")
-            .remedy(Remedy::Logs, "what the failed task wrote")
-            .remedy(Remedy::Update, "or mend it: another image or spec"),
+            .remedy(Remedy::Logs, "read the failed task's output")
+            .remedy(Remedy::Update, "or fix the image or spec"),
     )
 }
 
-const STOPPED: &str = "a new task was stopped while the engine watched it, as by a drain of its node: for the engine that \
-                       is a failure";
+const STOPPED: &str = "A new task was stopped during the update's monitor period, for example by a node drain. \
+    The engine treats this as a failure.";
 
-/// Paused although nothing failed. A warning.
+/// Builds the warning for an update or rollback that paused because a task was stopped.
 fn stopped_half_way(
     s: &ServiceContext<'_>,
     u: &UpdateStatus,
@@ -174,7 +177,7 @@ fn stopped_half_way(
         .remedy(Remedy::Force, go_on)
 }
 
-/// Paused because a task did its work, before others were given the new spec. A warning.
+/// Builds the warning for an update that paused on a completed task before reaching every slot.
 fn half_done(s: &ServiceContext<'_>, u: &UpdateStatus, left: usize) -> Found {
     let has = if left == 1 { "has" } else { "have" };
     Found::warning(
@@ -186,38 +189,38 @@ fn half_done(s: &ServiceContext<'_>, u: &UpdateStatus, left: usize) -> Found {
         ),
         ended(s, u),
     )
-    .why(format!("{ANY_END}, and the service's failure action is pause"))
+    .why(format!("{ANY_END} The failure action is pause."))
     .fact(ended(s, u), &*u.message)
     .remedy(
         Remedy::Update,
-        "failure action continue, which goes on (Ctrl-e: UpdateConfig.FailureAction)",
+        "set the failure action to continue to resume the update (Ctrl-e: UpdateConfig.FailureAction)",
     )
 }
 
-/// `rollback_paused`: the old spec does not come up any more either. Critical.
+/// Reports `rollback_paused`, which is critical because the previous spec is failing too.
 pub fn rollback_paused(s: &ServiceContext<'_>) -> Option<Found> {
     let is_told = |u: &&UpdateStatus| !is_unread(s, u) && not_reached(s, u) != Some(0);
     let u = status(s, &UpdateState::RollbackPaused).filter(is_told)?;
     let message = format!("{} {}: rollback paused", s.service.name, s.figures());
     if let Some(task) = stopped(s, u) {
-        return Some(stopped_half_way(s, u, (message, task), "go on with the rollback"));
+        return Some(stopped_half_way(s, u, (message, task), "resume the rollback"));
     }
     Some(
         Found::critical(message, ended(s, u))
-            .why("the spec before fails as well: if it once ran well, what it depends on may have changed")
+            .why("The previous spec is failing too. If it used to work, one of its dependencies may have changed.")
             .fact(ended(s, u), &*u.message)
             .tasks(s.cx, failed(s, u))
-            .remedy(Remedy::Logs, "what the failed task wrote")
-            .remedy(Remedy::Force, "try again once the reason is gone")
-            .remedy(Remedy::Update, "or mend it: another image or spec"),
+            .remedy(Remedy::Logs, "read the failed task's output")
+            .remedy(Remedy::Force, "retry once the cause is fixed")
+            .remedy(Remedy::Update, "or fix the image or spec"),
     )
 }
 
-/// `rollback_started` and `rollback_completed` of a failed update: the engine undoes it. A warning: it
-/// runs, but not what someone meant to run. While it goes on the message tells it from one that was asked
-/// for. That ends with the same words (`rollback completed`), but keeps the spec it came from as
-/// `PreviousSpec`; the engine's own keeps none (swarmkit `orchestrator/update`,
-/// `manager/controlapi/service.go`).
+/// Reports an automatic rollback. The service is running, but not the intended version.
+///
+/// While a rollback is in progress, its message shows whether it is automatic or manual. Both end
+/// with `rollback completed`, but only a manual rollback keeps a `PreviousSpec` (swarmkit
+/// `orchestrator/update`, `manager/controlapi/service.go`).
 pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Found> {
     let u = s.service.update.as_ref()?;
     let says_so = u.message.contains("due to failure");
@@ -233,13 +236,13 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Found> {
     let how = match (done.is_empty(), u.state == UpdateState::RollbackStarted) {
         (true, true) => "update failed, rolling back",
         (true, false) => "update rolled back",
-        (false, true) => "rolling back its update, though its work ended with exit 0",
-        (false, false) => "update rolled back, though its work ended with exit 0",
+        (false, true) => "rolling back although its tasks exited with code 0",
+        (false, false) => "update rolled back although its tasks exited with code 0",
     };
-    // Replicas that are missing long after the rollback are missing for another reason.
+    // Omit the counts if replicas are missing for a reason unrelated to the rollback.
     let figures = if s.is_past_undoing { String::new() } else { format!(" {}", s.figures()) };
     let message = format!("{}{figures}: {how}", s.service.name);
-    // Going back is no part of it.
+    // Date the problem from the first failure, not from the end of the rollback.
     let began = if failed(s, u).is_empty() { ended(s, u) } else { broke(s, u) };
     let mut found = Found::warning(message, began);
     found.is_over = s.is_past_undoing;
@@ -248,29 +251,29 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Found> {
     }
     if !done.is_empty() {
         let why = format!(
-            "{ANY_END}; the failure action is rollback: the spec before is back, and its work runs again"
+            "{ANY_END} The failure action is rollback, so the previous spec was restored and runs again."
         );
         return Some(found.why(why).fact(ended(s, u), &*u.message).tasks(s.cx, done).remedy(
             Remedy::Update,
-            "the new spec again, with failure action continue (Ctrl-e: UpdateConfig.FailureAction)",
+            "reapply the new spec with the failure action set to continue (Ctrl-e: UpdateConfig.FailureAction)",
         ));
     }
     let why = match stopped(s, u) {
-        Some(_) => format!("{STOPPED}, and the service's failure action is rollback"),
-        None => "tasks of the new spec failed, and the service's failure action is rollback".into(),
+        Some(_) => format!("{STOPPED} The failure action is rollback."),
+        None => "Tasks with the new spec failed, and the failure action is rollback.".into(),
     };
     Some(
         found
             .why(why)
             .fact(ended(s, u), &*u.message)
             .tasks(s.cx, failed(s, u))
-            .remedy(Remedy::Logs, "what the failed task wrote")
+            .remedy(Remedy::Logs, "read the failed task's output")
             .remedy(Remedy::Update, "try again with another image or spec"),
     )
 }
 
-/// Time that an update should take by its own settings: batches, each with the delay and the time its
-/// tasks are watched, and some to stop and start them.
+/// Estimates how long an update should take. Each batch needs the update delay, the monitor period,
+/// and some time to stop and start its tasks.
 fn expected(s: &ServiceContext<'_>) -> Duration {
     let c = &s.service.update_config;
     let tasks = s.missing.desired.max(1);
@@ -279,7 +282,7 @@ fn expected(s: &ServiceContext<'_>) -> Duration {
     (c.delay + c.monitor + Duration::from_secs(30)).saturating_mul(batches)
 }
 
-/// `updating` for more than twice as long as its settings explain. A warning.
+/// Reports an update that has taken more than twice as long as its settings suggest.
 pub fn slow(s: &ServiceContext<'_>) -> Option<Found> {
     let u = s.service.update.as_ref().filter(|u| u.is_running())?;
     let limit = (expected(s) * 2).max(s.cx.thresholds.update_slow);
@@ -288,45 +291,46 @@ pub fn slow(s: &ServiceContext<'_>) -> Option<Found> {
         let new = s.running.iter().filter(|t| s.cx.store.is_up_to_date(t, s.service)).count();
         Found::warning(
             format!(
-                "{} {}: {} for {}, {} new so far",
+                "{} {}: {} for {}, {} updated so far",
                 s.service.name,
                 s.figures(),
                 u.state,
                 span(started.age(s.cx.now)),
-                count(new, "task is", "tasks are"),
+                count(new, "task", "tasks"),
             ),
             started,
         )
-        .why(format!("by its own settings it should take about {}", span(expected(s))))
+        .why(format!("Based on its settings, the update should take about {}.", span(expected(s))))
         .tasks(s.cx, s.waiting.iter().copied())
-        .remedy(Remedy::Tasks, "which task it waits for")
+        .remedy(Remedy::Tasks, "see which task the update is waiting for")
         .remedy(Remedy::Rollback, "undo the update")
     })
 }
 
-/// `updating`, and it can't get on: it starts the new task first, for which there is no place as long as
-/// the old one runs. A warning: what runs goes on, but no update ever ends this way.
+/// Reports a start-first update whose new task cannot be scheduled while the old one is running.
+/// The service stays up, but the update will never finish.
 pub fn stuck(s: &ServiceContext<'_>) -> Option<Found> {
     let Some(stall) = stalled(s.service, s.cx.store) else { return held_up(s) };
     let brief = stall.why.map_or_else(|| stall.words(), NoRoom::brief);
     s.cx.lasts(stall.began(), s.cx.thresholds.grace).then(|| {
         Found::warning(
-            format!("{} {}: the update is stuck: {}", s.service.name, s.figures(), stall.words()),
+            format!("{} {}: update stuck: {}", s.service.name, s.figures(), stall.words()),
             stall.began(),
         )
         .brief(format!(" {}: update stuck: {brief}", s.figures()))
-        .why("its order is start-first: the old task is stopped only once the new one runs")
+        .why("The update order is start-first, so the old task is not stopped until the new one is running.")
         .tasks(s.cx, [stall.task])
         .remedy(
             Remedy::Update,
-            "order stop-first (Ctrl-e: UpdateConfig.Order), which goes on at once",
+            "switch to stop-first to unblock the update (Ctrl-e: UpdateConfig.Order)",
         )
         .remedy(Remedy::Rollback, "undo the update")
     })
 }
 
-/// `updating`, and its new tasks wait with an error that does not pass, as for an image that can't be pulled (engine 29
-/// goes on trying). A warning: those before them run, and can't be replaced if they are lost.
+/// Reports an update whose new tasks are waiting with a persistent error, such as a failed pull
+/// that Docker 29 keeps retrying. The old tasks keep running but cannot be replaced if they are
+/// lost.
 fn held_up(s: &ServiceContext<'_>) -> Option<Found> {
     let u = s.service.update.as_ref().filter(|u| u.is_running())?;
     let is_new = |t: &&&Task| t.spec.template == s.service.template && t.created >= u.started;
@@ -339,18 +343,15 @@ fn held_up(s: &ServiceContext<'_>) -> Option<Found> {
         .collect();
     let since = held.first()?.created;
     s.cx.lasts(since, s.cx.thresholds.grace * 2).then(|| {
-        Found::warning(
-            format!("{} {}: the update does not get on", s.service.name, s.figures()),
-            since,
-        )
-        .why("its new tasks can't start")
-        .tasks(s.cx, held)
-        .remedy(Remedy::Rollback, "undo the update")
+        Found::warning(format!("{} {}: update stuck", s.service.name, s.figures()), since)
+            .why("The new tasks can't start.")
+            .tasks(s.cx, held)
+            .remedy(Remedy::Rollback, "undo the update")
     })
 }
 
-/// Failure action `continue` and every new task fails: the update goes on until nothing is left that
-/// runs, and then ends as completed. Critical.
+/// Reports an update with failure action `continue` whose new tasks all fail. This is critical,
+/// because it replaces every healthy task and then reports success.
 pub fn endless(s: &ServiceContext<'_>) -> Option<Found> {
     let u = s.service.update.as_ref()?;
     let is_over = u.state == UpdateState::Completed;
@@ -367,20 +368,23 @@ pub fn endless(s: &ServiceContext<'_>) -> Option<Found> {
         return None;
     }
     let (how, why) = if is_over {
-        ("ended, and all its new tasks fail", "has replaced every task by one that fails")
+        ("completed, but all new tasks are failing", "replaced every task with a failing one")
     } else {
-        ("goes on although all its new tasks fail", "will replace every task by one that fails")
+        (
+            "is continuing, but all new tasks are failing",
+            "will replace every task with a failing one",
+        )
     };
     Some(
-        Found::critical(format!("{} {}: the update {how}", s.service.name, s.figures()), u.started)
-            .why(format!("its failure action is continue: the engine {why}"))
+        Found::critical(format!("{} {}: update {how}", s.service.name, s.figures()), u.started)
+            .why(format!("The failure action is continue, so the engine {why}."))
             .tasks(s.cx, failed)
             .remedy(Remedy::Rollback, "undo the update")
-            .remedy(Remedy::Logs, "what the failed task wrote"),
+            .remedy(Remedy::Logs, "read the failed task's output"),
     )
 }
 
-/// Whether its tasks failed before it ended, or soon after, as far as the kept ones tell.
+/// Returns true if the retained tasks started failing before or soon after the update completed.
 fn failed_at_once(s: &ServiceContext<'_>, u: &UpdateStatus, failed: &[&Task]) -> bool {
     failed.last().is_some_and(|first| first.since <= u.completed)
         || (s.history_is_full() && s.cx.recent(u.completed, LATELY))
