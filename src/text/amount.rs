@@ -1,29 +1,29 @@
-//! Amounts of memory and CPU.
+//! Formats memory sizes and CPU amounts.
 
 const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
 
-/// The largest binary unit that leaves 1 or more.
+/// Returns the index in `UNITS` of the largest unit in which `n` is at least 1.
 fn unit(n: u64) -> usize {
     n.checked_ilog2().unwrap_or(0) as usize / 10
 }
 
-/// In a unit, to a tenth.
+/// Converts `n` bytes to the given unit, rounded to one decimal place.
 fn scaled(n: u64, unit: usize) -> f64 {
     (n as f64 / 1024_f64.powi(unit as i32) * 10.0).round() / 10.0
 }
 
-/// Bytes: `512 B`, `256 MiB`, `1.5 GiB`.
+/// Formats a byte count, such as `512 B`, `256 MiB` or `1.5 GiB`.
 pub fn bytes(n: u64) -> String {
     let unit = unit(n);
     format!("{} {}", scaled(n, unit), UNITS[unit])
 }
 
-/// Bytes of so many, in one unit: `1.5/23.5 GiB`.
+/// Formats `part` and `whole` in the same unit, such as `1.5/23.5 GiB`.
 pub fn bytes_of(part: u64, whole: u64) -> String {
     format!("{}/{}", scaled(part, unit(whole)), bytes(whole))
 }
 
-/// Bytes that someone set, in the largest binary unit that leaves nothing out: `1536 MiB`, `2 GiB`.
+/// Formats a configured byte count without rounding, such as `1536 MiB` or `2 GiB`.
 pub fn exact_bytes(n: u64) -> String {
     let (mut value, mut unit) = (n, 0);
     while value > 0 && value.is_multiple_of(1024) && unit + 1 < UNITS.len() {
@@ -32,7 +32,7 @@ pub fn exact_bytes(n: u64) -> String {
     format!("{value} {}", UNITS[unit])
 }
 
-/// CPUs from billionths: `2`, `0.5`, `1.25`.
+/// Formats nano-CPUs as a number of CPUs, such as `2`, `0.5` or `1.25`.
 pub fn cpus(nano: u64) -> String {
     let text = format!("{:.2}", nano as f64 / 1e9);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_written_in_one_way() {
+    fn formats_bytes_and_cpus() {
         for (n, said) in [
             (0, "0 B"),
             (512, "512 B"),

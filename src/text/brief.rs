@@ -1,17 +1,18 @@
-//! Length limits of what strangers say, in errors, in findings and in the log file.
+//! Truncates untrusted text for errors, findings and the log file.
 
 use std::borrow::Cow;
 
-/// An engine's own words are given this much room.
+/// The maximum length of a message from the engine, in bytes.
 const WORDS: usize = 2 << 10;
 
-/// An engine's words, cut in their middle where they are longer than some lines: the reason stands at
-/// one end or the other.
+/// Truncates an engine message that is longer than a few lines. The middle is removed because the
+/// cause of an error is usually at the start or the end.
 pub fn brief(text: &str) -> Cow<'_, str> {
     within(text, WORDS)
 }
 
-/// Text in at most so many bytes, and a few that say what is left out.
+/// Truncates `text` to `most` bytes by removing the middle. A marker that shows how much was
+/// omitted adds a few more bytes.
 pub fn within(text: &str, most: usize) -> Cow<'_, str> {
     if text.len() <= most {
         return Cow::Borrowed(text);
@@ -23,7 +24,7 @@ pub fn within(text: &str, most: usize) -> Cow<'_, str> {
     Cow::Owned(format!("{} … {left_out} … {}", &text[..head], &text[tail..]))
 }
 
-/// The beginning of a text, in at most so many letters.
+/// Truncates `text` to `most` characters, ending with an ellipsis if anything was removed.
 pub fn shortened(text: &str, most: usize) -> String {
     match text.char_indices().nth(most) {
         Some(_) => {
@@ -39,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_ends_of_a_long_text_are_told() {
+    fn truncated_message_keeps_its_start_and_end() {
         assert!(matches!(brief(&"x".repeat(WORDS)), Cow::Borrowed(_)));
         let long = format!("pull failed: {} exit status 1", "日本".repeat(1 << 20));
         let said = brief(&long);

@@ -1,11 +1,14 @@
-//! The one sanitiser. Names, labels, errors and log lines of a Swarm are written by strangers; whatever
-//! skep writes of them, to the screen, to stdout and stderr, to a report or to its log file, passes
-//! through here.
+//! Sanitizes untrusted text, such as the names, labels, errors and log lines from a Swarm.
+//!
+//! All such text passes through this module before skep writes it to the screen, stdout, stderr, a
+//! report or the log file.
 
 use std::{borrow::Cow, fmt::Write};
 
-/// Text of one line with nothing in it that a terminal would obey: control characters become their
-/// pictures, line ends too, and what moves, joins or hides other characters is left out.
+/// Makes one line of text safe to print in a terminal.
+///
+/// Control characters, including newlines, are replaced with visible symbols. Characters that
+/// reorder, join or hide other characters are removed.
 pub fn clean(text: &str) -> Cow<'_, str> {
     if text.chars().all(is_harmless) {
         return Cow::Borrowed(text);
@@ -13,7 +16,7 @@ pub fn clean(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.chars().filter_map(picture).collect())
 }
 
-/// The same for text of several lines, whose line ends and tabs are its own.
+/// Like [`clean`], but preserves newlines and tabs.
 pub fn clean_lines(text: &str) -> Cow<'_, str> {
     let keeps = |c: char| matches!(c, '\n' | '\t') || is_harmless(c);
     if text.chars().all(keeps) {
@@ -22,11 +25,12 @@ pub fn clean_lines(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.chars().filter_map(|c| if keeps(c) { Some(c) } else { picture(c) }).collect())
 }
 
-/// JSON that means the same and is safe to look at: what a terminal would obey stands as `\uXXXX`.
-/// `json` must be valid; its serializer has escaped C0 already, but neither DEL nor C1 nor what reorders
-/// or hides text.
+/// Makes JSON safe to print in a terminal by escaping unsafe characters as `\uXXXX`.
+///
+/// `json` must be valid. Serializers already escape C0 controls, but not DEL, C1 controls or
+/// characters that reorder or hide text.
 pub fn clean_json(json: &str) -> Cow<'_, str> {
-    // Outside of strings JSON is ASCII, and its line ends are layout.
+    // JSON is ASCII outside of strings, and any raw newline is only formatting.
     let keeps = |c: char| c < '\u{7f}' || is_harmless(c);
     if json.chars().all(keeps) {
         return Cow::Borrowed(json);
@@ -49,7 +53,7 @@ fn is_harmless(c: char) -> bool {
     picture(c) == Some(c)
 }
 
-/// Replacement for a character; `None` if it is left out.
+/// Returns the character to print in place of `c`, or `None` if `c` should be removed.
 fn picture(c: char) -> Option<char> {
     match c {
         ' '..='~' => Some(c),
@@ -57,10 +61,12 @@ fn picture(c: char) -> Option<char> {
         '\u{0}'..='\u{1f}' => char::from_u32(0x2400 + c as u32),
         '\u{7f}' => Some('\u{2421}'),
         '\u{80}'..='\u{9f}' => Some('\u{fffd}'),
-        // Two of these letters are a flag, and terminals disagree on the width of one that is left over.
+        // A pair of regional indicators forms a flag. Terminals disagree on the width of an
+        // unpaired indicator.
         '\u{1f1e6}'..='\u{1f1ff}' => char::from_u32(c as u32 - 0x1f1e6 + 'A' as u32),
-        // Zero-width joiners and spaces, bidi marks, overrides and isolates, variation selectors, the
-        // soft hyphen, fillers, tags: terminals disagree on their width (ratatui#2585, #2431).
+        // Terminals disagree on the width of zero-width joiners and spaces, bidi marks, overrides
+        // and isolates, variation selectors, the soft hyphen, fillers and tags (ratatui#2585,
+        // #2431).
         '\u{ad}'
         | '\u{34f}'
         | '\u{61c}'
@@ -90,7 +96,7 @@ mod tests {
         (0..=0x0010_ffff).filter_map(char::from_u32)
     }
 
-    /// Characters that no terminal may get, as a second list to test against.
+    /// Returns true if `c` must never reach a terminal. Written independently of `picture`.
     fn is_bad(c: char) -> bool {
         c.is_control()
             || ('\u{200b}'..='\u{200f}').contains(&c)
@@ -102,11 +108,11 @@ mod tests {
     }
 
     #[test]
-    fn nothing_a_terminal_obeys_gets_through() {
+    fn control_and_invisible_characters_are_replaced_or_removed() {
         assert_eq!(clean("plain é 名前"), "plain é 名前");
         assert_eq!(clean("a\x1b[31mred\0\r\n\x07\x7f"), "a␛[31mred␀␍␊␇␡");
         assert_eq!(clean("\u{9b}31m\u{202e}abc\u{200d}\u{fe0f}"), "\u{fffd}31mabc");
-        assert_eq!(clean("\u{1f1e9}\u{1f1ea} \u{1f1e9}"), "DE D", "flags as their letters");
+        assert_eq!(clean("\u{1f1e9}\u{1f1ea} \u{1f1e9}"), "DE D", "flags should become letters");
         assert_eq!(clean_lines("one\x1b[2J\n\ttwo\r\n"), "one␛[2J\n\ttwo␍\n");
         let all: String = every_char().collect();
         assert_eq!(clean(&all).chars().find(|c| is_bad(*c)), None);
@@ -115,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_clean_stays_as_it_is_and_is_not_copied() {
+    fn safe_text_is_returned_without_copying() {
         let once = clean(&every_char().collect::<String>()).into_owned();
         assert!(matches!(clean(&once), Cow::Borrowed(_)));
         assert!(matches!(clean_lines("one\ntwo\n"), Cow::Borrowed(_)));
@@ -123,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn json_keeps_its_meaning() {
+    fn sanitized_json_parses_to_the_same_value() {
         let value = serde_json::json!({ "\u{9d}key": every_char().collect::<String>() });
         for json in [value.to_string(), format!("{value:#}")] {
             let cleaned = clean_json(&json);

@@ -1,6 +1,6 @@
-//! Numbers of things.
+//! Formats counts and lists of names.
 
-/// `1 task`, `3 tasks`.
+/// Formats a count with the matching form of a noun, such as `1 task` or `3 tasks`.
 pub fn count(n: impl TryInto<u64>, one: &str, many: &str) -> String {
     let n = n.try_into().unwrap_or(u64::MAX);
     format!("{n} {}", if n == 1 { one } else { many })

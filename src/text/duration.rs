@@ -1,21 +1,21 @@
-//! The one reader of durations, of the config file, of flags and of what is typed in a log; and their one
-//! writer.
+//! Parses and formats durations. The config file, command-line flags and the log viewer all use
+//! this syntax.
 
 use std::time::Duration;
 
-/// Reads `90s`, `15m`, `2h`, `30d`, also several: `1h30m`. A day has 24 hours; what is longer is written
-/// in days.
+/// Parses a duration such as `90s`, `15m`, `2h`, `30d` or `1h30m`. The largest unit is a day, which
+/// is always 24 hours.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds(text)?).ok()
 }
 
-/// Reads how long ago something was: `15m`, and `-15m` or `15m ago` as well.
+/// Parses a duration that refers to the past. `15m`, `-15m` and `15m ago` are equivalent.
 pub fn parse_ago(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds(text)?.abs()).ok()
 }
 
 fn seconds(text: &str) -> Option<f64> {
-    // To the library `14:32:05` is a duration, to a user a time of day.
+    // jiff accepts `14:32:05` as a duration, but a user would mean a time of day.
     if text.contains(':') {
         return None;
     }
@@ -24,7 +24,7 @@ fn seconds(text: &str) -> Option<f64> {
     span.total((jiff::Unit::Second, day)).ok()
 }
 
-/// An age in two or three characters: `0s`, `42s`, `7m`, `3h`, `12d`, `3y`.
+/// Formats an age compactly with a single unit, such as `42s`, `7m`, `3h`, `12d` or `3y`.
 pub fn age(age: Duration) -> String {
     let s = age.as_secs();
     match s {
@@ -36,7 +36,7 @@ pub fn age(age: Duration) -> String {
     }
 }
 
-/// A duration for a sentence: two units at most, as `1m30s`, `2h`, `1d6h`.
+/// Formats a duration with at most two units, such as `1m30s`, `2h` or `1d6h`.
 pub fn span(duration: Duration) -> String {
     let s = duration.as_secs();
     let unit = match s {
@@ -47,8 +47,8 @@ pub fn span(duration: Duration) -> String {
     exact(Duration::from_secs(s / unit * unit))
 }
 
-/// A duration that someone set, nothing of it left out: `500ms`, `1m30s`, `1d`. As [`parse_duration`]
-/// reads it.
+/// Formats a configured duration without rounding, such as `500ms`, `1m30s` or `1d`.
+/// [`parse_duration`] accepts the result.
 pub fn exact(duration: Duration) -> String {
     let s = duration.as_secs();
     let parts = [
@@ -65,7 +65,7 @@ pub fn exact(duration: Duration) -> String {
     if said.is_empty() { "0s".to_owned() } else { said }
 }
 
-/// A short measured duration: `0.4ms`, `35ms`, `1.2s`; `-` if there is none.
+/// Formats a short measured duration, such as `0.4ms`, `35ms` or `1.2s`. Returns `-` for zero.
 pub fn took(time: Duration) -> String {
     match time.as_micros() {
         0 => "-".into(),
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_written_in_one_way() {
+    fn formats_durations_at_each_precision() {
         let of = Duration::from_secs;
         for (s, short, long, whole) in [
             (0, "0s", "0s", "0s"),
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_read_the_same_everywhere() {
+    fn parsers_accept_durations_and_reject_other_input() {
         for (text, secs) in
             [("90s", 90), ("15m", 900), ("2h", 7_200), ("1h30m", 5_400), ("30d", 2_592_000)]
         {

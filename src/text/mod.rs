@@ -1,5 +1,7 @@
-//! Text that strangers wrote, made harmless for whoever reads it, and for the shell it is pasted into;
-//! durations, amounts and numbers of things. Imports nothing of ours, so every room can use it.
+//! Text helpers for sanitizing untrusted text, quoting shell arguments, and formatting durations,
+//! sizes and counts.
+//!
+//! This module imports nothing from the rest of the crate, so every layer can use it.
 
 mod amount;
 mod brief;

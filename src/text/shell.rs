@@ -1,6 +1,6 @@
-//! Words of a shell's command line: what skep offers is copied and run.
+//! Quotes, splits and validates shell arguments. Users copy and run the commands that skep shows.
 
-/// One word of shell, quoted only where it must be.
+/// Quotes `word` as a single shell argument, if it needs quoting.
 pub fn quote(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._/:@=,+%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -10,8 +10,8 @@ pub fn quote(word: &str) -> String {
     }
 }
 
-/// The words of a line, as a shell takes them apart: quotes and backslashes, and nothing else of it. `None`
-/// if a quote has no end.
+/// Splits `line` into arguments like a shell, interpreting only quotes and backslashes. Returns
+/// `None` for an unterminated quote or a trailing backslash.
 pub fn words(line: &str) -> Option<Vec<String>> {
     let mut all = Vec::new();
     let mut word: Option<String> = None;
@@ -37,12 +37,13 @@ pub fn words(line: &str) -> Option<Vec<String>> {
     Some(all)
 }
 
-/// Whether it is a host's name or address and nothing else: also to a shell, and to ssh's own config.
+/// Returns true if `text` is a hostname or address with no characters that are special to a shell
+/// or in an SSH config file.
 pub fn is_host(text: &str) -> bool {
     is_login(text, "._-:%")
 }
 
-/// Whether it is a user's name and nothing else, also to a shell.
+/// Returns true if `text` is a username with no characters that are special to a shell.
 pub fn is_user(text: &str) -> bool {
     is_login(text, "._-+@")
 }
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_taken_apart_as_by_a_shell() {
+    fn split_handles_quotes_and_backslashes() {
         let of = |line: &str| words(line).map(|all| all.join("|"));
         assert_eq!(
             of("  a.yml  'b c.yml' d\\ e \"f\\\"g\"'h'  ").as_deref(),
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quoted_word_is_one_word() {
+    fn special_characters_are_quoted_and_rejected_in_hosts_and_users() {
         assert_eq!(quote("shop_api"), "shop_api");
         assert_eq!(quote("a b"), "'a b'");
         assert_eq!(quote("it's"), r"'it'\''s'");
