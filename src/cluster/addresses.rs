@@ -1,44 +1,44 @@
-//! Addresses of a network that are in use, as far as a manager tells.
+//! Estimates how many IP addresses of a network are in use.
 //!
-//! Each task, each service's virtual IP and each node with a task on the network takes one; of the
-//! routing mesh every node has one. Containers that somebody attached by hand take one each as well, of
-//! which no list tells: the figures are the least that is in use. Where there are none of those they are
-//! exact: on a /28, with 13 addresses to give, nine tasks on three nodes run and the tenth stays `new`
-//! (measured on 20.10, 26.1 and 28.5).
+//! Each task, each service VIP and each node with a task on the network uses one address. On the
+//! ingress network, every node uses one. Standalone containers also use addresses, but managers do
+//! not list them, so the counts are a lower bound.
+//!
+//! Without standalone containers the counts are exact. On a /28 with 13 usable addresses, nine
+//! tasks run on three nodes and the tenth stays `new` (measured on 20.10, 26.1 and 28.5).
 
 use std::collections::HashSet;
 
 use super::{Network, NodeId, Store, Task};
 
-/// Addresses of a network.
+/// The number of IPv4 addresses in use on a network, by owner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AddressUse {
-    /// Addresses of tasks.
     pub tasks: u64,
-    /// Those of tasks that are on their way out.
+    /// The subset of `tasks` held by tasks that are shutting down.
     pub leaving: u64,
     /// Virtual IPs of services.
     pub vips: u64,
-    /// Addresses of nodes, through which they reach the tasks, at most those that are left.
+    /// Addresses that nodes use to reach their tasks, capped at the remaining capacity.
     pub nodes: u64,
-    /// Addresses that there are to give; `None` of IPv6 alone, or where no subnet is named.
+    /// The number of assignable addresses, or `None` if the network has no IPv4 subnet.
     pub capacity: Option<u64>,
 }
 
 impl AddressUse {
-    /// The least that is in use.
+    /// Returns a lower bound on the number of addresses in use.
     pub fn used(&self) -> u64 {
         self.tasks + self.vips + self.nodes
     }
 
-    /// Percentage of the addresses that is in use.
+    /// Returns the percentage of addresses in use, if the capacity is known.
     pub fn percent(&self) -> Option<u64> {
         self.capacity.map(|all| (self.used() * 100).checked_div(all).unwrap_or(100))
     }
 }
 
 impl Store {
-    /// The addresses of a network that are in use.
+    /// Counts the addresses in use on `network`.
     pub fn address_use(&self, network: &Network) -> AddressUse {
         let services = self.relations().on_network(&network.id);
         let mut found = AddressUse { capacity: network.addresses(), ..AddressUse::default() };
@@ -61,23 +61,23 @@ impl Store {
             }
         }
         found.nodes = if network.ingress { self.nodes().len() } else { on.len() } as u64;
-        // The last to be given: a node that comes too late has none, and its tasks are rejected.
+        // Node addresses are assigned last. If none is left for a node, its tasks are rejected.
         if let Some(all) = found.capacity {
             found.nodes = found.nodes.min(all.saturating_sub(found.tasks + found.vips));
         }
         found
     }
 
-    /// The most addresses of a network that could be in use, found without looking at a task.
+    /// Returns an upper bound on the addresses in use on `network` without scanning any tasks.
     pub fn address_use_at_most(&self, network: &Network) -> u64 {
         let services = self.relations().on_network(&network.id);
         let tasks: u64 = services.iter().map(|id| self.tally(id).all).sum();
-        // A service may have several virtual IPs on one network only if it is told twice.
+        // Allow two VIPs per service, because a spec can list the same network twice.
         tasks + services.len() as u64 * 2 + self.nodes().len() as u64
     }
 }
 
-/// Whether `10.0.1.2/24` is that of IPv4, which alone runs out.
+/// Returns true if an address such as `10.0.1.2/24` is IPv4. IPv6 subnets never run out.
 fn is_v4(address: &str) -> bool {
     !address.contains(':')
 }

@@ -1,4 +1,4 @@
-//! Changes to the model.
+//! Updates that can be applied to the store.
 
 use std::sync::Arc;
 
@@ -7,107 +7,107 @@ use super::{
     TaskId, Timestamp,
 };
 
-/// One task list under way; later lists have larger ids.
+/// Identifies one task list request. Later requests have larger IDs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ListId(pub u64);
 
-/// Tasks that a list covers.
+/// The set of tasks that a list request covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Every task of the Swarm.
+    /// Every task in the Swarm.
     All,
     /// All tasks of these services.
     Services(Vec<ServiceId>),
 }
 
-/// Facts from `/info` about the Swarm and the manager that answered.
+/// Details from `/info` about the Swarm and the connected manager.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterInfo {
-    /// Swarm cluster id; equal ids are one cluster.
+    /// The cluster ID. Endpoints that report the same ID belong to the same Swarm.
     pub id: Arc<str>,
-    /// Host name of the manager that answers.
+    /// The hostname of the connected manager.
     pub manager: Arc<str>,
-    /// Its node id.
+    /// The node ID of the connected manager.
     pub manager_id: Arc<str>,
-    /// Its engine version.
+    /// The engine version of the connected manager.
     pub engine: Arc<str>,
-    /// API version agreed on.
+    /// The negotiated API version.
     pub api: Arc<str>,
-    /// Validity of a node's certificate.
+    /// The validity period of node certificates.
     pub cert_expiry: std::time::Duration,
-    /// `TaskHistoryRetentionLimit`.
+    /// The Swarm's `TaskHistoryRetentionLimit` setting.
     pub history_limit: u64,
 }
 
-/// A line of `GET /events`, Swarm scope.
+/// A Swarm-scoped event from `GET /events`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineEvent {
-    /// When, by the manager's clock.
+    /// The time of the event, by the manager's clock.
     pub at: Timestamp,
-    /// `service`, `node`, `network`, `secret`, `config`, …
+    /// The object type, such as `service`, `node`, `network`, `secret` or `config`.
     pub kind: Arc<str>,
-    /// `create`, `update`, `remove`, …
+    /// The action, such as `create`, `update` or `remove`.
     pub action: Arc<str>,
-    /// The object's id.
+    /// The ID of the affected object.
     pub id: Arc<str>,
-    /// `name`, `image.old`, `image.new`, …
+    /// Key-value pairs with keys such as `name`, `image.old` and `image.new`.
     pub attributes: Vec<(Arc<str>, Arc<str>)>,
 }
 
 impl EngineEvent {
-    /// An attribute's value; empty when absent.
+    /// Returns the value of an attribute, or an empty string if it is absent.
     pub fn attribute(&self, key: &str) -> &str {
         self.attributes.iter().find(|(k, _)| &**k == key).map_or("", |(_, v)| v)
     }
 }
 
-/// A change of the model.
+/// An update to the store.
 ///
-/// Task lists come in pieces: `TasksBegin`, any number of `Tasks`, then `TasksEnd`, which removes
-/// what the list's scope holds but the list did not name. A list that breaks off has no end, and so
-/// removes nothing.
+/// A task list is streamed as `TasksBegin`, any number of `Tasks` chunks, and `TasksEnd`. The last
+/// step removes the tasks in the list's scope that the list did not include. An interrupted list
+/// never reaches `TasksEnd`, so it removes nothing.
 #[derive(Clone, Debug)]
 pub enum Delta {
-    /// The Swarm and the manager in use.
+    /// Identifies the Swarm and the connected manager.
     Cluster(ClusterInfo),
-    /// The whole node list.
+    /// The complete node list.
     Nodes(Vec<Node>),
-    /// The Swarm has no leader, and so nothing is listed.
+    /// The Swarm has no leader, so list requests fail.
     Leaderless(Leaderless),
-    /// The whole service list.
+    /// The complete service list.
     Services(Vec<Arc<Service>>),
-    /// All networks of the Swarm.
+    /// The complete network list.
     Networks(Vec<Network>),
-    /// A network that no list has, as it was looked up for a service that joins it.
+    /// A network that is missing from the list and was fetched by ID because a service uses it.
     UnlistedNetwork(Network),
-    /// All secrets.
+    /// The complete secret list.
     Secrets(Vec<Secret>),
-    /// All configs.
+    /// The complete config list.
     Configs(Vec<Config>),
-    /// An object that a service names and that does not exist: it was looked for after the service was
-    /// read.
+    /// A service references an object that does not exist. The lookup happened after the service
+    /// was read.
     Absent(Part, Arc<str>),
-    /// A part of it can't be read through this link, and why.
+    /// A part can't be read through this connection, for the given reason.
     Unread(Part, Arc<str>),
-    /// A part is not listed any more, why, and since when it was asked for in vain.
+    /// Requests for a part have been failing for the given reason since the given time.
     Silent(Part, Arc<str>, Timestamp),
-    /// Some elements of a part can't be read, with the reason; the others come in their own delta.
+    /// Some items of a part are unreadable. The readable items arrive in a separate delta.
     Gaps(Part, Arc<str>),
-    /// A part that may have been unknown is known.
+    /// A part was read successfully, which clears any earlier error.
     Read(Part),
-    /// A task list begins.
+    /// Starts a task list.
     TasksBegin(ListId, Scope),
-    /// A piece of it.
+    /// One chunk of a task list.
     Tasks(ListId, Vec<Task>),
-    /// Some of it can't be read, and why.
+    /// Some tasks in the list are unreadable, for the given reason.
     TasksGaps(ListId, Arc<str>),
-    /// The list is complete.
+    /// The task list is complete.
     TasksEnd(ListId),
-    /// The list broke off.
+    /// The task list was interrupted.
     TasksAbort(ListId),
-    /// The end of a task's container, as its node tells it.
+    /// Exit details of a task's container, fetched from its node.
     Ended(TaskId, ContainerEnd),
-    /// Stacks that are not as their last deploys left them: all of them.
+    /// The complete list of stacks that have drifted from their last deploy.
     Drifts(Vec<Drift>),
     /// The engine reported an event.
     Event(EngineEvent),

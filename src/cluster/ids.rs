@@ -1,4 +1,4 @@
-//! Object ids as types, so that a task's id can't be passed where a node's is meant.
+//! Typed object IDs, so that a task ID can't be passed where a node ID is expected.
 
 use std::{fmt, sync::Arc};
 
@@ -9,12 +9,12 @@ macro_rules! id {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// The whole id as the engine writes it.
+            /// Returns the full ID.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
 
-            /// The first twelve characters, as the docker CLI prints it.
+            /// Returns the first 12 characters, as shown by the Docker CLI.
             pub fn short(&self) -> &str {
                 self.0.char_indices().nth(12).map_or(&self.0, |(end, _)| &self.0[..end])
             }
@@ -52,17 +52,10 @@ macro_rules! id {
     };
 }
 
-id!(/// A node of the Swarm.
-    NodeId);
-id!(/// A service.
-    ServiceId);
-id!(/// A task: one attempt to run one replica.
-    TaskId);
-id!(/// A network.
-    NetworkId);
-id!(/// A secret.
-    SecretId);
-id!(/// A config.
-    ConfigId);
-id!(/// A container of a node.
-    ContainerId);
+id!(NodeId);
+id!(ServiceId);
+id!(TaskId);
+id!(NetworkId);
+id!(SecretId);
+id!(ConfigId);
+id!(ContainerId);

@@ -1,52 +1,56 @@
-//! A Swarm without a leader: lists are not answered, and managers report only on themselves.
+//! The state of a Swarm without a leader. List requests fail, and each manager can report only its
+//! own view of the cluster.
 
 use std::{sync::Arc, time::Duration};
 
 use super::Timestamp;
 
-/// The longest that a manager says that there is no leader while one is being elected. It does not say so
-/// while it still waits for the old one, 10 to 20 s, in which `/info` hangs. A candidate that comes a tick
-/// too early waits for the next one, 10 s at most. Measured in 10 elections: up to 1.7 s, mostly never.
+/// The longest time for which a manager reports "no leader" during a normal election.
+///
+/// This excludes the 10 to 20 s that a manager first waits for the old leader, during which `/info`
+/// hangs. A candidate that starts a tick too early waits up to 10 s for the next round. Across 10
+/// measured elections, the state lasted at most 1.7 s and usually never appeared.
 pub const ELECTION: Duration = Duration::from_secs(12);
 
-/// The longest that managers wait for a leader that is gone before another one leads.
+/// The longest time from losing a leader until another manager takes over.
 pub const SUCCESSION: Duration = Duration::from_secs(30);
 
-/// State of a manager that has no leader.
+/// The response from a manager that has no leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answering {
-    /// Its node id.
     pub id: Arc<str>,
-    /// Its host name.
+    /// The manager's hostname.
     pub name: Arc<str>,
-    /// All managers it knows, itself included: node ids and raft addresses.
+    /// The node ID and Raft address of each manager that this one knows, including itself.
     pub managers: Vec<(Arc<str>, Arc<str>)>,
 }
 
-/// The managers of a Swarm without a leader, as far as skep can ask them.
+/// What skep can learn from the managers of a Swarm that has no leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaderless {
-    /// Time since which it is known to have none, by the manager's clock.
+    /// The time when the missing leader was first noticed, by the manager's clock.
     pub since: Timestamp,
-    /// The managers that answer.
+    /// The managers that responded.
     pub answering: Vec<Answering>,
-    /// Number of configured endpoints that do not answer.
+    /// The number of configured endpoints that did not respond.
     pub silent: usize,
 }
 
 impl Leaderless {
-    /// Number of managers according to those that answer; 0 if they do not say.
+    /// Returns the total number of managers according to the responses, or 0 if none includes it.
     pub fn total(&self) -> usize {
         self.known().len()
     }
 
-    /// Number of managers needed for quorum.
+    /// Returns the number of managers needed for quorum.
     pub fn needed(&self) -> usize {
         needed(self.total())
     }
 
-    /// Whether every manager was asked, and too few answer: then no election can help. Of several at one
-    /// address all but one are old entries of a host that joined again.
+    /// Returns true if every manager was queried and too few responded for an election to succeed.
+    ///
+    /// Managers that share an address count as one host, because the others are stale entries from
+    /// before the host rejoined.
     pub fn is_certain(&self) -> bool {
         let answer = self.answering.len();
         let mut hosts: Vec<&str> = self.known().iter().map(|(_, addr)| &**addr).collect();
@@ -61,7 +65,7 @@ impl Leaderless {
     }
 }
 
-/// Number of votes needed for quorum.
+/// Returns the number of votes needed for quorum.
 pub fn needed(voters: usize) -> usize {
     voters / 2 + 1
 }

@@ -1,64 +1,61 @@
-//! A node's machine and engine, as the node itself tells them.
+//! Host and engine details, as reported by the node itself.
 
 use std::{sync::Arc, time::Duration};
 
-/// Facts of a node's machine and engine. What is unknown is `None`, never 0.
+/// Details of a node's host and engine. Unknown values are `None`, never 0.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Machine {
     /// Engine version.
     pub engine: Option<Arc<str>>,
     /// Kernel release.
     pub kernel: Option<Arc<str>>,
-    /// The operating system by its name: `Debian GNU/Linux 12 (bookworm)`.
+    /// Operating system name, such as `Debian GNU/Linux 12 (bookworm)`.
     pub os: Option<Arc<str>>,
-    /// `x86_64`, `aarch64`.
+    /// CPU architecture, such as `x86_64` or `aarch64`.
     pub arch: Option<Arc<str>>,
     /// Storage driver.
     pub storage: Option<Arc<str>>,
-    /// Version of the control groups: `1` or `2`.
+    /// The cgroup version, either `1` or `2`.
     pub cgroup: Option<Arc<str>>,
-    /// It runs Windows, which has nothing of what follows to read.
+    /// True for a Windows host, where the metrics below can't be read.
     pub is_windows: bool,
     /// Number of CPUs.
     pub cpus: Option<u64>,
-    /// Bytes of memory.
+    /// Total memory in bytes.
     pub memory: Option<u64>,
-    /// Bytes of memory that can be given to new processes.
+    /// Memory available to new processes, in bytes.
     pub available: Option<u64>,
-    /// Load of the last 1, 5 and 15 minutes.
+    /// Load averages over the last 1, 5 and 15 minutes.
     pub load: Option<[f64; 3]>,
-    /// Time since its start.
+    /// Time since the host booted.
     pub uptime: Option<Duration>,
-    /// The share of the last 10 s in which some process waited for it, in percent.
+    /// The percentage of the last 10 seconds in which some process was stalled on each resource.
     pub pressure: Pressures,
-    /// Bytes of the file system that the engine's root is on, and how many of them are free.
+    /// Size and free space of the file system that holds Docker's root directory.
     pub disk: Option<Disk>,
-    /// Why the rest is unknown.
+    /// The reason why the missing details could not be read.
     pub unread: Option<Arc<str>>,
 }
 
-/// Pressure stall information; old kernels have none.
+/// Linux pressure stall information (PSI), in percent. Older kernels do not provide it.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Pressures {
-    /// Waiting for a CPU.
     pub cpu: Option<f64>,
-    /// Waiting for memory.
     pub memory: Option<f64>,
-    /// Waiting for a disk.
     pub io: Option<f64>,
 }
 
-/// A file system.
+/// The size and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Disk {
-    /// Bytes in all.
+    /// Total size in bytes.
     pub total: u64,
-    /// Bytes that may be written.
+    /// Available space in bytes.
     pub free: u64,
 }
 
 impl Machine {
-    /// Its versions, as [`super::version_matrix`] takes them.
+    /// Returns the host's versions in the order that [`super::version_matrix`] expects.
     pub fn versions(&self) -> [Option<&str>; 5] {
         [&self.engine, &self.kernel, &self.os, &self.storage, &self.cgroup].map(Option::as_deref)
     }

@@ -1,84 +1,84 @@
-//! The voters among the managers, and which of them are lost: everything that counts managers asks here.
+//! Determines which managers count toward the Raft quorum. All manager counts come from here.
 //!
-//! Quorum of N voters is N/2+1. `ManagerStatus` alone does not tell who is lost: a manager that left by
-//! force and joined again at its old address stays a voter, listed as `Down … Reachable`, since the new
-//! node answers at that address (measured on 20.10 to 28.5).
+//! The quorum of N voters is N/2+1. `ManagerStatus` alone does not show which voters are lost. A
+//! manager that was forced to leave and then rejoined at its old address remains a voter. It is
+//! listed as `Down … Reachable` because the new node responds at that address (measured on 20.10 to
+//! 28.5).
 
 use std::sync::Arc;
 
 use super::{Leaderless, Node, NodeId, NodeState, Reachability, Store, needed};
 
-/// Why a voter can't be counted on.
+/// The reason why a manager's vote does not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lost {
-    /// The leader does not reach it.
+    /// The leader can't reach the manager.
     Unreachable,
-    /// Sends no heartbeat.
+    /// The manager has stopped sending heartbeats.
     Down,
-    /// Its host joined the Swarm again, as this node.
+    /// The manager's host rejoined the Swarm under this new node ID.
     Replaced(NodeId),
 }
 
-/// A manager with a vote.
+/// A manager that is a member of the Raft cluster.
 #[derive(Clone, Debug)]
 pub struct Voter<'s> {
-    /// Its node.
     pub node: &'s Node,
-    /// Why its vote is lost, if it is.
+    /// The reason why the vote does not count, or `None` if it does.
     pub lost: Option<Lost>,
 }
 
-/// All voters of a Swarm.
+/// The voting managers of a Swarm.
 #[derive(Clone, Debug, Default)]
 pub struct Quorum<'s> {
     voters: Vec<Voter<'s>>,
 }
 
 impl<'s> Quorum<'s> {
-    /// Number of managers.
+    /// Returns the number of managers, including lost ones.
     pub fn total(&self) -> usize {
         self.voters.len()
     }
 
-    /// Number of managers that are reachable.
+    /// Returns the number of reachable managers.
     pub fn kept(&self) -> usize {
         self.voters.iter().filter(|v| v.lost.is_none()).count()
     }
 
-    /// Number of votes needed.
+    /// Returns the number of votes needed for quorum.
     pub fn needed(&self) -> usize {
         needed(self.total())
     }
 
-    /// Further losses it tolerates; `None` if it is lost already.
+    /// Returns how many more managers the Swarm can lose, or `None` if quorum is already lost.
     pub fn spare(&self) -> Option<usize> {
         self.kept().checked_sub(self.needed())
     }
 
-    /// The lost ones, by name.
+    /// Returns the lost managers, sorted by hostname.
     pub fn lost(&self) -> Vec<&Voter<'s>> {
         let mut lost: Vec<_> = self.voters.iter().filter(|v| v.lost.is_some()).collect();
         lost.sort_by(|a, b| (&a.node.hostname, &a.node.id).cmp(&(&b.node.hostname, &b.node.id)));
         lost
     }
 
-    /// A node's vote, if it has one.
+    /// Returns the voter with this node ID, or `None` if the node is not a manager.
     pub fn voter(&self, id: &NodeId) -> Option<&Voter<'s>> {
         self.voters.iter().find(|v| v.node.id == *id)
     }
 
-    /// Whether a node has a vote that counts.
+    /// Returns true if the node is a manager whose vote counts.
     pub fn keeps(&self, id: &NodeId) -> bool {
         self.voter(id).is_some_and(|v| v.lost.is_none())
     }
 
-    /// The quorum once a node has no vote any more.
+    /// Returns the quorum as it would be after demoting or removing the node.
     pub fn without(mut self, id: &NodeId) -> Self {
         self.voters.retain(|v| v.node.id != *id);
         self
     }
 
-    /// The quorum if a node were lost.
+    /// Returns the quorum as it would be if the node went down.
     pub fn losing(mut self, id: &NodeId) -> Self {
         for voter in self.voters.iter_mut().filter(|v| v.node.id == *id) {
             voter.lost.get_or_insert(Lost::Down);
@@ -86,7 +86,8 @@ impl<'s> Quorum<'s> {
         self
     }
 
-    /// Counts the lost voters that are `excused` as still there: one that gives up its vote is no loss.
+    /// Treats lost voters that match `excused` as reachable. For example, a manager that is being
+    /// demoted should not count as lost.
     pub fn pardon(mut self, excused: impl Fn(&Voter<'s>) -> bool) -> Self {
         for voter in self.voters.iter_mut().filter(|v| v.lost.is_some()) {
             if excused(voter) {
@@ -98,8 +99,8 @@ impl<'s> Quorum<'s> {
 }
 
 impl Store {
-    /// The voters, and which of them are lost. While a leader is being chosen every manager's
-    /// reachability is `unknown` for seconds: that is no loss.
+    /// Returns the current quorum. A reachability of `unknown` does not count as lost, because
+    /// every manager reports it for a few seconds during a leader election.
     pub fn quorum(&self) -> Quorum<'_> {
         let voters = self.nodes().filter(|n| n.manager.is_some());
         Quorum { voters: voters.map(|node| Voter { node, lost: self.lost_vote(node) }).collect() }
@@ -116,13 +117,14 @@ impl Store {
         (node.state == NodeState::Down).then_some(Lost::Down)
     }
 
-    /// The node as which the same host joined again, the newest: this one is only its old entry. A host
-    /// is known by its name and address, since another machine may be given either of them; two
-    /// managers at one raft address are one host for certain.
+    /// Returns the newest node that has replaced `node` because the same host rejoined the Swarm.
+    ///
+    /// The hostname and the address must both match, because either can be reassigned to another
+    /// machine. Two managers with the same Raft address are always the same host.
     pub fn successor(&self, node: &Node) -> Option<&Node> {
         let raft = node.manager.as_ref().map(|m| &*m.addr);
         let may_be_old = node.state != NodeState::Ready && !node.addr.is_empty();
-        // Nearly every node: with thousands of them each must not look at all others.
+        // Most nodes return here, which avoids a quadratic scan in a Swarm with thousands of nodes.
         if raft.is_none() && !may_be_old {
             return None;
         }
@@ -137,8 +139,8 @@ impl Store {
 }
 
 impl Leaderless {
-    /// Managers that do not answer, or that skep has no endpoint of: by host name if `store` knows
-    /// them, else by address.
+    /// Returns the managers that did not respond or have no known endpoint. Each is identified by
+    /// its hostname if it is in `store`, and by its address otherwise.
     pub fn others(&self, store: &Store) -> Vec<String> {
         let answers = |id: &str| self.answering.iter().any(|a| &*a.id == id);
         let taken: Vec<&str> =

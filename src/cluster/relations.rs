@@ -1,7 +1,8 @@
-//! Relations between services and what they use, from the specs of the services alone.
+//! An index of the networks, secrets, configs, volumes, ports and images that services use.
 //!
-//! The store makes them once for each change of a service ([`super::Store::relations`]): for 5,000
-//! services that takes some milliseconds, and then each question is one look.
+//! The index is derived from service specs alone and rebuilt after a service changes (see
+//! [`super::Store::relations`]). Building it takes a few milliseconds for 5,000 services. After
+//! that, each query is a single lookup.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,15 +18,14 @@ use super::{
 /// A service that publishes a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publisher {
-    /// The service.
     pub service: ServiceId,
-    /// On every node, or on those of its tasks.
+    /// Whether the port is published on every node or only on the nodes that run a task.
     pub mode: PublishMode,
-    /// The port of its containers.
+    /// The container port.
     pub target: u32,
 }
 
-/// Who uses what. All lists are ordered by the names of the services.
+/// An index from objects to the services that use them. Services are sorted by name.
 #[derive(Clone, Debug, Default)]
 pub struct Relations {
     networks: HashMap<NetworkId, Vec<ServiceId>>,
@@ -38,7 +38,7 @@ pub struct Relations {
     named_before: HashSet<Arc<str>>,
 }
 
-/// Adds a service, which may name one thing twice.
+/// Appends `service` unless it was just added. A spec can reference the same object twice.
 fn add(users: &mut Vec<ServiceId>, service: &ServiceId) {
     if users.last() != Some(service) {
         users.push(service.clone());
@@ -46,7 +46,7 @@ fn add(users: &mut Vec<ServiceId>, service: &ServiceId) {
 }
 
 impl Relations {
-    /// Reads the specs.
+    /// Builds the index from the specs of `services`.
     pub(super) fn of<'s>(services: impl Iterator<Item = &'s Service>) -> Self {
         let mut services: Vec<&Service> = services.collect();
         services.sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));
@@ -57,11 +57,12 @@ impl Relations {
         for service in services {
             stacks.entry(service.stack.as_deref().unwrap_or_default()).or_default().push(service);
             if service.is_unread {
-                // It may use anything.
+                // The spec is unreadable, so there is no way to know what the service uses.
                 continue;
             }
             let id = &service.id;
-            // Published ports make it join the routing mesh, which its spec does not name.
+            // Publishing a port attaches the service to the ingress network, which appears in its
+            // VIPs but not in its spec.
             for network in service.networks.iter().chain(service.vips.iter().map(|(net, _)| net)) {
                 add(new.networks.entry_ref(network).or_default(), id);
             }
@@ -102,59 +103,57 @@ impl Relations {
         new
     }
 
-    /// The services that join a network; those with published ports are on the routing mesh.
+    /// Returns the services on `network`. Publishing a port puts a service on the ingress network.
     pub fn on_network(&self, network: &NetworkId) -> &[ServiceId] {
         self.networks.get(network).map_or(&[], |users| users)
     }
 
-    /// The services that are given a secret.
+    /// Returns the services that use `secret`.
     pub fn with_secret(&self, secret: &SecretId) -> &[ServiceId] {
         self.secrets.get(secret).map_or(&[], |users| users)
     }
 
-    /// The services that are given a config.
+    /// Returns the services that use `config`.
     pub fn with_config(&self, config: &ConfigId) -> &[ServiceId] {
         self.configs.get(config).map_or(&[], |users| users)
     }
 
-    /// Whether a service would use an object after a rollback.
+    /// Returns true if any service would use the object with this ID after a rollback.
     pub fn is_named_before(&self, id: &str) -> bool {
         self.named_before.contains(id)
     }
 
-    /// All volumes that services mount, by name.
+    /// Returns all volumes that services mount, sorted by name.
     pub fn volumes(&self) -> &[Volume] {
         &self.volumes
     }
 
-    /// The volume of that name.
     pub fn volume(&self, name: &str) -> Option<&Volume> {
         let at = self.volumes.binary_search_by(|volume| (*volume.name).cmp(name)).ok()?;
         self.volumes.get(at)
     }
 
-    /// All published ports with their protocol, in order, and who publishes them.
+    /// Returns each published port with its protocol and publishers, in ascending order.
     pub fn ports(&self) -> impl Iterator<Item = (u32, &str, &[Publisher])> {
         self.ports.iter().map(|((port, protocol), who)| (*port, &**protocol, &**who))
     }
 
-    /// Who publishes a port, whatever the protocol.
+    /// Returns the services that publish `port` with any protocol.
     pub fn publishers(&self, port: u32) -> impl Iterator<Item = &Publisher> {
         let range = (port, Arc::from(""))..(port.saturating_add(1), Arc::from(""));
         self.ports.range(range).flat_map(|(_, who)| who)
     }
 
-    /// All images, each version of each once, by name.
+    /// Returns each distinct image version in use, sorted by name.
     pub fn images(&self) -> &[ImageUse] {
         &self.images
     }
 
-    /// All stacks by name; the services of none come first, as one without a name.
+    /// Returns all stacks, sorted by name. Services without a stack form an unnamed first entry.
     pub fn stacks(&self) -> &[Stack] {
         &self.stacks
     }
 
-    /// The stack of that name.
     pub fn stack(&self, name: &str) -> Option<&Stack> {
         let at = self.stacks.binary_search_by(|stack| (*stack.name).cmp(name)).ok()?;
         self.stacks.get(at)

@@ -1,9 +1,9 @@
-//! Recognises values that look secret by their names, before they are shown.
+//! Detects values that look like secrets, so that they can be masked before display.
 
-/// Placeholder for a secret value.
+/// The placeholder that is shown instead of a secret value.
 pub const HIDDEN: &str = "<hidden>";
 
-/// Words in a variable's or label's name that make its value a secret.
+/// Substrings of a variable or label name that mark its value as secret.
 const WORDS: [&str; 17] = [
     "PASSWORD",
     "PASSWD",
@@ -24,7 +24,7 @@ const WORDS: [&str; 17] = [
     "SIGNING",
 ];
 
-/// Words in a value that stand before a secret: in connection strings, JSON, options.
+/// Markers that precede a secret in connection strings, JSON and command-line options.
 const BEFORE: [&str; 10] = [
     "password=",
     "passwd=",
@@ -37,11 +37,11 @@ const BEFORE: [&str; 10] = [
     "\"password\":",
     "\"secret\":",
 ];
-/// Beginnings of keys that well-known services give out, and of signed tokens and private keys.
+/// Prefixes of well-known API keys and of PEM blocks such as private keys.
 const KEYS: [&str; 9] =
     ["sk_live_", "rk_live_", "ghp_", "gho_", "glpat-", "xoxb-", "xoxp-", "AKIA", "-----BEGIN"];
 
-/// Whether a value holds a secret whatever its name is.
+/// Returns true if `value` appears to contain a secret, regardless of its name.
 fn has_secret(value: &str) -> bool {
     let lower = value.to_ascii_lowercase();
     let is_signed = value.starts_with("eyJ") && value.matches('.').count() == 2;
@@ -52,17 +52,18 @@ fn has_secret(value: &str) -> bool {
             .any(|word| lower.split_once(word).is_some_and(|(_, rest)| !rest.trim().is_empty()))
 }
 
-/// Whether a value should be masked, by its name, or because it is a URL with a password in it.
+/// Returns true if a value should be masked because of its name or its content, such as a URL with
+/// a password.
 pub fn looks_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_uppercase().replace(['-', '.'], "_");
-    // `_FILE` names where a secret is mounted, by convention; that path helps and harms nobody.
+    // By convention, a `_FILE` variable holds the path to a secret, which is safe to show.
     if name.ends_with("_FILE") && value.starts_with('/') {
         return false;
     }
     if has_secret(value) {
         return true;
     }
-    // Whole words: `PATH` is none.
+    // Match these only as whole words, so that `PATH` is not masked.
     let is_word = |word: &&str| matches!(*word, "PAT" | "PIN" | "OTP");
     let is_key = name.ends_with("_KEY") || name == "KEY";
     if WORDS.iter().any(|word| name.contains(word))
@@ -83,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_with_credentials_are_secrets() {
+    fn authorization_headers_look_secret() {
         for value in ["Authorization: Bearer s3cr3t", "Authorization: Basic dTpw", "Bearer s3cr3t"]
         {
             assert!(looks_secret("HDR", value), "{value}");
@@ -92,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn short_words_count_as_whole_ones() {
+    fn short_keywords_match_only_whole_words() {
         for name in ["GH_PAT", "github.pat", "PAT_OF_CI", "CARD-PIN"] {
             assert!(looks_secret(name, "x"), "{name}");
         }

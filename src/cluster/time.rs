@@ -1,38 +1,42 @@
-//! Instants of the manager's clock.
+//! Timestamps, normally taken from the manager's clock.
 
 use std::{fmt, num::NonZeroI64, time::Duration};
 
 use crate::text::age;
 
-/// An instant: nanoseconds since the Unix epoch, UTC. What never was, or is not known, is `None`, which
-/// takes no room: the epoch itself is no instant, it is told as a nanosecond later.
+/// A point in time, in nanoseconds since the Unix epoch.
+///
+/// Zero is reserved so that `Option<Timestamp>` takes no extra space. The epoch itself is stored as
+/// one nanosecond later.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
 #[serde(from = "i64", into = "i64")]
 pub struct Timestamp(NonZeroI64);
 
-/// A clock that differs by less is right enough to say nothing.
+/// The smallest clock skew that is worth reporting, in nanoseconds.
 const CLOCK_OFF: i64 = 5_000_000_000;
 
-/// This machine's clock compared with a manager's, in words: `5y behind`. `skew` is the manager's minus ours.
+/// Describes the local clock relative to a manager's, such as `5y behind`, or returns `None` if the
+/// difference is negligible. `skew` is the manager's time minus the local time, in nanoseconds.
 pub fn clock_off(skew: i64) -> Option<String> {
     let way = if skew > 0 { "behind" } else { "ahead" };
     let by = age(Duration::from_nanos(skew.unsigned_abs()));
     (skew.abs() >= CLOCK_OFF).then(|| format!("{by} {way}"))
 }
 
-/// Start of a period: ages count by the manager's clock, which is known only once it answered.
+/// The start of a time range. A relative start is resolved later, because the manager's clock is
+/// unknown until it has responded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Since {
-    /// An instant.
+    /// An absolute time.
     At(Timestamp),
-    /// This long before now.
+    /// A duration before the current time.
     Ago(Duration),
 }
 
 impl Since {
-    /// The instant, when it is `now`.
+    /// Converts the start to an absolute time, given the current time.
     pub fn before(self, now: Timestamp) -> Timestamp {
         match self {
             Self::At(at) => at,
@@ -42,15 +46,15 @@ impl Since {
 }
 
 impl Timestamp {
-    /// Reads RFC 3339. Anything unreadable is none, and so is what Go writes for a time that is not set,
-    /// `0001-01-01T00:00:00Z`, or one that no engine lived in.
+    /// Parses an RFC 3339 timestamp. Returns `None` for invalid text, the epoch and out-of-range
+    /// times, which include Go's zero time, `0001-01-01T00:00:00Z`.
     pub fn parse(text: &str) -> Option<Self> {
         let nanos = text.parse::<jiff::Timestamp>().ok()?.as_nanosecond();
         i64::try_from(nanos).ok().filter(|nanos| *nanos != 0).map(Self::from_nanos)
     }
 
-    /// An instant from nanoseconds since the epoch. The least number counts as the next one, so that all of
-    /// them can be negated.
+    /// Creates a timestamp from nanoseconds since the epoch. `i64::MIN` is rounded up by one so
+    /// that every value can be negated.
     pub const fn from_nanos(nanos: i64) -> Self {
         match NonZeroI64::new(nanos) {
             Some(_) if nanos == i64::MIN => Self::from_nanos(-i64::MAX),
@@ -59,37 +63,38 @@ impl Timestamp {
         }
     }
 
-    /// An instant from whole seconds since the epoch.
+    /// Creates a timestamp from seconds since the epoch.
     pub fn from_secs(secs: i64) -> Self {
         Self::from_nanos(secs.saturating_mul(1_000_000_000))
     }
 
-    /// Nanoseconds since the epoch.
+    /// Returns the nanoseconds since the epoch.
     pub fn nanos(self) -> i64 {
         self.0.get()
     }
 
-    /// Whole seconds since the epoch, and nanoseconds after them: as the engine reads a time in a path.
+    /// Splits the timestamp into seconds and nanoseconds, as the engine expects in URLs.
     pub fn secs_and_nanos(self) -> (i64, i64) {
         (self.nanos().div_euclid(1_000_000_000), self.nanos().rem_euclid(1_000_000_000))
     }
 
-    /// Nanoseconds from here to another instant; negative if that was before. They can be negated.
+    /// Returns the nanoseconds from `self` to `other`, which are negative if `other` is earlier.
+    /// The result can be negated without overflow.
     pub fn until(self, other: Self) -> i64 {
         other.nanos().saturating_sub(self.nanos()).max(-i64::MAX)
     }
 
-    /// Age at `now`; zero if it lies ahead.
+    /// Returns the time elapsed at `now`, or zero if `self` is in the future.
     pub fn age(self, now: Self) -> Duration {
         Duration::from_nanos(u64::try_from(self.until(now)).unwrap_or(0))
     }
 
-    /// This instant moved by signed nanoseconds.
+    /// Adds a signed number of nanoseconds, saturating on overflow.
     pub fn shifted(self, nanos: i64) -> Self {
         Self::from_nanos(self.nanos().saturating_add(nanos))
     }
 
-    /// This instant, later by a duration.
+    /// Adds a duration, saturating on overflow.
     pub fn later(self, by: Duration) -> Self {
         self.shifted(i64::try_from(by.as_nanos()).unwrap_or(i64::MAX))
     }
@@ -98,18 +103,18 @@ impl Timestamp {
         jiff::Timestamp::from_nanosecond(i128::from(self.nanos())).unwrap_or_default()
     }
 
-    /// `14:03:12` in UTC.
+    /// Formats the time of day in UTC, such as `14:03:12`.
     pub fn clock(self) -> String {
         self.jiff().strftime("%H:%M:%S").to_string()
     }
 
-    /// `15:03:12` where this program runs.
+    /// Formats the time of day in the local time zone, such as `15:03:12`.
     pub fn local_clock(self) -> String {
         self.jiff().to_zoned(jiff::tz::TimeZone::system()).strftime("%H:%M:%S").to_string()
     }
 
-    /// The latest instant not after this one at which the clock shows so many hours, minutes and
-    /// seconds, in UTC or where this program runs.
+    /// Returns the most recent occurrence of a time of day at or before `self`. Uses the local time
+    /// zone if `local` is true, and UTC otherwise.
     pub fn last_at(self, hour: i8, minute: i8, second: i8, local: bool) -> Option<Self> {
         let zone = if local { jiff::tz::TimeZone::system() } else { jiff::tz::TimeZone::UTC };
         let now = self.jiff().to_zoned(zone);
@@ -121,7 +126,7 @@ impl Timestamp {
         Some(then.timestamp().into())
     }
 
-    /// `2026-11-21 14:03:12Z`.
+    /// Formats the date and time in UTC, such as `2026-11-21 14:03:12Z`.
     pub fn date_clock(self) -> String {
         self.jiff().strftime("%Y-%m-%d %H:%M:%SZ").to_string()
     }
@@ -145,7 +150,7 @@ impl From<jiff::Timestamp> for Timestamp {
     }
 }
 
-/// RFC 3339 in UTC.
+/// Formats the timestamp as RFC 3339 in UTC.
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.jiff())
@@ -157,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_engines_write() {
+    fn parses_engine_timestamps() {
         assert_eq!(Timestamp::parse("0001-01-01T00:00:00Z"), None);
         assert_eq!(Timestamp::parse("1970-01-01T00:00:00Z"), None);
         assert_eq!(Timestamp::parse("nonsense"), None);
@@ -168,26 +173,26 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_never_was_takes_no_room() {
+    fn optional_timestamp_takes_no_extra_space() {
         assert_eq!(size_of::<Option<Timestamp>>(), size_of::<i64>());
-        assert!(None < Some(Timestamp::from_nanos(i64::MIN)), "what never was is before all else");
+        assert!(None < Some(Timestamp::from_nanos(i64::MIN)), "None should sort first");
     }
 
     #[test]
-    fn the_epoch_is_told_as_a_moment_after_it() {
+    fn epoch_is_stored_as_one_nanosecond() {
         assert_eq!(Timestamp::from_secs(0).nanos(), 1);
         assert_eq!(Timestamp::from_secs(5).shifted(-5_000_000_000).nanos(), 1);
     }
 
     #[test]
-    fn the_time_between_any_two_instants_can_be_negated() {
+    fn negating_extreme_values_does_not_overflow() {
         let (first, last) = (Timestamp::from_nanos(i64::MIN), Timestamp::from_nanos(i64::MAX));
         assert_eq!(last.until(first), -i64::MAX);
         assert_eq!(first.nanos(), -i64::MAX);
     }
 
     #[test]
-    fn an_instant_ahead_has_no_age() {
+    fn age_of_future_timestamp_is_zero() {
         let now = Timestamp::from_secs(100);
         assert_eq!(Timestamp::from_secs(130).age(now), Duration::ZERO);
         assert_eq!(Timestamp::from_secs(70).age(now), Duration::from_secs(30));

@@ -1,32 +1,31 @@
-//! Parts that an endpoint refuses or does not answer: unknown is neither zero nor empty.
+//! Tracks which parts of the cluster state are unavailable, so that missing data is not mistaken
+//! for an empty list or a count of zero.
 
 use std::sync::Arc;
 
 use super::Timestamp;
 
-/// A part of the Swarm's state that a proxy before the engine may refuse.
+/// A part of the cluster state with its own API path, which a proxy may block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Part {
-    /// The Swarm's ID and the manager's.
+    /// The IDs of the Swarm and of the connected manager.
     Info,
-    /// All nodes.
     Nodes,
-    /// All services.
     Services,
-    /// All tasks; services then go by the engine's own counts.
+    /// If tasks are unavailable, services fall back to the engine's task counts.
     Tasks,
-    /// Networks' names and subnets.
+    /// Network names and subnets.
     Networks,
-    /// Secrets' names.
+    /// Secret names.
     Secrets,
-    /// Configs' names.
+    /// Config names.
     Configs,
-    /// The event stream; changes are then seen from list to list.
+    /// The event stream. If it is unavailable, changes are detected only by polling.
     Events,
 }
 
 impl Part {
-    /// Its name, which is also its path in the API.
+    /// Returns the part's name, which is also its API path.
     pub fn word(self) -> &'static str {
         match self {
             Self::Info => "info",
@@ -41,33 +40,33 @@ impl Part {
     }
 }
 
-/// Why a part is unknown.
+/// The reason why a part is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
-    /// Refused, or too large.
+    /// The request was rejected, or the response was too large.
     Refused,
-    /// Listed before, but not since this time.
+    /// Requests used to succeed but have been failing since this time.
     Silent(Timestamp),
-    /// Some of it can be read, and some can't.
+    /// Only some of the items are readable.
     Gaps,
 }
 
-/// The parts that can't be read through the endpoint in use, and why, in the order of their kinds.
+/// The parts that can't be read through the current endpoint, with reasons, sorted by part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unread(Vec<(Part, Cause, Arc<str>)>);
 
 impl Unread {
-    /// Adds one that is refused.
+    /// Records that requests for `part` are rejected.
     pub(super) fn add(&mut self, part: Part, why: Arc<str>) {
         self.put(part, Cause::Refused, why);
     }
 
-    /// Adds one that is asked for in vain since then.
+    /// Records that requests for `part` have been failing since the given time.
     pub(super) fn add_silent(&mut self, part: Part, why: Arc<str>, since: Timestamp) {
         self.put(part, Cause::Silent(since), why);
     }
 
-    /// Adds one of which some can be read.
+    /// Records that only some items of `part` are readable.
     pub(super) fn add_gaps(&mut self, part: Part, why: Arc<str>) {
         self.put(part, Cause::Gaps, why);
     }
@@ -78,7 +77,7 @@ impl Unread {
         self.0.sort();
     }
 
-    /// The part that is asked for in vain the longest, and since when.
+    /// Returns the part that has been unresponsive the longest, and the time it stopped responding.
     pub fn silent(&self) -> Option<(Part, Timestamp)> {
         let silent = self.0.iter().filter_map(|(part, cause, _)| match cause {
             Cause::Silent(since) => Some((*part, *since)),
@@ -87,31 +86,31 @@ impl Unread {
         silent.min_by_key(|(_, since)| *since)
     }
 
-    /// Whether some of a part can be read.
+    /// Returns true if some, but not all, items of `part` are readable.
     pub fn is_partly_read(&self, part: Part) -> bool {
         self.0.iter().any(|(known, cause, _)| *known == part && *cause == Cause::Gaps)
     }
 
-    /// Whether the engine names elements that can't be read, or lists a part no more; a refusal is not
-    /// such a fault.
+    /// Returns true if any part has unreadable items or has stopped responding. Rejected requests
+    /// do not count.
     pub fn has_gaps(&self) -> bool {
         self.0.iter().any(|(_, cause, _)| *cause != Cause::Refused)
     }
 
-    /// Whether it was one of them.
+    /// Marks `part` as available. Returns true if it was unavailable.
     pub(super) fn remove(&mut self, part: Part) -> bool {
         let before = self.0.len();
         self.0.retain(|(known, ..)| *known != part);
         self.0.len() < before
     }
 
-    /// Why a part is unknown; `None` if it is not.
+    /// Returns the reason why `part` is unavailable, or `None` if it is available.
     pub fn why(&self, part: Part) -> Option<&str> {
         self.iter().find(|(known, _)| *known == part).map(|(_, why)| why)
     }
 
-    /// `nodes, services and tasks`: the parts that are unknown, so that no conclusions can be
-    /// drawn.
+    /// Names the unavailable parts that are needed to assess cluster health, such as
+    /// `nodes, services and tasks`. Returns `None` if there are none.
     pub fn unjudged(&self) -> Option<String> {
         let parts = [Part::Nodes, Part::Services, Part::Tasks];
         let words: Vec<&str> =
@@ -123,15 +122,16 @@ impl Unread {
         })
     }
 
-    /// All in one line if no conclusions can be drawn from the rest.
+    /// Returns [`Self::sentence`] if a part that is needed to assess cluster health is unavailable.
     pub fn missing(&self) -> Option<String> {
         self.sentence().filter(|_| self.unjudged().is_some())
     }
 
-    /// All in one line, each with why: `nodes unknown: GET /nodes is refused (403 Forbidden)`.
+    /// Describes all unavailable parts in one line, such as
+    /// `nodes unknown: GET /nodes is refused (403 Forbidden)`.
     pub fn sentence(&self) -> Option<String> {
         let one = |(part, cause, why): &(Part, Cause, Arc<str>)| {
-            // Only old tasks are dropped.
+            // Stale tasks are discarded. Other stale data stays in the store.
             let is_kept = matches!(cause, Cause::Silent(_)) && *part != Part::Tasks;
             format!("{} {}: {why}", part.word(), if is_kept { "outdated" } else { "unknown" })
         };
@@ -139,7 +139,7 @@ impl Unread {
         (!said.is_empty()).then(|| said.join("; "))
     }
 
-    /// All of them.
+    /// Returns each unavailable part with its reason.
     pub fn iter(&self) -> impl Iterator<Item = (Part, &str)> {
         self.0.iter().map(|(part, _, why)| (*part, &**why))
     }

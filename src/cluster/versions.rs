@@ -1,28 +1,27 @@
-//! The versions of all nodes, compared.
+//! Compares software versions across nodes.
 
 use std::collections::BTreeMap;
 
 use crate::text::{clean, shortened};
 
-/// A combination of versions that nodes have.
+/// A combination of versions and the nodes that run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionRow<'a> {
-    /// Engine, kernel, operating system, storage driver, version of the control groups.
+    /// The engine, kernel, operating system, storage driver and cgroup versions, in that order.
     pub cells: [VersionCell<'a>; 5],
-    /// Host names of the nodes that have it.
+    /// The hostnames of the nodes with this combination.
     pub nodes: Vec<&'a str>,
 }
 
-/// One version.
+/// One cell of the version table.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VersionCell<'a> {
-    /// The version, if it is known.
     pub version: Option<&'a str>,
-    /// More than half of the nodes have another one.
+    /// True if a majority of nodes run a different version.
     pub is_odd: bool,
 }
 
-/// The versions that more than half of the nodes have, of those whose version is known.
+/// Returns the majority version of each component, ignoring nodes whose version is unknown.
 pub fn usual_versions<'a>(
     nodes: impl IntoIterator<Item = [Option<&'a str>; 5]>,
 ) -> [Option<&'a str>; 5] {
@@ -40,7 +39,7 @@ pub fn usual_versions<'a>(
     })
 }
 
-/// The combinations of versions, the most common first. What is unknown is never odd.
+/// Groups nodes by their versions, largest group first. An unknown version is never an outlier.
 pub fn version_matrix<'a>(
     nodes: impl IntoIterator<Item = (&'a str, [Option<&'a str>; 5])>,
 ) -> Vec<VersionRow<'a>> {
@@ -66,15 +65,15 @@ pub fn version_matrix<'a>(
     matrix
 }
 
-/// The head of a table of versions.
+/// The column headings of the version table.
 pub const VERSION_HEAD: [&str; 6] = ["ENGINE", "KERNEL", "SYSTEM", "STORAGE", "CG", "NODES"];
 
-/// The longest version of each kind with which a table of them fits 80 columns, all of them odd.
+/// The maximum cell widths at which the table fits 80 columns, even if every cell is an outlier.
 pub const SHORT_VERSIONS: [usize; 5] = [13, 16, 18, 8, 2];
 
 impl VersionRow<'_> {
-    /// Its cells in words, and whether each is odd: `!` marks those, `?` stands for what is unknown. The
-    /// number of its nodes comes last.
+    /// Returns the text of each cell and whether it is an outlier, followed by the node count.
+    /// Outliers are prefixed with `!`, and unknown versions are shown as `?`.
     pub fn said(&self, longest: [usize; 5]) -> [(String, bool); 6] {
         let cell = |at: usize| {
             let cell: &VersionCell<'_> = &self.cells[at];
@@ -87,7 +86,7 @@ impl VersionRow<'_> {
     }
 }
 
-/// The name of a system without the words that every such name has: `Debian 12`.
+/// Strips boilerplate from an operating system name, leaving text such as `Debian 12`.
 fn system(version: &str) -> String {
     let version = version.split(" (").next().unwrap_or(version);
     clean(&version.replace(" GNU/Linux", "")).into_owned()
@@ -98,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_most_nodes_do_not_have_is_odd() {
+    fn version_that_differs_from_majority_is_an_outlier() {
         let usual = [Some("28.5"), Some("6.1"), Some("Debian 12"), Some("overlay2"), Some("2")];
         let old = [Some("20.10"), Some("6.1"), Some("Debian 12"), Some("overlay2"), Some("2")];
         let unknown = [Some("28.5"), None, None, None, None];
@@ -114,7 +113,7 @@ mod tests {
         let split = version_matrix([("a", usual), ("b", old)]);
         assert!(
             split.iter().all(|row| row.cells.iter().all(|cell| !cell.is_odd)),
-            "half is no rule"
+            "an even split should have no outliers"
         );
     }
 }

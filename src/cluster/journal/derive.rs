@@ -1,4 +1,4 @@
-//! Journal entries for changes of the store.
+//! Derives journal entries from changes to the store.
 
 use serde_json::{Map, Value, json};
 
@@ -8,10 +8,11 @@ use crate::cluster::{
     journal::{Disruption, DisruptionKind, Entry, Meaning, NewEntry},
 };
 
-/// Number of past failures that go into the journal: the newest ones.
+/// The maximum number of past task failures to add to the journal. The newest are kept.
 const REMEMBERED: usize = 4_000;
 
-/// An event and a list tell of one thing within so many entries.
+/// The number of recent entries to search when checking whether a change was already recorded from
+/// an event or a list.
 const NEAR: usize = 2_000;
 const CREATED: &str = "created";
 const REMOVED: &str = "removed";
@@ -34,7 +35,7 @@ impl Store {
             };
             let gravity = match after.state {
                 NodeState::Ready => Gravity::Good,
-                // A leader change makes every node unknown for some seconds: no outage.
+                // Every node is `unknown` for a few seconds after a leader change, which is normal.
                 NodeState::Unknown => Gravity::Quiet,
                 _ => Gravity::Bad,
             };
@@ -53,7 +54,7 @@ impl Store {
             changed.push(format!("role {} → {}", before.role, after.role));
         }
         if !changed.is_empty() {
-            // No task has to leave a node because it takes tasks again.
+            // Making a node active never evicts tasks, so it can't be the cause of a failure.
             let is_back = changed.len() == 1
                 && before.availability != after.availability
                 && after.availability == Availability::Active;
@@ -65,11 +66,11 @@ impl Store {
             say(said, Gravity::Note, Meaning::Labels);
         }
         if after.is_leader() && !before.is_leader() {
-            say("now leads the managers".into(), Gravity::Note, Meaning::Leader);
+            say("became the leader".into(), Gravity::Note, Meaning::Leader);
         }
         if let (Some(b), Some(a)) = (&before.manager, &after.manager)
             && b.reachability != a.reachability
-            // One that is demoted leaves the managers: nobody has lost it.
+            // A demoted manager also becomes unreachable, but that is not a loss.
             && after.role == Role::Manager
         {
             let (gravity, meaning) = match a.reachability {
@@ -91,7 +92,7 @@ impl Store {
         if said.is_empty() {
             return;
         }
-        // A rollback by the engine is no user's change, but a step of the update that failed.
+        // An automatic rollback is part of the failed update, not a change that a user made.
         let undone = after.was_undone();
         let began = after.update.as_ref().filter(|_| !undone).and_then(|update| update.started);
         let told = began.or(after.updated).filter(|told| *told <= at);
@@ -127,7 +128,8 @@ impl Store {
         );
     }
 
-    /// Tells that a service came into the list, or left it, unless an event did: a proxy may refuse those or lose them.
+    /// Records that a service appeared in or disappeared from the list, unless an event already
+    /// reported it. Events alone are not enough, because a proxy may block or drop them.
     pub(in crate::cluster) fn journal_listing(
         &mut self,
         service: &Service,
@@ -155,7 +157,7 @@ impl Store {
         self.journal().iter().rev().take(NEAR).any(|e| e.subject == *subject && *e.text == *text)
     }
 
-    /// Adds what the manager still remembers of the time before skep connected: failed tasks, and
+    /// Adds the history that the manager has from before skep connected, namely failed tasks and
     /// the last update of each service.
     pub(in crate::cluster) fn remember(&mut self) {
         let mut past = Vec::new();
@@ -218,7 +220,8 @@ impl Store {
         self.recall(past);
     }
 
-    /// Changes that started no update and came after the last one that a skep saw, which would hide them.
+    /// Returns entries for spec changes that skep missed and that did not start a rolling update.
+    /// Without them, an older recorded change would appear to be the latest.
     pub(in crate::cluster) fn missed_changes(&self) -> Vec<Entry> {
         let missed = |service: &Service| {
             let subject = Subject::Service(service.id.clone());
@@ -274,20 +277,20 @@ impl Store {
     }
 
     pub(in crate::cluster) fn note_event(&mut self, event: EngineEvent) {
-        // Node and service states are journalled from what the lists say, once; an event that only
-        // repeats it would be a second line for one fact.
+        // Node and service changes are recorded from the lists. Events that repeat the same
+        // information are skipped to avoid duplicate entries.
         let subject = match &*event.kind {
             "service" => Subject::Service(ServiceId::from(event.id.clone())),
             "node" => Subject::Node(NodeId::from(event.id.clone())),
             _ => Subject::Other,
         };
         let update_only = &*event.action == "update";
-        // Nobody can update a network: each new leader writes them all anew.
+        // Users can't update networks. These events come from a new leader rewriting all of them.
         if matches!(&*event.kind, "node" | "network") && update_only {
             return;
         }
         let text = event_text(&event);
-        // A change of a spec is told from the lists, with every field; here only how its update goes.
+        // Spec changes are recorded from the lists, in full. Events add only the update's progress.
         if &*event.kind == "service" && update_only && text.is_empty() {
             return;
         }
@@ -296,7 +299,7 @@ impl Store {
         {
             return;
         }
-        // The engine's own rollback comes out of an update; one that was asked for has no state before it.
+        // An automatic rollback follows an update state. A manual rollback has no previous state.
         let is_asked_for = event.attribute("updatestate.old").is_empty();
         let gravity = match event.attribute("updatestate.new") {
             "rollback_started" if is_asked_for => Gravity::Note,
@@ -310,7 +313,7 @@ impl Store {
         };
         let meaning = match (&*event.kind, update_only) {
             ("service", true) => Meaning::Update,
-            // What is gone needs no memory.
+            // A removed object needs no change history.
             ("service", false) if &*event.action != "remove" => Meaning::Change,
             _ => Meaning::Other,
         };
@@ -322,13 +325,14 @@ impl Store {
     }
 }
 
-/// A node's labels, as a spec has them.
+/// Returns a node's labels in the JSON shape of a spec.
 fn labels(node: &Node) -> Value {
     let all = node.labels.iter().map(|(key, value)| (key.to_string(), Value::from(&**value)));
     json!({ "Labels": all.collect::<Map<_, _>>() })
 }
 
-/// `update started`, or the plain action; nothing where lists have the details.
+/// Describes an event, such as `created` or `update completed`. Returns an empty string for a spec
+/// change, because the service list has the details.
 fn event_text(event: &EngineEvent) -> String {
     match (&*event.action, event.attribute("updatestate.new")) {
         ("update", "") if &*event.kind == "service" => String::new(),

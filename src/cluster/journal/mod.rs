@@ -1,4 +1,4 @@
-//! The journal, newest last: the engine's events and the task transitions that skep derived.
+//! The journal, a chronological record of engine events and of the changes that skep observes.
 
 mod derive;
 mod observations;
@@ -20,43 +20,38 @@ pub use observations::{
 };
 pub use timeline::{Consequence, consequences, failures, failures_after};
 
-/// The object of an entry.
+/// The object that a journal entry is about.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
-    /// A node.
     #[serde(rename = "Node")]
     Node(NodeId),
-    /// A service.
     #[serde(rename = "Service")]
     Service(ServiceId),
-    /// A task of a service.
+    /// A task and its service.
     #[serde(rename = "Task")]
     Task(TaskId, ServiceId),
-    /// A network.
     #[serde(rename = "Network")]
     Network(NetworkId),
-    /// A secret.
     #[serde(rename = "Secret")]
     Secret(SecretId),
-    /// A config.
     #[serde(rename = "Config")]
     Config(ConfigId),
-    /// A volume, by name.
+    /// A volume, identified by name.
     #[serde(rename = "Volume")]
     Volume(Arc<str>),
-    /// A container of a node, which no manager knows.
+    /// A container on a node. Managers do not track containers.
     #[serde(rename = "Container")]
     Container(NodeId, ContainerId),
-    /// A stack, by name; the services of none are one without a name.
+    /// A stack, identified by name. The empty name stands for services without a stack.
     #[serde(rename = "Stack")]
     Stack(Arc<str>),
-    /// Anything else: the Swarm, the connection.
+    /// Anything else, such as the Swarm itself or the connection.
     #[serde(rename = "Other")]
     Other,
 }
 
 impl Subject {
-    /// The service that it is, or that it belongs to.
+    /// Returns the service ID if the subject is a service or a task.
     pub fn service(&self) -> Option<&ServiceId> {
         match self {
             Self::Service(id) | Self::Task(_, id) => Some(id),
@@ -64,12 +59,13 @@ impl Subject {
         }
     }
 
-    /// Whether an engine has a document of it: volumes and stacks follow from services.
+    /// Returns true if the engine can inspect the subject. Volumes and stacks are only derived from
+    /// services.
     pub fn has_document(&self) -> bool {
         !matches!(self, Self::Volume(_) | Self::Stack(_) | Self::Other)
     }
 
-    /// The word for its kind: `service`, `node`, …
+    /// Returns the object type, such as `service` or `node`.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Node(_) => "node",
@@ -86,10 +82,10 @@ impl Subject {
     }
 }
 
-/// Importance of an entry.
+/// The importance of a journal entry, and whether it is good or bad news.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Gravity {
-    /// Passing states.
+    /// A routine, transient state.
     #[serde(rename = "Quiet")]
     Quiet,
     /// A change.
@@ -103,79 +99,75 @@ pub enum Gravity {
     Bad,
 }
 
-/// Meaning of an entry: links causes to their consequences.
+/// The category of a journal entry, used to connect causes with their consequences.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Meaning {
-    /// A service's spec changed, or it was made or removed; or a node was changed so that tasks may have to leave it.
+    /// A service was created, changed or removed, or a node changed in a way that may evict tasks.
     #[serde(rename = "Change")]
     Change,
-    /// A node's labels changed: only tasks whose constraints ask for them may have to leave it.
+    /// A node's labels changed. This can evict only tasks whose constraints use those labels.
     #[serde(rename = "Labels")]
     Labels,
-    /// An update or rollback got a step further.
+    /// An update or rollback changed state.
     #[serde(rename = "Update")]
     Update,
-    /// A task ended against its will.
+    /// A task failed.
     #[serde(rename = "Failure")]
     Failure,
-    /// A node was lost.
+    /// A node went down or disconnected.
     #[serde(rename = "NodeLost")]
     NodeLost,
-    /// The other managers do not reach one any more.
+    /// A manager became unreachable from the other managers.
     #[serde(rename = "ManagerLost")]
     ManagerLost,
     /// A lost node is ready again.
     #[serde(rename = "NodeBack")]
     NodeBack,
-    /// Another manager leads.
+    /// A different manager became the leader.
     #[serde(rename = "Leader")]
     Leader,
-    /// An action done through skep.
+    /// A user performed an action through skep.
     #[serde(rename = "Action")]
     Action,
-    /// All else.
     #[default]
     #[serde(rename = "Other")]
     Other,
 }
 
-/// One line of the journal. Its names, and those of what it holds, are those of the file it is kept in.
+/// A journal entry. The serde names here and in the nested types are part of the on-disk format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Counts up for ever, in the order in which they were learned.
+    /// A sequence number that increases in the order in which skep learned of the entries.
     #[serde(skip)]
     pub seq: u64,
-    /// Whether it is on disk already, or came from there.
+    /// True if the entry has been written to disk or was loaded from it.
     #[serde(skip)]
     pub kept: bool,
-    /// When, by the manager's clock.
+    /// The time of the event, by the manager's clock.
     #[serde(rename = "at")]
     pub at: Timestamp,
-    /// `task`, `service`, `node`, … as the engine calls it.
+    /// The engine's name for the object type, such as `task`, `service` or `node`.
     #[serde(rename = "kind")]
     pub kind: Arc<str>,
     /// The object's name.
     #[serde(rename = "name")]
     pub name: Arc<str>,
-    /// Description.
+    /// A human-readable description.
     #[serde(rename = "text")]
     pub text: Arc<str>,
-    /// The object.
     #[serde(rename = "subject")]
     pub subject: Subject,
-    /// Its importance.
     #[serde(rename = "gravity")]
     pub gravity: Gravity,
-    /// Its meaning.
     #[serde(rename = "meaning", default)]
     pub meaning: Meaning,
-    /// The user who did it, if known.
+    /// The user who made the change, if known.
     #[serde(rename = "who", default, skip_serializing_if = "Option::is_none")]
     pub who: Option<Arc<str>>,
 }
 
 impl Entry {
-    /// The description, with the user who did it.
+    /// Returns the description, followed by the user if one is known.
     pub fn said(&self) -> Cow<'_, str> {
         match &self.who {
             Some(who) => format!("{} by {who}", self.text).into(),
@@ -183,14 +175,15 @@ impl Entry {
         }
     }
 
-    /// The state that an object reached; of an entry without one the first word.
+    /// Returns the new state from a transition such as `running → failed`, or the first word of any
+    /// other description.
     pub fn outcome(&self) -> &str {
         let after = self.text.split_once("→ ").map_or(&*self.text, |(_, after)| after);
         after.split([' ', ':']).next().unwrap_or_default()
     }
 
-    /// The state that a task reached, which it does once. Entries of several skeps may differ in the state before
-    /// it: each sees those that the task is in when it looks.
+    /// Returns the state that a task reached, for detecting duplicates. A task reaches each state
+    /// only once, but skep instances poll at different times and may see different prior states.
     pub fn task_state(&self) -> Option<&str> {
         match (&self.subject, self.meaning) {
             (Subject::Task(..), Meaning::Failure) => Some("failed"),
@@ -199,47 +192,46 @@ impl Entry {
         }
     }
 
-    /// Its place in the journal, and its identity: it never changes.
+    /// Returns a stable key that identifies the entry and determines its position in the journal.
     pub fn key(&self) -> (Timestamp, u64) {
         (self.at, self.seq)
     }
 }
 
-/// An entry on its way into the journal.
+/// An entry that has not been added to the journal yet.
 #[derive(Clone, Debug)]
 pub struct NewEntry<'a> {
-    /// `task`, `service`, `node`, …
+    /// The object type, such as `task`, `service` or `node`.
     pub kind: &'a str,
     /// The object's name.
     pub name: &'a str,
-    /// Description.
+    /// A human-readable description.
     pub text: String,
-    /// The object.
     pub subject: Subject,
-    /// Its importance.
     pub gravity: Gravity,
-    /// Its meaning.
     pub meaning: Meaning,
-    /// The user who did it, if known.
+    /// The user who made the change, if known.
     pub who: Option<&'a str>,
 }
 
-/// Finds entries for the same event, also if one was observed live and the other comes from the
-/// manager's memory.
+/// Detects duplicate entries, even if one was observed live and the other was reconstructed from
+/// the manager's history.
 #[derive(Default)]
 struct KnownEntries {
     told: HashSet<(Timestamp, Arc<str>, Arc<str>)>,
-    /// A task reaches a state once.
+    /// The states that tasks have reached. A task reaches each state only once.
     reached: HashSet<(Subject, Arc<str>)>,
-    /// Changes, and the states that updates reached, told with the time of one object or the other.
+    /// The times of spec changes and update states. These are matched approximately, because
+    /// different sources give slightly different times.
     changed: HashMap<(Subject, Meaning, Arc<str>), Vec<Timestamp>>,
 }
 
-/// Two changes of one service are further apart.
+/// Changes to one service that are closer together than this are treated as the same change.
 const TOGETHER: i64 = 3_000_000_000;
 
 impl KnownEntries {
-    /// A change, or the state that an update reached: several may follow each other at once.
+    /// Returns the key for `changed`. It includes the update state, because an update can pass
+    /// through several states in quick succession.
     fn change(e: &Entry) -> (Subject, Meaning, Arc<str>) {
         let state = e.text.rsplit(' ').next().filter(|_| e.meaning == Meaning::Update);
         (e.subject.clone(), e.meaning, state.unwrap_or_default().into())
@@ -272,21 +264,21 @@ impl KnownEntries {
     }
 }
 
-/// A bounded list of entries.
+/// A bounded list of entries, oldest first.
 #[derive(Clone, Debug)]
 pub struct Journal {
     entries: VecDeque<Entry>,
-    /// Texts of entries, shared because the same things happen again and again.
+    /// Interned strings. The same names and descriptions recur in many entries.
     shared: HashSet<Arc<str>>,
     tidy_at: usize,
     next: u64,
-    /// `next` as it was when entries were taken to be kept.
+    /// The value of `next` when entries were last taken for persistence.
     taken_at: u64,
-    /// The last ones may be older than those before them.
+    /// True if recently added entries may be out of chronological order.
     is_unordered: bool,
 }
 
-/// Number of unused texts that is tolerated.
+/// The number of unused interned strings to tolerate before pruning.
 const TIDY: usize = 256;
 
 impl Default for Journal {
@@ -303,10 +295,10 @@ impl Default for Journal {
 }
 
 impl Journal {
-    /// Number of entries kept.
+    /// The maximum number of entries.
     pub const LIMIT: usize = 10_000;
 
-    /// Adds one; the oldest goes when the journal is full.
+    /// Appends an entry, dropping the oldest if the journal is full.
     pub fn push(&mut self, at: Timestamp, line: NewEntry<'_>) {
         if self.entries.len() == Self::LIMIT {
             self.entries.pop_front();
@@ -335,7 +327,7 @@ impl Journal {
             return Arc::clone(known);
         }
         if self.shared.len() >= self.tidy_at {
-            // Entries come and go, and with them what they said.
+            // Drop the strings that no entry uses anymore.
             self.shared.retain(|text| Arc::strong_count(text) > 1);
             self.tidy_at = self.shared.len() * 2 + TIDY;
         }
@@ -344,7 +336,7 @@ impl Journal {
         text
     }
 
-    /// Adds older entries in the order of time, without duplicates. Returns whether any was new.
+    /// Merges past entries chronologically, skipping duplicates. Returns true if any were new.
     pub fn recall(&mut self, past: Vec<Entry>) -> bool {
         let mut known = KnownEntries::default();
         for entry in &self.entries {
@@ -377,13 +369,13 @@ impl Journal {
         true
     }
 
-    /// Takes the entries that are not on disk yet, and marks them as kept. Passing states are not
-    /// worth keeping, and actions done through skep are in the audit file.
+    /// Returns the entries that need to be written to disk and marks them as persisted. Skips
+    /// transient states, and actions, which are stored in the audit file.
     pub fn take_unkept(&mut self) -> Vec<Entry> {
         let from = std::mem::replace(&mut self.taken_at, self.next);
         let new = usize::try_from(self.next - from).unwrap_or(usize::MAX);
         let mut taken = Vec::new();
-        // Nearly all of them are the last ones: the others are not looked at.
+        // New entries are almost always at the end, so scan backward and stop once all are found.
         let added = self.entries.iter_mut().rev().filter(|e| e.seq >= from).take(new);
         for entry in added.filter(|e| !e.kept) {
             entry.kept = true;
@@ -395,24 +387,24 @@ impl Journal {
         taken
     }
 
-    /// Puts entries that were learned late where their time is. To be called when the last of them was added.
+    /// Restores chronological order. Call this after adding a batch of entries.
     pub fn order(&mut self) {
         if std::mem::take(&mut self.is_unordered) {
             self.entries.make_contiguous().sort_by_key(Entry::key);
         }
     }
 
-    /// Oldest first.
+    /// Returns the entries, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Entry> + ExactSizeIterator {
         self.entries.iter()
     }
 
-    /// The entry of that time and number, while it is kept.
+    /// Returns the entry with this key, if it is still in the journal.
     pub fn get(&self, key: (Timestamp, u64)) -> Option<&Entry> {
         self.entries.get(self.entries.binary_search_by_key(&key, Entry::key).ok()?)
     }
 
-    /// The number the next entry will get.
+    /// Returns the sequence number that the next entry will get.
     pub fn next_seq(&self) -> u64 {
         self.next
     }
@@ -438,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_and_what_the_manager_remembers_is_told_once() {
+    fn observed_and_backfilled_entries_are_deduplicated() {
         let mut journal = Journal::default();
         let seen = vec![
             entry(10, "t1", "running → failed", Meaning::Failure),
@@ -458,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_that_ends_at_once_has_ended() {
+    fn update_states_with_the_same_timestamp_are_both_recorded() {
         let mut journal = Journal::default();
         let step = |at, text| entry(at, "x", text, Meaning::Update);
         let started = "update rollback_started";
@@ -466,14 +458,14 @@ mod tests {
         assert!(journal.recall(vec![step(10, started), step(10, ended)]));
         assert!(
             !journal.recall(vec![step(11, "update rollback_completed")]),
-            "the manager's memory"
+            "the backfilled entry should be a duplicate"
         );
         let told: Vec<&str> = journal.iter().map(|e| &*e.text).collect();
         assert_eq!(told, [started, ended]);
     }
 
     #[test]
-    fn a_task_reaches_a_state_once_whoever_tells_it() {
+    fn task_state_is_recorded_once_regardless_of_prior_state() {
         let mut journal = Journal::default();
         assert!(journal.recall(vec![entry(10, "t1", "starting → running on n1", Meaning::Other)]));
         let other = |at, task, text| vec![entry(at, task, text, Meaning::Other)];

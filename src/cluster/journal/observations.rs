@@ -1,5 +1,5 @@
-//! Observations that no list contains: since when a node is in its state, how often it was lost,
-//! when the leader changed. Bounded.
+//! History that the API does not provide, such as when a node entered its state, how often it was
+//! lost, and when the leader changed. All of it is bounded in size.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -13,101 +13,96 @@ use crate::cluster::{
     NetworkId, NodeId, SUCCESSION, Service, ServiceId, Task, Timestamp, UpdateState, endpoint_of,
 };
 
-/// Number of instants kept of each kind.
+/// The maximum number of items in each history list.
 const KEPT: usize = 16;
-/// Number of disruptions kept, of all services.
+/// The maximum number of disruptions to store, across all services.
 const DISRUPTIONS: usize = 128;
 
-/// Observations of one node.
+/// The observed history of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeObservations {
-    /// Time since which it is in its state; none if it was so when first seen.
+    /// The time when the node entered its state, or `None` if skep has seen no state change.
     pub state_since: Option<Timestamp>,
-    /// Time since which the other managers reach it, or do not.
+    /// The time when the manager's reachability last changed.
     pub reach_since: Option<Timestamp>,
-    /// Time at which it led last; none if no other manager has led since.
+    /// The last time that the node was the leader, or `None` if it never lost the leadership.
     pub led_until: Option<Timestamp>,
-    /// When it was lost, the newest last.
+    /// The times when the node was lost, oldest first.
     pub losses: VecDeque<Timestamp>,
-    /// When the other managers lost it, the newest last.
+    /// The times when the node became unreachable from the other managers, oldest first.
     pub manager_losses: VecDeque<Timestamp>,
-    /// When it came back last, if it did.
+    /// The time when the node last recovered.
     pub back: Option<Timestamp>,
 }
 
-/// Observations of the whole Swarm.
+/// The observed history of the whole Swarm.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
     nodes: HashMap<NodeId, NodeObservations>,
     leaders: VecDeque<Timestamp>,
-    /// The manager that leads, and the time of the last list that said so.
+    /// The current leader, and the time of the last node list that confirmed it.
     leader: Option<(NodeId, Timestamp)>,
     changes: HashMap<Subject, VecDeque<PastChange>>,
     disruptions: VecDeque<Disruption>,
-    /// Number of disruptions ever seen, and of those that ended.
+    /// A counter that increases whenever a disruption starts or ends.
     disrupted: u64,
     beginnings: Option<HashMap<String, Beginning>>,
     removed: HashMap<ServiceId, VecDeque<Task>>,
-    /// Services with an unfinished update that changed their ports: the fingerprint of each endpoint spec, and when it
-    /// came into force (unknown for the first).
+    /// The endpoint history of services whose ports changed in an unfinished update. Each item has
+    /// the time when an endpoint spec took effect (unknown for the first) and its fingerprint.
     endpoints: HashMap<ServiceId, Vec<(Option<Timestamp>, u64)>>,
 }
 
-/// Beginning of a problem, as skep saw it.
+/// The time when a problem started, as observed by skep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beginning {
-    /// Key of the problem.
+    /// The key that identifies the problem.
     #[serde(rename = "key")]
     pub key: String,
-    /// When it began.
     #[serde(rename = "since")]
     pub since: Timestamp,
-    /// Whether it began then; if not, it may have begun earlier.
+    /// True if the problem started at `since`. If false, it may have started earlier.
     #[serde(rename = "exactly")]
     pub exactly: bool,
-    /// When it was last seen.
+    /// The time when the problem was last seen.
     #[serde(rename = "seen")]
     pub seen: Timestamp,
 }
 
-/// Something that was changed, and may be why something fails.
+/// A past change that may explain a failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PastChange {
-    /// When.
     pub at: Timestamp,
-    /// A spec or a node's labels, by anyone; or an action, through skep.
+    /// Distinguishes spec and label changes by anyone from actions performed through skep.
     pub meaning: Meaning,
-    /// Description.
+    /// A human-readable description.
     pub text: Arc<str>,
-    /// The user who did it, if known.
+    /// The user who made the change, if known.
     pub who: Option<Arc<str>>,
 }
 
-/// Kind of a disruption.
+/// The way in which a service was disrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DisruptionKind {
-    /// It was scaled to 0, from so many replicas.
+    /// The service was scaled to 0 from this number of replicas.
     Stopped(u64),
-    /// It was removed.
+    /// The service was removed.
     Removed,
-    /// Its tasks were replaced by those of another spec.
+    /// The service's tasks were replaced with tasks of a new spec.
     Updated,
 }
 
-/// A change of a service that others may suffer from, those that use it.
+/// A change to a service that may affect the services that depend on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disruption {
-    /// When.
     pub at: Timestamp,
-    /// The service.
     pub service: ServiceId,
-    /// Its name.
+    /// The service name.
     pub name: Arc<str>,
-    /// Its kind.
     pub kind: DisruptionKind,
-    /// Description: `replicas 1 → 0`.
+    /// A description such as `replicas 1 → 0`.
     pub text: Arc<str>,
-    /// When it was scaled up again, if it was stopped.
+    /// The time when a stopped service was scaled up again.
     pub until: Option<Timestamp>,
     stack: Option<Arc<str>>,
     networks: Vec<NetworkId>,
@@ -132,7 +127,8 @@ impl Disruption {
         }
     }
 
-    /// Whether a service may use the one that was disrupted: both are of one stack, or on one network.
+    /// Returns true if `service` may depend on the disrupted service, because they share a stack or
+    /// a network.
     pub fn may_reach(&self, service: &Service) -> bool {
         let shares = || service.networks.iter().any(|network| self.networks.contains(network));
         service.id != self.service
@@ -151,17 +147,18 @@ fn keep(list: &mut VecDeque<Timestamp>, at: Timestamp) {
 }
 
 impl Observations {
-    /// Observations of a node.
+    /// Returns the observed history of a node.
     pub fn node(&self, id: &NodeId) -> Option<&NodeObservations> {
         self.nodes.get(id)
     }
 
-    /// Beginning of a problem, as an earlier skep saw it.
+    /// Returns the start of a problem as recorded by an earlier skep session.
     pub fn beginning(&self, key: &str) -> Option<&Beginning> {
         self.beginnings.as_ref()?.get(key)
     }
 
-    /// Whether it is known what an earlier skep saw, be it nothing.
+    /// Returns true once the problems from earlier sessions have been loaded, even if there were
+    /// none.
     pub fn is_recalled(&self) -> bool {
         self.beginnings.is_some()
     }
@@ -172,7 +169,7 @@ impl Observations {
             .extend(all.into_iter().map(|one| (one.key.clone(), one)));
     }
 
-    /// When another manager began to lead, the newest last.
+    /// Returns the times of leader changes, oldest first.
     pub fn leaders(&self) -> &VecDeque<Timestamp> {
         &self.leaders
     }
@@ -185,24 +182,24 @@ impl Observations {
         self.nodes.entry(id.clone()).or_default().reach_since = Some(at);
     }
 
-    /// Notes which manager leads.
+    /// Records that the node is the leader at time `at`.
     pub(in crate::cluster) fn leads(&mut self, id: &NodeId, at: Timestamp) {
         if let Some((before, last)) = self.leader.replace((id.clone(), at))
             && before != *id
         {
-            // Lists may not have come for longer than the managers had no leader.
+            // The gap between node lists may be longer than the time without a leader.
             let earliest = at.shifted(-(SUCCESSION.as_nanos() as i64));
             self.nodes.entry(before).or_default().led_until = Some(last.max(earliest));
         }
     }
 
-    /// The last changes of a service or node, the newest last.
+    /// Returns the recent changes to a service or node, oldest first.
     pub fn changes(&self, subject: &Subject) -> impl DoubleEndedIterator<Item = &PastChange> {
         self.changes.get(subject).into_iter().flatten()
     }
 
-    /// Tasks that the manager has removed of a service that keeps data on its node, the newest last: a service that
-    /// was scaled to 0 has no others.
+    /// Returns the tasks that the manager has deleted from a service with a local volume, oldest
+    /// first. For a service that was scaled to 0, these are the only record of where its data is.
     pub fn removed_tasks(&self, service: &ServiceId) -> impl Iterator<Item = &Task> {
         self.removed.get(service).into_iter().flatten()
     }
@@ -215,19 +212,20 @@ impl Observations {
         }
     }
 
-    /// Fingerprint of the endpoint spec that a task was made with, while tasks of its service may differ in that.
+    /// Returns the fingerprint of the endpoint spec that `task` was created with. This is known
+    /// only while the service's tasks may have different endpoint specs.
     pub fn endpoint_of(&self, task: &Task) -> Option<u64> {
         let all = self.endpoints.get(&task.service)?;
         all.iter().rfind(|(since, _)| *since <= task.created).map(|(_, endpoint)| *endpoint)
     }
 
-    /// Whether a task was made before its service got the ports that it has now.
+    /// Returns true if `task` was created before its service's ports last changed.
     pub(in crate::cluster) fn has_old_endpoint(&self, task: &Task) -> bool {
         let now = self.endpoints.get(&task.service).and_then(|all| all.last());
         now.is_some_and(|(_, now)| self.endpoint_of(task) != Some(*now))
     }
 
-    /// Notes the endpoint spec of a service that has changed, or is seen for the first time.
+    /// Records the endpoint spec of a new or changed service.
     pub(in crate::cluster) fn note_endpoint(&mut self, known: Option<&Service>, now: &Service) {
         let update = now.update.as_ref();
         let is_over = |state: &UpdateState| {
@@ -239,7 +237,7 @@ impl Observations {
         }
         let before = match known {
             Some(known) => Some(&known.spec).filter(|spec| !known.is_unread && **spec != now.spec),
-            // A rollback does not tell which tasks already had the spec that it undoes.
+            // During a rollback, there is no way to know which tasks already had the reverted spec.
             None => now.previous.as_ref().filter(|_| update.is_some_and(|one| !one.is_rollback())),
         };
         let Some(before) = before.filter(|_| !now.is_unread) else { return };
@@ -255,17 +253,17 @@ impl Observations {
         }
     }
 
-    /// The last disruptions of services, the newest last.
+    /// Returns the recent service disruptions, oldest first.
     pub fn disruptions(&self) -> impl DoubleEndedIterator<Item = &Disruption> {
         self.disruptions.iter()
     }
 
-    /// Number of disruptions ever seen, and of those that ended: it changes with each.
+    /// Returns a counter that increases whenever a disruption starts or ends.
     pub fn disrupted(&self) -> u64 {
         self.disrupted
     }
 
-    /// Notes that a service that was stopped is to run again.
+    /// Records that a stopped service was scaled up again.
     pub(in crate::cluster) fn resume(&mut self, service: &ServiceId, at: Timestamp) {
         let stopped = |one: &&mut Disruption| {
             one.service == *service && matches!(one.kind, DisruptionKind::Stopped(_))
@@ -296,7 +294,7 @@ impl Observations {
         }
     }
 
-    /// Reads an entry of the journal, live or from before.
+    /// Updates the observations from a live or historical journal entry.
     pub(in crate::cluster) fn read(&mut self, entry: &Entry) {
         let Entry { at, meaning, ref subject, .. } = *entry;
         match (meaning, subject) {

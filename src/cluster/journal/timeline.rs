@@ -1,4 +1,4 @@
-//! Reading the journal as a time line: failures a minute, and which change led to which of them.
+//! Analyzes the journal over time. Counts failures per interval and attributes them to changes.
 
 use std::collections::HashMap;
 
@@ -6,25 +6,25 @@ use crate::cluster::{
     Entry, Gravity, Journal, Meaning, ServiceId, SpecStart, Store, Subject, Task, Timestamp,
 };
 
-/// A failure within this time after a change may be its consequence.
+/// A failure within this many nanoseconds of a change may have been caused by that change.
 const CONSEQUENCE: i64 = 10 * 60 * 1_000_000_000;
 
-/// A deploy, or an update, has changed a service within this time.
+/// Changes within this many nanoseconds of a spec taking effect are part of the same update.
 const AT_ONCE: i64 = 15 * 1_000_000_000;
 
-/// A change is heard of within this time.
+/// The longest expected delay before skep notices a change, in nanoseconds.
 const HEARD: i64 = 2 * 1_000_000_000;
 
-/// Consequence of a change.
+/// The task failures that followed a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Consequence {
-    /// Failures of the same service until the next change, or for ten minutes.
+    /// The number of failures in the service before its next change, within ten minutes.
     pub failures: u32,
-    /// When the first of them was.
+    /// The time of the first failure.
     pub first: Timestamp,
 }
 
-/// Consequences of each change, by the entry's number.
+/// Returns the failures that followed each change, keyed by the change's sequence number.
 pub fn consequences(journal: &Journal) -> HashMap<u64, Consequence> {
     let mut last: HashMap<&ServiceId, &Entry> = HashMap::new();
     let mut consequences: HashMap<u64, Consequence> = HashMap::new();
@@ -33,7 +33,7 @@ pub fn consequences(journal: &Journal) -> HashMap<u64, Consequence> {
             (Meaning::Change, Subject::Service(id)) => {
                 last.insert(id, entry);
             }
-            // The engine undid it: what fails later has another reason.
+            // The engine rolled back the change, so later failures have a different cause.
             (Meaning::Other, Subject::Service(id)) if entry.gravity == Gravity::Bad => {
                 last.remove(id);
             }
@@ -53,8 +53,11 @@ pub fn consequences(journal: &Journal) -> HashMap<u64, Consequence> {
     consequences
 }
 
-/// Failures of a service's tasks after a spec with this image came into force: until another one did, as far as that is
-/// known, or the next change of the service, or for ten minutes. What ran another spec, and ended only then, is none.
+/// Counts the task failures that can be attributed to the spec with `image` that took effect at
+/// `start`.
+///
+/// Counting stops at the next known spec, at the next change to the service, or after ten minutes.
+/// Tasks that ran a different spec are ignored, even if they failed in that period.
 pub fn failures_after(
     store: &Store,
     service: &ServiceId,
@@ -62,7 +65,7 @@ pub fn failures_after(
     (start, next): (SpecStart, Option<SpecStart>),
 ) -> u32 {
     let journal = store.journal();
-    // Its first tasks may be made before it is heard of.
+    // The first tasks of a spec may be created before skep notices the change.
     let is_before = |task: &Task, start: SpecStart| {
         let early = if start.by_engine { 0 } else { HEARD };
         task.created < Some(start.at.shifted(-early))
@@ -78,7 +81,7 @@ pub fn failures_after(
     let (since, until) = (start.at, next.map(|next| next.at));
     let later = journal.iter().skip_while(|entry| entry.at < since);
     let own = later.filter(|entry| entry.subject.service() == Some(service));
-    // The change itself is told within seconds of that time.
+    // The entry for the change itself is recorded within seconds of `since`, so skip it.
     let is_next = |entry: &Entry| {
         entry.meaning == Meaning::Change && since.until(entry.at) > AT_ONCE
             || since.until(entry.at) > CONSEQUENCE
@@ -95,17 +98,18 @@ pub fn failures_after(
     under_it.filter(of_spec).count() as u32
 }
 
-/// Whether a task ended as those do whose engine was stopped: no spec is to blame for that.
+/// Returns true if the failure is typical of an engine shutdown, which is not the spec's fault.
 fn went_with_engine(entry: &Entry) -> bool {
     entry.text.ends_with("non-zero exit (255)") || entry.text.contains(": No such container: ")
 }
 
-/// Whether a node was lost about then. Its tasks are told to have failed once it is back.
+/// Returns true if a node was lost at about the time `at`. The failures of its tasks are reported
+/// only after it returns.
 fn is_near(lost: &[Timestamp], at: Timestamp) -> bool {
     lost.iter().any(|lost| lost.until(at).abs() <= CONSEQUENCE)
 }
 
-/// Failures between two instants, in `parts` equal parts.
+/// Divides a time range into `parts` equal buckets and counts the failures in each.
 pub fn failures(journal: &Journal, from: Timestamp, to: Timestamp, parts: usize) -> Vec<u32> {
     let mut counts = vec![0; parts];
     let span = i128::from(to.nanos()) - i128::from(from.nanos());

@@ -1,31 +1,28 @@
-//! A config: a file that the Swarm keeps for its services. Its content is read only when somebody looks.
+//! Swarm configs. The content of a config is fetched only when the user views it.
 
 use std::sync::Arc;
 
 use super::stack_of;
 use crate::cluster::{ConfigId, Timestamp};
 
-/// One config.
+/// The metadata of a config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Its id.
     pub id: ConfigId,
-    /// Raft index of its last change; writes must name it.
+    /// The Raft index of the last change, which an update request must include.
     pub version: u64,
-    /// Its name.
     pub name: Arc<str>,
-    /// Labels, by key.
+    /// Labels, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
-    /// Size of its content in bytes.
+    /// The size of the content in bytes.
     pub size: u64,
-    /// When it was created.
     pub created: Option<Timestamp>,
-    /// When its labels were last written: nothing else of it can change.
+    /// The time of the last label change. Everything else in a config is immutable.
     pub updated: Option<Timestamp>,
 }
 
 impl Config {
-    /// The stack it was deployed with.
+    /// Returns the name of the stack that the config belongs to.
     pub fn stack(&self) -> Option<&Arc<str>> {
         stack_of(&self.labels)
     }

@@ -1,4 +1,4 @@
-//! A container of one node, as its engine lists it: a task's, or one that the Swarm knows nothing of.
+//! Containers as listed by a node's engine, including those that are not part of the Swarm.
 
 use std::sync::Arc;
 
@@ -6,95 +6,88 @@ use super::open_enum::words;
 use crate::cluster::{ContainerId, NodeId, TaskId, Timestamp};
 
 words! {
-    /// States of a container.
+    /// The lifecycle state of a container.
     ContainerState {
         Created = "created", Running = "running", Paused = "paused", Restarting = "restarting",
         Removing = "removing", Exited = "exited", Dead = "dead",
     }
 }
 
-/// Result of a container's health check.
+/// The result of a container's health check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ContainerHealth {
-    /// It has none.
+    /// The container has no health check.
     #[default]
     None,
-    /// Not passed yet.
+    /// The health check has not passed yet.
     Starting,
-    /// Passed.
     Healthy,
-    /// Failed.
     Unhealthy,
 }
 
-/// A port of a container.
+/// An exposed or published port of a container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ContainerPort {
-    /// The port of its node, if it is published.
+    /// The host port, if the port is published.
     pub published: Option<u16>,
-    /// The address that it is published on, if not on all.
+    /// The host address that the port is bound to, or empty for all addresses.
     pub address: Arc<str>,
-    /// The port inside.
+    /// The container port.
     pub target: u16,
-    /// `tcp`, `udp`, `sctp`.
+    /// One of `tcp`, `udp` or `sctp`.
     pub protocol: Arc<str>,
 }
 
-/// One container. All its texts are written by strangers.
+/// A container on a node. All of its strings are untrusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
-    /// Its id.
     pub id: ContainerId,
-    /// Its name, without the slash before it.
+    /// The container name, without the leading slash.
     pub name: Arc<str>,
-    /// Its image, as it was named.
+    /// The image reference that the container was created with.
     pub image: Arc<str>,
-    /// Its command.
     pub command: Arc<str>,
-    /// When it was made.
     pub created: Option<Timestamp>,
-    /// Its state.
     pub state: ContainerState,
-    /// The engine's words for it: `Up 3 minutes (healthy)`, `Exited (137) 2 hours ago`.
+    /// The engine's status text, such as `Up 3 minutes (healthy)` or `Exited (137) 2 hours ago`.
     pub status: Arc<str>,
-    /// The exit code, once it ended.
+    /// The exit code, if the container has exited.
     pub exit_code: Option<i64>,
-    /// Result of its health check.
     pub health: ContainerHealth,
-    /// Its ports.
     pub ports: Vec<ContainerPort>,
-    /// The task that its labels name.
+    /// The task ID from the container's labels.
     pub task: Option<TaskId>,
-    /// That task's name without its id: `web.2`.
+    /// The task name without the ID suffix, such as `web.2`.
     pub task_name: Arc<str>,
-    /// The node that its labels name: another one if it is of another Swarm.
+    /// The node ID from the container's labels. It differs from the ID of the hosting node if the
+    /// container belongs to another Swarm.
     pub node: Option<NodeId>,
-    /// The project that Docker Compose made it for; empty if none.
+    /// The Docker Compose project name, or empty if there is none.
     pub project: Arc<str>,
 }
 
-/// Relation of a container to the Swarm.
+/// How a container relates to the Swarm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Membership {
-    /// The container of a task that the manager lists.
+    /// The container belongs to a task that the manager lists.
     Task(TaskId),
-    /// The container of a task that the manager does not list: it keeps only the last few of a slot.
+    /// The container's task is no longer listed. The manager keeps only a few tasks per slot.
     Unlisted,
-    /// Part of another Swarm, or of an earlier one.
+    /// The container belongs to another Swarm, or to one that the node has left.
     OtherSwarm,
-    /// Made by somebody else.
+    /// The container is not managed by Swarm.
     Outside,
-    /// Part of some Swarm, while the tasks of this one are not known.
+    /// The container belongs to some Swarm, but the task list is unavailable to confirm which.
     Unknown,
 }
 
 impl Container {
-    /// Whether it may still write.
+    /// Returns true if the container can still produce output.
     pub fn is_alive(&self) -> bool {
         !matches!(self.state, ContainerState::Exited | ContainerState::Dead)
     }
 
-    /// Its ports in words: `8080→80/tcp, 9000/tcp`.
+    /// Formats the ports, such as `8080→80/tcp, 9000/tcp`.
     pub fn ports_said(&self) -> String {
         let said = |port: &ContainerPort| {
             let inside = format!("{}/{}", port.target, port.protocol);

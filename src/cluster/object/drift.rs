@@ -1,4 +1,4 @@
-//! Drift: what of a stack is not as its last deploy left it.
+//! Drift, meaning the differences between a stack and its last deploy.
 
 use std::sync::Arc;
 
@@ -9,60 +9,59 @@ use crate::{
     text::count,
 };
 
-/// A deploy of a stack that skep made or saw.
+/// A stack deploy that skep performed or observed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackDeploy {
-    /// When it was made.
     #[serde(rename = "at")]
     pub at: Timestamp,
-    /// The user who deployed through skep; nobody knows who else deployed.
+    /// The user who deployed. Known only for deploys through skep.
     #[serde(rename = "who", default, skip_serializing_if = "Option::is_none")]
     pub who: Option<Arc<str>>,
 }
 
-/// A deploy through skep of which not all writes were carried out so far.
+/// A deploy through skep whose changes have not all been applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnfinishedDeploy {
-    /// When and by whom.
     pub deploy: StackDeploy,
-    /// Its writes in their order: `update shop_api`.
+    /// The planned changes in order, such as `update shop_api`.
     pub writes: Vec<String>,
-    /// The first so many were carried out.
+    /// The number of leading `writes` that were applied.
     pub done: usize,
-    /// Whether it goes on.
+    /// True if the deploy is still running.
     pub is_under_way: bool,
 }
 
-/// A deploy through skep that is undone: the one before it is in force again.
+/// A deploy through skep that was rolled back, making the previous deploy current again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UndoneDeploy {
-    /// Services that it wrote, each with its version before that; 0 for one that it made.
+    /// The services that the deploy changed, each with its prior version, or 0 if it was created.
     pub written: Vec<(ServiceId, u64)>,
-    /// The services of its stack.
+    /// All services in the stack.
     pub services: Vec<ServiceId>,
 }
 
-/// Writes of a deploy that are named.
+/// The maximum number of remaining changes that a message lists by name.
 const NAMED: usize = 3;
 
 impl UnfinishedDeploy {
-    /// `2 of 5 writes`.
+    /// Formats the progress, such as `2 of 5 changes`.
     pub fn progress(&self) -> String {
-        let all = count(self.writes.len() as u64, "write", "writes");
+        let all = count(self.writes.len() as u64, "change", "changes");
         format!("{} of {all}", self.done)
     }
 
-    /// `the deploy by ann ended after 2 of 3 writes; perhaps not done: update shop_api`.
+    /// Describes the deploy, such as
+    /// `the deploy by ann stopped after 2 of 3 changes; possibly not applied: update shop_api`.
     pub fn said(&self) -> String {
         let who = self.deploy.who.as_deref().unwrap_or("an unknown user");
         format!("the deploy by {who} {}", self.brief())
     }
 
-    /// The same without its user.
+    /// Returns the part of the description that follows the user's name.
     pub fn brief(&self) -> String {
         let progress = self.progress();
         if self.is_under_way {
-            return format!("is under way: {progress} made");
+            return format!("is in progress: {progress} applied");
         }
         let left = &self.writes[self.done.min(self.writes.len())..];
         let named = left.iter().take(NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
@@ -70,70 +69,69 @@ impl UnfinishedDeploy {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        format!("ended after {progress}; perhaps not done: {named}{more}")
+        format!("stopped after {progress}; possibly not applied: {named}{more}")
     }
 }
 
-/// A stack beside its last deploy.
+/// The differences between a stack and its last deploy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Drift {
-    /// Its name.
+    /// The stack name.
     pub stack: Arc<str>,
-    /// The last deploy that is known.
+    /// The last known deploy.
     pub deploy: Option<StackDeploy>,
-    /// The same, if it did not come to its end.
+    /// The progress of the last deploy, if it has not finished.
     pub unfinished: Option<UnfinishedDeploy>,
-    /// Services that differ from it.
+    /// The services that differ from the last deploy.
     pub services: Vec<ServiceDrift>,
-    /// Parts that are not known.
+    /// Notes about anything that could not be compared.
     pub warnings: Vec<String>,
 }
 
 impl Drift {
-    /// Whether anything differs, or is not as deployed yet.
+    /// Returns true if any service has drifted or the last deploy is unfinished.
     pub fn is_any(&self) -> bool {
         !self.services.is_empty() || self.unfinished.is_some()
     }
 
-    /// The service that changed last, of those that were not only scaled if there are any.
+    /// Returns the most recently changed service, preferring those that were not merely scaled.
     pub fn newest(&self) -> Option<&ServiceDrift> {
         self.services.iter().max_by_key(|one| (!one.is_only_scaled(), one.since))
     }
 }
 
-/// A service that is not as it was deployed.
+/// A service that differs from the last deploy of its stack.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServiceDrift {
-    /// Its name.
     pub name: Arc<str>,
-    /// Whether the deploy did not have it.
+    /// True if the service was not part of the deploy.
     pub is_new: bool,
-    /// Whether it was removed since.
+    /// True if the service was removed after the deploy.
     pub is_gone: bool,
-    /// The differences in words, secrets masked.
+    /// Human-readable differences, with secrets masked.
     pub words: Vec<String>,
-    /// The same by their fields.
+    /// The same differences, field by field.
     pub fields: Vec<FieldDiff>,
-    /// Changes that led to it, with the users of those made through skep: `ann: scale`.
+    /// The changes that caused the drift. Those made through skep include the user: `ann: scale`.
     pub by: Vec<String>,
-    /// Since when it is as it is.
+    /// The time of the most recent change.
     pub since: Option<Timestamp>,
 }
 
 impl ServiceDrift {
-    /// Whether nothing but the number of its replicas differs, as after an autoscaler.
+    /// Returns true if only the replica count differs, as is typical with an autoscaler.
     pub fn is_only_scaled(&self) -> bool {
         !self.fields.is_empty() && self.fields.iter().all(|field| field.path == REPLICAS)
     }
 
-    /// Its name without that of its stack, and what differs: `web: image app:1.4 → app:1.5`. The image that a
-    /// deploy notes in a label is left out.
+    /// Summarizes the drift, such as `web: image app:1.4 → app:1.5`. Omits the stack prefix from
+    /// the name, and any change to the `com.docker.stack.image` label.
     pub fn brief(&self, stack: &str) -> String {
         brief_change(stack, &self.name, &self.words)
     }
 }
 
-/// As [`ServiceDrift::brief`], of any differences.
+/// Like [`ServiceDrift::brief`], but for any list of differences.
 pub fn brief_change(stack: &str, service: &str, words: &[String]) -> String {
     let name = service.strip_prefix(stack).and_then(|name| name.strip_prefix('_'));
     let words = words.iter().filter(|said| !said.starts_with(IMAGE_NOTE));
@@ -142,5 +140,5 @@ pub fn brief_change(stack: &str, service: &str, words: &[String]) -> String {
 }
 
 const REPLICAS: &str = "Mode.Replicated.Replicas";
-/// The beginning of what is told of the label in which a deploy notes an image.
+/// The prefix of a difference in the label where `docker stack deploy` records the image.
 const IMAGE_NOTE: &str = "label com.docker.stack.image ";

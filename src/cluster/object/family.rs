@@ -1,7 +1,7 @@
-//! Families of names: a secret or config that is rotated gets a new name, `name-1`, `name-2`.
+//! Groups the versions of a rotated secret or config, such as `name-1` and `name-2`.
 
-/// The name without its number or hash at the end: `db-2` and `db_v3` are of `db`. A name that has none
-/// is a family of its own.
+/// Strips a trailing version number or hash from `name`. For example, `db-2` and `db_v3` both
+/// become `db`. A name without such a suffix is returned unchanged.
 pub fn family(name: &str) -> &str {
     let Some(at) = name.rfind(['-', '_', '.']) else { return name };
     let (stem, tail) = (&name[..at], &name[at + 1..]);
@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_are_rotated_are_of_one_family() {
+    fn strips_only_version_and_hash_suffixes() {
         for name in ["db", "db-1", "db-22", "db_v3", "db.4", "db-3f9a11", "db-20261121"] {
             assert_eq!(family(name), "db", "{name}");
         }

@@ -1,4 +1,4 @@
-//! The objects of a Swarm, as its lists have them, and those that follow from them: volumes and stacks.
+//! Swarm objects as the API lists them, plus volumes and stacks, which are derived from services.
 
 mod config;
 mod container;

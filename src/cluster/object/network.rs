@@ -1,67 +1,63 @@
-//! A network that tasks of several nodes join.
+//! Swarm networks and their subnets.
 
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
 use super::stack_of;
 use crate::cluster::{NetworkId, Timestamp};
 
-/// The label of networks that every node has by itself (`host`, `bridge`): services may join them, and
-/// no list has them.
+/// The label on built-in networks such as `host` and `bridge`. Services can join them, but they do
+/// not appear in the Swarm's network list.
 const PREDEFINED: &str = "com.docker.swarm.predefined";
 
-/// One network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Network {
-    /// Its id.
     pub id: NetworkId,
-    /// Its name.
     pub name: Arc<str>,
-    /// `overlay`, `macvlan`, …
+    /// The network driver, such as `overlay` or `macvlan`.
     pub driver: Arc<str>,
-    /// `swarm`; a network of one node is `local`.
+    /// Either `swarm`, or `local` for a network that exists on a single node.
     pub scope: Arc<str>,
-    /// Its subnets.
     pub subnets: Vec<Subnet>,
-    /// Whether it has IPv6 addresses.
+    /// True if IPv6 is enabled.
     pub ipv6: bool,
-    /// Whether it leads nowhere else.
+    /// True if the network has no external connectivity.
     pub internal: bool,
-    /// Whether containers that are no tasks may join it.
+    /// True if standalone containers can attach to the network.
     pub attachable: bool,
-    /// Whether it is the routing mesh, over which published ports are reached.
+    /// True for the ingress network, which carries the routing mesh for published ports.
     pub ingress: bool,
-    /// Options of its driver, by key.
+    /// Driver options, sorted by key.
     pub options: Vec<(Arc<str>, Arc<str>)>,
-    /// Labels, by key.
+    /// Labels, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
-    /// When it was created.
     pub created: Option<Timestamp>,
 }
 
-/// A range of addresses of a network.
+/// One IPAM address pool of a network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subnet {
-    /// `10.0.1.0/24`.
+    /// The subnet in CIDR notation, such as `10.0.1.0/24`.
     pub subnet: Arc<str>,
-    /// The part of it that addresses are given from; empty if that is all of it.
+    /// The range that addresses are assigned from, or empty for the whole subnet.
     pub range: Arc<str>,
-    /// Address of the gateway; empty if it has none.
+    /// The gateway address, or empty if none is set.
     pub gateway: Arc<str>,
-    /// Number of addresses that are set aside for others.
+    /// The number of addresses that are reserved for other uses.
     pub reserved: u64,
 }
 
 impl Subnet {
-    /// Number of addresses that can be given out: of IPv4 all of its range but the subnet's own, the
-    /// broadcast's and the gateway's, where they lie in it, and those set aside. `None` of IPv6, which does
-    /// not run out, and of what is no range.
+    /// Returns the number of assignable IPv4 addresses. This excludes reserved addresses, and the
+    /// network, broadcast and gateway addresses if they are in the range.
+    ///
+    /// Returns `None` for an invalid subnet and for IPv6, which never runs out.
     fn addresses(&self) -> Option<u64> {
         let (first, last) = bounds(&self.subnet)?;
         if self.range.is_empty() {
             return Some((last - first + 1).saturating_sub(3 + self.reserved));
         }
         let (from, to) = bounds(&self.range)?;
-        // One that is not named is given from the range.
+        // If no gateway is configured, Docker takes one from the range.
         let gateway = bounds(&format!("{}/32", self.gateway)).map_or(from, |(address, _)| address);
         let taken: BTreeSet<u64> = [first, last, gateway].into();
         let taken = taken.range(from..=to).count() as u64;
@@ -69,7 +65,7 @@ impl Subnet {
     }
 }
 
-/// The first and the last address of an IPv4 range; `None` of any other text.
+/// Returns the first and last address of an IPv4 CIDR range, or `None` for any other text.
 fn bounds(range: &str) -> Option<(u64, u64)> {
     let (address, bits) = range.rsplit_once('/')?;
     let size = 1_u64 << 32_u32.checked_sub(bits.parse().ok()?)?;
@@ -79,28 +75,28 @@ fn bounds(range: &str) -> Option<(u64, u64)> {
 }
 
 impl Network {
-    /// Number of addresses that its IPv4 subnets have to give. `None` if it names none.
+    /// Returns the number of assignable IPv4 addresses, or `None` if there is no IPv4 subnet.
     pub fn addresses(&self) -> Option<u64> {
         let sizes: Vec<u64> = self.subnets.iter().filter_map(Subnet::addresses).collect();
         (!sizes.is_empty()).then(|| sizes.iter().sum())
     }
 
-    /// Its subnets in words: `10.0.1.0/24`.
+    /// Formats the subnets as a comma-separated list.
     pub fn subnet_words(&self) -> String {
         self.subnets.iter().map(|s| &*s.subnet).collect::<Vec<_>>().join(", ")
     }
 
-    /// Whether the traffic between nodes is encrypted.
+    /// Returns true if traffic between nodes is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.options.iter().any(|(key, value)| &**key == "encrypted" && &**value != "false")
     }
 
-    /// Whether every node has it by itself, and nobody made it.
+    /// Returns true for a built-in network that exists on every node.
     pub fn is_predefined(&self) -> bool {
         self.labels.iter().any(|(key, value)| &**key == PREDEFINED && &**value == "true")
     }
 
-    /// The stack it was deployed with.
+    /// Returns the name of the stack that the network belongs to.
     pub fn stack(&self) -> Option<&Arc<str>> {
         stack_of(&self.labels)
     }
@@ -111,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_subnet_has_few_addresses() {
+    fn capacity_excludes_special_and_reserved_addresses() {
         let of = |subnets: &[Subnet]| {
             let sizes: Vec<u64> = subnets.iter().filter_map(Subnet::addresses).collect();
             (!sizes.is_empty()).then(|| sizes.iter().sum::<u64>())
@@ -123,7 +119,7 @@ mod tests {
         for none in ["fd00::/64", "nonsense", "10.0.0.0/99", "10.0.0.0", "/24", ""] {
             assert_eq!(of(&[plain(none)]), None, "{none}");
         }
-        // The subnet's own addresses are taken where they lie in the range, and only there.
+        // The network, broadcast and gateway addresses count only if they are inside the range.
         let range = |range: &str, gateway: &str| Subnet {
             range: range.into(),
             gateway: gateway.into(),

@@ -1,4 +1,4 @@
-//! A node: a machine of the Swarm, as its manager knows it.
+//! Swarm nodes, as reported by a manager.
 
 use std::sync::Arc;
 
@@ -6,104 +6,104 @@ use super::{Resources, open_enum::words};
 use crate::cluster::{NodeId, Timestamp};
 
 words! {
-    /// Manager or worker.
     Role { Manager = "manager", Worker = "worker" }
 }
 words! {
-    /// Whether the scheduler may use the node.
+    /// Whether the scheduler may assign tasks to a node.
     Availability { Active = "active", Pause = "pause", Drain = "drain" }
 }
 words! {
-    /// State of a node according to the manager's dispatcher.
+    /// The state of a node according to the manager's dispatcher.
     NodeState { Unknown = "unknown", Down = "down", Ready = "ready", Disconnected = "disconnected" }
 }
 words! {
-    /// Whether the other managers reach this one.
+    /// Whether the other managers can reach a manager.
     Reachability { Reachable = "reachable", Unreachable = "unreachable", Unknown = "unknown" }
 }
 
-/// The manager half of a manager node.
+/// The Raft status of a manager node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manager {
-    /// Raft leader.
+    /// True if this manager is the Raft leader.
     pub leader: bool,
-    /// Reachability as the leader sees it.
+    /// Reachability as seen by the leader.
     pub reachability: Reachability,
-    /// `host:port` of its raft listener.
+    /// The Raft listen address, as `host:port`.
     pub addr: Arc<str>,
 }
 
-/// One node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Its id.
     pub id: NodeId,
-    /// Raft index of its last change.
+    /// The Raft index of the node's last change.
     pub version: u64,
-    /// The machine's host name; not unique by law.
+    /// The hostname, which is not guaranteed to be unique.
     pub hostname: Arc<str>,
     /// The desired role.
     pub role: Role,
-    /// Its availability to the scheduler.
     pub availability: Availability,
-    /// Its heartbeat.
+    /// The state, based on the node's heartbeats.
     pub state: NodeState,
-    /// Why it is in that state (`heartbeat failure`).
+    /// The reason for the state, such as `heartbeat failure`.
     pub message: Arc<str>,
-    /// IP address; never `0.0.0.0` (then it is the manager address).
+    /// The IP address. If the engine reports `0.0.0.0`, the manager address is used instead.
     pub addr: Arc<str>,
-    /// Set on managers.
+    /// The Raft status, or `None` for a worker.
     pub manager: Option<Manager>,
     /// Engine version.
     pub engine: Arc<str>,
-    /// `linux`, `windows`.
+    /// The operating system, such as `linux` or `windows`.
     pub os: Arc<str>,
-    /// `x86_64`, `aarch64`.
+    /// The CPU architecture, such as `x86_64` or `aarch64`.
     pub arch: Arc<str>,
-    /// Capacity in billionths of a CPU.
+    /// CPU capacity in billionths of a CPU.
     pub nano_cpus: u64,
-    /// Capacity in bytes.
+    /// Memory capacity in bytes.
     pub memory: u64,
-    /// Generic resources it has, by kind: each kind once, by name.
+    /// The amount of each generic resource, sorted by kind.
     pub generic: Vec<(Arc<str>, u64)>,
-    /// Node labels, by key.
+    /// Node labels, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
-    /// Engine labels, by key.
+    /// Engine labels, sorted by key.
     pub engine_labels: Vec<(Arc<str>, Arc<str>)>,
-    /// Fingerprint of the root certificate it trusts; 0 while it has not told.
+    /// A fingerprint of the root certificate that the node trusts, or 0 if it has not reported one.
     pub trust: u64,
-    /// When it joined.
+    /// The time when the node joined the Swarm.
     pub created: Option<Timestamp>,
-    /// When the manager last wrote it.
+    /// The time when a manager last updated the node object.
     pub updated: Option<Timestamp>,
 }
 
 impl Node {
-    /// All it has to give.
+    /// Returns the node's total resources.
     pub fn capacity(&self) -> Resources {
         let generic = self.generic.clone();
         Resources { nano_cpus: self.nano_cpus, memory: self.memory, generic }
     }
 
-    /// Whether tasks on it count as running: the docker CLI's rule, every state but `down`.
+    /// Returns true unless the node is `down`. The Docker CLI uses the same rule to decide whether
+    /// a node's tasks count as running.
     pub fn is_up(&self) -> bool {
         self.state != NodeState::Down
     }
 
-    /// Whether it was given a certificate and has never reported: a join that broke off. Nothing can run
-    /// there, and no heartbeat is missed, so that it stays `unknown` for ever (measured).
+    /// Returns true if the node received a certificate but never reported in, which means that its
+    /// join was interrupted. Such a node runs no tasks and misses no heartbeats, so it stays
+    /// `unknown` forever (measured).
     pub fn never_joined(&self) -> bool {
         self.state == NodeState::Unknown && self.engine.is_empty()
     }
 
-    /// Whether the leader does not reach it although its heartbeats come: its port for managers is closed, or a single
-    /// message between them took over 2 s, as happens on a busy host. Then the next one ends it.
+    /// Returns true if the leader can't reach this manager even though its heartbeats arrive.
+    ///
+    /// Either the manager port is blocked, or one Raft message took more than 2 s. The latter
+    /// happens on busy hosts and clears with the next message.
     pub fn missed_a_message(&self) -> bool {
         let unreachable = |m: &Manager| m.reachability == Reachability::Unreachable;
         self.state != NodeState::Down && self.manager.as_ref().is_some_and(unreachable)
     }
 
-    /// Whether it leads the managers.
+    /// Returns true if the node is the Raft leader.
     pub fn is_leader(&self) -> bool {
         self.manager.as_ref().is_some_and(|m| m.leader)
     }

@@ -1,22 +1,22 @@
-//! Enums of the engine's own values.
+//! A macro for enums that mirror string values in the Docker API.
 
-/// An enum of the engine's words that keeps any word it does not know.
+/// Defines an enum of API strings that preserves unknown values.
 ///
-/// An engine newer than skep may say something new; that must neither fail a list nor be lost, so
-/// every such enum ends in `Other(word)`.
+/// A newer engine may return values that skep does not know. These go into the `Other` variant, so
+/// that they are not lost and do not cause a whole list to fail.
 macro_rules! words {
     ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $word:literal),+ $(,)? }) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-        #[allow(missing_docs, reason = "the engine's own words")]
+        #[allow(missing_docs, reason = "variants mirror Docker API values")]
         pub enum $name {
             $($(#[$vdoc])* $variant,)+
-            /// A word this version of skep does not know, kept as it came.
+            /// A value that this version of skep does not recognize.
             Other(std::sync::Arc<str>),
         }
 
         impl $name {
-            /// Reads the engine's word.
+            /// Parses the API value.
             pub fn from_word(word: &str) -> Self {
                 match word {
                     $($word => Self::$variant,)+
@@ -24,7 +24,7 @@ macro_rules! words {
                 }
             }
 
-            /// The engine's word.
+            /// Returns the API value.
             pub fn word(&self) -> &str {
                 match self {
                     $(Self::$variant => $word,)+

@@ -1,33 +1,33 @@
-//! CPU, memory and whatever else nodes have and tasks reserve: all of one kind.
+//! CPU, memory and generic resources, which nodes provide and tasks reserve.
 
 use std::sync::Arc;
 
 use crate::text::{bytes, cpus};
 
-/// One kind of resource.
+/// A kind of resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {
     /// Memory, in bytes.
     Memory,
-    /// CPU, in billionths.
+    /// CPU, in billionths of a CPU.
     Cpu,
-    /// A generic resource by its kind, in pieces: `NVIDIA-GPU`.
+    /// A generic resource such as `NVIDIA-GPU`, in whole units.
     Generic(Arc<str>),
 }
 
-/// Amounts by kind, zero where not set.
+/// An amount of each kind of resource. Unset amounts are zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resources {
     /// Billionths of a CPU.
     pub nano_cpus: u64,
-    /// Bytes.
+    /// Memory in bytes.
     pub memory: u64,
-    /// Generic resources: each kind once, by name.
+    /// The amount of each generic resource, sorted by kind.
     pub generic: Vec<(Arc<str>, u64)>,
 }
 
 impl Resources {
-    /// Amount of one kind.
+    /// Returns the amount of one kind of resource.
     pub fn of(&self, kind: &Resource) -> u64 {
         match kind {
             Resource::Memory => self.memory,
@@ -38,24 +38,24 @@ impl Resources {
         }
     }
 
-    /// The kinds that are set, with how much.
+    /// Returns each kind of resource that has a nonzero amount.
     pub fn parts(&self) -> impl Iterator<Item = (Resource, u64)> {
         let generic = self.generic.iter().map(|(kind, n)| (Resource::Generic(kind.clone()), *n));
         let own = [(Resource::Memory, self.memory), (Resource::Cpu, self.nano_cpus)];
         own.into_iter().chain(generic).filter(|(_, n)| *n > 0)
     }
 
-    /// Whether nothing is set.
+    /// Returns true if all amounts are zero.
     pub fn is_empty(&self) -> bool {
         self.parts().next().is_none()
     }
 
-    /// Whether `free` has all of it.
+    /// Returns true if `free` has enough of every resource.
     pub fn fits(&self, free: &Self) -> bool {
         self.parts().all(|(kind, n)| free.of(&kind) >= n)
     }
 
-    /// The rest after subtracting `used`.
+    /// Subtracts `used` from each amount, stopping at zero.
     #[must_use]
     pub fn less(&self, used: &Self) -> Self {
         let left = |kind: &Resource| self.of(kind).saturating_sub(used.of(kind));
@@ -69,7 +69,7 @@ impl Resources {
         }
     }
 
-    /// Adds a number of a generic resource.
+    /// Adds `n` units of a generic resource.
     pub fn add_generic(&mut self, kind: &Arc<str>, n: u64) {
         match self.generic.iter_mut().find(|(k, _)| k == kind) {
             Some((_, sum)) => *sum = sum.saturating_add(n),
@@ -80,7 +80,7 @@ impl Resources {
         }
     }
 
-    /// Adds all of `other`.
+    /// Adds every amount in `other`.
     pub fn add(&mut self, other: &Self) {
         self.nano_cpus = self.nano_cpus.saturating_add(other.nano_cpus);
         self.memory = self.memory.saturating_add(other.memory);
@@ -90,7 +90,7 @@ impl Resources {
     }
 }
 
-/// Amount of a resource: `20 GiB of memory`, `0.25 CPU`, `2 NVIDIA-GPU`.
+/// Formats an amount of a resource, such as `20 GiB of memory`, `0.25 CPU` or `2 NVIDIA-GPU`.
 pub fn amount(kind: &Resource, n: u64) -> String {
     match kind {
         Resource::Memory => format!("{} of memory", bytes(n)),

@@ -1,31 +1,28 @@
-//! A secret: skep knows its name, and never its content, which the engine tells nobody.
+//! Swarm secrets. The Docker API never returns the content of a secret.
 
 use std::sync::Arc;
 
 use super::stack_of;
 use crate::cluster::{SecretId, Timestamp};
 
-/// One secret.
+/// The metadata of a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Secret {
-    /// Its id.
     pub id: SecretId,
-    /// Raft index of its last change; writes must name it.
+    /// The Raft index of the last change, which an update request must include.
     pub version: u64,
-    /// Its name.
     pub name: Arc<str>,
-    /// Labels, by key.
+    /// Labels, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
-    /// The plugin that has its content; `None` where the Swarm itself keeps it.
+    /// The plugin that provides the content, or `None` if the Swarm stores it.
     pub driver: Option<Arc<str>>,
-    /// When it was created.
     pub created: Option<Timestamp>,
-    /// When its labels were last written: nothing else of it can change.
+    /// The time of the last label change. Everything else in a secret is immutable.
     pub updated: Option<Timestamp>,
 }
 
 impl Secret {
-    /// The stack it was deployed with.
+    /// Returns the name of the stack that the secret belongs to.
     pub fn stack(&self) -> Option<&Arc<str>> {
         stack_of(&self.labels)
     }

@@ -1,4 +1,4 @@
-//! A service: its spec and its progress.
+//! Swarm services, including their specs and update status.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,7 +6,7 @@ use super::{Resources, Task, open_enum::words, stack::image_parts, volume::is_of
 use crate::cluster::{ConfigId, NetworkId, SecretId, ServiceId, Timestamp, changes};
 
 words! {
-    /// Where a rolling update or rollback stands.
+    /// The state of a rolling update or rollback.
     UpdateState {
         Updating = "updating", Paused = "paused", Completed = "completed",
         RollbackStarted = "rollback_started", RollbackPaused = "rollback_paused",
@@ -14,44 +14,44 @@ words! {
     }
 }
 words! {
-    /// The engine's action when an update's tasks fail.
+    /// The action that the engine takes when tasks fail during an update.
     FailureAction { Pause = "pause", Continue = "continue", Rollback = "rollback" }
 }
 words! {
-    /// When the engine starts a task again.
+    /// The condition under which the engine restarts a task.
     RestartCondition { None = "none", OnFailure = "on-failure", Any = "any" }
 }
 words! {
-    /// Whether a service has one address of its own, or answers with those of its tasks.
+    /// Whether the service name resolves to a virtual IP or to the addresses of its tasks.
     EndpointMode { Vip = "vip", RoundRobin = "dnsrr" }
 }
 words! {
-    /// Through the routing mesh, or on the task's own node.
+    /// Whether a port is published through the routing mesh or directly on each task's node.
     PublishMode { Ingress = "ingress", Host = "host" }
 }
 
-/// Mode of a service and its number of tasks.
+/// The scheduling mode of a service, including its task count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// A number of replicas.
+    /// Runs a fixed number of replicas.
     Replicated(u64),
-    /// One on every eligible node.
+    /// Runs one task on every eligible node.
     Global,
-    /// Runs until a number of tasks completed.
+    /// Runs until a given number of tasks have completed.
     ReplicatedJob {
-        /// Number of tasks at a time.
+        /// The maximum number of tasks that run at once.
         concurrent: u64,
-        /// Number of tasks in all.
+        /// The number of tasks that must complete.
         total: u64,
     },
     /// Runs once on every eligible node.
     GlobalJob,
-    /// A mode this version of skep does not know.
+    /// A mode that this version of skep does not recognize.
     Other(Arc<str>),
 }
 
 impl Mode {
-    /// The mode as the docker CLI prints it.
+    /// Returns the name of the mode as the Docker CLI prints it.
     pub fn word(&self) -> &str {
         match self {
             Self::Replicated(_) => "replicated",
@@ -62,22 +62,22 @@ impl Mode {
         }
     }
 
-    /// Whether it ends by itself.
+    /// Returns true for modes that run to completion.
     pub fn is_job(&self) -> bool {
         matches!(self, Self::ReplicatedJob { .. } | Self::GlobalJob)
     }
 
-    /// Whether there is one task a node and no slots.
+    /// Returns true for modes that run one task per node and have no slot numbers.
     pub fn is_global(&self) -> bool {
         matches!(self, Self::Global | Self::GlobalJob)
     }
 
-    /// Whether its first slot is 0, as a global service has for all of its tasks.
+    /// Returns true if slot numbers start at 0. In other modes, slot 0 marks a global task.
     pub fn counts_from_0(&self) -> bool {
         matches!(self, Self::ReplicatedJob { .. })
     }
 
-    /// Whether `docker service scale` takes it.
+    /// Returns true if `docker service scale` supports this mode.
     pub fn can_scale(&self) -> bool {
         matches!(self, Self::Replicated(_) | Self::ReplicatedJob { .. })
     }
@@ -86,42 +86,40 @@ impl Mode {
 /// A published port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Port {
-    /// `tcp`, `udp`, `sctp`.
+    /// One of `tcp`, `udp` or `sctp`.
     pub protocol: Arc<str>,
-    /// In the container.
+    /// The container port.
     pub target: u32,
-    /// On the node; 0 when not published.
+    /// The port on the node, or 0 if the port is not published.
     pub published: u32,
-    /// Mesh or host.
     pub mode: PublishMode,
 }
 
-/// The last update or rollback.
+/// The status of the most recent update or rollback.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpdateStatus {
-    /// Where it stands.
     pub state: UpdateState,
-    /// The engine's own words.
+    /// The engine's status message.
     pub message: Arc<str>,
-    /// When it began, if the engine tells.
+    /// The start time, if the engine reports it.
     pub started: Option<Timestamp>,
-    /// When it ended, once it has.
+    /// The completion time, once the update has finished.
     pub completed: Option<Timestamp>,
 }
 
 impl UpdateStatus {
-    /// Whether the engine is still replacing tasks.
+    /// Returns true if the engine is still replacing tasks.
     pub fn is_running(&self) -> bool {
         matches!(self.state, UpdateState::Updating | UpdateState::RollbackStarted)
     }
 
-    /// Whether tasks of two specs may run: it goes on, or has stopped half way.
+    /// Returns true if the update is running or paused, so that old and new tasks may coexist.
     pub fn is_half_way(&self) -> bool {
         let is_paused = matches!(self.state, UpdateState::Paused | UpdateState::RollbackPaused);
         self.is_running() || is_paused
     }
 
-    /// Whether it goes back to an earlier spec, or went.
+    /// Returns true for a rollback, whether it is running, paused or completed.
     pub fn is_rollback(&self) -> bool {
         matches!(
             self.state,
@@ -132,23 +130,22 @@ impl UpdateStatus {
     }
 }
 
-/// Settings of a rolling update.
+/// The settings for rolling updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpdateConfig {
-    /// Tasks at once; 0 is all.
+    /// The number of tasks to update at once, or 0 for all of them.
     pub parallelism: u64,
-    /// Between batches.
+    /// The delay between batches.
     pub delay: Duration,
-    /// Time for which a new task is monitored.
+    /// How long each new task is monitored for failure.
     pub monitor: Duration,
-    /// On failure.
     pub on_failure: FailureAction,
-    /// `stop-first` or `start-first`.
+    /// Either `stop-first` or `start-first`.
     pub order: Arc<str>,
 }
 
 impl Default for UpdateConfig {
-    /// The engine's defaults (swarmkit `api/defaults/service.go`).
+    /// Returns the engine's defaults (swarmkit `api/defaults/service.go`).
     fn default() -> Self {
         Self {
             parallelism: 1,
@@ -160,21 +157,20 @@ impl Default for UpdateConfig {
     }
 }
 
-/// When and how often a task that ended is started again.
+/// Controls when and how often a task is restarted after it exits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestartPolicy {
-    /// After which ends.
     pub condition: RestartCondition,
-    /// Pause before it.
+    /// The delay before each restart.
     pub delay: Duration,
-    /// Maximum number of attempts within `window`; 0 is no limit.
+    /// The maximum number of restarts within `window`, or 0 for no limit.
     pub max_attempts: u64,
-    /// Over which attempts count; 0 is for ever.
+    /// The period over which restarts are counted. Zero means that they never expire.
     pub window: Duration,
 }
 
 impl Default for RestartPolicy {
-    /// The engine's defaults (swarmkit `api/defaults/service.go`).
+    /// Returns the engine's defaults (swarmkit `api/defaults/service.go`).
     fn default() -> Self {
         Self {
             condition: RestartCondition::Any,
@@ -186,26 +182,26 @@ impl Default for RestartPolicy {
 }
 
 impl RestartPolicy {
-    /// Whether a task that ended well is not started again.
+    /// Returns true if a task that exits with code 0 is not restarted.
     pub fn ends_with_success(&self) -> bool {
         matches!(self.condition, RestartCondition::None | RestartCondition::OnFailure)
     }
 
-    /// Whether its delay is how often the work is done: longer than what the engine waits anyway before it
-    /// starts again what should never have ended.
+    /// Returns true if the policy is used to run work periodically. This is assumed when tasks
+    /// always restart and the delay is longer than the engine's default.
     pub fn repeats(&self) -> bool {
         self.condition == RestartCondition::Any && self.delay > Self::default().delay
     }
 }
 
-/// The health check of a container; a task is `starting` until it first succeeds.
+/// A container health check. A task stays `starting` until the check first passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HealthCheck {
-    /// Between two probes, and before the first.
+    /// The time between probes, and before the first probe.
     pub interval: Duration,
-    /// Number of failed probes after which a container is unhealthy.
+    /// The number of failed probes after which the container is unhealthy.
     pub retries: u32,
-    /// Start period in which failed probes do not count.
+    /// The initial period during which failed probes do not count.
     pub start_period: Duration,
 }
 
@@ -214,37 +210,37 @@ impl HealthCheck {
     pub const DEFAULT: Self =
         Self { interval: Duration::from_secs(30), retries: 3, start_period: Duration::ZERO };
 
-    /// The longest that it takes until a container is healthy, or is stopped for not being so.
+    /// Returns the longest time until a new container is either healthy or stopped as unhealthy.
     pub fn patience(&self) -> Duration {
         self.start_period.saturating_add(self.interval.saturating_mul(self.retries))
     }
 }
 
-/// Something mounted into a task's container.
+/// A mount in a task's container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
-    /// `bind`, `volume`, `tmpfs`, …
+    /// The mount type, such as `bind`, `volume` or `tmpfs`.
     pub kind: Arc<str>,
-    /// A path of the node, or a volume's name; empty for an anonymous volume.
+    /// The host path or volume name. Empty for an anonymous volume.
     pub source: Arc<str>,
-    /// In the container.
+    /// The path inside the container.
     pub target: Arc<str>,
-    /// Whether the container may not write.
     pub read_only: bool,
-    /// Driver of a volume; `local` if it names none.
+    /// The volume driver, which defaults to `local`.
     pub driver: Arc<str>,
-    /// Type of the file system that the local driver mounts as the volume (`nfs`); empty if that is a
-    /// directory of the node.
+    /// The file system type that the local driver mounts, such as `nfs`. Empty for a plain
+    /// directory on the node.
     pub filesystem: Arc<str>,
 }
 
 impl Mount {
-    /// Whether it is a volume with a name: one that more than one task can find.
+    /// Returns true for a named volume, which several tasks can share.
     pub fn is_named_volume(&self) -> bool {
         matches!(&*self.kind, "volume" | "cluster") && !self.source.is_empty()
     }
 
-    /// Whether its data lie on one node: another node's task would find an empty volume.
+    /// Returns true for a named volume that is stored on a single node. A task on any other node
+    /// would get an empty volume.
     pub fn is_local_volume(&self) -> bool {
         &*self.kind == "volume"
             && !self.source.is_empty()
@@ -253,7 +249,7 @@ impl Mount {
     }
 }
 
-/// `volume data → /var/lib/db`.
+/// Formats the mount like `volume data → /var/lib/db`.
 impl std::fmt::Display for Mount {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let from = if self.source.is_empty() { "" } else { " " };
@@ -262,123 +258,111 @@ impl std::fmt::Display for Mount {
     }
 }
 
-/// An operating system and architecture an image can run on; empty is any.
+/// An operating system and architecture that an image supports. An empty field matches anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Platform {
-    /// `linux`, `windows`.
+    /// The operating system, such as `linux` or `windows`.
     pub os: Arc<str>,
-    /// `amd64`, `arm64`, as the engine or as the image writes it.
+    /// The architecture, such as `amd64` or `arm64`, as the engine or the image spells it.
     pub arch: Arc<str>,
 }
 
-/// The engine's own count, from `GET /services?status=true`.
+/// The task counts that the engine reports in `GET /services?status=true`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Tasks in state running.
     pub running: u64,
-    /// Tasks wanted now.
     pub desired: u64,
-    /// For a job: tasks that completed.
+    /// The number of completed tasks. Used only for jobs.
     pub completed: u64,
 }
 
-/// A secret or a config that a service names.
+/// A service's reference to a secret or config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference<Id> {
-    /// Its id, which is what counts.
+    /// The ID, which the engine uses to resolve the reference.
     pub id: Id,
-    /// Its name when the spec was written.
+    /// The object's name at the time the spec was written.
     pub name: Arc<str>,
 }
 
-/// One service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
-    /// Its id.
     pub id: ServiceId,
-    /// Raft index of its last change; writes must name it.
+    /// The Raft index of the last change, which an update request must include.
     pub version: u64,
-    /// Its name.
     pub name: Arc<str>,
-    /// `com.docker.stack.namespace`.
+    /// The stack name from the `com.docker.stack.namespace` label.
     pub stack: Option<Arc<str>>,
-    /// Service labels, by key.
+    /// Service labels, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
-    /// Mode and number of tasks.
     pub mode: Mode,
-    /// As in the spec, digest included.
+    /// The image reference from the spec, including any digest.
     pub image: Arc<str>,
     /// Published ports.
     pub ports: Vec<Port>,
-    /// Last update, absent until the first.
+    /// The status of the last update, or `None` if there has been none.
     pub update: Option<UpdateStatus>,
-    /// Settings for updates.
     pub update_config: UpdateConfig,
-    /// Placement constraints as written.
+    /// Placement constraints, unparsed.
     pub constraints: Vec<Arc<str>>,
-    /// `--replicas-max-per-node`; 0 is no limit.
+    /// The value of `--replicas-max-per-node`, or 0 for no limit.
     pub max_per_node: u64,
-    /// Reserved for each task.
+    /// The resources reserved for each task.
     pub reserved: Resources,
-    /// Limits for each task.
+    /// The resource limits for each task.
     pub limits: Resources,
-    /// Ids of the networks its tasks join.
+    /// The networks that the tasks are attached to.
     pub networks: Vec<NetworkId>,
-    /// Further names that it has on a network, beside its own.
+    /// Additional DNS names for the service on each network.
     pub aliases: Vec<(NetworkId, Arc<str>)>,
-    /// Whether it has an address of its own.
     pub endpoint_mode: EndpointMode,
-    /// The addresses it has, with the length of their network's prefix: `10.0.1.2/24`.
+    /// Virtual IPs in CIDR notation, such as `10.0.1.2/24`.
     pub vips: Vec<(NetworkId, Arc<str>)>,
-    /// Secrets its tasks are given.
     pub secrets: Vec<Reference<SecretId>>,
-    /// Configs its tasks are given.
     pub configs: Vec<Reference<ConfigId>>,
-    /// Mounts of its tasks.
     pub mounts: Vec<Mount>,
-    /// Whether its spec has a health check of its own (the image may have one that it keeps).
+    /// True if the spec defines a health check. If false, the image may still have one.
     pub health_check: bool,
-    /// When its tasks are started again.
     pub restart: RestartPolicy,
-    /// Platforms of its image, as the CLI found them in the registry; empty means any.
+    /// The image's platforms, as the CLI resolved them from the registry. Empty means any platform.
     pub platforms: Vec<Platform>,
-    /// Ids of the networks, secrets and configs that the spec before names: a rollback needs them.
+    /// The IDs of the networks, secrets and configs in the previous spec, which a rollback needs.
     pub named_before: Vec<Arc<str>>,
-    /// Its log driver, if it names one: else the node's own.
+    /// The log driver, or `None` to use the node's default.
     pub log_driver: Option<Arc<str>>,
-    /// Its spec, the engine's own JSON.
+    /// The current spec, as raw JSON from the engine.
     pub spec: Arc<str>,
     /// The spec before the last update, which a rollback restores.
     pub previous: Option<Arc<str>>,
-    /// Fingerprint of the task template in `previous`.
+    /// A fingerprint of the task template in `previous`.
     pub previous_template: Option<u64>,
-    /// Fingerprint of the task template; tasks carry the one they were made from.
+    /// A fingerprint of the task template. Each task records the fingerprint it was created from.
     pub template: u64,
-    /// For a job: its last iteration. Each force and each change of the template begins another.
+    /// The current iteration of a job. Each forced update or template change starts a new one.
     pub run: u64,
-    /// The engine's count.
+    /// The task counts reported by the engine.
     pub counts: Option<Counts>,
-    /// Whether what the engine lists of it can't be read, except its ID and its name: nothing is judged
-    /// by the rest.
+    /// True if only the ID and name could be decoded. The other fields are placeholders and must
+    /// not be used to assess the service.
     pub is_unread: bool,
-    /// When it was created.
     pub created: Option<Timestamp>,
-    /// When its object was last written; see [`Service::changed`].
+    /// The time of the last write to the service object. See also [`Service::changed`].
     pub updated: Option<Timestamp>,
 }
 
 impl Service {
-    /// Whether others reach it by a port, or its health is checked: then its program should never end.
+    /// Returns true if the service has ports or a health check, which implies that its process
+    /// should never exit.
     pub fn is_server(&self) -> bool {
         !self.ports.is_empty() || self.health_check
     }
 
-    /// The first volume that it writes to and whose data lie on one node.
+    /// Returns the first writable volume that is stored on a single node.
     pub fn local_volume(&self) -> Option<&Mount> {
         self.mounts.iter().find(|mount| mount.is_local_volume() && !mount.read_only)
     }
 
-    /// A service that the engine lists, and of which only this can be read.
+    /// Creates a placeholder for a listed service that could not be decoded.
     pub fn unread(id: ServiceId, name: Arc<str>, counts: Option<Counts>) -> Self {
         Self {
             id,
@@ -419,46 +403,47 @@ impl Service {
         }
     }
 
-    /// The image without its digest: `api:1.8`, as the CLI prints it.
+    /// Returns the image without its digest, such as `api:1.8`, as the Docker CLI prints it.
     pub fn image_tag(&self) -> &str {
         self.image.split_once('@').map_or(&self.image, |(tag, _)| tag)
     }
 
-    /// The repository of its image, and its version.
+    /// Returns the repository and version of the image.
     pub fn image_parts(&self) -> (&str, &str) {
         image_parts(&self.image)
     }
 
-    /// Whether an update or rollback is replacing tasks now.
+    /// Returns true if an update or rollback is currently replacing tasks.
     pub fn is_updating(&self) -> bool {
         self.update.as_ref().is_some_and(UpdateStatus::is_running)
     }
 
-    /// Whether it belongs to what the service does now: of a job, to its last run.
+    /// Returns true unless `task` belongs to an earlier iteration of a job.
     pub fn is_of_this_run(&self, task: &Task) -> bool {
         !self.mode.is_job() || task.run == self.run
     }
 
-    /// Whether a rollback would change anything: an unchanged `docker stack deploy` makes the spec before
-    /// equal to the one in force (measured).
+    /// Returns true if a rollback would change anything. Running `docker stack deploy` with no
+    /// changes makes the previous spec equal to the current one (measured).
     pub fn can_roll_back(&self) -> bool {
         self.previous.as_ref().is_some_and(|p| *p != self.spec) && !self.last_changes().is_empty()
     }
 
-    /// Whether the spec before is one that a rollback has left.
+    /// Returns true if the previous spec is the one that a manual rollback replaced.
     pub fn was_rolled_back(&self) -> bool {
         self.previous.is_some() && self.update.as_ref().is_some_and(UpdateStatus::is_rollback)
     }
 
-    /// Whether the engine itself undid, or undoes, its last update: a rollback that was asked for keeps the
-    /// spec it came from.
+    /// Returns true if the engine rolled back the last update automatically, or is doing so now.
+    /// Unlike a manual rollback, an automatic one leaves no previous spec.
     pub fn was_undone(&self) -> bool {
         self.previous.is_none() && self.update.as_ref().is_some_and(UpdateStatus::is_rollback)
     }
 
-    /// When its spec changed, as its object tells it; none where it does not. `UpdatedAt` alone moves
-    /// with the progress of an update and when a lost quorum returns, too (measured); each write of the
-    /// spec erases the status of the update before.
+    /// Returns the time of the last spec change, if the service object reveals it.
+    ///
+    /// `UpdatedAt` alone is unreliable, because it also advances as an update progresses and when
+    /// quorum is restored (measured). Every spec change clears the status of the previous update.
     pub fn changed(&self) -> Option<Timestamp> {
         match (&self.update, &self.previous) {
             (Some(update), _) if update.started.is_some() => update.started,
@@ -468,13 +453,14 @@ impl Service {
         }
     }
 
-    /// Number of replicas in the spec before the last change, if there is one.
+    /// Returns the replica count in the previous spec, if there is one.
     pub fn replicas_before(&self) -> Option<u64> {
         let before: serde_json::Value = serde_json::from_str(self.previous.as_ref()?).ok()?;
         before["Mode"]["Replicated"]["Replicas"].as_u64()
     }
 
-    /// Changes of the last update, in words; empty when there is no spec before it.
+    /// Describes the differences between the previous and current specs. Returns an empty list if
+    /// there is no previous spec.
     pub fn last_changes(&self) -> Vec<String> {
         self.previous.as_ref().map(|before| changes(before, &self.spec)).unwrap_or_default()
     }

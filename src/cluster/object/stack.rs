@@ -1,54 +1,54 @@
-//! A stack: services that were deployed together, and what they share.
+//! Stacks, which are groups of services that are deployed together.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::cluster::{ConfigId, NetworkId, SecretId, ServiceId};
 
-/// The label by which `docker stack deploy` marks what it makes.
+/// The label that `docker stack deploy` puts on every object that it creates.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
-/// The label in which a deploy notes the image as its file has it.
+/// The label in which a deploy records the image as written in the Compose file.
 pub const IMAGE_LABEL: &str = "com.docker.stack.image";
 
-/// The stack that an object with these labels was deployed with.
+/// Returns the stack name from an object's labels.
 pub(super) fn stack_of(labels: &[(Arc<str>, Arc<str>)]) -> Option<&Arc<str>> {
     labels.iter().find(|(key, _)| &**key == STACK_LABEL).map(|(_, stack)| stack)
 }
 
-/// One stack, as the specs of its services tell it. The services of no stack are one without a name.
+/// A stack, derived from the specs of its services. Services without a stack form an unnamed one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stack {
-    /// Its name; empty for what belongs to none.
+    /// The stack name, or empty for the group of services without a stack.
     pub name: Arc<str>,
-    /// Its services, by name.
+    /// The stack's services, sorted by name.
     pub services: Vec<ServiceId>,
-    /// Its images, each version of each once, by name.
+    /// Each distinct image version in the stack, sorted by name.
     pub images: Vec<ImageUse>,
-    /// Networks that its services join.
+    /// The networks that the services are attached to.
     pub networks: BTreeSet<NetworkId>,
-    /// Secrets that its services are given.
+    /// The secrets that the services use.
     pub secrets: BTreeSet<SecretId>,
-    /// Configs that its services are given.
+    /// The configs that the services use.
     pub configs: BTreeSet<ConfigId>,
-    /// Names of the volumes that its services mount.
+    /// The names of the volumes that the services mount.
     pub volumes: BTreeSet<Arc<str>>,
 }
 
 /// A version of an image, and the services that run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageUse {
-    /// The image without its version: `registry:5000/shop/api`.
+    /// The image name without a tag or digest, such as `registry:5000/shop/api`.
     pub repository: Arc<str>,
-    /// Its tag, or its digest where it has no tag.
+    /// The tag, or the digest if there is no tag.
     pub version: Arc<str>,
-    /// The services, by name.
+    /// The services that run this version, sorted by name.
     pub services: Vec<ServiceId>,
 }
 
-/// The repository of an image, and its version: the tag if it has one (`latest` if it names nothing),
-/// else the digest.
+/// Splits an image reference into its repository and version. The version is the tag if there is
+/// one, then the digest, and otherwise `latest`.
 pub(in crate::cluster) fn image_parts(image: &str) -> (&str, &str) {
     let (name, digest) = image.split_once('@').unwrap_or((image, ""));
-    // A colon before the last slash is that of a registry's port.
+    // A colon before the last slash introduces the registry's port, not a tag.
     let from = name.rfind('/').map_or(0, |slash| slash + 1);
     match (name[from..].split_once(':'), digest) {
         (Some((short, tag)), _) => (&name[..from + short.len()], tag),
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_has_a_repository_and_a_version() {
+    fn splits_image_into_repository_and_version() {
         for (image, repository, version) in [
             ("postgres:16", "postgres", "16"),
             ("shop/api:1.8@sha256:0123", "shop/api", "1.8"),

@@ -1,4 +1,4 @@
-//! A task: one attempt to run one replica of a service.
+//! Swarm tasks and their states.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -9,8 +9,8 @@ use super::{
 use crate::cluster::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 words! {
-    /// States in the order that a task goes through them (swarmkit `api/types.proto`); all after running are
-    /// final.
+    /// The states of a task in lifecycle order (swarmkit `api/types.proto`). Every state after
+    /// `running` is terminal.
     TaskState {
         New = "new", Allocated = "allocated", Pending = "pending", Assigned = "assigned",
         Accepted = "accepted", Preparing = "preparing", Ready = "ready", Starting = "starting",
@@ -20,7 +20,7 @@ words! {
 }
 
 impl TaskState {
-    /// Whether a task in this state never runs again.
+    /// Returns true if a task in this state will never run again.
     pub fn is_terminal(&self) -> bool {
         matches!(
             self,
@@ -33,12 +33,13 @@ impl TaskState {
         )
     }
 
-    /// Whether it ended against its will.
+    /// Returns true if the task is failed, rejected or orphaned.
     pub fn is_failure(&self) -> bool {
         matches!(self, Self::Failed | Self::Rejected | Self::Orphaned)
     }
 
-    /// Its place in the order, 1 for new, as docker/cli counts (`service/progress`); 0 if unknown.
+    /// Returns the position in the lifecycle, starting at 1 for `new`, or 0 for an unknown state.
+    /// The numbering matches `service/progress` in docker/cli.
     pub fn number(&self) -> u8 {
         match self {
             Self::New => 1,
@@ -61,151 +62,141 @@ impl TaskState {
     }
 }
 
-/// One task.
+/// One attempt to run one replica of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Task {
-    /// Its id.
     pub id: TaskId,
-    /// Raft index of its last change.
+    /// The Raft index of the task's last change.
     pub version: u64,
-    /// Its service; empty for a network attachment.
+    /// The task's service, or an empty ID for a network attachment task.
     pub service: ServiceId,
-    /// 0 for global services: the node is the slot.
+    /// The replica number. This is 0 for global services, where the node identifies the slot.
     pub slot: u64,
-    /// Where it was placed, once it was.
+    /// The assigned node, or `None` if the task has not been scheduled yet.
     pub node: Option<NodeId>,
-    /// Its current state.
     pub state: TaskState,
-    /// Its desired state.
     pub desired: TaskState,
-    /// Start of that state, by the clock of whoever set it: from `accepted` on its node. As the other
-    /// times of objects it is none where the engine tells none.
+    /// The time when the task entered its state, if the engine reports it. From `accepted` onward,
+    /// this comes from the node's clock instead of the leader's.
     pub since: Option<Timestamp>,
-    /// When it was created, by the leader's clock.
+    /// The creation time, by the leader's clock.
     pub created: Option<Timestamp>,
-    /// When the leader last wrote it, by its clock.
+    /// The time of the last update, by the leader's clock.
     pub updated: Option<Timestamp>,
-    /// The engine's progress word (`started`, `preparing`).
+    /// The engine's status message, such as `started` or `preparing`.
     pub message: Arc<str>,
-    /// The engine's error, whole; may hold any byte.
+    /// The engine's full error message, which may contain arbitrary characters.
     pub err: Arc<str>,
-    /// The container, once there is one.
+    /// The container ID, once a container has been created.
     pub container: Option<Arc<str>>,
-    /// The exit code, once the container ended.
+    /// The exit code, once the container has exited.
     pub exit_code: Option<i64>,
-    /// For a job's task: its iteration.
+    /// The job iteration that the task belongs to. Used only for jobs.
     pub run: u64,
-    /// Its addresses, until it ends.
+    /// The task's network addresses, which are released when it stops.
     pub attachments: Box<[Attachment]>,
-    /// Its template; shared by all tasks made from the same one.
+    /// The task's spec, shared by all tasks that were created from the same template.
     pub spec: Arc<TaskSpec>,
 }
 
-/// End of a task's container, as the engine of its node tells it. Written by the container: untrusted.
+/// Exit details of a task's container, from its node's engine. The text is untrusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerEnd {
-    /// The kernel killed it for memory.
+    /// True if the kernel's OOM killer stopped the container.
     pub out_of_memory: bool,
-    /// The engine's error; empty if there was none.
+    /// The engine's error message, or empty if there was none.
     pub error: Arc<str>,
-    /// Output of the last health check that failed; empty if none did.
+    /// The output of the last failed health check, or empty if none failed.
     pub check: Arc<str>,
 }
 
-/// An address of a task on a network.
+/// A task's address on a network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attachment {
-    /// The network.
     pub network: NetworkId,
-    /// The address.
     pub address: IpAddr,
 }
 
-/// The fields of a task's spec that skep uses. Explanations of a failure are read from here: the
-/// service's spec may have changed since.
+/// The fields of a task's spec that skep uses. Failures are diagnosed from this copy because the
+/// service's spec may have changed since the task was created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskSpec {
-    /// Its image.
     pub image: Arc<str>,
-    /// Its reservations.
     pub reserved: Resources,
-    /// Its limits.
     pub limits: Resources,
-    /// Placement constraints as written.
+    /// Placement constraints, unparsed.
     pub constraints: Vec<Arc<str>>,
-    /// `--replicas-max-per-node`; 0 is no limit.
+    /// The value of `--replicas-max-per-node`, or 0 for no limit.
     pub max_per_node: u64,
-    /// Platforms of its image; empty means any.
+    /// The platforms that the image supports. Empty means any platform.
     pub platforms: Vec<Platform>,
-    /// Its mounts.
     pub mounts: Vec<Mount>,
-    /// Ids of the networks it joins.
     pub networks: Vec<NetworkId>,
-    /// Its log driver, if it names one: else the node's own.
+    /// The log driver, or `None` to use the node's default.
     pub log_driver: Option<Arc<str>>,
-    /// Fingerprint, to compare with the service's.
+    /// A fingerprint of the task template, for comparison with the service's current template.
     pub template: u64,
-    /// When it is started again.
     pub restart: RestartPolicy,
-    /// Its health check.
     pub health: TaskCheck,
-    /// Grace period before it is killed.
+    /// The time that the container is given to stop before it is killed.
     pub stop_grace: Duration,
 }
 
 /// The health check that a task must pass before it counts as running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TaskCheck {
-    /// None in the spec; whether the image has one is not known.
+    /// The spec defines no health check. The image may still have one.
     #[default]
     OfImage,
-    /// In the spec.
+    /// The spec defines a health check.
     Own(HealthCheck),
-    /// Turned off by the spec, the image's as well.
+    /// The spec disables health checks, including the image's.
     Off,
 }
 
-/// A slot, or for a global service the node.
+/// Identifies a slot by its number, or by its node for a global service.
 pub type Place<'t> = (u64, Option<&'t NodeId>);
 
 impl Task {
-    /// Whether the orchestrator wants it alive. A job's task is wanted until it completes: that is its
-    /// desired state from the first moment on (measured on 20.10).
+    /// Returns true if the orchestrator wants the task to be alive. A job's task has the desired
+    /// state `complete` from the start (measured on 20.10), so it counts until it finishes.
     pub fn is_wanted(&self) -> bool {
         let to_complete = self.desired == TaskState::Complete && !self.state.is_terminal();
         !self.desired.is_terminal() || to_complete
     }
 
-    /// Whether its node was told to stop it, and has not yet. One that was called off before its node was told stays
-    /// `pending` for ever.
+    /// Returns true if the task's node has been told to stop it and has not done so yet. This
+    /// excludes tasks that were canceled before assignment, which stay `pending` forever.
     pub fn is_stopping(&self) -> bool {
         let was_sent = self.state.number() > TaskState::Pending.number();
         !self.is_wanted() && !self.state.is_terminal() && was_sent
     }
 
-    /// Whether it is to run now, does not yet, and nothing is said to hinder it.
+    /// Returns true if the task should be running and is still starting, with no error reported.
     pub fn is_on_its_way(&self) -> bool {
         let is_due = self.is_wanted() && !self.waits_for_its_delay();
         is_due && self.state.number() < TaskState::Running.number() && self.err.is_empty()
     }
 
-    /// Whether it waits for its restart delay: all that is asked of it so far is to be ready.
+    /// Returns true if the task is held in the desired state `ready` until its restart delay ends.
     pub fn waits_for_its_delay(&self) -> bool {
         self.desired == TaskState::Ready && !self.state.is_terminal()
     }
 
-    /// Whether it ended before its restart delay was over: the engine replaces it only then (measured on 29.7).
+    /// Returns true if the task terminated during its restart delay. The engine does not replace it
+    /// until the delay ends (measured on 29.7).
     pub fn waited_for_its_delay(&self) -> bool {
         self.desired == TaskState::Ready && self.state.is_terminal()
     }
 
-    /// Whether it is alive or meant to be, and so not history.
+    /// Returns true if the task is alive or should be, as opposed to being task history.
     pub fn is_live(&self) -> bool {
         self.is_wanted() || !self.state.is_terminal()
     }
 
-    /// Whether it ended by itself and well, though its restart policy means a program that serves: any
-    /// end is followed by a start, and no delay makes it work that repeats.
+    /// Returns true if the task exited with code 0 although its restart policy implies a
+    /// long-running process. That is, the condition is `any` and the delay is too short to suggest
+    /// periodic work.
     pub fn ended_though_it_serves(&self) -> bool {
         self.state == TaskState::Complete
             && self.spec.restart.condition == RestartCondition::Any
@@ -220,26 +211,27 @@ impl Task {
         is_none(&self.spec.log_driver) && (self.is_live() || is_none(&service.log_driver))
     }
 
-    /// The slot it fills.
+    /// Returns the key of the slot that the task occupies.
     pub fn place(&self) -> Place<'_> {
         (self.slot, if self.slot == 0 { self.node.as_ref() } else { None })
     }
 
-    /// Whether its container was made and never ran: it wrote nothing (measured: exit 127 or 128, and an
-    /// id).
+    /// Returns true if the container was created but failed to start, so it has no logs. Such a
+    /// task has a container ID and exit code 127 or 128 (measured).
     pub fn never_started(&self) -> bool {
         self.err.starts_with("starting container failed")
     }
 
-    /// Whether it was given up because its node was removed from the Swarm (`docker node rm`).
+    /// Returns true if the task was orphaned because its node was removed with `docker node rm`.
     pub fn went_with_its_node(&self) -> bool {
         const SAID: &str = "Task belonged to a node that has been deleted";
         self.state == TaskState::Orphaned && (&*self.message == SAID || &*self.err == SAID)
     }
 
-    /// Whether it was called off: its start by a drain or an update in that moment, or by its engine, which was
-    /// about to stop or had just begun; or all of it because its node changed (all measured). It ends as failed or
-    /// rejected, and nothing was wrong with it.
+    /// Returns true if the task is marked failed or rejected through no fault of its own.
+    ///
+    /// This happens when a drain or an update interrupts its start, when its engine is stopping or
+    /// has just started, and when it is evicted after a node change (all measured).
     pub fn was_called_off(&self) -> bool {
         let words = [
             "context canceled",
@@ -251,24 +243,25 @@ impl Task {
             || words[1..].iter().any(|words| self.err.contains(words))
     }
 
-    /// Whether it had to leave because its node changed and did not meet its constraints any more. It ends as rejected,
-    /// also if it had run for long (measured).
+    /// Returns true if the task was stopped because its node no longer meets its constraints. The
+    /// task is marked rejected even if it had been running for a long time (measured).
     pub fn was_evicted(&self) -> bool {
         self.err.contains("assigned node no longer meets constraints")
     }
 
-    /// Whether it failed, and was not called off.
+    /// Returns true if the task failed for a reason other than being canceled.
     pub fn failed(&self) -> bool {
         self.state.is_failure() && !self.was_called_off()
     }
 
-    /// Whether it ended as tasks do whose engine is restarted: with exit 255, or without a trace of its container.
+    /// Returns true if the task failed in a way that is typical of an engine restart, with exit
+    /// code 255 or a missing container.
     pub fn ended_like_its_engine(&self) -> bool {
         let is_lost = self.exit_code == Some(255) || self.err.starts_with("No such container: ");
         self.state == TaskState::Failed && is_lost
     }
 
-    /// The image without its digest.
+    /// Returns the image reference without its digest.
     pub fn image_tag(&self) -> &str {
         self.spec.image.split_once('@').map_or(&self.spec.image, |(tag, _)| tag)
     }

@@ -1,33 +1,33 @@
-//! A volume, as the mounts of services name it: no manager lists volumes, which each node has of its own.
+//! Volumes, derived from service mounts. Volumes are per node, so managers can't list them.
 
 use std::sync::Arc;
 
 use crate::cluster::ServiceId;
 
-/// One volume.
+/// A named volume that at least one service mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// Its name; an anonymous one, which dies with its task, is not among them.
+    /// The volume name. Anonymous volumes are not tracked, because they are removed with the task.
     pub name: Arc<str>,
-    /// Its driver; `local` unless a mount names another.
+    /// The volume driver, which is `local` unless a mount specifies another.
     pub driver: Arc<str>,
-    /// Type of the file system that the local driver mounts as the volume; empty if that is a directory.
+    /// The file system type that the local driver mounts, or empty for a plain directory.
     pub filesystem: Arc<str>,
-    /// Whether it is a CSI volume, which the Swarm itself places.
+    /// True for a CSI cluster volume, which the Swarm itself manages.
     pub is_cluster: bool,
-    /// The services that mount it, by name.
+    /// The services that mount the volume, sorted by name.
     pub services: Vec<ServiceId>,
 }
 
 impl Volume {
-    /// Whether each node has one of its own, with other data in it.
+    /// Returns true if each node has a separate copy of the volume with its own data.
     pub fn is_local(&self) -> bool {
         &*self.driver == "local" && !self.is_cluster && is_of_its_node(&self.filesystem)
     }
 }
 
-/// Whether data in a file system of this type lie on the node that mounts it: not on another machine's
-/// disk, which all nodes see, and not in memory, where they end with the last container.
+/// Returns true if this file system type stores data on the node's own disk. Network file systems
+/// are shared by all nodes, and `tmpfs` loses its data when the last container exits.
 pub(super) fn is_of_its_node(filesystem: &str) -> bool {
     const ELSEWHERE: [&str; 9] =
         ["nfs", "cifs", "smb", "ceph", "gluster", "lustre", "9p", "fuse", "tmpfs"];

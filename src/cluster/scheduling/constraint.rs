@@ -102,8 +102,8 @@ impl<'a> Constraint<'a> {
     }
 }
 
-/// Returns whether `address` equals the IP address or lies in the CIDR range in `pattern`, or `None`
-/// if `pattern` is neither.
+/// Returns whether `address` equals the IP address or lies in the CIDR range in `pattern`, or
+/// `None` if `pattern` is neither.
 fn contains_address(pattern: &str, address: &str) -> Option<bool> {
     let address = address.parse::<IpAddr>().ok().map(|ip| ip.to_canonical());
     if let Ok(ip) = pattern.parse::<IpAddr>() {

@@ -1,4 +1,4 @@
-//! Tasks that leave a node, as with a drain: which move, and which have no place.
+//! Predicts which tasks can be rescheduled when they are evicted from a node, as in a drain.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -11,64 +11,68 @@ use crate::cluster::{
     TaskState,
 };
 
-/// Effect on the tasks of one service.
+/// The effect of an eviction on one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaving {
-    /// The service.
     pub service: ServiceId,
-    /// Tasks that are meant to run there now.
+    /// The number of evicted tasks that should be running on the node now.
     pub tasks: u64,
-    /// Tasks that wait for their restart delay: they stay until it is over, and then start elsewhere.
+    /// The number of tasks in their restart delay. They move only after the delay ends.
     pub waiting: u64,
-    /// Number of those that run.
+    /// The number of evicted tasks that are running.
     pub running: u64,
-    /// Number of wanted tasks that fit on no other node.
+    /// The number of evicted tasks that fit on no other node.
     pub homeless: u64,
     /// The number of tasks that the restart policy will not replace.
     pub not_restarted: u64,
     /// The reason why those tasks are not replaced.
     pub no_restart: Option<NoRestart>,
-    /// Some of all those, waiting ones too, fit on no other node.
+    /// True if any task fits on no other node, including tasks in their restart delay.
     pub is_bound: bool,
-    /// One a node: they end with it, and are not missed.
+    /// True for a global service, whose tasks are stopped and need no replacement.
     pub global: bool,
-    /// Its tasks that run on other nodes.
+    /// The number of the service's tasks that are running on other nodes.
     pub elsewhere: u64,
-    /// Error of the spec in force: what starts elsewhere fails, also in the place of a task of an earlier spec.
+    /// The error with which the current spec is failing. Replacements will fail with it too, even
+    /// if the evicted tasks run an older spec.
     pub fails: Option<Arc<str>>,
 }
 
 impl Leaving {
-    /// Number of tasks that go on elsewhere.
+    /// Returns the number of tasks that are expected to run successfully on other nodes.
     pub fn moves(&self) -> u64 {
         if self.fails.is_some() { 0 } else { self.starts() }
     }
 
-    /// Number of tasks that start elsewhere, whether they run or fail.
+    /// Returns the number of tasks that will be started on other nodes, even if they then fail.
     pub fn starts(&self) -> u64 {
         if self.global { 0 } else { self.tasks.saturating_sub(self.homeless + self.not_restarted) }
     }
 }
 
-/// A node that could take tasks, and its free resources.
+/// A node that can accept tasks, and its remaining capacity.
 struct FreeNode<'s> {
     node: &'s Node,
     free: Resources,
-    /// Host ports that are held.
+    /// The host ports that are in use.
     ports: Vec<u32>,
-    /// Tasks of services that have a limit for each node.
+    /// The task count of each service that has a per-node replica limit.
     limited: HashMap<&'s ServiceId, u64>,
 }
 
-/// Whether the Swarm stops a task on `node`, as that stands, for its constraints: it looks at them whenever a node
-/// changes, unless that is paused (swarmkit `orchestrator/constraintenforcer`).
+/// Returns true if the Swarm would evict `task` because `node` violates its constraints.
+///
+/// Constraints are rechecked whenever a node changes, unless the node is paused (swarmkit
+/// `orchestrator/constraintenforcer`).
 pub fn breaks_constraints(store: &Store, node: &Node, task: &Task) -> bool {
     let breaks = |service: &Service| unmet(&service.constraints, node).is_some();
     node.availability == Availability::Active && store.service(&task.service).is_some_and(breaks)
 }
 
-/// Effect on those tasks of a node that leave it, by service: each is placed, the largest first, on the node with
-/// the most free memory that the scheduler's rules allow; those that move later after the others.
+/// Simulates evicting the tasks on `node` that match `leaves`, and returns the effect per service.
+///
+/// Each task is placed on the eligible node with the most free memory, largest task first. Tasks in
+/// their restart delay are placed last.
 pub fn leaving(store: &Store, node: &Node, leaves: impl Fn(&Task) -> bool) -> Vec<Leaving> {
     let mut places: Vec<FreeNode<'_>> =
         store.nodes().filter(|n| n.id != node.id).filter_map(|n| place(store, n)).collect();
@@ -103,7 +107,7 @@ pub fn leaving(store: &Store, node: &Node, leaves: impl Fn(&Task) -> bool) -> Ve
         one.no_restart = one.no_restart.or(no_restart);
         let is_homeless = !one.global && no_restart.is_none() && !takes(&mut places, service, task);
         one.is_bound |= is_homeless;
-        // One of a global service ends at once: its node is its place.
+        // A global task is tied to its node, so it stops immediately even during a restart delay.
         if task.waits_for_its_delay() && !one.global {
             one.waiting += 1;
             continue;
@@ -116,7 +120,8 @@ pub fn leaving(store: &Store, node: &Node, leaves: impl Fn(&Task) -> bool) -> Ve
     found.into_values().collect()
 }
 
-/// The task that waits until the one before it has stopped there, as for its host port.
+/// Returns the pending replacement for a stopping task. The replacement may be waiting for
+/// something that the old task holds on `node`, such as a host port.
 fn next_here<'s>(task: &Task, node: &Node, store: &'s Store) -> Option<&'s Task> {
     let service = store.service(&task.service)?;
     if !task.is_stopping() || !eligible(service, node) {
@@ -127,7 +132,7 @@ fn next_here<'s>(task: &Task, node: &Node, store: &'s Store) -> Option<&'s Task>
     tasks.find(|next| next.place() == task.place())
 }
 
-/// A service's tasks that run on other nodes, and stay there.
+/// Counts the service's tasks that are running on other nodes, excluding drained nodes.
 pub fn running_elsewhere(store: &Store, service: &ServiceId, node: &NodeId) -> u64 {
     let drains =
         |id: &NodeId| store.node(id).is_some_and(|n| n.availability == Availability::Drain);
@@ -173,7 +178,7 @@ impl<'s> FreeNode<'s> {
     }
 }
 
-/// Puts a task where it fits; false if it fits nowhere.
+/// Places `task` on the best candidate node. Returns false if it fits on none of them.
 fn takes<'s>(places: &mut [FreeNode<'s>], service: &'s Service, task: &Task) -> bool {
     let fitting = places.iter_mut().filter(|place| place.fits(service, task));
     let Some(place) = fitting.max_by_key(|place| place.free.memory) else { return false };

@@ -1,5 +1,5 @@
-//! Slots without a running task: done, between two runs, or given up. Everything that counts tasks
-//! uses this.
+//! Classifies slots that have no running task as done, between runs, or given up. All task counts
+//! take this into account.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -9,33 +9,33 @@ use crate::cluster::{
     Mode, Place, RestartCondition, Service, ServiceId, Store, Task, TaskCheck, TaskState, Timestamp,
 };
 
-/// Tasks of a service that are many.
+/// The task count above which a service's idle slots are not recounted while a list is streaming.
 const MANY: usize = 1_000;
 
 /// A task that was healthy for this long is a server rather than a one-shot.
 const MIN_SERVER_UPTIME: Duration = Duration::from_secs(120);
 
-/// State of a slot without a running task.
+/// The state of a slot that has no running task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Idle {
-    /// Its task ended well, and is not started again: nothing more is to come.
+    /// The task exited successfully and will not be restarted.
     Done,
-    /// Its task ended well, and the next run waits for the restart delay, until then.
+    /// The task exited successfully, and the next run starts at this time, after the restart delay.
     NextRun(Timestamp),
     /// The slot should have a running task, but the restart policy prevents a replacement.
     GivenUp,
 }
 
-/// The slots of a service that rest, counted.
+/// The number of a service's idle slots in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IdleSlots {
-    /// [`Idle::Done`]
+    /// The number of slots in [`Idle::Done`].
     pub done: u64,
-    /// [`Idle::NextRun`]
+    /// The number of slots in [`Idle::NextRun`].
     pub waiting: u64,
-    /// [`Idle::GivenUp`]
+    /// The number of slots in [`Idle::GivenUp`].
     pub given_up: u64,
-    /// When the first of those that wait runs; none when none waits.
+    /// The earliest time at which a waiting slot runs again.
     pub next_run: Option<Timestamp>,
 }
 
@@ -56,40 +56,44 @@ impl IdleSlots {
     }
 }
 
-/// Facts about a slot.
+/// The tasks that determine the state of one slot.
 #[derive(Default)]
 struct SlotFacts<'t> {
-    /// A task of it runs, or is about to.
+    /// True if a task is running or about to run.
     is_busy: bool,
-    /// Its task that waits to be started.
+    /// The task that is waiting for its restart delay.
     waits: Option<&'t Task>,
-    /// Its task that waited on a node that has been removed.
+    /// A task that was waiting for its restart delay when its node was removed.
     lost: Option<&'t Task>,
-    /// The one that ended last.
+    /// The newest task that has terminated.
     last: Option<&'t Task>,
-    /// The last one that was not shut down: a task that waited on a lost node is shut down when the node returns.
+    /// The newest terminated task that is not in state `shutdown`. A task that was waiting on a
+    /// lost node is shut down when the node returns, which says nothing about the last run.
     ended: Option<&'t Task>,
-    /// One that is told to stop and has run; on a lost node it stays so for a day.
+    /// The newest task that has started and is now being stopped. On a lost node, a task stays in
+    /// this state for a day.
     stops: Option<&'t Task>,
 }
 
-/// The slots among a service's tasks that rest. The orchestrator shuts an ended task down and creates the
-/// next in one transaction (swarmkit `orchestrator/restart`): where there is none, none is to come.
+/// Returns the idle slots among the `tasks` of one service.
+///
+/// The orchestrator shuts down an exited task and creates its replacement in one transaction
+/// (swarmkit `orchestrator/restart`). If there is no replacement now, there will never be one.
 pub fn rests<'t>(tasks: impl Iterator<Item = &'t Task>) -> HashMap<Place<'t>, Idle> {
     slot_facts(tasks).into_iter().filter_map(|(place, slot)| Some((place, slot.rest()?))).collect()
 }
 
 fn slot_facts<'t>(tasks: impl Iterator<Item = &'t Task>) -> HashMap<Place<'t>, SlotFacts<'t>> {
     let mut slots: HashMap<Place<'t>, SlotFacts<'t>> = HashMap::new();
-    // What a scale-down takes away belongs to no slot any more.
+    // Tasks that a scale-down is removing no longer occupy a slot.
     for task in tasks.filter(|t| t.desired != TaskState::Remove) {
         let slot = slots.entry(task.place()).or_default();
         if task.went_with_its_node() {
-            // That is no run. One that waited is found dead when it is due, and another one waits for the
-            // delay once more.
+            // This does not count as a run. If the task was waiting, the engine notices that it is
+            // dead when the delay ends, and its replacement waits for the full delay again.
             slot.lost = slot.lost.or((task.desired == TaskState::Ready).then_some(task));
         } else if task.state.is_terminal() && !task.is_wanted() {
-            // Not by the time of their states: a node that comes back tells those anew.
+            // Compare creation times, because a node that reconnects refreshes state timestamps.
             let is_newest =
                 |last: Option<&Task>| last.is_none_or(|last| task.created > last.created);
             if is_newest(slot.last) {
@@ -168,7 +172,8 @@ impl<'t> SlotFacts<'t> {
 
     fn rest(&self) -> Option<Idle> {
         let last = self.waits.and(self.ended).or(self.last).filter(|_| !self.is_busy)?;
-        // The run that one after it has ended is over, whatever a lost node last said of it.
+        // A newer task is being stopped, so `last` no longer describes the slot, whatever a lost
+        // node last reported.
         if self.stops.is_some_and(|stops| stops.created > last.created) {
             return None;
         }
@@ -195,8 +200,8 @@ fn limits_restarts(task: &Task) -> bool {
 }
 
 impl Store {
-    /// Counts a service's slots that rest. Those of many tasks are not counted with each piece of a list:
-    /// then it is still to be done.
+    /// Recounts the idle slots of a service. Returns false if the count was deferred, which avoids
+    /// recounting a large service for every chunk of a task list.
     pub(in crate::cluster) fn reckon_rests(&mut self, id: &ServiceId) -> bool {
         let Some(group) = self.by_service.get(id) else { return true };
         if group.tasks.len() > MANY && !self.lists.is_empty() {

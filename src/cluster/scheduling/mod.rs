@@ -1,5 +1,5 @@
-//! The scheduler's side of tasks: where it may put them, where they go when a node is drained, and
-//! which slots it leaves without a running one.
+//! Models the Swarm scheduler. Predicts where tasks can be placed, what happens to them when a node
+//! is drained, and which slots are left without a running task.
 
 mod constraint;
 mod drain;

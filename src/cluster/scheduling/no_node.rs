@@ -1,12 +1,14 @@
-//! Services that wait for a task without a node.
+//! Detects services that are blocked by an unschedulable task.
 
 use super::start_first::gets_on;
 use crate::cluster::{Service, Store, Task, TaskState};
 
-/// The task that a service waits for: it finds no node, and nothing else of the service is under way. In an update the
-/// engine replaces no other task before that one runs, whatever the order (measured on 26.1 and 29.7).
+/// Returns the unschedulable task that is blocking `service`, if nothing else is making progress.
+///
+/// During an update, the engine replaces no further tasks until this one is running, regardless of
+/// the update order (measured on 26.1 and 29.7).
 pub fn waits_for_node<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
-    // Tasks of a job wait for others to end.
+    // It is normal for a job's tasks to wait until others finish.
     if service.mode.is_job() {
         return None;
     }
@@ -14,7 +16,7 @@ pub fn waits_for_node<'s>(service: &Service, store: &'s Store) -> Option<&'s Tas
     let new = || store.tasks_of(&service.id).filter(is_new);
     let has_none = |t: &&Task| t.state == TaskState::Pending && !t.err.is_empty();
     let waits = new().filter(has_none).max_by_key(|t| t.created)?;
-    // An update replaces the next one only after the delay.
+    // An update also pauses for its configured delay between tasks.
     let heard = store.tasks_heard(&service.id);
     let is_last = |t: &Task| {
         let ran = t.since.zip(heard).filter(|_| t.state == TaskState::Running);

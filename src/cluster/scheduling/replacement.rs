@@ -1,38 +1,45 @@
-//! Replacement of tasks: the new one is made of the spec in force, whatever the old one was made of.
+//! Predicts whether replacement tasks will work. A replacement always uses the service's current
+//! spec, regardless of the spec of the task that it replaces.
 
 use std::time::Duration;
 
 use crate::cluster::{Service, Store, Task, Timestamp};
 
-/// A task that has run for so long, and for twice as long as the one that failed last, shows that its spec works.
+/// The minimum uptime for a running task to show that its spec works. The task must also have run
+/// twice as long as the most recent failed task.
 const LASTS: Duration = Duration::from_secs(30);
-/// One that ran for so long before it failed shows it as well.
+/// A task that ran this long before it failed also shows that its spec works.
 const RAN: Duration = Duration::from_secs(60);
-/// Failures that are a rule, where one alone may be an accident.
+/// The number of failures that indicates a pattern when a single failure could be a one-off.
 const AGAIN: usize = 3;
-/// A program that went to the background ends within this. Work that takes longer may be repeated on purpose.
+/// A program that daemonizes exits within this time. Longer runs may be intentional periodic work.
 pub const BRIEF: Duration = Duration::from_secs(5);
 
-/// The newest failure of the spec in force, if nothing made of it keeps running: what starts now will fail as well.
+/// Returns the latest failed task of the current spec if no task of that spec stays running. In
+/// that case, new tasks are likely to fail too.
 pub fn spec_fails<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
     nothing_lasts(service, store, |task| task.state.is_failure())
 }
 
-/// The same, where an end with exit 0 counts as well if the task should have gone on.
+/// Like [`spec_fails`], but also counts tasks that exited with code 0 when they should have kept
+/// running.
 pub fn spec_ends<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
     let has_ended = |t: &Task| t.state.is_failure() || ended_too_soon(t, service);
     nothing_lasts(service, store, has_ended)
 }
 
-/// A running task of an older spec than the previous one, where the spec in force fails half way through its update and no
-/// task shows that the previous one runs: the update to that never finished either. The manager may have forgotten why.
+/// Returns a running task whose spec is older than the previous spec, if the current update is
+/// failing and no task runs the previous spec.
+///
+/// This means that the update to the previous spec never finished either. The manager may already
+/// have pruned the tasks that would explain why.
 pub fn older_than_previous<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
     let previous = service.previous_template?;
     service.update.as_ref().filter(|update| update.is_half_way())?;
     let wanted = || store.tasks_of(&service.id).filter(|t| t.is_wanted());
     let (of_now, older): (Vec<&Task>, Vec<&Task>) =
         wanted().filter(|t| store.is_running(t)).partition(|t| t.spec.template == service.template);
-    // Engine 29 does not fail a task whose image can't be pulled.
+    // Docker Engine 29 does not mark a task as failed when its image can't be pulled.
     let is_held_up = |t: &Task| t.spec.template == service.template && !t.err.is_empty();
     let fails =
         spec_fails(service, store).is_some() || of_now.is_empty() && wanted().any(is_held_up);
@@ -40,16 +47,17 @@ pub fn older_than_previous<'s>(service: &Service, store: &'s Store) -> Option<&'
     older.into_iter().max_by_key(|t| t.created).filter(|_| fails && !is_previous_up)
 }
 
-/// Whether a task ended with exit 0 that should have gone on: soon after its start, or at any time if others reach it
-/// by a port or its health is checked.
+/// Returns true if `task` exited with code 0 when it should have kept running. This applies to an
+/// exit soon after startup, or to any exit if the service has ports or a health check.
 pub fn ended_too_soon(task: &Task, service: &Service) -> bool {
     let lived = task.created.zip(task.since).map(|(created, end)| created.age(end));
-    // It may have waited for the restart delay first.
+    // The lifetime may include the restart delay.
     let is_brief = lived.is_some_and(|lived| lived < BRIEF + task.spec.restart.delay);
     task.ended_though_it_serves() && !service.mode.is_job() && (service.is_server() || is_brief)
 }
 
-/// The newest end of a task of the spec in force, if nothing made of it keeps running.
+/// Returns the latest task of the current spec that matches `has_ended`, unless there is evidence
+/// that the spec works.
 fn nothing_lasts<'s>(
     service: &Service,
     store: &'s Store,
@@ -61,7 +69,7 @@ fn nothing_lasts<'s>(
     let newest = failed().max_by_key(|t| (t.since, &t.id))?;
     let lived = newest.created.zip(newest.since).map_or(LASTS, |(at, end)| at.age(end));
     let runs = tasks().any(|t| store.is_running(t) && t.is_wanted());
-    // Whatever kills a container leaves the same trace.
+    // Exit code 137 only shows that the container was killed, which can have any cause.
     let may_be_accident = runs || newest.exit_code == Some(137);
     if lived >= RAN || (may_be_accident && failed().count() < AGAIN) {
         return None;
@@ -73,7 +81,8 @@ fn nothing_lasts<'s>(
     (!tasks().any(works)).then_some(newest)
 }
 
-/// Whether it may have ended for no fault of its own: its start was called off, or its node or engine stopped.
+/// Returns true if the task may have stopped through no fault of its own, because it was canceled
+/// or because its node or engine went away.
 fn ended_with_its_engine(task: &Task) -> bool {
     task.went_with_its_node() || task.ended_like_its_engine() || task.was_called_off()
 }

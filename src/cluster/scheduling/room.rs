@@ -1,5 +1,5 @@
-//! Room for the tasks of a service: for how many the scheduler has a node, and what limits that. Plugins and CSI
-//! volumes are not in the model.
+//! Calculates how many tasks of a service the scheduler can place, and what limits that number.
+//! Plugins and CSI volumes are not modeled.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -9,61 +9,61 @@ use crate::cluster::{
     Store, Task, TaskState,
 };
 
-/// Effect of an update on the tasks that a service has, while new ones are placed.
+/// What happens to a service's existing tasks while new tasks are placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OldTasks {
-    /// They run on, and are among those that have a node.
+    /// They keep running and count as placed.
     Stay,
-    /// Each is stopped before the new one starts, and leaves it its place.
+    /// Each one stops before its replacement starts, which frees its resources.
     StopFirst,
-    /// Each runs on until the new one runs: one of those has to find a node at least.
+    /// Each one runs until its replacement is running, so at least one new task must fit.
     StopLast,
 }
 
-/// A reason for which tasks find no node.
+/// A reason why tasks can't be scheduled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Limit {
-    /// No node is ready and active and meets the constraints.
+    /// No ready, active node meets the constraints.
     Nodes,
-    /// Those nodes are of other platforms.
+    /// No eligible node has a platform that the image supports.
     Platform,
-    /// Too little of a resource is left to reserve.
+    /// There is not enough of a resource left to reserve.
     Resource {
-        /// Its kind.
         kind: Resource,
-        /// The node that has most of it left.
+        /// The hostname of the node with the largest free amount.
         best: Arc<str>,
-        /// Amount that is left there.
+        /// The free amount on that node.
         left: u64,
     },
-    /// `--replicas-max-per-node`.
+    /// The `--replicas-max-per-node` limit.
     MaxPerNode,
-    /// A port in host mode, which one task on a node can have.
+    /// A host-mode port, which only one task per node can bind.
     Port(u32),
-    /// Nodes have room by each of the others, and too few by all of them.
+    /// No single limit is too low, but the limits in combination are.
     Together,
 }
 
-/// Room for the tasks of a service.
+/// The cluster's capacity for the tasks of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Room {
-    /// Number of its tasks that nodes have room for.
+    /// The number of tasks that fit.
     pub tasks: u64,
-    /// Number of its tasks that are to find a node.
+    /// The number of tasks that need a node.
     pub wanted: u64,
-    /// Nodes that its tasks may run on.
+    /// The number of nodes that are eligible to run the tasks.
     pub nodes: u64,
-    /// Limits that leave room for fewer than are wanted, and for how many.
+    /// Each limit that allows too few tasks, with the number that it allows.
     pub limits: Vec<(Limit, u64)>,
 }
 
-/// A node that takes tasks of the service, and its free resources.
+/// An eligible node and its free resources.
 struct Candidate<'s> {
     node: &'s Node,
     free: Resources,
 }
 
-/// Room for the tasks of `service`, as it is to be. Those of the services in `gone` are removed, and free theirs.
+/// Calculates the capacity for the planned spec in `service`. The services in `gone` are assumed to
+/// be removed, which frees their resources.
 pub fn room(service: &Service, old: OldTasks, gone: &[ServiceId], store: &Store) -> Room {
     let leaves =
         |id: &ServiceId| gone.contains(id) || old != OldTasks::StopLast && *id == service.id;
@@ -86,14 +86,14 @@ pub fn room(service: &Service, old: OldTasks, gone: &[ServiceId], store: &Store)
     let stay = if old == OldTasks::Stay { on_paused(service, store) } else { 0 };
     let wanted = match service.mode {
         Mode::Replicated(0) | Mode::ReplicatedJob { total: 0, .. } => 0,
-        // Tasks of a job that find no node wait for others to end.
+        // A job needs room for only one task, because the others can wait their turn.
         Mode::ReplicatedJob { .. } => 1,
         _ if old == OldTasks::StopLast => 1,
         Mode::Replicated(replicas) => replicas,
         Mode::Global | Mode::GlobalJob | Mode::Other(_) => (nodes + stay).max(1),
     };
     let all = Room { tasks: u64::MAX, wanted, nodes, limits: Vec::new() };
-    // The nodes are refused, or not read yet.
+    // The node list is unavailable or has not loaded yet.
     if store.nodes().len() == 0 {
         return all;
     }
@@ -131,7 +131,7 @@ pub fn room(service: &Service, old: OldTasks, gone: &[ServiceId], store: &Store)
     Room { tasks, limits, ..all }
 }
 
-/// Everything that could limit the tasks on these nodes.
+/// Returns every limit that could apply to `service` on the candidate nodes.
 fn limits(service: &Service, places: &[Candidate<'_>]) -> Vec<Limit> {
     let of_kind = |(kind, _): (Resource, u64)| {
         let best = places.iter().max_by(|a, b| {
@@ -150,7 +150,7 @@ fn limits(service: &Service, places: &[Candidate<'_>]) -> Vec<Limit> {
     limits
 }
 
-/// Tasks that run on paused nodes, which keep what they have.
+/// Counts the service's running tasks on paused nodes, which keep their existing tasks.
 fn on_paused(service: &Service, store: &Store) -> u64 {
     let keeps = |node: &Node| {
         node.availability == Availability::Pause && unmet(&service.constraints, node).is_none()
@@ -164,7 +164,7 @@ fn host_ports(service: &Service) -> impl Iterator<Item = &Port> {
     service.ports.iter().filter(|p| p.mode == PublishMode::Host && p.published > 0)
 }
 
-/// Whether a task on the node has a port that `service` wants there.
+/// Returns true if a task on `node` already binds the host port that `service` needs.
 fn is_taken(
     number: u32,
     service: &Service,

@@ -1,12 +1,14 @@
-//! Choice of the replicas that a scale-down removes.
+//! Predicts which replicas a scale-down removes.
 
 use std::collections::{BTreeMap, HashMap};
 
 use crate::cluster::{NodeId, ServiceId, Store, Task};
 
-/// Running tasks that end when a service is scaled down to so many replicas. The orchestrator keeps the first one on
-/// each node, then the second ones, and so on, of those on one node the running ones first; what has no node, or two
-/// tasks, goes before all others (swarmkit `orchestrator/replicated`).
+/// Returns the number of running tasks that stop if the service is scaled down to `replicas`.
+///
+/// The orchestrator keeps the first task on each node, then the second, and so on. Within a node,
+/// it prefers to keep running tasks. Slots with no node or with two tasks are removed first
+/// (swarmkit `orchestrator/replicated`).
 pub fn stopped_by_scaling(store: &Store, service: &ServiceId, replicas: u64) -> u64 {
     let mut slots: BTreeMap<u64, Vec<&Task>> = BTreeMap::new();
     for task in store.tasks_of(service).filter(|t| t.is_wanted()) {

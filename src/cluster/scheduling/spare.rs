@@ -1,36 +1,35 @@
-//! Spare replicas: what a service loses with any one node.
+//! Finds services that would lose most or all of their replicas if a single node failed.
 
 use std::collections::{BTreeSet, HashMap};
 
 use crate::cluster::{Mode, NodeId, Service, ServiceId, Store};
 
-/// Loss of a service with one node, until its tasks are started elsewhere.
+/// The effect on a service of losing one node, before its tasks are rescheduled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// The node.
     pub node: NodeId,
-    /// Tasks that run there.
+    /// The number of tasks running on the node.
     pub loses: u64,
-    /// Tasks that run elsewhere.
+    /// The number of tasks running on other nodes.
     pub keeps: u64,
-    /// Tasks that should run.
+    /// The desired number of replicas.
     pub desired: u64,
 }
 
 impl Loss {
-    /// Whether nothing of it is left.
+    /// Returns true if the service would have no running tasks left.
     pub fn is_whole(&self) -> bool {
         self.loses > 0 && self.keeps == 0
     }
 
-    /// Whether less than half of it is left.
+    /// Returns true if fewer than half of the desired replicas would be left.
     pub fn is_half(&self) -> bool {
         self.loses > 0 && self.keeps * 2 < self.desired
     }
 }
 
-/// A service that should always run, and how often. Of a global one a node's loss takes what is meant for
-/// that node alone.
+/// Returns the replica count of a replicated service that is not scaled to 0. Global services are
+/// excluded because each of their tasks serves only its own node.
 fn replicas(service: &Service) -> Option<u64> {
     match service.mode {
         Mode::Replicated(n) if n > 0 => Some(n),
@@ -38,7 +37,7 @@ fn replicas(service: &Service) -> Option<u64> {
     }
 }
 
-/// The running tasks of a service on each node.
+/// Counts the service's running tasks on each node.
 fn by_node<'s>(store: &'s Store, service: &Service) -> HashMap<&'s NodeId, u64> {
     let mut on = HashMap::new();
     for task in store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted()) {
@@ -49,8 +48,8 @@ fn by_node<'s>(store: &'s Store, service: &Service) -> HashMap<&'s NodeId, u64> 
     on
 }
 
-/// The worst that the loss of any one node does to a service: its last replica, or more than half of them.
-/// `None` if it can spare each.
+/// Returns the worst effect that losing one node would have on `service`, or `None` if at least
+/// half of its replicas would survive the loss of any node.
 pub fn without_spare(store: &Store, service: &Service) -> Option<Loss> {
     let desired = replicas(service)?;
     let on = by_node(store, service);
@@ -61,7 +60,8 @@ pub fn without_spare(store: &Store, service: &Service) -> Option<Loss> {
     loss.is_half().then_some(loss)
 }
 
-/// The services that lose their last replica, or fall below half, with this node, by name.
+/// Returns the services that would drop below half of their replicas if `node` failed, sorted by
+/// name.
 pub fn not_spared(store: &Store, node: &NodeId) -> Vec<(ServiceId, Loss)> {
     let here: BTreeSet<&ServiceId> = store.tasks_on(node).map(|task| &task.service).collect();
     let loss = |id: &ServiceId| {
@@ -78,7 +78,8 @@ pub fn not_spared(store: &Store, node: &NodeId) -> Vec<(ServiceId, Loss)> {
     all.into_iter().map(|(_, id, loss)| (id, loss)).collect()
 }
 
-/// The services that have none to spare, each with the node that it can spare least, by name.
+/// Returns every service that is at risk from a single node failure, with its worst case, sorted by
+/// name.
 pub fn all_without_spare(store: &Store) -> Vec<(ServiceId, Loss)> {
     let mut services: Vec<&Service> = store.services().collect();
     services.sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));

@@ -1,21 +1,21 @@
-//! Start-first updates: whether a new task can start beside those that run.
+//! Detects start-first updates in which a new task can't start alongside the old one.
 
 use super::eligible;
 use crate::cluster::{Node, PublishMode, Resources, Service, Store, Task, TaskState, Timestamp};
 
-/// Why no new task of a service can start beside the old ones, on any node that would do.
+/// The reason why no eligible node can run a new task alongside the old tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoRoom {
-    /// A host port, held by the task that is to go.
+    /// The old task holds this host port.
     Port(u32),
-    /// A reservation that does not fit twice.
+    /// The node can't fit the reservations of both tasks.
     Reservation,
-    /// `--replicas-max-per-node`.
+    /// A second task would exceed `--replicas-max-per-node`.
     MaxPerNode,
 }
 
 impl NoRoom {
-    /// The same in few words.
+    /// Returns a short label for the conflict.
     pub fn brief(self) -> String {
         match self {
             Self::Port(port) => format!("old task holds host port {port}"),
@@ -24,7 +24,7 @@ impl NoRoom {
         }
     }
 
-    /// A clause that goes after the service.
+    /// Explains the conflict in a clause that can follow the service name.
     pub fn why(self) -> String {
         match self {
             Self::Port(port) => {
@@ -36,9 +36,10 @@ impl NoRoom {
     }
 }
 
-/// Why an update of `service`, as it is to be, can never replace a task: the new task must run before
-/// the old one is stopped, and there is no place for both. `None` if there is, or if it stops first.
-/// Only what the old tasks hold themselves counts: what others hold may become free.
+/// Returns the conflict that would block a start-first update to the spec in `service` forever.
+///
+/// Returns `None` if the new task fits or the update order is stop-first. Only resources held by
+/// the service's own tasks count, because other services may release theirs.
 pub fn no_room_beside(service: &Service, store: &Store) -> Option<NoRoom> {
     if &*service.update_config.order != "start-first" || service.mode.is_job() {
         return None;
@@ -52,7 +53,7 @@ pub fn no_room_beside(service: &Service, store: &Store) -> Option<NoRoom> {
     nodes.peek()?;
     for node in nodes {
         let own = own(node);
-        // A global service's new task goes where its old one is; any other may go to a free node.
+        // A global task must be replaced on the same node. Other tasks can use any free node.
         if own.is_empty() && !service.mode.is_global() {
             return None;
         }
@@ -65,36 +66,38 @@ pub fn no_room_beside(service: &Service, store: &Store) -> Option<NoRoom> {
     found
 }
 
-/// An update that stands still: the newest of its tasks that waits for a place beside the old ones.
+/// A start-first update that is stuck because a new task can't be placed.
 #[derive(Clone, Copy, Debug)]
 pub struct Stall<'s> {
-    /// The task.
+    /// The newest task that is waiting for a node.
     pub task: &'s Task,
-    /// The conflict with the old task, if that is the reason.
+    /// The conflict with the old task, if that is the cause.
     pub why: Option<NoRoom>,
 }
 
 impl Stall<'_> {
-    /// Its start.
+    /// Returns the time when the task started waiting.
     pub fn began(&self) -> Option<Timestamp> {
         self.task.created
     }
 
-    /// Why, in a clause; the engine's own words where nothing better is known.
+    /// Explains the stall in a clause, falling back to the engine's error if the cause is unknown.
     pub fn words(&self) -> String {
-        self.why
-            .map_or_else(|| format!("the new task finds no node: {}", self.task.err), NoRoom::why)
+        self.why.map_or_else(
+            || format!("the new task can't be scheduled: {}", self.task.err),
+            NoRoom::why,
+        )
     }
 }
 
-/// Whether an update that starts the new task first stands still: there is no place for it while the old one runs on,
-/// and nothing else of the update is under way.
+/// Returns the stall if a start-first update can't place a new task while the old one is running,
+/// and the update is making no other progress.
 pub fn stalled<'s>(service: &Service, store: &'s Store) -> Option<Stall<'s>> {
-    // Once another new task runs, the old one beside it is stopped, and what that held is free.
+    // Once another new task is running, its predecessor stops and releases its resources.
     waits_beside_old(service, store).filter(|_| !gets_on(service, store))
 }
 
-/// Whether a new task of an update starts, or an old one stops.
+/// Returns true if a new task is starting or an old task is stopping.
 pub(super) fn gets_on(service: &Service, store: &Store) -> bool {
     let is_up = |t: &Task| t.node.as_ref().and_then(|id| store.node(id)).is_some_and(Node::is_up);
     let starts = |t: &Task| {
@@ -106,7 +109,7 @@ pub(super) fn gets_on(service: &Service, store: &Store) -> bool {
     store.tasks_of(&service.id).any(moves)
 }
 
-/// The new task of such an update that waits for a place, as long as the old one runs on.
+/// Returns the newest task of a start-first update that is pending while its predecessor runs.
 pub fn waits_beside_old<'s>(service: &Service, store: &'s Store) -> Option<Stall<'s>> {
     if !service.is_updating() || &*service.update_config.order != "start-first" {
         return None;
@@ -119,7 +122,7 @@ pub fn waits_beside_old<'s>(service: &Service, store: &'s Store) -> Option<Stall
     tasks().any(old).then(|| Stall { task: waits, why: no_room_beside(service, store) })
 }
 
-/// Resources that the service's own tasks on a node deny to another one.
+/// Returns the conflict between a new task and the service's existing tasks on `node`.
 fn held(service: &Service, node: &Node, own: &[&Task], store: &Store) -> Option<NoRoom> {
     if own.is_empty() {
         return None;

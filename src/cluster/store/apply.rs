@@ -1,4 +1,4 @@
-//! Applies a delta: the one way into the store.
+//! Applies deltas, which are the only way for cluster state to enter the store.
 
 use super::{Kind, OpenList, Store};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Store {
-    /// Takes a change in. `at` is the manager's time, for the journal.
+    /// Applies `delta`. `at` is the current time by the manager's clock, used for journal entries.
     pub fn apply(&mut self, delta: Delta, at: Timestamp) {
         match delta {
             Delta::Cluster(info) => self.cluster(info, at),
@@ -27,7 +27,7 @@ impl Store {
             Delta::Absent(part, id) => self.is_absent(part, id, at),
             Delta::Unread(part, why) => {
                 if part == Part::Events {
-                    let text = format!("some are missing from here on: {why}");
+                    let text = format!("events may be missing from now on: {why}");
                     self.note(at, "events", text, Gravity::Note);
                 }
                 self.cannot_read(part, why);
@@ -59,8 +59,8 @@ impl Store {
         self.reckon();
     }
 
-    /// A current list comes from the leader and names it. A list without a leader is an old one that a manager still
-    /// had.
+    /// Updates the leader state from a node list. A current list always includes the leader, so a
+    /// list without one is stale data from a manager that has lost its leader.
     fn hear_of_leader(&mut self, nodes: &[Node], at: Timestamp) {
         let is_led = nodes.iter().any(Node::is_leader) || nodes.iter().all(|n| n.manager.is_none());
         let known = self.leaderless.as_ref().map(|told| told.since);
@@ -70,9 +70,9 @@ impl Store {
         let told = Leaderless { since: at, answering: Vec::new(), silent: 0 };
         self.set_leaderless((!is_led).then_some(told));
         if let Some(since) = known.filter(|since| is_led && since.age(at) >= ELECTION) {
-            // A manager waits for the old leader, up to 30 s, before it says that there is none.
-            let text =
-                format!("a leader again, after at least {} without one", span(since.age(at)));
+            // The outage may be longer. A manager waits up to 30 s for the old leader before it
+            // reports that there is none.
+            let text = format!("leader elected after at least {} without one", span(since.age(at)));
             self.note(at, "cluster", text, Gravity::Bad);
         }
     }
@@ -88,14 +88,14 @@ impl Store {
         }
     }
 
-    /// A line of skep's own in the journal: the connection.
+    /// Adds a journal entry about skep itself, such as a change in the connection.
     pub fn note(&mut self, at: Timestamp, name: &str, text: String, gravity: Gravity) {
         let (subject, meaning) = (Subject::Other, Meaning::Other);
         self.tell(at, NewEntry { kind: "skep", name, text, subject, gravity, meaning, who: None });
         self.journal.order();
     }
 
-    /// Notes an action done through skep: its object with its name, a description, and the user.
+    /// Adds a journal entry for an action that the user `who` performed through skep.
     pub fn note_action(
         &mut self,
         at: Timestamp,
@@ -116,13 +116,13 @@ impl Store {
         }
     }
 
-    /// Adds beginnings of problems that an earlier skep saw.
+    /// Loads the problem start times that an earlier skep session recorded.
     pub fn recall_beginnings(&mut self, past: Vec<Beginning>) {
         self.memory.recall_beginnings(past);
         self.touched.all = true;
     }
 
-    /// Adds entries from before this store was made.
+    /// Adds journal entries from before this store was created.
     pub fn recall(&mut self, mut past: Vec<Entry>) {
         for entry in &past {
             self.memory.read(entry);
@@ -140,7 +140,7 @@ impl Store {
     fn cluster(&mut self, mut info: ClusterInfo, at: Timestamp) {
         self.unread = Unread::default();
         if info.id.is_empty() {
-            // Not told through this link: nothing says that it is another one.
+            // This connection does not report the cluster ID, so assume that it is the same Swarm.
             info.id = self.info.id.clone();
         }
         if !self.info.id.is_empty() && self.info.id != info.id {
@@ -151,9 +151,14 @@ impl Store {
             *self = Self { journal, tasks, revision, roll, ..Self::default() };
             self.moved_all();
             self.touched.all = true;
-            self.note(at, "cluster", format!("now another Swarm: {}", info.id), Gravity::Bad);
+            self.note(
+                at,
+                "cluster",
+                format!("connected to a different Swarm: {}", info.id),
+                Gravity::Bad,
+            );
         }
-        // Ids of lists restart with a new connection: nothing may be left of the old one.
+        // List IDs restart with each connection, so reset all IDs from the previous one.
         self.lists.clear();
         for group in self.by_service.values_mut() {
             group.listed = ListId(0);

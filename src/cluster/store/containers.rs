@@ -1,11 +1,11 @@
-//! The relation of a node's container to the Swarm.
+//! Determines how a container relates to the Swarm.
 
 use super::Store;
 use crate::cluster::{Container, Membership, NodeId, Task};
 
 impl Store {
-    /// Relation of a container on this node to the Swarm. Anybody can write labels: the task must name the
-    /// container, too.
+    /// Returns how a container on `node` relates to the Swarm. Anyone can set container labels, so
+    /// the task must also refer back to the container.
     pub fn membership(&self, container: &Container, node: &NodeId) -> Membership {
         let Some(id) = &container.task else { return Membership::Outside };
         let is_of = |task: &Task| {

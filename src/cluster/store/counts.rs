@@ -1,52 +1,53 @@
-//! Counts of tasks: of a service, of a node and of the whole Swarm, kept up to date task by task.
+//! Task counts per service, per node and for the whole Swarm, updated incrementally.
 
 use super::{Kind, Store};
 use crate::cluster::{IdleSlots, Node, NodeId, NodeState, ServiceId, Task, TaskState};
 
-/// The Swarm in a few figures.
+/// Cluster-wide counts of nodes, services and tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SwarmHealth {
-    /// Nodes that are ready.
+    /// The number of nodes that are ready.
     pub ready: usize,
-    /// Number of nodes in state `unknown`, as all are for seconds when the leader changes.
+    /// The number of nodes in state `unknown`, which all nodes briefly enter after a leader change.
     pub unknown: usize,
-    /// Managers.
+    /// The total number of managers.
     pub managers: usize,
-    /// Managers that can be counted on.
+    /// The number of managers that count toward quorum.
     pub reachable: usize,
-    /// The leader.
     pub leader: Option<NodeId>,
-    /// Services that are as they should be.
+    /// The number of services that have converged.
     pub converged: usize,
-    /// Services whose tasks the engine is replacing.
+    /// The number of services with an update in progress.
     pub updating: usize,
-    /// Tasks that run on nodes that are up.
+    /// The number of running tasks on nodes that are up.
     pub running: u64,
-    /// Tasks that should run and do not.
+    /// The number of tasks that should be running but are not.
     pub missing: u64,
 }
 
-/// Tasks counted, of a service, a node or the whole Swarm.
+/// Task counts for a service, a node or the whole Swarm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// In state running on a node that is up.
+    /// Running tasks on nodes that are up.
     pub running: u64,
-    /// Meant to be alive.
+    /// Tasks that the orchestrator wants to be alive.
     pub wanted: u64,
-    /// Ended well (jobs).
+    /// Tasks that completed successfully, such as those of a job.
     pub complete: u64,
-    /// Ended badly and still kept as history.
+    /// Failed tasks that are still in the task history.
     pub failed: u64,
-    /// All that the manager keeps.
+    /// All tasks, including task history.
     pub all: u64,
-    /// CPU reserved by wanted tasks, billionths.
+    /// The CPU reserved by desired tasks, in billionths of a CPU.
     pub nano_cpus: u64,
-    /// Memory reserved by wanted tasks, bytes.
+    /// The memory reserved by desired tasks, in bytes.
     pub memory: u64,
 }
 
-/// More than any task can have, 16 TiB or 17,592 CPUs, and more than there are tasks: a million of these can be added up.
-/// The engine takes any number.
+/// The cap on each value in a sum, so that a million values can be added without overflow.
+///
+/// The engine accepts arbitrarily large numbers. The cap is 16 TiB or 17,592 CPUs, which exceeds
+/// any real reservation or task count.
 const LARGEST: u64 = u64::MAX >> 20;
 
 impl Tally {
@@ -71,7 +72,7 @@ impl Tally {
     }
 }
 
-/// A node's part in how the tasks on it count.
+/// The properties of a node that affect how its tasks are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Standing {
     is_up: bool,
@@ -79,7 +80,7 @@ pub(super) struct Standing {
 }
 
 impl Standing {
-    /// One that is not known is up.
+    /// Returns the status of `node`. An unknown node is assumed to be up.
     pub(super) fn of(node: Option<&Node>) -> Self {
         Self {
             is_up: node.is_none_or(Node::is_up),
@@ -105,21 +106,21 @@ impl Standing {
     }
 }
 
-/// Progress of a service.
+/// A service's running tasks compared with its desired tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing {
-    /// Tasks running on nodes that are up.
+    /// The number of running tasks on nodes that are up.
     pub running: u64,
-    /// Tasks that should run, or have run and are done.
+    /// The number of tasks that should be running, including those that have finished their work.
     pub desired: u64,
-    /// For a job: tasks done and tasks wanted.
+    /// The completed and total task counts, if the service is a job.
     pub job: Option<(u64, u64)>,
-    /// Its idle slots; none for a job.
+    /// The idle slots. Always empty for a job.
     pub rests: IdleSlots,
 }
 
 impl Missing {
-    /// Whether the service is as it should be.
+    /// Returns true if the service is not missing any tasks.
     pub fn none(&self) -> bool {
         match self.job {
             Some((done, total)) => done >= total || self.running >= self.desired,
@@ -127,7 +128,7 @@ impl Missing {
         }
     }
 
-    /// Tasks that should run now and do not.
+    /// Returns the number of tasks that should be running now but are not.
     pub fn lacking(&self) -> u64 {
         let well = self.running + self.rests.done + self.rests.waiting;
         self.desired.saturating_sub(well)
@@ -155,20 +156,20 @@ impl Store {
         self.health = health;
     }
 
-    /// A task's share of its service's counts.
+    /// Returns the contribution of `task` to the task counts.
     pub(super) fn weigh(&self, task: &Task) -> Tally {
         let node = task.node.as_ref().and_then(|id| self.nodes.get(id));
         Standing::of(node).weigh(task)
     }
 
-    /// Whether a task is meant for a node that never joined, as global services have them: nothing will
-    /// ever come of it.
+    /// Returns true if `task` is assigned to a node that never finished joining. Global services
+    /// create such tasks, and they never start.
     pub fn is_for_nobody(&self, task: &Task) -> bool {
         task.node.as_ref().and_then(|id| self.nodes.get(id)).is_some_and(Node::never_joined)
     }
 
-    /// Marks the objects of a task as changed. Until all tasks are known, services use the engine's
-    /// own counts; then everything is marked.
+    /// Marks the task's service and node as dirty. Does nothing before the first full task list,
+    /// because services use the engine's counts until then and that list marks everything dirty.
     pub(super) fn touch(&mut self, task: &Task) {
         if !self.tasks_known {
             return;
@@ -186,7 +187,7 @@ impl Store {
         }
     }
 
-    /// Counts the tasks on a node anew that stands otherwise now.
+    /// Recounts the tasks on a node whose status has changed.
     pub(super) fn recount_on(&mut self, node: &NodeId, was: Standing, is: Standing) {
         let Some(group) = self.by_node.get(node).filter(|_| was != is) else { return };
         let places = group.tasks.clone();
@@ -211,7 +212,7 @@ impl Store {
         }
     }
 
-    /// Counts the tasks of a job's last run: those of earlier ones are kept as well.
+    /// Recounts the tasks of a job's current iteration, ignoring those from earlier iterations.
     fn reckon_job(&mut self, id: &ServiceId) {
         let Some(service) = self.services.get(id).filter(|s| s.mode.is_job()) else { return };
         let (mut done, mut wanted) = (0, 0);
@@ -222,7 +223,7 @@ impl Store {
         self.by_service.entry_ref(id).or_default().last_run = (done, wanted);
     }
 
-    /// Brings the parts of services in the Swarm's figures up to date.
+    /// Updates the cluster-wide totals for all services that need a recount.
     pub(super) fn reckon(&mut self) {
         if self.unreckoned.is_empty() {
             return;

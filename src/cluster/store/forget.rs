@@ -1,32 +1,33 @@
-//! Drops data that was read once and can no longer be read.
+//! Handles data that has become unavailable, discarding it where stale data would mislead.
 
 use std::sync::Arc;
 
 use super::{Store, counts::Standing};
 use crate::cluster::{ListId, Part, Scope, Timestamp};
 
-/// More tasks than any Swarm has: lists that broke off, one after the other, never had an end.
+/// A limit above the size of any real Swarm. Interrupted lists never remove tasks, so a long series
+/// of them could otherwise grow the store without bound.
 const MOST_TASKS: usize = 1_500_000;
 
 impl Store {
-    /// Some elements of a part can't be read: the others are kept, but no conclusions are drawn
-    /// from them.
+    /// Records that some items of `part` are unreadable. The readable items are stored, but no
+    /// conclusions are drawn from them.
     pub(super) fn has_gaps(&mut self, part: Part, why: Arc<str>, of_all: bool) {
-        // A service's own list adds nothing to what the list of all tasks has told.
+        // An error from a per-service list must not replace one that is already recorded.
         if self.unread.why(part).is_some_and(|known| !of_all || *known == *why) {
             return;
         }
         self.moved_part(part);
         self.touched.all = true;
         if part == Part::Tasks {
-            // Counting them would tell what is not so.
+            // Counts based on an incomplete list would be wrong.
             self.tasks_known = false;
             self.unreckoned.extend(self.services.keys().cloned());
         }
         self.unread.add_gaps(part, why);
     }
 
-    /// Some of a list of tasks can't be read.
+    /// Records that some tasks in `list` are unreadable.
     pub(super) fn list_has_gaps(&mut self, list: ListId, why: Arc<str>) {
         let Some(open) = self.lists.get_mut(&list) else { return };
         open.has_gaps = true;
@@ -34,7 +35,7 @@ impl Store {
         self.has_gaps(Part::Tasks, why, of_all);
     }
 
-    /// A part that may have been unknown was read completely.
+    /// Records that `part` was read completely, which clears any earlier error.
     pub(super) fn is_read(&mut self, part: Part) {
         if self.unread.remove(part) {
             self.moved_part(part);
@@ -42,17 +43,17 @@ impl Store {
         }
     }
 
-    /// Lets go of all tasks when more are kept than there can be.
+    /// Discards all tasks if their number exceeds `MOST_TASKS`.
     pub(super) fn bound_tasks(&mut self) {
         if self.tasks.len() > MOST_TASKS {
             self.lists.clear();
-            let why = format!("lists named more than {MOST_TASKS}");
+            let why = format!("more than {MOST_TASKS} tasks were listed");
             self.cannot_read(Part::Tasks, why.into());
         }
     }
 
-    /// A part is asked for in vain. Old tasks would be taken for the present; all else stays as it was
-    /// when it was last read.
+    /// Records that requests for `part` are failing. Stale tasks are discarded because they would
+    /// be mistaken for the current state. Other data keeps its last known value.
     pub(super) fn falls_silent(&mut self, part: Part, why: Arc<str>, since: Timestamp) {
         if part == Part::Tasks {
             self.cannot_read(part, Arc::clone(&why));
@@ -63,7 +64,8 @@ impl Store {
         self.unread.add_silent(part, why, since);
     }
 
-    /// Information from an earlier link may be outdated.
+    /// Marks `part` as unavailable and discards its data, which may be left from an earlier
+    /// connection.
     pub(super) fn cannot_read(&mut self, part: Part, why: Arc<str>) {
         self.moved_part(part);
         self.roll += 1;
@@ -80,7 +82,7 @@ impl Store {
                 for place in all {
                     self.remove_task(place);
                 }
-                // What is under way would tell only a part.
+                // Lists that are still streaming would now be incomplete.
                 self.lists.clear();
                 self.tasks_known = false;
                 self.unreckoned.extend(self.services.keys().cloned());

@@ -1,4 +1,4 @@
-//! The store: one Swarm as last heard, with the counters and indices the views need.
+//! The store, which holds the last known state of a Swarm and the counters and indexes for views.
 
 mod apply;
 mod containers;
@@ -29,7 +29,8 @@ pub use objects::StackProgress;
 pub use revisions::Kind;
 pub use task_slab::TaskRef;
 
-/// One Swarm as last heard. Reading is free of side effects; [`Store::apply`] is the only writer.
+/// The last known state of one Swarm. Reads have no side effects, and all updates from the cluster
+/// go through [`Store::apply`].
 #[derive(Clone, Debug, Default)]
 pub struct Store {
     pub(super) info: ClusterInfo,
@@ -41,31 +42,31 @@ pub struct Store {
     pub(super) by_node: HashMap<NodeId, Group>,
     pub(super) total: Tally,
     pub(super) health: SwarmHealth,
-    /// Services whose part of `health` is to be reckoned anew.
+    /// Services whose contribution to `health` needs to be recalculated.
     pub(super) unreckoned: HashSet<ServiceId>,
-    /// Grows when services or nodes come, go or are renamed.
+    /// A counter that increases when a service or node is added, removed or renamed.
     pub(super) roll: u64,
     pub(super) lists: HashMap<ListId, OpenList>,
     pub(super) tasks_known: bool,
-    /// Whether a list of services came.
+    /// True once a service list has been received.
     pub(super) services_listed: bool,
-    /// When the last whole list came.
+    /// The time when the last full task list was received.
     pub(super) tasks_heard: Option<Timestamp>,
     pub(super) unread: Unread,
     pub(super) networks: HashMap<NetworkId, Network>,
-    /// Networks that services join and no list has.
+    /// Networks that services use but that are missing from the network list.
     pub(super) unlisted: HashMap<NetworkId, Network>,
     pub(super) secrets: HashMap<SecretId, Secret>,
     pub(super) configs: HashMap<ConfigId, Config>,
-    /// Those of networks, secrets and configs that were listed.
+    /// Which of the network, secret and config lists have been received.
     pub(super) listed: HashSet<Part>,
-    /// Objects that services name and that do not exist, and since when that is known.
+    /// Nonexistent objects that services reference, with the time when each was found missing.
     pub(super) absent: HashMap<(Part, Arc<str>), Timestamp>,
-    /// Made of the services when somebody asks for it.
+    /// Built from the services on first use.
     pub(super) relations: OnceLock<Relations>,
-    /// Stacks that are not as their last deploys left them.
+    /// Stacks that have drifted from their last deploy.
     pub(super) drifts: Option<Vec<Drift>>,
-    /// Ends of tasks' containers, of those whose nodes were asked.
+    /// Container exit details, for the tasks whose nodes have been queried.
     pub(super) ends: HashMap<TaskId, ContainerEnd>,
     pub(super) touched: Touched,
     pub(super) memory: Observations,
@@ -74,23 +75,23 @@ pub struct Store {
     revisions: revisions::Revisions,
 }
 
-/// Changes since the last call.
+/// The objects that have changed since the last call to [`Store::take_touched`].
 #[derive(Clone, Debug, Default)]
 pub struct Touched {
-    /// These services, or their tasks.
+    /// Services that changed or whose tasks changed.
     pub services: HashSet<ServiceId>,
-    /// These nodes.
+    /// Nodes that changed.
     pub nodes: HashSet<NodeId>,
-    /// The tasks of these nodes.
+    /// Nodes whose tasks changed.
     pub loads: HashSet<NodeId>,
-    /// Whether rules about the whole Swarm need to run again.
+    /// True if cluster-wide rules need to run again.
     pub swarm: bool,
-    /// Something changed for the whole Swarm: nodes came, went, or can take tasks again.
+    /// True if a change may affect every object, as when a node joins, leaves or becomes active.
     pub all: bool,
 }
 
 impl Touched {
-    /// Whether nothing did.
+    /// Returns true if nothing has changed.
     pub fn is_empty(&self) -> bool {
         !self.all
             && !self.swarm
@@ -100,126 +101,124 @@ impl Touched {
     }
 }
 
-/// A list of tasks whose end has not come.
+/// A task list that is still being received.
 #[derive(Clone, Debug)]
 pub(super) struct OpenList {
     pub scope: Scope,
-    /// Some of it can't be read.
+    /// True if some tasks in the list were unreadable.
     pub has_gaps: bool,
 }
 
-/// The tasks of a service or on a node.
+/// The tasks of one service or one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Group {
-    /// The places of the tasks, in no order.
+    /// The slab indexes of the tasks, unordered.
     pub tasks: Vec<u32>,
     pub tally: Tally,
-    /// The newest list that spoke for the service, so that an older one still under way can't bring
-    /// back a task that is gone.
+    /// The newest completed list for this service. It prevents an older list that is still
+    /// streaming from restoring a deleted task.
     pub listed: ListId,
-    /// When it came.
+    /// The time when that list was received.
     pub heard: Option<Timestamp>,
-    /// When a list first had none of them any more.
+    /// The time when a list first showed that no tasks were left.
     pub emptied: Option<Timestamp>,
-    /// The store's revision when a task of it last changed.
+    /// The store revision at which a task in the group last changed.
     pub revision: u64,
-    /// Its share of the store's totals.
+    /// The service's contribution to the cluster-wide totals.
     pub health: SwarmHealth,
-    /// For a job's last iteration: tasks done, and tasks wanted.
+    /// The completed and desired task counts of a job's current iteration.
     pub last_run: (u64, u64),
-    /// Its idle slots.
     pub rests: IdleSlots,
 }
 
 impl Store {
-    /// The Swarm and the manager in use.
+    /// Returns details about the Swarm and the connected manager.
     pub fn info(&self) -> &ClusterInfo {
         &self.info
     }
 
-    /// State of the managers while the Swarm has no leader; everything else is as it was before.
+    /// Returns the state of the managers if the Swarm has no leader. In that case, the rest of the
+    /// store holds the last known state.
     pub fn leaderless(&self) -> Option<&Leaderless> {
         self.leaderless.as_ref()
     }
 
-    /// The tasks of a service are as they were then.
+    /// Returns the time when the service's tasks were last listed.
     pub fn tasks_heard(&self, service: &ServiceId) -> Option<Timestamp> {
         self.by_service.get(service).and_then(|group| group.heard).max(self.tasks_heard)
     }
 
-    /// Whether a whole task list has been read, so that tasks can be counted.
+    /// Returns true once a full task list has been read, so that tasks can be counted.
     pub fn tasks_known(&self) -> bool {
         self.tasks_known
     }
 
-    /// Parts that can't be read through the link in use.
+    /// Returns the parts that can't be read through the current connection.
     pub fn unread(&self) -> &Unread {
         &self.unread
     }
 
-    /// Whether nodes are listed: if not, the store has none, which means nothing.
+    /// Returns false if the node list is unavailable, so nodes may be missing from the store.
     pub fn nodes_known(&self) -> bool {
         self.unread.why(Part::Nodes).is_none()
     }
 
-    /// Whether all services are listed.
+    /// Returns true unless the service list is unavailable or incomplete.
     pub fn services_known(&self) -> bool {
         self.unread.why(Part::Services).is_none()
     }
 
-    /// Whether tasks are not listed, or not all, so that only the engine's own counts are reliable.
+    /// Returns true if the task list is unavailable or incomplete, so that only the engine's task
+    /// counts are reliable.
     pub fn tasks_refused(&self) -> bool {
         self.unread.why(Part::Tasks).is_some()
     }
 
-    /// Whether everything that is listed has been read, so that conclusions can be drawn.
+    /// Returns true once everything that is available has been read, so that rules can run.
     pub fn is_loaded(&self) -> bool {
         self.tasks_known || self.tasks_refused()
     }
 
-    /// Tasks that run: as the engine counts them until they are known. `None` if neither they can be
-    /// read nor the services that tell the counts.
+    /// Returns the number of running tasks, using the engine's counts until tasks have loaded.
+    /// Returns `None` if both tasks and services are unavailable.
     pub fn running(&self) -> Option<u64> {
         let is_told = self.services_known() || self.tasks_known && !self.tasks_refused();
         is_told.then_some(if self.tasks_known { self.total.running } else { self.health.running })
     }
 
-    /// All nodes, in no order.
+    /// Returns all nodes in arbitrary order.
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Node> {
         self.nodes.values()
     }
 
-    /// All services, in no order.
+    /// Returns all services in arbitrary order.
     pub fn services(&self) -> impl ExactSizeIterator<Item = &Service> {
         self.services.values().map(|s| &**s)
     }
 
-    /// All tasks, history included, in no order.
+    /// Returns all tasks in arbitrary order, including task history.
     pub fn tasks(&self) -> impl Iterator<Item = &Task> {
         self.tasks.rows().map(|(_, row)| &row.task)
     }
 
-    /// Number of all tasks.
+    /// Returns the number of tasks, including task history.
     pub fn task_count(&self) -> usize {
         self.tasks.len()
     }
 
-    /// One node.
     pub fn node(&self, id: &NodeId) -> Option<&Node> {
         self.nodes.get(id)
     }
 
-    /// One service.
     pub fn service(&self, id: &ServiceId) -> Option<&Service> {
         self.services.get(id).map(|s| &**s)
     }
 
-    /// The service of that name.
     pub fn service_named(&self, name: &str) -> Option<&Service> {
         self.services().find(|s| &*s.name == name)
     }
 
-    /// The service of that name or ID, or the only one whose ID begins so.
+    /// Finds a service by name, ID or unique ID prefix.
     pub fn service_called(&self, called: &str) -> Option<&Service> {
         let mut begin =
             self.services().filter(|s| !called.is_empty() && s.id.as_str().starts_with(called));
@@ -227,37 +226,36 @@ impl Store {
         self.service_named(called).or(only)
     }
 
-    /// One task.
     pub fn task(&self, id: &TaskId) -> Option<&Task> {
         self.tasks.row(self.tasks.find(id)?).map(|row| &row.task)
     }
 
-    /// The task of that place, while it lives.
+    /// Returns the referenced task, if it is still in the store.
     pub fn task_at(&self, place: TaskRef) -> Option<&Task> {
         self.tasks.at(place)
     }
 
-    /// A task's place.
+    /// Returns a compact reference to the task with this ID.
     pub fn place_of(&self, id: &TaskId) -> Option<TaskRef> {
         self.tasks.place(self.tasks.find(id)?)
     }
 
-    /// A service's tasks, history included, in no order.
+    /// Returns a service's tasks in arbitrary order, including task history.
     pub fn tasks_of(&self, service: &ServiceId) -> impl Iterator<Item = &Task> {
         self.placed_of(service).map(|(_, task)| task)
     }
 
-    /// The same with their places.
+    /// Like [`Self::tasks_of`], but also returns a reference to each task.
     pub fn placed_of(&self, service: &ServiceId) -> impl Iterator<Item = (TaskRef, &Task)> {
         self.placed(self.by_service.get(service))
     }
 
-    /// A node's tasks, history included, in no order.
+    /// Returns a node's tasks in arbitrary order, including task history.
     pub fn tasks_on(&self, node: &NodeId) -> impl Iterator<Item = &Task> {
         self.placed_on(node).map(|(_, task)| task)
     }
 
-    /// The same with their places.
+    /// Like [`Self::tasks_on`], but also returns a reference to each task.
     pub fn placed_on(&self, node: &NodeId) -> impl Iterator<Item = (TaskRef, &Task)> {
         self.placed(self.by_node.get(node))
     }
@@ -267,32 +265,33 @@ impl Store {
         places.iter().filter_map(|at| Some((self.tasks.place(*at)?, &self.tasks.row(*at)?.task)))
     }
 
-    /// Services that have tasks, also those that are gone themselves, in no order.
+    /// Returns the IDs of services that have tasks, including removed services, in arbitrary order.
     pub fn services_with_tasks(&self) -> impl Iterator<Item = &ServiceId> {
         self.by_service.iter().filter(|(_, g)| !g.tasks.is_empty()).map(|(id, _)| id)
     }
 
-    /// Changes whenever a task of the service does.
+    /// Returns a revision that changes whenever one of the service's tasks changes.
     pub fn tasks_revision(&self, service: &ServiceId) -> u64 {
         self.by_service.get(service).map_or(0, |g| g.revision)
     }
 
-    /// Changes when services or nodes come, go or are renamed.
+    /// Returns a revision that changes when a service or node is added, removed or renamed.
     pub fn roll(&self) -> u64 {
         self.roll
     }
 
-    /// A service's tasks counted.
+    /// Returns the task counts for a service.
     pub fn tally(&self, service: &ServiceId) -> Tally {
         self.by_service.get(service).map(|g| g.tally).unwrap_or_default()
     }
 
-    /// A node's tasks counted.
+    /// Returns the task counts for a node.
     pub fn node_tally(&self, node: &NodeId) -> Tally {
         self.by_node.get(node).map(|g| g.tally).unwrap_or_default()
     }
 
-    /// When a service's spec changed: as its object tells it, or else as it was seen; none if neither.
+    /// Returns the time of the last spec change, from the service object or from skep's own
+    /// observations.
     pub fn changed(&self, service: &Service) -> Option<Timestamp> {
         let is_told = service.update.is_some() || service.previous.is_none();
         let about = Subject::Service(service.id.clone());
@@ -303,7 +302,8 @@ impl Store {
         }
     }
 
-    /// A failed task of the previous spec, if several of them failed in the last minutes before it was replaced.
+    /// Returns the latest failed task of the previous spec, if several of them failed in the
+    /// minutes before that spec was replaced.
     pub fn failed_before_change(&self, service: &Service) -> Option<&Task> {
         const SHORTLY: std::time::Duration = std::time::Duration::from_secs(180);
         let template = service.previous_template.filter(|t| *t != service.template)?;
@@ -316,7 +316,8 @@ impl Store {
         failed.iter().copied().max_by_key(|t| t.since).filter(|_| failed.len() > 1)
     }
 
-    /// The newest failed task of the spec a rollback would return to, if that is one a rollback left.
+    /// Returns the latest failed task of the previous spec, if that spec was already rolled back
+    /// once. Another rollback would restore it.
     pub fn failed_before_rollback(&self, service: &Service) -> Option<&Task> {
         let template = service.previous_template.filter(|t| *t != service.template)?;
         let failed = self
@@ -325,12 +326,13 @@ impl Store {
         failed.filter(|_| service.was_rolled_back()).max_by_key(|t| t.since)
     }
 
-    /// Resources that the tasks on a node reserve, of the kinds it has.
+    /// Returns the resources reserved by the tasks on `node`. Generic resources are counted only if
+    /// the node has any.
     pub fn reserved_on(&self, node: &Node) -> Resources {
         let tally = self.node_tally(&node.id);
         let (nano_cpus, memory) = (tally.nano_cpus, tally.memory);
         let mut sum = Resources { nano_cpus, memory, generic: Vec::new() };
-        // Few nodes have any.
+        // Few nodes have generic resources, so this scan rarely runs.
         if !node.generic.is_empty() {
             for (kind, n) in self
                 .tasks_on(&node.id)
@@ -343,42 +345,41 @@ impl Store {
         sum
     }
 
-    /// Resources of a node that are not reserved.
+    /// Returns the unreserved resources of `node`.
     pub fn free_on(&self, node: &Node) -> Resources {
         node.capacity().less(&self.reserved_on(node))
     }
 
-    /// The Swarm in a few figures.
+    /// Returns cluster-wide health counters.
     pub fn health(&self) -> &SwarmHealth {
         &self.health
     }
 
-    /// All tasks counted.
+    /// Returns the task counts for the whole Swarm.
     pub fn total(&self) -> Tally {
         self.total
     }
 
-    /// The journal.
     pub fn journal(&self) -> &Journal {
         &self.journal
     }
 
-    /// Observations that no list contains.
+    /// Returns the history that skep has observed and that the API does not provide.
     pub fn memory(&self) -> &Observations {
         &self.memory
     }
 
-    /// Changes since the last call.
+    /// Returns the objects that have changed since the last call.
     pub fn take_touched(&mut self) -> Touched {
         std::mem::take(&mut self.touched)
     }
 
-    /// Entries of the journal that are not on disk yet.
+    /// Returns the journal entries that have not been written to disk yet.
     pub fn take_unkept(&mut self) -> Vec<Entry> {
         self.journal.take_unkept()
     }
 
-    /// Progress of a service: from its tasks once they are known, before that as the engine counts.
+    /// Returns a service's progress, using the engine's counts until tasks have loaded.
     pub fn missing(&self, service: &Service) -> Missing {
         let tally = self.tally(&service.id);
         let counts = service.counts.unwrap_or_default();
@@ -389,7 +390,7 @@ impl Store {
         };
         let rests = self.by_service.get(&service.id).map(|g| g.rests).unwrap_or_default();
         let rests = if service.mode.is_job() { IdleSlots::default() } else { rests };
-        // What ended on its node for good is not wanted any more, but was.
+        // A global service's finished tasks are no longer desired, but their slots still count.
         let stay = tally.wanted + rests.done + rests.given_up;
         let global = if self.tasks_known { stay } else { counts.desired };
         let running = if self.tasks_known { tally.running } else { counts.running };
@@ -404,13 +405,13 @@ impl Store {
         Missing { running, desired, job, rests }
     }
 
-    /// Whether every wanted task runs, of the wanted spec.
+    /// Returns true if all desired tasks are running and no update is unfinished.
     pub fn is_converged(&self, service: &Service) -> bool {
         let is_half_way = service.update.as_ref().is_some_and(UpdateStatus::is_half_way);
         !service.is_unread && !is_half_way && self.missing(service).none()
     }
 
-    /// A message of the engine, with the names of tasks in place of their ids.
+    /// Replaces task IDs in an engine message with task names.
     pub fn with_names(&self, said: &str) -> String {
         let named = |word: &str| match self.task(&word.into()) {
             Some(task) => self.task_name(task),
@@ -419,8 +420,10 @@ impl Store {
         said.split(' ').map(named).collect::<Vec<_>>().join(" ")
     }
 
-    /// A task's name as the docker CLI prints it, `web.2`; for a global service with the node's host
-    /// name (`agent.node3`), where the CLI prints the node's id, as it does for the first slot of a job.
+    /// Returns a task's name in the style of the Docker CLI, such as `web.2`.
+    ///
+    /// A global task is named after its node's hostname, as in `agent.node3`, and the first task of
+    /// a job is named after slot 0. The CLI prints the node ID in both cases.
     pub fn task_name(&self, task: &Task) -> String {
         let service = self.services.get(&task.service);
         let name = service.map_or(task.service.as_str(), |s| &*s.name);
@@ -433,17 +436,17 @@ impl Store {
         }
     }
 
-    /// A node's host name, or its short id while the node is not known.
+    /// Returns a node's hostname, or its short ID if the node is unknown.
     pub fn hostname<'s>(&'s self, id: &'s NodeId) -> &'s str {
         self.nodes.get(id).map_or(id.short(), |n| &*n.hostname)
     }
 
-    /// Whether another node has the same host name: then only its id says which is meant.
+    /// Returns true if another node has the same hostname, so that only the ID is unambiguous.
     pub fn shares_name(&self, node: &Node) -> bool {
         self.nodes().any(|other| other.id != node.id && other.hostname == node.hostname)
     }
 
-    /// Unambiguous name of a node: its host name, with its short ID if another node has the same.
+    /// Returns a node's hostname, followed by its short ID if the hostname is ambiguous.
     pub fn node_label(&self, id: &NodeId) -> String {
         match self.nodes.get(id) {
             Some(node) if self.shares_name(node) => format!("{} ({})", node.hostname, id.short()),
@@ -451,7 +454,7 @@ impl Store {
         }
     }
 
-    /// Whether a task counts as running: its node must not be down.
+    /// Returns true if the task is running and its node is not down.
     pub fn is_running(&self, task: &Task) -> bool {
         task.state == TaskState::Running && self.is_up(task.node.as_ref())
     }

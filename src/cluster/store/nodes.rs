@@ -1,4 +1,4 @@
-//! Applies a list of nodes.
+//! Applies node lists to the store.
 
 use super::{Kind, Store, counts::Standing};
 use crate::cluster::{Gravity, Meaning, Node, NodeState, Subject, Timestamp, journal::NewEntry};
@@ -14,7 +14,7 @@ impl Store {
         self.moved(Kind::Nodes);
         let mut old = std::mem::take(&mut self.nodes);
         self.nodes.reserve(nodes.len());
-        // Services whose counts may change with these nodes.
+        // Nodes whose change affects how their tasks are counted.
         let mut flipped = Vec::new();
         let mut same_roll = true;
         for node in nodes {
@@ -54,7 +54,7 @@ impl Store {
         self.count_nodes();
     }
 
-    /// Notes since when, and for whom it matters.
+    /// Records when the node changed and marks the affected objects as dirty.
     fn node_changed(&mut self, before: &Node, after: &Node, at: Timestamp) {
         if before == after {
             return;
@@ -77,7 +77,7 @@ impl Store {
                 room,
             )
         };
-        // `unknown` passes in seconds: after a leader change every node is.
+        // Ignore `unknown`, which every node reports for a few seconds after a leader change.
         let settled = after.state != NodeState::Unknown && before.state != NodeState::Unknown;
         if placing(before) != placing(after) || (settled && before.state != after.state) {
             self.touched.all = true;

@@ -1,5 +1,5 @@
-//! Networks, secrets and configs: applies their lists, and answers what follows from them and from the
-//! services.
+//! Applies network, secret and config lists to the store, and answers queries about these objects
+//! and the services that use them.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,20 +9,20 @@ use crate::cluster::{
     Service, ServiceId, Stack, Subject, Task, Timestamp, Volume,
 };
 
-/// Progress of a stack.
+/// The combined progress of a stack's services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StackProgress {
-    /// Its services.
+    /// The total number of services.
     pub services: usize,
-    /// Those that are as they should be.
+    /// The number of services that have converged.
     pub converged: usize,
-    /// Those that an update is replacing tasks of.
+    /// The number of services with an update in progress.
     pub updating: usize,
-    /// Tasks that run.
+    /// The number of running tasks.
     pub running: u64,
-    /// Tasks that should run.
+    /// The number of desired tasks.
     pub desired: u64,
-    /// Tasks whose work is done.
+    /// The number of tasks that have completed their work.
     pub done: u64,
 }
 
@@ -72,7 +72,7 @@ impl Store {
         }
     }
 
-    /// Notes that what a service names does not exist.
+    /// Records that an object that a service references does not exist.
     pub(super) fn is_absent(&mut self, part: Part, id: Arc<str>, at: Timestamp) {
         if !self.absent.contains_key(&(part, Arc::clone(&id))) {
             self.moved(Kind::of(part));
@@ -81,7 +81,7 @@ impl Store {
         }
     }
 
-    /// Forgets what is known of one kind.
+    /// Discards all networks, all secrets or all configs.
     pub(super) fn forget_objects(&mut self, part: Part) {
         match part {
             Part::Networks => {
@@ -96,7 +96,7 @@ impl Store {
         self.absent.retain(|(absent, _), _| *absent != part);
     }
 
-    /// Notes that objects of a kind came, went or changed.
+    /// Records that objects of one kind were added, removed or changed.
     fn objects_moved(&mut self, part: Part) {
         self.moved(Kind::of(part));
         self.touched.swarm = true;
@@ -113,7 +113,7 @@ impl Store {
         }
     }
 
-    /// Marks the services that name an object as changed.
+    /// Marks the services that reference an object as dirty.
     fn touch_users(&mut self, part: Part, id: &Arc<str>) {
         let relations = self.relations();
         let users = match part {
@@ -127,25 +127,25 @@ impl Store {
 }
 
 impl Store {
-    /// Whether services, networks, secrets or configs are listed: if not, having none of them means
-    /// nothing.
+    /// Returns true if the list of services, networks, secrets or configs is loaded and available.
+    /// Otherwise, an object that is missing from the store may still exist.
     pub fn lists(&self, part: Part) -> bool {
         let is_listed =
             if part == Part::Services { self.services_listed } else { self.listed.contains(&part) };
         is_listed && self.unread.why(part).is_none()
     }
 
-    /// All networks of the Swarm, in no order.
+    /// Returns all Swarm networks in arbitrary order.
     pub fn networks(&self) -> impl ExactSizeIterator<Item = &Network> {
         self.networks.values()
     }
 
-    /// A network that services join, also one that no list has: `host` and `bridge` of the nodes.
+    /// Returns the network with this ID, including unlisted networks such as `host` and `bridge`.
     pub fn network(&self, id: &str) -> Option<&Network> {
         self.networks.get(id).or_else(|| self.unlisted.get(id))
     }
 
-    /// The name of an object of any kind; its short id once it is gone.
+    /// Returns the name of any object, or its short ID if it no longer exists.
     pub fn name_of(&self, subject: &Subject) -> String {
         match subject {
             Subject::Node(id) => self.hostname(id).to_owned(),
@@ -169,13 +169,14 @@ impl Store {
             }
             Subject::Volume(name) => name.to_string(),
             Subject::Container(_, id) => id.short().to_owned(),
-            Subject::Stack(name) if name.is_empty() => "services of no stack".to_owned(),
+            Subject::Stack(name) if name.is_empty() => "services without a stack".to_owned(),
             Subject::Stack(name) => name.to_string(),
             Subject::Other => String::new(),
         }
     }
 
-    /// Whether an object is removed from the Swarm. Nothing is, as long as only a part is known.
+    /// Returns true if the object is known to have been removed. Returns false if the data is too
+    /// incomplete to tell.
     pub fn is_removed(&self, subject: &Subject) -> bool {
         let is_gone = match subject {
             Subject::Service(id) | Subject::Task(_, id) => self.service(id).is_none(),
@@ -192,7 +193,7 @@ impl Store {
         self.is_loaded() && self.leaderless().is_none() && is_gone
     }
 
-    /// The services that use an object of any kind, by name.
+    /// Returns the services that use an object, sorted by name.
     pub fn users_of<'s>(&'s self, subject: &'s Subject) -> &'s [ServiceId] {
         let relations = self.relations();
         match subject {
@@ -206,40 +207,38 @@ impl Store {
         }
     }
 
-    /// All secrets, in no order.
+    /// Returns all secrets in arbitrary order.
     pub fn secrets(&self) -> impl ExactSizeIterator<Item = &Secret> {
         self.secrets.values()
     }
 
-    /// One secret.
     pub fn secret(&self, id: &str) -> Option<&Secret> {
         self.secrets.get(id)
     }
 
-    /// All configs, in no order.
+    /// Returns all configs in arbitrary order.
     pub fn configs(&self) -> impl ExactSizeIterator<Item = &Config> {
         self.configs.values()
     }
 
-    /// One config.
     pub fn config(&self, id: &str) -> Option<&Config> {
         self.configs.get(id)
     }
 
-    /// Since when it is known that an object which a service names does not exist; `None` if it does,
-    /// or if nobody could look.
+    /// Returns the time when a referenced object was found to be missing. Returns `None` if the
+    /// object exists or could not be checked.
     pub fn absent_since(&self, part: Part, id: &str) -> Option<Timestamp> {
         let absent = self.absent.get(&(part, Arc::from(id)));
         absent.copied().filter(|_| self.unread.why(part).is_none())
     }
 
-    /// Who uses what, made once for each change of the services.
+    /// Returns the index of which services use which objects. It is cached until a service changes.
     pub fn relations(&self) -> &Relations {
         self.relations.get_or_init(|| Relations::of(self.services()))
     }
 
-    /// The nodes that hold data of a volume, by name: a container that mounts it ran there. The manager
-    /// forgets old tasks, and nobody tells it when a volume is removed.
+    /// Returns the nodes where a container has mounted `volume`, sorted by hostname. This is an
+    /// estimate, because the manager prunes old tasks and is not notified when a volume is removed.
     pub fn nodes_with(&self, volume: &Volume) -> Vec<&NodeId> {
         let tasks = volume.services.iter().flat_map(|id| self.tasks_of(id));
         let mounts = |task: &&Task| {
@@ -254,23 +253,23 @@ impl Store {
         nodes
     }
 
-    /// Whether the stacks were compared with their last deploys.
+    /// Returns true once the stacks have been compared with their last deploys.
     pub fn knows_drifts(&self) -> bool {
         self.drifts.is_some()
     }
 
-    /// Differences of a stack from its last deploy; none if there are none, or nobody knows.
+    /// Returns a stack's drift from its last deploy, or `None` if there is no known drift.
     pub fn drift(&self, stack: &str) -> Option<&Drift> {
         self.drifts.iter().flatten().find(|drift| *drift.stack == *stack && drift.is_any())
     }
 
-    /// The services of a stack, to be handed on.
+    /// Returns shared handles to the services of a stack.
     pub fn services_of(&self, stack: &str) -> Vec<Arc<Service>> {
         let of_stack = |service: &&Arc<Service>| service.stack.as_deref() == Some(stack);
         self.services.values().filter(of_stack).cloned().collect()
     }
 
-    /// Progress of a stack.
+    /// Returns the combined progress of a stack's services.
     pub fn progress(&self, stack: &Stack) -> StackProgress {
         let mut sum = StackProgress { services: stack.services.len(), ..StackProgress::default() };
         for service in stack.services.iter().filter_map(|id| self.service(id)) {

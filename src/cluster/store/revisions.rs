@@ -1,31 +1,25 @@
-//! Revisions of the store by kind, so that a view can tell whether what it is made of has moved.
+//! Revision counters for each kind of data, so that a view can tell when it needs to be rebuilt.
 
 use super::Store;
 use crate::cluster::Part;
 
-/// A kind of what the store holds.
+/// A kind of data in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// The Swarm itself: its manager in use, its leader, and which parts can't be read.
+    /// The connected manager, the leader, and the set of unavailable parts.
     Swarm,
-    /// Nodes.
     Nodes,
-    /// Services; their progress moves with nodes and tasks.
+    /// Services. Their progress also depends on `Nodes` and `Tasks`.
     Services,
-    /// Tasks, and what they come to: of a service, on a node, in all.
+    /// Tasks, and the task counts per service, per node and overall.
     Tasks,
-    /// Networks.
     Networks,
-    /// Secrets.
     Secrets,
-    /// Configs.
     Configs,
-    /// The journal.
     Journal,
 }
 
 impl Kind {
-    /// All of them.
     pub const ALL: [Self; 8] = [
         Self::Swarm,
         Self::Nodes,
@@ -37,7 +31,7 @@ impl Kind {
         Self::Journal,
     ];
 
-    /// The kind that a part of the API lists.
+    /// Returns the kind of data that `part` provides.
     pub(super) fn of(part: Part) -> Self {
         match part {
             Part::Info | Part::Events => Self::Swarm,
@@ -51,39 +45,39 @@ impl Kind {
     }
 }
 
-/// The revision of the store at which each kind last moved.
+/// The store revision at which each kind of data last changed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Revisions([u64; Kind::ALL.len()]);
 
 impl Store {
-    /// Grows with every change; equal revisions mean equal content.
+    /// Returns a counter that increases with every change. Equal revisions imply equal content.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Grows with every change of a kind: equal revisions mean that nothing of it has changed.
+    /// Returns the revision at which this kind of data last changed.
     pub fn revision_of(&self, kind: Kind) -> u64 {
         self.revisions.0[kind as usize]
     }
 
-    /// The newest revision of several kinds.
+    /// Returns the latest revision at which any of `kinds` changed.
     pub fn revision_of_all(&self, kinds: &[Kind]) -> u64 {
         kinds.iter().map(|kind| self.revision_of(*kind)).max().unwrap_or_default()
     }
 
-    /// Notes that something of a kind changes.
+    /// Records a change to one kind of data.
     pub(super) fn moved(&mut self, kind: Kind) {
         self.revision += 1;
         self.revisions.0[kind as usize] = self.revision;
     }
 
-    /// Notes that whether a part can be read, and with it what is known of its kind, changes.
+    /// Records that `part` became available or unavailable, which also affects its data.
     pub(super) fn moved_part(&mut self, part: Part) {
         self.moved(Kind::Swarm);
         self.moved(Kind::of(part));
     }
 
-    /// Notes that everything changes.
+    /// Records a change to every kind of data.
     pub(super) fn moved_all(&mut self) {
         self.revision += 1;
         self.revisions = Revisions([self.revision; Kind::ALL.len()]);

@@ -1,4 +1,4 @@
-//! Applies a list of services.
+//! Applies service lists to the store.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::cluster::{
 impl Store {
     pub(super) fn replace_services(&mut self, services: Vec<Arc<Service>>, at: Timestamp) {
         let is_first = !std::mem::replace(&mut self.services_listed, true);
-        // A service that did not change keeps its place in memory: most need no comparing.
+        // An unchanged service keeps its `Arc`, so a pointer comparison usually suffices.
         let is_same = |a: &Arc<Service>, b: &Arc<Service>| Arc::ptr_eq(a, b) || a == b;
         let same = services.len() == self.services.len()
             && services.iter().all(|s| self.services.get(&s.id).is_some_and(|k| is_same(k, s)));
@@ -22,7 +22,7 @@ impl Store {
         let mut old = std::mem::take(&mut self.services);
         self.services.reserve(services.len());
         for mut service in services {
-            // Lists come from several requests; an older answer must not undo a newer one.
+            // Responses can arrive out of order. An older one must not overwrite a newer one.
             match old.remove(&service.id) {
                 Some(known) if known.version > service.version && !service.is_unread => {
                     service = known;
@@ -30,10 +30,10 @@ impl Store {
                 Some(known) if is_same(&known, &service) => {}
                 Some(known) => {
                     if known.spec != service.spec {
-                        // Rules about what several services share must look again.
+                        // Rules that span several services need to run again.
                         self.touched.swarm = true;
                     }
-                    // While it was unreadable its spec was not known: no difference can be told.
+                    // An unreadable service has no spec to compare with.
                     if known.spec != service.spec && !known.is_unread && !service.is_unread {
                         self.journal_service(&known, &service, at);
                     }
@@ -67,14 +67,14 @@ impl Store {
         }
     }
 
-    /// Whether a task is as the spec of its service has it now, so that an update leaves it alone.
+    /// Returns true if `task` matches the service's current spec, so an update won't replace it.
     pub fn is_up_to_date(&self, task: &Task, service: &Service) -> bool {
-        // Without an update nothing is replaced.
+        // A port change replaces tasks only if it started an update.
         let is_old = service.update.is_some() && self.memory.has_old_endpoint(task);
         task.spec.template == service.template && !is_old
     }
 
-    /// When a service that has 0 replicas was scaled to that, and how many it had before; none if nothing tells.
+    /// Returns when a service was scaled to 0 and its previous replica count, if both are known.
     pub fn stopped(&self, service: &Service) -> Option<(Timestamp, u64)> {
         if service.mode != Mode::Replicated(0) {
             return None;

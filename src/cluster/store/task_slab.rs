@@ -1,84 +1,81 @@
-//! Where tasks are kept: each in a place that stays its own for life, so that indices hold four bytes
-//! a task and tables eight a row, and 100,000 of them are ordered without touching an id.
+//! Slab storage for tasks.
+//!
+//! A task keeps its index for as long as it is stored. Indexes therefore need only four bytes per
+//! task and tables eight bytes per row, and 100,000 tasks can be sorted without reading an ID.
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 use std::hash::BuildHasher;
 
 use crate::cluster::{ListId, Task, TaskId};
 
-/// A task's place. Unlike a row number it never comes to mean another task.
+/// A generational reference to a task. Unlike a bare index, it never refers to a different task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TaskRef {
     at: u32,
     born: u32,
 }
 
-/// A task, and where the indices have it.
+/// A task and its positions in the per-service and per-node indexes.
 #[derive(Clone, Debug)]
 pub(in crate::cluster) struct SlabRow {
     pub task: Task,
-    /// The last list that named it.
+    /// The newest list that included the task.
     pub seen: ListId,
     pub in_service: u32,
     pub in_node: u32,
     born: u32,
 }
 
-/// All tasks.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cluster) struct TaskSlab {
     rows: Vec<Option<SlabRow>>,
     free: Vec<u32>,
-    /// Indices with the hashes of their ids: the table grows without reading a task.
+    /// Pairs of row index and ID hash. Storing the hash lets the table grow without reading tasks.
     by_id: HashTable<(u32, u64)>,
     hasher: DefaultHashBuilder,
     born: u32,
 }
 
 impl TaskSlab {
-    /// Number of tasks.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// The index of a task.
+    /// Returns the index of the task with this ID.
     pub fn find(&self, id: &TaskId) -> Option<u32> {
         let hash = self.hasher.hash_one(id);
         let has_id = |at: u32| self.row(at).is_some_and(|row| row.task.id == *id);
         self.by_id.find(hash, |(at, its)| *its == hash && has_id(*at)).map(|(at, _)| *at)
     }
 
-    /// The row at an index.
     pub fn row(&self, at: u32) -> Option<&SlabRow> {
         self.rows.get(at as usize)?.as_ref()
     }
 
-    /// The row at an index, to be changed.
     pub fn row_mut(&mut self, at: u32) -> Option<&mut SlabRow> {
         self.rows.get_mut(at as usize)?.as_mut()
     }
 
-    /// The task of a place, while it lives.
+    /// Returns the referenced task, or `None` if it has been removed.
     pub fn at(&self, place: TaskRef) -> Option<&Task> {
         self.row(place.at).filter(|row| row.born == place.born).map(|row| &row.task)
     }
 
-    /// The place of the task at an index.
+    /// Returns a reference to the task at an index.
     pub fn place(&self, at: u32) -> Option<TaskRef> {
         self.row(at).map(|row| TaskRef { at, born: row.born })
     }
 
-    /// All rows with their indices, in no order.
+    /// Returns all rows with their indexes, in arbitrary order.
     pub fn rows(&self) -> impl Iterator<Item = (u32, &SlabRow)> {
         self.rows.iter().enumerate().filter_map(|(at, row)| Some((at as u32, row.as_ref()?)))
     }
 
-    /// All rows, to be changed.
     pub fn rows_mut(&mut self) -> impl Iterator<Item = &mut SlabRow> {
         self.rows.iter_mut().flatten()
     }
 
-    /// Puts a task in that is not there yet.
+    /// Inserts a task and returns its index. The task must not already be present.
     pub fn insert(&mut self, task: Task, seen: ListId) -> u32 {
         self.born = self.born.wrapping_add(1);
         let hash = self.hasher.hash_one(&task.id);
@@ -97,7 +94,7 @@ impl TaskSlab {
         at
     }
 
-    /// Removes the row at an index, which the next task may take.
+    /// Removes a row and frees its index for reuse.
     pub fn remove(&mut self, at: u32) -> Option<SlabRow> {
         let row = self.rows.get_mut(at as usize)?.take()?;
         self.free.push(at);
@@ -108,7 +105,7 @@ impl TaskSlab {
         Some(row)
     }
 
-    /// Forgets all; no place of before comes back.
+    /// Removes all tasks. Existing references stay invalid even after their indexes are reused.
     pub fn clear(&mut self) {
         *self = Self { born: self.born, ..Self::default() };
     }

@@ -1,4 +1,4 @@
-//! Applies lists of tasks, and keeps the indices of tasks by service and by node.
+//! Applies task lists to the store and maintains the task indexes by service and by node.
 
 use super::{Kind, OpenList, Store, Tally};
 use crate::cluster::{
@@ -48,8 +48,8 @@ impl Store {
         if self.by_service.get(&task.service).is_some_and(|group| group.listed > list) {
             return;
         }
-        // Tasks outlive their service for as long as they take to stop, and nothing tells when that is over. Those
-        // that containers join a network with have none.
+        // Ignore the tasks of a removed service. They linger until they stop, and no event reports
+        // when that happens. Network attachment tasks never have a service, so keep those.
         let is_removed = !self.services.contains_key(&task.service)
             && !task.service.as_str().is_empty()
             && self.services_listed
@@ -106,7 +106,7 @@ impl Store {
         }
     }
 
-    /// Remembers a task that is about to be removed, if its service has data on the node it ran on.
+    /// Records a task that is about to be removed if its service may have left data on its node.
     fn remember_data(&mut self, place: u32, at: Timestamp) {
         let Some(row) = self.tasks.row(place) else { return };
         let service = self.services.get(&row.task.service);
@@ -123,7 +123,8 @@ impl Store {
         self.memory.keep_removed(task);
     }
 
-    /// When its last task was gone, if it has none: its service may have been scaled a moment before.
+    /// Returns the time when a service's last task disappeared, or `None` if it has tasks. A recent
+    /// time suggests that the service was just scaled.
     pub fn emptied(&self, service: &ServiceId) -> Option<Timestamp> {
         self.by_service.get(service).filter(|group| group.tasks.is_empty())?.emptied
     }
@@ -141,7 +142,7 @@ impl Store {
         self.tasks.remove(place);
     }
 
-    /// Takes in what a node says of a task's container.
+    /// Stores the exit details that a node reported for a task's container.
     pub(super) fn task_ended(&mut self, id: TaskId, end: ContainerEnd) {
         let Some(task) = self.task(&id).cloned() else { return };
         self.ends.insert(id, end);
@@ -149,12 +150,12 @@ impl Store {
         self.touch(&task);
     }
 
-    /// The end of a task's container, if its node was asked.
+    /// Returns the exit details of a task's container, if they have been fetched from its node.
     pub fn end_of(&self, id: &TaskId) -> Option<&ContainerEnd> {
         self.ends.get(id)
     }
 
-    // --- indices: who belongs where, and what they come to ---
+    // The methods below maintain the per-service and per-node indexes and their task counts.
 
     fn join_service(&mut self, service: &ServiceId, place: u32, one: Tally) {
         let group = self.by_service.entry_ref(service).or_default();
