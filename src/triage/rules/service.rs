@@ -90,7 +90,7 @@ fn waits_for_unplaced(s: &ServiceContext<'_>) -> bool {
     s.waiting.iter().any(|t| t.waits_for_its_delay() && places.contains(&t.place()))
 }
 
-/// Formats a summary such as `web 1/3`, or `web is crash-looping (1/3 now)` if `holds` is set.
+/// Formats a summary such as `web 1/3`, or `web keeps failing (1/3 now)` if `holds` is set.
 fn figures(s: &ServiceContext<'_>, holds: Option<String>) -> String {
     match holds {
         None => format!("{} {}", s.service.name, s.figures()),
@@ -122,7 +122,7 @@ pub fn down(s: &ServiceContext<'_>) -> Option<Found> {
         return None;
     }
     let stops = (!s.running.is_empty()).then_some("is stopping its last tasks");
-    let said = s.is_unsteady().then_some("is crash-looping").or(stops).map(str::to_owned);
+    let said = s.is_unsteady().then_some("keeps failing").or(stops).map(str::to_owned);
     let mut found = Found::critical(figures(s, said.clone()), s.short_since());
     if is_first_try(s) || is_still_pulling(s) {
         found.severity = Severity::Warning;
