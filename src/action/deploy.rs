@@ -1,8 +1,10 @@
 //! Carrying out the approved plan of a deploy: one write after the other, until one fails.
 
+use std::collections::BTreeMap;
+
 use super::{
     execute::{Executor, Outcome, StepEvent, find},
-    plan::{ApprovedStack, MadeIds, ReadObject, StackObject, Step, Target},
+    plan::{ApprovedStack, CredentialHasher, MadeIds, ReadObject, StackObject, Step, Target},
 };
 use crate::{
     cluster::StackDeploy,
@@ -31,6 +33,7 @@ impl Executor {
             true => self.note_deploy(&plan.stack, &deploy, &steps),
             false => None,
         };
+        let (mut hasher, mut fingerprints) = (CredentialHasher::new(&plan.swarm), BTreeMap::new());
         for mut step in steps {
             if let Some(why) = &stopped {
                 let outcome = Outcome::Refused(format!("nothing was sent: {why}"));
@@ -49,11 +52,18 @@ impl Executor {
                 // As the engine has it: the plan does not know the ids of what was made for it.
                 if let ReadObject::There(now) = find(self.engine(), &step.target).await {
                     deployed.extend(now.deployed(&deploy));
+                    if let Some(credentials) = step.change.credentials() {
+                        let fingerprint = hasher.fingerprint(credentials, &now);
+                        fingerprints.insert(now.target.id().to_owned(), fingerprint);
+                    }
                 }
             }
             if let Err(why) = self.note(&step, approved, &mut made).await {
                 stopped = Some(why);
             }
+        }
+        if !fingerprints.is_empty() {
+            self.keep(Record::CredentialFingerprints(fingerprints));
         }
         if stopped.is_none() {
             // One that was cut short is no state to go back to, nor one to compare with.

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use super::{
     audit::Audit,
-    follow::{difference, holds, is_intact},
+    follow::{difference, holds, is_intact, is_only_write},
     free_ports::once_ports_are_free,
     plan::{
         Approved, Change, Document, NodeChange, NotApproved, ReadObject, StackObject, Step, Target,
-        is_as_written, name_of,
+        is_as_written, name_of, written_as,
     },
 };
 use crate::{
@@ -354,7 +354,7 @@ impl Executor {
 
     /// The answer says that the write was carried out, but it need not come from the engine: only
     /// the object itself is proof.
-    async fn taken(&self, step: &Step, sent: u64, warnings: Vec<String>) -> Outcome {
+    async fn taken(&self, step: &Step, sent: u64, mut warnings: Vec<String>) -> Outcome {
         let kind = step.target.kind();
         let mut found = self.find(step).await;
         // A manager lists a network for longer than the Swarm has it: until the last task on it has ended.
@@ -377,6 +377,16 @@ impl Executor {
             }
             ReadObject::Gone => format!("accepted, but the {kind} is gone since"),
             ReadObject::There(now) if self.confirms(step, sent, &now) => {
+                return Outcome::Taken { version: now.version, warnings };
+            }
+            ReadObject::There(now)
+                if !step.after.is_null()
+                    && now.version > sent
+                    && is_only_write(step, now.previous.as_ref()) =>
+            {
+                self.keep_spec(step, &now);
+                let difference = difference(&written_as(step, &now.spec), &now.spec);
+                warnings.push(format!("The engine stored {} differently: {difference}", step.name));
                 return Outcome::Taken { version: now.version, warnings };
             }
             ReadObject::There(_) if step.after.is_null() => {
@@ -426,10 +436,17 @@ impl Executor {
     /// Whether an object, as it was read back, contains the planned change. Then its spec is kept.
     fn confirms(&self, step: &Step, sent: u64, now: &Document) -> bool {
         let is_done = is_carried_out(step, sent, now);
-        if is_done && let Some(spec) = now.written((self.who(), step.change.word())) {
-            self.keep(Record::Specs(vec![spec]));
+        if is_done {
+            self.keep_spec(step, now);
         }
         is_done
+    }
+
+    /// Adds the spec that `step` wrote to the history.
+    fn keep_spec(&self, step: &Step, now: &Document) {
+        if let Some(spec) = now.written((self.who(), step.change.word())) {
+            self.keep(Record::Specs(vec![spec]));
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 //! [`Delta`]; whatever order deltas and resyncs come in, the same engine state gives the same store.
 
 mod addresses;
+mod attachments;
 mod delta;
 mod ids;
 mod journal;
@@ -21,6 +22,7 @@ mod unread;
 mod versions;
 
 pub use addresses::AddressUse;
+pub use attachments::{AttachedContainer, NetworkInUse};
 pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, Scope};
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 pub use journal::{

@@ -294,7 +294,18 @@ fn is_clear_refusal(said: &str) -> bool {
     ];
     let code = said.split_once("code = ").map(|(_, rest)| rest);
     let code = code.and_then(|rest| rest.split_whitespace().next());
-    code.is_some_and(|code| CODES.contains(&code))
+    code.is_some_and(|code| CODES.contains(&code)) || is_rejected_spec(said)
+}
+
+/// Returns true if the message of a 500 response means that the engine rejected the request before
+/// proposing it. These messages have no gRPC code, or the code `Unknown` (measured on 20.10).
+fn is_rejected_spec(message: &str) -> bool {
+    const PREFIXES: [&str; 3] =
+        ["invalid subnet ", "invalid network config", "operation not supported"];
+    let message = message.to_ascii_lowercase();
+    PREFIXES.iter().any(|prefix| message.starts_with(prefix))
+        || message.starts_with("network ") && message.ends_with(" not found")
+        || message.contains("raft message is too large")
 }
 
 /// An answer with an error status, as the error it stands for. Pages made for a browser are a proxy's,
@@ -391,7 +402,6 @@ mod tests {
     #[test]
     fn only_a_clear_refusal_is_no_unknown_outcome() {
         let unknown = [
-            (500, "rpc error: code = Unknown desc = raft: raft message is too large"),
             (500, "rpc error: code = Unknown desc = lost leader status"),
             (500, "rpc error: code = Unavailable desc = transport is closing"),
             (500, "rpc error: code = Canceled desc = context canceled"),
@@ -410,6 +420,9 @@ mod tests {
             assert!(error.leaves_unknown(), "{status} {said}: {error:?}");
         }
         let clear = [
+            (500, "rpc error: code = Unknown desc = raft: raft message is too large"),
+            (500, "network back not found"),
+            (500, "Invalid subnet x : invalid CIDR address: x"),
             (500, "rpc error: code = Unknown desc = update out of sequence"),
             (500, "rpc error: code = InvalidArgument desc = no"),
             (500, "rpc error: code = FailedPrecondition desc = no"),

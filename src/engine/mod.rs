@@ -24,7 +24,6 @@ mod transport_error;
 mod wire;
 mod writes;
 
-pub use attachments::{AttachedContainer, NetworkInUse};
 pub use client::{Engine, Price};
 pub use error::{EngineError, Result};
 pub use events::{EventReader, EventStream};

@@ -1,6 +1,6 @@
 //! The writer of what outlives skep.
 
-use std::sync::Mutex;
+use std::{collections::BTreeMap, sync::Mutex};
 
 use super::{DeployedFiles, History};
 use crate::{
@@ -31,6 +31,8 @@ pub enum Record {
     Undone(UndoneDeploy),
     /// Compose files of a stack that is deployed.
     DeployedFiles(DeployedFiles),
+    /// Fingerprints of the registry credentials that were sent, by service ID.
+    CredentialFingerprints(BTreeMap<String, String>),
 }
 
 impl Record {
@@ -63,6 +65,9 @@ impl HistoryWriter {
                         history.versions.add(&swarm, seen, now)
                     }
                     Record::Undone(deploy) => history.versions.undo_deploy(&swarm, deploy),
+                    Record::CredentialFingerprints(sent) => {
+                        history.versions.store_credential_fingerprints(&swarm, sent)
+                    }
                     Record::DeployedFiles(one) => history.keep_deployed_files(&swarm, one),
                 };
                 let Err(error) = written else { continue };

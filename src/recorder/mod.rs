@@ -13,7 +13,6 @@ mod notes;
 mod query;
 mod removed_before;
 mod socket;
-mod unset_variables;
 mod variables;
 
 use std::{io, sync::Arc};
@@ -34,7 +33,7 @@ use self::{
     variables::Variables,
 };
 use crate::{
-    action::plan::{Recording, StackObject, ignored_silently, unused_networks},
+    action::plan::{Recording, StackObject, StackWarning, ignored_silently, unused_networks},
     engine::Engine,
 };
 
@@ -61,14 +60,13 @@ pub async fn record(engine: &Engine, deploy: &Deploy) -> Result<Recording, CliFa
     };
     if let Some(took) = wait_until_gone(engine, &recording).await {
         recording = record_once(engine, deploy, variables, detaches).await?;
-        let said = format!("the stack was removed just before: its last tasks took {took} to end");
-        recording.warnings.push(said);
+        recording.warnings.push(StackWarning::WaitedForRemoval { duration: took });
     }
     recording.foreign_networks = foreign_networks(engine, &recording).await;
     let files = compose_texts(deploy).await;
     recording.warnings.extend(own_warnings(&files));
     let unset = variables.find_unset(deploy, &files).await;
-    recording.warnings.extend((!unset.is_empty()).then(|| unset.to_string()));
+    recording.warnings.extend((!unset.is_empty()).then_some(StackWarning::UnsetVariables(unset)));
     recording.command = deploy.command();
     name_networks(engine, &mut recording).await;
     Ok(recording)
@@ -169,11 +167,11 @@ async fn compose_texts(deploy: &Deploy) -> Vec<String> {
 }
 
 /// Returns warnings about the Compose files that Docker does not give.
-fn own_warnings(files: &[String]) -> Vec<String> {
-    let mut said: Vec<String> = files.iter().flat_map(|file| ignored_silently(file)).collect();
+fn own_warnings(files: &[String]) -> Vec<StackWarning> {
+    let mut said: Vec<_> = files.iter().flat_map(|file| ignored_silently(file)).collect();
     let unused = unused_networks(files.iter().map(String::as_str));
     if !unused.is_empty() {
-        said.push(format!("no service joins {}: docker does not create it", unused.join(", ")));
+        said.push(StackWarning::UnusedNetworks(unused));
     }
     said
 }

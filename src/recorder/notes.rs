@@ -4,7 +4,8 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::action::plan::{
-    Credentials, KnownObjects, RecordedWrite, Recording, StackObject, WriteTarget, id_of, name_of,
+    Credentials, KnownObjects, RecordedWrite, Recording, StackObject, StackWarning, WriteTarget,
+    id_of, name_of,
 };
 
 /// Notes of one deploy.
@@ -95,7 +96,7 @@ impl Notes {
             writes: self.writes.clone(),
             read: self.read.clone(),
             unresolved: self.unresolved.clone(),
-            warnings,
+            warnings: warnings.into_iter().map(StackWarning::from_docker).collect(),
             ..Recording::default()
         }
     }

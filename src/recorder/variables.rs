@@ -11,8 +11,8 @@ use super::{
     CliFault, Deploy, env_file,
     input::unreadable,
     interpolation::{Token, tokens},
-    unset_variables::{DotEnv, UnsetVariables},
 };
+use crate::action::plan::{DotEnv, UnsetVariables};
 
 /// Shorter values, such as `1`, occur in messages by chance and are redacted only where they are quoted.
 const MIN_UNQUOTED_LEN: usize = 4;

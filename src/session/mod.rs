@@ -35,7 +35,7 @@ pub use shell::{
     OpenShells, ShellEnd, ShellFact, ShellFault, ShellInput, ShellLink, ShellMeans, ShellNews,
     ShellOutput, ShellStarter,
 };
-pub use stacks::StackRequest;
+pub use stacks::{StackRequest, with_sent_credentials};
 pub use watch::budget::Budget;
 pub use watch::usage::{Spent, Usage};
 

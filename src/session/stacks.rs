@@ -9,12 +9,12 @@ use crate::{
         execute::find,
         plan::{
             KnownObjects, NodeImages, OwnPolicy, PastDeploy, ReadObject, Recording, Rotation,
-            StackObject, Step, Target, WrittenObjects, id_of,
+            StackObject, StackWarning, Step, Target, WrittenObjects, id_of,
         },
     },
     cluster::STACK_LABEL,
     engine::{Engine, EngineError},
-    keep::DeployedFiles,
+    keep::{DeployedFiles, Versions},
     recorder::{Deploy, record},
     session::{
         jobs::caught,
@@ -24,8 +24,6 @@ use crate::{
     },
     text::quote,
 };
-
-const NO_CREDENTIALS: &str = "it is created without credentials for its registry: skep keeps none";
 
 /// Something to be planned of a stack.
 #[derive(Clone, Debug)]
@@ -127,7 +125,7 @@ impl StackRequest {
                 let found = read_all(engine, written.targets()).await?;
                 let mut back = Recording::way_back(&step.name, &written, &found);
                 back.command = format!("# service {} as it was", quote(&step.name));
-                back.warnings.push(NO_CREDENTIALS.into());
+                back.warnings.push(StackWarning::CredentialsLost { service: step.name.clone() });
                 Ok(back)
             }
             Self::PastDeploy(past) => {
@@ -163,8 +161,27 @@ async fn removal(engine: &Engine, stack: &str) -> Result<Recording, String> {
         in_use.extend(engine.network_in_use(id_of(network)).await.ok().flatten());
     }
     let mut recording = Recording::removal(stack, read);
-    recording.warnings.extend(in_use.iter().map(ToString::to_string));
+    recording.warnings.extend(in_use.into_iter().map(StackWarning::NetworkInUse));
     Ok(recording)
+}
+
+/// Marks the services that already have the recorded registry credentials.
+///
+/// # Errors
+/// Fails if the blocking task panics.
+pub async fn with_sent_credentials(
+    mut recording: Recording,
+    versions: Versions,
+    swarm: String,
+) -> Result<Recording, String> {
+    if recording.writes.iter().all(|write| write.credentials.is_none()) {
+        return Ok(recording);
+    }
+    let compare = move || {
+        recording.note_sent_credentials(&swarm, &versions.credential_fingerprints(&swarm));
+        recording
+    };
+    tokio::task::spawn_blocking(compare).await.map_err(|error| error.to_string())
 }
 
 async fn read_all(engine: &Engine, targets: Vec<Target>) -> Result<Vec<ReadObject>, String> {
@@ -242,6 +259,7 @@ impl StackRecorder {
     pub fn start(
         &mut self,
         (engine, nodes): (&Engine, &NodeEngines),
+        (versions, swarm): (Versions, String),
         out: &Out,
         token: Token,
         request: StackRequest,
@@ -254,7 +272,12 @@ impl StackRecorder {
             let recorded = caught(&endpoint, request.record(&engine)).await;
             let recorded =
                 recorded.map_err(|fault| fault.to_string()).and_then(|recorded| recorded);
-            let mut recorded = recorded.map(Box::new);
+            let mut recorded = match recorded {
+                Ok(recording) => {
+                    with_sent_credentials(recording, versions, swarm).await.map(Box::new)
+                }
+                Err(error) => Err(error),
+            };
             if let Ok(recording) = &mut recorded {
                 let all = async {
                     while let Some(images) = lists.join_next().await {

@@ -155,7 +155,7 @@ async fn a_stack_is_planned_and_deployed() {
     assert!(out.contains("--rotate makes it anew"), "{out}");
     let before = demo.requests().len();
     let (code, out, err) = of("deploy", &second, &["--yes"]).await;
-    let why = "nothing was written: config new_cfg has another content in the file";
+    let why = "nothing was written: config new_cfg has changed";
     assert!(code == 1 && err.contains(why), "{out}{err}");
     assert!(demo.requests()[before..].iter().all(|r| r.starts_with("GET")));
     let (code, out, err) = of("deploy", &second, &["--yes", "--rotate"]).await;
@@ -207,7 +207,7 @@ async fn a_failed_deploy_goes_back_as_a_whole() {
         assert!(out.contains(words), "{words}: {out}{err}");
     }
     let (code, out, _) = skep(&["-H", &host, "stack", "plan", "new", "-c", &first]).await;
-    assert!(code == 0 && !out.contains("is not in the files"), "{out}");
+    assert!(code == 0 && !out.contains("is not in the Compose files"), "{out}");
 }
 
 /// Right after a deploy nothing differs from it, however soon it follows another, and undone or not.

@@ -485,6 +485,20 @@ async fn an_audit_that_can_not_be_written_is_told_once_and_stops_no_write() {
     assert!(told.len() == 1 && told[0].contains("audit.jsonl"), "{told:?}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn accepted_write_succeeds_although_the_engine_drops_a_field() {
+    let mut edited = service(7, 2)["Spec"].clone();
+    edited["FutureField"] = true.into();
+    let mut stored = service(8, 2);
+    stored["PreviousSpec"] = service(7, 2)["Spec"].clone();
+    let engine = Scripted::new(&[says(200, "{}")], &[says(200, stored)]);
+    let (outcome, _) = engine.carry_out(&service(7, 2), Change::Spec(Box::new(edited))).await;
+    assert!(
+        matches!(&outcome, Outcome::Taken { version: 8, warnings } if warnings.len() == 1),
+        "{outcome:?}"
+    );
+}
+
 /// An answer of yes, or none, for a service that has gone since.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_that_is_gone_after_its_update_is_told_as_such() {

@@ -129,7 +129,7 @@ fn what_someone_else_changed_after_the_write_is_no_success() {
         f.update(&c.store_at(later(second)), later(second));
         assert!(
             matches!(&f.phase, Phase::Failed(why)
-                if why.contains("someone else") && why.contains("replicas 3 → 2")),
+                if why.contains("a later write") && why.contains("replicas 3 → 2")),
             "{:?}",
             f.phase
         );
@@ -453,7 +453,7 @@ fn a_change_that_leaves_the_write_as_it_is_is_a_note() {
         f.update(&c.store_at(later(second)), later(second));
     }
     assert_eq!(f.phase, Phase::Done);
-    let note = "changed by someone else after the write: label race=3 added";
+    let note = "changed again by a later write: label race=3 added";
     assert_eq!(f.note.as_deref(), Some(note));
 }
 
@@ -502,7 +502,7 @@ fn a_failed_update_that_somebody_mended_offers_no_rollback() {
     f.update(&c.store_at(later(60)), later(60));
     assert!(!f.can_be_undone());
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("changed by someone else")),
+        matches!(&f.phase, Phase::Failed(why) if why.contains("a later write")),
         "{:?}",
         f.phase
     );
@@ -539,7 +539,7 @@ fn a_label_that_somebody_adds_after_a_rollback_leaves_its_cause() {
         [(f, "rolled back by the engine"), (while_undone, "the engine was rolling it back")]
     {
         f.update(&c.store_at(later(60)), later(60));
-        let said = format!("{was}; changed by someone else after the write: label z=1 added");
+        let said = format!("{was}; changed again by a later write: label z=1 added");
         assert_eq!(f.phase, Phase::Failed(said));
         assert!(f.failing.as_ref().is_some_and(|(_, why)| why.contains("exit (1)")));
         assert!(f.telling_task().is_some() && f.total == 0);

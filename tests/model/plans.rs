@@ -300,7 +300,7 @@ fn a_port_that_another_service_publishes_is_refused() {
         Plan::new(ClusterNo(0), std::slice::from_ref(&now), &change, &swarm.store())
     };
     let edit = |port| of(Change::Spec(Box::new(with_port(port).spec)));
-    let said = ["p2: port 8081 is published by web already"];
+    let said = ["p2: port 8081 is already published by web"];
     assert_eq!(edit(8081).refused, said);
     assert_eq!(of(Change::Rollback).refused, said);
     assert_eq!(edit(8082).refused, [""; 0]);

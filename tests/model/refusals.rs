@@ -2,8 +2,10 @@
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{ForeignNetwork, Recording, StackAction, StackObject, StackPlan, WriteTarget},
-    commands::stack_plan_text,
+    action::plan::{
+        Blocker, ForeignNetwork, Recording, Rejection, StackAction, StackObject, StackPlan,
+        StackWarning, WriteTarget,
+    },
     grant::ClusterNo,
 };
 
@@ -37,41 +39,63 @@ fn what_the_engine_refuses_is_known_before() {
     let long = "x".repeat(64);
     let (service_, secret, config) =
         (StackObject::Service, StackObject::Secret, StackObject::Config);
+    let name = |punctuation| Rejection::InvalidName { punctuation };
+    let too_long = || Rejection::NameTooLong { length: 64, max: 63 };
+    let minimum = |field, requirement| Rejection::OutOfRange { field, requirement };
     let cases = [
-        (service_, service(&|body| body["Name"] = "s9;x".into()), "a name consists of"),
-        (service_, service(&|body| body["Name"] = "shop_a.b".into()), "a name consists of"),
-        (service_, service(&|body| body["Name"] = long.as_str().into()), "64 characters"),
-        (StackObject::Network, json!({ "Name": long }), "64 characters"),
-        (secret, object("a-", 3), "a name consists of"),
-        (secret, object("a", 0), "it is empty"),
-        (secret, object("a", 512_001), "less than 512000"),
-        (config, object("a", 1_024_002), "less than 1024000"),
-        (service_, template("Resources", json!({ "Limits": { "MemoryBytes": 1024 } })), "4 MiB"),
-        (service_, template("Resources", json!({ "Reservations": { "NanoCPUs": 9 } })), "0.001"),
-        (service_, template("Placement", json!({ "Constraints": ["a=b"] })), "neither == nor !="),
+        (service_, service(&|body| body["Name"] = "s9;x".into()), name("-_")),
+        (service_, service(&|body| body["Name"] = "shop_a.b".into()), name("-_")),
+        (service_, service(&|body| body["Name"] = long.as_str().into()), too_long()),
+        (StackObject::Network, json!({ "Name": long }), too_long()),
+        (secret, object("a-", 3), name("-_.")),
+        (secret, object("a", 0), Rejection::EmptyContent),
+        (secret, object("a", 512_001), Rejection::TooLarge { bytes: 512_001, limit: 512_000 }),
+        (
+            config,
+            object("a", 1_024_002),
+            Rejection::TooLarge { bytes: 1_024_002, limit: 1_024_000 },
+        ),
+        (
+            service_,
+            template("Resources", json!({ "Limits": { "MemoryBytes": 1024 } })),
+            minimum("a memory limit or reservation", "at least 4 MiB"),
+        ),
+        (
+            service_,
+            template("Resources", json!({ "Reservations": { "NanoCPUs": 9 } })),
+            minimum("a CPU limit or reservation", "at least 0.001"),
+        ),
+        (
+            service_,
+            template("Placement", json!({ "Constraints": ["a=b"] })),
+            Rejection::InvalidConstraint("a=b".into()),
+        ),
         (
             service_,
             service(&|body| body["EndpointSpec"]["Ports"] = json!([port, port])),
-            "port 9000 twice",
+            Rejection::DuplicatePort(9000),
         ),
         (
             service_,
             service(&|body| body["EndpointSpec"] = json!({ "Mode": "dnsrr", "Ports": [port] })),
-            "no ingress ports",
+            Rejection::IngressPortWithDnsrr,
         ),
         (
             service_,
             service(&|body| {
                 body["TaskTemplate"]["ContainerSpec"]["Mounts"] = json!([mount, mount]);
             }),
-            "two things at /a",
+            Rejection::DuplicateTarget { kind: "mount", target: "/a".into() },
         ),
-        (service_, service(&|body| body["Mode"] = json!({ "GlobalJob": {} })), "a job has no"),
+        (
+            service_,
+            service(&|body| body["Mode"] = json!({ "GlobalJob": {} })),
+            Rejection::JobWithUpdateConfig,
+        ),
     ];
-    for (kind, body, why) in cases {
-        let name = body["Name"].clone();
-        let refused = plan(&new(kind, body)).impossible;
-        assert!(refused.len() == 1 && refused[0].contains(why), "{name} {why}: {refused:?}");
+    for (kind, body, reason) in cases {
+        let name = body["Name"].as_str().unwrap().to_owned();
+        assert_eq!(plan(&new(kind, body)).impossible, [Blocker::Rejected { kind, name, reason }]);
     }
     let fine = [
         (service_, service(&|_| {})),
@@ -79,7 +103,7 @@ fn what_the_engine_refuses_is_known_before() {
         (config, object("a.b", 1_023_999)),
     ];
     for (kind, body) in fine {
-        assert_eq!(plan(&new(kind, body)).impossible, Vec::<String>::new());
+        assert_eq!(plan(&new(kind, body)).impossible, []);
     }
 }
 
@@ -103,8 +127,12 @@ fn names_that_something_outside_the_stack_has_are_known_before() {
     assert_eq!(
         StackPlan::new(ClusterNo(0), &deploy, &swarm.store()).impossible,
         [
-            "network back: there is one with this name already, of stack proxy; external: true joins it",
-            "service shop_new: there is one with this name already, of no stack",
+            Blocker::NameTaken {
+                kind: StackObject::Network,
+                name: "back".into(),
+                stack: Some("proxy".into())
+            },
+            Blocker::NameTaken { kind: StackObject::Service, name: "shop_new".into(), stack: None },
         ]
     );
     // One of the stack itself was made since the CLI looked: the engine has the last word.
@@ -153,7 +181,7 @@ fn moves(services: &[(&str, Ports<'_>, Ports<'_>)]) -> StackPlan {
 #[test]
 fn a_port_is_given_up_before_it_is_taken_over() {
     let order = |plan: &StackPlan| -> Vec<String> {
-        assert_eq!(plan.impossible, Vec::<String>::new());
+        assert_eq!(plan.impossible, []);
         plan.steps().into_iter().map(|step| step.name).collect()
     };
     let handed_on = moves(&[("z", Some(&[80]), Some(&[])), ("a", None, Some(&[80]))]);
@@ -173,17 +201,22 @@ fn a_port_is_given_up_before_it_is_taken_over() {
         ("web", None, Some(&[90])),
     ]);
     assert_eq!(order(&renamed), ["old", "new", "web", "other"]);
-    let said = stack_plan_text(&renamed);
-    assert!(said.contains("removed before new is written, which takes over port 80"), "{said}");
+    let warning = StackWarning::RemovedForPort { successor: "new".into(), port: 80 };
+    assert!(renamed.changes[0].warnings.contains(&warning));
 }
 
 #[test]
 fn a_port_that_another_service_keeps_is_refused_before_anything_is_written() {
     let refused = |services| moves(services).impossible;
+    let taken = |service: &str, holder: &str| Blocker::PortTaken {
+        service: service.into(),
+        port: 80,
+        holder: holder.into(),
+    };
     let kept = refused(&[("old", Some(&[80]), Some(&[80])), ("new", None, Some(&[80]))]);
-    assert_eq!(kept, ["service new: port 80 is published by old already"]);
+    assert_eq!(kept, [taken("new", "old")]);
     let twice = refused(&[("a", None, Some(&[80])), ("b", None, Some(&[80]))]);
-    assert_eq!(twice, ["service b: port 80 is published by a already"]);
+    assert_eq!(twice, [taken("b", "a")]);
     // Neither can be first.
     let swapped = refused(&[("a", Some(&[80]), Some(&[81])), ("b", Some(&[81]), Some(&[80]))]);
     assert_eq!(swapped.len(), 1, "{swapped:?}");

@@ -5,8 +5,8 @@ use skep::{
     action::{
         follow::{Follow, Phase},
         plan::{
-            Change, Confirm, Document, Plan, RecordedWrite, Recording, StackObject, StackPlan,
-            WriteTarget,
+            Blocker, Change, Confirm, Document, Plan, RecordedWrite, Recording, StackObject,
+            StackPlan, StackWarning, WriteTarget,
         },
     },
     cluster::{Delta, Part, Reference},
@@ -126,12 +126,15 @@ fn a_service_that_is_made_again_gets_the_secrets_and_configs_of_today() {
         (&secrets[0]["SecretID"], &secrets[1]["SecretID"]),
         (&"id-of-key".into(), &"id-of-spare".into())
     );
-    let said = "service rc gets another secret key of that name: the one that it had is gone";
-    assert!(plan.warnings.texts().iter().any(|w| w == said), "{:?}", plan.warnings);
+    let renewed = StackWarning::ReferencesRenewed {
+        service: "rc".into(),
+        objects: vec!["secret key".into()],
+    };
+    assert!(plan.warnings.contains(&renewed), "{:?}", plan.warnings);
     // There is none of that name.
     let mut lost = spec;
     lost["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["SecretName"] = "nothing".into();
-    assert!(again(&lost).impossible[0].contains("secret nothing is gone"));
+    assert!(matches!(again(&lost).impossible[0], Blocker::MissingReference { .. }));
 }
 
 #[test]

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Document, Recording, StackChange, StackObject, StackPlan, WriteTarget},
+    action::plan::{
+        Document, Recording, StackChange, StackObject, StackPlan, StackWarning, WriteTarget,
+    },
     commands::stack_plan_json,
 };
 
@@ -52,9 +54,10 @@ fn only_what_is_updated_gets_the_careful_policy() {
     let careful: Vec<(String, bool)> =
         plan.steps().into_iter().map(|step| (step.name, step.change.is_careful())).collect();
     assert_eq!(careful, [("shop_new".into(), false), ("shop_web".into(), true)]);
-    let said = plan.warnings.join("\n");
-    assert!(said.contains("new, so that all tasks start at once: shop_new"), "{said}");
-    assert!(said.contains("(15m in all)") && said.contains("which is offered"), "{said}");
+    assert!(plan.warnings.contains(&StackWarning::CanaryExcludesNew(vec!["shop_new".into()])));
+    let lasts_15m = |warning: &StackWarning| matches!(warning, StackWarning::CanaryContinues { total, .. } if total.as_secs() == 900);
+    assert!(plan.warnings.iter().any(lasts_15m));
+    assert!(plan.warnings.contains(&StackWarning::CanaryPolicyRemains));
     let json = stack_plan_json(&plan).to_string();
     assert!(json.contains("UpdateConfig.Delay"), "the policy is part of the diff: {json}");
 }

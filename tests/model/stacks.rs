@@ -5,9 +5,9 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Confirm, Confirmation, Document, MadeIds, NodeImages, ReadObject, RecordedWrite, Recording,
-        StackAction, StackChange, StackObject, StackPlan, Step, Target, WriteTarget,
-        WrittenObjects, is_as_written,
+        Blocker, Confirm, Confirmation, Document, MadeIds, NodeImages, ReadObject, RecordedWrite,
+        Recording, Risk, SkipReason, StackAction, StackChange, StackObject, StackPlan,
+        StackWarning, Step, Target, Warning, WriteTarget, WrittenObjects, is_as_written,
     },
     cluster::{PublishMode, template_of},
     commands::{permit, stack_plan_json, stack_plan_text},
@@ -89,6 +89,10 @@ pub fn plan(recording: &Recording) -> StackPlan {
     StackPlan::new(ClusterNo(0), recording, &swarm().store())
 }
 
+fn is_unschedulable(warning: &StackWarning) -> bool {
+    matches!(warning, StackWarning::Service(Warning { risk: Risk::Unschedulable(_), .. }))
+}
+
 /// The plan for the service with a change.
 fn changed(change: impl FnOnce(&mut Value)) -> StackChange {
     let mut body = sent();
@@ -102,7 +106,7 @@ fn an_equal_deploy_writes_nothing() {
     let plan = plan(&recording(sent(), stored()));
     assert_eq!(plan.changes[0].action, StackAction::Unchanged, "{:?}", plan.changes[0].words);
     assert!(!plan.has_changes() && plan.steps().is_empty());
-    assert!(plan.changes[0].warnings[0].contains("it stays at sha256:aaaaaaaaaaaa"));
+    assert!(matches!(plan.changes[0].warnings[0], StackWarning::DigestKept { .. }));
 }
 
 #[test]
@@ -116,8 +120,8 @@ fn an_unchanged_service_that_is_short_of_tasks_is_told_and_waited_for() {
     assert!(!plan.has_changes() && plan.steps().is_empty());
     let names: Vec<String> = plan.unconverged().into_iter().map(|step| step.name).collect();
     assert_eq!(names, ["shop_web"]);
-    let said = "it has not converged: 1 of 2 tasks run";
-    assert!(stack_plan_text(&plan).contains(said), "{}", stack_plan_text(&plan));
+    let missing = StackWarning::TasksMissing { running: 1, desired: 2 };
+    assert!(plan.changes[0].warnings.contains(&missing));
 }
 
 #[test]
@@ -125,7 +129,7 @@ fn what_differs_is_told_in_words_and_restarts_are_counted() {
     let label = changed(|spec| spec["Labels"]["tier"] = "front".into());
     assert_eq!(label.words, ["label tier=front added"]);
     assert_eq!((label.action, label.restarts), (StackAction::Update, Some(0)));
-    assert_eq!(label.touches, "no task is touched");
+    assert_eq!(label.touches, "no tasks are affected");
 
     let env =
         changed(|spec| spec["TaskTemplate"]["ContainerSpec"]["Env"][1] = "DB_PASSWORD=y".into());
@@ -204,10 +208,7 @@ fn a_service_that_is_not_in_the_files_stays_unless_pruned() {
     orphan.read.note(StackObject::Service, old);
     let stays = plan(&orphan);
     assert!(!stays.has_changes());
-    assert_eq!(
-        stays.warnings,
-        ["service shop_old is not in the files and stays as it is: --prune removes it"]
-    );
+    assert_eq!(stays.warnings, [StackWarning::NotInFiles { service: "shop_old".into() }]);
     orphan.writes.push(write(
         StackObject::Service,
         WriteTarget::Removed("old".into()),
@@ -238,9 +239,12 @@ fn networks_and_contents_that_differ_are_told_and_not_written() {
     let plan = plan(&recording);
     let of = |kind| plan.changes.iter().find(|change| change.kind == kind).unwrap();
     assert_eq!(of(StackObject::Network).action, StackAction::Unchanged);
-    assert!(of(StackObject::Network).warnings[0].contains("attachable no → yes"));
+    assert_eq!(
+        of(StackObject::Network).warnings,
+        [StackWarning::NetworkDiffers(vec!["attachable no → yes".into()])]
+    );
     assert_eq!(of(StackObject::Config).words, ["its content"]);
-    assert!(of(StackObject::Config).warnings[0].contains("can't be changed"));
+    assert_eq!(of(StackObject::Config).warnings, [StackWarning::ConfigChanged]);
     assert_eq!(of(StackObject::Secret).action, StackAction::Unchanged);
     // The secret is checked before anything is written.
     let mut plan = plan;
@@ -322,10 +326,10 @@ fn a_config_with_another_content_is_refused_before_anything_is_written() {
     let spec = |data: &str| json!({ "Name": "shop_cfg", "Labels": {}, "Data": data });
     let existing = WriteTarget::Existing { id: "cfg".into(), version: 2 };
     recording.writes.push(write(StackObject::Config, existing, spec("bmV3")));
-    assert_eq!(plan(&recording).impossible, ["a config is gone since it was read: plan again"]);
+    assert_eq!(plan(&recording).impossible, [Blocker::Vanished { kind: StackObject::Config }]);
     let read = json!({ "ID": "cfg", "Version": { "Index": 2 }, "Spec": spec("b2xk") });
     recording.read.note(StackObject::Config, read);
-    assert_eq!(plan(&recording).impossible, ["config shop_cfg has another content in the file"]);
+    assert_eq!(plan(&recording).impossible, [Blocker::ConfigChanged { name: "shop_cfg".into() }]);
 }
 
 /// A deploy that has changed `shop_web`, and made what services of it use.
@@ -381,8 +385,7 @@ fn an_update_that_finds_no_node_stops_no_more_than_its_first_tasks() {
             json!({ "Reservations": { "MemoryBytes": 200_u64 << 30 } });
     });
     assert_eq!(big.restarts, Some(1));
-    let why = "no node has 200 GiB of memory to reserve (at best m1 has 8 GiB): new tasks will stay pending";
-    assert!(big.warnings.iter().any(|w| w == why), "{:?}", big.warnings);
+    assert!(big.warnings.iter().any(is_unschedulable), "{:?}", big.warnings);
 }
 
 /// A new service that no node can take does not start, and the plan has the reason.
@@ -405,30 +408,31 @@ fn a_new_service_without_a_place_is_warned_of() {
         c.last().ports[0].mode = PublishMode::Host;
         let plan = StackPlan::new(ClusterNo(0), &recording, &c.store());
         let change = plan.changes.into_iter().find(|change| change.name == "shop_db").unwrap();
-        (change.touches, change.warnings.join("; "))
+        (change.touches, change.warnings.iter().any(is_unschedulable))
     };
-    let said = |touches: &str, warning: &str| (touches.to_owned(), warning.to_owned());
-    assert_eq!(new(&|_| {}, &[]), said("2 replicas start", ""));
+    let said = |touches: &str, is_warned: bool| (touches.to_owned(), is_warned);
+    assert_eq!(new(&|_| {}, &[]), said("2 replicas start", false));
     let label = json!(["node.labels.db==true"]);
     let constraint = |spec: &mut Value| {
         spec["TaskTemplate"]["Placement"]["Constraints"] = label.clone();
     };
-    let why =
-        "no node that is ready and active meets node.labels.db==true: new tasks will stay pending";
-    assert_eq!(new(&constraint, &[]), said("2 replicas stay pending", why));
+    assert_eq!(new(&constraint, &[]), said("2 replicas stay pending", true));
     let global = |spec: &mut Value| {
         constraint(spec);
         spec["Mode"] = json!({ "Global": {} });
     };
     assert_eq!(new(&global, &[]).0, "no task starts");
-    assert!(new(&global, &[]).1.ends_with("it will run nowhere"));
+    assert!(new(&global, &[]).1);
     let port = |spec: &mut Value| {
         spec["EndpointSpec"] = json!({ "Ports": [
             { "PublishMode": "host", "PublishedPort": 80, "TargetPort": 80 }] });
     };
-    let why = "host port 80 is free on 0 of 2 nodes, for 2 tasks: new tasks will stay pending";
-    assert_eq!(new(&port, &[]), said("2 replicas stay pending", why));
-    assert_eq!(new(&port, &["shop_proxy"]), said("2 replicas start", ""), "its port is given up");
+    assert_eq!(new(&port, &[]), said("2 replicas stay pending", true));
+    assert_eq!(
+        new(&port, &["shop_proxy"]),
+        said("2 replicas start", false),
+        "its port is given up"
+    );
 }
 
 /// All that was written is undone, what nobody knows of as well; not what somebody else has done since.
@@ -468,7 +472,11 @@ fn the_way_back_is_what_was_written_and_only_that() {
     assert_eq!((action(&left, "shop_new"), action(&left, "shop_web")), expected);
     assert_eq!(
         left.warnings,
-        ["service shop_new was changed by somebody else since: it stays as it is"]
+        [StackWarning::Skipped {
+            kind: StackObject::Service,
+            name: "shop_new".into(),
+            reason: SkipReason::Changed
+        }]
     );
     let said = written.not_as_before(&found);
     assert_eq!(said[1], "service shop_new (somebody else changed it)");
@@ -527,7 +535,11 @@ fn what_others_use_by_now_stays() {
     let back = StackPlan::new(ClusterNo(0), &back, &store);
     assert!(!back.has_changes(), "{:?}", back.changes);
     assert!(
-        back.warnings.contains(&"network shop_back stays: shop_web uses it".to_owned()),
+        back.warnings.contains(&StackWarning::Skipped {
+            kind: StackObject::Network,
+            name: "shop_back".into(),
+            reason: SkipReason::UsedBy("shop_web".into())
+        }),
         "{:?}",
         back.warnings
     );
@@ -578,7 +590,12 @@ fn nodes_within_reach_that_have_a_new_image_are_told() {
         recording.images = nodes;
         recording.unresolved = vec![(image.into(), "no such host".into())];
         let plan = plan(&recording);
-        let is_missed = plan.warnings.iter().any(|said| said.contains("perhaps no node has it"));
+        let is_missed = plan.warnings.iter().any(|warning| {
+            matches!(
+                warning,
+                StackWarning::Service(Warning { risk: Risk::ImageNotRunning { .. }, .. })
+            )
+        });
         (plan.images.join("; "), is_missed)
     };
     let both = || vec![on("id-of-m1", &["web:2", "sha256:bb"]), on("id-of-n2", &["web:1"])];
@@ -599,10 +616,13 @@ fn a_plan_says_what_it_overwrites_that_was_changed_since_the_last_deploy() {
         let mut swarm = swarm();
         swarm.drifts = vec![drift(path, ago(60))];
         let plan = StackPlan::new(ClusterNo(0), &recording(body, stored()), &swarm.store());
-        plan.changes[0].warnings.join("; ")
+        let mut warnings = plan.changes[0].warnings.iter();
+        warnings.find(|warning| matches!(warning, StackWarning::RevertsDrift { .. })).cloned()
     };
-    let said = warnings("Mode.Replicated.Replicas");
-    let told = "overwrites what was changed since the last deploy: image web:1 → web:2 (ann: update image)";
-    assert!(said.contains(told), "{said}");
-    assert!(!warnings("TaskTemplate.ContainerSpec.Image").contains("overwrites"));
+    let (changes, by) = (vec!["image web:1 → web:2".into()], vec!["ann: update image".into()]);
+    assert_eq!(
+        warnings("Mode.Replicated.Replicas"),
+        Some(StackWarning::RevertsDrift { changes, by })
+    );
+    assert_eq!(warnings("TaskTemplate.ContainerSpec.Image"), None);
 }

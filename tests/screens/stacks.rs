@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{
         Document, KnownObjects, PastDeploy, PastService, ReadObject, RecordedWrite, Recording,
-        StackObject, StackPlan, Target, WriteTarget,
+        SkipReason, StackObject, StackPlan, StackWarning, Target, WriteTarget,
     },
     cluster::{Delta, FailureAction, StackDeploy, TaskState, UpdateConfig, UpdateState},
     commands::permit,
@@ -68,7 +68,7 @@ fn deploy() -> Recording {
             write(service, new("r4"), spec("shop_mail", "mail:1", 2)),
         ],
         read: known(),
-        warnings: vec!["Ignoring unsupported options: build".into()],
+        warnings: vec![StackWarning::Docker("Ignoring unsupported options: build".into())],
         command: "docker stack deploy --compose-file compose.yml -- shop".into(),
         ..Recording::default()
     }
@@ -445,7 +445,7 @@ fn an_impossible_plan_takes_no_answer() {
     recording.writes.push(RecordedWrite { kind, target, body, credentials: None });
     record(&mut driver, Ok(recording));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("✗ nothing of it can be written"), "{screen}");
+    assert!(screen.contains("✗ Deploy blocked"), "{screen}");
     driver.keys("y");
     assert_eq!(writes(&driver), 0);
 
@@ -520,7 +520,11 @@ fn a_stack_goes_back_to_an_earlier_deploy_as_a_whole() {
         changes: vec![format!("web: image shop_web:3 → {image}")],
         is_undone: false,
         is_policy_only: false,
-        stay: vec!["service shop_mail was made since: it stays as it is".into()],
+        stay: vec![StackWarning::Skipped {
+            kind: StackObject::Service,
+            name: "shop_mail".into(),
+            reason: SkipReason::CreatedLater,
+        }],
     };
     let deploys = vec![past(7_200, Some("ann"), "shop_web:2"), past(90_000, None, "shop_web:1")];
     driver.send(Event::PastDeploys(token, Ok(deploys)));
@@ -536,7 +540,7 @@ fn a_stack_goes_back_to_an_earlier_deploy_as_a_whole() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Plan: roll back stack shop"), "{screen}");
     assert!(screen.contains("image shop_web:3 → shop_web:1"), "{screen}");
-    assert!(screen.contains("shop_mail was made since"), "{screen}");
+    assert!(screen.contains("Skips service shop_mail"), "{screen}");
     driver.later(1);
     driver.keys("y");
     assert_eq!(writes(&driver), 1);

@@ -254,10 +254,7 @@ pub fn only_differences(lab: &Lab) {
         "version: \"3.8\"\nservices:\n  api: { image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, deploy: { update_config: { monitor: 1s } } }\n",
     );
     let (code, said) = skep_stack(lab, "plan", "twice", &only, &[]);
-    assert!(
-        code == 0 && said.contains("service twice_web is not in the files and stays"),
-        "{code} {said}"
-    );
+    assert!(code == 0 && said.contains("twice_web is not in the Compose files"), "{code} {said}");
     let (code, said) = skep_stack(lab, "deploy", "twice", &only, &["--prune", "--yes"]);
     assert!(code == 0 && said.contains("✓ remove twice_web"), "{code} {said}");
     assert_eq!(listed(lab, "service", "twice").len(), 1);

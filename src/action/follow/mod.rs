@@ -24,7 +24,7 @@ pub use doubt::Learned;
 use slots::{Newest, bars, slots, total};
 pub use stack::{StackFollow, StackStop, is_changed_secret};
 pub use verify::is_intact;
-pub(in crate::action) use verify::{difference, holds};
+pub(in crate::action) use verify::{difference, holds, is_only_write};
 
 use super::plan::{Change, Step, Target};
 use crate::cluster::{
@@ -383,6 +383,10 @@ impl Follow {
         // Every spec has a name; one without was not told.
         let now: Value = serde_json::from_str(&service.spec).ok()?;
         now.get("Name")?;
+        let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
+        if is_only_write(&self.step, previous.as_ref()) {
+            return None;
+        }
         let (before, after) = (&self.step.before, &self.step.after);
         (!holds(before, after, &now)).then(|| difference(after, &now))
     }
@@ -424,7 +428,7 @@ impl Follow {
     }
 }
 
-/// Why nothing more is awaited of an object that no longer is as the plan left it.
+/// Describes a later write. The engine does not record its author, who may well be the same user.
 fn changed_by_another(difference: &str) -> String {
-    format!("changed by someone else after the write: {difference}")
+    format!("changed again by a later write: {difference}")
 }

@@ -5,8 +5,8 @@
 use serde_json::{Map, Value};
 
 use crate::{
-    action::plan::{Step, written_as},
-    cluster::{changes, same_field},
+    action::plan::{StackObject, Step, Target, written_as},
+    cluster::{changes, same_field, same_spec},
 };
 
 /// Number of differences shown.
@@ -29,6 +29,19 @@ pub fn holds(before: &Value, after: &Value, now: &Value) -> bool {
 pub fn is_intact(step: &Step, now: &Value) -> bool {
     let written = written_as(step, now);
     holds(&step.before, &written, now) && holds(&Value::Null, &written, now)
+}
+
+/// Returns true if a service whose `PreviousSpec` is `previous` was written exactly once since `step`
+/// was planned.
+///
+/// If the engine accepted the step, any difference from the plan is then the engine's own doing,
+/// such as a field that it does not store.
+pub fn is_only_write(step: &Step, previous: Option<&Value>) -> bool {
+    match (&step.target, previous) {
+        (Target::New(StackObject::Service, _), None) => true,
+        (Target::Service(_), Some(previous)) => same_spec(previous, &step.before),
+        _ => false,
+    }
 }
 
 fn part_holds(

@@ -21,6 +21,8 @@ mod schema;
 mod shell;
 mod stack;
 mod target;
+mod validate;
+mod volume_options;
 mod warning;
 mod yaml;
 
@@ -32,7 +34,6 @@ pub(in crate::action) use effects::placement::shortage;
 pub use image::without_old_digest;
 pub use mask::{mask_document, mask_env, mask_text, mask_to_edit};
 pub use node::{NodeChange, changed_labels, labels_text, parse_labels};
-use outdated::Told;
 pub use past::{KeptSpecs, PastDeploy, PastService, PastSpecs, WayBack, drift_of, past_deploys};
 use rebase::rebase;
 use references::follow_names;
@@ -42,12 +43,15 @@ pub use shell::{ApprovedShell, ShellPlan};
 use stack::ports_are_free;
 pub(in crate::action) use stack::written_as;
 pub use stack::{
-    ApprovedStack, Credentials, ForeignNetwork, KnownObjects, MadeIds, NodeImages, RecordedWrite,
-    Recording, Rotation, StackAction, StackChange, StackObject, StackPlan, WriteTarget,
-    WrittenObjects, id_of, ignored_silently, is_as_written, name_of, unused_networks,
+    ApprovedStack, Blocker, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
+    MadeIds, NodeImages, RecordedWrite, Recording, Rotation, SkipReason, StackAction, StackChange,
+    StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects, id_of,
+    ignored_silently, is_as_written, name_of, unused_networks,
 };
 use target::Called;
 pub use target::Target;
+pub use validate::{Adjustment, ApiVersion, DroppedField, Rejection, TemplateError};
+pub use volume_options::{OptionChange, VolumeChange};
 pub use warning::{Impact, OnFailure, Risk, Severity, Warning, WarningKey};
 pub use yaml::{EditError, from_yaml, to_yaml};
 
@@ -248,8 +252,19 @@ impl Plan {
             let store = ahead.as_ref().map_or(store, |(_, ahead)| ahead);
             let called = Called::new(document, store);
             let after = change.check(document, store).and_then(|()| change.apply(document));
+            let mut adjustments = Vec::new();
             let after = after.and_then(|after| match change.parts().0 {
-                Change::Spec(_) => follow_names(&document.spec, after, store),
+                Change::Spec(_) => {
+                    let mut after = follow_names(&document.spec, after, store)?;
+                    adjustments = validate::check_edit(&mut after, &document.spec, store)
+                        .map_err(|rejection| rejection.to_string())?;
+                    match adjustments.first() {
+                        Some(adjustment) if same_spec(&after, &document.spec) => {
+                            Err(adjustment.to_string())
+                        }
+                        _ => Ok(after),
+                    }
+                }
                 _ => Ok(after),
             });
             let after = after.and_then(|after| {
@@ -263,7 +278,10 @@ impl Plan {
                         plan.confirm = Confirm::Type(called.typed.clone());
                     }
                     let object = several.then(|| called.shown.clone());
-                    let risks = prediction.risks.into_iter();
+                    let volumes = VolumeChange::find(&after, &[&document.spec]);
+                    let risks = (prediction.risks.into_iter())
+                        .chain(adjustments.into_iter().map(Risk::FieldAdjusted))
+                        .chain(volumes.into_iter().map(Risk::VolumeOptionsIgnored));
                     plan.warnings
                         .extend(risks.map(|risk| Warning { object: object.clone(), risk }));
                     quorum_risk = prediction.quorum_risk;

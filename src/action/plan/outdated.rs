@@ -1,26 +1,12 @@
 //! Whether a plan that stood on the screen for a while still tells of all the harm that it would do.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use super::{
     Change, Confirm, Document, Plan, Severity, StackAction, StackPlan, Warning, WarningKey,
+    stack::StackWarningKey,
 };
 use crate::cluster::Leaving;
-
-/// Warnings without their figures: those move all the time in a busy Swarm, and say nothing new.
-pub(super) type Told = BTreeSet<String>;
-
-/// Reads warnings as [`Told`]. `1 task waits` and `2 tasks wait` are one.
-pub(super) fn told<'w>(warnings: impl Iterator<Item = &'w String>) -> Told {
-    let is_figure = |word: &str| {
-        word.chars().find(|c| c.is_alphanumeric()).is_none_or(|first| first.is_ascii_digit())
-    };
-    let words = |said: &String| {
-        let words = said.split(' ').filter(|word| !is_figure(word));
-        words.map(|word| word.trim_end_matches('s')).collect::<Vec<_>>().join(" ")
-    };
-    warnings.map(words).collect()
-}
 
 /// Whether figures of harm grew. A task more or less is no news: those that fail come and go.
 fn grew<const N: usize>(shown: [u64; N], now: [u64; N]) -> bool {
@@ -77,20 +63,28 @@ impl StackPlan {
             let changes = plan.changes.iter().filter(|change| ends.contains(&change.action));
             changes.filter_map(|change| change.restarts).sum::<u64>()
         };
-        later.impossible.len() > self.impossible.len()
+        later.impossible.iter().any(|blocker| !self.impossible.contains(blocker))
             || grew([ending(self)], [ending(later)])
             || self.confirm == Confirm::Yes && later.confirm != Confirm::Yes
-            || !later.told.is_subset(&self.told)
+            || !later.warning_keys().is_subset(&self.warning_keys())
     }
 
-    /// Takes the place of an outdated plan, whose warnings are no news.
+    /// Replaces an outdated plan, whose warnings the operator has already seen.
     pub fn succeed(&mut self, outdated: &Self) {
-        self.told.extend(outdated.told.iter().cloned());
+        self.seen.extend(outdated.warning_keys());
     }
 
-    /// The warnings of what it writes.
-    pub(super) fn all_told(&self) -> Told {
+    /// Returns the keys of the warnings in this plan and its predecessors, each with the name of its
+    /// object. Objects that are not written are left out.
+    fn warning_keys(&self) -> HashSet<(String, StackWarningKey)> {
         let written = self.changes.iter().filter(|change| change.action != StackAction::Unchanged);
-        told(self.warnings.iter().chain(written.flat_map(|change| &change.warnings)))
+        let objects = written.map(|change| (change.name.as_str(), &change.warnings));
+        let keys = objects.chain([("", &self.warnings)]).flat_map(|(name, warnings)| {
+            warnings
+                .iter()
+                .flat_map(|warning| warning.keys())
+                .map(move |key| (name.to_owned(), key))
+        });
+        keys.chain(self.seen.iter().cloned()).collect()
     }
 }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use super::effects::placement::Shortage;
+use super::{Adjustment, VolumeChange, effects::placement::Shortage};
 use crate::{
     cluster::{NoRestart, NoRoom, NodeState, UpdateState},
     text::{count, exact, name_list},
@@ -78,6 +78,11 @@ pub enum Risk {
     IncompleteData {
         lists: String,
     },
+
+    /// The engine stores a field differently from how it is sent.
+    FieldAdjusted(Adjustment),
+    /// New driver options do not apply to a volume that already exists.
+    VolumeOptionsIgnored(VolumeChange),
 
     AllReplicasStop,
     NextRunCanceled,
@@ -293,6 +298,7 @@ impl Risk {
             | Self::ConnectionLost { .. } => Severity::Danger,
 
             Self::IncompleteData { .. }
+            | Self::VolumeOptionsIgnored(_)
             | Self::NextRunCanceled
             | Self::JobScaledToZero
             | Self::Unschedulable(_)
@@ -321,6 +327,7 @@ impl Risk {
             Self::CanarySchedule { .. }
             | Self::CanaryHasOneTask { .. }
             | Self::CanaryPolicyStays
+            | Self::FieldAdjusted(_)
             | Self::RollbackTargetReplaced
             | Self::OldDigestDropped { .. }
             | Self::ImageNotPinned { .. }
@@ -363,6 +370,8 @@ impl Risk {
             Self::IncompleteData { lists } => {
                 format!("This plan may be incomplete because skep can't read all {lists}.")
             }
+            Self::FieldAdjusted(adjustment) => adjustment.to_string(),
+            Self::VolumeOptionsIgnored(change) => change.to_string(),
             Self::AllReplicasStop => "The service goes down because all replicas stop.".into(),
             Self::NextRunCanceled => "The next scheduled run will not start.".into(),
             Self::JobScaledToZero => "The job will not run any tasks.".into(),

@@ -417,7 +417,8 @@ async fn answered(
     };
     print_sentences(&stack_plan_text(&plan)).map_err(unseen)?;
     if !plan.impossible.is_empty() {
-        return Err(fault(FAILED)(format!("{nothing}: {}", plan.impossible.join("; "))));
+        let blockers: Vec<String> = plan.impossible.iter().map(ToString::to_string).collect();
+        return Err(fault(FAILED)(format!("{nothing}: {}", blockers.join("; "))));
     }
     if plan.steps().is_empty() {
         return Ok(Answered::Nothing(Box::new(plan)));

@@ -34,7 +34,7 @@ use crate::{
     grant::ClusterNo,
     keep::{History, Versions},
     recorder::Deploy,
-    session::StackRequest,
+    session::{StackRequest, with_sent_credentials},
     ui::Ends,
 };
 
@@ -118,7 +118,9 @@ async fn plan(
     let beside = async |engine: &Engine| tokio::join!(request.record(engine), engine.images());
     let (Loaded { probe, mut store, at: now, .. }, (recording, images)) =
         first_loaded(cluster, beside).await.map_err(fault(FAILED))?;
-    let mut recording = recording.map_err(fault(FAILED))?;
+    let (recording, swarm) = (recording.map_err(fault(FAILED))?, store.info().id.to_string());
+    let mut recording =
+        with_sent_credentials(recording, kept.clone(), swarm).await.map_err(fault(FAILED))?;
     if kept.is_on() {
         let (drifts, unread) = {
             let stack = store.relations().stack(request.stack());

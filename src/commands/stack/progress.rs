@@ -332,7 +332,9 @@ impl Progress {
             let listed = listed.filter(|service| service.version >= step.version);
             let Some(service) = listed else { return false };
             let now: Value = serde_json::from_str(&service.spec).unwrap_or_default();
-            if matches!(step.target, Target::New(..)) && !is_intact(step, &now) {
+            // In the version that was read back, any difference from the plan is the engine's doing.
+            let is_later = service.version > step.version;
+            if matches!(step.target, Target::New(..)) && is_later && !is_intact(step, &now) {
                 replaced.push(step.name.clone());
             }
             step.target = Target::Service(service.id.clone());

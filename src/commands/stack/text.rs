@@ -30,7 +30,7 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
             out += &format!("    > because of: {}\n", clean(&reasons(&change.because)));
         }
         for warning in &change.warnings {
-            out += &format!("    ! {}\n", clean(warning));
+            out += &format!("    ! {}\n", clean(&warning.to_string()));
         }
     }
     let unchanged: Vec<&StackChange> =
@@ -56,12 +56,16 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
     }
     for change in unchanged {
         for warning in &change.warnings {
-            out +=
-                &format!("! {} {}: {}\n", change.kind.word(), clean(&change.name), clean(warning));
+            out += &format!(
+                "! {} {}: {}\n",
+                change.kind.word(),
+                clean(&change.name),
+                clean(&warning.to_string())
+            );
         }
     }
     for why in &plan.impossible {
-        out += &format!("✗ a deploy writes nothing of it: {}\n", clean(why));
+        out += &format!("✗ Deploy blocked: {}\n", clean(&why.to_string()));
     }
     if plan.changes_contents() {
         out += "  --rotate makes it anew as NAME-HASH; or give it another name in the file\n";
@@ -73,7 +77,7 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
         out += &format!("{}\n", clean(said));
     }
     for warning in &plan.warnings {
-        out += &format!("! {}\n", clean(warning));
+        out += &format!("! {}\n", clean(&warning.to_string()));
     }
     out
 }

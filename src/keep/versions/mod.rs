@@ -6,6 +6,7 @@
 //! of services that did not change inflates none. Values of environments are in them, so they are
 //! for their user alone. Whoever writes holds the lock of the folder.
 
+mod credentials;
 mod deploys;
 mod file;
 

@@ -8,6 +8,7 @@ use super::{
     gone_since, is_same_but_for_policy, undone,
 };
 use crate::action::plan::document::{gone, image_of};
+use crate::action::plan::{SkipReason, StackObject, StackWarning};
 use crate::cluster::{ServiceId, Stack, StackDeploy, Store, Timestamp, brief_change, differences};
 
 /// An earlier deploy of a stack.
@@ -24,7 +25,7 @@ pub struct PastDeploy {
     /// Changes that going back makes, a text for each service; secrets masked: `web: image web:2 → web:1`.
     pub changes: Vec<String>,
     /// Services that stay as they are, or away, each with the reason.
-    pub stay: Vec<String>,
+    pub stay: Vec<StackWarning>,
     /// A spec that it wrote was undone right after it.
     pub is_undone: bool,
     /// Going back changes update policies, and nothing else.
@@ -94,14 +95,20 @@ impl PastDeploy {
         }
         let lacks = gone(spec, store);
         if !lacks.is_empty() {
-            let why = lacks.join(", ");
-            self.stay
-                .push(format!("service {name} was removed since, and is not made again: {why}"));
+            self.skip(name, SkipReason::MissingReferences(lacks));
             return;
         }
         self.is_policy_only = false;
         self.changes.push(brief_change(&self.stack, name, &["made again".to_owned()]));
         self.services.push(PastService { id: None, name: name.to_owned(), spec: spec.clone() });
+    }
+
+    fn skip(&mut self, name: &str, reason: SkipReason) {
+        self.stay.push(StackWarning::Skipped {
+            kind: StackObject::Service,
+            name: name.into(),
+            reason,
+        });
     }
 }
 
@@ -128,8 +135,8 @@ fn past_deploy(
         let before = || had.iter().find(|(name, _)| *name == &*service.name);
         let Some((then, version)) = then.or_else(|| before().map(|(_, spec)| (*spec, None))) else {
             let is_new = service.created.is_some_and(|at| at > known.deploy.at.later(AT_ONCE));
-            let why = if is_new { "was made since" } else { "was not seen then" };
-            past.stay.push(format!("service {} {why}: it stays as it is", service.name));
+            let reason = if is_new { SkipReason::CreatedLater } else { SkipReason::NotRecorded };
+            past.skip(&service.name, reason);
             continue;
         };
         let spec = as_deployed(now, then);

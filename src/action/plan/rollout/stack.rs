@@ -6,9 +6,8 @@ use serde_json::Value;
 
 use super::policy::lasts;
 use crate::{
-    action::plan::{StackAction, StackChange, StackObject, StackPlan, WriteTarget},
+    action::plan::{StackAction, StackChange, StackObject, StackPlan, StackWarning, WriteTarget},
     cluster::ServiceId,
-    text::exact,
 };
 
 /// A service in a careful rollout, and the update policy that it is to have afterwards.
@@ -37,31 +36,23 @@ impl StackPlan {
     }
 
     /// Remarks on its careful rollout that nobody should have to find out.
-    pub(in crate::action::plan) fn rollout_remarks(&self, watch: Duration) -> Vec<String> {
-        let names = |is_so: fn(&StackChange) -> bool| {
-            let services = self.changes.iter().filter(|c| c.kind == StackObject::Service);
-            services.filter(|c| is_so(c)).map(|c| &*c.name).collect::<Vec<_>>().join(", ")
-        };
+    pub(in crate::action::plan) fn rollout_remarks(&self, watch: Duration) -> Vec<StackWarning> {
         if !self.has_ways() {
-            return vec!["no service of it can be rolled out carefully".into()];
+            return vec![StackWarning::NoCanary];
         }
         let tasks = self.changes.iter().filter(|c| c.own_policy.is_some()).map(|c| c.tasks);
-        let longest = lasts(tasks.max().unwrap_or_default(), watch);
-        let mut said = vec![
-            format!(
-                "the Swarm goes on by itself, {} after each task ({} in all); earlier after a change of leader or \
-                 another write to the service",
-                exact(watch),
-                exact(longest),
-            ),
-            "a service that fails goes back by itself, and the others go on: the deploy can be undone as a whole"
-                .into(),
-            "services keep this policy until their own is restored, which is offered".into(),
+        let total = lasts(tasks.max().unwrap_or_default(), watch);
+        let mut warnings = vec![
+            StackWarning::CanaryContinues { watch, total },
+            StackWarning::CanaryRollsBackAlone,
+            StackWarning::CanaryPolicyRemains,
         ];
-        let new = names(|change| change.action == StackAction::Create);
+        let is_new =
+            |c: &&StackChange| c.kind == StackObject::Service && c.action == StackAction::Create;
+        let new: Vec<String> = self.changes.iter().filter(is_new).map(|c| c.name.clone()).collect();
         if !new.is_empty() {
-            said.push(format!("new, so that all tasks start at once: {new}"));
+            warnings.push(StackWarning::CanaryExcludesNew(new));
         }
-        said
+        warnings
     }
 }

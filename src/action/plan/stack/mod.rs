@@ -1,21 +1,26 @@
 //! The plan of a deploy: which objects of a stack a recorded deploy creates, changes, replaces and
 //! removes, and which of them are as they should be already.
 
+mod blocker;
+mod credentials;
 mod fields;
 mod images;
 mod made;
 mod network;
 mod ports;
 mod recording;
-mod refusals;
 mod rotate;
 mod service;
 mod silent;
 mod steps;
 mod summary;
+mod unset_variables;
+mod warning;
 mod warnings;
 mod way_back;
 
+pub use blocker::Blocker;
+pub use credentials::CredentialHasher;
 pub(in crate::action::plan) use ports::ports_are_free;
 pub use recording::{
     Credentials, ForeignNetwork, KnownObjects, NodeImages, RecordedWrite, Recording, StackObject,
@@ -25,14 +30,19 @@ pub use rotate::Rotation;
 pub use silent::{ignored_silently, unused_networks};
 pub(in crate::action) use steps::written_as;
 pub use steps::{ApprovedStack, MadeIds, is_as_written};
+pub use unset_variables::{DotEnv, UnsetVariables};
+pub(in crate::action::plan) use warning::StackWarningKey;
+pub use warning::{SkipReason, StackWarning};
 pub use way_back::WrittenObjects;
 
-use std::{sync::Arc, time::Duration};
+use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
 
 use serde_json::Value;
 
 pub(in crate::action::plan) use self::fields::fields;
-use super::{Confirm, DiffLine, Told, diff, document::gone};
+use super::{
+    Adjustment, ApiVersion, Confirm, DiffLine, Risk, diff, document::gone, validate::adjust,
+};
 use crate::{
     cluster::{FieldDiff, Store, UndoneDeploy, changes, in_notation_of},
     grant::ClusterNo,
@@ -88,7 +98,7 @@ pub struct StackChange {
     /// Reasons for the restarts, in words.
     pub because: Vec<String>,
     /// Risks.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<StackWarning>,
     /// The spec as it is; null where there is none.
     pub before: Value,
     /// The spec as it will be, in the engine's notation; null where it is removed.
@@ -104,6 +114,8 @@ pub struct StackChange {
     is_dangerous: bool,
     /// An unchanged service whose tasks do not all run, or that is still being updated.
     is_unconverged: bool,
+    /// An unchanged service that is written only to refresh its registry credentials.
+    refreshes_credentials: bool,
 }
 
 /// The plan of a deploy.
@@ -117,11 +129,11 @@ pub struct StackPlan {
     /// Every object of the stack, in the order in which they are written.
     pub changes: Vec<StackChange>,
     /// Risks of the whole, and what docker says of the files.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<StackWarning>,
     /// Nodes within reach that have new images already, and those that have not, in words.
     pub images: Vec<String>,
     /// Reasons for which the engine would refuse it half way.
-    pub impossible: Vec<String>,
+    pub impossible: Vec<Blocker>,
     /// Confirmation it needs.
     pub confirm: Confirm,
     /// The docker command that does the same, and more.
@@ -134,8 +146,8 @@ pub struct StackPlan {
     is_deploy: bool,
     /// The deploy that it undoes.
     pub undone: Option<UndoneDeploy>,
-    /// Its risks, to compare it with a later plan of the same.
-    pub(in crate::action::plan) told: Told,
+    /// Warnings from earlier versions of this plan, each with the name of its object.
+    pub(in crate::action::plan) seen: HashSet<(String, StackWarningKey)>,
 }
 
 impl StackPlan {
@@ -160,9 +172,10 @@ impl StackPlan {
                 let services = stack.map(|stack| stack.services.to_vec()).unwrap_or_default();
                 UndoneDeploy { written, services }
             }),
-            told: Told::new(),
+            seen: HashSet::new(),
         };
         for write in &recording.writes {
+            let (write, adjustments) = &as_stored(write, recording, store);
             let change = match write.kind {
                 kind if write.target.is_removed() && kind != StackObject::Service => {
                     removed(write, recording)
@@ -172,16 +185,22 @@ impl StackPlan {
                 StackObject::Config => of_config(write, recording),
                 StackObject::Service => service::of_service(write, recording, store),
             };
-            if change.is_none() {
-                let said = format!("a {} is gone since it was read: plan again", write.kind.word());
-                plan.impossible.push(said);
+            let Some(mut change) = change else {
+                plan.impossible.push(Blocker::Vanished { kind: write.kind });
+                continue;
+            };
+            for adjustment in adjustments {
+                match adjustment.rejection() {
+                    Some(reason) => plan.impossible.push(change.rejected(reason)),
+                    None => change.warnings.push(Risk::FieldAdjusted(adjustment.clone()).into()),
+                }
             }
-            plan.changes.extend(change);
+            if change.has_other_content() {
+                plan.impossible.push(Blocker::ConfigChanged { name: change.name.clone() });
+            }
+            change.warnings.extend(warnings::volume_options(&change, recording));
+            plan.changes.push(change);
         }
-        let refused = plan.changes.iter().filter(|change| change.has_other_content());
-        plan.impossible.extend(refused.map(|change| {
-            format!("{} {} has another content in the file", change.kind.word(), change.name)
-        }));
         plan.changes.sort_by_cached_key(|change| {
             let goes = change.action == StackAction::Remove;
             let order = if goes { StackObject::REMOVED } else { StackObject::ALL };
@@ -189,11 +208,11 @@ impl StackPlan {
             (goes, kind, change.name.clone())
         });
         plan.changes = ports::ordered(plan.changes);
-        plan.impossible.extend(plan.changes.iter().flat_map(refusals::of));
+        plan.impossible.extend(blocker::rejected_specs(&plan.changes, store));
         if recording.is_way_back {
             plan.impossible.extend(plan.changes.iter().flat_map(|change| change.gone(store)));
         }
-        plan.impossible.extend(refusals::names_taken(&plan.changes, recording, store));
+        plan.impossible.extend(blocker::names_taken(&plan.changes, recording, store));
         plan.impossible.extend(ports::taken(&plan.changes, store));
         for change in &mut plan.changes {
             name_networks(&mut change.words, recording, store);
@@ -207,11 +226,12 @@ impl StackPlan {
             }
         }
         warnings::of_whole(&mut plan, recording, store);
+        credentials::plan_refresh(&mut plan, recording, store);
+        plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
         plan.images = images::on_nodes(&plan.changes, recording, store);
         if plan.changes.iter().any(|change| change.is_dangerous) {
             plan.confirm = Confirm::Type(plan.stack.clone());
         }
-        plan.told = plan.all_told();
         plan
     }
 
@@ -220,7 +240,7 @@ impl StackPlan {
         self.cluster
     }
 
-    /// Whether anything would be written.
+    /// Returns true if any object changes. Refreshing registry credentials is not a change.
     pub fn has_changes(&self) -> bool {
         self.changes.iter().any(|change| change.action != StackAction::Unchanged)
     }
@@ -247,6 +267,11 @@ impl StackChange {
         self.is_dangerous
     }
 
+    /// Returns true if the plan writes the object, even if only to refresh its credentials.
+    pub fn is_written(&self) -> bool {
+        self.action != StackAction::Unchanged || self.refreshes_credentials
+    }
+
     /// Whether a config would have to get another content, which the engine refuses.
     fn has_other_content(&self) -> bool {
         self.kind == StackObject::Config
@@ -255,12 +280,13 @@ impl StackChange {
     }
 
     /// Objects that a service had and that the Swarm no longer has.
-    fn gone(&self, store: &Store) -> Vec<String> {
+    fn gone(&self, store: &Store) -> Vec<Blocker> {
         if self.kind != StackObject::Service || self.action == StackAction::Unchanged {
             return Vec::new();
         }
         let gone = gone(&self.after, store).into_iter();
-        gone.map(|what| format!("service {}: {what}", self.name)).collect()
+        gone.map(|reference| Blocker::MissingReference { service: self.name.clone(), reference })
+            .collect()
     }
 
     fn new(write: &RecordedWrite, name: &str, before: Value, after: Value) -> Self {
@@ -294,8 +320,25 @@ impl StackChange {
             write: write.clone(),
             is_dangerous: false,
             is_unconverged: false,
+            refreshes_credentials: false,
         }
     }
+}
+
+/// Returns a write with its spec in the form that the engine stores, and the differences.
+fn as_stored(
+    write: &RecordedWrite,
+    recording: &Recording,
+    store: &Store,
+) -> (RecordedWrite, Vec<Adjustment>) {
+    let mut write = write.clone();
+    if write.kind != StackObject::Service {
+        return (write, Vec::new());
+    }
+    let current = recording.read.by_name(write.kind, name_of(&write.body));
+    let current = current.map_or(&Value::Null, |service| &service["Spec"]);
+    let adjustments = adjust(&mut write.body, current, ApiVersion::parse(&store.info().api));
+    (write, adjustments)
 }
 
 /// A network, a secret or a config that is removed.
@@ -317,10 +360,7 @@ fn of_network(write: &RecordedWrite, recording: &Recording) -> Option<StackChang
     let mut change = StackChange::new(write, name, there.clone(), there.clone());
     let differs = network::differences(&write.body, there);
     if !differs.is_empty() {
-        change.warnings.push(format!(
-            "it differs from the files ({}), and a network can't be changed: docker ignores this",
-            differs.join(", ")
-        ));
+        change.warnings.push(StackWarning::NetworkDiffers(differs));
     }
     Some(change)
 }
@@ -339,11 +379,7 @@ fn of_secret(write: &RecordedWrite, recording: &Recording) -> Option<StackChange
     let after = recording.noted(&sent, &before);
     let mut change = StackChange::new(write, name, before, after);
     if !write.body["Data"].is_null() {
-        change.warnings.push(
-            "its content can't be read, so nobody knows whether the file has another: a deploy that writes \
-             anything finds out first, and stops if it has"
-                .into(),
-        );
+        change.warnings.push(StackWarning::SecretNotCompared);
     }
     Some(change)
 }
@@ -359,10 +395,7 @@ fn of_config(write: &RecordedWrite, recording: &Recording) -> Option<StackChange
     let mut change = StackChange::new(write, name, before, after);
     if change.before["Data"] != change.after["Data"] {
         change.words = vec!["its content".into()];
-        change.warnings.push(
-            "its content differs, and a config can't be changed: docker stops there half way, skep before"
-                .into(),
-        );
+        change.warnings.push(StackWarning::ConfigChanged);
     }
     Some(change)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{StackAction, StackChange, StackObject};
+use super::{Blocker, StackAction, StackChange, StackObject, StackWarning};
 use crate::{
     action::plan::Document,
     cluster::{PublishMode, Service, Store},
@@ -76,10 +76,8 @@ fn place(at: usize, left: &mut [Option<StackChange>], ordered: &mut Vec<StackCha
                 continue;
             };
             if other.action == StackAction::Remove {
-                other.warnings.push(format!(
-                    "removed before {} is written, which takes over port {}: nobody answers there meanwhile",
-                    change.name, port.number
-                ));
+                let (successor, port) = (change.name.clone(), port.number);
+                other.warnings.push(StackWarning::RemovedForPort { successor, port });
             }
             place(giver, left, ordered);
         }
@@ -102,32 +100,36 @@ fn held(store: &Store) -> HeldPorts<'_> {
     store.services().map(|service| (&*service.name, ports(service))).collect()
 }
 
-/// Names the ports that other services publish already: `port 8080 is published by web already`.
-fn conflicts(name: &str, wanted: &[Published], held: &HeldPorts<'_>) -> Vec<String> {
+/// Returns the wanted ports that other services publish, each with the name of that service.
+fn conflicts(name: &str, wanted: &[Published], held: &HeldPorts<'_>) -> Vec<(u64, String)> {
     let conflict = |port: &Published| {
         let is_holder = |(other, ports): &(&&str, &Vec<Published>)| {
             **other != name && ports.iter().any(|one| one.excludes(port))
         };
         let (holder, _) = held.iter().find(is_holder)?;
-        Some(format!("port {} is published by {holder} already", port.number))
+        Some((port.number, (*holder).to_owned()))
     };
     wanted.iter().filter_map(conflict).collect()
 }
 
 /// Ports that another service still has when one is written.
-pub(super) fn taken(changes: &[StackChange], store: &Store) -> Vec<String> {
+pub(super) fn taken(changes: &[StackChange], store: &Store) -> Vec<Blocker> {
     let mut held = held(store);
-    let mut said = Vec::new();
+    let mut blockers = Vec::new();
     let written = changes.iter().filter(|change| {
         change.kind == StackObject::Service && change.action != StackAction::Unchanged
     });
     for change in written {
         let name = &change.name;
         let conflicts = conflicts(name, &wanted(&change.before, &change.after), &held);
-        said.extend(conflicts.iter().map(|why| format!("service {name}: {why}")));
+        blockers.extend(conflicts.into_iter().map(|(port, holder)| Blocker::PortTaken {
+            service: name.clone(),
+            port,
+            holder,
+        }));
         held.insert(name, published(&change.after));
     }
-    said
+    blockers
 }
 
 /// Whether a service that is changed outside a deploy gets its ports. Those of services that are changed together with
@@ -148,6 +150,9 @@ pub(in crate::action::plan) fn ports_are_free(
     }
     let mut held = held(store);
     held.retain(|name, _| together.iter().all(|other| other.name != *name));
-    let conflicts = conflicts(&document.name, &wanted, &held);
+    let conflicts = conflicts(&document.name, &wanted, &held).into_iter();
+    let conflicts: Vec<String> = conflicts
+        .map(|(port, holder)| format!("port {port} is already published by {holder}"))
+        .collect();
     if conflicts.is_empty() { Ok(()) } else { Err(conflicts.join(", ")) }
 }

@@ -4,6 +4,7 @@ use std::{collections::HashSet, fmt, time::Duration};
 
 use serde_json::Value;
 
+use super::StackWarning;
 use crate::{
     cluster::{NodeId, STACK_LABEL, ServiceId},
     text::quote,
@@ -178,7 +179,9 @@ pub struct Recording {
     /// Images of the nodes within reach.
     pub images: Vec<NodeImages>,
     /// Its warnings.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<StackWarning>,
+    /// The IDs of services that are known to have the recorded registry credentials already.
+    pub current_credentials: HashSet<String>,
     /// The command that was recorded.
     pub command: String,
     /// It brings back objects as they were: specs are the engine's own and written as they are, and services
@@ -232,8 +235,8 @@ impl Recording {
         let writes = all.collect();
         let command = format!("docker stack rm {}", quote(stack));
         let volumes = volumes(&read);
-        let stay = format!("volumes stay on their nodes: {}", volumes.join(", "));
-        let warnings = if volumes.is_empty() { Vec::new() } else { vec![stay] };
+        let warning = (!volumes.is_empty()).then_some(StackWarning::VolumesRemain(volumes));
+        let warnings = Vec::from_iter(warning);
         Self { stack: stack.to_owned(), writes, read, warnings, command, ..Self::default() }
     }
 }

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use ring::{digest, pbkdf2};
 use serde_json::Value;
 
-use super::{Recording, StackObject, WriteTarget, id_of, name_of};
+use super::{Recording, StackObject, StackWarning, WriteTarget, id_of, name_of};
 
 /// The longest name that the engine takes.
 const LONGEST_NAME: usize = 64;
@@ -91,9 +91,7 @@ impl Recording {
             None if is_wanted => {
                 let new = format!("rotated{at}");
                 self.writes[at].target = WriteTarget::New(new.clone());
-                let word = kind.word();
-                self.warnings
-                    .push(format!("{word} {name} is made anew as {new_name}, and {name} stays"));
+                self.warnings.push(StackWarning::Rotated { kind, name, new_name: new_name.into() });
                 new
             }
             None => return,

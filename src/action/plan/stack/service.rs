@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    RecordedWrite, Recording, StackAction, StackChange, StackObject, WriteTarget, id_of, made,
-    name_of,
+    RecordedWrite, Recording, StackAction, StackChange, StackObject, StackWarning, WriteTarget,
+    id_of, made, name_of,
 };
 use crate::{
     action::plan::{
@@ -73,20 +73,20 @@ pub(super) fn of_service(
     change.warnings.extend(kept);
     if change.action == StackAction::Unchanged {
         if mode_of(&change.after).ends_with("-job") {
-            change.warnings.push(
-                "docker's own deploy runs an unchanged job again, this does not: a forced update does".into(),
-            );
+            change.warnings.push(StackWarning::UnchangedJob);
         }
         if let Some(service) = store.service(&id.as_str().into())
             && !store.is_converged(service)
         {
             change.is_unconverged = true;
             let missing = store.missing(service);
-            let why = match (missing.none(), missing.running, missing.desired) {
-                (true, ..) => "its last update has not ended".to_owned(),
-                (false, running, desired) => format!("{running} of {desired} tasks run"),
-            };
-            change.warnings.push(format!("it has not converged: {why}"));
+            change.warnings.push(match missing.none() {
+                true => StackWarning::UpdateInProgress,
+                false => StackWarning::TasksMissing {
+                    running: missing.running,
+                    desired: missing.desired,
+                },
+            });
         }
         return Some(change);
     }
@@ -98,12 +98,8 @@ pub(super) fn of_service(
         let (starts, warnings) = starts(&change.after, id, recording, store);
         change.touches = format!("{}, and {starts}", stops(running));
         change.warnings.extend(warnings);
-        change.warnings.push(format!(
-            "mode {} → {}: the engine refuses to change it, so the service is removed and made anew, and is \
-             gone meanwhile",
-            mode_of(&change.before),
-            mode_of(&change.after)
-        ));
+        let (from, to) = (mode_of(&change.before), mode_of(&change.after));
+        change.warnings.push(StackWarning::ModeChange { from, to });
         return Some(change);
     }
     let purpose = match recording.restores_policies {
@@ -113,7 +109,7 @@ pub(super) fn of_service(
     let prediction = effects::describe(&document, &change.after, &purpose, store);
     change.is_dangerous |= prediction.is_dangerous();
     change.touches = prediction.summary;
-    change.warnings.extend(prediction.risks.iter().map(Risk::to_string));
+    change.warnings.extend(prediction.risks.into_iter().map(StackWarning::from));
     let rest = store.service(&id.as_str().into()).filter(|_| recording.restores_policies);
     let rest = rest.and_then(|service| of_unfinished_update(service, store));
     let restarts = rest.unwrap_or(prediction.restarts);
@@ -121,9 +117,9 @@ pub(super) fn of_service(
     change.tasks = SpecUpdate { document: &document, after: &change.after, change: &purpose }
         .desired_tasks(store);
     if let Some(watch) = recording.watch.filter(|_| effects::replaces(&document, &change.after)) {
-        let of_one = (can_be_careful && change.tasks == 1)
-            .then(|| Risk::CanaryHasOneTask { watch }.to_string());
-        change.warnings.extend(careful.err().or(of_one));
+        let of_one =
+            (can_be_careful && change.tasks == 1).then(|| Risk::CanaryHasOneTask { watch }.into());
+        change.warnings.extend(careful.err().map(StackWarning::CanarySkipped).or(of_one));
     }
     if restarts > 0 {
         let part = |spec: &Value| {
@@ -149,7 +145,7 @@ fn with_ids(spec: &mut Value, recording: &Recording) {
 
 /// An image that the file has not changed, and whose digest no registry told, stays at the digest that it
 /// has: else a registry that is away would restart everything.
-fn keep_digest(sent: &mut Value, before: &Value, recording: &Recording) -> Option<String> {
+fn keep_digest(sent: &mut Value, before: &Value, recording: &Recording) -> Option<StackWarning> {
     let image =
         |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().map(str::to_owned);
     let (asked, has) = (image(sent)?, image(before)?);
@@ -160,11 +156,7 @@ fn keep_digest(sent: &mut Value, before: &Value, recording: &Recording) -> Optio
     }
     let (_, why) = recording.unresolved.iter().find(|(name, _)| *name == asked)?;
     set(sent, &["TaskTemplate", "ContainerSpec", "Image"], has.as_str()).ok()?;
-    Some(format!(
-        "the registry told no digest for {asked} ({why}): it stays at {}…, where docker would write it \
-         without one and restart its tasks",
-        digest.get(..19).unwrap_or(digest),
-    ))
+    Some(StackWarning::DigestKept { image: asked, digest: digest.to_owned(), cause: why.clone() })
 }
 
 /// The platforms of an image, which are told with its digest, stay with it.
@@ -204,7 +196,12 @@ fn stops(running: u64) -> String {
 
 /// Tasks that a new service starts, in words, and what keeps others off the nodes. One that is made anew has the `id`
 /// of the old one.
-fn starts(spec: &Value, id: &str, recording: &Recording, store: &Store) -> (String, Vec<String>) {
+fn starts(
+    spec: &Value,
+    id: &str,
+    recording: &Recording,
+    store: &Store,
+) -> (String, Vec<StackWarning>) {
     let gone = recording.writes.iter().filter(|write| write.kind == StackObject::Service);
     let gone = gone.filter_map(|write| match &write.target {
         WriteTarget::Removed(id) => Some(id.as_str().into()),
@@ -221,5 +218,5 @@ fn starts(spec: &Value, id: &str, recording: &Recording, store: &Store) -> (Stri
         }
         _ => "a task starts on each node that may run it".into(),
     };
-    (starts, warnings.iter().map(Risk::to_string).collect())
+    (starts, warnings.into_iter().map(StackWarning::from).collect())
 }

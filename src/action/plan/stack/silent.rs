@@ -2,31 +2,34 @@
 
 use serde_norway::Value;
 
+use super::StackWarning;
+
 /// Keys of services that it ignores.
 const OF_SERVICES: [(&str, &str); 2] =
-    [("depends_on", "services start in any order"), ("tmpfs", "nothing is mounted there")];
+    [("depends_on", "Services start in any order."), ("tmpfs", "Nothing is mounted.")];
 /// Keys of a service's networks that it ignores.
 const OF_NETWORKS: [&str; 2] = ["ipv4_address", "ipv6_address"];
 
 /// Warnings for a compose file; none for one that can't be read, since docker says why.
-pub fn ignored_silently(file: &str) -> Vec<String> {
+pub fn ignored_silently(file: &str) -> Vec<StackWarning> {
     let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return Vec::new() };
     let _ = file.apply_merge();
     let mut said = Vec::new();
-    for (key, why) in OF_SERVICES {
+    for (key, effect) in OF_SERVICES {
         let services = entries(&file["services"]).filter(|(_, service)| has(service, key));
-        let names: Vec<&str> = services.map(|(name, _)| name).collect();
-        if !names.is_empty() {
-            said.push(format!("docker ignores {key} of {} silently: {why}", names.join(", ")));
+        let services: Vec<String> = services.map(|(name, _)| name.to_owned()).collect();
+        if !services.is_empty() {
+            said.push(StackWarning::IgnoredKey { key, services, effect });
         }
     }
     for key in OF_NETWORKS {
         let services = entries(&file["services"]).filter(|(_, service)| {
             entries(&service["networks"]).any(|(_, network)| has(network, key))
         });
-        let names: Vec<&str> = services.map(|(name, _)| name).collect();
-        if !names.is_empty() {
-            said.push(format!("docker ignores {key} of {} silently", names.join(", ")));
+        let services: Vec<String> = services.map(|(name, _)| name.to_owned()).collect();
+        if !services.is_empty() {
+            let effect = "Swarm assigns the addresses.";
+            said.push(StackWarning::IgnoredKey { key, services, effect });
         }
     }
     said
@@ -81,15 +84,12 @@ services:
   db: { image: 'db:${TAG:-1}' }
 networks: { front: {}, back: {}, spare: {} }
 ";
-        assert_eq!(
-            ignored_silently(file),
-            [
-                "docker ignores depends_on of web silently: services start in any order",
-                "docker ignores tmpfs of web silently: nothing is mounted there",
-                "docker ignores ipv4_address of web silently",
-            ]
-        );
+        let keys = ignored_silently(file).into_iter().map(|warning| match warning {
+            StackWarning::IgnoredKey { key, services, .. } if services == ["web"] => key,
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(keys.collect::<Vec<_>>(), ["depends_on", "tmpfs", "ipv4_address"]);
         assert_eq!(unused_networks([file].into_iter()), ["spare"]);
-        assert_eq!(ignored_silently("services: [}"), Vec::<String>::new());
+        assert_eq!(ignored_silently("services: [}"), []);
     }
 }

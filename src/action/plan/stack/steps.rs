@@ -45,13 +45,12 @@ impl StackPlan {
 
     /// Its writes. Secrets that exist are checked if anything is written, or if that was asked for.
     pub fn steps(&self) -> Vec<Step> {
-        if !self.has_changes() && !self.checks_secrets {
+        if !self.changes.iter().any(StackChange::is_written) && !self.checks_secrets {
             return Vec::new();
         }
-        let written = |change: &&StackChange| change.action != StackAction::Unchanged;
         // First, so that nothing is written if another content makes the engine refuse it.
         let mut steps: Vec<Step> = self.changes.iter().filter_map(|c| self.check(c)).collect();
-        for change in self.changes.iter().filter(written) {
+        for change in self.changes.iter().filter(|change| change.is_written()) {
             if !is_checked(change) {
                 steps.extend(self.writes(change));
             }
@@ -89,7 +88,8 @@ impl StackPlan {
 
     /// Unchanged services that have not converged, as if they had been written: a deploy waits for them too.
     pub fn unconverged(&self) -> Vec<Step> {
-        let waits = self.changes.iter().filter(|change| change.is_unconverged);
+        let waits =
+            self.changes.iter().filter(|change| change.is_unconverged && !change.is_written());
         waits
             .filter_map(|change| {
                 let WriteTarget::Existing { id, version } = &change.write.target else {

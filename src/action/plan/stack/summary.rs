@@ -18,6 +18,9 @@ impl StackAction {
 impl StackPlan {
     /// `1 to create, 2 to update, 3 unchanged; 4 running tasks restart or stop`.
     pub fn summary(&self) -> String {
+        if !self.has_changes() && self.changes.iter().any(|change| change.is_written()) {
+            return "nothing to change; registry credentials to refresh".into();
+        }
         if !self.has_changes() {
             return "nothing to change".into();
         }

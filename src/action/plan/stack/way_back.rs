@@ -4,7 +4,10 @@ use std::borrow::Cow;
 
 use serde_json::{Value, json};
 
-use super::{RecordedWrite, Recording, StackObject, WriteTarget, is_as_written, name_of};
+use super::{
+    RecordedWrite, Recording, SkipReason, StackObject, StackWarning, WriteTarget, is_as_written,
+    name_of,
+};
 use crate::{
     action::plan::{
         Document, PastDeploy, ReadObject, Step, Target, past::with_force_of, references::renew,
@@ -201,7 +204,11 @@ impl Recording {
             ..Self::default()
         };
         for (object, now) in written.0.iter().zip(found) {
-            let title = object.title();
+            let skipped = |reason| StackWarning::Skipped {
+                kind: object.kind,
+                name: object.name.clone(),
+                reason,
+            };
             match object.found(now) {
                 StateNow::AsBefore => back.leave(object.kind, now),
                 StateNow::AsWritten => {
@@ -211,11 +218,9 @@ impl Recording {
                     }
                     back.writes.push(object.undone(now));
                 }
-                StateNow::ChangedByOthers => back
-                    .warnings
-                    .push(format!("{title} was changed by somebody else since: it stays as it is")),
-                StateNow::Unread(why) => {
-                    back.warnings.push(format!("{title} stays as it is: it can't be read ({why})"));
+                StateNow::ChangedByOthers => back.warnings.push(skipped(SkipReason::Changed)),
+                StateNow::Unread(error) => {
+                    back.warnings.push(skipped(SkipReason::Unreadable(error.to_owned())))
                 }
             }
         }
@@ -233,15 +238,18 @@ impl Recording {
         };
         for (service, now) in past.services.iter().zip(found) {
             let name = &service.name;
+            let skipped = |reason| StackWarning::Skipped {
+                kind: StackObject::Service,
+                name: name.clone(),
+                reason,
+            };
             match now {
                 ReadObject::There(_) if service.id.is_none() => {
-                    back.warnings.push(format!("service {name} is there again: it stays as it is"));
+                    back.warnings.push(skipped(SkipReason::Recreated));
                 }
                 ReadObject::There(now) => back.write(now, with_force_of(&now.spec, &service.spec)),
                 ReadObject::Gone if service.id.is_none() => {
-                    back.warnings.push(format!(
-                        "service {name} is made again without credentials for its registry: skep keeps none"
-                    ));
+                    back.warnings.push(StackWarning::CredentialsLost { service: name.clone() });
                     back.writes.push(RecordedWrite {
                         kind: StackObject::Service,
                         target: WriteTarget::New(String::new()),
@@ -249,10 +257,9 @@ impl Recording {
                         credentials: None,
                     });
                 }
-                ReadObject::Gone => back.warnings.push(format!("service {name} is gone by now")),
-                ReadObject::Unreadable(why) => {
-                    let said = format!("{name} stays as it is: it can't be read ({why})");
-                    back.warnings.push(said);
+                ReadObject::Gone => back.warnings.push(skipped(SkipReason::Removed)),
+                ReadObject::Unreadable(error) => {
+                    back.warnings.push(skipped(SkipReason::Unreadable(error.clone())))
                 }
             }
         }
@@ -292,7 +299,11 @@ impl Recording {
             if let Some(user) = users.iter().find(|user| !self.frees(user, id)) {
                 let name = self.read.by_id(write.kind, id).map_or(id.as_str(), name_of);
                 let user = store.service(user).map_or(user.as_str(), |service| &service.name);
-                stay.push((at, format!("{} {name} stays: {user} uses it", write.kind.word())));
+                let reason = SkipReason::UsedBy(user.to_owned());
+                stay.push((
+                    at,
+                    StackWarning::Skipped { kind: write.kind, name: name.into(), reason },
+                ));
             }
         }
         let mut back = self.clone();
@@ -358,11 +369,8 @@ pub(super) fn with_renewed<'r>(mut back: Cow<'r, Recording>, store: &Store) -> C
             continue;
         }
         let back = back.to_mut();
-        back.warnings.push(format!(
-            "service {} gets another {} of that name: the one that it had is gone",
-            name_of(&body),
-            renewed.join(" and another ")
-        ));
+        let service = name_of(&body).to_owned();
+        back.warnings.push(StackWarning::ReferencesRenewed { service, objects: renewed });
         back.writes[at].body = body;
     }
     back

@@ -154,7 +154,8 @@ impl ListedWay {
         let who = past.deploy.who.as_deref();
         let by = who.unwrap_or("an unknown user");
         let undone = past.is_undone.then(|| UNDONE.to_owned());
-        let stay = past.stay.iter().map(|said| format!("; {said}"));
+        let stay =
+            past.stay.iter().map(|said| format!(". {said}").trim_end_matches('.').to_owned());
         Self {
             from: Some((past.deploy.at, true)),
             by: who.unwrap_or("?").into(),

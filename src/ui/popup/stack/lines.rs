@@ -4,7 +4,7 @@ use ratatui::text::{Line, Span};
 
 use super::plan::StackBox;
 use crate::{
-    action::plan::{Rotation, StackAction, StackChange, StackObject, StackPlan},
+    action::plan::{Rotation, StackAction, StackChange, StackObject, StackPlan, StackWarning},
     config::Slot,
     session::StackRequest,
     text::{count, exact},
@@ -42,7 +42,7 @@ pub(super) fn lines(
         page.say(0, notice, Slot::Warn);
     }
     for why in &plan.impossible {
-        page.say(0, &format!("✗ nothing of it can be written: {why}"), Slot::Critical);
+        page.say(0, &format!("✗ Deploy blocked: {why}"), Slot::Critical);
     }
     let rotate = cluster.key_of(Act::RotateConfigs, KeyContext::Plan);
     if let Some(key) = rotate.filter(|_| shown.can_rotate()) {
@@ -216,17 +216,17 @@ fn warnings(plan: &StackPlan) -> Vec<String> {
     let (unchanged, changed): (Vec<&StackChange>, Vec<&StackChange>) =
         plan.changes.iter().partition(|change| change.action == StackAction::Unchanged);
     let mut warnings = warnings_of(changed.into_iter().filter(|change| !change.is_dangerous()));
-    warnings.extend(plan.warnings.iter().cloned());
+    warnings.extend(plan.warnings.iter().map(ToString::to_string));
     warnings.extend(warnings_of(unchanged.into_iter()));
     warnings
 }
 
 /// Warnings of these objects. What is said of several is said once, with their names.
 fn warnings_of<'p>(changes: impl Iterator<Item = &'p StackChange>) -> Vec<String> {
-    let mut all: Vec<(&str, Vec<&str>)> = Vec::new();
+    let mut all: Vec<(&StackWarning, Vec<&str>)> = Vec::new();
     for change in changes {
         for warning in &change.warnings {
-            match all.iter_mut().find(|(said, _)| said == warning) {
+            match all.iter_mut().find(|(said, _)| *said == warning) {
                 Some((_, names)) => names.push(&change.name),
                 None => all.push((warning, vec![&change.name])),
             }

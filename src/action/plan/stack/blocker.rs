@@ -1,0 +1,125 @@
+//! The reasons for which a stack plan can't be applied.
+
+use std::{collections::HashSet, fmt};
+
+use serde::{Serialize, Serializer};
+
+use super::{Recording, StackAction, StackChange, StackObject, id_of};
+use crate::{
+    action::plan::validate::{Rejection, check_object, is_local_network, network_targets},
+    cluster::Store,
+};
+
+/// A reason why a deploy would stop halfway. A plan with a blocker writes nothing.
+#[allow(missing_docs, reason = "the variants document their fields")]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Blocker {
+    /// An object was removed while the deploy was being recorded.
+    Vanished { kind: StackObject },
+    /// The file of an existing config has new content.
+    ConfigChanged { name: String },
+    /// The engine would reject the spec of an object.
+    Rejected { kind: StackObject, name: String, reason: Rejection },
+    /// An earlier spec refers to a network, secret or config that no longer exists.
+    MissingReference { service: String, reference: String },
+    /// A new object has the name of one that belongs to another stack, or to none.
+    NameTaken { kind: StackObject, name: String, stack: Option<String> },
+    /// A new network has the name of a local network on the manager.
+    LocalNetworkExists { name: String },
+    /// Another service still publishes a port when `service` is written.
+    PortTaken { service: String, port: u64, holder: String },
+}
+
+impl fmt::Display for Blocker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Vanished { kind } => {
+                write!(f, "a {} was removed during planning. Plan again", kind.word())
+            }
+            Self::ConfigChanged { name } => write!(f, "config {name} has changed"),
+            Self::Rejected { kind, name, reason } => write!(f, "{} {name}: {reason}", kind.word()),
+            Self::MissingReference { service, reference } => {
+                write!(f, "service {service}: {reference}")
+            }
+            Self::NameTaken { kind, name, stack } => {
+                write!(f, "{} {name} already exists ", kind.word())?;
+                match stack {
+                    Some(stack) => write!(f, "in stack {stack}")?,
+                    None => write!(f, "outside any stack")?,
+                }
+                match kind {
+                    StackObject::Network => write!(f, ". Set external: true to use it"),
+                    _ => Ok(()),
+                }
+            }
+            Self::LocalNetworkExists { name } => {
+                write!(f, "network {name} already exists as a local network on the manager")
+            }
+            Self::PortTaken { service, port, holder } => {
+                write!(f, "service {service}: port {port} is already published by {holder}")
+            }
+        }
+    }
+}
+
+impl Serialize for Blocker {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+/// Checks every spec that the plan writes.
+pub(super) fn rejected_specs(changes: &[StackChange], store: &Store) -> Vec<Blocker> {
+    let networks = changes.iter().filter(|change| change.kind == StackObject::Network);
+    let networks = networks.filter(|network| network.action != StackAction::Remove);
+    let local: Vec<&StackChange> = networks.filter(|n| is_local_network(&n.after)).collect();
+    let mut blockers = Vec::new();
+    for change in changes {
+        if matches!(change.action, StackAction::Unchanged | StackAction::Remove) {
+            continue;
+        }
+        let mut reasons = check_object(change.kind, &change.after, &change.before, store);
+        for target in network_targets(&change.after) {
+            let is_target = |n: &&&StackChange| n.name == target || id_of(&n.after) == target;
+            let network = local.iter().find(is_target);
+            reasons.extend(network.map(|network| Rejection::LocalNetwork(network.name.clone())));
+        }
+        blockers.extend(reasons.into_iter().map(|reason| change.rejected(reason)));
+    }
+    blockers
+}
+
+impl StackChange {
+    pub(super) fn rejected(&self, reason: Rejection) -> Blocker {
+        Blocker::Rejected { kind: self.kind, name: self.name.clone(), reason }
+    }
+}
+
+/// Finds new services and networks whose names are in use outside the stack.
+pub(super) fn names_taken(
+    changes: &[StackChange],
+    recording: &Recording,
+    store: &Store,
+) -> Vec<Blocker> {
+    let new = changes.iter().filter(|change| change.action == StackAction::Create);
+    let new: HashSet<(StackObject, &str)> =
+        new.map(|change| (change.kind, change.name.as_str())).collect();
+    let taken = |kind, name: &str, stack: Option<&str>| Blocker::NameTaken {
+        kind,
+        name: name.to_owned(),
+        stack: stack.filter(|stack| !stack.is_empty()).map(str::to_owned),
+    };
+    let services = store.services().filter(|service| {
+        service.stack.as_deref() != Some(&recording.stack)
+            && new.contains(&(StackObject::Service, &service.name))
+    });
+    let services = services
+        .map(|service| taken(StackObject::Service, &service.name, service.stack.as_deref()));
+    let networks = recording.foreign_networks.iter();
+    let networks = networks.filter(|network| new.contains(&(StackObject::Network, &network.name)));
+    let networks = networks.map(|network| match network.is_of_swarm {
+        true => taken(StackObject::Network, &network.name, network.stack.as_deref()),
+        false => Blocker::LocalNetworkExists { name: network.name.clone() },
+    });
+    networks.chain(services).collect()
+}

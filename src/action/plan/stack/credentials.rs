@@ -1,0 +1,117 @@
+//! Refreshes the registry credentials of unchanged services, as `--with-registry-auth` requires.
+//!
+//! The engine never returns the credentials that it stores. To avoid a needless write, which would
+//! replace the rollback target, skep stores a fingerprint of the credentials that it last sent.
+
+use std::{collections::BTreeMap, num::NonZeroU32};
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use ring::{hmac, pbkdf2};
+use serde_json::Value;
+
+use super::{
+    Credentials, Recording, StackAction, StackObject, StackPlan, StackWarning, WriteTarget,
+};
+use crate::{
+    action::plan::{Document, effects::reruns::of_unfinished_update},
+    cluster::{Idle, RestartCondition, Service, Store, meaning_of, rests, same_spec},
+};
+
+/// The number of PBKDF2 rounds, which make it expensive to guess a password from a fingerprint.
+const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("it is not 0");
+
+impl Credentials {
+    /// Returns true if the user is not logged in. The CLI then sends a header without a secret.
+    fn is_anonymous(&self) -> bool {
+        let json = URL_SAFE_NO_PAD.decode(self.0.trim_end_matches('=')).ok();
+        json.and_then(|json| serde_json::from_slice::<Value>(&json).ok()).is_some_and(|auth| {
+            let secrets = ["password", "auth", "identitytoken", "registrytoken"];
+            secrets.iter().all(|key| auth[key].as_str().is_none_or(str::is_empty))
+        })
+    }
+}
+
+/// Computes one-way fingerprints of the credentials that services of one Swarm were given.
+pub struct CredentialHasher {
+    salt: String,
+    /// The derived key of each distinct header, since most services share their credentials.
+    keys: BTreeMap<String, hmac::Key>,
+}
+
+impl CredentialHasher {
+    /// Creates a hasher for the Swarm with this ID.
+    pub fn new(swarm: &str) -> Self {
+        Self { salt: format!("skep registry credentials {swarm}"), keys: BTreeMap::new() }
+    }
+
+    /// Returns the fingerprint of a service that was last written with `credentials`.
+    ///
+    /// Any later write changes the fingerprint, because that write may have sent other credentials.
+    /// The first call for each set of credentials is slow on purpose.
+    pub fn fingerprint(&mut self, credentials: &str, service: &Document) -> String {
+        let key = self.keys.entry(credentials.to_owned()).or_insert_with(|| {
+            let (salt, mut key) = (self.salt.as_bytes(), [0; 32]);
+            let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
+            pbkdf2::derive(algorithm, ROUNDS, salt, credentials.as_bytes(), &mut key);
+            hmac::Key::new(hmac::HMAC_SHA256, &key)
+        });
+        let (spec, previous) = (&service.spec, service.previous.as_ref().unwrap_or(&Value::Null));
+        // The version also changes while an update progresses, so use it only if the specs can't
+        // reveal another write.
+        let version = if same_spec(spec, previous) { service.version } else { 0 };
+        let state = format!("{version} {} {}", meaning_of(spec), meaning_of(previous));
+        URL_SAFE_NO_PAD.encode(hmac::sign(key, state.as_bytes()))
+    }
+}
+
+impl Recording {
+    /// Removes the need to refresh services whose stored fingerprint, by service ID, still matches.
+    pub fn note_sent_credentials(&mut self, swarm: &str, sent: &BTreeMap<String, String>) {
+        let mut hasher = CredentialHasher::new(swarm);
+        let current = self.writes.iter().filter_map(|write| {
+            let WriteTarget::Existing { id, .. } = &write.target else { return None };
+            let (credentials, sent) = (write.credentials.as_ref()?, sent.get(id)?);
+            let service = Document::read(self.read.by_id(StackObject::Service, id)?).ok()?;
+            (hasher.fingerprint(&credentials.0, &service) == *sent).then(|| id.clone())
+        });
+        self.current_credentials = current.collect();
+    }
+}
+
+/// Marks the unchanged services that are written to refresh their credentials.
+pub(super) fn plan_refresh(plan: &mut StackPlan, recording: &Recording, store: &Store) {
+    let (mut refreshed, mut skipped) = (Vec::new(), Vec::new());
+    for change in &mut plan.changes {
+        let WriteTarget::Existing { id, .. } = &change.write.target else { continue };
+        let is_due = change.kind == StackObject::Service
+            && change.action == StackAction::Unchanged
+            && change.write.credentials.as_ref().is_some_and(|sent| !sent.is_anonymous())
+            && !recording.current_credentials.contains(id);
+        let Some(service) = store.service(&id.as_str().into()).filter(|_| is_due) else { continue };
+        if would_run_again(service, store) {
+            skipped.push(change.name.clone());
+            continue;
+        }
+        if let Some(tasks) = of_unfinished_update(service, store) {
+            change.restarts = Some(tasks);
+            change.warnings.push(StackWarning::RefreshResumesUpdate { tasks });
+        }
+        change.refreshes_credentials = true;
+        refreshed.push(change.name.clone());
+    }
+    if !refreshed.is_empty() {
+        plan.warnings.push(StackWarning::CredentialsRefreshed { services: refreshed });
+    }
+    if !skipped.is_empty() {
+        plan.warnings.push(StackWarning::CredentialsSkipped { services: skipped });
+    }
+}
+
+/// Returns true if new credentials would rerun a job, a finished one-shot or a cron-style task.
+///
+/// A server that ran out of restart attempts does not count. Expired credentials may be the cause.
+fn would_run_again(service: &Service, store: &Store) -> bool {
+    let runs_once = service.restart.condition == RestartCondition::None;
+    let is_finished = |idle: &Idle| runs_once || matches!(idle, Idle::Done | Idle::NextRun(_));
+    service.mode.is_job() || rests(store.tasks_of(&service.id)).values().any(is_finished)
+}

@@ -1,0 +1,323 @@
+//! The warnings of a stack plan.
+
+use std::{
+    fmt,
+    mem::{Discriminant, discriminant},
+    time::Duration,
+};
+
+use serde::{Serialize, Serializer};
+
+use super::{StackObject, UnsetVariables};
+use crate::{
+    action::plan::{Risk, Severity, Warning, WarningKey},
+    cluster::{NetworkInUse, UnfinishedDeploy},
+    text::{count, exact},
+};
+
+/// A risk or remark about a whole deploy, or about one of its objects.
+#[allow(missing_docs, reason = "the variants document their fields")]
+#[derive(Clone, Debug, PartialEq)]
+pub enum StackWarning {
+    /// An effect on a service's tasks, as in the plan for a single service.
+    Service(Warning),
+
+    /// A line that the Docker CLI printed.
+    Docker(String),
+    /// The Compose files use variables that are not set.
+    UnsetVariables(UnsetVariables),
+    /// The Compose file binds a port to one address, which Swarm ignores.
+    PortOnAllAddresses { port: String },
+    /// Docker ignores a Compose key without a warning.
+    IgnoredKey { key: &'static str, services: Vec<String>, effect: &'static str },
+    /// The Compose files define networks that no service uses.
+    UnusedNetworks(Vec<String>),
+    /// Planning waited for the tasks of a stack that had just been removed.
+    WaitedForRemoval { duration: String },
+
+    /// Removing the stack leaves these volumes behind.
+    VolumesRemain(Vec<String>),
+    /// Standalone containers prevent the removal of a network.
+    NetworkInUse(NetworkInUse),
+    /// An existing network differs from its definition.
+    NetworkDiffers(Vec<String>),
+    /// The content of a secret can't be read.
+    SecretNotCompared,
+    /// The content of a config differs from its file.
+    ConfigChanged,
+    /// A secret or config is created under a new name.
+    Rotated { kind: StackObject, name: String, new_name: String },
+
+    /// A service is removed early, because `successor` needs its port.
+    RemovedForPort { successor: String, port: u64 },
+    /// A service is recreated in another mode.
+    ModeChange { from: &'static str, to: &'static str },
+    /// The deploy reverts changes that were made since the last deploy.
+    RevertsDrift { changes: Vec<String>, by: Vec<String> },
+    /// A service of the stack is missing from the Compose files.
+    NotInFiles { service: String },
+    /// An unchanged job does not run again.
+    UnchangedJob,
+    /// An unchanged service has too few running tasks.
+    TasksMissing { running: u64, desired: u64 },
+    /// An unchanged service is still being updated.
+    UpdateInProgress,
+    /// An earlier deploy from this machine has not finished.
+    UnfinishedDeploy(UnfinishedDeploy),
+
+    /// Images are written without a digest.
+    NoDigest { images: Vec<String>, cause: Option<String> },
+    /// An image keeps its digest, because the registry could not be queried.
+    DigestKept { image: String, digest: String, cause: String },
+    /// Unchanged services are written to refresh their registry credentials.
+    CredentialsRefreshed { services: Vec<String> },
+    /// Unchanged services keep their old credentials, because a write would run them again.
+    CredentialsSkipped { services: Vec<String> },
+    /// The write that refreshes credentials also resumes an unfinished update.
+    RefreshResumesUpdate { tasks: u64 },
+    /// A service is recreated without its registry credentials.
+    CredentialsLost { service: String },
+
+    /// No service of the stack can have a canary rollout.
+    NoCanary,
+    /// One service can't have a canary rollout, for this reason.
+    CanarySkipped(String),
+    /// The canary rollout continues without confirmation.
+    CanaryContinues { watch: Duration, total: Duration },
+    /// A failing service rolls back without the others.
+    CanaryRollsBackAlone,
+    /// The canary update policy outlasts the rollout.
+    CanaryPolicyRemains,
+    /// New services start without a canary.
+    CanaryExcludesNew(Vec<String>),
+
+    /// A rollback or removal leaves an object as it is.
+    Skipped { kind: StackObject, name: String, reason: SkipReason },
+    /// A recreated service uses newer secrets or configs that have the old names.
+    ReferencesRenewed { service: String, objects: Vec<String> },
+}
+
+/// The reason why a rollback or removal leaves an object as it is.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SkipReason {
+    /// The object changed after the deploy that is being undone.
+    #[error("it has changed since the deploy")]
+    Changed,
+    /// Reading the object failed.
+    #[error("it can't be read ({0})")]
+    Unreadable(String),
+    /// The service was removed, but exists again.
+    #[error("it has already been recreated")]
+    Recreated,
+    /// The service no longer exists.
+    #[error("it has been removed")]
+    Removed,
+    /// The service is newer than the deploy.
+    #[error("it was created after that deploy")]
+    CreatedLater,
+    /// The history has no spec of the service from that time.
+    #[error("its spec at that time is unknown")]
+    NotRecorded,
+    /// A service still uses the object.
+    #[error("{0} uses it")]
+    UsedBy(String),
+    /// The service was removed, and so were objects that it needs.
+    #[error("it was removed and can't be recreated ({})", .0.join(", "))]
+    MissingReferences(Vec<String>),
+}
+
+/// The kind and subject of a warning, without its wording and figures.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(in crate::action::plan) enum StackWarningKey {
+    Service(WarningKey),
+    Stack(Discriminant<StackWarning>, String),
+}
+
+impl StackWarning {
+    /// Classifies a line that the Docker CLI printed.
+    pub fn from_docker(line: String) -> Self {
+        let rest = line.split_once("ignoring IP-address (").map(|(_, rest)| rest);
+        match rest.and_then(|rest| rest.split_once(')')) {
+            Some((port, _)) => Self::PortOnAllAddresses { port: port.to_owned() },
+            None => Self::Docker(line),
+        }
+    }
+
+    /// Returns how serious the warning is.
+    pub fn severity(&self) -> Severity {
+        match self {
+            Self::Service(warning) => warning.severity(),
+            Self::PortOnAllAddresses { .. }
+            | Self::RemovedForPort { .. }
+            | Self::ModeChange { .. } => Severity::Danger,
+            Self::WaitedForRemoval { .. }
+            | Self::UnusedNetworks(_)
+            | Self::VolumesRemain(_)
+            | Self::SecretNotCompared
+            | Self::Rotated { .. }
+            | Self::UnchangedJob
+            | Self::UnfinishedDeploy(_)
+            | Self::CredentialsRefreshed { .. }
+            | Self::CanaryContinues { .. }
+            | Self::CanaryRollsBackAlone
+            | Self::CanaryPolicyRemains => Severity::Note,
+            _ => Severity::Caution,
+        }
+    }
+
+    /// Returns the keys by which two plans compare this warning. A note has none.
+    ///
+    /// For example, skep learns of its own aborted deploy only after it has shown the next plan.
+    /// That does not make the plan more dangerous.
+    pub(in crate::action::plan) fn keys(&self) -> Vec<StackWarningKey> {
+        let subject = match self {
+            _ if self.severity() == Severity::Note => return Vec::new(),
+            Self::Service(warning) => {
+                return warning.keys().into_iter().map(StackWarningKey::Service).collect();
+            }
+            Self::NotInFiles { service: name }
+            | Self::CredentialsLost { service: name }
+            | Self::ReferencesRenewed { service: name, .. }
+            | Self::RemovedForPort { successor: name, .. } => name.clone(),
+            Self::Skipped { kind, name, .. } => format!("{}/{name}", kind.path()),
+            Self::NoDigest { images: names, .. } | Self::CredentialsSkipped { services: names } => {
+                names.join(",")
+            }
+            _ => String::new(),
+        };
+        vec![StackWarningKey::Stack(discriminant(self), subject)]
+    }
+}
+
+impl From<Risk> for StackWarning {
+    fn from(risk: Risk) -> Self {
+        Self::Service(risk.into())
+    }
+}
+
+impl Serialize for StackWarning {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl fmt::Display for StackWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let list = |items: &[String]| items.join(", ");
+        match self {
+            Self::Service(warning) => warning.fmt(f),
+            Self::UnsetVariables(variables) => variables.fmt(f),
+            Self::NetworkInUse(network) => network.fmt(f),
+            Self::Docker(text) | Self::CanarySkipped(text) => f.write_str(text),
+            Self::PortOnAllAddresses { port } => write!(
+                f,
+                "{port} is published on EVERY address of every node. Swarm can't bind a port to \
+                 one address. Use a firewall, or don't publish it."
+            ),
+            Self::IgnoredKey { key, services, effect } => {
+                write!(f, "Docker ignores {key} in {}. {effect}", list(services))
+            }
+            Self::UnusedNetworks(names) => {
+                write!(f, "Networks that no service uses are not created: {}", list(names))
+            }
+            Self::WaitedForRemoval { duration } => {
+                write!(f, "The stack was just removed. Its last tasks took {duration} to stop.")
+            }
+            Self::VolumesRemain(names) => {
+                write!(f, "Volumes stay on their nodes: {}", list(names))
+            }
+            Self::NetworkDiffers(differences) => write!(
+                f,
+                "Networks are immutable, so these changes are ignored: {}",
+                list(differences)
+            ),
+            Self::SecretNotCompared => f.write_str(
+                "Secrets can't be compared in advance. The deploy stops if this one has changed.",
+            ),
+            Self::ConfigChanged => f.write_str("Configs are immutable."),
+            Self::Rotated { kind, name, new_name } => {
+                write!(f, "{new_name} replaces {} {name}, which is not removed.", kind.word())
+            }
+            Self::RemovedForPort { successor, port } => {
+                write!(f, "Port {port} is down until {successor} takes it over.")
+            }
+            Self::ModeChange { from, to } => write!(
+                f,
+                "The service is down while it is recreated. The engine can't change its mode \
+                 ({from} → {to})."
+            ),
+            Self::RevertsDrift { changes, by } => {
+                write!(f, "Reverts changes made since the last deploy: {}", list(changes))?;
+                if by.is_empty() { Ok(()) } else { write!(f, " ({})", list(by)) }
+            }
+            Self::NotInFiles { service } => {
+                write!(f, "Service {service} is not in the Compose files. Use --prune to remove it.")
+            }
+            Self::UnchangedJob => f.write_str(
+                "Unlike Docker, skep does not rerun an unchanged job. Force an update to run it.",
+            ),
+            Self::TasksMissing { running, desired } => {
+                write!(f, "Not converged: {running} of {desired} tasks are running.")
+            }
+            Self::UpdateInProgress => f.write_str("Not converged: the last update is unfinished."),
+            Self::UnfinishedDeploy(deploy) => f.write_str(&deploy.said()),
+            Self::NoDigest { images, cause } => {
+                write!(f, "No digest for {}, so nodes may run different images", list(images))?;
+                match cause {
+                    Some(cause) => write!(f, " ({cause})."),
+                    None => f.write_str("."),
+                }
+            }
+            Self::DigestKept { image, digest, cause } => write!(
+                f,
+                "{image} stays at {}…, because the registry returned no digest ({cause}).",
+                digest.get(..19).unwrap_or(digest)
+            ),
+            Self::CredentialsRefreshed { services } => write!(
+                f,
+                "Refreshes the registry credentials of {}. After this, `docker service rollback` \
+                 won't restore the previous spec.",
+                list(services)
+            ),
+            Self::CredentialsSkipped { services } => write!(
+                f,
+                "Skips the registry credentials of {}. A refresh would rerun jobs and finished tasks.",
+                list(services)
+            ),
+            Self::RefreshResumesUpdate { tasks } => write!(
+                f,
+                "Refreshing the credentials resumes the unfinished update, which replaces {}.",
+                count(*tasks, "task", "tasks")
+            ),
+            Self::CredentialsLost { service } => write!(
+                f,
+                "{service} is recreated without registry credentials, because skep never stores them."
+            ),
+            Self::NoCanary => f.write_str("No service in this deploy can have a canary."),
+            Self::CanaryContinues { watch, total } => write!(
+                f,
+                "The rollout continues {} after each task ({} in total), or sooner after a leader \
+                 change or another write to the service.",
+                exact(*watch),
+                exact(*total)
+            ),
+            Self::CanaryRollsBackAlone => f.write_str(
+                "A failing service rolls back while the others continue. You can undo the whole deploy.",
+            ),
+            Self::CanaryPolicyRemains => {
+                f.write_str("Services keep the canary policy until you restore their own.")
+            }
+            Self::CanaryExcludesNew(names) => {
+                write!(f, "New services start all tasks at once: {}", list(names))
+            }
+            Self::Skipped { kind, name, reason } => {
+                write!(f, "Skips {} {name}, because {reason}.", kind.word())
+            }
+            Self::ReferencesRenewed { service, objects } => write!(
+                f,
+                "{service} uses the current {}, because the original was removed.",
+                objects.join(" and ")
+            ),
+        }
+    }
+}
