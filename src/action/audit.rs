@@ -5,8 +5,9 @@ use std::{io, path::PathBuf};
 use serde_json::{Value, json};
 
 use super::plan::{ShellPlan, Step, Target};
+use crate::cluster::AuditResult;
 use crate::{
-    keep::{AuditResult, DISK, append_lines},
+    keep::{DISK, append_lines},
     text::clean_json,
 };
 
@@ -51,7 +52,7 @@ impl Audit {
         &self,
         cluster: &str,
         step: &Step,
-        result: &str,
+        result: AuditResult,
         detail: &str,
     ) -> Result<(), String> {
         let mut line = json!({
@@ -63,7 +64,7 @@ impl Audit {
             "action": step.change.recorded(),
             "command": step.command,
             "diff": step.audit_diff(),
-            "result": result,
+            "result": result.stored_name(),
             "detail": detail,
         });
         // `service` and `service_id`, or `node` and `node_id`.

@@ -11,11 +11,12 @@ use super::{
         is_as_written, name_of, written_as,
     },
 };
+use crate::cluster::AuditResult;
 use crate::{
     cluster::StackDeploy,
     engine::{Engine, EngineError},
     grant::{ClusterNo, WriteGrant},
-    keep::{AuditResult, DeployNote, HistoryWriter, Record, Versions},
+    keep::{DeployNote, HistoryWriter, Record, Versions},
 };
 
 /// Outcome of a step's write.
@@ -185,7 +186,7 @@ impl Executor {
     }
 
     fn record(&self, step: &Step, result: AuditResult, detail: &str) -> Result<(), String> {
-        self.audit.record(&self.cluster, step, result.stored_name(), detail)
+        self.audit.record(&self.cluster, step, result, detail)
     }
 
     /// The engine, to read with.
@@ -331,6 +332,11 @@ impl Executor {
         loop {
             match self.engine.remove("networks", id).await {
                 Err(EngineError::Refusal { .. }) if begun.elapsed() < limit => {
+                    // Tasks exit by themselves, but a standalone container does not, so don't wait for one.
+                    if let Ok(Some(in_use)) = self.engine.network_in_use(id).await {
+                        let (what, said) = (String::new(), in_use.to_string());
+                        return Err(EngineError::Refusal { what, status: 409, said });
+                    }
                     tokio::time::sleep(READ_AGAIN[0]).await;
                 }
                 Err(error) if limit == TASKS_END && error.misses(id) => return Ok(()),

@@ -6,7 +6,8 @@ use super::{
     execute::{Executor, find},
     plan::{Document, ReadObject, StackObject, Target, mask_document, to_yaml},
 };
-use crate::keep::AuditResult;
+
+use crate::cluster::AuditResult;
 
 /// Somebody may have done the same by hand since.
 const BY_ANY: &str = "by this write or a later one";

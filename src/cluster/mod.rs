@@ -5,6 +5,7 @@
 
 mod addresses;
 mod attachments;
+mod audit_result;
 mod delta;
 mod ids;
 mod journal;
@@ -23,6 +24,7 @@ mod versions;
 
 pub use addresses::AddressUse;
 pub use attachments::{AttachedContainer, NetworkInUse};
+pub use audit_result::AuditResult;
 pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, Scope};
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 pub use journal::{

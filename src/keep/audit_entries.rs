@@ -4,8 +4,7 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use super::AuditResult;
-use crate::cluster::{Entry, Gravity, Meaning, Subject, Timestamp};
+use crate::cluster::{AuditResult, Entry, Gravity, Meaning, Subject, Timestamp};
 
 /// The entries of a Swarm's lines, one for each write.
 pub(super) fn actions(lines: impl Iterator<Item = Value>) -> Vec<Entry> {

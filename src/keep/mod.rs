@@ -1,7 +1,6 @@
 //! Files and folders of skep's own: for nobody else's eyes, whatever the umask.
 
 mod audit_entries;
-mod audit_result;
 mod deployed_files;
 mod disk;
 mod format;
@@ -12,7 +11,6 @@ mod timeline;
 mod versions;
 mod writer;
 
-pub use audit_result::AuditResult;
 pub use deployed_files::DeployedFiles;
 pub use disk::DISK;
 pub use log_file::LogFile;

@@ -177,7 +177,7 @@ impl Incident<'_> {
         let written = self.written().date_clock();
         row("generated", format!("{written} by skep {}", env!("CARGO_PKG_VERSION")));
         if let Some(off) = clock_off(self.skew) {
-            row("clock", format!("{off} the manager's; all other times use the manager's clock"));
+            row("clock", format!("local clock is {off}; all other times use the manager's clock"));
         }
         row("period", format!("{} to {} ({span})", self.since.date_clock(), self.now.date_clock()));
         // Without a leader, the endpoint may be all that is known about the swarm.

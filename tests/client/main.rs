@@ -32,8 +32,8 @@ mod proxy;
 mod reading;
 mod shells;
 mod signals;
-mod stack_command_line;
 mod ssh_config;
+mod stack_command_line;
 mod stacks;
 #[path = "../swarm/tui.rs"]
 #[allow(dead_code, reason = "the suite on a real Swarm uses more of it")]

@@ -1100,7 +1100,11 @@ fn what_became_of_a_lost_write_is_learned_and_told_right() {
         f.phase = Phase::unknown("the answer was lost");
         f.read_back(&found, later(1));
         let learned = f.take_learned().unwrap();
-        assert!(learned.result == result && learned.detail.contains(says), "{}", learned.detail);
+        assert!(
+            learned.result.stored_name() == result && learned.detail.contains(says),
+            "{}",
+            learned.detail
+        );
         assert_eq!(learned.written.is_some(), result == "taken", "kept with its author");
         assert!(f.take_learned().is_none(), "recorded once");
     }

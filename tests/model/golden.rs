@@ -193,6 +193,7 @@ fn golden_audit() {
     ];
     for (document, change, result) in plans {
         let plan = Plan::new(ClusterNo(0), &[document], &change, &store);
+        let result = skep::cluster::AuditResult::of_line(&json!({ "result": result })).unwrap();
         audit.record("swarm1", &plan.steps[0], result, "a detail").unwrap();
     }
     let written = fs::read_to_string(&path).unwrap();

@@ -616,7 +616,10 @@ fn a_write_of_a_deploy_whose_answer_was_lost_is_settled_once() {
         }
         let results = commands(&driver).filter_map(|command| match command {
             Command::Learned(learned) => {
-                assert_eq!(learned.written.is_some(), learned.result == "taken");
+                assert_eq!(
+                    learned.written.is_some(),
+                    learned.result == skep::cluster::AuditResult::Applied
+                );
                 Some(learned.result)
             }
             _ => None,

@@ -1,7 +1,7 @@
 //! Detects services that can't converge because the restart policy prevents a task from being replaced.
 
 use super::Follow;
-use crate::cluster::{Idle, RestartCondition, Service, Store, Task, may_run, rests};
+use crate::cluster::{Idle, RestartCondition, Service, Store, Task, TaskState, may_run};
 
 impl Follow {
     /// Returns the failure message if a task of the current spec has stopped and will never be restarted.
@@ -18,6 +18,9 @@ impl Follow {
         let policy = &task.spec.restart;
         let cause = match policy.condition {
             RestartCondition::None => "restart condition is none".to_owned(),
+            RestartCondition::OnFailure if task.state == TaskState::Complete => {
+                "it exited with code 0 and the restart condition is on-failure".to_owned()
+            }
             _ => format!("max_attempts of {} reached", policy.max_attempts),
         };
         Some(format!("{name} will not be restarted ({cause})"))
@@ -26,7 +29,7 @@ impl Follow {
 
 fn find_abandoned<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
     let tasks = || store.tasks_of(&service.id);
-    let slots = rests(tasks()).into_iter().filter(|(_, idle)| *idle == Idle::GivenUp);
+    let slots = service.idle_slots(tasks()).into_iter().filter(|(_, idle)| *idle == Idle::GivenUp);
     // A global service needs no task on a node that is no longer eligible.
     let needed = slots.map(|(slot, _)| slot).filter(|(_, node)| {
         node.is_none_or(|id| store.node(id).is_some_and(|node| may_run(service, node)))

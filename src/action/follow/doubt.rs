@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Follow, Phase, difference, holds};
 use crate::{
     action::plan::{Change, Document, NodeChange, ReadObject, Step, Target},
-    cluster::{Role, Store, Timestamp},
+    cluster::{AuditResult, Role, Store, Timestamp},
 };
 
 /// A write with an unknown outcome may still arrive: data held back by a broken link is sent when
@@ -22,7 +22,7 @@ pub struct Learned {
     /// The write.
     pub step: Step,
     /// `taken`, `conflict`, `not carried out`.
-    pub result: &'static str,
+    pub result: AuditResult,
     /// The reason why the outcome is known now.
     pub detail: String,
     /// The object as the write left it, if it arrived.
@@ -39,12 +39,12 @@ impl Follow {
             ReadObject::There(document) => document,
             ReadObject::Gone if self.removes() => {
                 self.phase = Phase::Done;
-                return self.learn("taken", format!("read back: the {kind} is gone"));
+                return self.learn(AuditResult::Applied, format!("read back: the {kind} is gone"));
             }
             ReadObject::Gone => {
                 let said = format!("read back: the {kind} was removed meanwhile");
                 self.phase = Phase::Failed(said.clone());
-                return self.learn("conflict", said);
+                return self.learn(AuditResult::Conflict, said);
             }
             ReadObject::Unreadable(_) => {
                 let tries = self.unread.0 + 1;
@@ -60,7 +60,7 @@ impl Follow {
         let (before, after) = (&self.step.before, &self.step.after);
         if found.version > self.step.version && holds(before, after, &found.spec) {
             self.sent(found.version);
-            self.learn("taken", format!("read back: version {}", found.version));
+            self.learn(AuditResult::Applied, format!("read back: version {}", found.version));
             self.learned.iter_mut().for_each(|one| one.written = Some((**found).clone()));
         } else if self.step.is_unchanged_in(found) {
             let unchanged = Some(unchanged.unwrap_or(now));
@@ -70,7 +70,7 @@ impl Follow {
             let changed = difference(before, &found.spec);
             let said = format!("read back: somebody else has changed the {kind} since ({changed})");
             self.phase = Phase::Failed(format!("{said}; look at it before you try again"));
-            self.learn("conflict", said);
+            self.learn(AuditResult::Conflict, said);
         }
     }
 
@@ -82,7 +82,7 @@ impl Follow {
         match self.phase {
             Phase::Converging => {}
             Phase::Unknown { .. } => {
-                self.learn("taken", "the node says that it is a worker".into())
+                self.learn(AuditResult::Applied, "the node says that it is a worker".into())
             }
             _ => return,
         }
@@ -109,11 +109,14 @@ impl Follow {
         {
             let why = why.clone();
             self.phase = Phase::Failed(format!("not carried out ({why})"));
-            self.learn("not carried out", "read back: nothing has changed for a minute".into());
+            self.learn(
+                AuditResult::NotApplied,
+                "read back: nothing has changed for a minute".into(),
+            );
         }
     }
 
-    fn learn(&mut self, result: &'static str, detail: String) {
+    fn learn(&mut self, result: AuditResult, detail: String) {
         self.learned = Some(Learned { step: (*self.step).clone(), result, detail, written: None });
     }
 

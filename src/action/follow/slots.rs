@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Bar;
-use crate::cluster::{
-    Idle, Mode, NodeState, Place, Service, Store, Task, TaskState, may_run, rests,
-};
+use crate::cluster::{Idle, Mode, NodeState, Place, Service, Store, Task, TaskState, may_run};
 
 /// Number of slots wanted.
 pub(super) fn total(service: &Service, store: &Store, slots: &Slots<'_>) -> u64 {
@@ -66,7 +64,7 @@ pub(super) fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
     let mut slots = Slots::new();
     // A job keeps its template when only its number of completions changes.
     let is_fresh = |t: &&Task| store.is_up_to_date(t, service) && service.is_of_this_run(t);
-    let resting = rests(store.tasks_of(&service.id).filter(is_fresh));
+    let resting = service.idle_slots(store.tasks_of(&service.id).filter(is_fresh));
     for task in store.tasks_of(&service.id).filter(is_fresh) {
         let node = task.node.as_ref().and_then(|n| store.node(n));
         let is_up = node.is_none_or(crate::cluster::Node::is_up);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{Follow, Learned, Phase, doubt::DOUBT, is_intact};
 use crate::{
     action::plan::{Change, Document, StackObject, Step, Target, WrittenObjects},
-    cluster::{Service, Store, Timestamp},
+    cluster::{AuditResult, Service, Store, Timestamp},
 };
 
 /// A service that was written is listed long before.
@@ -149,9 +149,9 @@ impl StackFollow {
             false => version > step.version && spec().is_some_and(|spec| is_intact(step, &spec)),
         };
         let (result, detail) = if is_written {
-            ("taken", "read back: the service is as planned")
+            (AuditResult::Applied, "read back: the service is as planned")
         } else if version == step.version && stop.unchanged.get_or_insert(now).age(now) >= DOUBT {
-            ("not carried out", "read back: nothing has changed for a minute")
+            (AuditResult::NotApplied, "read back: nothing has changed for a minute")
         } else {
             return None;
         };

@@ -1,7 +1,7 @@
 //! A plan for people.
 
 use crate::{
-    action::plan::{StackAction, StackChange, StackObject, StackPlan},
+    action::plan::{Severity, StackAction, StackChange, StackObject, StackPlan},
     text::clean,
 };
 
@@ -13,6 +13,18 @@ const MOST_REASONS: usize = 3;
 /// The whole plan.
 pub fn stack_plan_text(plan: &StackPlan) -> String {
     let mut out = format!("Stack {}: {}\n", clean(&plan.stack), plan.summary());
+    for blocker in &plan.impossible {
+        out += &format!("✗ Deploy blocked: {}\n", clean(&blocker.to_string()));
+    }
+    if plan.changes_contents() {
+        out +=
+            "  Use --rotate to create a new version named NAME-HASH, or rename it in the file.\n";
+    }
+    let (notes, warnings): (Vec<_>, Vec<_>) =
+        plan.notices().into_iter().partition(|(severity, _)| *severity == Severity::Note);
+    for (_, warning) in warnings {
+        out += &format!("! {}\n", clean(&warning));
+    }
     let changed = |change: &&StackChange| change.action != StackAction::Unchanged;
     if plan.has_changes() {
         out.push('\n');
@@ -28,9 +40,6 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
         }
         if !change.because.is_empty() && change.because != change.words {
             out += &format!("    > because of: {}\n", clean(&reasons(&change.because)));
-        }
-        for warning in &change.warnings {
-            out += &format!("    ! {}\n", clean(&warning.to_string()));
         }
     }
     let unchanged: Vec<&StackChange> =
@@ -54,30 +63,11 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
             out += &format!("= {}{plural} {words}: {}\n", kind.word(), clean(&names));
         }
     }
-    for change in unchanged {
-        for warning in &change.warnings {
-            out += &format!(
-                "! {} {}: {}\n",
-                change.kind.word(),
-                clean(&change.name),
-                clean(&warning.to_string())
-            );
-        }
-    }
-    for why in &plan.impossible {
-        out += &format!("✗ Deploy blocked: {}\n", clean(&why.to_string()));
-    }
-    if plan.changes_contents() {
-        out += "  --rotate makes it anew as NAME-HASH; or give it another name in the file\n";
-    }
-    if !plan.warnings.is_empty() || !plan.images.is_empty() {
+    if !notes.is_empty() {
         out.push('\n');
     }
-    for said in &plan.images {
-        out += &format!("{}\n", clean(said));
-    }
-    for warning in &plan.warnings {
-        out += &format!("! {}\n", clean(&warning.to_string()));
+    for (_, note) in notes {
+        out += &format!("Note: {}\n", clean(&note));
     }
     out
 }

@@ -136,7 +136,7 @@ impl Actor {
             let target = learned.step.target.clone();
             let record = move || {
                 let Learned { step, result, detail, .. } = &learned;
-                audit.record(&cluster, step, result, detail)
+                audit.record(&cluster, step, *result, detail)
             };
             if let Ok(Err(why)) = tokio::task::spawn_blocking(record).await {
                 let _ = out.send(Event::Unrecorded(target, why)).await;

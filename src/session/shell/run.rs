@@ -11,13 +11,13 @@ use super::{
     saying::Saying,
     sweep::Sweeper,
 };
+use crate::cluster::AuditResult;
 use crate::{
     action::{
         audit::{Audit, ShellRecord},
         plan::ShellPlan,
     },
     engine::{DebugContainer, Engine, EngineError, Exec, ExecState, ShellWriter, TerminalSize},
-    keep::AuditResult,
 };
 
 /// The number of chunks to buffer for a slow terminal or a slow command.

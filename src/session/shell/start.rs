@@ -10,6 +10,7 @@ use super::{
     saying::Saying,
     sweep::{MARK, Sweeper, new_mark},
 };
+use crate::cluster::AuditResult;
 use crate::{
     action::{
         audit::{Audit, ShellRecord},
@@ -18,7 +19,7 @@ use crate::{
     connect::SshPrompts,
     engine::{Engine, EngineError, Exec, ExecSpec, Image, ShellStream, ShellWriter, TerminalSize},
     grant::ShellGrant,
-    keep::{AuditResult, HeldNote, ShellNote, Shells},
+    keep::{HeldNote, ShellNote, Shells},
     session::nodes::NodeEngines,
 };
 

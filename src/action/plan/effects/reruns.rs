@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     action::plan::{OnFailure, Risk},
-    cluster::{Idle, Mode, Service, Store, UpdateConfig, UpdateState, rests},
+    cluster::{Idle, Mode, Service, Store, UpdateConfig, UpdateState},
     text::count,
 };
 
@@ -47,7 +47,7 @@ pub(super) fn of_job(service: &Service, completions: Option<u64>, store: &Store)
 /// Predicts the tasks that a new template starts in idle slots, including slots whose work is done
 /// or scheduled for later. `empty` is the number of such slots that a replicated service keeps.
 pub(super) fn of_idle_slots(service: &Service, empty: Option<u64>, store: &Store) -> Reruns {
-    let idle = rests(store.tasks_of(&service.id));
+    let idle = service.idle_slots(store.tasks_of(&service.id));
     let starts = empty.unwrap_or(idle.len() as u64);
     let slots =
         |is: fn(&Idle) -> bool| (idle.values().filter(|i| is(i)).count() as u64).min(starts);
@@ -66,7 +66,7 @@ pub(super) fn of_idle_slots(service: &Service, empty: Option<u64>, store: &Store
 /// Predicts the finished tasks that a rollback reruns. The engine ignores finished tasks during a
 /// rollback and refills their slots, even if only a label differs (measured on 20.10 to 28.5).
 pub(super) fn of_rollback(service: &Service, empty: Option<u64>, store: &Store) -> Reruns {
-    let idle = rests(store.tasks_of(&service.id));
+    let idle = service.idle_slots(store.tasks_of(&service.id));
     let finished = idle.values().filter(|idle| !matches!(idle, Idle::NextRun(_))).count() as u64;
     match finished.min(empty.unwrap_or(finished)) {
         0 => Reruns::default(),
@@ -86,7 +86,7 @@ pub(super) fn monitor(policy: &Value) -> Duration {
 /// Returns a warning if the service's tasks exit by design and `policy` reacts to that. The engine
 /// counts any exit during the monitor period as a failure (measured on 20.10 to 28.5).
 pub(super) fn early_exit(policy: &Value, service: &Service, store: &Store) -> Option<Risk> {
-    let idle = rests(store.tasks_of(&service.id));
+    let idle = service.idle_slots(store.tasks_of(&service.id));
     let exits = idle.values().any(|idle| matches!(idle, Idle::Done | Idle::NextRun(_)));
     if !exits || policy["MaxFailureRatio"].as_f64().is_some_and(|ratio| ratio >= 1.0) {
         return None;

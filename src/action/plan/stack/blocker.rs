@@ -11,7 +11,6 @@ use crate::{
 };
 
 /// A reason why a deploy would stop halfway. A plan with a blocker writes nothing.
-#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Blocker {
     /// An object was removed while the deploy was being recorded.

@@ -7,6 +7,7 @@ mod fields;
 mod images;
 mod made;
 mod network;
+mod notices;
 mod ports;
 mod recording;
 mod rotate;

@@ -16,7 +16,6 @@ use crate::{
 };
 
 /// A risk or remark about a whole deploy, or about one of its objects.
-#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum StackWarning {
     /// An effect on a service's tasks, as in the plan for a single service.

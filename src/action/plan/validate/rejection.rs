@@ -3,7 +3,6 @@
 use super::TemplateError;
 
 /// A reason for which the engine would reject a spec, or would store it unsafely.
-#[allow(missing_docs, reason = "the messages document the variants")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     #[error("the name has {length} characters, and the limit is {max}")]

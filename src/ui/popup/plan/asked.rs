@@ -17,8 +17,12 @@ use crate::{
             scroll::{Scroll, scroll_keys, scrolled},
         },
         screen::below::Below,
+        widget::text,
     },
 };
+
+/// The rows taken by the border, the key hints and the prompt.
+const CHROME_ROWS: u16 = 4;
 
 /// Something to be confirmed.
 pub(in crate::ui) struct AskedBox<'a> {
@@ -33,7 +37,7 @@ pub(in crate::ui) struct AskedBox<'a> {
     /// The answer so far; none if nothing is asked.
     pub answer: Option<&'a Reply>,
     /// Further keys, with what they do.
-    pub keys: Vec<(String, &'static str)>,
+    pub keys: Vec<(String, String)>,
 }
 
 impl AskedBox<'_> {
@@ -45,32 +49,45 @@ impl AskedBox<'_> {
             true => format!("{name} on {}", cluster.settings.name),
             false => name,
         };
-        let height = (lines.len() as u16 + 4).min(area.height - 2).max(6);
-        let inner = popup(cluster, frame, width, height, title(cluster, &name));
-        let inner = Rect { x: inner.x + 1, width: inner.width - 1, ..inner };
-        let body = Rect { height: inner.height.saturating_sub(2), ..inner };
-        let total = lines.len();
-        scrolled(frame, body, lines, scroll);
         let (key, dim) = (cluster.style(Slot::Key), cluster.style(Slot::Dim));
-        let mut spans = Vec::new();
-        if total > body.height as usize {
-            // Letters are typed where a word confirms.
-            let keys = match answer.is_some_and(Reply::is_typed) {
-                false => scroll_keys(cluster, KeyContext::Plan),
-                true => "↑ ↓ PgUp PgDn".to_owned(),
-            };
+        let max_height = area.height - 2;
+        let total = lines.len();
+        // Letter keys are text while a name is being typed.
+        let scroll_keys = match answer.is_some_and(Reply::is_typed) {
+            false => scroll_keys(cluster, KeyContext::Plan),
+            true => "↑ ↓".to_owned(),
+        };
+        let hint_width =
+            |(name, label): &(String, String)| text::width(name) + text::width(label) + 4;
+        let widest_position = (scroll_keys.clone(), format!("scroll ({total}–{total} of {total})"));
+        let may_scroll = total + usize::from(CHROME_ROWS) > usize::from(max_height);
+        let hints_width: usize =
+            others.iter().chain(may_scroll.then_some(&widest_position)).map(hint_width).sum();
+        // The scroll position gets its own row if it does not fit next to the keys.
+        let extra_rows = u16::from(may_scroll && hints_width > usize::from(width - 1));
+
+        let height = u16::try_from(total).unwrap_or(u16::MAX).saturating_add(CHROME_ROWS);
+        let inner =
+            popup(cluster, frame, width, height.min(max_height).max(6), title(cluster, &name));
+        let inner = Rect { x: inner.x + 1, width: inner.width - 1, ..inner };
+        let body = Rect { height: inner.height.saturating_sub(2 + extra_rows), ..inner };
+        scrolled(frame, body, lines, scroll);
+
+        let position = (total > usize::from(body.height)).then(|| {
             let first = scroll.fit(total, body.height.into());
             let last = first + usize::from(body.height);
-            let said = format!("lines {}–{last} of {total}, {keys} scroll", first + 1);
-            spans.push(Span::styled(said, dim));
+            (scroll_keys, format!("scroll ({}–{last} of {total})", first + 1))
+        });
+        let rows: Vec<Vec<(String, String)>> = match extra_rows {
+            0 => vec![position.into_iter().chain(others).collect()],
+            _ => vec![position.into_iter().collect(), others],
+        };
+        for (y, hints) in (body.bottom()..).zip(rows) {
+            let spans = hints.into_iter().flat_map(|(name, label)| {
+                [Span::styled(format!(" {name} "), key), Span::styled(format!("{label}  "), dim)]
+            });
+            frame.render_widget(spans.collect::<Line<'_>>(), Rect { y, height: 1, ..inner });
         }
-        for (name, words) in others {
-            let space = if spans.is_empty() { " " } else { "   " };
-            spans.push(Span::styled(format!("{space}{name} "), key));
-            spans.push(Span::styled(words, dim));
-        }
-        let place = Rect { y: body.bottom(), height: 1, ..inner };
-        frame.render_widget(Line::from(spans), place);
         let question = match answer {
             Some(answer) => answer.question(below, inner.width.into()),
             None => Line::from(vec![Span::styled(" Esc ", key), Span::styled("back", dim)]),

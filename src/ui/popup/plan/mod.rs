@@ -3,6 +3,7 @@
 mod asked;
 mod checked;
 mod reply;
+mod sheet;
 mod versions;
 
 use crossterm::event::KeyEvent;
@@ -12,6 +13,7 @@ pub(in crate::ui) use self::{
     asked::AskedBox,
     checked::Checked,
     reply::{Reply, Slip},
+    sheet::{PlanSheet, PlanText},
     versions::VersionsBox,
 };
 use crate::{
@@ -137,79 +139,63 @@ impl Behaviour for PlanBox {
     fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
         let width = (area.width - 4).min(110);
-        let pin_key =
-            self.plan.pin_constraint().and(cluster.key_of(Act::PinToNode, KeyContext::Plan));
+        let plan = &self.plan;
+        let pin_key = plan.pin_constraint().and(cluster.key_of(Act::PinToNode, KeyContext::Plan));
+        let pin_key = pin_key.map(|key| (key, "pin to its node".to_owned()));
+        let has_canary = !plan.is_empty() && plan.has_ways(cluster.settings.watch);
+        let canary_key = canary_key(cluster, plan.watch().is_some()).filter(|_| has_canary);
         let asked = AskedBox {
             title: format!("Plan: {}", self.plan.title),
             width,
             lines: lines(cluster, self, width as usize - 4),
             scroll: &self.scroll,
             answer: (!self.plan.is_empty()).then_some(&self.answer),
-            keys: pin_key.map(|key| (key, "pin to node")).into_iter().collect(),
+            keys: pin_key.into_iter().chain(canary_key).collect(),
         };
         asked.draw(below, frame, area);
     }
 }
 
-/// The scrolling part.
-fn lines(cluster: &Cluster, shown: &PlanBox, width: usize) -> Vec<Line<'static>> {
-    let plan = &shown.plan;
-    let mut lines = Vec::new();
-    let mut say = |said: &str, slot: Slot| {
-        for line in wrap(&text::clean(said), width) {
-            lines.push(Line::styled(line, cluster.style(slot)));
-        }
+/// Returns the key that switches between a canary rollout and the service's own update policy, with
+/// its label.
+pub(in crate::ui) fn canary_key(cluster: &Cluster, is_canary: bool) -> Option<(String, String)> {
+    let label = match is_canary {
+        true => "normal rollout".to_owned(),
+        false => format!("canary (1 task, {})", exact(cluster.settings.watch)),
     };
-    if let Some(notice) = &shown.notice {
-        say(notice, Slot::Warn);
-    }
-    if let [first, _, ..] = plan.steps.as_slice() {
-        let names: Vec<&str> = plan.steps.iter().map(|step| &*step.name).collect();
-        let kind = first.target.kind();
-        say(&format!("{} {kind}s: {}", names.len(), names.join(", ")), Slot::Text);
-    }
-    let key = cluster.key_of(Act::TurnRollout, KeyContext::Plan);
-    let has_ways = !plan.is_empty() && plan.has_ways(cluster.settings.watch);
-    if let Some(key) = key.filter(|_| has_ways) {
-        let watch = exact(plan.watch().unwrap_or(cluster.settings.watch));
-        say(
-            &match plan.watch() {
-                Some(_) => format!("one task first, watched {watch}; {key}: by its own policy"),
-                None => format!("{key}: carefully, one task first, watched {watch}"),
-            },
-            Slot::Key,
-        );
-    }
-    for warning in &plan.warnings {
-        say(&format!("! {warning}"), Slot::Warn);
-    }
-    for refused in &plan.refused {
-        let left_out = if plan.is_empty() { "" } else { "left out: " };
-        say(&format!("✗ {left_out}{refused}"), Slot::Critical);
-    }
-    for step in &plan.steps {
-        if plan.steps.len() > 1 {
-            lines.push(Line::styled(
-                text::clean(&step.title()).into_owned(),
-                cluster.style(Slot::Title),
-            ));
+    Some((cluster.key_of(Act::TurnRollout, KeyContext::Plan)?, label))
+}
+
+/// Returns the scrolling part of the popup.
+fn lines(cluster: &Cluster, popup: &PlanBox, width: usize) -> Vec<Line<'static>> {
+    let plan = &popup.plan;
+    let skipped = if plan.is_empty() { "" } else { "Skipped " };
+    let content = PlanText {
+        notice: popup.notice.as_deref(),
+        summary: match plan.steps.as_slice() {
+            [] => "Nothing can be applied.".to_owned(),
+            [step] => format!("→ {}", step.touches),
+            steps @ [first, ..] => {
+                let names: Vec<&str> = steps.iter().map(|step| &*step.name).collect();
+                format!("{} {}s: {}", names.len(), first.target.kind(), names.join(", "))
+            }
+        },
+        blockers: plan.refused.iter().map(|reason| format!("{skipped}{reason}")).collect(),
+        warnings: plan.warnings.iter().map(|w| (w.severity(), w.to_string())).collect(),
+        commands: plan.steps.iter().map(|step| &*step.command).collect(),
+    };
+    PlanSheet::layout(cluster, width, &content, |sheet| {
+        for step in &plan.steps {
+            if plan.steps.len() > 1 {
+                sheet.paragraph(0, &step.title(), Slot::Title);
+                sheet.paragraph(0, &format!("→ {}", step.touches), Slot::Text);
+            }
+            // The diff of a removal would be the object's whole spec.
+            if !step.after.is_null() {
+                sheet.lines.extend(diff::lines(|slot| cluster.style(slot), &step.diff, width));
+            }
         }
-        let touches = wrap(&text::clean(&format!("→ {}", step.touches)), width);
-        let touches = touches.into_iter().map(|line| Line::styled(line, cluster.style(Slot::Text)));
-        // The whole spec of a removed object would push the effects out of sight.
-        let diff = if step.after.is_null() { &[][..] } else { &step.diff };
-        let diff = diff::lines(|slot| cluster.style(slot), diff, width);
-        // With several objects the effects come first, so that they can be compared.
-        if plan.steps.len() > 1 {
-            lines.extend(touches.chain(diff));
-        } else {
-            lines.extend(diff.into_iter().chain(touches));
-        }
-        for line in wrap(&format!("$ {}", text::clean(&step.command)), width) {
-            lines.push(Line::styled(line, cluster.style(Slot::Dim)));
-        }
-    }
-    lines
+    })
 }
 
 /// Breaks text at spaces, and a word that is longer than a line where the line ends: what goes on without an

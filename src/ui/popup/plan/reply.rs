@@ -117,18 +117,17 @@ impl Reply {
         let dim = cluster.style(Slot::Dim);
         match &self.confirm {
             Confirm::Yes => {
-                let back = below
-                    .beneath
-                    .map_or("back without a trace".to_owned(), |input| format!("back to {input}"));
+                let back =
+                    below.beneath.map_or("cancel".to_owned(), |input| format!("back to {input}"));
                 let mut spans = vec![
                     Span::styled(" y ", key),
-                    Span::raw("carry out   "),
+                    Span::raw("apply   "),
                     Span::styled("Esc ", key),
                     Span::styled(back, dim),
                 ];
                 let said = match self.slip {
-                    Some(Slip::Wrong) => "   Enter does not confirm: press y",
-                    Some(Slip::TooSoon) => "   too soon: read it first",
+                    Some(Slip::Wrong) => "   Press y to confirm",
+                    Some(Slip::TooSoon) => "   Review it, then press y",
                     None => "",
                 };
                 spans.push(Span::styled(said, cluster.style(Slot::Warn)));
@@ -136,7 +135,7 @@ impl Reply {
             }
             Confirm::Type(word) => {
                 let ask = format!(" type \"{}\" to confirm: ", text::clean(word));
-                let wrong = if self.slip.is_some() { "  that is not it" } else { "" };
+                let wrong = if self.slip.is_some() { "  does not match" } else { "" };
                 let taken = text::width(&ask) + text::width(wrong);
                 let (before, after) = typed(&self.typed, width.saturating_sub(taken).max(10));
                 Line::from(vec![

@@ -4,14 +4,13 @@ use ratatui::text::{Line, Span};
 
 use super::plan::StackBox;
 use crate::{
-    action::plan::{Rotation, StackAction, StackChange, StackObject, StackPlan, StackWarning},
+    action::plan::{Rotation, StackAction, StackChange, StackObject, StackPlan},
     config::Slot,
     session::StackRequest,
-    text::{count, exact},
+    text::count,
     ui::{
         app::cluster::Cluster,
-        input::actions::{Act, KeyContext},
-        popup::plan::wrap,
+        popup::plan::{PlanSheet, PlanText, wrap},
         widget::{diff, text},
     },
 };
@@ -23,80 +22,38 @@ const INDENT: usize = 4;
 /// Lines that the differences of one object take at most, unless all is unfolded.
 const MOST_LINES: usize = 3;
 
-struct PlanSheet<'c> {
-    cluster: &'c Cluster,
-    width: usize,
+/// Writes a plan's changes to a sheet.
+struct ChangeList<'s, 'c> {
+    sheet: &'s mut PlanSheet<'c>,
     is_unfolded: bool,
-    lines: Vec<Line<'static>>,
 }
 
-/// The scrolling part: what is written and what restarts comes first, then what may go wrong.
-pub(super) fn lines(
-    cluster: &Cluster,
-    shown: &StackBox,
-    (width, rows): (usize, usize),
-) -> Vec<Line<'static>> {
-    let plan = &shown.plan;
-    let mut page = PlanSheet { cluster, width, is_unfolded: shown.is_unfolded, lines: Vec::new() };
-    if let Some(notice) = &shown.notice {
-        page.say(0, notice, Slot::Warn);
-    }
-    for why in &plan.impossible {
-        page.say(0, &format!("✗ Deploy blocked: {why}"), Slot::Critical);
-    }
-    let rotate = cluster.key_of(Act::RotateConfigs, KeyContext::Plan);
-    if let Some(key) = rotate.filter(|_| shown.can_rotate()) {
-        let said =
-            format!("{key}: make it anew under a name of its own, which its services then use");
-        page.say(0, &said, Slot::Key);
-    }
-    page.say(0, &plan.summary(), Slot::Title);
-    if let Some(key) =
-        cluster.key_of(Act::TurnRollout, KeyContext::Plan).filter(|_| shown.has_ways())
-    {
-        let watch = exact(plan.watch().unwrap_or(cluster.settings.watch));
-        let said = match plan.watch() {
-            Some(_) => format!(
-                "one task of each service first, watched {watch}; {key}: by their own policies"
-            ),
-            None => format!("{key}: carefully, one task of each service first, watched {watch}"),
+/// Returns the scrolling part of the popup.
+pub(super) fn lines(cluster: &Cluster, popup: &StackBox, width: usize) -> Vec<Line<'static>> {
+    let plan = &popup.plan;
+    // Docker has no equivalent for a rotation, a rollback of a whole stack or a canary rollout.
+    let has_command = plan.watch().is_none()
+        && match &popup.request {
+            StackRequest::Deploy(_, rotation) => *rotation == Rotation::default(),
+            request => matches!(request, StackRequest::Removal(_)),
         };
-        page.say(0, &said, Slot::Key);
-    }
-    let place = page.lines.len();
-    page.changes(plan);
-    for said in &plan.images {
-        page.say(0, said, Slot::Dim);
-    }
-    let warnings = warnings(plan);
-    for warning in &warnings {
-        page.say(0, &format!("! {warning}"), Slot::Warn);
-    }
-    if page.lines.len() > rows && !warnings.is_empty() {
-        let said = count(warnings.len() as u64, "warning", "warnings");
-        let said = format!("! {said}, below the changes");
-        page.lines.insert(place, Line::styled(said, cluster.style(Slot::Warn)));
-    }
-    // No docker command does the others, nor rolls out carefully.
-    let is_dockers = match &shown.request {
-        StackRequest::Deploy(_, rotation) => *rotation == Rotation::default(),
-        request => matches!(request, StackRequest::Removal(_)),
+    let content = PlanText {
+        notice: popup.notice.as_deref(),
+        summary: format!("→ {}", plan.summary()),
+        blockers: plan
+            .impossible
+            .iter()
+            .map(|blocker| format!("Deploy blocked: {blocker}"))
+            .collect(),
+        warnings: plan.notices(),
+        commands: has_command.then(|| plan.command()).into_iter().collect(),
     };
-    if is_dockers && plan.watch().is_none() {
-        page.say(0, &format!("$ {}", plan.command()), Slot::Dim);
-    }
-    page.lines
+    PlanSheet::layout(cluster, width, &content, |sheet| {
+        ChangeList { sheet, is_unfolded: popup.is_unfolded }.changes(plan);
+    })
 }
 
-impl PlanSheet<'_> {
-    fn say(&mut self, indent: usize, said: &str, slot: Slot) {
-        let style = self.cluster.style(slot);
-        let room = self.width.saturating_sub(indent);
-        for line in wrap(&text::clean(said), room) {
-            self.lines.push(Line::styled(format!("{}{line}", " ".repeat(indent)), style));
-        }
-    }
-
+impl ChangeList<'_, '_> {
     /// One line, cut short unless all is unfolded.
     fn say_short(&mut self, indent: usize, said: &str, slot: Slot) {
         self.say_within(1, indent, said, slot);
@@ -104,16 +61,18 @@ impl PlanSheet<'_> {
 
     /// Some lines at most, cut short unless all is unfolded.
     fn say_within(&mut self, most: usize, indent: usize, said: &str, slot: Slot) {
-        let room = self.width.saturating_sub(indent);
+        let room = self.sheet.width.saturating_sub(indent);
         let mut lines = wrap(&text::clean(said), room);
         if lines.len() > most && !self.is_unfolded {
             let rest = lines.split_off(most - 1);
             let rest = rest.iter().map(|line| line.trim_start()).collect::<Vec<_>>().join(" ");
             lines.push(text::cut(&rest, room).into_owned());
         }
-        let style = self.cluster.style(slot);
+        let style = self.sheet.cluster.style(slot);
         let indent = " ".repeat(indent);
-        self.lines.extend(lines.iter().map(|line| Line::styled(format!("{indent}{line}"), style)));
+        self.sheet
+            .lines
+            .extend(lines.iter().map(|line| Line::styled(format!("{indent}{line}"), style)));
     }
 
     /// All objects. Services come first, and of these the ones whose tasks restart.
@@ -156,7 +115,7 @@ impl PlanSheet<'_> {
     fn change(&mut self, change: &StackChange) {
         let head = format!("{} {} {}", change.action.sign(), change.kind.word(), change.name);
         // Lines after the first are set in.
-        let width = self.width.saturating_sub(INDENT / 2);
+        let width = self.sheet.width.saturating_sub(INDENT / 2);
         let head = text::cut(&text::clean(&head), width).into_owned();
         // A line that begins with an arrow would look like an effect.
         let words = text::clean(&change.words.join("; ")).replace(" → ", "\u{a0}→\u{a0}");
@@ -169,7 +128,8 @@ impl PlanSheet<'_> {
                 *last = text::cut(&format!("{last} …"), width).into_owned();
             }
         }
-        let style = |slot| self.cluster.style(slot);
+        let cluster = self.sheet.cluster;
+        let style = |slot| cluster.style(slot);
         for (at, line) in lines.iter().enumerate() {
             let spans = match line.strip_prefix(&head).filter(|_| at == 0) {
                 Some(rest) => vec![
@@ -178,7 +138,7 @@ impl PlanSheet<'_> {
                 ],
                 None => vec![Span::styled(format!("  {line}"), style(Slot::Text))],
             };
-            self.lines.push(Line::from(spans));
+            self.sheet.lines.push(Line::from(spans));
         }
         if !change.touches.is_empty() {
             // All differences stand above it.
@@ -188,15 +148,14 @@ impl PlanSheet<'_> {
             }
             self.say_within(2, INDENT, &format!("→ {}", change.touches), Slot::Text);
         }
-        // The others stand below all changes.
-        for warning in change.warnings.iter().filter(|_| change.is_dangerous()) {
-            self.say(INDENT, &format!("! {warning}"), Slot::Warn);
-        }
         if self.is_unfolded {
-            let style = |slot| self.cluster.style(slot);
-            for mut line in diff::lines(style, &change.lines, self.width.saturating_sub(INDENT)) {
+            let cluster = self.sheet.cluster;
+            let style = |slot| cluster.style(slot);
+            for mut line in
+                diff::lines(style, &change.lines, self.sheet.width.saturating_sub(INDENT))
+            {
                 line.spans.insert(0, Span::raw(" ".repeat(INDENT)));
-                self.lines.push(line);
+                self.sheet.lines.push(line);
             }
         }
     }
@@ -209,30 +168,6 @@ fn slot_of(action: StackAction) -> Slot {
         StackAction::Replace | StackAction::Remove => Slot::Removed,
         StackAction::Unchanged => Slot::Dim,
     }
-}
-
-/// Warnings that stand below the changes: of services that are written, of the whole, and of the rest.
-fn warnings(plan: &StackPlan) -> Vec<String> {
-    let (unchanged, changed): (Vec<&StackChange>, Vec<&StackChange>) =
-        plan.changes.iter().partition(|change| change.action == StackAction::Unchanged);
-    let mut warnings = warnings_of(changed.into_iter().filter(|change| !change.is_dangerous()));
-    warnings.extend(plan.warnings.iter().map(ToString::to_string));
-    warnings.extend(warnings_of(unchanged.into_iter()));
-    warnings
-}
-
-/// Warnings of these objects. What is said of several is said once, with their names.
-fn warnings_of<'p>(changes: impl Iterator<Item = &'p StackChange>) -> Vec<String> {
-    let mut all: Vec<(&StackWarning, Vec<&str>)> = Vec::new();
-    for change in changes {
-        for warning in &change.warnings {
-            match all.iter_mut().find(|(said, _)| *said == warning) {
-                Some((_, names)) => names.push(&change.name),
-                None => all.push((warning, vec![&change.name])),
-            }
-        }
-    }
-    all.into_iter().map(|(said, names)| format!("{}: {said}", names.join(", "))).collect()
 }
 
 /// The fields for which tasks are replaced, by their last names.

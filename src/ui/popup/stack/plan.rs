@@ -14,7 +14,7 @@ use crate::{
         input::actions::{Act, KeyContext},
         popup::{
             behaviour::{Behaviour, Reaction, redraw},
-            plan::{AskedBox, Checked, OUTDATED, Reply, Slip},
+            plan::{AskedBox, Checked, OUTDATED, Reply, Slip, canary_key},
             scroll::Scroll,
         },
         screen::below::Below,
@@ -211,19 +211,20 @@ impl Behaviour for StackBox {
         let keys = cluster.settings.keymap.keys(Act::Unfold, KeyContext::Plan);
         let has_more = self.plan.changes.iter().any(|change| !change.lines.is_empty());
         let key = keys.split(' ').find(|key| has_more && (!is_typed || key.len() > 1));
-        let words = if self.is_unfolded { "fold the differences" } else { "whole differences" };
+        let label = if self.is_unfolded { "collapse" } else { "full diff" };
+        let diff_key = key.map(|key| (key.to_owned(), label.to_owned()));
+        let rotate_key =
+            cluster.key_of(Act::RotateConfigs, KeyContext::Plan).filter(|_| self.can_rotate());
+        let rotate_key = rotate_key.map(|key| (key, "create a new config version".to_owned()));
+        let canary_key =
+            canary_key(cluster, self.plan.watch().is_some()).filter(|_| self.has_ways());
         let asked = AskedBox {
             title: format!("Plan: {}", self.request.title(self.plan.watch().is_some())),
             width,
-            // The frame, the keys and the question take the rest.
-            lines: lines(
-                cluster,
-                self,
-                (width as usize - 4, (area.height as usize).saturating_sub(6)),
-            ),
+            lines: lines(cluster, self, width as usize - 4),
             scroll: &self.scroll,
             answer: self.answer.as_ref(),
-            keys: key.map(|key| (key.to_owned(), words)).into_iter().collect(),
+            keys: [rotate_key, diff_key, canary_key].into_iter().flatten().collect(),
         };
         asked.draw(below, frame, area);
     }

@@ -1,0 +1,98 @@
+//! The layout that all plans share: a summary, then blockers and warnings (worst first), then the
+//! changes, then notes and the equivalent command.
+
+use ratatui::text::{Line, Span};
+
+use super::wrap;
+use crate::{
+    action::plan::Severity,
+    config::Slot,
+    ui::{app::cluster::Cluster, widget::text},
+};
+
+/// Builds the scrolling part of a plan.
+pub(in crate::ui) struct PlanSheet<'c> {
+    pub cluster: &'c Cluster,
+    pub width: usize,
+    pub lines: Vec<Line<'static>>,
+}
+
+/// Everything in a plan except its changes.
+#[derive(Default)]
+pub(in crate::ui) struct PlanText<'a> {
+    /// Explains why the plan appeared or changed without being requested.
+    pub notice: Option<&'a str>,
+    pub summary: String,
+    /// Reasons why all or part of the plan can't be applied.
+    pub blockers: Vec<String>,
+    /// Warnings and notes, most severe first.
+    pub warnings: Vec<(Severity, String)>,
+    pub commands: Vec<&'a str>,
+}
+
+impl<'c> PlanSheet<'c> {
+    /// Lays out a plan whose changes are added by `add_changes`.
+    pub fn layout(
+        cluster: &'c Cluster,
+        width: usize,
+        plan: &PlanText<'_>,
+        add_changes: impl FnOnce(&mut Self),
+    ) -> Vec<Line<'static>> {
+        let mut sheet = Self { cluster, width, lines: Vec::new() };
+        if let Some(notice) = plan.notice {
+            sheet.paragraph(0, notice, Slot::Warn);
+        }
+        sheet.paragraph(0, &plan.summary, Slot::Text);
+        for blocker in &plan.blockers {
+            sheet.item(("✗", Slot::Critical), blocker, Slot::Critical);
+        }
+        for (severity, warning) in &plan.warnings {
+            match severity {
+                Severity::Danger => sheet.item(("!", Slot::Critical), warning, Slot::Critical),
+                Severity::Caution => sheet.item(("!", Slot::Warn), warning, Slot::Text),
+                Severity::Note => {}
+            }
+        }
+        sheet.section(add_changes);
+        sheet.section(|sheet| {
+            for (_, note) in plan.warnings.iter().filter(|(level, _)| *level == Severity::Note) {
+                sheet.item(("·", Slot::Dim), note, Slot::Dim);
+            }
+            for command in &plan.commands {
+                sheet.paragraph(0, &format!("$ {command}"), Slot::Dim);
+            }
+        });
+        sheet.lines
+    }
+
+    /// Adds wrapped text, which may come from the cluster.
+    pub fn paragraph(&mut self, indent: usize, content: &str, slot: Slot) {
+        let style = self.cluster.style(slot);
+        for line in wrap(&text::clean(content), self.width.saturating_sub(indent)) {
+            self.lines.push(Line::styled(format!("{:indent$}{line}", ""), style));
+        }
+    }
+
+    /// Adds wrapped text after a marker that has its own color.
+    fn item(&mut self, (marker, accent): (&'static str, Slot), content: &str, slot: Slot) {
+        let (accent, style) = (self.cluster.style(accent), self.cluster.style(slot));
+        for line in wrap(&format!("{marker} {}", text::clean(content)), self.width) {
+            self.lines.push(match line.strip_prefix(marker) {
+                Some(rest) => Line::from(vec![
+                    Span::styled(marker, accent),
+                    Span::styled(rest.to_owned(), style),
+                ]),
+                None => Line::styled(line, style),
+            });
+        }
+    }
+
+    /// Separates the lines that `add_lines` adds, if any, from the previous ones.
+    fn section(&mut self, add_lines: impl FnOnce(&mut Self)) {
+        let start = self.lines.len();
+        add_lines(self);
+        if self.lines.len() > start {
+            self.lines.insert(start, Line::default());
+        }
+    }
+}
