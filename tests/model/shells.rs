@@ -5,11 +5,11 @@ use skep::{
         audit::{Audit, ShellRecord},
         plan::{Confirm, Confirmation, NotApproved, ShellPlan},
     },
-    cluster::{Store, TaskState, Timestamp},
+    cluster::{AuditResult, Store, TaskState, Timestamp},
     commands::{find_task, permit_shell},
     connect::{NodeSettings, SshPrompts},
     grant::{ClusterNo, ShellGrant},
-    keep::{AuditResult, History, Shells, Versions},
+    keep::{History, Shells, Versions},
     session::{NodeEngines, OpenShells, ShellFault, ShellMeans, ShellStarter},
 };
 

@@ -620,7 +620,7 @@ fn a_write_of_a_deploy_whose_answer_was_lost_is_settled_once() {
                     learned.written.is_some(),
                     learned.result == skep::cluster::AuditResult::Applied
                 );
-                Some(learned.result)
+                Some(learned.result.stored_name())
             }
             _ => None,
         });
