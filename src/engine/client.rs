@@ -1,8 +1,8 @@
-//! A connection to one engine: its requests, all through the [`Gate`].
+//! The client for one Docker Engine. Every request goes through the [`Gate`].
 //!
 //! bollard is not used here because it never sends the API version, fails a whole list on one
-//! unknown enum value, loses fields on a round trip, and lets a silent stream hang for ever
-//! (all measured on 0.21.1).
+//! unknown enum value, loses fields on a round trip, and lets a silent stream hang forever (all
+//! observed with 0.21.1).
 
 use std::time::Duration;
 
@@ -18,57 +18,56 @@ use crate::{
     grant::{ShellGrant, WriteGrant},
 };
 
-/// The oldest API skep uses: Docker 20.10, the first with service status counts.
+/// The oldest supported API version (Docker 20.10), which introduced service status counts.
 pub(super) const API_MIN: &str = "1.41";
-/// The newest API that skep supports (Engine 29.7). The engine erases spec fields that are newer
-/// than the version of a write, so this must keep up with new engines.
+/// The newest supported API version (Engine 29.7). The engine drops spec fields that are newer
+/// than the API version of a write, so this constant must keep up with new engine releases.
 pub(super) const API_MAX: &str = "1.55";
 
-/// Cost of one answer.
+/// The time and bandwidth that one response consumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Price {
-    /// From the request to the headers: the engine builds the whole answer before its first byte, and
-    /// reading on costs it little.
+    /// Time from sending the request to receiving the headers. This approximates the load on the
+    /// engine, which builds the whole response before it sends the first byte.
     pub time: Duration,
-    /// Bytes of the answer.
+    /// Size of the response in bytes.
     pub bytes: u64,
-    /// Our own time, to read it.
+    /// Time that skep spent decoding the response.
     pub decoding: Duration,
 }
 
-/// A connection to one engine. Cheap to clone; clones share its pool.
+/// A client for one Docker Engine. Clones are cheap and share a connection pool.
 #[derive(Clone, Debug)]
 pub struct Engine {
     pub(super) gate: Gate,
 }
 
 impl Engine {
-    /// A read-only client over `connector`; nothing is sent yet.
+    /// Creates a read-only client. No request is sent yet.
     pub fn new(connector: Connector) -> Self {
         Self { gate: Gate::new(connector, API_MIN) }
     }
 
-    /// The same engine, over the same connections, with its gate open for what a grant allows.
+    /// Returns a client that shares this client's connections and may send the granted writes.
     pub fn for_writing(&self, grant: &WriteGrant) -> Self {
         Self { gate: self.gate.for_writing(grant) }
     }
 
-    /// The same engine, over the same connections, with its gate open for a shell.
+    /// Returns a client that shares this client's connections and may start shells.
     pub fn for_shell(&self, grant: &ShellGrant) -> Self {
         Self { gate: self.gate.for_shell(grant) }
     }
 
-    /// Where it is.
     pub fn endpoint(&self) -> &Endpoint {
         self.gate.connector().endpoint()
     }
 
-    /// Its connector: clones share its connections.
+    /// Returns the connector. Clones of the connector share its connections.
     pub fn connector(&self) -> &Connector {
         self.gate.connector()
     }
 
-    /// Logs in where that is needed, without asking anyone.
+    /// Logs in over SSH if the endpoint requires it, without prompting the user.
     pub(super) async fn log_in(&self) -> Result<()> {
         self.gate.connector().log_in(SshPrompts::Never).await.map_err(|error| EngineError::Ssh {
             endpoint: self.endpoint().to_string(),
@@ -76,22 +75,22 @@ impl Engine {
         })
     }
 
-    /// The transport.
+    /// Returns the transport used to reach the engine.
     pub fn way(&self) -> Way {
         self.gate.connector().way()
     }
 
-    /// The API version in use.
+    /// Returns the API version in use.
     pub fn api(&self) -> &str {
         self.gate.api()
     }
 
-    /// Requests so far.
+    /// Returns the cumulative cost of all requests sent so far.
     pub fn cost(&self) -> Cost {
         self.gate.cost()
     }
 
-    /// GET of `path`, which begins with `/` and names no version.
+    /// Sends a GET request. `path` must start with `/` and must not include an API version.
     pub(super) async fn get(
         &self,
         path: &str,
@@ -101,13 +100,13 @@ impl Engine {
         self.gate.send(Method::GET, path, None, deadline, limits).await
     }
 
-    /// POST of a JSON document; only with a grant it is let out.
+    /// Sends a POST request with a JSON body. The gate rejects the request without a grant.
     pub(super) async fn post(&self, path: &str, body: Bytes, deadline: Duration) -> Result<Bytes> {
         let sent = self.gate.send(Method::POST, path, Some(body), deadline, Limits::WHOLE);
         sent.await?.whole().await
     }
 
-    /// [`Engine::post`] with credentials for a registry.
+    /// Like [`Engine::post`], but also sends registry credentials.
     pub(super) async fn post_with(
         &self,
         path: &str,
@@ -118,7 +117,7 @@ impl Engine {
         self.gate.post_with(path, body, credentials, deadline).await?.whole().await
     }
 
-    /// DELETE of an object; only with a grant it is let out.
+    /// Sends a DELETE request. The gate rejects the request without a grant.
     pub(super) async fn delete(&self, path: &str, deadline: Duration) -> Result<()> {
         let sent = self.gate.send(Method::DELETE, path, None, deadline, Limits::WHOLE);
         sent.await?.whole().await.map(drop)

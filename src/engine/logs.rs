@@ -1,4 +1,4 @@
-//! Log streams of one task or container: the engine's frames, read into lines.
+//! Streams the log of a task or container and splits the engine's frames into lines.
 
 use std::time::Duration;
 
@@ -16,89 +16,86 @@ use crate::{
     text::brief,
 };
 
-/// The engine may ask the task's node before it answers.
+/// Timeout for opening a log. The engine may have to contact the task's node before it responds.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// Longest line; the rest of a longer one is left out.
+/// Maximum line length in bytes. Longer lines are truncated.
 const LINE_LIMIT: usize = 1 << 20;
-/// Ends a line whose rest is left out.
-const CUT: &[u8] = " … the rest of this line is left out: it is longer than 1 MiB".as_bytes();
-/// The engine takes a longer line in parts of this length.
+/// Suffix appended to a truncated line.
+const CUT: &[u8] = " … line truncated at 1 MiB".as_bytes();
+/// The engine splits long lines into chunks of this size.
 const PART: usize = 16 << 10;
 
-/// A frame is never this large.
+/// Maximum size of a valid frame in bytes.
 const FRAME_LIMIT: usize = 4 << 20;
 
-/// Bytes taken at once at most.
+/// Maximum number of bytes to read in one batch.
 const AT_ONCE: usize = 256 << 10;
 
-/// Where a line came from.
+/// The stream that a log line came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Standard output.
     Stdout,
-    /// Standard error.
     Stderr,
-    /// The engine itself, about the stream.
+    /// A message from the engine about the log stream itself.
     Engine,
 }
 
-/// A line of a log.
+/// One line of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogFrame {
-    /// When the engine took it; none where it does not say.
+    /// The time at which the engine received the line, if it sent a timestamp.
     pub at: Option<Timestamp>,
-    /// The output stream.
     pub output: Output,
-    /// Without its line end; may hold any byte.
+    /// The line without its line ending. Not necessarily valid UTF-8.
     pub text: Vec<u8>,
 }
 
-/// A request for a log.
+/// Options for reading a log.
 #[derive(Clone, Copy, Debug)]
 pub struct LogRequest {
-    /// Go on as lines come.
+    /// Whether to keep streaming new lines.
     pub follow: bool,
-    /// Only the last lines; `None` is all.
+    /// Number of lines to read from the end of the log, or `None` for all lines.
     pub tail: Option<usize>,
-    /// Only lines from then on.
+    /// Skips lines older than this time.
     pub since: Option<Timestamp>,
 }
 
-/// Lines as they come.
+/// An open log that yields lines as they arrive.
 pub struct LogStream {
     answer: Answer,
     reader: LogReader,
-    /// The error that broke it, kept until the lines before it are delivered.
+    /// An error that is held back until the lines received before it have been returned.
     broken: Option<EngineError>,
 }
 
-/// Why a log's bytes can't be read on.
+/// An error that prevents further decoding of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogFault {
-    /// The bytes are not a log.
+    /// The bytes are not a valid log stream.
     Garbage(&'static str),
-    /// The engine says so itself.
+    /// The engine sent an error message in the stream.
     Said(String),
 }
 
-/// The engine's frames, read into lines as their bytes come.
+/// An incremental decoder that turns the engine's frames into lines.
 #[derive(Debug, Default)]
 pub struct LogReader {
-    /// Frames, unless the task has a TTY: then the bytes are the log.
+    /// Whether the stream is framed. A task with a TTY sends raw bytes instead of frames.
     framed: Option<bool>,
     raw: BytesMut,
     partial: [Vec<u8>; 2],
-    /// The rest of the line is left out.
+    /// For stdout and stderr, whether the rest of an overlong line is being discarded.
     is_cut: [bool; 2],
 }
 
 impl Engine {
-    /// Opens a task's log, which this manager reads of the task's node.
+    /// Opens a task's log. The manager fetches the log from the task's node.
     pub async fn task_logs(&self, task: &TaskId, request: LogRequest) -> Result<LogStream> {
         self.logs(&format!("/tasks/{}/logs", encode_text(task.as_str())), request).await
     }
 
-    /// Opens the log of a container of this engine.
+    /// Opens the log of a container that runs on this engine.
     pub async fn container_logs(
         &self,
         container: &ContainerId,
@@ -124,7 +121,9 @@ impl Engine {
 }
 
 impl LogStream {
-    /// The next lines; `None` at the end. Silence is normal. Safe to drop while waiting.
+    /// Returns the next batch of lines, or `None` at the end of the log.
+    ///
+    /// A log may be idle indefinitely, so there is no timeout. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<Vec<LogFrame>>> {
         if let Some(error) = self.broken.take() {
             return Err(error);
@@ -135,7 +134,7 @@ impl LogStream {
         };
         let mut read = bytes.len();
         let (mut lines, mut fault) = self.reader.feed(&bytes);
-        // An engine sends every line by itself: all that is there already is taken at once.
+        // The engine sends each line separately, so batch everything that has already arrived.
         while read < AT_ONCE && fault.is_none() {
             match self.answer.piece().now_or_never() {
                 Some(Ok(Some(more))) => {
@@ -166,7 +165,7 @@ impl LogStream {
 }
 
 impl LogReader {
-    /// Takes bytes in; the lines that are complete with them, and why there can be no more.
+    /// Decodes `bytes` and returns the completed lines, along with any error that ends the log.
     pub fn feed(&mut self, bytes: &[u8]) -> (Vec<LogFrame>, Option<LogFault>) {
         self.raw.extend_from_slice(bytes);
         let mut lines = Vec::new();
@@ -174,11 +173,11 @@ impl LogReader {
         (lines, fault)
     }
 
-    /// The rest at the end: a line without a newline.
+    /// Returns any unterminated lines that remain at the end of the stream.
     pub fn finish(&mut self) -> Vec<LogFrame> {
         let mut rest = Vec::new();
         if self.framed.is_none() {
-            // Too short for a frame.
+            // The input was too short to be a frame, so treat it as raw text.
             let all = self.raw.split();
             self.take(0, &all, &mut rest);
         }
@@ -193,7 +192,7 @@ impl LogReader {
 
     fn read(&mut self, lines: &mut Vec<LogFrame>) -> std::result::Result<(), LogFault> {
         if self.framed.is_none() {
-            // A frame begins with its stream's number and three zeros; text never does.
+            // A frame starts with a stream number and three zero bytes, which text never does.
             if self.raw.len() < 4 {
                 return Ok(());
             }
@@ -231,8 +230,10 @@ impl LogReader {
         Ok(())
     }
 
-    /// Cuts bytes into lines. The engine cuts a long line into frames at 16 KiB, each with its own
-    /// timestamp: a frame that does not end in a newline goes on in the next of its stream.
+    /// Splits `bytes` into lines.
+    ///
+    /// The engine splits a long line into 16 KiB frames, each with its own timestamp. A frame that
+    /// does not end in a newline continues in the next frame of the same stream.
     fn take(&mut self, stream: usize, bytes: &[u8], lines: &mut Vec<LogFrame>) {
         let continuing = self.is_cut[stream] || !self.partial[stream].is_empty();
         let bytes = if continuing && self.framed == Some(true) { strip_time(bytes) } else { bytes };
@@ -273,7 +274,8 @@ impl LogReader {
     }
 }
 
-/// A line of a TTY without the timestamps of its later parts: no frames tell where these begin.
+/// Removes the timestamps that the engine inserts every 16 KiB in a long TTY line. TTY output has
+/// no frames to mark these positions.
 fn joined(text: &[u8]) -> Vec<u8> {
     let mut line = Vec::with_capacity(text.len());
     let mut rest = text;
@@ -288,7 +290,7 @@ fn joined(text: &[u8]) -> Vec<u8> {
     line
 }
 
-/// The timestamp a line begins with, and how many bytes it and its space take.
+/// Parses a line's leading timestamp and returns it with its length, including the space after it.
 fn leading_time(text: &[u8]) -> (Option<Timestamp>, usize) {
     let space = text.iter().take(40).position(|b| *b == b' ');
     let word = &text[..space.unwrap_or(text.len())];
@@ -312,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_an_end_comes_once_and_takes_no_more_room() {
+    fn overlong_line_is_emitted_once_and_memory_stays_bounded() {
         let mut reader = LogReader::default();
         let mut lines = Vec::new();
         for _ in 0..100 {
@@ -331,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_of_a_tty_has_no_timestamps_within() {
+    fn long_tty_line_has_inner_timestamps_removed() {
         let line = "Z".repeat(50_000);
         let parts = line.as_bytes().chunks(PART).map(|part| [TIME.as_bytes(), part].concat());
         let sent =

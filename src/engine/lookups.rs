@@ -1,7 +1,7 @@
-//! The typed, rare calls: bollard, over the same gate as all others.
+//! Infrequent typed API calls, made with bollard through the same gate as all other requests.
 //!
-//! bollard takes no answer but hyper's own, and reads it without a limit. So the gate reads it first,
-//! within limits, and hands it on over a pipe in memory.
+//! bollard only accepts hyper's own response type and reads it without a size limit. The gate
+//! therefore reads the response first, enforcing its limits, and replays it over an in-memory pipe.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -24,15 +24,17 @@ use super::{
 };
 use crate::cluster::{Network, NetworkId, Timestamp};
 
-/// Time limit for the headers of what is optional.
+/// Timeout for the response headers of optional lookups.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 impl Engine {
-    /// A network that is looked up because no list has it; `None` if it does not exist. Services may join
-    /// networks that every node has by itself, and the engine lists none of those.
+    /// Looks up a network that is missing from the network list. Returns `None` if it does not
+    /// exist.
+    ///
+    /// Services can attach to node-local networks, which the engine does not list.
     ///
     /// # Errors
-    /// Why it can't be read.
+    /// Returns an error if the network cannot be read.
     pub async fn unlisted_network(&self, id: &NetworkId) -> Result<Option<Network>> {
         let (docker, path) = (self.bollard()?, encode_text(id.as_str()));
         let found = match self.heard(id, docker.inspect_network(&path, None).await) {
@@ -61,7 +63,7 @@ impl Engine {
         }))
     }
 
-    /// Converts an error of bollard: the gate's own, or that it can't read the answer.
+    /// Converts a bollard error into the gate error that it wraps, or else into a decoding error.
     fn heard<T>(
         &self,
         id: &NetworkId,
@@ -77,7 +79,7 @@ impl Engine {
         })
     }
 
-    /// bollard over the gate.
+    /// Creates a bollard client that sends its requests through the gate.
     fn bollard(&self) -> Result<Docker> {
         let gate = self.gate.clone();
         let transport = move |request: BollardRequest| {
@@ -87,7 +89,7 @@ impl Engine {
                 as Pin<Box<dyn Future<Output = _> + Send>>
         };
         let version = ClientVersion { major_version: 1, minor_version: 41 };
-        // The gate's limits hold; bollard's own is never reached.
+        // The gate's timeouts are shorter, so bollard's timeout never fires.
         let patience = Duration::from_secs(60).as_secs();
         Docker::connect_with_custom_transport(transport, Some("http://docker"), patience, &version)
             .map_err(|e| EngineError::Internal {
@@ -101,8 +103,8 @@ fn io_error(error: EngineError) -> bollard::errors::Error {
     bollard::errors::Error::IOError { err: std::io::Error::other(error) }
 }
 
-/// A request of bollard's, which carries no body: only reads are asked of it. It never sends the API
-/// version it was told; the gate does.
+/// Sends a bollard request through the gate. Only reads are allowed, so there is no body. The gate
+/// adds the API version, which bollard never sends.
 async fn through(gate: &Gate, request: &Parts) -> Result<Response<Incoming>> {
     let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
     let path = versionless(path);
@@ -118,13 +120,13 @@ async fn through(gate: &Gate, request: &Parts) -> Result<Response<Incoming>> {
     })
 }
 
-/// A body as an answer of hyper's, over a pipe in memory.
+/// Wraps `body` in a hyper response by replaying it over an in-memory pipe.
 async fn handed_on(body: Bytes) -> std::result::Result<Response<Incoming>, hyper::Error> {
     let (here, mut there) = tokio::io::duplex(64 << 10);
     let (mut sender, connection) = http1::handshake(TokioIo::new(here)).await?;
     tokio::spawn(connection);
     tokio::spawn(async move {
-        // The request comes in one piece: it is small.
+        // The request is small enough to arrive in a single read.
         let _ = there.read(&mut [0; 1024]).await;
         let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
         let _ = there.write_all(head.as_bytes()).await;

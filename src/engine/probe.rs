@@ -1,4 +1,4 @@
-//! Greets an engine: its API version, its Swarm, and whether it may be read.
+//! Probes an engine for its API version and its Swarm, and checks that it can be read.
 
 use std::time::{Duration, Instant};
 
@@ -16,60 +16,60 @@ use crate::{
     text::brief,
 };
 
-/// `/_ping` and `/info` answer in milliseconds on any engine that is alive (also without quorum).
+/// Timeout for `/_ping` and `/info`. A live engine responds in milliseconds, even without quorum.
 pub(super) const DEADLINE: Duration = Duration::from_secs(4);
 
-/// While a leader is elected `/info` hangs; a manager that lists and tells nothing of itself would stay
-/// without a name for as long as the link lasts.
+/// Number of attempts for `/info`, which hangs during a leader election. Without retries, a manager
+/// that serves lists could stay unidentified for the lifetime of the connection.
 const TRIES: usize = 3;
 
-/// A connection that ends before anything was asked over it is made anew so many times, without a pause.
+/// Number of immediate retries when a connection closes before the request was sent.
 const AT_ONCE: usize = 5;
 
-/// One look at a Swarm waits at most so long in all. Requests share it: an engine that hangs is told in
-/// this time, whichever of them it leaves without an answer.
+/// Total timeout for a one-shot snapshot. All requests share it, so a hung engine is reported
+/// within this time regardless of which request hangs.
 const LOOK: Duration = Duration::from_secs(15);
 
-/// More connections than are kept open: at least two of them are new.
+/// Number of parallel requests. This exceeds the pool size, so at least two use new connections.
 const CONNECTIONS: usize = 6;
 
-/// Managers that are offered to go to, and the longest address of one: more are none.
+/// Limits on the manager addresses suggested to the user. Anything beyond them is ignored.
 const MOST_MANAGERS: usize = 20;
 const LONGEST_ADDRESS: usize = 300;
 
-/// Result of the greeting.
+/// The result of probing an engine.
 #[derive(Clone, Debug)]
 pub struct Probe {
-    /// The Swarm and the manager, as far as they are told.
+    /// Details of the Swarm and the manager, to the extent that the engine reported them.
     pub info: ClusterInfo,
-    /// Why they are not, if `/info` is refused or not answered.
+    /// The reason that `info` is incomplete, if `/info` was forbidden or timed out.
     pub unread: Option<String>,
-    /// The manager's clock minus ours, in nanoseconds, to half a round trip.
+    /// The manager's clock minus the local clock in nanoseconds, accurate to half a round trip.
     pub skew: i64,
-    /// The round-trip time.
     pub round_trip: Duration,
 }
 
 impl Engine {
-    /// Agrees on an API version and makes sure this is a manager that can answer. Where `/info` is
-    /// refused or not answered, which Swarm and which manager it is stays unknown.
+    /// Negotiates an API version and checks that the engine is a working manager. If `/info` is
+    /// forbidden, the Swarm and the manager remain unidentified.
     ///
     /// # Errors
-    /// What is in the way, each kind with its own error.
+    /// Returns a distinct error for each reason that the engine can be unusable.
     pub async fn probe(&mut self, now: impl Fn() -> Timestamp) -> Result<Probe> {
         self.probe_for(now, false).await
     }
 
-    /// As [`Self::probe`], for one look: an `/info` that is not answered leaves unknown which Swarm it is.
+    /// Like [`Self::probe`], but for one-shot commands. If `/info` times out, it is not retried and
+    /// the Swarm remains unidentified.
     ///
     /// # Errors
-    /// What is in the way, each kind with its own error.
+    /// Returns a distinct error for each reason that the engine can be unusable.
     pub async fn probe_once(&mut self, now: impl Fn() -> Timestamp) -> Result<Probe> {
         self.probe_for(now, true).await
     }
 
     async fn probe_for(&mut self, now: impl Fn() -> Timestamp, once: bool) -> Result<Probe> {
-        // A login over a slow link takes longer than an answer may.
+        // Log in first, because a login over a slow network can exceed the request timeout.
         self.log_in().await?;
         if once {
             self.gate.wait_at_most(LOOK);
@@ -99,9 +99,11 @@ impl Engine {
         Ok(Probe { info: info.cluster(self.api()), unread: None, skew, round_trip })
     }
 
-    /// Asks why lists do not come: `/info` mostly answers at once even without quorum. `Ok` if it sees
-    /// no reason. That `/info` does not answer either is none: it hangs for 20 s with the lists on a manager
-    /// that was the leader (measured on 20.10), and behind some proxies always.
+    /// Diagnoses stalled list requests with `/info`, which usually responds immediately even
+    /// without quorum. Returns `Ok` if no cause is found.
+    ///
+    /// A timeout of `/info` does not count as a cause. On a former leader it hangs for 20 s along
+    /// with the lists (measured on 20.10), and behind some proxies it always hangs.
     pub async fn ask_why(&self) -> Result<()> {
         match self.info().await {
             Err(error) if error.is_forbidden() || error.is_timeout() => Ok(()),
@@ -109,19 +111,19 @@ impl Engine {
         }
     }
 
-    /// ID of the Swarm that answers now; empty if it is not told.
+    /// Returns the ID of the Swarm that currently responds, or an empty string if none is reported.
     ///
     /// # Errors
-    /// Why `/info` does not come.
+    /// Returns an error if `/info` fails.
     pub async fn swarm_id(&self) -> Result<String> {
         Ok(self.info().await?.swarm.cluster.id)
     }
 
-    /// Makes sure that one Swarm answers here, where something may lead to several. The requests are sent at the
-    /// same time, so that they go over several connections.
+    /// Checks that the endpoint leads to a single Swarm, which a load balancer might not. The
+    /// requests are sent concurrently so that they use several connections.
     ///
     /// # Errors
-    /// Two do.
+    /// Returns an error if two different Swarms respond.
     pub async fn is_one_swarm(&self) -> Result<()> {
         let asked = futures_util::future::join_all((0..CONNECTIONS).map(|_| self.swarm_id())).await;
         let mut told = asked.into_iter().flatten().filter(|id| !id.is_empty());
@@ -138,7 +140,7 @@ impl Engine {
         serde_json::from_slice(&body).map_err(|e| self.garbage("/info", &e.to_string()))
     }
 
-    /// Judges by `/info`; strings as measured.
+    /// Checks that `/info` describes a working manager. The matched strings come from real engines.
     fn judge(&self, info: &WireInfo) -> Result<()> {
         let endpoint = self.endpoint().to_string();
         let swarm = &info.swarm;
@@ -168,7 +170,7 @@ impl Engine {
             let mut managers: Vec<_> = peers.filter(is_address).cloned().collect();
             managers.sort();
             managers.truncate(MOST_MANAGERS);
-            // The same way, to each of them: their sockets are where ours is, as a rule.
+            // Suggest the same transport for each manager. The socket path is usually the same.
             let host = |addr: &String| {
                 let (host, _) = addr.rsplit_once(':')?;
                 Some(host.trim_matches(['[', ']']).to_owned())
@@ -184,13 +186,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Greets the engine: any answer names the API version, whichever of these requests is refused.
+    /// Tries several paths until one is not forbidden. Every response carries the API version.
     async fn greet(&self) -> Result<Answer> {
         let mut refusal = None;
         for path in ["/_ping", "/version", "/info", "/services"] {
             let mut answer = self.gate.greet(path, DEADLINE).await;
-            // Who speaks before it is asked is no engine; on a busy machine that is heard only sometimes.
-            // Over ssh each try may be a login, and the other side of it is known.
+            // A server that sends data before the request is not an engine, but on a busy machine
+            // that is only detected some of the time, so retry. Skip this over SSH, where each
+            // attempt may need a login and the remote end is known.
             let tries = if matches!(self.endpoint(), Endpoint::Ssh(_)) { 0 } else { AT_ONCE };
             for _ in 0..tries {
                 if !answer.as_ref().is_err_and(EngineError::is_unasked) {
@@ -207,17 +210,17 @@ impl Engine {
             Some(EngineError::Forbidden { endpoint, said, .. }) => {
                 EngineError::RefusesAll { endpoint, said }
             }
-            other => other.unwrap_or_else(|| self.garbage("/_ping", "no answer")),
+            other => other.unwrap_or_else(|| self.garbage("/_ping", "no response")),
         })
     }
 
-    /// The lower of both API versions, as the docker CLI negotiates, and the facts in the answer's
-    /// headers.
+    /// Selects the lower of the two API versions, as the Docker CLI does, and returns a probe based
+    /// on the response headers.
     pub(super) async fn negotiate(&mut self, now: impl Fn() -> Timestamp) -> Result<Probe> {
         let (sent, asked_at) = (Instant::now(), now());
         let answer = self.greet().await?;
         let round_trip = sent.elapsed();
-        // Its whole seconds are half a second late on average.
+        // The Date header is truncated to whole seconds, so it is half a second behind on average.
         let date = answer.header("Date").replace("GMT", "+0000");
         let date = jiff::fmt::rfc2822::parse(&date).ok().map(|date| date.timestamp());
         let date = date.and_then(|at| i64::try_from(at.as_nanosecond()).ok());
@@ -228,7 +231,7 @@ impl Engine {
         let theirs = answer.header("Api-Version").to_owned();
         let endpoint = self.endpoint().to_string();
         let Some(newest) = parse(&theirs) else {
-            return Err(answer.garbage("the answer names no API version".into()));
+            return Err(answer.garbage("the response has no API version".into()));
         };
         drop(answer.whole().await);
         let (Some(min), Some(max)) = (parse(API_MIN), parse(API_MAX)) else { return Ok(greeted) };
@@ -240,7 +243,7 @@ impl Engine {
             return Ok(greeted);
         }
         self.gate.set_api(API_MAX);
-        // Newer than skep knows: the engine may have dropped what skep speaks.
+        // The engine is newer than skep and may have dropped support for skep's API version.
         #[derive(Deserialize, Default)]
         #[serde(default)]
         struct Version {
@@ -248,7 +251,7 @@ impl Engine {
             min: String,
         }
         let version = match self.gate.greet("/version", DEADLINE).await {
-            // It will say so itself, to the first request in a version it does not speak.
+            // If the version is unsupported, the engine reports that on the first real request.
             Err(error) if error.is_forbidden() => return Ok(greeted),
             answer => answer?.whole().await?,
         };
@@ -260,16 +263,20 @@ impl Engine {
     }
 }
 
-/// Offset of their clock: they read it half a round trip after we asked.
+/// Returns the remote clock's offset, assuming that it was read half a round trip after the
+/// request.
 fn ahead(theirs: Timestamp, asked_at: Timestamp, round_trip: Duration) -> i64 {
     asked_at.later(round_trip / 2).until(theirs)
 }
 
-/// Offset of a clock by `/info`, or by a header, which has whole seconds. While a leader is elected `/info` hangs, and who
-/// asks later gets the same answer, with the time of the first question.
+/// Returns the clock offset from `/info` if it agrees with the coarser offset from the Date header,
+/// and the header's offset otherwise.
+///
+/// `/info` hangs during a leader election, and later requests then receive the same response, which
+/// carries the time of the first request.
 fn credible(exact: Option<i64>, dated: i64, round_trip: Duration) -> i64 {
     let apart = Duration::from_secs(1) + round_trip;
-    // Without a header nothing is dated.
+    // An offset of zero means that there was no Date header.
     let is_near = |exact: i64| Duration::from_nanos(exact.abs_diff(dated)) <= apart;
     exact.filter(|exact| dated == 0 || is_near(*exact)).unwrap_or(dated)
 }
@@ -278,7 +285,7 @@ fn or_state(said: String, state: &str) -> String {
     if said.is_empty() { state.into() } else { said }
 }
 
-/// `1.41` as numbers, since `1.9` is older than `1.41`.
+/// Parses an API version into numbers so that `1.9` compares as older than `1.41`.
 fn parse(version: &str) -> Option<(u32, u32)> {
     let (major, minor) = version.split_once('.')?;
     Some((major.parse().ok()?, minor.parse().ok()?))
@@ -289,14 +296,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_old_time_in_info_sets_no_clock() {
+    fn stale_time_in_info_is_ignored_for_clock_skew() {
         const SECOND: i64 = 1_000_000_000;
         let quick = Duration::from_millis(2);
-        assert_eq!(credible(Some(SECOND / 3), SECOND / 2, quick), SECOND / 3, "the exact one");
-        assert_eq!(credible(Some(-9 * SECOND), SECOND / 2, quick), SECOND / 2, "an old answer");
-        assert_eq!(credible(Some(-9 * SECOND), -9 * SECOND - 1, quick), -9 * SECOND, "it is late");
-        assert_eq!(credible(Some(-9 * SECOND), 0, quick), -9 * SECOND, "there is no other");
+        assert_eq!(credible(Some(SECOND / 3), SECOND / 2, quick), SECOND / 3, "sources agree");
+        assert_eq!(credible(Some(-9 * SECOND), SECOND / 2, quick), SECOND / 2, "stale response");
+        assert_eq!(credible(Some(-9 * SECOND), -9 * SECOND - 1, quick), -9 * SECOND, "slow clock");
+        assert_eq!(credible(Some(-9 * SECOND), 0, quick), -9 * SECOND, "no Date header");
         assert_eq!(credible(None, SECOND / 2, quick), SECOND / 2);
-        assert_eq!(credible(Some(i64::MAX), -SECOND, quick), -SECOND, "times of another age");
+        assert_eq!(credible(Some(i64::MAX), -SECOND, quick), -SECOND, "extreme offset");
     }
 }

@@ -1,4 +1,4 @@
-//! Reads of a Docker client, handed on to the engine as they are.
+//! Forwards a Docker client's read requests to the engine unchanged.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use super::{
     gate::{Limits, REGISTRY_AUTH},
 };
 
-/// Time limit for the headers: a registry that does not answer is given up by the engine before.
+/// Timeout for the response headers. The engine gives up on an unresponsive registry sooner.
 const DEADLINE: Duration = Duration::from_secs(45);
 
-/// Headers that a Docker client reads.
+/// The response headers that a Docker client uses.
 const HEADERS: [&str; 7] = [
     "Content-Type",
     "Api-Version",
@@ -24,26 +24,24 @@ const HEADERS: [&str; 7] = [
     "Builder-Version",
 ];
 
-/// An answer to be handed on, refusals included.
+/// A response to forward to the client. It may have an error status.
 #[derive(Clone, Debug)]
 pub struct Relayed {
-    /// Its status.
     pub status: u16,
-    /// Those of its headers that a client reads.
+    /// The subset of the response headers that a Docker client uses.
     pub headers: Vec<(&'static str, String)>,
-    /// Its body.
     pub body: Bytes,
 }
 
 impl Engine {
-    /// Name of the header with the credentials for a registry.
+    /// Name of the header that carries registry credentials.
     pub const REGISTRY_AUTH: &'static str = REGISTRY_AUTH;
 
-    /// GET of `path`, which begins with the version that the client chose. The credentials are those it
-    /// sent for a registry.
+    /// Forwards a GET request. `path` starts with the client's API version, and `credentials` are
+    /// the registry credentials that the client sent.
     ///
     /// # Errors
-    /// Why there is no answer, or that the gate lets nothing of the kind out.
+    /// Returns an error if the engine does not respond or the gate does not allow the request.
     pub async fn relay(&self, path: &str, credentials: Option<&str>) -> Result<Relayed> {
         let answer = self.gate.relay(path, credentials, DEADLINE, Limits::WHOLE).await?;
         let status = answer.status();

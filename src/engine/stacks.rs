@@ -1,30 +1,29 @@
-//! Objects of a stack, also once it was removed.
+//! Queries for a stack's objects, including those that remain after the stack is removed.
 
 use serde_json::Value;
 
 use super::{client::Engine, error::Result};
 use crate::cluster::STACK_LABEL;
 
-/// States of a task that has ended.
+/// The task states in which a task is no longer running.
 const ENDED: [&str; 6] = ["complete", "shutdown", "failed", "rejected", "remove", "orphaned"];
 
-/// A network that was looked up by its name.
+/// A network that was looked up by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedNetwork {
-    /// Its ID.
     pub id: String,
-    /// Its stack, if it has one.
+    /// The stack that owns the network, if any.
     pub stack: Option<String>,
-    /// Whether the whole Swarm has it, and not only the manager.
+    /// Whether the network is Swarm-scoped rather than local to the manager.
     pub is_of_swarm: bool,
 }
 
 impl Engine {
-    /// The network with this name, in the Swarm or on the manager itself.
+    /// Returns the network with this name, whether it is Swarm-scoped or local to the manager.
     pub async fn network_named(&self, name: &str) -> Option<NamedNetwork> {
         let found: Value =
             serde_json::from_slice(&self.document("networks", name).await.ok()?).ok()?;
-        // The engine takes the beginning of an ID as well.
+        // The engine also matches ID prefixes, so check the name.
         let id = found["Id"].as_str().filter(|_| found["Name"] == name)?;
         Some(NamedNetwork {
             id: id.to_owned(),
@@ -33,19 +32,20 @@ impl Engine {
         })
     }
 
-    /// Whether a stack has no services, as once it was removed.
+    /// Returns true if the stack has no services, for example because it was removed.
     ///
     /// # Errors
-    /// Why they can't be read.
+    /// Returns an error if the services cannot be listed.
     pub async fn is_without_services(&self, stack: &str) -> Result<bool> {
         let services = self.labelled("services", &format!("{STACK_LABEL}={stack}")).await?;
         Ok(services.is_empty())
     }
 
-    /// Tasks of a stack that have not ended, and those on nodes that are down, of which nobody hears.
+    /// Counts the stack's tasks that have not stopped yet. Returns the number that can still report
+    /// their state, and the number on nodes that are down.
     ///
     /// # Errors
-    /// Why they can't be read.
+    /// Returns an error if the tasks or nodes cannot be listed.
     pub async fn tasks_that_end(&self, stack: &str) -> Result<(usize, usize)> {
         let tasks = self.labelled("tasks", &format!("{STACK_LABEL}={stack}")).await?;
         let has_ended = |task: &&Value| {

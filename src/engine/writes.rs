@@ -1,4 +1,4 @@
-//! The writes skep makes: updates of services and nodes, the parts of a deploy, and removing a node.
+//! Write requests: service and node updates, the steps of a deploy, and node removal.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use crate::{
     text::brief,
 };
 
-/// A write waits for the raft log; without quorum it hangs 20 s before it says so.
+/// Timeout for a write. Writes wait for the Raft log and take 20 s to fail without quorum.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// More warnings to one write are not told.
+/// Maximum number of warnings reported for one write.
 const MOST_WARNINGS: usize = 10;
 
 impl Engine {
-    /// Updates a service's spec, or rolls it back (then the engine takes its previous spec, whatever
-    /// `spec` is). `version` must be the one just read. Returns the engine's warnings.
+    /// Updates a service's spec and returns the engine's warnings. `version` must be the service's
+    /// current version. With `rollback`, the engine ignores `spec` and restores the previous spec.
     ///
     /// # Errors
-    /// [`super::EngineError::OutOfSequence`] when the service changed since; for which errors the
-    /// outcome is unknown see [`super::EngineError::leaves_unknown`].
+    /// Returns [`super::EngineError::OutOfSequence`] if the service has changed since `version`.
+    /// See [`super::EngineError::leaves_unknown`] for the errors that leave the outcome unknown.
     pub async fn update_service(
         &self,
         id: &ServiceId,
@@ -40,11 +40,11 @@ impl Engine {
         Ok(warnings_in(&self.post(&path, body, DEADLINE).await?))
     }
 
-    /// The same for a deploy, with the credentials for a registry that came with it; without any the
-    /// service keeps those that it has.
+    /// Updates a service as part of a deploy. If `credentials` is `None`, the service keeps its
+    /// existing registry credentials.
     ///
     /// # Errors
-    /// As [`Engine::update_service`].
+    /// See [`Engine::update_service`].
     pub async fn deploy_service(
         &self,
         id: &ServiceId,
@@ -60,12 +60,12 @@ impl Engine {
         Ok(warnings_in(&self.post_with(&path, body, credentials, DEADLINE).await?))
     }
 
-    /// Makes a network, a secret, a config or a service; `kind` is its path, as `secrets`. Returns the
-    /// engine's warnings.
+    /// Creates a network, secret, config or service and returns the engine's warnings. `kind` is
+    /// the API path segment, such as `secrets`.
     ///
     /// # Errors
-    /// Refusals in the engine's words; for which errors the outcome is unknown see
-    /// [`super::EngineError::leaves_unknown`].
+    /// Returns the engine's message if it rejects the request. See
+    /// [`super::EngineError::leaves_unknown`] for the errors that leave the outcome unknown.
     pub async fn create(
         &self,
         kind: &str,
@@ -77,10 +77,10 @@ impl Engine {
         Ok(warnings_in(&self.post_with(&path, body, credentials, DEADLINE).await?))
     }
 
-    /// Updates a secret or a config: its labels, since nothing else of it can be changed.
+    /// Updates the labels of a secret or config. All of its other fields are immutable.
     ///
     /// # Errors
-    /// As [`Engine::update_service`].
+    /// See [`Engine::update_service`].
     pub async fn update_object(
         &self,
         kind: &str,
@@ -92,39 +92,39 @@ impl Engine {
         self.post(&path, Bytes::from(spec.to_string()), DEADLINE).await.map(drop)
     }
 
-    /// Removes a service, a network, a secret or a config.
+    /// Removes a service, network, secret or config.
     ///
     /// # Errors
-    /// As [`Engine::create`].
+    /// See [`Engine::create`].
     pub async fn remove(&self, kind: &str, id: &str) -> Result<()> {
         self.delete(&format!("/{kind}/{}", encode_text(id)), DEADLINE).await
     }
 
-    /// Updates a node's spec: its availability, role and labels.
+    /// Updates a node's availability, role and labels.
     ///
     /// # Errors
-    /// As [`Engine::update_service`].
+    /// See [`Engine::update_service`].
     pub async fn update_node(&self, id: &NodeId, version: u64, spec: &Value) -> Result<()> {
         let path = format!("/nodes/{}/update?version={version}", encode_text(id.as_str()));
         self.post(&path, Bytes::from(spec.to_string()), DEADLINE).await.map(drop)
     }
 
-    /// Has the Swarm forget a node that is down and no manager.
+    /// Removes a node from the Swarm. The node must be down and must not be a manager.
     ///
     /// # Errors
-    /// As [`Engine::update_service`].
+    /// See [`Engine::update_service`].
     pub async fn remove_node(&self, id: &NodeId) -> Result<()> {
         self.delete(&format!("/nodes/{}", encode_text(id.as_str())), DEADLINE).await
     }
 }
 
-/// Warnings in the answer to a write.
+/// Extracts the warnings from the response to a write.
 fn warnings_in(answer: &[u8]) -> Vec<String> {
     #[derive(serde::Deserialize, Default)]
     #[serde(rename_all = "PascalCase", default)]
     struct Told {
         warnings: Option<Vec<String>>,
-        /// The one of a network.
+        /// Creating a network returns a single warning instead of a list.
         warning: String,
     }
     let told: Told = serde_json::from_slice(answer).unwrap_or_default();
