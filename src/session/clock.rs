@@ -1,8 +1,8 @@
-//! The clock of the machine that skep runs on.
+//! The local wall clock.
 
 use crate::cluster::Timestamp;
 
-/// Our time. A manager's differs from it by its skew.
+/// Returns the current local time. A manager's clock differs from it by the measured skew.
 pub(super) fn wall() -> Timestamp {
     Timestamp::from(jiff::Timestamp::now())
 }

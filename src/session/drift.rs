@@ -1,5 +1,7 @@
-//! Differences of stacks from their last deploys: found out beside the watch, from what it has heard and from
-//! the specs that are kept. It asks no manager for anything.
+//! Detects drift between stacks and their last deploys.
+//!
+//! The comparison runs in the background, using the services that the watch has already received
+//! and the stored specs. It sends no requests to a manager.
 
 use std::{
     collections::HashMap,
@@ -18,26 +20,26 @@ use crate::{
     keep::Versions,
 };
 
-/// Between two looks for changes.
+/// Interval between checks for changes.
 const LOOK: Duration = Duration::from_secs(3);
-/// Looks at which changes may go on before they are compared all the same: a deploy writes one service after the
-/// other.
+/// Maximum number of checks to wait for changes to settle before comparing anyway. Waiting avoids
+/// reporting drift while a deploy is updating one service after another.
 const MOST: u32 = 5;
 
-/// The services of a Swarm, as they were heard of last.
+/// The most recently received services of a Swarm.
 #[derive(Clone, Default)]
 struct Heard {
     swarm: String,
     services: Vec<Arc<Service>>,
-    /// Counts changes.
+    /// Incremented on every change.
     count: u64,
 }
 
-/// Compares stacks with their last deploys for as long as it is held.
+/// A handle to the background drift detection, which stops when the handle is dropped.
 pub(super) struct DriftWatch(Option<watch::Sender<Heard>>);
 
 impl DriftWatch {
-    /// Starts it; where no specs are kept there is nothing to compare with.
+    /// Starts drift detection. If spec history is disabled, this only reports an empty list.
     pub fn start(versions: &Versions, out: &Out) -> Self {
         if !versions.is_on() {
             let out = out.clone();
@@ -49,7 +51,7 @@ impl DriftWatch {
         Self(Some(send))
     }
 
-    /// Takes in all services, of which at least one has changed.
+    /// Replaces the list of services after at least one of them has changed.
     pub fn hear(&self, swarm: &str, services: Vec<Arc<Service>>) {
         if let Some(send) = &self.0 {
             send.send_modify(|heard| {
@@ -62,7 +64,7 @@ impl DriftWatch {
 async fn follow(heard: watch::Receiver<Heard>, mut comparer: Comparer, out: Out) {
     let mut looks = tokio::time::interval(LOOK);
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // It ends with its owner.
+    // Stop when the `DriftWatch` is dropped.
     while heard.has_changed().is_ok() {
         looks.tick().await;
         let now = heard.borrow().clone();
@@ -80,20 +82,19 @@ async fn follow(heard: watch::Receiver<Heard>, mut comparer: Comparer, out: Out)
     }
 }
 
-/// Specs of a Swarm's services, as they are kept; none of a service whose file can't be read. Reads files.
+/// Reads the stored specs of a Swarm's services from disk. An unreadable file yields no specs.
 pub(super) struct SwarmSpecs<'s> {
-    /// Where they are kept.
     pub versions: &'s Versions,
     /// ID of the Swarm.
     pub swarm: &'s str,
-    /// The services that are there.
+    /// The services that currently exist.
     pub store: &'s Store,
 }
 
 impl KeptSpecs for SwarmSpecs<'_> {
     fn of(&mut self, service: &ServiceId) -> Vec<SpecVersion> {
         self.versions.of(self.swarm, service).unwrap_or_else(|error| {
-            tracing::warn!(%error, "the specs of a service can't be read");
+            tracing::warn!(%error, "cannot read the stored specs of a service");
             Vec::new()
         })
     }
@@ -107,16 +108,17 @@ impl KeptSpecs for SwarmSpecs<'_> {
     }
 }
 
-/// State of things that a comparison was made from.
+/// Identifies the inputs of a comparison: the change count and the time that specs were last
+/// stored.
 type Stamp = (u64, Option<SystemTime>);
-/// State of a stack: of each service its version, and when its specs were kept last.
+/// Identifies the state of a stack: each service's version and when its specs were last stored.
 type StackStamp = Vec<(ServiceId, u64, Option<SystemTime>)>;
 
-/// Compares only stacks of which something changed.
+/// Computes drift and caches the result for stacks that have not changed.
 struct Comparer {
     versions: Versions,
     compared: Option<Stamp>,
-    /// The state that is compared next, once it stays the same.
+    /// The stamp at the previous check. The comparison runs once the stamp stops changing.
     seen: Option<Stamp>,
     looks: u32,
     stacks: HashMap<Arc<str>, (StackStamp, Drift)>,
@@ -129,13 +131,14 @@ impl Comparer {
         Self { versions, compared, seen, looks, stacks: HashMap::new(), told: None }
     }
 
-    /// The stacks that differ now, if that is news, as it is at first. Reads files.
+    /// Returns the drifted stacks on the first check and whenever the result changes. Blocks on
+    /// disk I/O.
     fn look(&mut self, heard: &Heard) -> Option<Vec<Drift>> {
         if heard.count == 0 {
             return None;
         }
         let stamp = Some((heard.count, self.versions.written(&heard.swarm, None)));
-        // Nothing tells that a deploy was killed.
+        // A killed deploy produces no event, so keep checking while a deploy is in progress.
         let is_under_way = |one: &Drift| one.unfinished.as_ref().is_some_and(|d| d.is_under_way);
         let waits = self.told.iter().flatten().any(is_under_way);
         if stamp == self.compared && !waits {
@@ -210,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_told_once_all_is_written() {
+    fn drift_is_reported_once_changes_settle() {
         let dir = tempfile::tempdir().unwrap();
         let versions = Versions::new(Some(dir.path().into()));
         let at = |secs: i64| Timestamp::from_secs(2_000_000_000 + secs);
@@ -228,23 +231,27 @@ mod tests {
         let deployed = service(10, "web:1");
         keep(&deployed, Some(StackDeploy { at: at(1), who: Some("ann".into()) }));
         let now = heard(1, &deployed);
-        assert_eq!(comparer.look(&now), Some(Vec::new()), "nothing differs, which is told at once");
+        assert_eq!(
+            comparer.look(&now),
+            Some(Vec::new()),
+            "the first result is reported immediately"
+        );
         assert_eq!(comparer.look(&now), None);
 
         let changed = Service { updated: Some(at(9)), ..service(20, "web:2") };
         keep(&changed, None);
         let now = heard(2, &changed);
-        assert_eq!(comparer.look(&now), None, "more may come");
-        let told = comparer.look(&now).expect("it differs");
+        assert_eq!(comparer.look(&now), None, "changes have not settled yet");
+        let told = comparer.look(&now).expect("drift should be reported");
         assert_eq!(told[0].services[0].brief("shop"), "web: image web:1 → web:2");
-        assert_eq!(comparer.look(&now), None, "that is told");
+        assert_eq!(comparer.look(&now), None, "already reported");
 
-        // Another skep deployed it: no manager tells that.
+        // Another skep process deploys the stack, which is only visible on disk.
         keep(&changed, Some(StackDeploy { at: at(20), who: Some("bob".into()) }));
         assert_eq!(comparer.look(&now), None);
         assert_eq!(comparer.look(&now), Some(Vec::new()));
 
-        // What goes on for long is told all the same.
+        // Drift is eventually reported even if the changes never settle.
         let other = service(30, "web:3");
         keep(&other, None);
         let told =

@@ -1,21 +1,21 @@
-//! Whether an endpoint answers, and what is there, in words: before it is opened.
+//! Probes an endpoint that has not been opened yet and describes the result.
 
 use std::time::Duration;
 
 use super::watch::lists::greet;
 use crate::{connect::Connector, text::took};
 
-/// An engine that says nothing is waited for no longer.
+/// Maximum time to wait for an unresponsive engine.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Greets an endpoint without reading lists.
+/// Probes an endpoint without reading any lists and returns a one-line description.
 ///
 /// # Errors
-/// Why nothing can be used there, without the address.
+/// Returns the reason that the endpoint is unusable, without the address prefix.
 pub async fn greeting(connector: Connector) -> Result<String, String> {
     let own = format!("{}: ", connector.endpoint());
     let (_, probe) = match tokio::time::timeout(LIMIT, greet(connector.clone())).await {
-        Err(_) => return Err("no answer".into()),
+        Err(_) => return Err("no response".into()),
         Ok(Err(error)) => {
             let said = error.to_string();
             return Err(said.strip_prefix(&own).map(str::to_owned).unwrap_or(said));
@@ -24,12 +24,9 @@ pub async fn greeting(connector: Connector) -> Result<String, String> {
     };
     let (trip, way) = (took(probe.round_trip), connector.way());
     Ok(match &probe.unread {
-        Some(why) => format!(
-            "an engine that speaks API {}, {trip}, by {way}; which Swarm is unknown: {why}",
-            probe.info.api
-        ),
+        Some(why) => format!("API {}, {trip}, via {way}, Swarm unknown: {why}", probe.info.api),
         None => format!(
-            "manager {} of Swarm {}, engine {}, {trip}, by {way}",
+            "manager {} of Swarm {}, engine {}, {trip}, via {way}",
             probe.info.manager,
             probe.info.id.chars().take(12).collect::<String>(),
             probe.info.engine,

@@ -1,8 +1,8 @@
-//! A panic in work beside the screen: told as an error and tried again, never silence.
+//! Converts panics in background work into errors that can be reported and retried.
 //!
-//! A task that dies takes with it what waits for its answer. So the work of a session runs under
-//! [`caught`], and what becomes of it is an error like any other: the link is lost, or the log can't
-//! be read, and the screen says so.
+//! If a task died silently, anything waiting for its result would hang. A session therefore runs
+//! its work under [`caught`], and the UI shows a panic like any other error, such as a lost
+//! connection or an unreadable log.
 
 use std::{any::Any, panic::AssertUnwindSafe};
 
@@ -11,8 +11,10 @@ use tokio::task::JoinSet;
 
 use crate::engine::EngineError;
 
-/// Runs `work`; a panic becomes an error. What it held is dropped, so `work` must own what it
-/// changes, or its owner must not rely on that afterwards.
+/// Runs `work` and converts a panic into an error.
+///
+/// A panic can leave state inconsistent, so `work` must own the state that it modifies, or the
+/// caller must not rely on that state afterward.
 pub(super) async fn caught<T>(
     endpoint: &str,
     work: impl Future<Output = T>,
@@ -23,24 +25,22 @@ pub(super) async fn caught<T>(
         .map_err(|panic| internal(endpoint, said(panic.as_ref())))
 }
 
-/// Requests under way beside each other. One that panics is an error, like one that fails.
+/// A set of concurrent jobs in which a panic is reported as an error.
 pub(super) struct Jobs<T> {
     endpoint: String,
     running: JoinSet<T>,
 }
 
 impl<T: Send + 'static> Jobs<T> {
-    /// No jobs yet.
     pub fn new(endpoint: String) -> Self {
         Self { endpoint, running: JoinSet::new() }
     }
 
-    /// Starts a job.
     pub fn spawn(&mut self, job: impl Future<Output = T> + Send + 'static) {
         self.running.spawn(job);
     }
 
-    /// The next that ends; `None` if none runs. Safe to drop while it waits.
+    /// Waits for the next job to finish. Returns `None` if no job is running. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<T, EngineError>> {
         let ended = self.running.join_next().await?;
         Some(ended.map_err(|error| match error.try_into_panic() {
@@ -54,11 +54,11 @@ fn internal(endpoint: &str, why: String) -> EngineError {
     EngineError::Internal { endpoint: endpoint.to_owned(), why }
 }
 
-/// The message of a panic.
+/// Extracts the message from a panic payload.
 fn said(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("a panic without a message")
+        .unwrap_or("panic without a message")
         .to_owned()
 }
 
@@ -67,22 +67,23 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_is_an_error_that_loses_the_link() {
+    async fn panic_becomes_a_connection_error() {
         let error = caught("unix:///x", async { panic!("index {} of 3", 4) }).await;
-        let error: EngineError = error.map(|()| "nothing").expect_err("it panicked");
+        let error: EngineError = error.map(|()| "nothing").expect_err("the future should panic");
         assert!(error.to_string().contains("index 4 of 3"), "{error}");
         assert!(error.is_connection() && error.leaves_unknown());
         assert_eq!(caught("unix:///x", async { 7 }).await, Ok(7));
     }
 
     #[tokio::test]
-    async fn a_job_that_panics_is_not_swallowed() {
+    async fn panicking_job_is_reported_as_an_error() {
         let mut jobs = Jobs::new("unix:///x".into());
         assert!(jobs.next().await.is_none());
         jobs.spawn(async { 7 });
         assert_eq!(jobs.next().await, Some(Ok(7)));
         jobs.spawn(async { panic!("in a job") });
-        let error = jobs.next().await.expect("one ran").expect_err("it panicked");
+        let error =
+            jobs.next().await.expect("a job was spawned").expect_err("the job should panic");
         assert!(error.is_connection() && error.to_string().contains("in a job"), "{error}");
     }
 }

@@ -1,5 +1,5 @@
-//! Requests of the UI's operations, beside the watching: documents to plan with, plans carried out,
-//! and objects read back.
+//! Background requests on behalf of the UI: fetching documents for planning, applying plans, and
+//! reading objects back after a write.
 
 use std::{
     pin::Pin,
@@ -29,8 +29,8 @@ use crate::{
     keep::{History, Versions},
 };
 
-/// Reads documents to plan with. Any that fails fails the whole: a plan for a marked
-/// set must not silently leave one out.
+/// Fetches the documents needed for a plan. If any read fails, the whole request fails, because a
+/// plan for several marked objects must not silently omit one.
 pub(super) fn read(engine: &Engine, out: &Out, token: Token, targets: Vec<Target>) {
     let (engine, out) = (engine.clone(), out.clone());
     tokio::spawn(async move {
@@ -46,13 +46,13 @@ pub(super) fn read(engine: &Engine, out: &Out, token: Token, targets: Vec<Target
     });
 }
 
-/// After this time a write has its answer, or nobody waits for it any more.
+/// Time after which a write has either received a response or timed out.
 const ANSWERED: Duration = Duration::from_secs(30);
 
-/// Why there are no specs to go back to.
-const NOT_KEPT: &str = "specs are not kept: [history] specs is false in the config file";
+/// The error shown for a rollback when spec history is disabled.
+const NOT_KEPT: &str = "spec history is disabled: [history] specs is false in the config file";
 
-/// Reads a service, and the specs that it had.
+/// Fetches a service and loads its earlier specs.
 pub(super) fn versions(
     engine: &Engine,
     out: &Out,
@@ -83,7 +83,7 @@ pub(super) fn versions(
     });
 }
 
-/// Reports the deploys that a stack of these services can go back to.
+/// Reports the past deploys to which the stacks of these services can be rolled back.
 pub(super) fn past_deploys(
     out: &Out,
     token: Token,
@@ -107,7 +107,7 @@ pub(super) fn past_deploys(
     });
 }
 
-/// Reads each object back. One that can't be read does not affect the others.
+/// Reads each object back. A failure to read one object does not affect the others.
 pub(super) fn find(engine: &Engine, out: &Out, token: Token, targets: Vec<Target>) {
     let (engine, out) = (engine.clone(), out.clone());
     tokio::spawn(async move {
@@ -122,7 +122,7 @@ pub(super) fn find(engine: &Engine, out: &Out, token: Token, targets: Vec<Target
     });
 }
 
-/// Reads one document to show.
+/// Fetches one raw document for display.
 pub(super) fn raw(engine: &Engine, out: &Out, token: Token, kind: RawKind, id: String) {
     let (engine, out) = (engine.clone(), out.clone());
     tokio::spawn(async move {
@@ -134,29 +134,28 @@ pub(super) fn raw(engine: &Engine, out: &Out, token: Token, kind: RawKind, id: S
     });
 }
 
-/// Carries plans out while a link lasts. A session without a grant has none.
+/// Applies plans for the lifetime of one connection. Only sessions with a write grant have one.
 pub(super) struct Writes {
     executor: Arc<Executor>,
     out: Out,
-    /// Dropped with the link: answers to what was sent over it are no longer awaited.
+    /// Dropped when the connection is lost, which cancels the wait for outstanding responses.
     link: watch::Sender<()>,
-    /// Held by every plan under way.
+    /// Cloned by each plan in progress, so the reference count shows whether any is running.
     under_way: Arc<()>,
 }
 
 impl Writes {
-    /// Writes through this executor.
     pub fn new(executor: Executor, out: &Out) -> Self {
         let (executor, link) = (Arc::new(executor), watch::channel(()).0);
         Self { executor, out: out.clone(), link, under_way: Arc::default() }
     }
 
-    /// Whether a plan is being carried out.
+    /// Returns true if a plan is being applied.
     pub fn is_busy(&self) -> bool {
         Arc::strong_count(&self.under_way) > 1
     }
 
-    /// Carries out a plan that the user approved, and reports each outcome.
+    /// Applies an approved plan and reports the outcome of each step.
     pub fn carry_out(&self, approved: Approved) {
         let executor = Arc::clone(&self.executor);
         let steps = approved.plan().steps.clone();
@@ -165,7 +164,7 @@ impl Writes {
         });
     }
 
-    /// Carries out a deploy that the user approved, and reports each outcome.
+    /// Applies an approved deploy and reports the outcome of each step.
     pub fn deploy(&self, approved: ApprovedStack) {
         let executor = Arc::clone(&self.executor);
         let steps = approved.plan().steps();
@@ -174,7 +173,8 @@ impl Writes {
         });
     }
 
-    /// Finds out what became of writes that an earlier skep was ended under, and reports it.
+    /// Determines and reports the outcome of writes that were pending when an earlier skep process
+    /// exited.
     pub fn settle(&self, history: History, swarm: String) {
         let (executor, out) = (Arc::clone(&self.executor), self.out.clone());
         tokio::spawn(async move {
@@ -186,12 +186,12 @@ impl Writes {
                 tokio::task::spawn_blocking(read).await.unwrap_or_default()
             };
             let mut sent = read().await;
-            // Another skep of this user may still be waiting for the answer.
+            // Another skep process of the same user may still be waiting for the response.
             if sent.iter().any(|(at, _)| at.age(wall()) < ANSWERED) {
                 tokio::time::sleep(ANSWERED).await;
                 sent = read().await;
             }
-            // The writes of this run are followed on the screen.
+            // Skip this process's own writes, which the UI already tracks.
             sent.retain(|(at, _)| *at < begun);
             let sent: Vec<_> = sent.into_iter().map(|(_, line)| line).collect();
             let told = executor.settle(&sent).await;
@@ -201,7 +201,8 @@ impl Writes {
         });
     }
 
-    /// Reports each outcome as its step ends: a set of services is many writes, and one may take 30 s.
+    /// Runs `work` and reports each outcome as soon as its step finishes. A plan can contain many
+    /// writes, and each may take 30 s.
     fn report<F>(&self, steps: Vec<Step>, work: impl FnOnce(LinkOver, Tell) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -211,7 +212,7 @@ impl Writes {
         let (tell, mut told) = mpsc::unbounded_channel();
         let ended = Arc::new(AtomicUsize::new(0));
         let (counted, teller) = (Arc::clone(&ended), tell.clone());
-        // Nothing is ever sent there: it only ends, with the link.
+        // Nothing is sent on this channel. It only closes when the connection is lost.
         let link_over = Box::pin(async move { while over.changed().await.is_ok() {} });
         let work = work(
             link_over,
@@ -223,7 +224,7 @@ impl Writes {
         );
         let work = async move {
             let Err(fault) = caught(&endpoint, work).await else { return };
-            // The one under way may have been sent; those after it were not.
+            // The current step may have been sent. The later steps were not.
             let mut outcome = Outcome::Unknown(fault.to_string());
             for step in &steps[ended.load(Ordering::Relaxed)..] {
                 let _ = tell.send((step.target.clone(), StepEvent::Ended(outcome)));
@@ -246,12 +247,12 @@ impl Writes {
     }
 }
 
-/// Ends with the link.
+/// A future that resolves when the connection is lost.
 type LinkOver = Pin<Box<dyn Future<Output = ()> + Send>>;
-/// Receiver of what becomes of the steps.
+/// A callback that receives the events of each step.
 type Tell = Box<dyn FnMut(&Step, StepEvent) + Send>;
 
-/// Reports that nothing of a plan was sent.
+/// Reports every step of a plan as rejected without sending anything.
 pub(super) async fn refuse(out: &Out, steps: &[Step], why: &str) -> Result<(), Gone> {
     for step in steps {
         let outcome = Outcome::Refused(format!("nothing was sent: {why}"));

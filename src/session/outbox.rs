@@ -1,54 +1,52 @@
-//! The way of a session's events to the screen.
+//! The channel that carries a session's events to the UI.
 
 use tokio::sync::mpsc;
 
 use super::protocol::{Event, SessionEvent};
 use crate::grant::ClusterNo;
 
-/// One cluster's way out.
+/// Sends events to the UI on behalf of one cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Out {
     no: ClusterNo,
     told: mpsc::Sender<SessionEvent>,
 }
 
-/// The UI is gone.
+/// The error returned when the UI has dropped its receiver.
 #[derive(Debug)]
 pub(super) struct Gone;
 
 impl Out {
-    /// The way out of cluster `no`.
     pub fn new(no: ClusterNo, told: mpsc::Sender<SessionEvent>) -> Self {
         Self { no, told }
     }
 
-    /// A way out of its own, for a session without a screen.
+    /// Creates a sender with its own channel, for a session that has no UI.
     pub fn alone(room: usize) -> (Self, mpsc::Receiver<SessionEvent>) {
         let (told, heard) = mpsc::channel(room);
         (Self { no: ClusterNo(0), told }, heard)
     }
 
-    /// Sends an event to the screen; waits while too many are queued.
+    /// Sends an event to the UI, waiting if the channel is full.
     pub async fn send(&self, event: Event) -> Result<(), Gone> {
         self.told.send(SessionEvent::Cluster(self.no, event)).await.map_err(|_| Gone)
     }
 
-    /// Messages of all clusters that are still queued.
+    /// Returns the number of queued events across all clusters.
     pub fn queued(&self) -> usize {
         self.told.max_capacity() - self.told.capacity()
     }
 
-    /// The number of the cluster.
     pub fn no(&self) -> ClusterNo {
         self.no
     }
 
-    /// This cluster, which had no managers, has some.
+    /// Reports that this spare session has received managers and is now an open cluster.
     pub async fn opened(&self, endpoint: String) {
         let _ = self.told.send(SessionEvent::Opened { no: self.no, endpoint }).await;
     }
 
-    /// This cluster was merged into another.
+    /// Reports that this cluster was merged into another.
     pub async fn merged(&self, into: ClusterNo, read_only: bool) {
         let _ = self.told.send(SessionEvent::Merged { gone: self.no, into, read_only }).await;
     }

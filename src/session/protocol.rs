@@ -30,33 +30,29 @@ use crate::{
     triage::Quieted,
 };
 
-/// Number of a connection; messages of an older one are discarded.
+/// The sequence number of a connection. Messages from older connections are discarded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Generation(pub u64);
 
-/// Matches an answer to its request.
+/// An ID that matches a response to its request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Token(pub u64);
 
-/// Kind of object that a raw document describes.
+/// The kind of object that a raw document describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RawKind {
-    /// A service.
     Service,
-    /// A node.
     Node,
-    /// A task.
     Task,
-    /// A network.
     Network,
-    /// A secret, which comes without its content.
+    /// A secret. The engine never returns its content.
     Secret,
-    /// A config, with its content.
+    /// A config, including its content.
     Config,
 }
 
 impl RawKind {
-    /// Its path in the API.
+    /// Returns the API path segment for this kind of object.
     pub fn path(self) -> &'static str {
         match self {
             Self::Service => "services",
@@ -69,17 +65,17 @@ impl RawKind {
     }
 }
 
-/// Something that writes a log.
+/// Identifies the task or container that produces a log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LogWriterId {
-    /// A task: its log is read through the manager.
+    /// A task, whose log is read through the manager.
     Task(TaskId),
-    /// A container: its log is read of its node's own engine.
+    /// A container, whose log is read directly from the engine on its node.
     Container(NodeId, ContainerId),
 }
 
 impl LogWriterId {
-    /// The task, if it is one.
+    /// Returns the task ID if the log belongs to a task.
     pub fn task(&self) -> Option<&TaskId> {
         match self {
             Self::Task(id) => Some(id),
@@ -87,7 +83,7 @@ impl LogWriterId {
         }
     }
 
-    /// The id in short, as the docker CLI prints it.
+    /// Returns the short ID, as the Docker CLI prints it.
     pub fn short(&self) -> &str {
         match self {
             Self::Task(id) => id.short(),
@@ -102,241 +98,230 @@ impl From<TaskId> for LogWriterId {
     }
 }
 
-/// A log that is followed.
+/// A log to follow.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FollowedLog {
-    /// Its writer.
+    /// The task or container that produces the log.
     pub of: LogWriterId,
-    /// Whether that may still write.
+    /// Whether the task or container may still produce output.
     pub alive: bool,
 }
 
-/// Commands of the UI.
+/// A command from the UI to a session.
 #[derive(Debug)]
 pub enum Command {
-    /// These services are on the screen or followed: keep their tasks fresh.
+    /// Keeps the tasks of these services up to date, because they are visible or being tracked.
     Watch(Vec<ServiceId>),
-    /// Read these documents, to plan with.
+    /// Fetches these documents for planning.
     Documents(Token, Vec<Target>),
-    /// Read a service, to plan with, and the specs that it had.
+    /// Fetches a service and its earlier specs for planning.
     Versions(Token, ServiceId),
-    /// Find the deploys that a stack of these services can go back to.
+    /// Lists the past deploys to which the stacks of these services can be rolled back.
     PastDeploys(Token, Vec<Arc<Service>>),
-    /// Read these objects back: the outcome of their writes is unknown.
+    /// Reads these objects back because the outcome of a write to them is unknown.
     ReadBack(Token, Vec<Target>),
-    /// Read a document, to show.
+    /// Fetches a raw document for display.
     Raw(Token, RawKind, String),
-    /// Record what became of a write whose outcome was unknown.
+    /// Records the actual outcome of a write whose outcome was unknown.
     Learned(Box<Learned>),
-    /// Carry a plan out.
+    /// Applies a plan.
     CarryOut(Approved),
-    /// Carry a deploy out.
+    /// Applies a stack deploy.
     Deploy(Box<ApprovedStack>),
-    /// Record what a stack's plan is made from; one at a time.
+    /// Records the input for a stack plan. Only one recording runs at a time.
     RecordStack(Token, StackRequest),
-    /// End the recording: nobody waits for it any more.
+    /// Cancels the current recording.
     StopRecording,
-    /// List the files of a folder, to complete a path with.
+    /// Lists a directory for path completion.
     ListFolder(Token, PathBuf),
-    /// Read the files that stacks were deployed from last: another skep may have deployed since.
+    /// Reloads the files that each stack was last deployed from, in case another process deployed.
     DeployedFiles,
-    /// Keep the files that a stack is deployed from.
+    /// Stores the list of files that a stack is deployed from.
     KeepFiles(DeployedFiles),
-    /// Keep specs that a deploy found as its files have them.
+    /// Stores the specs that a deploy found to already match its files.
     KeepSpecs(Vec<SpecInForce>),
-    /// Forget a deploy that is undone already.
+    /// Records that a deploy has already been undone.
     KeepUndone(UndoneDeploy),
-    /// Start an approved shell.
+    /// Starts an approved shell.
     Shell(Token, Box<ApprovedShell>, ShellMeans),
-    /// Follow these logs, and no others; the token names the view.
+    /// Replaces the set of followed logs. The token identifies the log view.
     Logs(Token, Vec<FollowedLog>),
-    /// Read lines older than these: of each log, its oldest known line and how many are known.
+    /// Loads older log lines, given each log's oldest loaded timestamp and its loaded line count.
     OlderLogs(Token, Vec<(LogWriterId, Timestamp, usize)>),
-    /// Keep these on disk, for a later skep.
+    /// Stores these timeline entries for later runs.
     Remember(Vec<Entry>),
-    /// Keep which problems are quieted.
+    /// Stores which problems are muted.
     Quieted(Vec<Quieted>),
-    /// Keep when the open problems began.
+    /// Stores the start times of the open problems.
     Beginnings(Vec<Beginning>),
-    /// Read the last lines of a task, to show as evidence.
+    /// Reads the last lines of a task's log to show as evidence.
     LastLines(TaskId),
-    /// Keep these nodes' engines within reach and their facts fresh, and no others'.
+    /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.
     Look(Vec<NodeId>),
-    /// List the containers of this node for as long as nothing else is said; none if there is none.
+    /// Polls the containers of this node until further notice. `None` stops polling.
     Containers(Option<NodeId>),
-    /// Read the document of a node's container, to show.
+    /// Fetches the raw document of a container for display.
     ContainerDocument(Token, NodeId, ContainerId),
-    /// Read how the containers of these tasks ended, of those whose nodes are within reach already.
+    /// Reads the exit details of these tasks' containers, but only from nodes already connected.
     Ends(Vec<(TaskId, NodeId, Arc<str>)>),
-    /// Someone is at the keyboard.
+    /// Signals that the user is active.
     Attend,
-    /// Report the cost of watching.
+    /// Requests a report of the load that watching causes.
     Usage,
-    /// Reconnect now instead of at the end of the wait.
+    /// Reconnects immediately instead of waiting for the backoff.
     Retry,
 }
 
-/// State of the connection.
+/// The state of the connection to a cluster.
 #[derive(Clone, Debug)]
 pub enum Link {
-    /// Trying for the first time, or again.
-    Connecting {
-        /// The endpoint that is tried.
-        endpoint: String,
-    },
-    /// Live.
+    /// A first connection attempt or a retry is in progress.
+    Connecting { endpoint: String },
+    /// The connection is established.
     Live {
-        /// The endpoint in use.
         endpoint: String,
-        /// The manager's clock minus ours, nanoseconds.
+        /// The manager's clock minus the local clock, in nanoseconds.
         skew: i64,
-        /// Duration of a small request.
+        /// Round-trip time of a small request.
         round_trip: Duration,
     },
-    /// Gone; trying again after `wait`.
+    /// The connection was lost and will be retried after `wait`.
     Lost {
         /// The endpoint that was tried last.
         endpoint: String,
-        /// The reason.
         why: String,
-        /// Time until the next try.
+        /// Time until the next attempt.
         wait: Duration,
-        /// Managers answer, and the Swarm has no leader.
+        /// Set if managers respond but the Swarm has no leader.
         leaderless: Option<Box<Leaderless>>,
     },
 }
 
-/// Messages from all sessions.
+/// A message to the UI from any session.
 #[derive(Debug)]
 pub enum SessionEvent {
-    /// An event of a cluster's session.
+    /// An event from one cluster's session.
     Cluster(ClusterNo, Event),
-    /// Some of the endpoints given together belong to another Swarm: a cluster of its own from now on.
+    /// Some of the given endpoints belong to a different Swarm, which is now a separate cluster.
     Opened {
         /// The new cluster.
         no: ClusterNo,
-        /// Its endpoint.
         endpoint: String,
     },
-    /// An endpoint that could be opened was greeted.
+    /// The result of probing an endpoint that has not been opened yet.
     Greeted {
-        /// The cluster it would be.
+        /// The number that the cluster would have once opened.
         no: ClusterNo,
-        /// The engine there, or why it can't be used.
+        /// A description of the engine, or the reason that it is unusable.
         answer: Result<String, String>,
     },
-    /// Two clusters turned out to be one Swarm: the first is merged into the other.
+    /// Two clusters turned out to be the same Swarm and were merged.
     Merged {
-        /// The cluster that is no more.
+        /// The cluster that no longer exists.
         gone: ClusterNo,
-        /// The one that it is merged into.
+        /// The cluster that remains.
         into: ClusterNo,
-        /// One of them is read-only, so the other must be as well.
+        /// Whether the removed cluster was read-only, which makes the remaining one read-only too.
         read_only: bool,
     },
 }
 
-/// Whether a manager can be reached.
+/// The reachability of a manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// Not asked yet.
+    /// The manager has not been contacted yet.
     Untried,
-    /// In use for watching.
+    /// The manager is being used to watch the cluster.
     InUse {
-        /// Duration of a small request.
+        /// Round-trip time of a small request.
         round_trip: Duration,
     },
-    /// Ready to take over.
+    /// The manager is ready to take over.
     Ready {
-        /// Duration of a small request.
+        /// Round-trip time of a small request.
         round_trip: Duration,
     },
-    /// Can't be used now.
-    Out {
-        /// The reason.
-        why: String,
-    },
-    /// Answers, and its node is a worker.
+    /// The manager is currently unusable.
+    Out { why: String },
+    /// The endpoint responds, but its node is a worker.
     Worker {
-        /// Its answer, with the managers that it names.
+        /// The error message, which lists the managers that the worker knows.
         why: String,
     },
 }
 
-/// A configured manager, as the screen shows it.
+/// A configured manager as shown in the UI.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManagerLine {
-    /// Its endpoint.
     pub endpoint: String,
-    /// The transport.
     pub way: Way,
-    /// Its node, once it answered.
+    /// The manager's node, known once the manager has responded.
     pub node: Option<Arc<str>>,
-    /// Whether it can be used.
     pub reach: Reach,
 }
 
-/// Events of a session.
+/// An event from a session to the UI.
 #[derive(Debug)]
 pub enum Event {
-    /// The connection changed.
+    /// The connection state changed.
     Link(Generation, Link),
     /// The state of the managers changed.
     Managers(Vec<ManagerLine>),
-    /// The Swarm was heard from. May hold nothing: then nothing changed.
+    /// An update from the Swarm. An empty list confirms that nothing changed.
     Heard(Generation, Vec<Delta>, Timestamp),
-    /// History of this Swarm from disk.
+    /// The stored timeline and muted problems of this Swarm.
     History(Vec<Entry>, Vec<Quieted>),
-    /// Beginnings of problems, from disk.
+    /// The stored start times of problems.
     Beginnings(Vec<Beginning>),
-    /// The last lines of a task that were asked for, or why there are none.
+    /// The requested last lines of a task's log, or the reason that they are unavailable.
     LastLines(TaskId, Result<Vec<LogFrame>, String>),
-    /// How a node is reached, and the facts of its machine.
+    /// The access status and host metrics of a node.
     Node(NodeId, Box<NodeSeen>),
-    /// The containers of a node, or why they can't be listed.
+    /// The containers of a node, or the reason that they cannot be listed.
     Containers(NodeId, Box<Result<Listed<Container>, NoReach>>),
-    /// The end of a task's container, as its node tells it.
+    /// The exit details of a task's container, as reported by its node.
     Ended(TaskId, ContainerEnd),
-    /// The cost of watching, as requested.
+    /// The requested report of the load that watching causes.
     Usage(Box<Usage>),
-    /// Documents that were asked for.
+    /// The requested documents.
     Documents(Token, Result<Vec<Document>, String>),
-    /// A service and the specs that it had.
+    /// A service and its earlier specs.
     Versions(Token, Result<Box<PastSpecs>, String>),
-    /// The deploys that a stack can go back to, the newest first, or why nobody knows.
+    /// The deploys to which a stack can be rolled back, newest first.
     PastDeploys(Token, Result<Vec<PastDeploy>, String>),
-    /// The recording for a stack's plan, or docker's own words against it.
+    /// The recording for a stack plan, or the Docker CLI's error message.
     StackRecorded(Token, Result<Box<Recording>, String>),
-    /// Names in a folder, those of folders with a slash behind; none if it can't be read.
+    /// The entries of a directory, with a slash after subdirectories. Empty if it is unreadable.
     Folder(Token, Vec<String>),
-    /// The files that stacks were deployed from last, from disk.
+    /// The stored list of files that each stack was last deployed from.
     DeployedFiles(Vec<DeployedFiles>),
-    /// Stacks that are not as their last deploys left them.
+    /// The stacks that have drifted from their last deploy.
     Drifts(Vec<Drift>),
-    /// Objects as they were read back.
+    /// The objects that were read back after a write.
     ReadBack(Token, Vec<(Target, ReadObject)>),
-    /// A document that was asked for.
+    /// The requested raw document.
     Raw(Token, Result<Box<Value>, String>),
-    /// A shell runs, or why it does not.
+    /// The result of starting a shell.
     Shell(Token, Box<Result<ShellLink, ShellFault>>),
-    /// Shells that an earlier skep left, and that may still run.
+    /// Messages about shells that an earlier skep process left behind and that may still be
+    /// running.
     ShellsLeft(Vec<String>),
-    /// Outcomes of writes that an earlier skep was ended under, in words.
+    /// Messages about the writes that were pending when an earlier skep process exited.
     WritesLeft(Vec<String>),
-    /// The audit file lacks a write, and why.
+    /// A write could not be recorded in the audit file, for the given reason.
     Unrecorded(Target, String),
-    /// Something could not be kept for a later skep: what is lost, and why.
+    /// State could not be saved to disk. The message says what was lost and why.
     NotKept(String),
-    /// Outcome of a write.
+    /// The outcome of a write.
     Outcome(Target, Box<Outcome>),
-    /// Lines of a log.
+    /// New lines of a log.
     Lines(Token, LogWriterId, Vec<LogFrame>),
-    /// Older lines of a log, all there are or as many as are read at once.
+    /// Older lines of a log, up to the size of one batch.
     OlderLines(Token, LogWriterId, Vec<LogFrame>),
-    /// The log of something that is over was read to its end.
+    /// The log of a stopped task or container was read to the end.
     LogEnd(Token, LogWriterId),
-    /// Lines between these two times are lost: the engine does not have them any more.
+    /// The lines between these two times are lost because the engine no longer has them.
     LogGap(Token, LogWriterId, Timestamp, Timestamp),
-    /// A log can't be read, and why; `None` when it can again.
+    /// The reason that a log cannot be read, or `None` once it is readable again.
     LogTrouble(Token, LogWriterId, Option<String>),
 }

@@ -1,4 +1,4 @@
-//! Assigns Swarms to sessions: all managers of one Swarm end up in one session.
+//! Assigns Swarms to sessions so that all managers of a Swarm end up in the same session.
 
 use std::collections::HashMap;
 
@@ -7,39 +7,39 @@ use tokio::sync::{mpsc, oneshot};
 use super::link::managers::KnownManager;
 use crate::grant::ClusterNo;
 
-/// Managers that turned out to belong to a cluster that has a session already.
+/// Managers to hand over to the session that already owns their Swarm.
 pub(super) struct Join {
     pub managers: Vec<KnownManager>,
-    /// Were not to be written to.
+    /// Whether the managers come from a read-only session.
     pub read_only: bool,
 }
 
-/// Knows which session has which Swarm.
+/// A handle to the task that tracks which session owns which Swarm.
 #[derive(Clone)]
 pub(super) struct Registrar(mpsc::Sender<Question>);
 
 type Joiner = mpsc::Sender<Join>;
 
 pub(super) enum Question {
-    /// A session has this Swarm.
+    /// Registers a session as the owner of a Swarm.
     Claim {
         swarm: String,
         no: ClusterNo,
         joiner: Joiner,
         answer: oneshot::Sender<Option<(ClusterNo, Joiner)>>,
     },
-    /// Where managers of this Swarm belong.
+    /// Looks up the session that should receive the managers of a Swarm.
     Home { swarm: String, no: ClusterNo, answer: oneshot::Sender<Option<Joiner>> },
 }
 
 impl Registrar {
-    /// A registrar, and the questions that it is to answer.
+    /// Creates a registrar and the receiver for its requests.
     pub fn new() -> (Self, mpsc::Receiver<Question>) {
         let (ask, questions) = mpsc::channel(16);
         (Self(ask), questions)
     }
 
-    /// Answers until all sessions are gone. `spares` are sessions that wait for managers.
+    /// Serves requests until all sessions have ended. `spares` are sessions without managers yet.
     pub async fn answer(mut questions: mpsc::Receiver<Question>, mut spares: Vec<Joiner>) {
         let mut known: HashMap<String, (ClusterNo, Joiner)> = HashMap::new();
         let mut homes: HashMap<String, Joiner> = HashMap::new();
@@ -70,14 +70,15 @@ impl Registrar {
         }
     }
 
-    /// The session for managers of `swarm`, if there is one or a spare one.
+    /// Returns the other session that owns `swarm`, or else assigns a spare session if there is
+    /// one.
     pub async fn home_of(&self, swarm: &str, no: ClusterNo) -> Option<Joiner> {
         let (answer, got) = oneshot::channel();
         self.0.send(Question::Home { swarm: swarm.to_owned(), no, answer }).await.ok()?;
         got.await.ok().flatten()
     }
 
-    /// Says which Swarm a session has; answers who had it before, if anyone.
+    /// Claims `swarm` for a session. If another live session already owns it, returns that session.
     pub async fn claim(
         &self,
         swarm: &str,
@@ -100,26 +101,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_swarm_has_one_session_for_as_long_as_that_lives() {
+    async fn swarm_is_owned_by_one_session_until_that_session_ends() {
         let (registrar, questions) = Registrar::new();
         tokio::spawn(Registrar::answer(questions, Vec::new()));
         let ((one, a), (two, _b)) = (joiner(), joiner());
         let claim = async |swarm: &str, no, joiner: &Joiner| {
             registrar.claim(swarm, ClusterNo(no), joiner).await.map(|(no, _)| no.0)
         };
-        assert_eq!(claim("red", 1, &one).await, None, "nobody had it");
-        assert_eq!(claim("red", 1, &one).await, None, "it is its own");
+        assert_eq!(claim("red", 1, &one).await, None, "the Swarm had no owner");
+        assert_eq!(claim("red", 1, &one).await, None, "the session already owns the Swarm");
         assert_eq!(claim("red", 2, &two).await, Some(1));
         assert_eq!(claim("blue", 2, &two).await, None);
-        // Made anew, it is another Swarm: the old one is nobody's.
+        // A recreated Swarm has a new ID, and claiming it releases the old one.
         assert_eq!(claim("green", 1, &one).await, None);
         assert_eq!(claim("red", 3, &two).await, None);
         drop(a);
-        assert_eq!(claim("green", 2, &two).await, None, "its session has ended");
+        assert_eq!(claim("green", 2, &two).await, None, "the owning session has ended");
     }
 
     #[tokio::test]
-    async fn managers_of_another_swarm_go_where_it_is_or_to_one_spare_session() {
+    async fn foreign_managers_join_the_owning_session_or_a_spare() {
         let (registrar, questions) = Registrar::new();
         let ((spare, _s), (one, _a)) = (joiner(), joiner());
         tokio::spawn(Registrar::answer(questions, vec![spare.clone()]));
@@ -128,13 +129,16 @@ mod tests {
         assert!(home("red", 2).await.is_some_and(|joiner| joiner.same_channel(&one)));
         assert!(home("blue", 1).await.is_some_and(|joiner| joiner.same_channel(&spare)));
         let again = home("blue", 2).await;
-        assert!(again.is_some_and(|joiner| joiner.same_channel(&spare)), "all of one together");
-        assert!(home("green", 1).await.is_none(), "there is no other");
-        assert!(home("red", 1).await.is_none(), "its own session is no home for a stranger");
+        assert!(
+            again.is_some_and(|joiner| joiner.same_channel(&spare)),
+            "the same spare is reused"
+        );
+        assert!(home("green", 1).await.is_none(), "no spare session is left");
+        assert!(home("red", 1).await.is_none(), "the requesting session is never returned");
     }
 
     #[tokio::test]
-    async fn a_session_that_has_ended_is_no_home() {
+    async fn ended_session_does_not_receive_managers() {
         let (registrar, questions) = Registrar::new();
         let ((spare, _s), (one, a)) = (joiner(), joiner());
         tokio::spawn(Registrar::answer(questions, vec![spare.clone()]));

@@ -1,4 +1,4 @@
-//! All clusters that are open: a session each, heard through one channel.
+//! Runs one session per open cluster and merges their events into a single channel.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -17,29 +17,30 @@ use crate::session::{
     shell::{OpenShells, ShellNews},
 };
 
-/// The sessions: what goes in and what comes out.
+/// The command and event channels of all sessions.
 pub struct Sessions {
     commands: HashMap<ClusterNo, mpsc::Sender<Command>>,
-    /// Those that are started when somebody asks for them.
+    /// Sessions that are only started on demand.
     later: HashMap<ClusterNo, SessionConfig>,
-    /// Handed to every session.
+    /// The sender that is cloned for each session.
     out: mpsc::Sender<SessionEvent>,
     registrar: Registrar,
     shells: OpenShells,
-    /// Number of sessions that have managers of their own.
+    /// Number of sessions that were started with managers, as opposed to spares.
     waiting: usize,
-    /// Events of all sessions. When this is full the sessions wait, and so read less from the
-    /// engines.
+    /// Events from all sessions. A full channel blocks the sessions, which slows their reads from
+    /// the engines.
     pub told: mpsc::Receiver<SessionEvent>,
-    /// News of their shells.
+    /// Warnings about the sessions' shells.
     pub shell_news: mpsc::UnboundedReceiver<ShellNews>,
-    /// Events received already, the oldest first.
+    /// Events received before the UI started, oldest first.
     pub backlog: Vec<SessionEvent>,
 }
 
 impl Sessions {
-    /// Starts a session for each; they end when this is dropped. The n-th is cluster number n; those that
-    /// come later have the numbers after them.
+    /// Starts a session for each of `configs`. The sessions stop when the result is dropped.
+    ///
+    /// Clusters are numbered in order, starting with `configs` and continuing with `later`.
     pub fn start(configs: Vec<SessionConfig>, later: Vec<SessionConfig>) -> Self {
         let (out, told) = mpsc::channel(256);
         let (registrar, questions) = Registrar::new();
@@ -79,25 +80,25 @@ impl Sessions {
         Actor::new(config, out, inbox, self.registrar.clone(), self.shells.clone())
     }
 
-    /// Ends the sessions. The shells that they started go on being ended.
+    /// Stops the sessions. The cleanup of their shells continues in the background.
     pub fn end(self) -> (OpenShells, mpsc::UnboundedReceiver<ShellNews>) {
         (self.shells, self.shell_news)
     }
 
-    /// Starts a session that was put off.
+    /// Starts a deferred session.
     pub fn open(&mut self, no: ClusterNo) {
         if let Some(config) = self.later.remove(&no) {
             tokio::spawn(self.actor(no, config).run());
         }
     }
 
-    /// Asks what is at the endpoint of a session that was put off.
+    /// Probes the endpoints of a deferred session without starting it.
     pub fn greet(&self, no: ClusterNo) {
         let Some(config) = self.later.get(&no) else { return };
         let (out, managers) = (self.out.clone(), config.managers.clone());
         tokio::spawn(async move {
-            let mut answer = Err("it has no endpoint".to_owned());
-            // One that answers is enough.
+            let mut answer = Err("no endpoints configured".to_owned());
+            // Stop at the first manager that responds.
             for connector in managers {
                 answer = greeting(connector).await;
                 if answer.is_ok() {
@@ -108,8 +109,8 @@ impl Sessions {
         });
     }
 
-    /// Hands a command to a cluster's session. Commands are few and a session always takes them;
-    /// should it hang, the caller must not.
+    /// Sends a command to a cluster's session without blocking, even if the session hangs. Commands
+    /// are infrequent, so the channel is rarely full.
     pub fn send(&self, no: ClusterNo, command: Command) {
         let Some(commands) = self.commands.get(&no) else { return };
         if let Err(mpsc::error::TrySendError::Full(command)) = commands.try_send(command) {
@@ -118,11 +119,11 @@ impl Sessions {
         }
     }
 
-    /// Waits a little for the first word of every cluster, so that what is wrong from the beginning can
-    /// be told before the screen is taken, and the first frame is a full one.
+    /// Waits up to `patience` for each cluster's first connection result. This lets startup errors
+    /// be printed before the UI takes over the terminal, and avoids an empty first frame.
     ///
     /// # Errors
-    /// None can be used: why, a line each.
+    /// Returns one message per cluster if none of them is usable.
     pub async fn first_words(&mut self, patience: Duration) -> Result<(), Vec<String>> {
         let end = tokio::time::Instant::now() + patience;
         let mut heard: HashSet<ClusterNo> = HashSet::new();
@@ -133,7 +134,7 @@ impl Sessions {
         {
             match &told {
                 SessionEvent::Cluster(no, Event::Link(_, Link::Lost { why, leaderless, .. })) => {
-                    // Without a leader there is something to see: who answers, and who does not.
+                    // A leaderless Swarm is still worth showing, to see which managers respond.
                     live |= leaderless.is_some();
                     if heard.insert(*no) {
                         lost.push(why.clone());
@@ -162,7 +163,7 @@ mod tests {
         session::protocol::Generation,
     };
 
-    /// The result of the first words of some clusters, and the number of those heard.
+    /// Queues `words` as connection events and returns the startup result and the backlog length.
     async fn first(waiting: usize, words: &[(usize, Link)]) -> (Result<(), Vec<String>>, usize) {
         let mut sessions = Sessions::start(Vec::new(), Vec::new());
         sessions.waiting = waiting;
@@ -170,13 +171,13 @@ mod tests {
             let event = Event::Link(Generation(1), link.clone());
             let _ = sessions.out.send(SessionEvent::Cluster(ClusterNo(*no), event)).await;
         }
-        // None is waited for that has nothing more to say.
+        // Do not wait for clusters that will never report.
         let patience = if words.len() < waiting { Duration::ZERO } else { Duration::from_secs(60) };
         (sessions.first_words(patience).await, sessions.backlog.len())
     }
 
     #[tokio::test]
-    async fn skep_begins_if_any_cluster_can_be_seen_or_has_not_spoken_yet() {
+    async fn startup_succeeds_if_any_cluster_is_usable_or_still_connecting() {
         let lost = |why: &str| Link::Lost {
             endpoint: "x".into(),
             why: why.into(),
@@ -196,26 +197,30 @@ mod tests {
         assert_eq!(first(2, &[(0, lost("no")), (1, lost("none"))]).await, (why, 2));
         assert_eq!(first(2, &[(0, lost("no")), (1, live())]).await, (Ok(()), 2));
         assert_eq!(first(1, &[(0, leaderless())]).await, (Ok(()), 1));
-        assert_eq!(first(2, &[(0, lost("no"))]).await.0, Ok(()), "the other may still answer");
+        assert_eq!(
+            first(2, &[(0, lost("no"))]).await.0,
+            Ok(()),
+            "the other cluster may still respond"
+        );
         let twice = first(2, &[(0, lost("no")), (0, lost("no again")), (1, lost("none"))]).await;
-        assert_eq!(twice.0, Err(vec!["no".to_owned(), "none".to_owned()]), "one word each");
+        assert_eq!(twice.0, Err(vec!["no".to_owned(), "none".to_owned()]), "one error per cluster");
         assert_eq!(first(0, &[]).await, (Ok(()), 0));
     }
 
     #[tokio::test]
-    async fn one_that_was_merged_has_nothing_more_to_say() {
+    async fn startup_does_not_wait_for_a_merged_cluster() {
         let mut sessions = Sessions::start(Vec::new(), Vec::new());
         sessions.waiting = 1;
         let (gone, into) = (ClusterNo(1), ClusterNo(0));
         let merged = SessionEvent::Merged { gone, into, read_only: false };
-        sessions.out.send(merged).await.expect("there is room");
+        sessions.out.send(merged).await.expect("the channel should be open");
         let words = sessions.first_words(Duration::from_secs(600));
         let heard = tokio::time::timeout(Duration::from_secs(60), words).await;
-        assert_eq!(heard.expect("it is not waited for"), Ok(()));
+        assert_eq!(heard.expect("startup should not wait"), Ok(()));
     }
 
     #[tokio::test]
-    async fn no_command_to_a_busy_session_is_lost() {
+    async fn commands_to_a_busy_session_are_not_dropped() {
         let mut sessions = Sessions::start(Vec::new(), Vec::new());
         let (sender, mut inbox) = mpsc::channel(1);
         sessions.commands.insert(ClusterNo(0), sender);
@@ -227,7 +232,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_manager_that_answers_is_enough_for_a_greeting() {
+    async fn probe_tries_the_next_manager_after_a_failure() {
         let at = |endpoint: &str| {
             let endpoint = crate::connect::Endpoint::parse(endpoint, None).expect("an endpoint");
             crate::connect::Connector::new(endpoint)
@@ -252,6 +257,6 @@ mod tests {
         let Ok(Some(SessionEvent::Greeted { answer: Err(why), .. })) = told else {
             panic!("{told:?}");
         };
-        assert!(why.contains("refused"), "the last one was asked as well: {why}");
+        assert!(why.contains("refused"), "the last manager should be tried too: {why}");
     }
 }

@@ -1,4 +1,4 @@
-//! Watching through one manager, while the others are probed and stand ready to take over.
+//! Watches the cluster through one manager while probing the others as failover candidates.
 
 use std::time::{Duration, Instant};
 
@@ -19,18 +19,20 @@ use crate::{
     },
 };
 
-/// A link that lasts so long holds. Also the least time between two moves that are made because a manager is
-/// slow.
+/// Time after which a connection counts as stable. This is also the minimum interval between
+/// switches away from a slow manager.
 const SETTLED: Duration = Duration::from_secs(15);
-/// Interval for probing managers that are not in use; keeps their connections warm.
+/// Interval for probing the standby managers, which also keeps their connections warm.
 const ROUND: Duration = Duration::from_secs(20);
-/// The same where there is no other: the one in use is asked for its round trip and its Swarm only.
+/// Probe interval when there is only one manager. The probe refreshes its latency and Swarm ID.
 const ROUND_ALONE: Duration = Duration::from_secs(90);
 const FIRST_ROUND: Duration = Duration::from_millis(500);
 
 impl Actor {
-    /// Watches through one manager until that fails or another is better. A link that holds ends the
-    /// `backoff`; one that breaks whenever something is read does not.
+    /// Watches through one manager until it fails or a better one is found.
+    ///
+    /// A stable connection resets `backoff`. A connection that fails during the initial load does
+    /// not.
     pub(super) async fn live(&mut self, winner: Box<Winner>, backoff: &mut Backoff) -> LinkEnd {
         let Winner { at, engine, probe, mut watch } = *winner;
         let writes = self.writes(&engine, &probe);
@@ -48,7 +50,7 @@ impl Actor {
         watch.watch(self.watched.clone());
         self.tails.set(&self.log_reader(&engine), &self.out, self.logs.0, &self.logs.1);
         let began = Instant::now();
-        // Soon for the first time: the race was over before all had answered.
+        // Run the first probe early, because the race ended before every manager had responded.
         let mut round = tokio::time::interval_at((began + FIRST_ROUND).into(), ROUND);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut probed = began;
@@ -76,7 +78,8 @@ impl Actor {
                 (why, finish) = rescue.next() => {
                     rescue.rest(&why, &watch);
                     let winner = self.note(finish).await.ok();
-                    // A plan would end with the link, for nothing but speed.
+                    // Switching would interrupt a running plan, which is not worth it just for
+                    // speed.
                     let winner = winner.filter(|_| !(matches!(why, Complaint::Slow) && is_writing()));
                     if let Some(end) = winner.and_then(|winner| self.leave(at, &watch, &why, winner)) {
                         return end;
@@ -107,13 +110,13 @@ impl Actor {
         }
     }
 
-    /// Notes that the link to the manager in use has failed.
+    /// Records that the connection to the current manager has failed.
     async fn link_failed(&mut self, at: usize, watch: Watch, error: EngineError) -> LinkEnd {
         self.managers.failed_by(at, &error);
         if !watch.is_loaded() && !error.is_leaderless() {
-            // It would win the next race again.
+            // Otherwise the same manager would win the next race.
             self.managers.avoid(at);
-            // Each link brings services anew, and old tasks would pass for being as fresh.
+            // Every reconnect refreshes the services, so stale tasks would appear equally current.
             if std::mem::replace(&mut self.missed_tasks, true) {
                 watch.forget_tasks(&error).await;
             }
@@ -121,7 +124,7 @@ impl Actor {
         LinkEnd::Lost(error)
     }
 
-    /// Leaves the manager in use for the winner of a race, unless that is no better.
+    /// Switches to the winner of a race, unless it is no better than the current manager.
     fn leave(
         &mut self,
         at: usize,
@@ -140,7 +143,7 @@ impl Actor {
         let words = why.words(&self.managers.endpoint(at));
         if !matches!(why, Complaint::Slow) {
             self.managers.failed(at, words.clone());
-            // It may greet as quickly as ever.
+            // The manager may still respond quickly to probes and win the next race.
             if !watch.is_loaded() || !is_down {
                 self.managers.avoid(at);
             }
@@ -148,7 +151,7 @@ impl Actor {
         Some(LinkEnd::Moved(words, winner))
     }
 
-    /// A race among the other managers, because of a complaint about this one.
+    /// Races the other managers to find a replacement for the current one.
     fn race_others(
         &self,
         but: usize,
@@ -175,11 +178,11 @@ impl Actor {
                 Some(ours) if !probe.info.id.is_empty() && *ours != *probe.info.id => {
                     self.stranger(of, &probe.info.id, &ours).await;
                 }
-                // One that does not tell which Swarm it is of is taken at the user's word, and so are
-                // the others if it is the one in use.
+                // If either this manager or the current one does not report a Swarm ID, trust the
+                // user's configuration.
                 _ => self.managers.answered(of, engine, &probe),
             },
-            // Watching tells of the one in use.
+            // Failures of the current manager are reported by the watch.
             Err(_) if of == in_use => {}
             Err(error) => self.managers.failed_by(of, &error),
         }
@@ -187,7 +190,7 @@ impl Actor {
     }
 }
 
-/// Waits until a complaint is due; for ever if there is none.
+/// Waits until a failover is due. Never completes if `due` is `None`.
 async fn when(due: Option<(Instant, Complaint)>) -> Complaint {
     let Some((at, complaint)) = due else { return std::future::pending().await };
     tokio::time::sleep_until(at.into()).await;

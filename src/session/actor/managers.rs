@@ -1,4 +1,4 @@
-//! The managers of a session: those that a race found, those of another Swarm, and those that join.
+//! Maintains a session's managers: race results, managers of other Swarms, and handovers.
 
 use super::Actor;
 use crate::session::{
@@ -8,13 +8,13 @@ use crate::session::{
 };
 
 impl Actor {
-    /// Records what a race found out about the managers. Returns the winner, or why there is none.
+    /// Records each manager's result from a race. Returns the winner, or the reason there is none.
     pub(super) async fn note(&mut self, mut finish: Finish) -> Result<Box<Winner>, String> {
         if self.swarm.is_some() {
             let failed = finish.failed.into_iter();
             finish.failed = failed.map(|(at, error)| (at, error.of_manager())).collect();
         }
-        // Before it was known which Swarm this is, any could answer.
+        // Until the Swarm ID is known, the managers that responded may belong to any Swarm.
         let mut others = Vec::new();
         for (at, engine, probe) in finish.answered {
             others.push((at, probe.info.id.to_string()));
@@ -26,10 +26,10 @@ impl Actor {
         }
         let ours = self.swarm.clone();
         let ours = ours.or_else(|| finish.winner.as_ref().map(|w| w.probe.info.id.to_string()));
-        // If all of them say so, it is this one that was made anew.
+        // If every manager reports a different ID, the Swarm itself was recreated.
         let anew = finish.winner.is_none() && finish.strangers.len() == self.managers.len();
         for (at, id) in finish.strangers.iter().chain(&others).filter(|_| !anew) {
-            // One that does not tell which Swarm it is of is taken at its word.
+            // Trust a manager that does not report a Swarm ID.
             let tell = |ours: &&str| ours != id && !ours.is_empty() && !id.is_empty();
             if let Some(ours) = ours.as_deref().filter(tell) {
                 self.stranger(*at, id, ours).await;
@@ -44,18 +44,19 @@ impl Actor {
         if let [one] = others.as_slice()
             && anew
         {
-            let said = format!("this is another Swarm now: {}", short(one));
+            let said = format!("the Swarm ID has changed to {}", short(one));
             self.swarm = None;
             return Err(said);
         }
         if finish.failed.is_empty() {
-            return Err("all its managers belong to another Swarm now".into());
+            return Err("all managers now belong to another Swarm".into());
         }
         Err(self.managers.trouble(&finish.failed))
     }
 
-    /// Handles a manager of another Swarm. If the endpoints were only assumed to be managers of one
-    /// Swarm, it gets a session of its own; otherwise it is reported as a mistake.
+    /// Handles a manager that belongs to another Swarm. If the endpoints were not explicitly
+    /// configured as one cluster, the manager moves to another session. Otherwise it is marked
+    /// failed.
     pub(super) async fn stranger(&mut self, at: usize, id: &str, ours: &str) {
         if self.config.mixed
             && let Some(joiner) = self.registrar.home_of(id, self.out.no()).await
@@ -69,7 +70,7 @@ impl Actor {
         self.managers.failed(at, why);
     }
 
-    /// Waits for managers if it has none. False if the session is no longer needed.
+    /// Waits until the session has a manager. Returns false if the session is shut down first.
     pub(super) async fn has_managers(&mut self) -> bool {
         while self.managers.len() == 0 {
             tokio::select! {
@@ -98,7 +99,7 @@ impl Actor {
     }
 }
 
-/// The short form of an ID.
+/// Returns the first 12 characters of an ID.
 fn short(id: &str) -> String {
     id.chars().take(12).collect()
 }

@@ -1,5 +1,5 @@
-//! The actor of one cluster: connects to the fastest manager, watches until the link is lost, and goes
-//! on with another, or waits and tries again.
+//! The actor for one cluster. It connects to the fastest manager and watches the cluster until the
+//! connection is lost, then fails over to another manager or retries after a backoff.
 
 mod commands;
 mod live;
@@ -42,21 +42,22 @@ const ELECTION: Duration = Duration::from_millis(700);
 /// Configuration of a session.
 #[derive(Clone, Debug)]
 pub struct SessionConfig {
-    /// The managers of one cluster. A session without any waits for those that [`Self::mixed`] parts with.
+    /// The managers of one cluster. A session with no managers is a spare, which waits for managers
+    /// that a [`Self::mixed`] session hands over.
     pub managers: Vec<Connector>,
-    /// Whether they were only given together: those of another Swarm become a cluster of its own.
+    /// Whether the managers may belong to different Swarms, each of which becomes its own cluster.
     pub mixed: bool,
-    /// Present if this session may write; an executor exists only then.
+    /// Permission to write. Without it, the session never creates an executor.
     pub grant: Option<WriteGrant>,
-    /// Present if commands may be run in its containers.
+    /// Permission to run commands in the cluster's containers.
     pub shell: Option<ShellGrant>,
-    /// The audit file, and the history that outlives skep.
+    /// The audit file and the history that persists across runs.
     pub history: History,
-    /// The user who runs skep, for the audit file.
+    /// The user name recorded in the audit file.
     pub who: String,
-    /// Limit of the load on the managers and the link.
+    /// Limits the load on the managers and the network.
     pub budget: Budget,
-    /// How the nodes' engines are reached.
+    /// Settings for node access.
     pub nodes: NodeSettings,
 }
 
@@ -68,10 +69,10 @@ pub(super) struct Actor {
     joiner: mpsc::Sender<Join>,
     joins: mpsc::Receiver<Join>,
     managers: Managers,
-    /// ID of the Swarm, known once a manager answered.
+    /// ID of the Swarm, known once a manager has responded.
     swarm: Option<String>,
     generation: Generation,
-    /// The UI's requests survive a lost link.
+    /// The services that the UI asked to watch. Like `logs`, this survives a reconnect.
     watched: Vec<ServiceId>,
     logs: (Token, Vec<FollowedLog>),
     tails: Tails,
@@ -79,39 +80,39 @@ pub(super) struct Actor {
     containers: ContainerLists,
     recorder: StackRecorder,
     drift: DriftWatch,
-    /// The image for a container beside one without a shell.
+    /// The image for debug containers, which are used when a container has no shell.
     debug_image: Option<String>,
     keeper: HistoryWriter,
-    /// The Swarm whose history on disk was sent to the UI.
+    /// The Swarm whose stored history has been sent to the UI.
     recalled: Option<String>,
     open_shells: OpenShells,
-    /// Shells that an earlier skep left in this Swarm were looked for.
+    /// Whether the cleanup of shells left by an earlier skep process has been started.
     cleaned_up: bool,
-    /// Writes that an earlier skep was ended under were looked for.
+    /// Whether the check for writes interrupted in an earlier skep process has been started.
     settled: bool,
-    /// The endpoint at which two Swarms answered last.
+    /// The last endpoint at which two different Swarms responded.
     split: Option<String>,
-    /// The last link ended before its tasks were read.
+    /// Whether the previous connection ended before its tasks were loaded.
     missed_tasks: bool,
 }
 
-/// Reasons for the end of a link.
+/// The reason that a connection to a manager ended.
 enum LinkEnd {
     Gone,
     Lost(EngineError),
-    /// Another manager takes over, for this reason.
+    /// The session is switching to another manager for the given reason.
     Moved(String, Box<Winner>),
 }
 
-/// Reasons for a session to end.
+/// The reason that a session stopped watching.
 enum Over {
     Gone,
     Lost(EngineError),
-    /// Another session has this Swarm already.
+    /// Another session already owns this Swarm.
     Merged(ClusterNo, mpsc::Sender<Join>),
 }
 
-/// Tells the UI what is heard of nodes.
+/// Forwards node access updates to the UI.
 async fn tell_of_nodes(mut news: mpsc::UnboundedReceiver<(NodeId, NodeSeen)>, out: Out) {
     while let Some((node, seen)) = news.recv().await {
         let Ok(()) = out.send(Event::Node(node, Box::new(seen))).await else { return };
@@ -119,7 +120,7 @@ async fn tell_of_nodes(mut news: mpsc::UnboundedReceiver<(NodeId, NodeSeen)>, ou
 }
 
 impl Actor {
-    /// An actor that has not connected yet.
+    /// Creates an actor that is not connected yet.
     pub fn new(
         mut config: SessionConfig,
         out: Out,
@@ -165,10 +166,10 @@ impl Actor {
         }
     }
 
-    /// Runs until the UI is gone, or another session has this Swarm.
+    /// Runs until the UI closes or the session is merged into another.
     pub async fn run(mut self) {
         let mut backoff = Backoff::default();
-        // Why the last link ended.
+        // The reason that the last connection ended.
         let mut why = String::from("not connected yet");
         if !self.has_managers().await {
             return;
@@ -187,7 +188,7 @@ impl Actor {
                 self.out.clone(),
             );
             let Ok(finish) = self.meanwhile(race, &why).await else { return };
-            // An election is over in seconds, and asking costs little.
+            // An election takes only seconds and probes are cheap, so retry quickly.
             let electing = finish.failed.iter().any(|(_, e)| e.is_leaderless());
             let mut told = leaderless(finish.failed.iter().map(|(_, e)| e), wall());
             let error = match self.note(finish).await {
@@ -195,7 +196,7 @@ impl Actor {
                 Ok(winner) => match self.stay_live(winner, &mut backoff).await {
                     Over::Gone => return,
                     Over::Merged(into, joiner) => return self.merge(into, &joiner).await,
-                    // With others to go to there is nothing to wait for, unless their links don't hold either.
+                    // Fail over immediately, unless recent connections have also been unstable.
                     Over::Lost(error) if self.managers.len() > 1 && backoff.is_fresh() => {
                         backoff.wait();
                         why = error.to_string();
@@ -211,7 +212,7 @@ impl Actor {
             let is_first = backoff.is_fresh();
             let wait = if electing { backoff.wait().min(ELECTION) } else { backoff.wait() };
             if is_first || error != why {
-                tracing::warn!(error, ?wait, "link lost");
+                tracing::warn!(error, ?wait, "connection lost");
             }
             self.lost(error.clone(), wait, told).await;
             why = error;
@@ -219,7 +220,7 @@ impl Actor {
         }
     }
 
-    /// Goes on as the session that has this Swarm already.
+    /// Hands this session's managers to the session that already owns the Swarm.
     async fn merge(mut self, into: ClusterNo, joiner: &mpsc::Sender<Join>) {
         let (managers, read_only) = (self.managers.give_up(), self.config.grant.is_none());
         let _ = joiner.send(Join { managers, read_only }).await;
@@ -243,7 +244,7 @@ impl Actor {
         }
     }
 
-    /// Watches through one manager after the other, until none is left.
+    /// Watches the cluster, switching managers as needed, until the connection is lost.
     async fn stay_live(&mut self, mut winner: Box<Winner>, backoff: &mut Backoff) -> Over {
         loop {
             if self.split.as_deref() == Some(&*winner.engine.endpoint().to_string()) {
@@ -281,7 +282,8 @@ impl Actor {
         }
     }
 
-    /// Notes where two Swarms answer: neither is taken for the one that was watched.
+    /// Records an endpoint at which two Swarms respond, and forgets the Swarm ID so that neither is
+    /// mistaken for the one being watched.
     fn note_split(&mut self, error: &EngineError) {
         if let EngineError::TwoSwarms { endpoint, .. } = error {
             self.split = Some(endpoint.clone());
@@ -289,7 +291,7 @@ impl Actor {
         }
     }
 
-    /// Sends the history on disk to the UI, once.
+    /// Sends the stored history to the UI, once per Swarm.
     fn recall(&mut self) {
         if self.recalled == self.swarm {
             return;
@@ -312,7 +314,7 @@ impl Actor {
         });
     }
 
-    /// Sends the files that stacks were deployed from last, as they are on disk now.
+    /// Reloads the list of files that each stack was last deployed from and sends it to the UI.
     fn read_deployed_files(&self) {
         let (history, out) = (self.config.history.clone(), self.out.clone());
         let Some(swarm) = self.swarm.clone() else { return };
@@ -326,7 +328,7 @@ impl Actor {
         });
     }
 
-    /// The specs that are kept, and the Swarm that has them.
+    /// Returns the spec history and the ID of the current Swarm.
     fn kept_specs(&self) -> (Versions, String) {
         (self.config.history.versions.clone(), self.swarm.clone().unwrap_or_default())
     }
@@ -337,7 +339,7 @@ impl Actor {
         }
     }
 
-    /// Keeps the specs that came into force.
+    /// Stores newly observed specs and passes changed services to drift detection.
     fn keep_specs(&self, watch: &mut Watch) {
         let new = watch.new_specs();
         if !new.is_empty() && self.config.history.versions.is_on() {
@@ -348,16 +350,16 @@ impl Actor {
         }
     }
 
-    /// Sender for managers that belong to this session's Swarm.
+    /// Returns the sender through which other sessions hand over managers of this Swarm.
     pub fn joiner(&self) -> mpsc::Sender<Join> {
         self.joiner.clone()
     }
 
-    /// Writing has a transport of its own; without a grant there is none.
+    /// Creates the plan runner with its own write transport. Returns `None` without a write grant.
     fn writes(&self, engine: &Engine, probe: &Probe) -> Option<Writes> {
         let grant = self.config.grant.as_ref()?;
         let audit = Audit::new(self.config.history.audit.clone(), self.config.who.clone());
-        // Where the Swarm has no name, its writes are kept under where they went.
+        // If the Swarm ID is unknown, record writes under the endpoint instead.
         let id = &probe.info.id;
         let cluster = if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() };
         let (keeper, versions) = (self.keeper.clone(), self.config.history.versions.clone());
@@ -365,7 +367,7 @@ impl Actor {
         Some(Writes::new(executor, &self.out))
     }
 
-    /// Starts shells; none without a grant.
+    /// Creates the shell starter. Returns `None` without a shell grant.
     fn shells(&self, engine: &Engine, probe: &Probe) -> Option<ShellStarter> {
         let grant = self.config.shell.clone()?;
         let id = &probe.info.id;
@@ -381,7 +383,7 @@ impl Actor {
         })
     }
 
-    /// Finds out what became of writes that an earlier skep was ended under, once.
+    /// Resolves writes that were pending when an earlier skep process exited. Runs only once.
     fn settle(&mut self, writes: Option<&Writes>) {
         if let (Some(writes), Some(swarm), false) = (writes, &self.swarm, self.settled) {
             writes.settle(self.config.history.clone(), swarm.clone());
@@ -389,7 +391,7 @@ impl Actor {
         }
     }
 
-    /// Ends what an earlier skep left in this Swarm, once.
+    /// Terminates shells that an earlier skep process left in this Swarm. Runs only once.
     fn clean_up(&mut self, starter: Option<&ShellStarter>) {
         let Some(starter) = starter.filter(|_| !self.cleaned_up).cloned() else { return };
         self.cleaned_up = true;

@@ -1,26 +1,26 @@
-//! The way to a log: through the manager to a task's, of its node's own engine to a container's.
+//! Opens task logs through the manager and container logs through the node's own engine.
 
 use crate::{
     engine::{Engine, EngineError, LogRequest, LogStream},
     session::{nodes::NodeEngines, protocol::LogWriterId},
 };
 
-/// The engines that logs are read of.
+/// The engines from which logs are read.
 #[derive(Clone, Debug)]
 pub(in crate::session) struct LogAccess {
     /// The manager in use.
     pub manager: Engine,
-    /// Those of the nodes; none where only tasks are read.
+    /// The engines of the nodes, or `None` if only task logs are read.
     pub nodes: Option<NodeEngines>,
 }
 
 impl LogAccess {
-    /// The endpoint of the manager.
+    /// Returns the manager's endpoint.
     pub fn endpoint(&self) -> String {
         self.manager.endpoint().to_string()
     }
 
-    /// Opens a log.
+    /// Opens a log on the engine that serves it.
     pub async fn open(
         &self,
         of: &LogWriterId,
@@ -34,7 +34,7 @@ impl LogAccess {
                 engine.container_logs(container, request).await
             }
             (LogWriterId::Container(..), None) => {
-                Err(EngineError::OutOfReach { said: "only logs of tasks are read here".into() })
+                Err(EngineError::OutOfReach { said: "only task logs are available here".into() })
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The last lines of tasks, read once: evidence for a problem's detail and for a report.
+//! Reads the last log lines of tasks as evidence for problem details and incident reports.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ use crate::{
     triage::incident::LogEnds,
 };
 
-/// Lines read of each.
+/// Number of lines to read from each log.
 const LINES: usize = 10;
-/// Time limit for one log.
+/// Timeout for one log.
 const EACH: Duration = Duration::from_secs(3);
-/// Time limit for all logs together.
+/// Timeout for all logs combined.
 const ALL: Duration = Duration::from_secs(8);
 /// Number of logs read in parallel.
 const AT_ONCE: usize = 10;
 
-/// The last lines of a task, or why they can't be read.
+/// Returns the last lines of a task's log, or the reason that they cannot be read.
 async fn end_of(engine: &Engine, task: &TaskId) -> Result<Vec<LogFrame>, String> {
     let request = LogRequest { follow: false, tail: Some(LINES), since: None };
     let read = async {
@@ -32,7 +32,7 @@ async fn end_of(engine: &Engine, task: &TaskId) -> Result<Vec<LogFrame>, String>
         let mut stream = engine.task_logs(task, request).await.map_err(|e| e.to_string())?;
         while let Some(frames) = stream.next().await.map_err(|e| e.to_string())? {
             found.extend(frames.into_iter().filter(|f| f.at.is_some()));
-            // Whatever the engine makes of the limit.
+            // Enforce the limit even if the engine ignores it.
             found.drain(..found.len().saturating_sub(LINES));
         }
         Ok(found)
@@ -45,7 +45,7 @@ async fn end_of(engine: &Engine, task: &TaskId) -> Result<Vec<LogFrame>, String>
     }
 }
 
-/// Reads the last lines of a task for the screen.
+/// Reads the last lines of a task's log in the background and sends them to the UI.
 pub(in crate::session) fn last(engine: &Engine, out: &Out, task: TaskId) {
     let (engine, out) = (engine.clone(), out.clone());
     tokio::spawn(async move {
@@ -54,10 +54,9 @@ pub(in crate::session) fn last(engine: &Engine, out: &Out, task: TaskId) {
     });
 }
 
-/// Reads the last lines of these tasks within a time limit; a log that did not arrive by then is an
-/// error.
+/// Reads the last lines of each task's log. Logs that do not arrive in time are reported as errors.
 pub async fn read_log_ends(connector: Connector, tasks: Vec<TaskId>) -> LogEnds {
-    let late = || Err(format!("not read within {}", exact(ALL)));
+    let late = || Err(format!("timed out after {}", exact(ALL)));
     let mut ends: LogEnds = tasks.iter().map(|task| (task.clone(), late())).collect();
     let read = async {
         let (engine, _) = match greet(connector).await {

@@ -1,5 +1,6 @@
-//! Follows logs: one stream per task, so that an unreachable node costs only its own lines. No line
-//! is shown twice and none is left out, across broken streams and other managers.
+//! Follows logs with one stream per task, so that an unreachable node affects only its own tasks.
+//!
+//! Lines are neither duplicated nor skipped when a stream breaks or the session switches managers.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -24,22 +25,22 @@ use crate::{
     engine::{EngineError, LogFrame, LogRequest, LogStream, Output},
 };
 
-/// Lines read of the past when a task's log is opened.
+/// Number of existing lines to read when a task's log is first opened.
 const TAIL: usize = 500;
-/// Waits before a stream that failed or ended is opened again.
+/// Bounds of the backoff before a failed or closed stream is reopened.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
-/// A stream that is silent this long is checked: moby#41733, docker/cli#4678.
+/// Idle time after which a stream is checked for a stall. See moby#41733 and docker/cli#4678.
 const DOUBT: Duration = Duration::from_secs(10);
-/// Time limit for checking a stream that went silent.
+/// Timeout for a one-off log read, such as a stall check.
 const LOOK: Duration = Duration::from_secs(10);
 
-/// Where a log that was never read begins.
+/// The position at which to start reading a log for the first time.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::session) struct Begin {
-    /// Number of its last lines to begin with; all if `None`.
+    /// Number of lines to read from the end of the log, or `None` for all lines.
     pub tail: Option<usize>,
-    /// Earliest time of its lines.
+    /// Skips lines older than this time.
     pub since: Option<Timestamp>,
 }
 
@@ -49,45 +50,48 @@ impl Default for Begin {
     }
 }
 
-/// The log streams under way.
+/// The set of active log streams.
 #[derive(Debug, Default)]
 pub(in crate::session) struct Tails {
     view: Token,
     begin: Begin,
     running: HashMap<LogWriterId, AbortHandle>,
-    /// Survives a lost link, so that reading goes on from there.
+    /// Per-log state, which outlives a lost connection so that reading can resume.
     known: HashMap<LogWriterId, Arc<LogState>>,
 }
 
-/// State of a task's log.
+/// The read state of one log.
 #[derive(Debug, Default)]
 struct LogState {
-    /// The task may still write.
+    /// Whether the task may still produce output.
     alive: AtomicBool,
-    /// The UI was told that it can't be read, and no line has come since.
+    /// Whether an error was reported to the UI and no line has arrived since.
     in_trouble: AtomicBool,
     heard: Mutex<DeliveredLines>,
 }
 
-/// Lines delivered so far. A duplicate is recognised by its time and text: the engine itself sends
-/// lines again within one stream, from the beginning, when a node comes back (measured, 20.10 to
-/// 28.5).
+/// Tracks delivered lines in order to detect duplicates by timestamp and text.
+///
+/// When a node reconnects, the engine resends the log from the start within the same stream
+/// (observed on 20.10 to 28.5).
 #[derive(Debug, Default)]
 struct DeliveredLines {
-    /// Time of the newest line.
+    /// Timestamp of the newest line.
     newest: Option<Timestamp>,
-    /// The newest of each output: each has its own clockwork, and the two may be a little out of step.
+    /// The newest timestamp of each output stream. The streams are timestamped independently and
+    /// can be slightly out of order.
     of_output: [Option<Timestamp>; 3],
-    /// Fingerprints of the last lines, the oldest first, and the same as a set.
+    /// Fingerprints of the most recent lines, oldest first. `lookup` holds the same values as a
+    /// set.
     recent: VecDeque<(Option<Timestamp>, u64)>,
     lookup: HashSet<(Option<Timestamp>, u64)>,
-    /// The log has ended: lines that come again are duplicates.
+    /// Whether the log has ended, in which case any older line is a duplicate.
     closed: bool,
 }
 
-/// Limit of tasks whose end is remembered; a crash loop watched for weeks makes many.
+/// Maximum number of logs to keep state for. Watching a crash loop for weeks creates many tasks.
 const KNOWN: usize = 1_024;
-/// Number of lines remembered for each task to find duplicates.
+/// Number of lines remembered per task for duplicate detection.
 const RECENT: usize = 4_096;
 
 impl DeliveredLines {
@@ -97,8 +101,8 @@ impl DeliveredLines {
         (frame.at, hasher.finish())
     }
 
-    /// Whether a line was delivered already. One that is older than all remembered lines counts as
-    /// delivered: it can only be a node's log sent again.
+    /// Returns true if the line was already delivered. A line older than every remembered line
+    /// counts as delivered, because it can only come from a node resending its log.
     fn knows(&self, frame: &LogFrame) -> bool {
         if frame.at.is_none() || frame.at > self.of_output[output(frame)] {
             return false;
@@ -108,7 +112,7 @@ impl DeliveredLines {
         self.closed || forgotten || self.lookup.contains(&Self::key(frame))
     }
 
-    /// Forgets the single lines: this log has ended and was delivered completely.
+    /// Frees the fingerprints once the log has ended and has been delivered in full.
     fn close(&mut self) {
         self.recent = VecDeque::new();
         self.lookup = HashSet::new();
@@ -141,14 +145,14 @@ fn output(frame: &LogFrame) -> usize {
 }
 
 impl Tails {
-    /// Streams with a start other than the default.
+    /// Creates an empty set whose streams start at `begin` instead of the default position.
     pub fn beginning(begin: Begin) -> Self {
         let mut tails = Self::default();
         tails.begin = begin;
         tails
     }
 
-    /// Follows these logs and no others; streams that already run go on.
+    /// Replaces the set of followed logs. Streams for logs that stay in the set keep running.
     pub fn set(&mut self, access: &LogAccess, out: &Out, view: Token, logs: &[FollowedLog]) {
         if view != self.view {
             self.pause();
@@ -182,7 +186,7 @@ impl Tails {
         }
     }
 
-    /// Ends all streams; [`Tails::set`] continues after the last line received.
+    /// Stops all streams. [`Tails::set`] resumes them after the last received line.
     pub fn pause(&mut self) {
         for (_, handle) in self.running.drain() {
             handle.abort();
@@ -196,7 +200,7 @@ impl Drop for Tails {
     }
 }
 
-/// Reads lines older than `before`, as far as the engine still has them.
+/// Loads lines older than each log's given timestamp, if the engine still has them.
 pub(in crate::session) fn older(
     access: &LogAccess,
     out: &Out,
@@ -215,7 +219,7 @@ pub(in crate::session) fn older(
                 }
                 Ok::<_, EngineError>(())
             };
-            // What could be read is of use also if the rest could not.
+            // Ignore errors, because a partial result is still useful.
             let _ = caught(&access.endpoint(), tokio::time::timeout(LOOK, read)).await;
             let _ = out.send(Event::OlderLines(view, of, found)).await;
         });
@@ -231,28 +235,28 @@ struct Tail {
     known: Arc<LogState>,
 }
 
-/// Reasons to leave a stream.
+/// The reason that reading from a stream stopped.
 enum StreamEnd {
-    /// The UI is gone.
+    /// The UI has closed.
     Gone,
-    /// The stream ended by itself.
+    /// The engine closed the stream normally.
     Clean,
-    /// The stream stalled or broke.
+    /// The stream stalled or failed.
     Broken(Option<EngineError>),
 }
 
-/// Result of checking a silent stream.
+/// The result of checking an idle stream for a stall.
 enum SilenceCheck {
-    /// The task just says nothing.
+    /// The task has produced no new output.
     Nothing,
-    /// There are lines that the stream does not bring.
+    /// The log has newer lines that the stream did not deliver.
     Newer,
-    /// The log can't be read there either.
+    /// The second request could not read the log either.
     Unread(String),
 }
 
-/// Why a log can't be read whose engine opens it and sends nothing.
-pub(in crate::session) const NO_ANSWER: &str = "nothing comes from its node";
+/// The error shown when the engine opens a log but never sends any data.
+pub(in crate::session) const NO_ANSWER: &str = "the node is not responding";
 
 impl Tail {
     async fn follow(self) {
@@ -265,7 +269,7 @@ impl Tail {
                 read.unwrap_or_else(|fault| (StreamEnd::Broken(Some(fault)), false));
             match end {
                 StreamEnd::Gone => return,
-                // The task is over, and so is its log.
+                // The task has stopped, so its log is complete.
                 StreamEnd::Clean if !alive => {
                     self.known.heard.lock().await.close();
                     let _ = self.out.send(Event::LogEnd(self.view, self.of.clone())).await;
@@ -279,7 +283,7 @@ impl Tail {
                     }
                 }
             }
-            // An engine that comes back is there soon after; one that stays away is not asked often.
+            // Retry quickly after a brief outage, and back off if the engine stays unavailable.
             wait = if heard_any || began.elapsed() > LONGEST_WAIT {
                 FIRST_WAIT
             } else {
@@ -293,7 +297,7 @@ impl Tail {
         self.out.send(Event::LogTrouble(self.view, self.of.clone(), why)).await
     }
 
-    /// Reads one stream to its end. Also returns whether anything new came.
+    /// Reads one stream to the end. Also returns whether it delivered any new lines.
     async fn stream(&self, follow: bool) -> (StreamEnd, bool) {
         let from = self.known.heard.lock().await.newest;
         let resumed = from.is_some();
@@ -306,8 +310,8 @@ impl Tail {
             Ok(stream) => stream,
             Err(error) => return (StreamEnd::Broken(Some(error)), false),
         };
-        // A resumed stream begins with the lines of the last instant; if it does not, what lay between
-        // is lost: the engine rotated its files.
+        // A resumed stream should start by repeating the last delivered lines. If it does not, the
+        // engine has rotated its log files and the lines in between are lost.
         let mut overlapped = !resumed;
         let mut any = false;
         loop {
@@ -316,7 +320,7 @@ impl Tail {
                 Ok(None) => return (StreamEnd::Clean, any),
                 Err(error) => return (StreamEnd::Broken(error), any),
             };
-            // Held over the telling: a stream that is aborted in between tells nothing twice.
+            // Hold the lock while sending so that an aborted stream cannot cause duplicate lines.
             let mut heard = self.known.heard.lock().await;
             let mut fresh = Vec::with_capacity(frames.len());
             for frame in frames {
@@ -355,9 +359,11 @@ impl Tail {
         }
     }
 
-    /// The next lines. A followed stream that is silent is compared with a second request:
-    /// `Err(None)` if that has lines which the stream does not deliver. A node that answers neither
-    /// is reported.
+    /// Returns the next lines of the stream.
+    ///
+    /// While a followed stream is idle, a second request checks it for a stall. Returns `Err(None)`
+    /// if that request finds lines that the stream missed. If the node responds to neither request,
+    /// the error is reported to the UI.
     async fn next(
         &self,
         stream: &mut LogStream,
@@ -381,16 +387,16 @@ impl Tail {
                     (!self.known.in_trouble.swap(true, Ordering::Relaxed), Some(why))
                 }
             };
-            // Asked again soon where there is trouble, and ever less where the task is just quiet.
+            // Check again soon after an error, but back off if the task is merely idle.
             patience = if why.is_some() { DOUBT } else { patience * 2 };
             if told && self.trouble(why).await.is_err() {
-                // Nobody listens; the next lines find out.
+                // The UI has closed. The caller notices when it sends the next lines.
                 return stream.next().await.map_err(Some);
             }
         }
     }
 
-    /// Checks a stream that has been silent for `patience` with a second request.
+    /// Waits for `patience` and then checks for a stall with a second request.
     async fn look_beside(&self, patience: Duration) -> SilenceCheck {
         tokio::time::sleep(patience).await;
         let last = self.known.heard.lock().await.newest;
@@ -406,7 +412,7 @@ impl Tail {
         match tokio::time::timeout(LOOK, look).await {
             Ok(Ok(newest)) if last.is_some() && newest > last => SilenceCheck::Newer,
             Ok(Err(EngineError::LogBroke { said })) => SilenceCheck::Unread(said),
-            // The stream itself tells of a connection that is lost.
+            // A lost connection is reported by the main stream.
             Ok(_) => SilenceCheck::Nothing,
             Err(_) => SilenceCheck::Unread(NO_ANSWER.into()),
         }
@@ -430,21 +436,21 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_again_is_known_and_what_is_new_is_not() {
+    fn resent_lines_are_duplicates_and_new_lines_are_not() {
         let mut heard = DeliveredLines::default();
         for at in 1..=10 {
             tell(&mut heard, &frame(at, "x"));
         }
         assert!(heard.knows(&frame(10, "x")) && heard.knows(&frame(3, "x")));
-        assert!(!heard.knows(&frame(11, "x")), "later");
-        assert!(!heard.knows(&frame(10, "y")), "another line of the same instant");
-        assert!(!heard.knows(&frame(3, "y")), "a clock that was set back a little");
+        assert!(!heard.knows(&frame(11, "x")), "newer line");
+        assert!(!heard.knows(&frame(10, "y")), "different line with the same timestamp");
+        assert!(!heard.knows(&frame(3, "y")), "the clock was set back slightly");
         let late = LogFrame { output: Output::Stderr, ..frame(5, "x") };
-        assert!(!heard.knows(&late), "the other output lags");
+        assert!(!heard.knows(&late), "stderr lags behind stdout");
     }
 
     #[test]
-    fn a_long_log_sent_again_is_known_from_its_beginning() {
+    fn resent_log_longer_than_the_window_is_all_duplicates() {
         let mut heard = DeliveredLines::default();
         for at in 1..=10_000 {
             tell(&mut heard, &frame(at, "x"));
@@ -456,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_of_another_output_or_without_a_time_is_none_that_was_forgotten() {
+    fn old_line_on_another_stream_or_without_timestamp_is_not_a_duplicate() {
         let mut heard = DeliveredLines::default();
         for at in 1..=10_000 {
             tell(&mut heard, &frame(at, "x"));
@@ -469,7 +475,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn logs_that_are_not_shown_any_more_are_forgotten_in_time() {
+    async fn state_of_unfollowed_logs_is_eventually_evicted() {
         let manager = Engine::new(Connector::new(Endpoint::Unix("/none".into())));
         let (access, (out, _told)) = (LogAccess { manager, nodes: None }, Out::alone(1));
         let mut tails = Tails::default();
@@ -479,7 +485,7 @@ mod tests {
             tails.set(&access, &out, Token(1), &[task(n), task(n + 1)]);
             assert!(tails.known.len() <= KNOWN + 2 && tails.running.len() == 2);
         }
-        // Where reading stopped is known for those that are read, and for some before them.
+        // The read position of a log that is still followed is never evicted.
         assert!(tails.known.contains_key(&of(3 * KNOWN)));
     }
 }

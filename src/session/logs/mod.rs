@@ -1,4 +1,4 @@
-//! Logs without a screen.
+//! Reads logs for the command line, without the UI.
 
 pub(super) mod access;
 pub(super) mod ends;
@@ -32,64 +32,63 @@ use crate::{
     engine::{Engine, EngineError, LogFrame, Output, ServiceReader},
 };
 
-/// Interval for checking which tasks exist.
+/// Interval between refreshes of the task list.
 const LOOK: Duration = Duration::from_secs(2);
-/// Interval for checking for silent logs.
+/// Interval between checks for unresponsive logs.
 const TICK: Duration = Duration::from_millis(500);
 const VIEW: Token = Token(1);
 const NO_LOG_DRIVER: &str = "the log driver 'none' stores no logs. Choose another with 'docker service update --log-driver'.";
 
-/// A query for logs.
+/// Selects the logs to read.
 #[derive(Clone, Debug)]
 pub struct LogQuery {
-    /// Names of services.
+    /// Names of services or stacks.
     pub services: Vec<String>,
-    /// Earliest time of the lines.
+    /// Skips lines older than this time.
     pub since: Option<Since>,
-    /// The last lines of each task; all if `None`.
+    /// Number of lines to read from the end of each task's log, or `None` for all lines.
     pub tail: Option<usize>,
-    /// Go on as lines come.
+    /// Whether to keep streaming new lines.
     pub follow: bool,
 }
 
 /// A line and the task that wrote it.
 #[derive(Clone, Debug)]
 pub struct LogLine {
-    /// When, by the clock of its node; none where its engine does not say.
+    /// The timestamp according to the node's clock, if the engine sent one.
     pub at: Option<Timestamp>,
     /// Name of the service.
     pub service: String,
     /// Name of the task.
     pub task: String,
-    /// Id of the task.
     pub task_id: TaskId,
-    /// Host name of its node.
+    /// Hostname of the task's node.
     pub node: String,
-    /// Whether it came on stderr.
+    /// Whether the line was written to stderr.
     pub stderr: bool,
-    /// The line, without its end.
+    /// The line without its line ending.
     pub text: Vec<u8>,
 }
 
-/// An item of the result.
+/// An event produced while reading logs.
 #[derive(Debug)]
 pub enum LogSaid {
-    /// These tasks are read, each to its end: until one spoke or ended, a line of it may be older than
-    /// those of others.
+    /// The tasks whose logs are being read. Until a task sends a line or finishes, it may still
+    /// produce lines older than those of the other tasks.
     Reading(Vec<TaskId>),
-    /// A task says nothing more, or nothing for now: the lines of others need not wait for its.
+    /// A task's log has ended or is idle, so other tasks' lines no longer need to wait for it.
     Quiet(TaskId),
-    /// Lines of one task, in order.
+    /// Lines from one task, in order.
     Lines(Vec<LogLine>),
-    /// A log that can't be read, with the reason.
+    /// A warning that a log is unreadable or incomplete.
     Trouble(String),
 }
 
-/// Reads logs and tells `said`, until they end; with `follow`, until nobody listens. Gives the number of
-/// tasks whose logs could not be read to their end.
+/// Reads logs and sends them to `said` until they end or, with `follow`, until the receiver is
+/// dropped. Returns the number of tasks whose logs could not be read in full.
 ///
 /// # Errors
-/// One line: the engine can't be used, or there is no such service.
+/// Returns a one-line message if the engine is unusable or a service does not exist.
 pub async fn read_logs(
     connector: Connector,
     query: LogQuery,
@@ -107,7 +106,7 @@ pub async fn read_logs(
     let access = LogAccess { manager: reading.engine.clone(), nodes: None };
     let mut silence = Silence::default();
     let mut unread: HashMap<TaskId, String> = HashMap::new();
-    // An engine may send more than it was asked for, without an end.
+    // Enforce the limit here, because an engine may ignore it and keep sending.
     let most = query.tail.filter(|_| !query.follow);
     let mut read: HashMap<TaskId, usize> = HashMap::new();
     let mut look = tokio::time::interval(LOOK);
@@ -115,7 +114,7 @@ pub async fn read_logs(
     let mut lists = Jobs::new(reading.engine.endpoint().to_string());
     let mut is_listing = false;
     let mut first = true;
-    // Logs of tasks that can't be read count as one.
+    // An incomplete task list counts as one missing log.
     let mut has_gaps = false;
     let missing = |unread: &HashMap<_, _>, gaps| unread.len() + usize::from(gaps);
     loop {
@@ -126,12 +125,12 @@ pub async fn read_logs(
                 is_listing = true;
                 lists.spawn(reading.list());
             }
-            // What is read goes on meanwhile, also if the list is never answered.
+            // The list request runs as a job so that logs keep streaming even if it hangs.
             Some(listed) = lists.next() => {
                 is_listing = false;
                 match listed.and_then(|listed| listed) {
                     Err(error) if first => return Err(error.to_string()),
-                    // It is made again.
+                    // The list is requested again on the next tick.
                     Err(_) => {}
                     Ok(deltas) => {
                         let mut tasks = reading.tasks(deltas, query.follow);
@@ -147,7 +146,7 @@ pub async fn read_logs(
                             let ids: Vec<TaskId> = ids.collect();
                             if let Some(why) = reading.store.unread().why(Part::Tasks) {
                                 has_gaps = true;
-                                let said = format!("tasks: {why}; their logs are missing");
+                                let said = format!("some logs are missing because tasks cannot be read: {why}");
                                 news.push(LogSaid::Trouble(said));
                             }
                             silence.begin(ids.iter().cloned());
@@ -185,7 +184,7 @@ pub async fn read_logs(
                         }
                     }
                     Event::LogTrouble(_, LogWriterId::Task(task), Some(why)) => {
-                        // Without follow a log that can't be read is not waited for.
+                        // Without `follow`, do not wait for an unreadable log.
                         silence.close(&task);
                         let why = reading.why_silent(&task).unwrap_or(why);
                         news.push(LogSaid::Quiet(task.clone()));
@@ -197,7 +196,7 @@ pub async fn read_logs(
                     Event::LogGap(_, LogWriterId::Task(task), from, to) => {
                         let name = reading.name(&task);
                         let secs = from.until(to) as f64 / 1e9;
-                        news.push(LogSaid::Trouble(format!("{name}: a gap of {secs:.1} s")));
+                        news.push(LogSaid::Trouble(format!("{name}: {secs:.1} s gap in the log")));
                     }
                     Event::LogEnd(_, LogWriterId::Task(task)) => {
                         silence.close(&task);
@@ -246,7 +245,7 @@ impl Reading {
         let mut reader = ServiceReader::default();
         let services = self.engine.services(&mut reader, false).await;
         let (services, _) = services.map_err(|e| e.to_string())?;
-        // Without them lines carry a node's id.
+        // If nodes cannot be listed, lines show the node ID instead of the hostname.
         if let Ok((nodes, _)) = nodes {
             self.store.apply(Delta::Nodes(nodes.items), wall());
         }
@@ -259,14 +258,16 @@ impl Reading {
                 found = of_stack.map(|s| s.id.clone()).collect();
             }
             if found.is_empty() {
-                return Err(format!("no service or stack '{name}'; 'skep snapshot' lists them"));
+                return Err(format!(
+                    "no such service or stack: {name}. Run 'skep snapshot' to list them."
+                ));
             }
             self.ids.append(&mut found);
         }
         Ok(())
     }
 
-    /// Reads the current tasks.
+    /// Returns a future that fetches the current tasks.
     fn list(&mut self) -> impl Future<Output = Result<Vec<Delta>, EngineError>> + Send + 'static {
         self.list += 1;
         let list = ListId(self.list);
@@ -283,7 +284,8 @@ impl Reading {
         }
     }
 
-    /// The tasks that have a log; without follow each is read to where it ends now.
+    /// Applies `deltas` and returns the tasks that have a log. Without `follow`, each log is read
+    /// only up to its current end.
     fn tasks(&mut self, deltas: Vec<Delta>, follow: bool) -> Vec<FollowedLog> {
         for delta in deltas {
             self.store.apply(delta, wall());
@@ -294,7 +296,8 @@ impl Reading {
         with_log.map(|t| FollowedLog { of: t.id.clone().into(), alive: alive(t) }).collect()
     }
 
-    /// Notes that a log can't be read, and reports it once.
+    /// Records that a log is unreadable. Returns a warning unless the same reason was already
+    /// reported.
     fn unread(
         &self,
         unread: &mut HashMap<TaskId, String>,
@@ -303,7 +306,7 @@ impl Reading {
     ) -> Option<LogSaid> {
         let node = self.node(&task);
         let place = if node.is_empty() { String::new() } else { format!(" on {node}") };
-        let said = format!("logs of {}{place} can't be read: {why}", self.name(&task));
+        let said = format!("cannot read logs of {}{place}: {why}", self.name(&task));
         let before = unread.insert(task, why.clone());
         (before != Some(why)).then_some(LogSaid::Trouble(said))
     }
@@ -313,7 +316,7 @@ impl Reading {
         self.store.service(&task.service).is_some_and(|service| task.discards_logs(service))
     }
 
-    /// The reason for a silent log, as far as the Swarm knows it.
+    /// Explains an unresponsive log if the Swarm reports that the task's node is not up.
     fn why_silent(&self, task: &TaskId) -> Option<String> {
         let task = self.store.task(task)?;
         let node = self.store.node(task.node.as_ref()?).filter(|n| !n.is_up())?;

@@ -1,4 +1,4 @@
-//! Logs of an engine that follows a script: what is told of streams that end, break and begin again.
+//! Tests against a scripted engine whose log streams end, break and resume.
 
 use std::{
     os::unix::net::UnixListener,
@@ -27,14 +27,14 @@ use crate::{
     },
 };
 
-/// How an answer ends after its lines.
+/// How a response ends after its lines.
 #[derive(Clone, Copy)]
 enum End {
     Clean,
     Cut,
 }
 
-/// Seconds of the lines' times, each with its text; a line without a time is none of the engine's.
+/// A scripted response of `(seconds, text)` lines. A line at second 0 is sent without a timestamp.
 type LogAnswer = (Vec<(i64, &'static str)>, End);
 
 struct Scripted {
@@ -53,19 +53,19 @@ fn frame((secs, text): (i64, &str)) -> Vec<u8> {
     let line = format!("{} {text}\n", at(secs));
     let line = if secs == 0 { format!("{text}\n") } else { line };
     let mut frame = vec![1, 0, 0, 0];
-    frame.extend(u32::try_from(line.len()).expect("short").to_be_bytes());
+    frame.extend(u32::try_from(line.len()).expect("the line should fit in a frame").to_be_bytes());
     frame.extend(line.into_bytes());
     frame
 }
 
 impl Scripted {
-    /// Answers each request in turn, and none after the last.
+    /// Starts an engine that serves `answers` in order and leaves any further request hanging.
     fn new(answers: Vec<LogAnswer>) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("create temp dir");
         let socket = dir.path().join("d.sock");
-        let listener = UnixListener::bind(&socket).expect("a socket");
-        listener.set_nonblocking(true).expect("it can");
-        let listener = tokio::net::UnixListener::from_std(listener).expect("a runtime");
+        let listener = UnixListener::bind(&socket).expect("bind socket");
+        listener.set_nonblocking(true).expect("set nonblocking");
+        let listener = tokio::net::UnixListener::from_std(listener).expect("register listener");
         let asked: Arc<Mutex<Vec<String>>> = Arc::default();
         let log = Arc::clone(&asked);
         tokio::spawn(async move {
@@ -80,7 +80,7 @@ impl Scripted {
                 }
                 let head = String::from_utf8_lossy(&head).into_owned();
                 let path = head.split(' ').nth(1).unwrap_or_default().to_owned();
-                log.lock().expect("whole").push(path);
+                log.lock().expect("lock poisoned").push(path);
                 let Some((lines, end)) = answers.next() else {
                     open.push(stream);
                     continue;
@@ -89,7 +89,7 @@ impl Scripted {
                     Content-Type: application/vnd.docker.multiplexed-stream\r\n\
                     Transfer-Encoding: chunked\r\n\r\n"
                     .to_vec();
-                // In one piece: they are told together.
+                // Send all lines in one chunk so that they arrive as a single event.
                 let frames: Vec<u8> = lines.into_iter().flat_map(frame).collect();
                 body.extend(format!("{:x}\r\n", frames.len()).into_bytes());
                 body.extend(frames);
@@ -106,10 +106,10 @@ impl Scripted {
         Self { engine, asked, out, told, _dir: dir }
     }
 
-    /// The next event, in a few words.
+    /// Waits for the next event and returns a short description of it.
     async fn told(&mut self) -> String {
         let told = tokio::time::timeout(Duration::from_secs(60), self.told.recv()).await;
-        let Some(SessionEvent::Cluster(_, event)) = told.expect("it is told") else {
+        let Some(SessionEvent::Cluster(_, event)) = told.expect("an event should arrive") else {
             return "nothing".into();
         };
         let texts = |frames: Vec<crate::engine::LogFrame>| {
@@ -132,7 +132,7 @@ impl Scripted {
     }
 
     fn asked(&self, n: usize) -> String {
-        self.asked.lock().expect("whole")[n].clone()
+        self.asked.lock().expect("lock poisoned")[n].clone()
     }
 }
 
@@ -141,7 +141,7 @@ fn task(alive: bool) -> [FollowedLog; 1] {
 }
 
 #[tokio::test]
-async fn a_log_goes_on_after_its_last_line_and_says_what_is_missing() {
+async fn log_resumes_after_its_last_line_and_reports_gaps() {
     let mut engine = Scripted::new(vec![
         (vec![(1, "a"), (2, "b")], End::Clean),
         (vec![(2, "b"), (3, "c")], End::Cut),
@@ -155,7 +155,7 @@ async fn a_log_goes_on_after_its_last_line_and_says_what_is_missing() {
     for _ in 0..6 {
         told.push(engine.told().await);
     }
-    // A stream that ends is no end of a log whose task lives.
+    // While the task is alive, the end of a stream is not the end of the log.
     assert_eq!(told, ["1: a b", "1: c", "trouble true", "gap 6", "trouble false", "1: x"]);
     tails.set(&engine.access(), &engine.out, Token(1), &task(false));
     assert_eq!(engine.told().await, "end");
@@ -165,24 +165,24 @@ async fn a_log_goes_on_after_its_last_line_and_says_what_is_missing() {
         let since = format!("&since={}.", 1_700_000_000 + since);
         assert!(asked.contains("tail=all") && asked.contains(&since), "{asked}");
     }
-    // Another view begins anew.
+    // A new view starts from the beginning.
     tails.set(&engine.access(), &engine.out, Token(2), &task(false));
     assert_eq!(engine.told().await, "2: x");
 }
 
 #[tokio::test]
-async fn older_lines_are_those_before_the_oldest_known() {
+async fn older_lines_are_those_before_the_oldest_loaded_line() {
     let lines = vec![(1, "a"), (2, "b"), (3, "c"), (4, "d")];
     let mut engine = Scripted::new(vec![(lines, End::Clean), (vec![(1, "a")], End::Cut)]);
     let all = || vec![(LogWriterId::from(TaskId::from("t1")), at(3), 2)];
     older(&engine.access(), &engine.out, Token(1), all());
     assert_eq!(engine.told().await, "older a b");
     older(&engine.access(), &engine.out, Token(1), all());
-    assert_eq!(engine.told().await, "older a", "what could be read is of use");
+    assert_eq!(engine.told().await, "older a", "a partial result should be delivered");
 }
 
 #[tokio::test]
-async fn the_end_of_a_log_is_ten_lines_with_their_times() {
+async fn last_lines_are_limited_to_ten_with_timestamps() {
     let mut lines: Vec<_> = (1..=12).map(|n| (n, "l")).collect();
     lines.push((0, "no time"));
     let mut engine = Scripted::new(vec![(lines, End::Clean)]);
@@ -192,9 +192,9 @@ async fn the_end_of_a_log_is_ten_lines_with_their_times() {
 }
 
 #[tokio::test]
-async fn an_engine_that_is_not_there_is_why_no_log_ends_are() {
+async fn last_lines_report_an_unreachable_engine() {
     let connector = Connector::new(Endpoint::Unix("/nowhere/d.sock".into()));
     let ends = read_log_ends(connector, vec![TaskId::from("t1")]).await;
-    let why = ends[&TaskId::from("t1")].as_ref().expect_err("there are none");
+    let why = ends[&TaskId::from("t1")].as_ref().expect_err("the read should fail");
     assert!(why.contains("/nowhere/d.sock"), "{why}");
 }

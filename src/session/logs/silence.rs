@@ -1,72 +1,74 @@
-//! Logs that are read to their end, and say nothing. The engine opens the log of a task whose node hangs
-//! or is cut off, and then neither sends nor ends it (measured, 20.10 to 28.5).
+//! Times out unresponsive logs when reading without `follow`.
+//!
+//! If a task's node hangs or is partitioned, the engine opens the log but never sends data or
+//! closes the stream (observed on 20.10 to 28.5).
 
 use std::{collections::HashMap, time::Duration};
 
 use crate::cluster::TaskId;
 
-/// The lines of other tasks are held back for those of a silent one no longer than this.
+/// Maximum time that other tasks' lines are held back while waiting for a silent log.
 const HELD: Duration = Duration::from_secs(3);
-/// A log that is silent this long counts as unreadable.
+/// Time after which a silent log is considered unreadable.
 const UNREAD: Duration = Duration::from_secs(8);
-/// The same with `since`: the node may have to read a long log to find where it begins.
+/// Replaces `UNREAD` when `since` is set, because the node may have to scan a long log first.
 const SEARCHING: Duration = Duration::from_secs(30);
 
 /// Measures how long each open log has been silent.
 #[derive(Debug, Default)]
 pub(super) struct Silence {
-    /// Time spent waiting for lines, without the time that the reader needs to handle them.
+    /// Total time spent waiting for lines, excluding the time spent processing them.
     waited: Duration,
     open: HashMap<TaskId, Open>,
 }
 
 #[derive(Debug)]
 struct Open {
-    /// Total waiting time when the log last sent something.
+    /// The total waiting time at the moment that the log last sent data.
     heard: Duration,
     held: bool,
 }
 
-/// Action to take on a silent log.
+/// The action to take for a silent log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Overdue {
-    /// Show the lines of the others.
+    /// Stop holding back the lines of other tasks.
     Release(TaskId),
-    /// Give up waiting for it.
+    /// Give up and report the log as unreadable.
     Unread(TaskId),
 }
 
 impl Silence {
-    /// Starts to watch these logs.
+    /// Starts tracking the logs of these tasks.
     pub fn begin(&mut self, tasks: impl Iterator<Item = TaskId>) {
         let waited = self.waited;
         self.open = tasks.map(|task| (task, Open { heard: waited, held: true })).collect();
     }
 
-    /// Counts `time` in which nothing came.
+    /// Adds `time` to the total time spent waiting.
     pub fn wait(&mut self, time: Duration) {
         self.waited += time;
     }
 
-    /// Notes that a log sent something.
+    /// Records that a log sent data.
     pub fn heard(&mut self, task: &TaskId) {
         if let Some(open) = self.open.get_mut(task) {
             open.heard = self.waited;
         }
     }
 
-    /// Stops watching a log.
+    /// Stops tracking a log.
     pub fn close(&mut self, task: &TaskId) {
         self.open.remove(task);
     }
 
-    /// Whether no log is watched.
+    /// Returns true if no logs are left to track.
     pub fn is_over(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// Logs that have been silent for too long, each returned once. Those with a known cause
-    /// (`explained`) are given up as soon as others would have to wait for them.
+    /// Returns the actions due for logs that have been silent too long, each only once. A log with
+    /// a known cause (`explained`) is given up after the shorter `HELD` timeout.
     pub fn overdue(
         &mut self,
         searching: bool,
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_log_is_first_not_waited_with_and_then_given_up() {
+    fn silent_log_releases_other_lines_and_later_times_out() {
         let mut silence = Silence::default();
         silence.begin(["a", "b"].into_iter().map(task));
         silence.wait(secs(2));
@@ -110,17 +112,17 @@ mod tests {
         silence.wait(secs(1));
         let known = |_: &TaskId| false;
         assert_eq!(silence.overdue(false, known), [Overdue::Release(task("b"))]);
-        assert_eq!(silence.overdue(false, known), [], "told once");
+        assert_eq!(silence.overdue(false, known), [], "reported only once");
         silence.close(&task("a"));
         silence.wait(secs(5));
         assert!(!silence.is_over());
-        assert_eq!(silence.overdue(true, known), [], "a long log is searched");
+        assert_eq!(silence.overdue(true, known), [], "the timeout is longer with `since`");
         assert_eq!(silence.overdue(false, known), [Overdue::Unread(task("b"))]);
         assert!(silence.is_over());
     }
 
     #[test]
-    fn a_log_whose_node_is_down_is_given_up_at_once() {
+    fn log_on_a_down_node_times_out_early() {
         let mut silence = Silence::default();
         silence.begin(["a", "b"].into_iter().map(task));
         silence.wait(secs(3));
