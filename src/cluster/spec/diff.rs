@@ -1,6 +1,7 @@
-//! Differences between two specs, in words that an operator reads at a glance: `image api:1.8 → 1.9`,
-//! `replicas 3 → 5`, `env DB_PASSWORD changed (masked)`. Works on the engine's own JSON, so that a
-//! field skep has never heard of is told as well, by its path.
+//! Summarizes the differences between two specs, for example `image api:1.8 → 1.9`,
+//! `replicas 3 → 5` or `env DB_PASSWORD changed (masked)`.
+//!
+//! The diff works on the engine's raw JSON, so fields unknown to skep are reported too, by path.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +14,11 @@ use super::{
 };
 use crate::cluster::{HIDDEN, IMAGE_LABEL, looks_secret};
 
-/// A longer value is not shown: `Args changed`.
+/// Maximum length of a displayed value. A longer value is only reported as changed.
 const SHORT: usize = 40;
 
-/// The changes from one spec to another, the most telling first; empty when they mean the same.
-/// Secret values are masked. What can't be read tells nothing.
+/// Describes the changes between two JSON specs, most important first, with secrets masked. Returns
+/// an empty list if the specs are equivalent or either cannot be parsed.
 pub fn changes(before: &str, after: &str) -> Vec<String> {
     if before == after {
         return Vec::new();
@@ -28,7 +29,7 @@ pub fn changes(before: &str, after: &str) -> Vec<String> {
     }
 }
 
-/// The same of specs that are read already.
+/// Like [`changes`], but for specs that are already parsed.
 pub fn differences(before: &Value, after: &Value) -> Vec<String> {
     let mut said = Vec::new();
     if let (Value::Object(before), Value::Object(after)) = (before, after) {
@@ -45,7 +46,7 @@ pub fn differences(before: &Value, after: &Value) -> Vec<String> {
     said
 }
 
-/// Whether a label notes the image that runs, as a deploy writes it: it says nothing more then.
+/// Returns true if the image label that a stack deploy sets only repeats the service's image.
 fn is_noted(spec: &Value) -> bool {
     let tag = |image: &Value| {
         let image = image.as_str()?.split('@').next()?;
@@ -55,20 +56,20 @@ fn is_noted(spec: &Value) -> bool {
     image.is_some() && image == tag(&spec["Labels"][IMAGE_LABEL])
 }
 
-/// A field that differs; null where it is missing.
+/// A field that differs between two specs. A missing value is null.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FieldDiff {
-    /// `TaskTemplate.ContainerSpec.Image`.
+    /// The dotted path, such as `TaskTemplate.ContainerSpec.Image`.
     pub path: String,
-    /// Its value before, secrets masked.
+    /// The old value, with secrets masked.
     pub before: Value,
-    /// Its value after, secrets masked.
+    /// The new value, with secrets masked.
     pub after: Value,
 }
 
 type Fields = Map<String, Value>;
 
-/// The differences of a part of a spec, whose fields are told by their path.
+/// Recursively describes the differences in the section of a spec at `path`.
 fn walk(path: &str, part: &str, before: &Fields, after: &Fields, said: &mut Vec<String>) {
     let mut names: Vec<&String> =
         before.keys().chain(after.keys().filter(|name| !before.contains_key(*name))).collect();
@@ -83,11 +84,11 @@ fn walk(path: &str, part: &str, before: &Fields, after: &Fields, said: &mut Vec<
         let told = said.len();
         if !is_free(part) && in_words(&path, name, old, new, said) {
             if said.len() == told {
-                said.push(format!("{} in another order", words_of(&path)));
+                said.push(format!("{} reordered", words_of(&path)));
             }
             continue;
         }
-        // A part that came or went is told by its own fields.
+        // Describe an added or removed section field by field.
         let fields = |value: &Value| match value {
             Value::Object(map) => Some(explicit(name, map)),
             Value::Null => Some(Fields::new()),
@@ -100,12 +101,12 @@ fn walk(path: &str, part: &str, before: &Fields, after: &Fields, said: &mut Vec<
     }
 }
 
-/// Tells a difference that has words of its own; false for one that has none.
+/// Describes a change to a field that has a custom format. Returns false for any other field.
 fn in_words(path: &str, name: &str, old: &Value, new: &Value, said: &mut Vec<String>) -> bool {
     match name {
         "Image" => said.push(image(old, new)),
-        // Of a secret or a config.
-        "Data" => said.push("its content changed".into()),
+        // The payload of a secret or config.
+        "Data" => said.push("content changed".into()),
         "ForceUpdate" => said.push("forced (all tasks replaced)".into()),
         "Env" => pairs("env", &env(old), &env(new), said),
         "Labels" => {
@@ -136,7 +137,7 @@ fn in_words(path: &str, name: &str, old: &Value, new: &Value, said: &mut Vec<Str
     true
 }
 
-/// `replicated`, `global`, `replicated job`, `global job`.
+/// Returns the name of a service mode: `replicated`, `global`, `replicated job` or `global job`.
 fn mode(value: &Value) -> &'static str {
     let others =
         [("Global", "global"), ("ReplicatedJob", "replicated job"), ("GlobalJob", "global job")];
@@ -171,14 +172,14 @@ fn labels(value: &Value) -> BTreeMap<String, String> {
     map.map(|(k, v)| (k.clone(), v.as_str().unwrap_or_default().to_owned())).collect()
 }
 
-/// `soft:hard` of each limit, -1 for none, as the docker CLI takes them.
+/// Formats each ulimit as `soft:hard`, with -1 for unlimited, as in the Docker CLI.
 fn ulimits(value: &Value) -> BTreeMap<String, String> {
     let name = |one: &Value| one["Name"].as_str().unwrap_or_default().to_owned();
     let list = value.as_array().into_iter().flatten();
     list.map(|one| (name(one), format!("{}:{}", one["Soft"], one["Hard"]))).collect()
 }
 
-/// `spread=node.labels.zone`, as the docker CLI takes them.
+/// Formats placement preferences as in the Docker CLI, such as `spread=node.labels.zone`.
 fn preferences(value: &Value) -> Value {
     let list = value.as_array().into_iter().flatten();
     list.map(|one| match one["Spread"]["SpreadDescriptor"].as_str() {
@@ -208,7 +209,7 @@ fn pairs(
         }
     }
     for (key, new) in after.iter().filter(|(key, _)| !before.contains_key(*key)) {
-        // A renamed variable has the same value, and that is still a secret.
+        // Keep masking a secret value when its variable is renamed.
         let was_secret = before.iter().any(|(key, old)| old == new && looks_secret(key, old));
         let value = if was_secret || looks_secret(key, new) { HIDDEN } else { new };
         if value.is_empty() || value.len() > SHORT {
@@ -219,7 +220,8 @@ fn pairs(
     }
 }
 
-/// Things in a list that have a name, or are their own.
+/// Describes added, removed and changed list items. Items are identified by their `key` field, or
+/// by their whole value if `key` is empty.
 fn set(word: &str, key: &str, before: &Value, after: &Value, said: &mut Vec<String>) {
     let named = |list: &Value| -> BTreeMap<String, Value> {
         let items = list.as_array().into_iter().flatten();
@@ -227,7 +229,7 @@ fn set(word: &str, key: &str, before: &Value, after: &Value, said: &mut Vec<Stri
             .map(|item| {
                 let name = if key.is_empty() { item } else { &item[key] };
                 let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
-                // A network is told by its id: twelve characters, as everywhere.
+                // Shorten network IDs to the usual 12 characters.
                 let is_id = name.len() == 25 && name.bytes().all(|b| b.is_ascii_alphanumeric());
                 let name = match word {
                     "network" if is_id => name.chars().take(12).collect(),
@@ -250,7 +252,8 @@ fn set(word: &str, key: &str, before: &Value, after: &Value, said: &mut Vec<Stri
     }
 }
 
-/// Secrets and configs: `pw`, `pw as token` where a service has one twice.
+/// Describes changes to secret or config references. A reference is shown as `pw`, or as
+/// `pw as token` if the service mounts it more than once.
 fn references(word: &str, key: &str, before: &Value, after: &Value, said: &mut Vec<String>) {
     let twice = |list: &Value, name: &Value| {
         list.as_array().into_iter().flatten().filter(|one| one[key] == *name).count() > 1
@@ -275,8 +278,8 @@ fn references(word: &str, key: &str, before: &Value, after: &Value, said: &mut V
     set(word, key, &named(before), &named(after), said);
 }
 
-/// Published ports: `8080`, `53/udp` where another one is published under the number, `80/tcp unpublished` for
-/// one whose number the engine chooses.
+/// Describes changes to published ports. A port is shown as `8080`, as `53/udp` if its number is
+/// published more than once, or as `80/tcp unpublished` if the engine chooses the number.
 fn ports(before: &Value, after: &Value, said: &mut Vec<String>) {
     let number = |port: &Value| port["PublishedPort"].as_u64().filter(|n| *n > 0);
     let twice = |list: &Value, n: u64| {
@@ -301,7 +304,7 @@ fn ports(before: &Value, after: &Value, said: &mut Vec<String>) {
     set("port", "Number", &named(before), &named(after), said);
 }
 
-/// Any other field: `update parallelism 1 → 2`.
+/// Describes a change to a field without a custom format, such as `update parallelism 1 → 2`.
 fn plain(path: &str, part: &str, name: &str, before: &Value, after: &Value) -> String {
     let words = words_of(path);
     let shown = |value: &Value, other: &Value| match value {
@@ -310,21 +313,21 @@ fn plain(path: &str, part: &str, name: &str, before: &Value, after: &Value) -> S
         value => shown(name, value),
     };
     let (old, new) = (shown(before, after), shown(after, before));
-    // Options of log and volume drivers hold tokens.
+    // Log and volume driver options can contain tokens.
     if looks_secret(name, &old) || looks_secret(name, &new) {
         return format!("{words} changed (masked)");
     }
-    // A health check is a command, too.
+    // Hide commands, including health checks, because their arguments can contain secrets.
     if words == "command" || name == "Test" || old.len() > SHORT || new.len() > SHORT {
         return format!("{words} changed");
     }
     format!("{words} {old} → {new}")
 }
 
-/// A value as people write it.
+/// Formats a field's value for display.
 fn shown(name: &str, value: &Value) -> String {
     match (name, value) {
-        // The image has a default, or else the engine.
+        // An unset value falls back to the default of the image or the engine.
         ("Interval" | "Timeout" | "Retries" | "StopGracePeriod" | "StopSignal", Value::Null) => {
             return "default".into();
         }
@@ -337,7 +340,7 @@ fn shown(name: &str, value: &Value) -> String {
         return text;
     }
     match value.as_f64() {
-        // A ratio is a 32-bit number in the engine.
+        // The engine stores ratios as 32-bit floats.
         Some(n) if value.is_f64() => (n as f32).to_string(),
         _ => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
     }
@@ -350,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_told_in_words() {
+    fn changes_are_described_most_important_first() {
         let before = r#"{"Name":"api","Labels":{"tier":"1"},"TaskTemplate":{"ContainerSpec":{
             "Image":"api:1.8@sha256:aaaa","Env":["A=1","DB_PASSWORD=x","OLD=1"],"Secrets":null},
             "Resources":{"Limits":{"MemoryBytes":268435456}},"ForceUpdate":0,"Placement":{}},
@@ -385,14 +388,14 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_stays_one_under_another_name() {
+    fn renamed_secret_variable_stays_masked() {
         let spec = |env: &str| json!({ "TaskTemplate": { "ContainerSpec": { "Env": [env] } } });
         let said = differences(&spec("DB_PASSWORD=s3cr3t"), &spec("GREETING=s3cr3t"));
         assert_eq!(said, ["env DB_PASSWORD removed", "env GREETING=<hidden> added"]);
     }
 
     #[test]
-    fn the_note_of_a_deploy_is_told_where_it_says_more_than_the_image() {
+    fn image_label_change_is_hidden_when_it_repeats_the_image_change() {
         let spec = |image: &str, noted: &str| {
             json!({ "Labels": { "com.docker.stack.image": noted },
                 "TaskTemplate": { "ContainerSpec": { "Image": image } } })
@@ -405,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_told_apart() {
+    fn ports_are_distinguished_by_protocol_and_target() {
         let port = |target: u64, published: u64, protocol: &str| json!({ "TargetPort": target, "PublishedPort": published, "Protocol": protocol });
         let said = |before: Value, after: Value| {
             let spec = |ports: Value| json!({ "EndpointSpec": { "Ports": ports } }).to_string();
@@ -426,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn another_digest_of_one_tag_is_told() {
+    fn new_digest_for_the_same_tag_is_reported() {
         let spec =
             |image| format!(r#"{{"TaskTemplate":{{"ContainerSpec":{{"Image":"{image}"}}}}}}"#);
         let said = changes(&spec("a:1@sha256:0123456789"), &spec("a:1@sha256:9876543210"));
@@ -434,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_told_by_what_came_and_went() {
+    fn list_changes_are_reported_as_additions_and_removals() {
         let spec = |container: Value, spread: &[&str]| {
             let spread: Vec<Value> = spread
                 .iter()
@@ -453,7 +456,7 @@ mod tests {
         let turned =
             |hosts: &[&str]| json!({ "TaskTemplate": { "ContainerSpec": { "Hosts": hosts } } });
         let said = differences(&turned(&["a b", "c d"]), &turned(&["c d", "a b"]));
-        assert_eq!(said, ["hosts in another order"]);
+        assert_eq!(said, ["hosts reordered"]);
         let said = differences(&spec(before, &[]), &spec(after, &["node.labels.zone"]));
         assert_eq!(
             said,
@@ -474,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn a_health_check_is_no_more_shown_than_a_command() {
+    fn health_check_command_is_not_shown() {
         let spec = |token: &str| {
             let test = format!("check --token {token}");
             json!({ "TaskTemplate": { "ContainerSpec": { "Healthcheck": { "Test": ["CMD-SHELL", test] } } } })

@@ -1,13 +1,14 @@
-//! The meaning of a service's spec, whoever wrote it down: the engine fills in defaults, leaves out what is
-//! empty, and keeps some lists in an order of its own. Measured on engines 20.10 to 28.5, field by field:
-//! `notation.json` among the fixtures.
+//! Normalizes service specs so that equivalent specs compare as equal.
 //!
-//! What calls itself here hands on no argument of its own in the place of another: LLVM 21 and 22 take
-//! such an argument for the first one that was given, and compile it wrongly.
+//! The engine fills in defaults, omits empty values and reorders some lists. The `notation.json`
+//! fixture records this behavior for each field on engines 20.10 to 28.5.
+//!
+//! Recursive functions in this module must not pass one of their parameters in the position of
+//! another. LLVM 21 and 22 miscompile such calls by reusing the argument of the outermost call.
 
 use serde_json::{Map, Value, json};
 
-/// The engine's default for a field of a part of a spec; null where there is none.
+/// Returns the engine's default for `field` in the section `part`, or null if there is none.
 pub(super) fn default_of(part: &str, field: &str) -> Value {
     match (part, field) {
         ("UpdateConfig" | "RollbackConfig", "Parallelism")
@@ -31,12 +32,12 @@ pub(super) fn default_of(part: &str, field: &str) -> Value {
     }
 }
 
-/// Maps whose keys are the user's: whatever they hold is meant.
+/// Returns true if `part` is a map with user-defined keys, in which every entry is significant.
 pub(super) fn is_free(part: &str) -> bool {
     matches!(part, "Labels" | "Options" | "DriverOpts" | "Sysctls")
 }
 
-/// Whether a value is zero, or there is nothing in it.
+/// Returns true if `value` is null, false, zero or empty.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -48,25 +49,25 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Whether an empty value says no more than its absence.
+/// Returns true if `value` is empty and equivalent to omitting the field.
 fn is_nothing(part: &str, field: &str, value: &Value) -> bool {
     let is_meant = match (part, field) {
         ("ContainerSpec", "Init" | "StopGracePeriod") | ("Mode" | "ReplicatedJob", _) => true,
-        // The engine takes none for the default.
+        // The engine treats zero as the default.
         (_, "Monitor") => false,
         _ => is_free(part) || default_of(part, field).is_number(),
     };
     value.is_null() || (is_empty(value) && !is_meant)
 }
 
-/// A part with the fields that the engine reads out of their absence.
+/// Returns a copy of a section with the values that the engine infers for omitted fields.
 pub(super) fn explicit(part: &str, map: &Map<String, Value>) -> Map<String, Value> {
     let mut map = map.clone();
     let mut imply = |field: &str, value: Value| {
         map.entry(field).or_insert(value);
     };
     match part {
-        // Without the whole policy it is one.
+        // An omitted field means 0. Parallelism only defaults to 1 if the whole section is omitted.
         "UpdateConfig" | "RollbackConfig" => imply("Parallelism", 0.into()),
         "Replicated" => imply("Replicas", 1.into()),
         "ReplicatedJob" => {
@@ -79,8 +80,8 @@ pub(super) fn explicit(part: &str, map: &Map<String, Value>) -> Map<String, Valu
     map
 }
 
-/// The meaning of a field of a part of a spec; null where that is no more than its absence. Two fields mean
-/// the same if this is equal.
+/// Returns the normalized value of a field, or null if the value is equivalent to omitting the
+/// field. Two values are equivalent if their normalized forms are equal.
 fn meaning(part: &str, field: &str, value: &Value) -> Value {
     if is_free(part) { value.clone() } else { without_default(part, field, plain(field, value)) }
 }
@@ -90,7 +91,7 @@ fn without_default(part: &str, field: &str, said: Value) -> Value {
     if says_no_more { Value::Null } else { said }
 }
 
-/// A value without the defaults in it.
+/// Recursively removes default values and sorts the lists whose order is irrelevant.
 fn plain(name: &str, value: &Value) -> Value {
     match value {
         Value::Object(map) if !is_free(name) => {
@@ -109,7 +110,7 @@ fn plain(name: &str, value: &Value) -> Value {
             items.sort_by(|(a, _), (b, _)| a.cmp(b));
             Value::Array(items.into_iter().map(|(_, item)| item).collect())
         }
-        // A ratio is a 32-bit number in the engine.
+        // The engine stores ratios as 32-bit floats.
         Value::Number(number) if number.is_f64() => {
             number.as_f64().map_or(Value::Null, |number| Value::from(number as f32))
         }
@@ -117,7 +118,7 @@ fn plain(name: &str, value: &Value) -> Value {
     }
 }
 
-/// The key of an element of a list whose order means nothing.
+/// Returns the sort key of a list item, or `None` if the order of the list is significant.
 fn key_of(list: &str, item: &Value) -> Option<String> {
     let fields: &[&str] = match list {
         "Env" => {
@@ -137,28 +138,28 @@ fn key_of(list: &str, item: &Value) -> Option<String> {
         _ => default_of(list, field).as_str().unwrap_or("0").to_owned(),
     };
     let key: Vec<String> = fields.iter().map(text).collect();
-    // A secret may be there twice, under two names.
+    // The same secret can be mounted twice under different file names.
     let file = item["File"]["Name"].as_str().unwrap_or_default();
     Some(format!("{}/{file}", key.join("/")))
 }
 
-/// The meaning of a spec: that of two is equal if they mean the same, but for the order of fields.
+/// Normalizes a spec. Equivalent specs give equal results, apart from the order of fields.
 pub fn meaning_of(spec: &Value) -> Value {
     plain("", spec)
 }
 
-/// Whether two specs mean the same.
+/// Returns true if two specs are equivalent.
 pub fn same_spec(one: &Value, other: &Value) -> bool {
     same_field("", "", one, other)
 }
 
-/// Whether two values mean the same as a field of a part of a spec: `Delay` of a `RestartPolicy`.
+/// Returns true if two values of a field, such as `Delay` in `RestartPolicy`, are equivalent.
 pub fn same_field(part: &str, field: &str, one: &Value, other: &Value) -> bool {
     one == other || meaning(part, field, one) == meaning(part, field, other)
 }
 
-/// A spec in the notation of another one: what means the same is written the same, so that only true
-/// differences are left between them.
+/// Rewrites `wanted` to use the same notation as `there` wherever the two are equivalent, so that
+/// only real differences remain.
 pub fn in_notation_of(wanted: &Value, there: &Value) -> Value {
     match (wanted, there) {
         (Value::Object(wanted), Value::Object(there)) => object("", wanted, there),

@@ -1,4 +1,4 @@
-//! Specs of services: the meaning of one, its differences from another in words, and those that are remembered.
+//! Service specs: normalization, human-readable diffs, fingerprints and history.
 
 mod diff;
 mod meaning;

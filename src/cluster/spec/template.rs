@@ -1,4 +1,4 @@
-//! Fingerprints of task templates: they tell which spec a task was made from.
+//! Fingerprints task templates in order to determine which spec a task was created from.
 
 use std::{
     fmt,
@@ -11,25 +11,23 @@ use serde::{
 };
 use serde_json::{Value, value::RawValue};
 
-/// The parts of a task template that the engine replaces tasks for. Placement is left out: it keeps tasks
-/// that still meet it (swarmkit `orchestrator/task.go`); so is `Runtime`, which tasks lack (measured on
-/// 20.10, 26.1 and 28.5).
+/// The parts of a task template that cause the engine to replace tasks when they change.
+///
+/// `Placement` is excluded because the engine keeps tasks that still satisfy it (see swarmkit's
+/// `orchestrator/task.go`). `Runtime` is excluded because tasks do not have it (observed on 20.10,
+/// 26.1 and 28.5).
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TemplateParts<'a> {
-    /// The part about the container.
     #[serde(borrow)]
     pub container_spec: Option<&'a RawValue>,
     /// Reservations and limits.
     #[serde(borrow)]
     pub resources: Option<&'a RawValue>,
-    /// When tasks start again.
     #[serde(borrow)]
     pub restart_policy: Option<&'a RawValue>,
-    /// The networks that tasks join.
     #[serde(borrow)]
     pub networks: Option<&'a RawValue>,
-    /// Where logs go.
     #[serde(borrow)]
     pub log_driver: Option<&'a RawValue>,
     /// Counter of forced updates.
@@ -37,7 +35,8 @@ pub struct TemplateParts<'a> {
 }
 
 impl TemplateParts<'_> {
-    /// Compares by value: a proxy may have written one list anew.
+    /// Hashes the parts by value rather than by text, because a proxy may have reformatted the
+    /// JSON.
     pub fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         let parts = [
@@ -55,15 +54,17 @@ impl TemplateParts<'_> {
     }
 }
 
-/// Fingerprint of the task template in a spec, as tasks made from it have it; none if it can't be read.
+/// Returns the fingerprint of a spec's task template, which matches that of the tasks created from
+/// it. Returns `None` if the template cannot be parsed.
 pub fn template_of(spec: &Value) -> Option<u64> {
     let text = spec["TaskTemplate"].to_string();
     serde_json::from_str::<TemplateParts<'_>>(&text).ok().map(|parts| parts.fingerprint())
 }
 
-/// Fingerprint of the endpoint spec in a service's spec: its ports, and whether it has an address. Tasks keep the one
-/// that was in force when they were made, and the engine replaces them once it is another (measured on 26.1; swarmkit
-/// `orchestrator/task.go`).
+/// Returns the fingerprint of a service's endpoint spec, which covers its ports and endpoint mode.
+///
+/// Tasks keep the endpoint spec that they were created with, and the engine replaces them when it
+/// changes (observed on 26.1, see swarmkit's `orchestrator/task.go`).
 pub fn endpoint_of(spec: &str) -> u64 {
     #[derive(Default, Deserialize)]
     struct EndpointPart<'a> {
@@ -74,7 +75,7 @@ pub fn endpoint_of(spec: &str) -> u64 {
     hash(read.endpoint.map(ValueHash::of)).0
 }
 
-/// Hash of a value: the same however it is spaced, escaped and ordered.
+/// A hash of a JSON value that ignores whitespace, escaping and key order.
 #[derive(Hash, PartialEq, Eq, Debug)]
 struct ValueHash(u64);
 
@@ -85,7 +86,7 @@ fn hash(of: impl Hash) -> ValueHash {
 }
 
 impl ValueHash {
-    /// A fingerprint of JSON; of its text if it can't be parsed.
+    /// Hashes a JSON value, falling back to its raw text if it cannot be parsed.
     pub fn of(raw: &RawValue) -> Self {
         serde_json::from_str(raw.get()).unwrap_or_else(|_| hash(raw.get()))
     }
@@ -138,11 +139,12 @@ impl<'de> Visitor<'de> for Reader {
         Ok(ValueHash(hasher.finish()))
     }
 
-    /// Also a number of more digits, which serde_json gives as a map of its text.
+    /// Also handles arbitrary-precision numbers, which serde_json presents as a map of their text.
     fn visit_map<A: MapAccess<'de>>(self, mut all: A) -> Result<ValueHash, A::Error> {
         let mut sum = 0_u64;
         while let Some((name, value)) = all.next_entry::<ValueHash, ValueHash>()? {
-            // Engines of different versions write these or leave them out; only `Init` tells false from nothing.
+            // Engine versions differ in whether they omit null and false fields. `Init` is the only
+            // field for which false differs from unset.
             if value == hash(()) || value == hash(false) && name != hash("Init") {
                 continue;
             }
@@ -159,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_template_is_the_same_through_engines_of_all_versions() {
+    fn fingerprint_ignores_fields_that_vary_between_engine_versions() {
         let of =
             |container| template_of(&json!({ "TaskTemplate": { "ContainerSpec": container } }));
         let old = of(json!({ "Privileges": {} }));

@@ -1,4 +1,4 @@
-//! Specs that were in force, as they are remembered: a service can go back to any of them.
+//! The history of a service's specs, any of which can be a rollback target.
 
 use std::sync::Arc;
 
@@ -7,72 +7,71 @@ use serde_json::Value;
 
 use crate::cluster::{Service, ServiceId, StackDeploy, Timestamp, UpdateState, UpdateStatus};
 
-/// A spec that a service had.
+/// One entry in a service's spec history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SpecVersion {
-    /// Fingerprint: specs that mean the same have the same, whichever engine wrote them.
+    /// A fingerprint that is equal for equivalent specs, regardless of the engine version.
     #[serde(rename = "hash")]
     pub hash: String,
-    /// Version of the service with which it was first seen.
+    /// The service version at which the spec was first seen.
     #[serde(rename = "version")]
     pub version: u64,
-    /// When it came into force.
+    /// The time at which the spec became current.
     #[serde(rename = "at")]
     pub at: Timestamp,
-    /// Whether it came into force then; if not, it did so earlier.
+    /// Whether `at` is exact. If not, the spec became current at some earlier time.
     #[serde(rename = "exactly")]
     pub exactly: bool,
-    /// The user who wrote it through skep; nobody knows who else wrote one.
+    /// The user who applied the spec through skep. The author of other changes is unknown.
     #[serde(rename = "who", default, skip_serializing_if = "Option::is_none")]
     pub who: Option<Arc<str>>,
-    /// The action of skep that wrote it, in the words of the audit file: `scale`, `deploy`, …; of what others
-    /// wrote only [`ROLLED_BACK`] and [`UNDONE`] are known.
+    /// The skep action that applied the spec, as named in the audit file (`scale`, `deploy`, …).
+    /// For changes made outside skep, only [`ROLLED_BACK`] and [`UNDONE`] are detected.
     #[serde(rename = "action", default, skip_serializing_if = "Option::is_none")]
     pub action: Option<Arc<str>>,
-    /// Deploys that wrote it, or found it as their files have it, the oldest first: the first and the last ones.
+    /// The deploys that applied the spec or found it already matching their files, oldest first.
+    /// Only the first and the most recent deploys are stored.
     #[serde(rename = "deploys", default, skip_serializing_if = "Vec::is_empty")]
     pub deploys: Vec<StackDeploy>,
-    /// Its image.
     #[serde(rename = "image")]
     pub image: Arc<str>,
-    /// The spec, the engine's own JSON: values of its environment are in it.
+    /// The spec as the engine's JSON. It includes the values of environment variables.
     #[serde(rename = "spec")]
     pub spec: Value,
 }
 
-/// A spec that is in force, to be remembered.
+/// A service's current spec, to be added to its history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SpecInForce {
-    /// The service.
     pub service: ServiceId,
-    /// Version of the service.
+    /// The service's version index.
     pub version: u64,
-    /// Since when, if that is known.
+    /// The time at which the spec became current, if known.
     pub since: Option<Timestamp>,
-    /// The spec, the engine's own JSON.
+    /// The spec as the engine's JSON.
     pub spec: Arc<str>,
-    /// The spec before it, if the engine has one.
+    /// The previous spec, if the engine has one.
     pub previous: Option<Arc<str>>,
-    /// The user who wrote it through skep, and how.
+    /// The user and the action, if the spec was applied through skep.
     pub by: Option<(Arc<str>, Arc<str>)>,
-    /// Whether it came back by a rollback, of the engine or of somebody else.
+    /// Whether the spec was restored by an automatic rollback or by another client's rollback.
     pub is_rollback: bool,
-    /// The deploy that wrote it, or found it as its files have it.
+    /// The deploy that applied the spec or found it already matching its files.
     pub deployed: Option<StackDeploy>,
 }
 
-/// The action of a rollback that skep only saw.
+/// The stored action name for a rollback that skep observed but did not start.
 pub const ROLLED_BACK: &str = "rollback";
 
-/// The action of the engine that rolls back a failed update by itself.
+/// The stored action name for the engine's automatic rollback of a failed update.
 pub const UNDONE: &str = "automatic rollback";
 
-/// When a spec came into force.
+/// When and how a spec became current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpecStart {
-    /// The time.
     pub at: Timestamp,
-    /// Whether the engine itself went back to it: then no task of it is older.
+    /// Whether the engine restored the spec automatically, in which case none of its tasks is
+    /// older.
     pub by_engine: bool,
 }
 
@@ -83,32 +82,33 @@ impl From<Timestamp> for SpecStart {
 }
 
 impl SpecVersion {
-    /// Whether it came back by a rollback that skep only saw.
+    /// Returns true if the spec was restored by a rollback that skep observed but did not start.
     pub fn is_rollback(&self) -> bool {
         self.who.is_none() && matches!(self.action.as_deref(), Some(ROLLED_BACK | UNDONE))
     }
 
-    /// When it came into force.
+    /// Returns when and how the spec became current.
     pub fn start(&self) -> SpecStart {
         let by_engine = self.is_rollback() && self.action.as_deref() == Some(UNDONE);
         SpecStart { at: self.at, by_engine }
     }
 
-    /// The last deploy through skep that had it.
+    /// Returns the most recent deploy through skep that included this spec.
     pub fn deployed_here(&self) -> Option<&StackDeploy> {
         self.deploys.iter().rfind(|deploy| deploy.who.is_some())
     }
 }
 
 impl SpecInForce {
-    /// A spec as it was read, of which nothing else is known.
+    /// Creates a record of `spec` with no information about its origin.
     pub fn new(service: ServiceId, version: u64, spec: &Value) -> Self {
         let spec = spec.to_string().into();
         let (since, previous, by, deployed) = (None, None, None, None);
         Self { service, version, since, spec, previous, by, is_rollback: false, deployed }
     }
 
-    /// The rollback that brought it back, if one did: the engine's own leaves no spec to go back to.
+    /// Returns the action name of the rollback that restored this spec, if any. An automatic
+    /// rollback is recognizable because it leaves no previous spec.
     pub fn rollback(&self) -> Option<&'static str> {
         let action = if self.previous.is_some() { ROLLED_BACK } else { UNDONE };
         self.is_rollback.then_some(action)
@@ -130,8 +130,10 @@ impl From<&Service> for SpecInForce {
     }
 }
 
-/// When the spec of a service came into force, if that can be told. The engine's own rollback keeps the start of
-/// the update that it undoes; its first write is the last one until it ends.
+/// Returns the time at which a service's spec became current, if it can be determined.
+///
+/// An automatic rollback keeps the start time of the update that it reverts. While the rollback is
+/// in progress, the service's last modification time marks its start instead.
 fn in_force_since(service: &Service) -> Option<Timestamp> {
     let update = service.update.as_ref().filter(|_| service.was_undone());
     match update.map(|update| &update.state) {
@@ -141,14 +143,15 @@ fn in_force_since(service: &Service) -> Option<Timestamp> {
     }
 }
 
-/// The deploy that wrote an equal spec: nothing else does that, and it leaves the service without a way back.
+/// Detects a stack deploy that rewrote an identical spec. Only a deploy does this, and it
+/// overwrites the service's rollback target.
 pub fn deployed_again(service: &Service) -> Option<StackDeploy> {
     let is_equal = service.previous.as_ref().is_some_and(|before| *before == service.spec);
     let at = service.updated.filter(|_| is_equal && service.stack.is_some())?;
     Some(StackDeploy { at, who: None })
 }
 
-/// A spec without its number of replicas, and without how often it was forced.
+/// Returns `spec` without its replica count and its force-update counter.
 pub fn without_scale(spec: &Value) -> Value {
     let mut spec = spec.clone();
     for (path, field) in [("/Mode/Replicated", "Replicas"), ("/TaskTemplate", "ForceUpdate")] {

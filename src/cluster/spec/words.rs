@@ -1,10 +1,11 @@
-//! Fields of a service's spec in an operator's words: `memory limit` for `TaskTemplate.Resources.Limits.MemoryBytes`.
+//! Human-readable labels for spec fields, such as `memory limit` for
+//! `TaskTemplate.Resources.Limits.MemoryBytes`.
 
-/// Fields with words of their own, by their paths within the template of tasks.
+/// Field labels by path, without the `TaskTemplate.` and `ContainerSpec.` prefixes.
 const NAMED: [(&str, &str); 46] = [
     ("Mode.Replicated.Replicas", "replicas"),
     ("Mode.ReplicatedJob.TotalCompletions", "completions"),
-    ("Mode.ReplicatedJob.MaxConcurrent", "completions at once"),
+    ("Mode.ReplicatedJob.MaxConcurrent", "max concurrent"),
     ("EndpointSpec.Mode", "endpoint mode"),
     ("Command", "command"),
     ("Args", "command"),
@@ -50,7 +51,7 @@ const NAMED: [(&str, &str); 46] = [
     ("Resources.Reservations.NanoCPUs", "CPU reservation"),
 ];
 
-/// Parts whose fields say what they are in their own names: `update delay`.
+/// Sections whose fields are labeled with a prefix and the field name, such as `update delay`.
 const PARTS: [(&str, &str); 4] = [
     ("UpdateConfig.", "update"),
     ("RollbackConfig.", "rollback"),
@@ -58,7 +59,8 @@ const PARTS: [(&str, &str); 4] = [
     ("Healthcheck.", "health check"),
 ];
 
-/// A field in words. One that has none keeps its path, so that it can be found in the spec.
+/// Returns the label for a field. An unknown field keeps its path so that it can be found in the
+/// spec.
 pub fn words_of(path: &str) -> String {
     let path = path.strip_prefix("TaskTemplate.").unwrap_or(path);
     let path = path.strip_prefix("ContainerSpec.").unwrap_or(path);
@@ -72,7 +74,7 @@ pub fn words_of(path: &str) -> String {
     part.map_or_else(|| path.to_owned(), |(part, field)| format!("{part}{}", spaced(field)))
 }
 
-/// ` failure action` of `FailureAction`.
+/// Converts `FailureAction` to ` failure action`, including the leading space.
 fn spaced(field: &str) -> String {
     let mut words = String::with_capacity(field.len() + 4);
     for letter in field.chars() {
@@ -89,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_told_in_words_or_by_their_path() {
+    fn known_fields_get_a_label_and_unknown_fields_keep_their_path() {
         for (path, words) in [
             ("TaskTemplate.Resources.Limits.MemoryBytes", "memory limit"),
             ("TaskTemplate.ContainerSpec.Args", "command"),
