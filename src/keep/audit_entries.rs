@@ -1,4 +1,4 @@
-//! Entries of the timeline from lines of the audit file.
+//! Converts lines of the audit file into timeline entries.
 
 use std::collections::HashSet;
 
@@ -6,17 +6,17 @@ use serde_json::Value;
 
 use crate::cluster::{AuditResult, Entry, Gravity, Meaning, Subject, Timestamp};
 
-/// The entries of a Swarm's lines, one for each write.
+/// Returns one timeline entry for each write in a Swarm's audit lines.
 pub(super) fn actions(lines: impl Iterator<Item = Value>) -> Vec<Entry> {
     newest(lines).iter().filter_map(action).collect()
 }
 
-/// The newest line of each write, with the time at which it was sent: what became of it may have been learned a day
-/// later.
+/// Returns the latest audit line for each write, dated to when the write was sent. The outcome may
+/// have been recorded as much as a day later.
 fn newest(lines: impl Iterator<Item = Value>) -> Vec<Value> {
     let mut actions: Vec<Value> = Vec::new();
     for mut line in lines {
-        // If the answer was lost, a later line has the outcome.
+        // If the response was lost, a later line records the outcome.
         match actions.iter().rposition(|a| is_open(a) && is_result(a, &line)) {
             Some(place) => {
                 if let (Some(fields), Some(at)) = (line.as_object_mut(), actions[place].get("at")) {
@@ -30,8 +30,8 @@ fn newest(lines: impl Iterator<Item = Value>) -> Vec<Value> {
     actions
 }
 
-/// The writes whose outcome is not known, and that their object may still tell of: it was neither written to nor
-/// read back since.
+/// Returns the writes whose outcome is unknown but can still be determined, because their object
+/// has not been written to or read back since.
 pub(super) fn unsettled(lines: impl Iterator<Item = Value>) -> Vec<Value> {
     let mut written = HashSet::new();
     let mut is_last = |line: &Value| {
@@ -48,7 +48,7 @@ fn is_open(line: &Value) -> bool {
     AuditResult::of_line(line).is_some_and(AuditResult::is_pending)
 }
 
-/// Whether `line` has the result of the write that `sent` announced.
+/// Returns true if `line` records the result of the write in `sent`.
 fn is_result(sent: &Value, line: &Value) -> bool {
     if AuditResult::of_line(line) == Some(AuditResult::Sent) {
         return false;
@@ -57,7 +57,8 @@ fn is_result(sent: &Value, line: &Value) -> bool {
     keys.iter().all(|key| sent[key] == line[key])
 }
 
-/// The object of a line: the key of its name, and the subject.
+/// Returns the kind of object that a line refers to, which is also the JSON key of its name, and
+/// the timeline subject.
 fn object(line: &Value) -> Option<(&'static str, Subject)> {
     let kinds = ["node", "network", "secret", "config", "service"];
     let kind = kinds.into_iter().find(|kind| line[*kind].is_string())?;
@@ -72,7 +73,7 @@ fn object(line: &Value) -> Option<(&'static str, Subject)> {
     Some((kind, subject))
 }
 
-/// A line of the audit file as an entry of the timeline.
+/// Converts an audit line into a timeline entry.
 fn action(line: &Value) -> Option<Entry> {
     let text = |key: &str| line[key].as_str().unwrap_or_default();
     let at = Timestamp::parse(text("at"))?;
@@ -81,14 +82,14 @@ fn action(line: &Value) -> Option<Entry> {
         return Some(shell(line, Timestamp::parse(text("began")).unwrap_or(at)));
     }
     let (kind, subject) = object(line)?;
-    // In the audit file a name follows it.
+    // The stored action is worded to precede a name, which the timeline shows separately.
     let done = match text("action") {
         "update image of" => "update image",
         done => done,
     };
     let outcome = match AuditResult::of_line(line) {
         Some(AuditResult::Applied) => String::new(),
-        Some(AuditResult::Sent) => " (sent, no answer known)".into(),
+        Some(AuditResult::Sent) => " (sent, result unknown)".into(),
         _ => result_suffix(line),
     };
     Some(Entry {
@@ -105,14 +106,14 @@ fn action(line: &Value) -> Option<Entry> {
     })
 }
 
-/// A shell, or another command, in a container: it changes nothing by itself, but it may explain what
-/// changed.
+/// Converts the audit line of a shell or exec command into a timeline entry. A shell does not
+/// change the cluster by itself, but it may explain a later change.
 fn shell(line: &Value, at: Timestamp) -> Entry {
     let text = |key: &str| line[key].as_str().unwrap_or_default();
     let (node, command, who) = (text("node"), text("command"), text("who"));
     let ended = match (line["exit"].as_i64(), AuditResult::of_line(line)) {
         (Some(code), _) => format!(" (exit {code})"),
-        (None, Some(AuditResult::Sent)) => " (its end is not known)".into(),
+        (None, Some(AuditResult::Sent)) => " (result unknown)".into(),
         (None, _) => result_suffix(line),
     };
     let subject = Subject::Task(text("task_id").into(), text("service_id").into());
@@ -146,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_became_of_a_write_is_told_once_it_is_learned() {
+    fn later_result_replaces_an_unknown_outcome() {
         let line = |result: &str| {
             json!({ "at": "2026-12-23T07:00:00Z", "action": "scale", "command": "docker service scale web=3",
                 "service": "web", "service_id": "w", "version": 7, "result": result })
@@ -160,9 +161,10 @@ mod tests {
         assert_eq!(told(&["sent", "taken", "sent", "taken"]).len(), 2);
     }
 
-    /// As after a skep that was killed: its outcome is added at the next start, behind whatever others did meanwhile.
+    /// If skep is killed, the outcome is appended at the next start, after any lines from other
+    /// users.
     #[test]
-    fn a_write_is_dated_to_when_it_was_sent() {
+    fn write_is_dated_to_when_it_was_sent() {
         let line = |at: &str, replicas: usize, result: &str| {
             json!({ "at": at, "action": "scale", "command": format!("docker service scale web={replicas}"),
                 "service": "web", "service_id": "w", "version": replicas, "result": result })

@@ -1,6 +1,6 @@
-//! Compose files that stacks were deployed from last, offered again for the next deploy.
+//! Remembers the Compose files that each stack was last deployed from, to suggest them next time.
 //!
-//! `timeline/<swarm>/deployed-files.json`: paths and options only, never the contents of the files.
+//! `timeline/<swarm>/deployed-files.json` stores only paths and options, never file contents.
 
 use std::io;
 
@@ -14,17 +14,16 @@ use super::{
 };
 
 const NAME: &str = "deployed-files.json";
-/// Size limit of the file.
+/// Maximum size of the file in bytes.
 const LIMIT: u64 = 1 << 20;
-/// Stacks that are remembered: those deployed last.
+/// Maximum number of stacks to store. The least recently deployed stacks are dropped.
 const STACKS: usize = 500;
 
 /// The files and options with which a stack was last deployed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeployedFiles {
-    /// Name of the stack.
     pub stack: String,
-    /// Absolute paths, in the order in which docker merges them.
+    /// Absolute paths of the Compose files, in the order that Docker merges them.
     pub files: Vec<String>,
     /// Absolute paths of the files given with `--env-file`.
     #[serde(default)]
@@ -35,23 +34,24 @@ pub struct DeployedFiles {
 }
 
 impl History {
-    /// The files of a Swarm's stacks, those deployed last first.
+    /// Returns the deployed files of each stack in a Swarm, most recently deployed first.
     ///
     /// # Errors
-    /// The error of the file system.
+    /// Returns an error if the file cannot be read.
     pub fn deployed_files(&self, swarm: &str) -> io::Result<Vec<DeployedFiles>> {
         let Some(dir) = self.dir(swarm) else { return Ok(Vec::new()) };
         Ok(format::read_all(&read_text(&dir.join(NAME), LIMIT)?))
     }
 
-    /// Notes what a stack is deployed from.
+    /// Stores the files that a stack is deployed from.
     ///
     /// # Errors
-    /// The error of the file system.
+    /// Returns an error if the file cannot be written.
     pub fn keep_deployed_files(&self, swarm: &str, deployed: &DeployedFiles) -> io::Result<()> {
         let Some(dir) = self.dir(swarm) else { return Ok(()) };
         private_dir(&dir)?;
-        // Another skep may have noted some since. What can't be read is written anew.
+        // Reload first, because another skep process may have added entries. An unreadable file is
+        // overwritten.
         let mut all = self.deployed_files(swarm).unwrap_or_default();
         all.retain(|one| one.stack != deployed.stack);
         all.insert(0, deployed.clone());
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_files_of_each_stack_are_kept() {
+    fn latest_files_of_each_stack_are_stored() {
         let dir = tempfile::tempdir().unwrap();
         let history = History {
             timeline: Some(dir.path().join("timeline")),

@@ -1,4 +1,5 @@
-//! Work on files that a write or a shell waits for: a disk that hangs holds it up only once, and for seconds.
+//! Runs file I/O with a timeout, so that a stalled disk delays a write or a shell only once and
+//! only for a few seconds.
 
 use std::{
     io,
@@ -12,14 +13,14 @@ use std::{
 
 use crate::text::span;
 
-/// The disk of the state directory.
+/// The I/O thread for the state directory.
 pub static DISK: LazyLock<DiskThread> = LazyLock::new(|| DiskThread::new(Duration::from_secs(4)));
 
-/// Does work in its order, on a thread of its own.
+/// Runs jobs in order on a dedicated thread.
 pub struct DiskThread {
     work: mpsc::Sender<Box<dyn FnOnce() + Send>>,
     patience: Duration,
-    /// Pieces of work that were given up and are not done yet.
+    /// Number of jobs that have timed out and have not finished yet.
     overdue: Arc<AtomicUsize>,
 }
 
@@ -30,10 +31,12 @@ impl DiskThread {
         Self { work, patience, overdue: Arc::default() }
     }
 
-    /// Waits for the result of `work`. One that comes too late goes to `late`.
+    /// Runs `work` and waits for its result. A result that arrives after the timeout is passed to
+    /// `late` instead.
     ///
     /// # Errors
-    /// That of the work, or that the disk hangs: then the work is done when it answers again.
+    /// Returns the error from `work`, or a timeout error if the disk is not responding. After a
+    /// timeout, the job still runs once the disk recovers.
     pub fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -54,18 +57,20 @@ impl DiskThread {
                 late(result);
             }
         });
-        let said =
-            format!("the disk did not answer for {}; it may follow later", span(self.patience));
+        let said = format!(
+            "the disk is not responding after {}; the write may complete later",
+            span(self.patience)
+        );
         Err(io::Error::new(io::ErrorKind::TimedOut, said))
     }
 
-    /// Whether work that was given up is still not done.
+    /// Returns true if a job that timed out has still not finished.
     pub fn is_behind(&self) -> bool {
         self.overdue.load(Ordering::SeqCst) > 0
     }
 
     fn queue(&self, work: impl FnOnce() + Send + 'static) {
-        // The thread lives as long as the sender.
+        // Sending cannot fail, because the thread runs until the sender is dropped.
         let _ = self.work.send(Box::new(work));
     }
 }
@@ -75,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_hangs_is_waited_for_once_and_loses_nothing() {
+    fn stalled_disk_blocks_only_once_and_loses_no_jobs() {
         let mut disk = DiskThread::new(Duration::from_millis(1));
         let ((thaw, frozen), (tell, told)) = (mpsc::channel(), mpsc::channel());
         let late = || {

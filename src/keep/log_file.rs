@@ -1,4 +1,4 @@
-//! The log file: one a day, for nobody else's eyes, and the last week of them.
+//! skep's own log: one private file per day, retained for a week.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -9,29 +9,29 @@ use std::{
 use super::own_file::private_file;
 use crate::cluster::Timestamp;
 
-/// Number of files that are kept, today's included.
+/// Number of daily files to retain, including today's.
 const DAYS: usize = 7;
-/// Limit of a day's file: an engine that causes the same warning again and again must not fill the disk.
+/// Maximum size of a daily file, so that a constantly repeating warning cannot fill the disk.
 const LARGEST: u64 = 16 << 20;
 const PREFIX: &str = "skep.";
 const SUFFIX: &str = ".log";
 
-/// Writes to the file of the day.
+/// A writer that appends to the current day's log file.
 pub struct LogFile {
     dir: PathBuf,
     now: fn() -> Timestamp,
-    /// The file in use, and its day.
+    /// The date and handle of the open file.
     today: Option<(String, File)>,
 }
 
 impl LogFile {
-    /// A log in this folder.
+    /// Creates a writer for log files in `dir`.
     pub fn new(dir: PathBuf, now: fn() -> Timestamp) -> Self {
         Self { dir, now, today: None }
     }
 
     fn file(&mut self) -> io::Result<&mut File> {
-        // `2026-11-21`, UTC.
+        // The UTC date, such as `2026-11-21`.
         let day: String = (self.now)().to_string().chars().take(10).collect();
         let file = match self.today.take().filter(|(known, _)| *known == day) {
             Some((_, file)) => file,
@@ -45,7 +45,7 @@ impl LogFile {
         Ok(&mut self.today.insert((day, file)).1)
     }
 
-    /// Removes all but the newest files. One that can't be removed is tried again tomorrow.
+    /// Removes all but the newest files. A failed removal is retried at the next rotation.
     fn remove_old(&self) {
         let is_log = |name: &str| name.starts_with(PREFIX) && name.ends_with(SUFFIX);
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
@@ -85,7 +85,7 @@ mod tests {
     static NOW: AtomicI64 = AtomicI64::new(20_000 * DAY);
 
     #[test]
-    fn a_week_of_private_files_is_kept() {
+    fn log_files_are_private_and_retained_for_a_week() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("audit.jsonl"), "").unwrap();
         let mut log = LogFile::new(dir.path().to_owned(), || {
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_takes_no_more_than_its_share_of_the_disk() {
+    fn writes_are_dropped_once_the_daily_file_is_full() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = LogFile::new(dir.path().to_owned(), || Timestamp::from_nanos(DAY));
         log.write_all(b"one\n").unwrap();

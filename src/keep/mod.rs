@@ -1,4 +1,4 @@
-//! Files and folders of skep's own: for nobody else's eyes, whatever the umask.
+//! skep's persistent state. All files and directories are private to the user, regardless of umask.
 
 mod audit_entries;
 mod deployed_files;
@@ -27,28 +27,30 @@ use std::{
     path::Path,
 };
 
-/// Takes the owner's bits out of the umask, and has a limit on the size of files give an error instead of ending skep.
-/// For the start, before there are threads.
+/// Clears the owner bits of the umask, and makes exceeding the file size limit an I/O error instead
+/// of a fatal signal. Call this at startup, before any thread is spawned.
 pub fn allow_own_files() {
     use rustix::{fs::Mode, process::umask};
     umask(umask(Mode::empty()) - Mode::RWXU);
-    // Without it the signal does what it always does.
+    // If registration fails, SIGXFSZ keeps its default action.
     let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, std::sync::Arc::default());
 }
 
-/// Makes a folder that only we can enter, and those above it that are missing. One that is there
-/// already is closed to others: versions before this one left it open. Behind a link, as of a user
-/// who keeps the state on another disk, nothing is changed: that folder must be closed already.
+/// Creates a directory with mode 0700, along with any missing parents.
+///
+/// An existing directory is restricted to 0700, because earlier releases left it accessible to
+/// others. If `dir` is a symlink, for example to another disk, its target is never modified and
+/// must already be private.
 ///
 /// # Errors
-/// The error of the file system, or that the folder belongs to somebody else, or that others may
-/// enter it through a link.
+/// Returns an error if an I/O operation fails, if another user owns the directory, or if it is a
+/// symlink to a directory that others can access.
 pub fn private_dir(dir: &Path) -> io::Result<()> {
     let refused = |why: &str| {
         let said = format!("{} {why}", dir.display());
         Err(io::Error::new(io::ErrorKind::PermissionDenied, said))
     };
-    // A frozen file system holds up even the attempt to make what is there.
+    // Check first, because on a frozen file system `mkdir` blocks even if the directory exists.
     if !dir.is_dir() {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
@@ -60,12 +62,15 @@ pub fn private_dir(dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     if dir.symlink_metadata()?.is_symlink() {
-        return refused("is a link to a folder that others may enter: chmod 700 that one");
+        return refused(
+            "is a symlink to a directory that is not private. Run chmod 700 on the target",
+        );
     }
     std::fs::set_permissions(dir, Permissions::from_mode(0o700))
 }
 
-/// Whether what has this owner is ours. Under sudo root may work in a user's folder.
+/// Returns true if the user `we` may use a file owned by `owner`. Under sudo, root may use a user's
+/// directory.
 fn may_own(owner: u32, we: u32) -> bool {
     owner == we || owner == 0 || we == 0
 }
@@ -79,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_made_is_for_nobody_else() {
+    fn created_files_and_directories_are_private() {
         let dir = tempfile::tempdir().unwrap();
         let old = dir.path().join("state");
         std::fs::create_dir(&old).unwrap();
@@ -93,7 +98,7 @@ mod tests {
         }
     }
     #[test]
-    fn a_linked_folder_is_used_as_it_is_or_not_at_all() {
+    fn symlinked_directory_is_used_only_if_already_private() {
         let dir = tempfile::tempdir().unwrap();
         let (aim, link) = (dir.path().join("disk"), dir.path().join("skep"));
         std::fs::create_dir(&aim).unwrap();
@@ -102,16 +107,16 @@ mod tests {
             std::fs::set_permissions(&aim, Permissions::from_mode(open)).unwrap();
             let written = append_lines(&link.join("audit.jsonl"), "{}\n");
             assert_eq!(written.is_ok(), allowed, "{open:o}: {written:?}");
-            assert_eq!(mode(&aim), open, "nothing is changed behind a link");
+            assert_eq!(mode(&aim), open, "the symlink target should not be modified");
             if let Err(error) = written {
-                assert!(error.to_string().ends_with("chmod 700 that one"), "{error}");
+                assert!(error.to_string().ends_with("chmod 700 on the target"), "{error}");
             }
         }
         assert_eq!(mode(&aim.join("audit.jsonl")), 0o600);
     }
 
     #[test]
-    fn what_belongs_to_others_is_not_ours() {
+    fn files_of_other_users_are_rejected() {
         assert!(may_own(1_000, 1_000) && may_own(0, 1_000) && may_own(1_000, 0));
         assert!(!may_own(1_001, 1_000));
     }

@@ -1,5 +1,7 @@
-//! The one door to files that are kept: only regular files of our own are opened, nothing is waited
-//! for, and no more than a limit is read. A pipe, a device or a link in their place is an error.
+//! Safe access to state files. Every state file is opened through this module.
+//!
+//! Only regular files with a trusted owner are opened, opening never blocks, and reads have a size
+//! limit. A pipe, device or symlink at the path is an error.
 
 use std::{
     fs::{File, OpenOptions, Permissions},
@@ -13,12 +15,13 @@ use rustix::fs::OFlags;
 use super::{may_own, private_dir};
 use crate::text::bytes;
 
-/// Opens a file that only we can read, also if it was there and open to others.
+/// Opens a private file, restricting it to mode 0600 if others had access.
 ///
 /// # Errors
-/// The file with the error of the file system, or that it is no regular file or belongs to somebody else.
+/// Returns an error that includes the path if an I/O operation fails, if the file is not a regular
+/// file, or if another user owns it.
 pub(super) fn private_file(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
-    // A pipe without an other end, or a device, must not hold us up.
+    // `NONBLOCK` prevents a device or a pipe with no peer from blocking the open.
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let flags = i32::try_from(flags.bits()).map_err(io::Error::other)?;
     let opened = options.mode(0o600).custom_flags(flags).open(path);
@@ -31,7 +34,7 @@ pub(super) fn private_file(options: &mut OpenOptions, path: &Path) -> io::Result
         return Err(not_regular(path));
     }
     let we = rustix::process::geteuid().as_raw();
-    // Under sudo root may work in a user's folder, where files are that user's or root's.
+    // Under sudo, root may use a user's directory, but only files owned by that user or by root.
     let folder = || path.parent().and_then(|dir| dir.metadata().ok()).map(|dir| dir.uid());
     let is_strange = we == 0 && found.uid() != 0 && folder() != Some(found.uid());
     if is_strange || !may_own(found.uid(), we) {
@@ -40,7 +43,7 @@ pub(super) fn private_file(options: &mut OpenOptions, path: &Path) -> io::Result
     }
     let is_open = found.mode() & 0o077 != 0 && (we == 0 || found.uid() == we);
     match is_open.then(|| file.set_permissions(Permissions::from_mode(0o600))) {
-        // Nobody can write to it there, and it may still be read.
+        // On a read-only file system the mode cannot be changed, but the file is still readable.
         Some(Err(error)) if error.kind() != io::ErrorKind::ReadOnlyFilesystem => {
             Err(of(path, error))
         }
@@ -53,11 +56,11 @@ fn of(path: &Path, error: io::Error) -> io::Error {
 }
 
 fn not_regular(path: &Path) -> io::Error {
-    let said = format!("{} is no regular file", path.display());
+    let said = format!("{} is not a regular file", path.display());
     io::Error::new(io::ErrorKind::InvalidInput, said)
 }
 
-/// Opens a file to read; `None` if there is none.
+/// Opens a file for reading. Returns `None` if it does not exist.
 fn open(path: &Path) -> io::Result<Option<File>> {
     match private_file(OpenOptions::new().read(true), path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -65,16 +68,16 @@ fn open(path: &Path) -> io::Result<Option<File>> {
     }
 }
 
-/// Reads a whole file, empty if there is none.
+/// Reads a whole file as text. A missing file is treated as empty.
 ///
 /// # Errors
-/// As [`private_file`]; also that it is larger than the limit.
+/// Fails like [`private_file`], and also if the file is larger than `limit`.
 pub(super) fn read_text(path: &Path, limit: u64) -> io::Result<String> {
     let read = read_bytes(path, limit)?;
     Ok(String::from_utf8_lossy(&read).into_owned())
 }
 
-/// The same, as bytes.
+/// Like [`read_text`], but returns the raw bytes.
 pub(super) fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let Some(file) = open(path)? else { return Ok(Vec::new()) };
     let mut read = Vec::new();
@@ -85,10 +88,10 @@ pub(super) fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     Ok(read)
 }
 
-/// Lines of a whole file, none if there is none.
+/// Returns the lines of a file. A missing file is treated as empty.
 ///
 /// # Errors
-/// As [`private_file`]; also that it is larger than the limit.
+/// Fails like [`private_file`], and also if the file is larger than `limit`.
 pub(super) fn read_lines(path: &Path, limit: u64) -> io::Result<impl Iterator<Item = String>> {
     let file = open(path)?;
     if let Some(file) = &file
@@ -99,10 +102,10 @@ pub(super) fn read_lines(path: &Path, limit: u64) -> io::Result<impl Iterator<It
     Ok(lines(file, limit))
 }
 
-/// Lines at the end of a file that only grows; the first may be cut.
+/// Returns the lines in the last `limit` bytes of a file. The first line may be incomplete.
 ///
 /// # Errors
-/// As `private_file`.
+/// Fails like `private_file`.
 pub(super) fn read_last_lines(path: &Path, limit: u64) -> io::Result<impl Iterator<Item = String>> {
     let mut file = open(path)?;
     if let Some(file) = &mut file {
@@ -114,7 +117,7 @@ pub(super) fn read_last_lines(path: &Path, limit: u64) -> io::Result<impl Iterat
 }
 
 fn lines(file: Option<File>, limit: u64) -> impl Iterator<Item = String> {
-    // A line that is not UTF-8 ends nothing.
+    // Split on bytes so that a line with invalid UTF-8 does not end the iteration.
     let split = file.into_iter().flat_map(move |f| BufReader::new(f.take(limit)).split(b'\n'));
     split.map_while(Result::ok).map(|line| String::from_utf8_lossy(&line).into_owned())
 }
@@ -124,29 +127,29 @@ fn too_large(path: &Path, limit: u64) -> io::Error {
     io::Error::new(io::ErrorKind::FileTooLarge, said)
 }
 
-/// Writes a file anew, whole or not at all.
+/// Atomically replaces the contents of a file.
 ///
 /// # Errors
-/// As `private_file`.
+/// Fails like `private_file`.
 pub(super) fn replace(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = private_file(OpenOptions::new().create(true).truncate(false).write(true), &new)?;
-    // Not before it is known to be ours.
+    // Truncate only after the file's owner has been checked.
     let written = file.set_len(0).and_then(|()| file.write_all(content.as_ref()));
     written.map_err(|error| of(&new, error))?;
     std::fs::rename(&new, path).map_err(|error| of(path, error))
 }
 
-/// Appends whole lines in one write, so that two skeps at once do not mix theirs. A line that an
-/// earlier failure cut short is ended first: what comes after it stays readable.
+/// Appends complete lines in a single write, so that concurrent skep processes do not interleave.
+/// If an earlier failure left the last line unterminated, a newline is added first.
 ///
 /// # Errors
-/// As `private_file`.
+/// Fails like `private_file`.
 pub fn append_lines(path: &Path, lines: &str) -> io::Result<()> {
     append_lines_within(path, lines, u64::MAX)
 }
 
-/// The same, but to a file that is to stay within a limit: it takes no more then.
+/// Like [`append_lines`], but silently drops the lines if the file would exceed `limit`.
 pub(super) fn append_lines_within(path: &Path, lines: &str, limit: u64) -> io::Result<()> {
     if let Some(dir) = path.parent() {
         private_dir(dir).map_err(|error| of(dir, error))?;
@@ -177,7 +180,7 @@ mod tests {
 
     use super::*;
 
-    /// Things that may be found where a file is expected.
+    /// Creates something other than a regular file at `path`.
     fn put(what: &str, path: &Path) {
         match what {
             "pipe" => {
@@ -200,7 +203,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let file = dir.path().join("audit.jsonl");
             put(what, &file);
-            let said = format!("{} is no regular file", file.display());
+            let said = format!("{} is not a regular file", file.display());
             let refused = [
                 append_lines(&file, "{\"b\":2}\n").err(),
                 read_text(&file, 10).err(),
@@ -213,17 +216,17 @@ mod tests {
             let other = dir.path().join("quieted.json");
             put(what, &other.with_extension("new"));
             let error = replace(&other, "[]").unwrap_err().to_string();
-            assert!(error.ends_with("quieted.new is no regular file"), "{what}: {error}");
+            assert!(error.ends_with("quieted.new is not a regular file"), "{what}: {error}");
             if what == "link" {
                 let aim = file.with_extension("aim");
                 assert_eq!(fs::read_to_string(aim).unwrap(), "{\"a\":1}\n");
             }
         }
-        assert!(begun.elapsed().as_secs() < 20, "nothing is waited for");
+        assert!(begun.elapsed().as_secs() < 20, "opening should not block");
     }
 
     #[test]
-    fn a_file_that_was_open_to_others_is_closed() {
+    fn file_accessible_to_others_is_made_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("audit.jsonl");
         fs::write(&path, "").unwrap();
@@ -244,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn root_uses_no_file_that_another_user_put_there() {
+    fn root_rejects_a_file_planted_by_another_user() {
         if !rustix::process::geteuid().is_root() {
             return;
         }
@@ -256,13 +259,13 @@ mod tests {
         let said = format!("{} belongs to another user", path.display());
         assert_eq!(append_lines(&path, "{}\n").unwrap_err().to_string(), said);
         assert_eq!(read_text(&path, 10).unwrap_err().to_string(), said);
-        // As under sudo, with the user's HOME.
+        // Simulate sudo with the user's HOME.
         own(dir.path());
         append_lines(&path, "{}\n").unwrap();
     }
 
     #[test]
-    fn no_more_than_a_limit_is_read() {
+    fn reads_and_appends_respect_the_size_limit() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("hour.jsonl");
         fs::write(&path, "first\n").unwrap();
@@ -273,25 +276,25 @@ mod tests {
         let last: usize = read_last_lines(&path, 1 << 20).unwrap().map(|line| line.len()).sum();
         assert_eq!(last, 1 << 20);
         append_lines_within(&path, "more\n", 1 << 20).unwrap();
-        assert_eq!(path.metadata().unwrap().len(), 3 << 30, "it takes no more");
+        assert_eq!(path.metadata().unwrap().len(), 3 << 30, "the append should be dropped");
     }
 
     #[test]
-    fn what_is_written_anew_leaves_nothing_of_before() {
+    fn replace_truncates_a_leftover_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("quieted.json");
-        // As a skep left it that was ended while it wrote.
+        // Simulate a skep process that was killed during a write.
         fs::write(path.with_extension("new"), "[1, 2, 3, 4, 5]").unwrap();
         replace(&path, "[]").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "[]");
     }
 
     #[test]
-    fn a_record_after_an_unterminated_line_begins_a_new_one() {
+    fn append_after_an_unterminated_line_starts_a_new_line() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("audit.jsonl");
         append_lines(&file, "{\"a\":1}\n").unwrap();
-        // As a full disk leaves it.
+        // Simulate a write that was cut short by a full disk.
         fs::write(&file, "{\"a\":1}\n{\"b\"").unwrap();
         append_lines(&file, "{\"c\":3}\n").unwrap();
         append_lines(&file, "{\"d\":4}\n").unwrap();

@@ -1,7 +1,8 @@
-//! Shells that run in containers, so that none is left behind: each is noted while it runs, and what a
-//! skep that was killed left is found by the next one.
+//! Records running shells so that none is left behind. If skep is killed, the next skep process
+//! finds its shells and cleans them up.
 //!
-//! `shells/<mark>.json`, locked by the skep that has it open: one that nobody locks is left over.
+//! Each shell has a file `shells/<mark>.json`, locked by the process that owns the shell. An
+//! unlocked file therefore belongs to an orphaned shell.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -14,67 +15,68 @@ use serde::{Deserialize, Serialize};
 
 use super::{DISK, format, own_file::private_file, private_dir};
 
-/// A note is never this large.
+/// Maximum size of a record in bytes.
 const LIMIT: u64 = 64 << 10;
 
-/// Retention of a note of which nothing can be ended: days.
+/// Number of days to retain the record of a shell that cannot be cleaned up.
 pub const MOST_DAYS: u64 = 30;
 
-/// A shell in a container, or a container beside one.
+/// The stored record of a shell in a task's container or in a debug container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShellNote {
-    /// Its mark: it is in the environment of all that it runs, or the name of its container.
+    /// A unique marker, set in the environment of the shell's processes or used as the name of its
+    /// debug container.
     pub mark: String,
-    /// The Swarm.
+    /// ID of the Swarm.
     pub swarm: String,
     /// ID of the node.
     pub node: String,
-    /// The task, for people.
+    /// The task's name, for display.
     pub task: String,
-    /// The container it is in; none if it is a container of its own.
+    /// The container that the shell runs in, or `None` for a debug container.
     pub container: Option<String>,
-    /// Its ID in that container's engine.
+    /// The exec ID on that container's engine.
     #[serde(default)]
     pub exec: Option<String>,
 }
 
-/// Where shells are noted; nowhere for a demo's.
+/// The directory of shell records. In demo mode, nothing is stored.
 #[derive(Clone, Debug)]
 pub struct Shells {
     dir: Option<PathBuf>,
 }
 
-/// A note that is ours as long as this lives.
+/// A shell record that this process keeps locked until the value is dropped.
 #[derive(Debug)]
 pub struct HeldNote {
     note: ShellNote,
-    /// None if it could not be written.
+    /// The locked file, or `None` if the record could not be written.
     file: Option<(PathBuf, File)>,
 }
 
 impl HeldNote {
-    /// The shell.
     pub fn note(&self) -> &ShellNote {
         &self.note
     }
 
-    /// Whether it has been kept as long as a note is.
+    /// Returns true if the record is older than the retention period.
     pub fn is_old(&self) -> bool {
         self.file.as_ref().is_some_and(|(_, file)| is_old(file))
     }
 
-    /// The shell is gone.
+    /// Deletes the record after the shell has ended.
     pub fn forget(self) {
         if let Some(path) = self.file.as_ref().map(|(path, _)| path.clone())
             && let Err(error) = DISK.run(move || fs::remove_file(path), drop)
         {
-            tracing::error!(%error, "the note of a shell can't be removed");
+            tracing::error!(%error, "cannot remove a shell record");
         }
     }
 }
 
 impl Drop for HeldNote {
-    /// Closing is not enough: a child process that is being started has the file open, too.
+    /// Unlocks explicitly, because a child process that is being spawned may also have the file
+    /// open.
     fn drop(&mut self) {
         if let Some((_, file)) = &self.file {
             let _ = flock(file, FlockOperation::Unlock);
@@ -83,13 +85,13 @@ impl Drop for HeldNote {
 }
 
 impl Shells {
-    /// In this folder; `None` keeps nothing.
+    /// Creates a store in `dir`. With `None`, nothing is stored.
     pub fn new(dir: Option<PathBuf>) -> Self {
         Self { dir }
     }
 
-    /// Notes a shell that is about to be started. Why it can't be noted comes with the note: nobody is
-    /// locked out by a full disk.
+    /// Records and locks a shell that is about to start. A write error is returned alongside the
+    /// record, so that a full disk does not prevent the shell from starting.
     pub fn hold(&self, note: ShellNote) -> (HeldNote, Option<String>) {
         let Some(dir) = &self.dir else { return (HeldNote { note, file: None }, None) };
         let path = dir.join(format!("{}.json", note.mark));
@@ -97,7 +99,7 @@ impl Shells {
         let write = move || {
             private_dir(&dir)?;
             let mut file = private_file(OpenOptions::new().create_new(true).write(true), &path)?;
-            // First of all: a note that nobody locks is taken to be left over.
+            // Lock before writing, because an unlocked record is treated as orphaned.
             flock(&file, FlockOperation::NonBlockingLockExclusive)?;
             file.write_all(text?.as_bytes())?;
             Ok((path, file))
@@ -108,7 +110,7 @@ impl Shells {
         }
     }
 
-    /// Shells of a Swarm that a skep left behind; they are held by us from now on.
+    /// Finds the orphaned shells of a Swarm and locks their records.
     pub fn left(&self, swarm: &str) -> Vec<HeldNote> {
         let files = self.dir.as_ref().and_then(|dir| fs::read_dir(dir).ok());
         let files = files.into_iter().flatten().flatten().map(|file| file.path());
@@ -117,7 +119,7 @@ impl Shells {
     }
 }
 
-/// A note of this Swarm that nobody has open.
+/// Locks and returns the record at `path` if it belongs to `swarm` and no process holds it.
 fn left_over(path: &Path, swarm: &str) -> Option<HeldNote> {
     let mut file = private_file(OpenOptions::new().read(true), path).ok()?;
     let mut text = String::new();
@@ -125,7 +127,7 @@ fn left_over(path: &Path, swarm: &str) -> Option<HeldNote> {
     let note: ShellNote = format::read(&text)?;
     let is_note = path.file_stem().is_some_and(|stem| *stem == *note.mark);
     let is_ours = note.swarm == swarm;
-    // That Swarm may be gone as well.
+    // Expired records of other Swarms are deleted, because those Swarms may no longer exist.
     let is_lost = !is_ours && is_old(&file);
     if !is_note
         || !(is_ours || is_lost)
@@ -133,7 +135,7 @@ fn left_over(path: &Path, swarm: &str) -> Option<HeldNote> {
     {
         return None;
     }
-    // Its skep may have removed it before we had the lock.
+    // The owning process may have removed the file before the lock was acquired.
     let held = path.exists().then(|| HeldNote { note, file: Some((path.to_owned(), file)) })?;
     if is_lost {
         held.forget();
@@ -166,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_found_once_and_what_is_open_is_not() {
+    fn orphaned_shells_are_found_once_and_open_shells_are_skipped() {
         let dir = tempfile::tempdir().unwrap();
         let shells = Shells::new(Some(dir.path().join("shells")));
         let (open, why) = shells.hold(note("a"));
@@ -174,25 +176,25 @@ mod tests {
         let (killed, _) = shells.hold(note("b"));
         let file = dir.path().join("shells/a.json");
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(shells.left("swarm").is_empty(), "both are open");
+        assert!(shells.left("swarm").is_empty(), "both shells are still open");
         drop(killed);
         assert!(shells.left("another").is_empty());
         let left = shells.left("swarm");
         assert_eq!(left.iter().map(HeldNote::note).collect::<Vec<_>>(), [&note("b")]);
-        assert!(shells.left("swarm").is_empty(), "it is held by who found it");
+        assert!(shells.left("swarm").is_empty(), "the first caller holds the lock");
         left.into_iter().for_each(HeldNote::forget);
         open.forget();
         assert_eq!(fs::read_dir(dir.path().join("shells")).unwrap().count(), 0);
     }
 
     #[test]
-    fn a_note_of_an_earlier_version_is_read() {
+    fn record_from_an_earlier_release_is_read() {
         let text = r#"{"format":1,"mark":"a","swarm":"swarm","node":"node","task":"web.1","container":"c1"}"#;
         assert_eq!(format::read(text), Some(ShellNote { exec: None, ..note("a") }));
     }
 
     #[test]
-    fn a_note_that_can_not_be_written_stops_nothing() {
+    fn write_failure_is_returned_with_the_record() {
         let dir = tempfile::tempdir().unwrap();
         let taken = dir.path().join("taken");
         fs::write(&taken, "").unwrap();

@@ -1,8 +1,9 @@
-//! History that outlives skep: the last 24 hours of each Swarm's timeline, and which problems are
-//! quieted. A restart in the middle of an incident loses nothing.
+//! Persists the last 24 hours of each Swarm's timeline and its muted problems, so that restarting
+//! skep during an incident loses nothing.
 //!
-//! `timeline/<swarm>/2026-11-21T14.jsonl`, a file an hour, a line an entry; those older than a day
-//! go when a new hour begins. What was done through skep comes from the audit file.
+//! The timeline has one file per hour, such as `timeline/<swarm>/2026-11-21T14.jsonl`, with one
+//! entry per line. Files older than a day are removed when a new hour starts. Actions performed
+//! through skep are loaded from the audit file instead.
 
 use std::{
     collections::HashMap,
@@ -28,46 +29,46 @@ use crate::{
     triage::Quieted,
 };
 
-/// Record for so long.
+/// How long timeline entries are retained, in nanoseconds.
 const KEPT: i64 = 24 * 3_600 * 1_000_000_000;
-/// A problem last seen within this time is taken to have gone on.
+/// A problem that was last seen within this time is assumed to have continued.
 const OPEN: Duration = Duration::from_secs(15 * 60);
-/// Several skeps hear of one change within this time.
+/// Identical entries within this time are one event that several skep processes observed.
 const SAME: Duration = Duration::from_secs(3);
-/// An hour that would take more is cut short: a disk must not fill because a Swarm burns.
+/// Maximum size of an hourly file, so that a severe incident cannot fill the disk.
 const HOUR_LIMIT: u64 = 16 << 20;
-/// Size limit of the files of quieted problems and of beginnings.
+/// Maximum size of the files that store muted problems and problem start times.
 const LIST_LIMIT: u64 = 1 << 20;
-/// Bytes read from the end of the audit file, which only grows.
+/// Number of bytes to read from the end of the append-only audit file.
 const AUDIT_TAIL: u64 = 1 << 20;
 
-/// Where it is kept.
+/// The locations of the persisted history.
 #[derive(Clone, Debug)]
 pub struct History {
-    /// The folder of timelines; none if nothing is to be kept.
+    /// The timeline directory, or `None` to disable persistence.
     pub timeline: Option<PathBuf>,
-    /// The audit file.
+    /// The path of the audit file.
     pub audit: PathBuf,
-    /// Specs that services had.
+    /// The spec history of services.
     pub versions: Versions,
 }
 
 /// The history of a Swarm, as loaded from disk.
 #[derive(Debug, Default)]
 pub struct Past {
-    /// The timeline, the oldest first.
+    /// The timeline, oldest first.
     pub entries: Vec<Entry>,
     /// Acknowledged and muted problems.
     pub quieted: Vec<Quieted>,
-    /// Beginnings of the problems that were open a short while ago.
+    /// The start times of problems that were recently open.
     pub beginnings: Vec<Beginning>,
-    /// Files that can't be read, with the reason; the rest is loaded without them.
+    /// An error message for each unreadable file. The remaining files are still loaded.
     pub unread: Vec<String>,
 }
 
 impl Past {
-    /// The timeline with a line for each file that can't be read, so that what is missing is told
-    /// where it is missed.
+    /// Returns the timeline with an extra entry for each unreadable file, so that the user can see
+    /// that history is missing.
     pub fn with_gaps(&self, now: Timestamp) -> Vec<Entry> {
         let gap = |why: &String| Entry {
             seq: 0,
@@ -84,24 +85,24 @@ impl Past {
         self.entries.iter().cloned().chain(self.unread.iter().map(gap)).collect()
     }
 
-    /// Takes the result of a read; a failure is noted, and counts as an empty file.
+    /// Unwraps the result of a read. A failure is recorded and treated as an empty file.
     fn read<T: Default>(&mut self, read: io::Result<T>) -> T {
         read.unwrap_or_else(|error| {
-            tracing::error!(%error, "some of the history can't be read");
-            self.unread.push(format!("not in the history: {error}"));
+            tracing::error!(%error, "cannot read part of the history");
+            self.unread.push(format!("history is incomplete: {error}"));
             T::default()
         })
     }
 }
 
 impl History {
-    /// Where running shells are noted; nowhere for a demo.
+    /// Returns the store for running shells. In demo mode, the store persists nothing.
     pub fn shells(&self) -> Shells {
         let dir = self.timeline.as_ref().and_then(|dir| dir.parent());
         Shells::new(dir.map(|dir| dir.join("shells")))
     }
 
-    /// Loads what is remembered of a Swarm. Reads files: not for the async threads.
+    /// Loads the history of a Swarm. This blocks on disk I/O, so do not call it from async code.
     pub fn load(&self, swarm: &str, now: Timestamp) -> Past {
         let mut past = Past::default();
         let mut entries = Vec::new();
@@ -118,7 +119,7 @@ impl History {
             past.quieted = format::read_all(&file);
             let file = past.read(read_text(&dir.join(BEGINNINGS), LIST_LIMIT));
             past.beginnings = format::read_all(&file);
-            // Versions before this one wrote 0 for a beginning that they did not know.
+            // Earlier releases stored 0 for an unknown start time.
             let is_known = |one: &Beginning| one.since != Timestamp::from_nanos(0);
             past.beginnings.retain(|one| one.seen.age(now) < OPEN && is_known(one));
         }
@@ -134,12 +135,12 @@ impl History {
     }
 
     pub(super) fn dir(&self, swarm: &str) -> Option<PathBuf> {
-        // The id comes from an engine: it must not lead anywhere else.
+        // The ID comes from the engine, so guard against path traversal.
         let plain = !swarm.is_empty() && swarm.bytes().all(|b| b.is_ascii_alphanumeric());
         self.timeline.as_ref().filter(|_| plain).map(|dir| dir.join(swarm))
     }
 
-    /// Actions on this Swarm done through skep, from the audit file.
+    /// Reads the actions performed on this Swarm through skep from the audit file.
     fn actions(&self, swarm: &str) -> io::Result<Vec<Entry>> {
         self.audited(swarm).map(actions)
     }
@@ -150,7 +151,8 @@ impl History {
         Ok(all.filter(move |line| line["cluster"].as_str() == Some(swarm)))
     }
 
-    /// The lines of a user's writes of the last day whose outcome the audit file lacks, and when they were sent.
+    /// Returns the send time and audit line of each write that `who` sent in the last day and that
+    /// has no recorded outcome.
     pub fn unanswered(&self, swarm: &str, who: &str, now: Timestamp) -> Vec<(Timestamp, Value)> {
         let lines = self.audited(swarm).map(unsettled).unwrap_or_default().into_iter();
         let ours = lines.filter(|line| line["who"].as_str() == Some(who));
@@ -158,10 +160,10 @@ impl History {
         dated.filter(|(at, _)| *at >= now.shifted(-KEPT)).collect()
     }
 
-    /// Appends to the timeline.
+    /// Appends entries to the timeline.
     ///
     /// # Errors
-    /// The error of the file system.
+    /// Returns an error if a file cannot be written.
     pub fn append(&self, swarm: &str, entries: &[Entry], now: Timestamp) -> io::Result<()> {
         let Some(dir) = self.dir(swarm) else { return Ok(()) };
         let mut by_hour: HashMap<String, String> = HashMap::new();
@@ -181,18 +183,18 @@ impl History {
         Ok(())
     }
 
-    /// Writes which problems are quieted.
+    /// Stores the acknowledged and muted problems.
     ///
     /// # Errors
-    /// The error of the file system.
+    /// Returns an error if the file cannot be written.
     pub fn keep_quieted(&self, swarm: &str, quieted: &[Quieted]) -> io::Result<()> {
         self.replace(swarm, QUIETED, quieted)
     }
 
-    /// Writes when what is open began.
+    /// Stores the start times of the open problems.
     ///
     /// # Errors
-    /// The error of the file system.
+    /// Returns an error if the file cannot be written.
     pub fn keep_beginnings(&self, swarm: &str, all: &[Beginning]) -> io::Result<()> {
         self.replace(swarm, BEGINNINGS, all)
     }
@@ -204,8 +206,8 @@ impl History {
     }
 }
 
-/// Leaves out what several skeps saw and wrote: two of a user and a wall keep one timeline, and each heard of it at
-/// its own time.
+/// Removes duplicate entries. Several skep processes, such as two terminals and a wall display, can
+/// share one timeline, and each records an event at a slightly different time.
 fn told_once(entries: Vec<Entry>) -> Vec<Entry> {
     let mut last: HashMap<(Subject, Arc<str>, Meaning, Arc<str>), Timestamp> = HashMap::new();
     let is_new = |entry: &Entry| {
@@ -225,12 +227,12 @@ fn told_once(entries: Vec<Entry>) -> Vec<Entry> {
 const QUIETED: &str = "quieted.json";
 const BEGINNINGS: &str = "beginnings.json";
 
-/// `2026-11-21T14`, UTC.
+/// Formats the UTC hour of a timestamp, such as `2026-11-21T14`.
 fn hour(at: Timestamp) -> String {
     at.to_string().chars().take(13).collect()
 }
 
-/// The files of a timeline, the oldest first.
+/// Returns the hourly files of a timeline, oldest first.
 fn hours(dir: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(dir).into_iter().flatten().flatten().map(|f| f.path());
     let mut files: Vec<_> = files.filter(|f| f.extension().is_some_and(|e| e == "jsonl")).collect();
@@ -238,7 +240,7 @@ fn hours(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Removes what is older than a day, and what a wrong clock has dated more than a day ahead.
+/// Removes files that are more than a day old, or dated more than a day ahead by a wrong clock.
 fn prune(dir: &Path, now: Timestamp) {
     let kept = [now.shifted(-KEPT), now.shifted(KEPT)].map(|at| format!("{}.jsonl", hour(at)));
     let is_kept = |name: &str| *kept[0] <= *name && *name <= *kept[1];
@@ -246,7 +248,7 @@ fn prune(dir: &Path, now: Timestamp) {
         if file.file_name().is_some_and(|name| !is_kept(&name.to_string_lossy()))
             && let Err(error) = fs::remove_file(&file)
         {
-            tracing::warn!(%error, path = %file.display(), "an old timeline can't be removed");
+            tracing::warn!(%error, path = %file.display(), "cannot remove an old timeline file");
         }
     }
 }
@@ -273,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_is_kept_and_no_more() {
+    fn history_is_retained_for_one_day() {
         let dir = tempfile::tempdir().unwrap();
         let history = History {
             timeline: Some(dir.path().join("timeline")),
@@ -282,7 +284,7 @@ mod tests {
         };
         let now = Timestamp::from(jiff::Timestamp::now());
         let old = now.shifted(-2 * KEPT);
-        // As a wrong clock dates it.
+        // Simulate a clock that runs ahead.
         let ahead = now.shifted(2 * KEPT);
         history.append("swarm1", &[entry(old, "long ago"), entry(ahead, "then")], now).unwrap();
         let hostile = "lost again\u{9b}2J\u{7f}\u{202e}";
@@ -293,7 +295,7 @@ mod tests {
         let written = fs::read_to_string(file).unwrap();
         assert!(
             written.contains("lost again\\u009b2J\\u007f\\u202e"),
-            "safe to look at: {written}"
+            "control characters should be escaped: {written}"
         );
         let line = |replicas: u32, result: &str| {
             json!({
@@ -302,7 +304,7 @@ mod tests {
                 "command": format!("docker service scale web={replicas}"), "result": result,
             })
         };
-        // Of a write whose result is known that is told, once.
+        // A write with a known result yields a single entry.
         let lines = [line(2, "sent"), line(2, "taken"), "rubbish".into(), line(3, "sent")];
         let audit = lines.map(|l| format!("{l}\n")).concat();
         fs::write(&history.audit, audit).unwrap();
@@ -314,26 +316,26 @@ mod tests {
                 "lost",
                 hostile,
                 "scale: docker service scale web=2 by ann",
-                "scale (sent, no answer known): docker service scale web=3 by ann"
+                "scale (sent, result unknown): docker service scale web=3 by ann"
             ]
         );
         let open = history.unanswered("swarm1", "ann", now);
         assert_eq!(open.len(), 1, "{open:?}");
         assert_eq!(open[0].1["command"], "docker service scale web=3");
-        assert!(history.unanswered("swarm1", "bob", now).is_empty(), "another one's");
+        assert!(history.unanswered("swarm1", "bob", now).is_empty(), "the write is another user's");
         let open = |results: &[&str]| {
             let lines: Vec<_> = results.iter().map(|result| line(2, result).to_string()).collect();
             fs::write(&history.audit, lines.join("\n") + "\n").unwrap();
             history.unanswered("swarm1", "ann", now).len()
         };
         assert_eq!(open(&["sent", "unknown"]), 1);
-        assert_eq!(open(&["sent", "unknown", "sent", "taken"]), 0, "the second one did it");
+        assert_eq!(open(&["sent", "unknown", "sent", "taken"]), 0, "the retry was applied");
         let mut read = line(2, "unknown");
         read["read_back"] = true.into();
         fs::write(&history.audit, format!("{}\n{read}\n", line(2, "sent"))).unwrap();
-        assert_eq!(history.unanswered("swarm1", "ann", now), [], "it was looked at once");
-        assert_eq!(hours(&dir.path().join("timeline/swarm1")).len(), 1, "the others are gone");
-        assert!(history.load("../swarm1", now).entries.is_empty(), "an id leads nowhere else");
+        assert_eq!(history.unanswered("swarm1", "ann", now), [], "already read back");
+        assert_eq!(hours(&dir.path().join("timeline/swarm1")).len(), 1, "other files are pruned");
+        assert!(history.load("../swarm1", now).entries.is_empty(), "path traversal is rejected");
         let quieted = vec![Quieted {
             key: "trouble s1".into(),
             quiet: crate::triage::Quiet::Muted(now),
@@ -344,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_read_is_told_in_the_history() {
+    fn unreadable_file_is_reported_in_the_timeline() {
         let dir = tempfile::tempdir().unwrap();
         let history = History {
             timeline: Some(dir.path().into()),
@@ -358,12 +360,14 @@ mod tests {
         let said: Vec<&str> = told.iter().map(|e| &*e.text).collect();
         let [lost, gap] = said.as_slice() else { panic!("{said:?}") };
         assert_eq!(*lost, "lost");
-        assert!(gap.starts_with("not in the history: ") && gap.ends_with("is no regular file"));
-        assert!(told.iter().all(|e| e.kept), "it is not kept itself");
+        assert!(
+            gap.starts_with("history is incomplete: ") && gap.ends_with("is not a regular file")
+        );
+        assert!(told.iter().all(|e| e.kept), "the warning should not be persisted");
     }
 
     #[test]
-    fn what_several_skeps_saw_happened_once() {
+    fn event_recorded_by_several_processes_is_loaded_once() {
         let dir = tempfile::tempdir().unwrap();
         let history = History {
             timeline: Some(dir.path().into()),
@@ -383,9 +387,9 @@ mod tests {
         assert_eq!(said, ["lost", "back", "lost"]);
     }
 
-    /// Each of them saw a task in other states before the one that it reached.
+    /// Each process saw the task in a different state before it reached the same final state.
     #[test]
-    fn a_start_that_several_skeps_saw_is_one() {
+    fn task_start_recorded_by_several_processes_is_loaded_once() {
         let dir = tempfile::tempdir().unwrap();
         let history = History {
             timeline: Some(dir.path().into()),
@@ -416,10 +420,10 @@ mod tests {
         assert_eq!(reached, ["running", "complete", "running"]);
     }
 
-    /// Two writes under way at once, one done twice in a second, and one done again after the first got no
-    /// answer: each is told with its own result.
+    /// Covers two concurrent writes, a write repeated within a second, and a write retried after a
+    /// lost response.
     #[test]
-    fn every_action_is_told_with_its_own_result() {
+    fn each_action_is_matched_with_its_own_result() {
         let dir = tempfile::tempdir().unwrap();
         let history = History {
             timeline: None,
@@ -455,7 +459,7 @@ mod tests {
             said,
             [
                 "api redeploy (rejected): docker",
-                "db redeploy (sent, no answer known): docker",
+                "db redeploy (sent, result unknown): docker",
                 "db redeploy: docker",
                 "web redeploy: docker",
                 "web redeploy: docker"
@@ -464,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_beginning_is_known_for_as_long_as_the_problem_may_go_on() {
+    fn problem_start_time_is_restored_only_if_recently_seen() {
         let dir = tempfile::tempdir().unwrap();
         let history = History {
             timeline: Some(dir.path().into()),
@@ -482,9 +486,9 @@ mod tests {
         let after =
             |secs: i64| history.load("swarm1", now.shifted(secs * 1_000_000_000)).beginnings;
         assert_eq!(after(40), kept);
-        assert_eq!(after(3_600), [], "it may have been over in between");
+        assert_eq!(after(3_600), [], "the problem may have been resolved in between");
         let unknown = Beginning { since: Timestamp::from_nanos(0), ..kept[0].clone() };
         history.keep_beginnings("swarm1", &[unknown]).unwrap();
-        assert_eq!(after(40), [], "an older skep did not know it");
+        assert_eq!(after(40), [], "an older release stored an unknown start time");
     }
 }

@@ -1,7 +1,8 @@
-//! Deploys that did not come to their end: of a skep that was killed, or after a write that failed.
+//! Tracks deploys that did not finish because skep was killed or a write failed.
 //!
-//! `versions/<swarm>/<stack>.deploy`: its writes in one line, then a line for each that was carried out. Whoever
-//! deploys holds the lock of the file, and removes it after the last write.
+//! The first line of `versions/<swarm>/<stack>.deploy` lists the planned writes, and one more line
+//! is appended for each applied write. The deploying process locks the file and removes it after
+//! the last write.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -23,17 +24,17 @@ use crate::{
     },
 };
 
-/// Size limit of a note: a thousand writes with the longest names.
+/// Maximum size of a progress file, enough for a thousand writes with the longest names.
 const LIMIT: u64 = 1 << 20;
 
-/// The first line of a note.
+/// The first line of a progress file.
 #[derive(Serialize, Deserialize)]
 struct NotedDeploy {
     deploy: StackDeploy,
     writes: Vec<String>,
 }
 
-/// The note of a deploy under way, which is ours as long as this lives.
+/// The progress file of a running deploy, locked until this value is dropped.
 #[derive(Debug)]
 pub struct DeployNote {
     path: PathBuf,
@@ -41,23 +42,23 @@ pub struct DeployNote {
 }
 
 impl DeployNote {
-    /// Notes that one more write was carried out.
+    /// Records that one more write was applied.
     pub fn add_done(&mut self) {
         let add = |mut file: File| DISK.run(move || file.write_all(b"done\n"), drop);
         if let Err(error) = self.file.try_clone().and_then(add) {
-            tracing::error!(%error, "the progress of a deploy can't be noted");
+            tracing::error!(%error, "cannot record the progress of a deploy");
         }
     }
 
-    /// All writes were carried out.
+    /// Removes the file after all writes have been applied.
     pub fn remove(self) {
         if let Err(error) = DISK.run(move || self.unlink(), drop) {
-            tracing::error!(%error, "the note of a deploy can't be removed");
+            tracing::error!(%error, "cannot remove the progress file of a deploy");
         }
     }
 
     fn unlink(self) -> io::Result<()> {
-        // Another deploy of the stack may have begun since.
+        // A newer deploy of the same stack may have replaced the file.
         let is_ours = |found: &fs::Metadata| {
             self.file
                 .metadata()
@@ -71,17 +72,18 @@ impl DeployNote {
 }
 
 impl Drop for DeployNote {
-    /// Closing is not enough: a child process that is being started has the file open, too.
+    /// Unlocks explicitly, because a child process that is being spawned may also have the file
+    /// open.
     fn drop(&mut self) {
         let _ = flock(&self.file, FlockOperation::Unlock);
     }
 }
 
 impl Versions {
-    /// Notes a deploy of a stack that is about to begin, in place of the one before.
+    /// Creates the progress file for a deploy that is about to start, replacing any earlier one.
     ///
     /// # Errors
-    /// The error of the file system.
+    /// Returns an error if the file cannot be written.
     pub fn begin_deploy(
         &self,
         swarm: &str,
@@ -91,7 +93,7 @@ impl Versions {
     ) -> io::Result<Option<DeployNote>> {
         let Some(dir) = self.dir(swarm) else { return Ok(None) };
         let Some(path) = note(&dir, stack) else { return Ok(None) };
-        // Made elsewhere, so that nobody sees it unlocked.
+        // Write to a temporary file first, so that no other process sees the file unlocked.
         let new = dir.join(format!("{stack}.{}.new", std::process::id()));
         let noted = format::write(&NotedDeploy { deploy: deploy.clone(), writes })?;
         let write = move || {
@@ -103,14 +105,16 @@ impl Versions {
             fs::rename(&new, &path)?;
             Ok(DeployNote { path, file })
         };
-        // A note that nobody holds would tell of a deploy that was cut short.
+        // Remove a file that is created after the timeout, or it would indicate an interrupted
+        // deploy.
         DISK.run(write, |late| drop(late.unlink())).map(Some)
     }
 
-    /// Forgets a deploy that was undone, so that the one before it is the last again. The specs that it wrote stay.
+    /// Removes a rolled-back deploy from the history, so that the previous deploy is the latest
+    /// again. The specs that it applied stay in the history.
     ///
     /// # Errors
-    /// The error of the file system, or that another skep holds the lock.
+    /// Returns an error if an I/O operation fails or another skep process holds the lock.
     pub fn undo_deploy(&self, swarm: &str, undone: &UndoneDeploy) -> io::Result<()> {
         let Some(dir) = self.dir(swarm) else { return Ok(()) };
         private_dir(&dir)?;
@@ -137,8 +141,8 @@ impl Versions {
         Ok(())
     }
 
-    /// The last deploy of a stack through skep, if not all of its writes were carried out so far. Reads a file: not
-    /// for the async threads.
+    /// Returns the stack's last deploy through skep if it has not finished. This blocks on disk
+    /// I/O, so do not call it from async code.
     pub fn unfinished_deploy(&self, swarm: &str, stack: &str) -> Option<UnfinishedDeploy> {
         let path = note(&self.dir(swarm)?, stack)?;
         let text = read_text(&path, LIMIT).ok()?;
@@ -151,7 +155,8 @@ impl Versions {
     }
 }
 
-/// The engine takes no other names of services, and theirs begin with that of the stack.
+/// Returns the path of a stack's progress file, or `None` if the name is invalid. The stack name
+/// prefixes its service names, in which the engine allows only these characters.
 fn note(dir: &Path, stack: &str) -> Option<PathBuf> {
     let is_plain = stack.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
     (is_plain && !stack.is_empty()).then(|| dir.join(format!("{stack}.deploy")))
@@ -167,7 +172,7 @@ mod tests {
     use crate::cluster::{SpecInForce, Timestamp};
 
     #[test]
-    fn what_did_not_come_to_its_end_is_known() {
+    fn unfinished_deploy_is_reported_with_its_progress() {
         let dir = tempfile::tempdir().unwrap();
         let versions = Versions::new(Some(dir.path().join("versions")));
         let deploy = |secs: i64| StackDeploy {
@@ -191,15 +196,19 @@ mod tests {
         drop(killed);
         assert_eq!(told(), Some((deploy(1), 1, false)));
 
-        // The next one takes its place, and one that ends late removes only its own.
+        // A new deploy replaces the file, and an older deploy does not remove the new file.
         let (first, second) = (begin(2), begin(3));
         first.remove();
         assert_eq!(told(), Some((deploy(3), 0, true)));
         second.remove();
         assert_eq!(told(), None);
-        assert_eq!(fs::read_dir(file.parent().unwrap()).unwrap().count(), 0, "nothing is left");
+        assert_eq!(
+            fs::read_dir(file.parent().unwrap()).unwrap().count(),
+            0,
+            "no files should remain"
+        );
 
-        // No name leads out of the folder, and where nothing is kept nothing is noted.
+        // Nothing is recorded for an invalid stack name or when spec history is disabled.
         let off = Versions::new(None);
         for (versions, stack) in [(&versions, "../shop"), (&versions, ""), (&off, "shop")] {
             assert!(
@@ -210,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deploy_before_one_that_was_undone_is_the_last_again() {
+    fn undoing_a_deploy_makes_the_previous_one_the_latest() {
         let dir = tempfile::tempdir().unwrap();
         let versions = Versions::new(Some(dir.path().into()));
         let deploy = |secs| StackDeploy { at: Timestamp::from_secs(secs), who: Some("ann".into()) };
@@ -223,7 +232,7 @@ mod tests {
         add("web", 10, "web:1", 100);
         add("api", 11, "api:1", 100);
         add("web", 20, "web:2", 200);
-        // It found this one as its files have it.
+        // The second deploy found this service already matching its files.
         add("api", 11, "api:1", 200);
         let deploys = |service: &str| {
             let all = versions.of("s", &service.into()).unwrap();
@@ -235,7 +244,7 @@ mod tests {
             written: vec![("web".into(), version)],
             services: services.clone(),
         };
-        // Cut short, a deploy is not noted: there is nothing to forget.
+        // An interrupted deploy is not in the history, so there is nothing to remove.
         versions.undo_deploy("s", &undone(20)).unwrap();
         assert_eq!(deploys("web"), [[deploy(100)], [deploy(200)]]);
         versions.undo_deploy("s", &undone(15)).unwrap();

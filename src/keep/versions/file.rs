@@ -1,4 +1,5 @@
-//! The file of a service's specs: compressed lines, with a fingerprint of the newest in its head.
+//! The file format of a service's spec history: gzip-compressed JSON lines, with the fingerprint of
+//! the newest spec in the gzip header.
 
 use std::{
     fs,
@@ -17,10 +18,11 @@ use crate::{
     keep::format,
 };
 
-/// Size limit of what is in a file.
+/// Maximum decompressed size of a file in bytes.
 const INFLATED: usize = 16 << 20;
 
-/// Fingerprint of the meaning of a spec: engines of different versions write one spec differently.
+/// Returns a fingerprint of the normalized spec, because engine versions serialize specs
+/// differently.
 pub(super) fn hash(spec: &Value) -> String {
     fn feed(to: &mut Context, value: &Value) {
         match value {
@@ -50,7 +52,7 @@ pub(super) fn hash(spec: &Value) -> String {
     context.finish().as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The file of these versions.
+/// Serializes and compresses a spec history.
 pub(super) fn deflated(all: &[SpecVersion]) -> io::Result<Vec<u8>> {
     let newest = all.last().map(|one| one.hash.clone()).unwrap_or_default();
     let mut file = GzBuilder::new().comment(newest).write(Vec::new(), Compression::default());
@@ -60,27 +62,27 @@ pub(super) fn deflated(all: &[SpecVersion]) -> io::Result<Vec<u8>> {
     file.finish()
 }
 
-/// The versions in a file; what can't be read of it costs nothing else.
+/// Decompresses and parses a spec history, skipping unreadable entries.
 pub(super) fn inflated(file: &[u8]) -> Vec<SpecVersion> {
     let mut text = Vec::new();
-    // What came before a fault is there.
+    // After an error, `text` still holds everything that was decompressed before it.
     let read = GzDecoder::new(file).take(INFLATED as u64).read_to_end(&mut text);
     if let Err(error) = read
         && !file.is_empty()
     {
-        tracing::warn!(%error, "some of the specs that were kept can't be read");
+        tracing::warn!(%error, "cannot read some of the stored specs");
     }
     let lines = text.split(|byte| *byte == b'\n').filter_map(|line| str::from_utf8(line).ok());
     lines.filter_map(format::read).collect()
 }
 
-/// The fingerprint of the newest version in a file.
+/// Reads the fingerprint of the newest spec from the gzip header.
 pub(super) fn newest_of(file: &[u8]) -> Option<Vec<u8>> {
     let file = GzDecoder::new(file);
     file.header().and_then(|head| head.comment()).map(<[u8]>::to_owned)
 }
 
-/// Removes the files that were written longest ago, until the others are within a limit.
+/// Removes the least recently written files until the total size is within `limit`.
 pub(super) fn prune(dir: &Path, limit: u64) -> io::Result<()> {
     let files = fs::read_dir(dir)?.flatten().filter(|file| {
         let name = file.file_name();
