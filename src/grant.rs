@@ -1,19 +1,20 @@
-//! Capabilities, each bound to one of the open clusters.
+//! Capability tokens that permit writes or shells on one open cluster.
 //!
-//! A grant is minted while skep starts, from flags and config, and nowhere else: `commands::permit` is the
-//! only place that may, and no other room may import it (`tests/tidy` sees to both). What is read-only has
-//! no grant, so it can neither approve a plan nor open a transport for writing.
+//! Grants are created only at startup, from flags and the config file. Only `commands::permit` may
+//! create them, and no other layer may import that module (`tests/tidy` enforces both rules). A
+//! read-only cluster has no grant, so it can neither approve a plan nor open a transport for
+//! writing.
 
 use std::marker::PhantomData;
 
-/// The number of an open cluster, in the order they were asked for.
+/// The index of an open cluster, in the order that the clusters were requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterNo(pub usize);
 
-/// The permission to write to one cluster: it approves that cluster's plans and opens its transport.
+/// Permission to write to one cluster. Required to approve plans and to send write requests.
 pub type WriteGrant = Grant<MayWrite>;
 
-/// The permission to run commands in the containers of one cluster, and a container beside one.
+/// Permission to run commands in one cluster's containers and to start debug containers there.
 pub type ShellGrant = Grant<MayRunShells>;
 
 /// A permission for one cluster.
@@ -24,32 +25,32 @@ pub struct Grant<K> {
     kind: PhantomData<K>,
 }
 
-/// Marks a [`WriteGrant`].
+/// The marker type for [`WriteGrant`].
 #[derive(Clone, Debug)]
 pub enum MayWrite {}
 
-/// Marks a [`ShellGrant`].
+/// The marker type for [`ShellGrant`].
 #[derive(Clone, Debug)]
 pub enum MayRunShells {}
 
 impl<K> Grant<K> {
-    /// Mints the grant of a cluster.
+    /// Creates a grant for `cluster`.
     pub(crate) fn mint(cluster: ClusterNo) -> Self {
         Self { cluster, typed: false, kind: PhantomData }
     }
 
-    /// The same for a production cluster: every plan and every shell must be confirmed by typing.
+    /// Requires typed confirmation for every plan and shell, as production clusters do.
     #[must_use]
     pub fn typed(self) -> Self {
         Self { typed: true, ..self }
     }
 
-    /// Whether all must be confirmed by typing.
+    /// Returns true if every plan and shell requires typed confirmation.
     pub fn wants_typing(&self) -> bool {
         self.typed
     }
 
-    /// The cluster it is for.
+    /// Returns the cluster that this grant applies to.
     pub fn cluster(&self) -> ClusterNo {
         self.cluster
     }

@@ -1,4 +1,4 @@
-//! The command line in, an exit code out; nothing else.
+//! The entry point, which parses the command line and returns an exit code.
 
 use std::process::ExitCode;
 
