@@ -28,6 +28,7 @@ mod predictions;
 mod quorum;
 mod refusals;
 mod registry_auth;
+mod released_state;
 mod remedies;
 mod removals;
 mod reports;
