@@ -18,10 +18,10 @@ use std::{
 
 use serde_json::Value;
 use skep::{
-    cluster::{Entry, Gravity, Meaning, SpecInForce, StackDeploy, Subject, Timestamp},
+    cluster::{AuditResult, Entry, Gravity, Meaning, SpecInForce, StackDeploy, Subject, Timestamp},
     commands::keymap,
     config::{Borders, ConfigFile, Depth, NodeConfig, TerminalColours, Themes},
-    keep::{AuditResult, DeployedFiles, History, Past, Versions},
+    keep::{DeployedFiles, History, Past, Versions},
     triage::Quiet,
     ui::{
         Keymap,
