@@ -1,4 +1,4 @@
-//! What is blamed for a problem, and what is one problem: the change before it, the nodes, the cause.
+//! Tests which change, node or cause a problem is attributed to, and how problems are grouped.
 
 use std::sync::Arc;
 
@@ -15,12 +15,12 @@ use crate::{
 const NO_NODE: &str = "no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 \
                        node)";
 
-/// The most urgent problem.
+/// Returns the most urgent problem.
 fn first(c: &Cluster) -> Arc<Problem> {
     problems(&c.store(), NOW, &Thresholds::default())[0].clone()
 }
 
-/// `db`, which may run on `n2` only, and does.
+/// Builds a cluster in which `db` runs on `n2`, the only node that meets its constraint.
 fn pinned() -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("db", 1);
     c.nodes[1].labels.push(("db".into(), "yes".into()));
@@ -33,7 +33,7 @@ fn pinned() -> Cluster {
     c
 }
 
-/// Its task was stopped, and the next one finds no node.
+/// Stops the first task `age` seconds ago and adds a replacement that no node can run.
 fn homeless(mut c: Cluster, age: i64) -> Cluster {
     let old = &mut c.tasks[0];
     (old.state, old.desired, old.since) =
@@ -47,7 +47,7 @@ fn homeless(mut c: Cluster, age: i64) -> Cluster {
 }
 
 #[test]
-fn a_drain_is_the_change_before_what_it_took_along() {
+fn node_change_is_blamed_for_the_service_it_evicted() {
     type Change = fn(&mut Cluster);
     let changes: [(Change, &str); 3] = [
         (|c| c.nodes[1].availability = Availability::Drain, "n2 availability active → drain"),
@@ -61,10 +61,10 @@ fn a_drain_is_the_change_before_what_it_took_along() {
         w.after(1);
         w.cluster = homeless(w.cluster.clone(), -62);
         let told = w.after(60);
-        let about = told.iter().find(|p| p.object == "db").expect("it is down");
+        let about = told.iter().find(|p| p.object == "db").expect("db should be down");
         assert_eq!(about.before.as_ref().map(|before| &*before.text), Some(said), "{about:?}");
     }
-    // It takes tasks again, too late.
+    // The drain is still blamed if the node is reactivated too late to save the task.
     let mut w = Watched::new(pinned());
     for (availability, secs) in [(Availability::Drain, 60), (Availability::Active, 5)] {
         w.cluster.nodes[1].availability = availability;
@@ -73,7 +73,7 @@ fn a_drain_is_the_change_before_what_it_took_along() {
     w.cluster = homeless(w.cluster.clone(), -61);
     let before = w.after(60).iter().find(|p| p.object == "db").unwrap().before.clone();
     assert!(before.is_some_and(|before| before.text.ends_with("active → drain")));
-    // One that runs elsewhere does not suffer from it.
+    // A drain is not blamed for a service that was running on another node.
     let mut w = Watched::new(pinned());
     w.cluster.nodes[0].availability = Availability::Drain;
     w.after(1);
@@ -82,14 +82,14 @@ fn a_drain_is_the_change_before_what_it_took_along() {
 }
 
 #[test]
-fn a_change_after_a_problem_began_is_not_why_it_did() {
+fn change_made_after_a_problem_started_is_not_blamed() {
     let failed = |c: Cluster, age| c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
     let mut c = cluster().manager("m1").service("web", 3);
     c.tasks.remove(0);
     let mut w = Watched::new(failed(c, 10));
     let told = w.after(1)[0].clone();
     assert_eq!((told.since.exactly(), &told.before), (Some(ago(10)), &None));
-    // Somebody tries to mend it, and the new task fails as well.
+    // Someone updates the image to fix the service, and the new task fails too.
     w.cluster = failed(w.cluster.clone().update(UpdateState::Completed, "update completed"), -32);
     let service = w.cluster.last();
     let of = |image: &str| {
@@ -103,9 +103,9 @@ fn a_change_after_a_problem_began_is_not_why_it_did() {
     assert_eq!((told.object.as_str(), &told.before), ("web", &None), "{told:?}");
 }
 
-/// The manager keeps the last few tasks of a slot.
+/// The manager retains only the last few tasks of a slot, so older failures may be missing.
 #[test]
-fn nodes_of_failures_are_not_told_as_if_they_were_all() {
+fn list_of_failing_nodes_says_at_least_when_task_history_is_full() {
     let on = |failures: i64| {
         let mut c = cluster().manager("m1").node("n2").node("n3").service("web", 1);
         c.tasks.clear();
@@ -119,7 +119,7 @@ fn nodes_of_failures_are_not_told_as_if_they_were_all() {
 }
 
 #[test]
-fn a_problem_is_counted_by_its_cause() {
+fn recurrences_are_counted_per_cause() {
     let failed = |state: TaskState, err: &str, age| {
         let mut c = cluster().manager("m1").service("web", 1);
         c.tasks.clear();
@@ -140,7 +140,7 @@ fn a_problem_is_counted_by_its_cause() {
 }
 
 #[test]
-fn a_lost_node_that_a_service_is_bound_to_is_to_be_brought_back_or_replaced() {
+fn lost_node_with_pinned_service_suggests_restoring_it_or_labeling_another() {
     let mut c = pinned();
     c.nodes[1].state = NodeState::Down;
     c.tasks[0].desired = TaskState::Shutdown;
@@ -154,12 +154,12 @@ fn a_lost_node_that_a_service_is_bound_to_is_to_be_brought_back_or_replaced() {
     assert_eq!(told.remedies[0], (Remedy::Node, way.into()), "{told:?}");
 }
 
-/// The spec of a service with so many replicas.
+/// Returns a service spec with the given replica count.
 fn spec_of(replicas: u64) -> Arc<str> {
     format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{replicas}}}}}}}"#).as_str().into()
 }
 
-/// A database and these services on one network, all well.
+/// Builds a healthy cluster with `shop_db` and the given services on one network.
 fn shop_with(users: &[&str]) -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("shop_db", 1);
     c.last().spec = spec_of(1);
@@ -171,7 +171,7 @@ fn shop_with(users: &[&str]) -> Cluster {
     c
 }
 
-/// Gives the first service so many replicas, none of them running yet.
+/// Scales the first service to `replicas` and removes all of its tasks.
 fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
     let db = &mut c.services[0];
     db.previous = Some(db.spec.clone());
@@ -182,7 +182,8 @@ fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
     c.tasks.retain(|task| task.service != id);
 }
 
-/// All other services fail with exit 1, the first at that time and the others within seconds.
+/// Fails every task except the database's with exit code 1, one per second, starting `age` seconds
+/// ago.
 fn users_fail(c: &mut Cluster, age: i64) {
     let db = "id-of-shop_db".into();
     for (at, task) in (0..).zip(c.tasks.iter_mut().filter(|task| task.service != db)) {
@@ -195,10 +196,10 @@ fn users_fail(c: &mut Cluster, age: i64) {
 }
 
 #[test]
-fn services_that_fail_after_another_was_scaled_to_0_are_one_problem_about_that() {
+fn failures_after_a_dependency_is_scaled_to_zero_become_one_problem() {
     let mut w = Watched::new(shop_with(&["shop_api", "hr", "crm"]));
     scale_db(&mut w.cluster, 0, -10);
-    assert!(w.after(12).iter().all(|p| !p.is_loud()), "to have no replicas is no trouble");
+    assert!(w.after(12).iter().all(|p| !p.is_loud()), "zero replicas is not a problem");
     users_fail(&mut w.cluster, -15);
     let told: Vec<_> = w.after(8).iter().filter(|p| p.is_loud()).cloned().collect();
     let [one] = told.as_slice() else { panic!("{told:#?}") };
@@ -207,13 +208,13 @@ fn services_that_fail_after_another_was_scaled_to_0_are_one_problem_about_that()
     assert_eq!(one.remedies, [(Remedy::Scale, "back to 1".to_owned())]);
     for folded in &one.folded {
         let before = folded.before.as_ref().map(|before| &*before.text);
-        assert_eq!(before, Some("shop_db replicas 1 → 0"), "not its own older change");
+        assert_eq!(before, Some("shop_db replicas 1 → 0"), "should blame the database's change");
         assert!(folded.remedies.iter().all(|(remedy, _)| *remedy != Remedy::Rollback));
     }
-    // One that looks only now finds the same.
+    // A one-off check without any history reaches the same conclusion.
     let now = w.cluster.store_at(w.now);
     assert_eq!(problems(&now, w.now, &Thresholds::default())[0].message, one.message);
-    // It has replicas again, and they still fail.
+    // The database is scaled up again, but its dependents keep failing.
     scale_db(&mut w.cluster, 1, -21);
     let db = w.cluster.services[0].id.clone();
     let mut runs = w.cluster.tasks[0].clone();
@@ -225,7 +226,7 @@ fn services_that_fail_after_another_was_scaled_to_0_are_one_problem_about_that()
     let told = w.after(3).iter().find(|p| p.is_loud()).cloned();
     assert!(
         told.is_some_and(|p| p.object == "shop_db" && p.remedies.is_empty()),
-        "they may recover"
+        "the dependent services should get time to recover"
     );
     let told = w.after(120);
     let mut names: Vec<&str> =
@@ -235,14 +236,15 @@ fn services_that_fail_after_another_was_scaled_to_0_are_one_problem_about_that()
 }
 
 #[test]
-fn one_service_that_fails_after_another_was_stopped_names_it() {
+fn single_failing_service_names_the_dependency_that_was_stopped() {
     let told = |change: fn(&mut Cluster), failed: i64| {
         let mut w = Watched::new(shop_with(&["hr"]));
         change(&mut w.cluster);
         w.after(12);
         users_fail(&mut w.cluster, failed);
-        let told = w.after(300).iter().find(|p| p.object == "hr").expect("it is down").clone();
-        // What mends it comes first.
+        let told =
+            w.after(300).iter().find(|p| p.object == "hr").expect("hr should be down").clone();
+        // Scaling the database back up is the first suggested remedy.
         let is_stopped = told.message.ends_with("scaled 1 → 0");
         let back = (Remedy::Scale, "shop_db back to 1".to_owned());
         assert_eq!(told.remedies.first() == Some(&back), is_stopped, "{told:?}");
@@ -262,10 +264,10 @@ fn one_service_that_fails_after_another_was_stopped_names_it() {
         told(scaled, -15)
     );
     assert!(told(removed, -15).ends_with(", after shop_db was removed"), "{}", told(removed, -15));
-    // Long after it, or before it.
+    // The database is not blamed for a failure that started much later, or earlier.
     assert!(!told(scaled, -280).contains("shop_db"), "{}", told(scaled, -280));
     assert!(!told(scaled, 20).contains("shop_db"), "{}", told(scaled, 20));
-    // It neither shares a network nor is of its stack.
+    // The database is not blamed if the service shares neither a network nor a stack with it.
     let apart = |c: &mut Cluster| {
         scale_db(c, 0, -10);
         c.services[1].networks.clear();
@@ -273,16 +275,16 @@ fn one_service_that_fails_after_another_was_stopped_names_it() {
     assert!(!told(apart, -15).contains("shop_db"), "{}", told(apart, -15));
 }
 
-/// What has run for minutes since it was changed does not fail because of that.
+/// An update is not to blame if the service ran for minutes afterward.
 #[test]
-fn a_rollback_is_offered_for_a_change_that_failed_at_once() {
+fn rollback_is_offered_only_if_the_service_failed_soon_after_its_update() {
     let offers = |age: i64| {
         let mut c = shop_with(&["hr"]);
         users_fail(&mut c, age);
         let told = first(&c);
         told.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
     };
-    // Changed 130 s ago.
+    // The service was updated 130 seconds ago.
     assert!(offers(120));
     let mut c = shop_with(&["hr"]);
     c.last().update.as_mut().unwrap().started = Some(ago(900));
@@ -291,8 +293,8 @@ fn a_rollback_is_offered_for_a_change_that_failed_at_once() {
 }
 
 #[test]
-fn a_nodes_label_explains_only_what_had_to_leave_for_it() {
-    // A service without a constraint, whose health check fails.
+fn node_label_change_is_not_blamed_for_unrelated_problems() {
+    // A service without constraints fails its health check.
     let mut w = Watched::new(cluster().manager("m1").node("n2").service("auth", 1));
     let there = w.cluster.tasks[0].node.clone();
     let at = w.cluster.nodes.iter().position(|n| Some(&n.id) == there.as_ref()).unwrap();
@@ -304,9 +306,10 @@ fn a_nodes_label_explains_only_what_had_to_leave_for_it() {
         (TaskState::Failed, TaskState::Shutdown, Some(ago(-70)));
     task.err = "task: non-zero exit (137): dockerexec: unhealthy container".into();
     task.version += 100;
-    let told = w.after(60).iter().find(|p| p.object == "auth").expect("it is down").clone();
+    let told =
+        w.after(60).iter().find(|p| p.object == "auth").expect("auth should be down").clone();
     assert_eq!((told.cause, &told.before), (Some("unhealthy"), &None), "{told:?}");
-    // A node that is lost.
+    // The node goes down after its labels were changed.
     let mut w = Watched::new(cluster().manager("m1").node("n2"));
     w.cluster.nodes[1].labels.clear();
     w.after(5);
@@ -315,9 +318,10 @@ fn a_nodes_label_explains_only_what_had_to_leave_for_it() {
     assert_eq!((told.rule, &told.before), ("node-down", &None));
 }
 
-/// The manager rejects what runs there (measured on 29.7).
+/// The manager marks a running task as rejected when its node stops meeting the constraints
+/// (measured on Docker 29.7).
 #[test]
-fn a_task_that_had_to_leave_its_node_has_run_there() {
+fn task_evicted_by_a_constraint_counts_as_having_run() {
     let mut w = Watched::new(pinned());
     w.cluster.services[0].created = Some(ago(60));
     w.cluster.tasks[0].created = Some(ago(58));
@@ -329,7 +333,7 @@ fn a_task_that_had_to_leave_its_node_has_run_there() {
     old.state = TaskState::Rejected;
     old.message = "task rejected by constraint enforcer".into();
     old.err = "assigned node no longer meets constraints".into();
-    let told = w.after(60).iter().find(|p| p.object == "db").expect("it is down").clone();
+    let told = w.after(60).iter().find(|p| p.object == "db").expect("db should be down").clone();
     assert!(!told.why.contains("never ran"), "{told:?}");
     let before = told.before.as_ref().map(|before| &*before.text);
     assert_eq!(before, Some("n2 label db removed"));
@@ -337,7 +341,7 @@ fn a_task_that_had_to_leave_its_node_has_run_there() {
 }
 
 #[test]
-fn the_node_that_says_why_it_cannot_pull_is_believed() {
+fn detailed_pull_error_takes_precedence_over_no_such_image() {
     let old = "No such image: reg.example:5000/app:3";
     let new = "failed to resolve reference \"reg.example:5000/app:3\": failed to do request: Head \
                \"https://reg.example:5000/v2/app/manifests/3\": dial tcp: lookup reg.example on 10.0.0.53:53: dial udp \
@@ -350,12 +354,11 @@ fn the_node_that_says_why_it_cannot_pull_is_believed() {
     let told = first(&c);
     assert_eq!(told.cause, Some("image-missing"));
     assert!(told.why.contains("the registry can't be reached from the node"), "{}", told.why);
-    assert_eq!(told.remedies[0].0, Remedy::Describe, "it says why");
+    assert_eq!(told.remedies[0].0, Remedy::Describe, "the description shows the reason");
 }
 
-/// It was scaled up again minutes before: what fails now has another reason.
 #[test]
-fn a_service_that_is_back_explains_no_later_failure() {
+fn dependency_restored_minutes_ago_is_not_blamed_for_a_new_failure() {
     let told = |back: i64| {
         let mut w = Watched::new(shop_with(&["hr"]));
         scale_db(&mut w.cluster, 0, -10);
@@ -363,14 +366,14 @@ fn a_service_that_is_back_explains_no_later_failure() {
         scale_db(&mut w.cluster, 1, -back);
         w.after(back);
         users_fail(&mut w.cluster, -170);
-        w.after(170).iter().find(|p| p.object == "hr").expect("it is down").message.clone()
+        w.after(170).iter().find(|p| p.object == "hr").expect("hr should be down").message.clone()
     };
     assert!(!told(20).contains("shop_db"), "{}", told(20));
     assert!(told(150).contains("shop_db"), "{}", told(150));
 }
 
 #[test]
-fn a_service_that_is_scaled_up_again_is_not_to_be_scaled() {
+fn scale_remedy_disappears_once_the_dependency_is_scaled_up() {
     let mut w = Watched::new(shop_with(&["hr"]));
     scale_db(&mut w.cluster, 0, -10);
     w.after(12);
@@ -384,11 +387,11 @@ fn a_service_that_is_scaled_up_again_is_not_to_be_scaled() {
 }
 
 #[test]
-fn what_no_node_may_run_any_more_is_told_within_seconds() {
+fn service_with_no_eligible_node_is_reported_within_seconds() {
     let told_after = |elsewhere: bool, secs| {
         let mut c = pinned();
         if !elsewhere {
-            // It could run there if there was more memory.
+            // The other node meets the constraint, so it could run the task once it has the memory.
             c.nodes[0].labels.push(("db".into(), "yes".into()));
         }
         let mut w = Watched::new(c);
@@ -398,15 +401,15 @@ fn what_no_node_may_run_any_more_is_told_within_seconds() {
         w.after(1);
         w.after(secs).iter().any(|p| p.object == "db" && p.is_loud())
     };
-    assert!(!told_after(true, 1), "a label may be on its way to another node");
+    assert!(!told_after(true, 1), "the label may be about to be added to another node");
     assert!(told_after(true, 3));
-    assert!(!told_after(false, 3), "room may come soon");
+    assert!(!told_after(false, 3), "capacity may free up soon");
     assert!(told_after(false, 17));
 }
 
-/// Two services on one node without disk space; then there is some, and one of them starts.
+/// Two services fail on a node whose disk is full. Then space is freed and one of them starts.
 #[test]
-fn what_failed_for_want_of_disk_space_is_over_with_it() {
+fn disk_full_problem_resolves_once_a_task_starts_on_the_node() {
     let full = "write /data/containers/d0/.tmp-config.json: no space left on device";
     let mut c = cluster().manager("m1").node("n2").service("shop_db", 1).service("cleanup", 1);
     let node = c.nodes[1].id.clone();
@@ -437,22 +440,24 @@ fn what_failed_for_want_of_disk_space_is_over_with_it() {
     (runs.err, runs.since, runs.created) = ("".into(), Some(ago(-34)), Some(ago(-33)));
     (runs.updated, runs.container) = (runs.since, Some("c0ffee".into()));
     w.cluster.tasks.push(runs);
-    assert_eq!(loud(w.after(6)), ["disk-full"], "it may fail again");
+    assert_eq!(loud(w.after(6)), ["disk-full"], "the new task may still fail");
     for secs in [4, 1, 20] {
         assert_eq!(loud(w.after(secs)), [""; 0]);
     }
-    // What has started there is stopped, as by a drain.
+    // The problem does not return when the new task is stopped, for example by a drain.
     let stopped = w.cluster.tasks.last_mut().unwrap();
     (stopped.state, stopped.desired) = (TaskState::Shutdown, TaskState::Shutdown);
     (stopped.since, stopped.updated, stopped.version) = (Some(w.now), Some(w.now), 900);
     assert!(!loud(w.after(1)).contains(&"disk-full"));
 }
 
-/// Its next task is prepared ahead, rejected, and replaced only when the restart delay is over.
+/// The engine prepares the next task in advance. If that task is rejected, it is replaced only
+/// after the restart delay.
 #[test]
-fn a_task_that_is_rejected_before_its_time_is_tried_again_after_its_delay() {
+fn task_rejected_in_advance_waits_for_its_restart_delay() {
     let full = "write /data/containers/d0/.tmp-config.json: no space left on device";
-    // The last failure was so long ago; the disk has space again, and another service has started there since.
+    // `age` is the time since the last failure. With `has_space`, another service has started on
+    // the node since then, which shows that the disk is no longer full.
     let told = |age: i64, is_next_made: bool, has_space: bool| {
         let mut c = cluster().manager("m1").service("cleanup", 1);
         c.tasks.clear();
@@ -481,7 +486,7 @@ fn a_task_that_is_rejected_before_its_time_is_tried_again_after_its_delay() {
     assert_eq!(told(21, true, true), [""; 0]);
 }
 
-/// `db` with an image of this tag, since then.
+/// Updates the first service to the image `db:<tag>`, `age` seconds ago.
 fn update_db(c: &mut Cluster, tag: &str, age: i64) {
     let db = &mut c.services[0];
     let image = format!(r#"{{"TaskTemplate":{{"ContainerSpec":{{"Image":"db:{tag}"}}}}}}"#);
@@ -490,7 +495,8 @@ fn update_db(c: &mut Cluster, tag: &str, age: i64) {
     (db.template, db.updated, db.version) = (db.template + 1, Some(ago(age)), db.version + 100);
 }
 
-/// Replaces the tasks of the last service by ones that were created and ended then; the last may go on.
+/// Replaces the tasks of the last service with one task per `(created, failed)` pair, in seconds
+/// after `NOW`. A task without a failure time is still running.
 fn lives(c: &mut Cluster, lives: &[(i64, Option<i64>)]) {
     let service = c.last().id.clone();
     c.tasks.retain(|task| task.service != service);
@@ -506,10 +512,10 @@ fn lives(c: &mut Cluster, lives: &[(i64, Option<i64>)]) {
     }
 }
 
-/// Its database was updated badly, and mended; then it is lost for another reason, half a minute after the service was
-/// well again.
+/// A bad database update breaks the API and is reverted. Half a minute after recovering, the API
+/// fails again for an unrelated reason.
 #[test]
-fn what_fails_after_a_problem_was_over_has_its_own_beginning_and_change() {
+fn failure_after_recovery_gets_a_new_start_time_and_blames_no_old_change() {
     let mut w = Watched::new(cluster().manager("m1").service("shop_db", 1).service("shop_api", 1));
     let api = |told: &[Arc<Problem>]| {
         told.iter().find(|p| p.object == "shop_api" && p.severity > Severity::Advice).cloned()
@@ -519,24 +525,24 @@ fn what_fails_after_a_problem_was_over_has_its_own_beginning_and_change() {
     update_db(&mut w.cluster, "2", -601);
     let first = [(-900, Some(603)), (603, Some(606)), (606, Some(609))];
     lives(&mut w.cluster, &first);
-    let told = api(w.after(14)).expect("it is down");
+    let told = api(w.after(14)).expect("shop_api should be down");
     assert_eq!(told.since.exactly(), Some(ago(-603)), "{told:?}");
     assert!(told.before.as_ref().is_some_and(|b| b.text.starts_with("shop_db")), "{told:?}");
     update_db(&mut w.cluster, "1", -614);
     lives(&mut w.cluster, &[&first[1..], &[(615, None)]].concat());
     w.after(2);
-    assert!(api(w.after(24)).expect("it is remembered").resolved.is_some());
+    assert!(api(w.after(24)).expect("the resolved problem should be listed").resolved.is_some());
     let again = [(615, Some(645)), (645, Some(648)), (648, Some(651)), (651, Some(654))];
     lives(&mut w.cluster, &[&first[1..], &again[..1]].concat());
     let is_new = |told: Option<Arc<Problem>>| {
-        let told = told.expect("it is down again");
+        let told = told.expect("shop_api should be down again");
         let what = (told.resolved, told.since.exactly(), &told.before, told.times);
         assert_eq!(what, (None, Some(ago(-645)), &None, 1), "{told:?}");
     };
     is_new(api(w.after(6)));
     lives(&mut w.cluster, &again);
     is_new(api(w.after(9)));
-    // The manager has forgotten how it began.
+    // The manager has pruned the tasks that show when the problem started.
     lives(
         &mut w.cluster,
         &[(654, Some(657)), (657, Some(660)), (660, Some(663)), (663, Some(666))],
@@ -545,7 +551,7 @@ fn what_fails_after_a_problem_was_over_has_its_own_beginning_and_change() {
 }
 
 #[test]
-fn no_rollback_is_offered_where_another_services_change_is_named() {
+fn rollback_is_not_offered_when_another_services_change_is_blamed() {
     let offers = |is_db_updated: bool| {
         let mut w = Watched::new(shop_with(&["hr"]));
         if is_db_updated {
@@ -553,8 +559,8 @@ fn no_rollback_is_offered_where_another_services_change_is_named() {
         }
         w.after(12);
         users_fail(&mut w.cluster, -15);
-        let told = w.after(8).iter().find(|p| p.object == "hr").expect("it is down").clone();
-        let before = told.before.as_ref().expect("something was changed");
+        let told = w.after(8).iter().find(|p| p.object == "hr").expect("hr should be down").clone();
+        let before = told.before.as_ref().expect("a change should be blamed");
         assert_eq!(before.text.starts_with("shop_db"), is_db_updated, "{before:?}");
         told.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
     };
@@ -563,7 +569,7 @@ fn no_rollback_is_offered_where_another_services_change_is_named() {
 }
 
 #[test]
-fn of_two_services_that_are_down_the_one_with_a_cause_of_its_own_comes_first() {
+fn down_service_with_a_specific_cause_is_listed_first() {
     let mut c = homeless(pinned(), 120).service("api", 1);
     c.nodes[1].availability = Availability::Drain;
     c.tasks.pop();

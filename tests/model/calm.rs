@@ -1,5 +1,5 @@
-//! Nobody is paged for what is meant to be so: what is done, what waits for its next run, what starts, what
-//! stops, and what went with a node that was removed.
+//! Tests that expected states raise no alerts: completed work, tasks waiting for their next run,
+//! tasks that are starting or stopping, and tasks orphaned by a removed node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 const DAY: Duration = Duration::from_secs(86_400);
 const EXIT: &str = "task: non-zero exit (1)";
 
-/// A service without tasks yet, with that restart policy.
+/// Builds a cluster with one service that has the given restart policy and no tasks.
 fn with_policy(name: &str, replicas: u64, condition: RestartCondition, delay: Duration) -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4");
     c = c.service(name, replicas);
@@ -29,7 +29,7 @@ fn once(condition: RestartCondition, replicas: u64) -> Cluster {
     with_policy("backup", replicas, condition, Duration::from_secs(5))
 }
 
-/// The next task waits until the delay is over.
+/// Adds a task that is waiting for its restart delay to pass.
 fn next(mut c: Cluster, slot: u64, age: i64) -> Cluster {
     c = c.task(slot, TaskState::Ready, "", age);
     let task = c.tasks.last_mut().unwrap();
@@ -55,7 +55,7 @@ fn first(store: &Store) -> &Service {
 }
 
 #[test]
-fn a_one_shot_that_ended_well_is_done() {
+fn one_shot_service_that_exited_zero_is_done() {
     for condition in [RestartCondition::None, RestartCondition::OnFailure] {
         let c = once(condition.clone(), 3)
             .task(1, TaskState::Complete, "", 900)
@@ -72,7 +72,7 @@ fn a_one_shot_that_ended_well_is_done() {
 }
 
 #[test]
-fn a_one_shot_whose_last_run_failed_is_told() {
+fn one_shot_service_whose_last_run_failed_is_reported() {
     let c = once(RestartCondition::None, 1).task(1, TaskState::Complete, "", 900).task(
         1,
         TaskState::Failed,
@@ -82,7 +82,7 @@ fn a_one_shot_whose_last_run_failed_is_told() {
     let told = found(&c);
     assert_eq!((told[0].rule, told[0].cause), ("service-down", Some("attempts-used-up")));
     assert_eq!(c.store().health().missing, 1);
-    // Where others have done their work, it is not down.
+    // The service is degraded, not down, if its other replicas completed.
     let c = once(RestartCondition::None, 3)
         .task(1, TaskState::Complete, "", 900)
         .task(2, TaskState::Complete, "", 900)
@@ -94,7 +94,7 @@ fn a_one_shot_whose_last_run_failed_is_told() {
 }
 
 #[test]
-fn what_used_its_attempts_up_is_given_up() {
+fn service_that_exhausted_its_restart_attempts_is_reported_down() {
     for (state, err) in [(TaskState::Failed, EXIT), (TaskState::Complete, "")] {
         let mut c = once(RestartCondition::Any, 1);
         c.last().restart.max_attempts = 2;
@@ -108,7 +108,7 @@ fn what_used_its_attempts_up_is_given_up() {
 }
 
 #[test]
-fn a_global_one_shot_is_done_on_each_node_or_told() {
+fn global_one_shot_service_is_reported_only_where_it_failed() {
     let global = |state: TaskState, err: &str| {
         let mut c = once(RestartCondition::None, 1);
         c.last().mode = Mode::Global;
@@ -128,12 +128,12 @@ fn a_global_one_shot_is_done_on_each_node_or_told() {
     assert_eq!(done.store().health().missing, 0);
     let failed = said(&global(TaskState::Failed, EXIT));
     assert!(failed[0].2.starts_with("backup is missing on n4: "), "{failed:?}");
-    // One still runs: the others have not gone missing.
+    // While one task is still running, the completed tasks do not count as missing.
     assert_eq!(said(&global(TaskState::Running, "")), []);
 }
 
 #[test]
-fn work_that_repeats_waits_for_its_next_run() {
+fn periodic_service_waiting_for_its_next_run_is_not_reported() {
     let cron = || with_policy("cron", 1, RestartCondition::Any, DAY);
     let c = next(cron().task(1, TaskState::Complete, "", 3_600), 1, 3_600);
     assert_eq!(said(&c), []);
@@ -143,13 +143,13 @@ fn work_that_repeats_waits_for_its_next_run() {
     assert_eq!(m.rests.next_run, Some(ago(3_600 - 86_400)));
     let rest = rests(store.tasks()).into_values().next();
     assert_eq!(rest, Some(Idle::NextRun(ago(3_600 - 86_400))));
-    // The engine's node tells the old state anew when it comes back.
+    // A node that reconnects reports the old task state again, with a new timestamp.
     let mut again = c.clone();
     again.tasks[0].since = Some(ago(1));
     let store = again.store();
     assert_eq!(store.missing(first(&store)).rests.next_run, Some(ago(3_600 - 86_400)));
-    // The node of the waiting task is removed: the engine finds that out when the run is due, and waits
-    // for the delay once more.
+    // The waiting task's node is removed. The engine notices only when the run is due, and then
+    // waits for the full delay again.
     let mut lost = c.clone();
     let waiting = lost.tasks.last_mut().unwrap();
     (waiting.state, waiting.err) = (TaskState::Orphaned, "".into());
@@ -162,29 +162,30 @@ fn work_that_repeats_waits_for_its_next_run() {
     assert_eq!(said(&again), []);
     let store = again.store();
     assert_eq!(store.missing(first(&store)).rests.next_run, Some(ago(60 - 86_400)));
-    // A lost node is back: the task that waited there is shut down, and never ran.
+    // A lost node returns. The task that was waiting on it is shut down without having run.
     let back = cron().task(1, TaskState::Complete, "", 3_600).task(1, TaskState::Shutdown, "", 60);
     let store = next(back, 1, 60).store();
     assert_eq!(store.missing(first(&store)).rests.next_run, Some(ago(60 - 86_400)));
-    // The run before failed: that is told for as long as it was the last.
+    // A failed run is reported for as long as it is the most recent run.
     let c = next(cron().task(1, TaskState::Failed, EXIT, 3_600), 1, 3_600);
     assert_eq!(said(&c)[0].0, "service-down");
-    // The moment between two tasks.
+    // The previous task has just exited and the next one does not exist yet.
     assert_eq!(said(&cron().task(1, TaskState::Complete, "", 1)), []);
-    // It should have run by now.
+    // The next run is overdue.
     let c = next(cron().task(1, TaskState::Complete, "", 90_000), 1, 90_000);
     assert_eq!(said(&c)[0].0, "service-down");
 }
 
 #[test]
-fn what_ends_though_it_should_serve_is_told() {
-    // The delay is the engine's own: nobody asked for it to run again and again.
+fn server_that_exits_zero_is_reported_down() {
+    // The restart delay is the engine's default, so the service is not meant to run periodically.
     let c = with_policy("web", 1, RestartCondition::Any, Duration::from_secs(5));
     let c = next(c.task(1, TaskState::Complete, "", 300), 1, 300);
     assert_eq!(said(&c)[0].0, "service-down");
 }
 
-/// Tasks that ended with exit 0, each after so long, five seconds between them.
+/// Builds a service whose tasks each ran for `lived` seconds and exited with code 0, five seconds
+/// apart.
 fn ends_again_and_again(condition: RestartCondition, delay: u64, lived: i64) -> Cluster {
     let mut c = with_policy("web", 1, condition, Duration::from_secs(delay));
     for i in 0..4 {
@@ -199,32 +200,33 @@ fn ends_again_and_again(condition: RestartCondition, delay: u64, lived: i64) -> 
 }
 
 #[test]
-fn a_program_that_only_ends_is_no_server() {
+fn repeated_zero_exits_are_critical_only_for_services_with_ports() {
     let c = ends_again_and_again(RestartCondition::Any, 5, 1);
     let all = found(&c);
     let told = all.iter().find(|p| p.rule == "service-down").unwrap();
     let want = "web does not stay up: the program ends by itself with exit 0, and is started again";
     assert_eq!((told.cause, &*told.message), (Some("exit-zero"), want));
-    assert_eq!(told.severity, Severity::Advice, "it may be meant so");
+    assert_eq!(told.severity, Severity::Advice, "the exits may be intentional");
     let folded = told.folded.iter().find(|p| p.rule == "crash-loop").unwrap();
     assert!(
         folded.message.ends_with("at least 4 ends within 18s, all with exit 0"),
         "{}",
         folded.message
     );
-    // What others reach by a port is a server, however long it ran: perhaps its health check stops it.
+    // A service that publishes a port is a server, no matter how long its tasks ran. Its health
+    // check may be stopping it.
     let server = ends_again_and_again(RestartCondition::Any, 5, 60).port(8080);
     let told = found(&server);
     assert_eq!((told[0].cause, told[0].severity), (Some("exit-zero"), Severity::Critical));
-    // Work that takes its time and is done again, also by the engine's own delay.
+    // Long-running work that repeats is fine, even with the default restart delay.
     assert_eq!(said(&ends_again_and_again(RestartCondition::Any, 5, 60)), []);
     assert_eq!(said(&ends_again_and_again(RestartCondition::Any, 3_600, 1)), []);
     assert_eq!(said(&ends_again_and_again(RestartCondition::OnFailure, 5, 1)), []);
 }
 
-/// On a busy node the same program takes longer now and then.
+/// On a busy node, the run time of the same program varies.
 #[test]
-fn short_work_that_repeats_gets_the_same_verdict_all_the_time() {
+fn short_periodic_work_gets_a_stable_verdict_when_run_times_vary() {
     let told = |lives: &[i64], waits: bool| {
         let mut c = with_policy("cron", 1, RestartCondition::Any, Duration::from_secs(5));
         (c.last().updated, c.last().health_check) = (Some(ago(3_600)), false);
@@ -245,7 +247,7 @@ fn short_work_that_repeats_gets_the_same_verdict_all_the_time() {
             assert_eq!(told(&lives, waits), first, "{lives:?}");
         }
     }
-    // A failure among them is one failure.
+    // A single failure among successful runs is not a crash loop.
     let mut c = with_policy("cron", 1, RestartCondition::Any, Duration::from_secs(5));
     c.last().health_check = false;
     for (ended, state) in [
@@ -261,7 +263,7 @@ fn short_work_that_repeats_gets_the_same_verdict_all_the_time() {
 }
 
 #[test]
-fn tasks_that_went_with_a_removed_node_are_no_problem() {
+fn tasks_orphaned_by_a_removed_node_are_not_reported() {
     let orphaned = |why: &str| {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 3);
         c = c.task(3, TaskState::Orphaned, "", 60);
@@ -272,7 +274,7 @@ fn tasks_that_went_with_a_removed_node_are_no_problem() {
     assert_eq!(orphaned("Task was orphaned")[0].0, "orphaned-tasks");
 }
 
-/// A service of one replica whose task is in that state, and has been for so long.
+/// Builds a single-replica service whose task has been in `state` for `age` seconds.
 fn starting(state: TaskState, age: i64) -> Cluster {
     let mut c = with_policy("web", 1, RestartCondition::Any, Duration::from_secs(5));
     c.last().updated = Some(ago(age + 5));
@@ -280,12 +282,12 @@ fn starting(state: TaskState, age: i64) -> Cluster {
 }
 
 #[test]
-fn an_ordinary_start_is_given_its_time() {
+fn starting_task_gets_a_grace_period() {
     assert_eq!(said(&starting(TaskState::Preparing, 110)), []);
     assert_eq!(said(&starting(TaskState::Starting, 110)), []);
     assert_eq!(found(&starting(TaskState::Preparing, 130))[0].cause, Some("stuck-preparing"));
     assert_eq!(found(&starting(TaskState::Starting, 130))[0].cause, Some("stuck-starting"));
-    // As long as its own health check gives it.
+    // The grace period covers the time that the task's health check allows.
     let slow = |age: i64| {
         let mut c = starting(TaskState::Starting, age);
         let start_period = Duration::from_secs(300);
@@ -295,7 +297,8 @@ fn an_ordinary_start_is_given_its_time() {
     };
     assert_eq!(said(&slow(380)), []);
     assert_eq!(found(&slow(400))[0].cause, Some("stuck-starting"));
-    // A health check is named only where there is one; whether the image has one is not known.
+    // The message mentions a health check only if the spec has one. Whether the image defines one
+    // is unknown.
     let told = |check| {
         let mut c = starting(TaskState::Starting, 400);
         spec(&mut c).health = check;
@@ -310,11 +313,11 @@ fn an_ordinary_start_is_given_its_time() {
     assert!(why.contains("if its image has a health check"), "{why}");
     let (message, why) = told(TaskCheck::Off);
     assert!(!message.contains("health") && !why.contains("health"), "{message}: {why}");
-    // In a forced update, too.
+    // The grace period also applies during a forced update.
     let mut c = starting(TaskState::Starting, 60).update(UpdateState::Updating, "");
     c = c.task(1, TaskState::Shutdown, "", 61);
     assert_eq!(said(&c), []);
-    // But one that says what is wrong is told at once (engine 29 goes on trying for an image).
+    // A task with an error is reported immediately, because Docker 29 keeps retrying a failed pull.
     let mut c = starting(TaskState::Preparing, 20);
     c.tasks.last_mut().unwrap().err = "failed to resolve reference \"docker.io/no/such:1\": failed to do request: Head \"https://registry-1.docker.io/v2/no/such/manifests/1\": dial tcp: lookup registry-1.docker.io: no such host".into();
     let told = found(&c);
@@ -322,8 +325,8 @@ fn an_ordinary_start_is_given_its_time() {
 }
 
 #[test]
-fn a_place_that_was_just_left_is_free_a_moment_later() {
-    // A host port, until the task before it has gone.
+fn host_port_conflict_is_ignored_just_after_the_previous_task_stopped() {
+    // The host port stays in use until the previous task is gone.
     let port = "no suitable node (host-mode port already in use on 4 nodes)";
     let after = |age: i64| {
         let c = with_policy("proxy", 1, RestartCondition::Any, Duration::from_secs(5));
@@ -333,9 +336,9 @@ fn a_place_that_was_just_left_is_free_a_moment_later() {
     assert_eq!(found(&after(40))[0].rule, "service-down");
 }
 
-/// An update that stops first makes the new task when it tells the old one to stop.
+/// A stop-first update creates the new task at the same time as it asks the old task to stop.
 #[test]
-fn what_waits_for_the_task_before_it_to_stop_is_no_trouble() {
+fn task_waiting_for_its_predecessor_to_stop_is_not_reported() {
     let port = "no suitable node (host-mode port already in use on 1 node)";
     let updating = |told: i64| {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4");
@@ -360,7 +363,7 @@ fn what_waits_for_the_task_before_it_to_stop_is_no_trouble() {
 }
 
 #[test]
-fn what_is_told_to_stop_on_a_drained_node_may_take_its_grace() {
+fn task_on_a_drained_node_may_use_its_stop_grace_period() {
     let drained = |told: i64| {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4");
         c = c.service("web", 4);
@@ -376,9 +379,9 @@ fn what_is_told_to_stop_on_a_drained_node_may_take_its_grace() {
     assert_eq!(drained(700)[0].0, "task-on-drained");
 }
 
-/// The engine leaves it there until its delay is over, and then starts it elsewhere.
+/// The engine leaves the task on the node until its delay has passed, then starts it elsewhere.
 #[test]
-fn a_task_that_waits_for_its_next_run_may_stay_on_a_drained_node() {
+fn task_waiting_for_its_next_run_may_stay_on_a_drained_node() {
     let drained = |age: i64| {
         let c = with_policy("cron", 1, RestartCondition::Any, DAY);
         let mut c = next(c.task(1, TaskState::Complete, "", age), 1, age);
@@ -391,8 +394,8 @@ fn a_task_that_waits_for_its_next_run_may_stay_on_a_drained_node() {
     };
     assert_eq!(said(&drained(3_600)), []);
     let late: Vec<_> = said(&drained(90_000)).iter().map(|found| found.0).collect();
-    assert_eq!(late, ["service-down", "task-on-drained"], "it should have run by now");
-    // Its time came a moment ago: it is about to be moved.
+    assert_eq!(late, ["service-down", "task-on-drained"], "the run is overdue");
+    // The run became due a moment ago, so the task is about to be moved.
     let mut c = drained(86_405);
     let due = c.tasks.last_mut().unwrap();
     (due.desired, due.updated) = (TaskState::Running, Some(ago(1)));
@@ -400,7 +403,7 @@ fn a_task_that_waits_for_its_next_run_may_stay_on_a_drained_node() {
 }
 
 #[test]
-fn what_a_lost_node_still_lists_is_no_run() {
+fn stale_task_on_a_lost_node_does_not_count_as_a_run() {
     let cron = || {
         with_policy("cron", 1, RestartCondition::Any, DAY).task(1, TaskState::Complete, "", 3_600)
     };
@@ -418,23 +421,23 @@ fn what_a_lost_node_still_lists_is_no_run() {
     };
     let quiet =
         |c: &Cluster| said(c).into_iter().filter(|found| found.0 != "node-down").count() == 0;
-    // It waited there, and another one waits in its place.
+    // The task was waiting on the lost node, and its replacement is waiting now.
     let waited = next(left_over(cron(), TaskState::Ready, 3_599), 1, 60);
     assert_eq!(next_run(&waited), (0, Some(ago(60 - 86_400))));
     assert!(quiet(&waited), "{:?}", said(&waited));
-    // It ran there, and its successor has ended since.
+    // The task was running on the lost node, and its replacement has since completed.
     let ran = left_over(cron(), TaskState::Running, 3_000).task(1, TaskState::Complete, "", 2_000);
     let ran = next(ran, 1, 2_000);
     assert_eq!(next_run(&ran), (0, Some(ago(2_000 - 86_400))));
     assert!(quiet(&ran), "{:?}", said(&ran));
-    // What is stopped for an update still runs: the next run is not a day away.
+    // A task that is being stopped for an update is still running, so no restart delay applies.
     let stops = next(left_over(cron(), TaskState::Running, 60), 1, 1);
     assert_eq!(next_run(&stops).1, None);
 }
 
-/// As long as its health check gives it, as after a drain.
+/// As after a drain, the grace period covers the time that the health check allows.
 #[test]
-fn what_replaces_tasks_of_a_lost_node_is_given_its_time() {
+fn replacement_for_a_task_on_a_lost_node_gets_a_grace_period() {
     let replaced = |age: Option<i64>| {
         let mut c =
             cluster().manager("m1").manager("m2").manager("m3").node("n4").service("web", 4);
@@ -456,12 +459,12 @@ fn what_replaces_tasks_of_a_lost_node_is_given_its_time() {
         folded.map(|p| p.rule).filter(|rule| *rule == "service-below").count()
     };
     assert_eq!(replaced(Some(60)), 0);
-    assert_eq!(replaced(Some(300)), 1, "longer than that");
-    assert_eq!(replaced(None), 1, "nothing comes in its place");
+    assert_eq!(replaced(Some(300)), 1, "the grace period has expired");
+    assert_eq!(replaced(None), 1, "no replacement was created");
 }
 
 #[test]
-fn a_restarted_engine_ends_its_tasks_and_that_is_no_failure_of_theirs() {
+fn tasks_stopped_by_an_engine_restart_are_not_failures() {
     let restarted = |err: &str, survivor: bool| {
         let mut c = cluster().manager("m1").service("other", 1).service("web", 2);
         c.tasks.retain(|t| survivor && t.service.as_str() == "id-of-other");
@@ -475,14 +478,14 @@ fn a_restarted_engine_ends_its_tasks_and_that_is_no_failure_of_theirs() {
     };
     for err in ["task: non-zero exit (255)", "No such container: web.1.kkag4y6sode3mbu8slb0zx1vw"] {
         assert_eq!(restarted(err, false), [], "{err}");
-        assert_eq!(restarted(err, true)[0].0, "service-down", "others went on: {err}");
+        assert_eq!(restarted(err, true)[0].0, "service-down", "other tasks kept running: {err}");
     }
     assert_eq!(restarted(EXIT, false)[0].0, "service-down");
 }
 
-/// Its end is told with its node, once there is a leader again.
+/// The task's exit is reported together with the node's update, once a leader is elected.
 #[test]
-fn a_global_task_that_ended_with_its_engine_is_given_a_start() {
+fn global_task_stopped_by_an_engine_restart_gets_a_grace_period() {
     let told = |node_told: i64| {
         let mut c = cluster().manager("m1").node("n2").service("agent", 1);
         c.last().mode = Mode::Global;
@@ -499,12 +502,12 @@ fn a_global_task_that_ended_with_its_engine_is_given_a_start() {
         said(&c)
     };
     assert_eq!(told(2), []);
-    assert_eq!(told(20)[0].2, "agent is missing on n2", "it had its time");
-    assert!(told(86_400)[0].2.ends_with("non-zero exit (255)"), "its node is as it was");
+    assert_eq!(told(20)[0].2, "agent is missing on n2", "the grace period has expired");
+    assert!(told(86_400)[0].2.ends_with("non-zero exit (255)"), "the node did not restart");
 }
 
 #[test]
-fn a_node_that_was_activated_is_given_time_for_its_global_tasks() {
+fn activated_node_gets_time_to_start_its_global_tasks() {
     let told = |activated: i64| {
         let mut c = cluster().manager("m1").node("n2").service("agent", 1);
         c.last().mode = Mode::Global;
@@ -516,7 +519,7 @@ fn a_node_that_was_activated_is_given_time_for_its_global_tasks() {
         c.nodes[1].availability = Availability::Drain;
         c.nodes[1].state = NodeState::Down;
         let mut store = c.store();
-        // skep saw it come back long before that.
+        // skep saw the node reconnect long before it was activated.
         c.nodes[1].state = NodeState::Ready;
         store.apply(Delta::Nodes(c.nodes.clone()), ago(3_600));
         c.nodes[1].availability = Availability::Active;
@@ -528,9 +531,10 @@ fn a_node_that_was_activated_is_given_time_for_its_global_tasks() {
     assert!(!told(1) && told(60));
 }
 
-/// Its last run was told by a manager that was lost; the next one may have ended since.
+/// The task list may come from a manager that has since been lost, so the next run may have
+/// completed unobserved.
 #[test]
-fn a_next_run_is_late_only_by_a_list_that_is_newer() {
+fn next_run_is_overdue_only_if_the_task_list_is_recent() {
     let mut c = with_policy("cron", 1, RestartCondition::Any, Duration::from_secs(20));
     c = c.task(1, TaskState::Complete, "", 60).task(1, TaskState::Ready, "", 60);
     let next = c.tasks.last_mut().unwrap();
@@ -542,20 +546,20 @@ fn a_next_run_is_late_only_by_a_list_that_is_newer() {
     assert!(!told(40) && told(0));
 }
 
-/// Nobody has lost anything yet.
+/// The service has never run, so no users are affected.
 #[test]
-fn a_new_service_whose_image_takes_long_is_no_outage() {
+fn slow_image_pull_of_a_new_service_is_only_a_warning() {
     let mut c = starting(TaskState::Preparing, 200);
     let [problem] = &*found(&c) else { panic!("{:?}", said(&c)) };
     assert_eq!(problem.severity, Severity::Warning);
     assert!(problem.message.contains("image pull"), "{}", problem.message);
     c = c.task(1, TaskState::Shutdown, "", 3_600);
     c.tasks.last_mut().unwrap().message = "finished".into();
-    assert_eq!(said(&c)[0].1, Severity::Critical, "it ran before");
+    assert_eq!(said(&c)[0].1, Severity::Critical, "the service has run before");
 }
 
 #[test]
-fn what_dies_with_its_nodes_engine_is_no_failure() {
+fn tasks_killed_together_with_their_engine_are_not_failures() {
     const KILLED: &str = "task: non-zero exit (137)";
     let told = |others: i64, survivor: bool| {
         let mut c = cluster().manager("m1").service("api", 1).service("web", 2);
@@ -568,15 +572,15 @@ fn what_dies_with_its_nodes_engine_is_no_failure() {
         }
         said(&c).into_iter().filter(|s| s.2.contains("137")).count()
     };
-    assert_eq!(told(0, false), 0, "all at once");
-    assert!(told(0, true) > 0, "others went on");
-    assert!(told(5, false) > 0, "one after the other");
+    assert_eq!(told(0, false), 0, "all tasks died at the same time");
+    assert!(told(0, true) > 0, "another task kept running");
+    assert!(told(5, false) > 0, "the tasks died one after another");
 }
 
-/// The same of what is alone on its node: two tasks of one service that had run, or one as the node is told
-/// anew.
+/// With only one service on the node, an engine restart is inferred from two long-running tasks
+/// dying together, or from one task dying when the node re-registers.
 #[test]
-fn tasks_of_one_service_that_die_with_their_engine_are_no_failures() {
+fn tasks_of_a_single_service_killed_with_their_engine_are_not_failures() {
     const KILLED: &str = "task: non-zero exit (137)";
     let told = |slots: u64, lived: i64, node_told: i64| {
         let mut c = cluster().manager("m1").service("web", slots);
@@ -589,16 +593,16 @@ fn tasks_of_one_service_that_die_with_their_engine_are_no_failures() {
         }
         said(&c).into_iter().filter(|s| s.2.contains("137")).count()
     };
-    assert_eq!(told(2, 3_600, 86_400), 0, "all at once");
-    assert!(told(2, 4, 86_400) > 0, "each as soon as it ran");
-    assert_eq!(told(1, 3_600, 9), 0, "the node was told anew");
-    assert_eq!(told(1, 3_600, 5), 0, "a moment later");
-    assert!(told(1, 3_600, 11) > 0, "somebody had set a label before");
-    assert!(told(1, 3_600, 86_400) > 0, "nothing else tells of the engine");
+    assert_eq!(told(2, 3_600, 86_400), 0, "both tasks died at the same time");
+    assert!(told(2, 4, 86_400) > 0, "both tasks died right after starting");
+    assert_eq!(told(1, 3_600, 9), 0, "the node re-registered at the same time");
+    assert_eq!(told(1, 3_600, 5), 0, "the node re-registered a moment later");
+    assert!(told(1, 3_600, 11) > 0, "an earlier node update, such as a label, is no restart");
+    assert!(told(1, 3_600, 86_400) > 0, "nothing indicates an engine restart");
 }
 
 #[test]
-fn a_service_that_failed_at_first_is_up_once_it_stays() {
+fn service_that_failed_initially_recovers_once_its_tasks_stay_up() {
     let after = |age: i64| {
         let mut c = with_policy("web", 2, RestartCondition::Any, Duration::from_secs(5));
         for (slot, at) in [(1, 9), (2, 9), (1, 2), (2, 2)] {
@@ -613,7 +617,7 @@ fn a_service_that_failed_at_first_is_up_once_it_stays() {
 }
 
 #[test]
-fn a_drain_does_not_bring_back_what_was_cured() {
+fn drain_does_not_revive_a_resolved_crash_loop() {
     let mut c = with_policy("web", 1, RestartCondition::Any, Duration::from_secs(5));
     for age in [580, 570, 560] {
         c = c.task(1, TaskState::Failed, EXIT, age);
@@ -623,9 +627,10 @@ fn a_drain_does_not_bring_back_what_was_cured() {
     assert_eq!(said(&c.task(1, TaskState::Running, "", 2)), []);
 }
 
-/// After a change of the leader all nodes are unknown for some seconds, and may run it all the same.
+/// After a leader change, all nodes are in the unknown state for a few seconds but can still run
+/// tasks.
 #[test]
-fn a_global_service_has_nodes_that_are_unknown() {
+fn nodes_in_unknown_state_are_eligible_for_a_global_service() {
     let mut c = cluster().manager("m1").node("n2").service("agent", 0);
     (c.last().mode, c.last().constraints) = (Mode::Global, vec!["node.labels.disk==ssd".into()]);
     for (state, is_nowhere) in [(NodeState::Unknown, false), (NodeState::Down, true)] {
@@ -634,9 +639,9 @@ fn a_global_service_has_nodes_that_are_unknown() {
     }
 }
 
-/// The tasks are read before the service, which wants none any more.
+/// The task list can arrive before the service update that sets the replica count to zero.
 #[test]
-fn a_service_whose_tasks_are_just_gone_may_have_been_scaled_to_zero() {
+fn service_whose_tasks_just_disappeared_is_not_reported_immediately() {
     let mut c = once(RestartCondition::None, 1).task(1, TaskState::Complete, "", 300);
     c.last().updated = Some(ago(400));
     let mut store = c.store();
@@ -648,5 +653,5 @@ fn a_service_whose_tasks_are_just_gone_may_have_been_scaled_to_zero() {
         all.iter().filter(|p| p.is_loud()).count()
     };
     assert_eq!(loud(NOW), 0);
-    assert_eq!(loud(NOW.later(Duration::from_secs(20))), 1, "it is still wanted");
+    assert_eq!(loud(NOW.later(Duration::from_secs(20))), 1, "a replica is still desired");
 }

@@ -1,4 +1,5 @@
-//! The right cause: what is in the way on the nodes that would do, read from the task's own spec.
+//! Tests root cause analysis: why the eligible nodes reject a task, and why a task failed, based on
+//! the task's own spec.
 
 use std::sync::Arc;
 
@@ -17,8 +18,8 @@ fn all(cluster: &Cluster) -> Vec<Arc<Problem>> {
     problems(&cluster.store(), NOW, &Thresholds::default())
 }
 
-/// Reasons why a node is not taken, in the order in which the engine asks (swarmkit
-/// `manager/scheduler`), with its words and the rule that leads then.
+/// A reason for the scheduler to reject a node, in the order that swarmkit's `manager/scheduler`
+/// checks them. `REASONS` pairs each with the engine's message and the expected cause ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
     Unavailable,
@@ -42,8 +43,8 @@ const REASONS: [(Reason, &str, &str); 8] = [
     (Reason::Volume, "cannot fulfill requested CSI volume mounts on #", "no-node-volume"),
 ];
 
-/// How far a reason is from what can be mended on a node: it was never meant, it takes no tasks now, or it
-/// would do but for this.
+/// Returns how far a node rejected for `reason` is from being able to run the task. Nodes that were
+/// never meant to run it are farthest, followed by nodes that are currently unavailable.
 fn distance(reason: Reason) -> u8 {
     match reason {
         Reason::Constraint => 3,
@@ -53,7 +54,7 @@ fn distance(reason: Reason) -> u8 {
     }
 }
 
-/// Makes a reason true of a node.
+/// Changes the node at index `at` so that the scheduler would reject it for `reason`.
 fn refuse(c: &mut Cluster, at: usize, reason: Reason) {
     let id = c.nodes[at].id.clone();
     let own = c.services[0].id.clone();
@@ -72,17 +73,17 @@ fn refuse(c: &mut Cluster, at: usize, reason: Reason) {
         Reason::Platform => node.arch = "aarch64".into(),
         Reason::Port => c.tasks.push(holder(c.services[1].id.clone())),
         Reason::MaxPerNode => c.tasks.push(holder(own)),
-        // Nothing of it is in the model.
+        // The model does not track plugins or CSI volumes.
         Reason::Plugin | Reason::Volume => {}
     }
 }
 
-/// A service that waits; `refusals` says of each node what is in its way.
+/// Builds a service with a pending task. `refusals` lists the reasons for rejecting each node.
 fn refused(refusals: &[&[Reason]]) -> Cluster {
     let mut c = cluster().manager("n1").node("n2").node("n3").node("n4").service("web", 1);
     c.tasks.clear();
     c = c.task(1, TaskState::Pending, "", 60).service("other", 0);
-    // Its own task on a node holds its port there, too.
+    // The service's own task on a node also occupies the host port.
     let has_port = refusals.iter().any(|r| r.contains(&Reason::Port));
     for service in c.services.iter_mut().filter(|_| has_port) {
         service.ports.push(Port {
@@ -98,7 +99,7 @@ fn refused(refusals: &[&[Reason]]) -> Cluster {
     web.platforms = vec![Platform { os: "linux".into(), arch: "amd64".into() }];
     web.reserved = Resources { memory: 1 << 30, ..Resources::default() };
     web.max_per_node = 1;
-    // More than there are places: it is short in any case.
+    // Use more replicas than the nodes can hold, so that the service is always short of tasks.
     web.mode = Mode::Replicated(9);
     let mut spec = (*c.tasks[0].spec).clone();
     (spec.constraints, spec.platforms) = (web.constraints.clone(), web.platforms.clone());
@@ -109,7 +110,7 @@ fn refused(refusals: &[&[Reason]]) -> Cluster {
         for reason in *reasons {
             refuse(&mut c, at, *reason);
         }
-        // The engine counts a node under the first that it asks.
+        // The engine counts each node under the first check that it fails.
         let is = |r: &Reason| {
             let own = has_port && *r == Reason::Port && reasons.contains(&Reason::MaxPerNode);
             own || reasons.contains(r)
@@ -136,14 +137,14 @@ fn cause(c: &Cluster) -> (Option<&'static str>, String) {
 }
 
 #[test]
-fn of_two_reasons_that_of_the_nodes_that_would_do_leads() {
+fn cause_comes_from_the_nodes_closest_to_being_eligible() {
     for (many, _, of_many) in REASONS {
         for (one, _, of_one) in REASONS {
             let c = refused(&[&[many], &[many], &[many], &[one]]);
             let (cause, message) = cause(&c);
-            // Equally near: the one with more nodes. Otherwise the nearer one, however few they are.
+            // The closer reason wins regardless of node count. On a tie, the more common one wins.
             let leads = if distance(one) < distance(many) { of_one } else { of_many };
-            // Where its own task runs, its port is taken as well, and the engine asks for that first.
+            // A node running the service's own task has the port in use, which is checked first.
             let both =
                 [many, one].contains(&Reason::Port) && [many, one].contains(&Reason::MaxPerNode);
             let leads = if both { "no-node-port" } else { leads };
@@ -161,7 +162,7 @@ fn of_two_reasons_that_of_the_nodes_that_would_do_leads() {
 }
 
 #[test]
-fn of_two_reasons_on_one_node_that_would_do_both_are_told() {
+fn two_reasons_on_the_only_eligible_node_are_both_reported() {
     let away: &[Reason] = &[Reason::Constraint];
     for (first, _, _) in REASONS.iter().filter(|(r, _, _)| distance(*r) == 0) {
         for (second, _, _) in REASONS.iter().filter(|(r, _, _)| distance(*r) == 0 && r > first) {
@@ -169,7 +170,7 @@ fn of_two_reasons_on_one_node_that_would_do_both_are_told() {
             let (cause, message) = cause(&c);
             let rule = |of: Reason| REASONS.iter().find(|(r, _, _)| *r == of).map(|(_, _, id)| *id);
             assert_eq!(cause, rule(*first), "{first:?} and {second:?} on n4 alone: {message}");
-            // Of plugins and volumes the engine alone tells, and it tells the first.
+            // Only the engine knows about plugins and volumes, and it reports one reason per node.
             if !matches!(second, Reason::Plugin | Reason::Volume) {
                 assert!(message.contains("; besides, on n4 "), "{message}");
             }
@@ -178,7 +179,7 @@ fn of_two_reasons_on_one_node_that_would_do_both_are_told() {
 }
 
 #[test]
-fn a_constraint_that_no_node_meets_leads_whatever_else_they_lack() {
+fn constraint_that_no_node_meets_is_the_primary_cause() {
     let all: &[Reason] = &[Reason::Constraint, Reason::Resources];
     let (cause, message) = cause(&refused(&[all; 4]));
     assert_eq!(cause, Some("no-node-constraint"));
@@ -189,7 +190,7 @@ fn a_constraint_that_no_node_meets_leads_whatever_else_they_lack() {
 }
 
 #[test]
-fn what_the_model_does_not_show_is_said_by_the_engine_alone() {
+fn engine_message_is_used_when_the_model_cannot_explain_the_rejection() {
     let port: &[Reason] = &[Reason::Port];
     let mut c = refused(&[port; 4]);
     c.tasks.truncate(1);
@@ -208,7 +209,7 @@ fn wants_gpus(task: &mut Task, n: u64) {
 }
 
 #[test]
-fn generic_resources_are_resources_like_any_other() {
+fn generic_resources_count_toward_capacity() {
     let mut c = cluster().manager("n1").node("n2").service("train", 1);
     gpus(&mut c.nodes[0], 2);
     gpus(&mut c.nodes[1], 4);
@@ -222,7 +223,7 @@ fn generic_resources_are_resources_like_any_other() {
     waits.node = None;
     wants_gpus(waits, 3);
     let found = all(&c);
-    let more = found.iter().find(|p| p.object == "more").expect("told");
+    let more = found.iter().find(|p| p.object == "more").expect("the service should be reported");
     assert_eq!(more.cause, Some("no-node-resources"));
     assert_eq!(
         more.message,
@@ -233,16 +234,17 @@ fn generic_resources_are_resources_like_any_other() {
         evidence.iter().any(|e| e.starts_with("n2: ") && e.ends_with("1 NVIDIA-GPU free, misses 2 NVIDIA-GPU")),
         "{evidence:?}"
     );
-    // Given away to the last one they are no alarm.
+    // Fully reserved generic resources are only advice.
     wants_gpus(&mut c.tasks[0], 4);
     c.tasks.pop();
     c.services.pop();
     gpus(&mut c.nodes[0], 0);
     let found = all(&c);
-    let full = found.iter().find(|p| p.rule == "capacity-full").expect("told");
+    let full = found.iter().find(|p| p.rule == "capacity-full").expect("capacity-full should fire");
     assert_eq!(full.severity, Severity::Advice);
     assert!(full.message.starts_with("100 % of NVIDIA-GPU (4 of 4) reserved"), "{}", full.message);
-    let spare = found.iter().find(|p| p.rule == "capacity-spare").expect("told");
+    let spare =
+        found.iter().find(|p| p.rule == "capacity-spare").expect("capacity-spare should fire");
     assert!(
         spare.message.contains("4 NVIDIA-GPU reserved there would find no place"),
         "{}",
@@ -251,7 +253,7 @@ fn generic_resources_are_resources_like_any_other() {
 }
 
 #[test]
-fn a_resource_that_no_node_has_is_told_as_such() {
+fn resource_that_no_node_has_is_reported_as_absent() {
     let no = "no suitable node (insufficient resources on 2 nodes)";
     let waits = |c: Cluster| {
         let mut c = c.service("train", 1);
@@ -267,7 +269,7 @@ fn a_resource_that_no_node_has_is_told_as_such() {
     assert_eq!(found[0].message, "train 0/1: no node has NVIDIA-GPU, and 1 is to be reserved");
     let evidence: Vec<&str> = found[0].evidence.iter().map(|e| &*e.text).collect();
     assert!(evidence.contains(&"n1: has no NVIDIA-GPU"), "{evidence:?}");
-    // One has it, and takes no tasks.
+    // The only node that has the resource is drained.
     let mut c = cluster().manager("n1").node("n2");
     gpus(&mut c.nodes[1], 2);
     c.nodes[1].availability = skep::cluster::Availability::Drain;
@@ -279,7 +281,7 @@ fn a_resource_that_no_node_has_is_told_as_such() {
 }
 
 #[test]
-fn generic_resources_and_runs_of_jobs_are_read() {
+fn generic_resources_and_job_iterations_are_decoded() {
     let node = r#"[{"ID":"n","Description":{"Resources":{"NanoCPUs":2000000000,"GenericResources":[
         {"NamedResourceSpec":{"Kind":"NVIDIA-GPU","Value":"gpu0"}},
         {"NamedResourceSpec":{"Kind":"NVIDIA-GPU","Value":"gpu1"}},
@@ -310,7 +312,7 @@ fn generic_resources_and_runs_of_jobs_are_read() {
     assert_eq!(spec.template, service.template);
 }
 
-/// A job of two completions whose first run was done.
+/// Builds a job with two completions whose first run has finished.
 fn job() -> Cluster {
     let mut c = cluster().manager("n1").node("n2").service("nightly", 2);
     c.last().mode = Mode::ReplicatedJob { concurrent: 2, total: 2 };
@@ -321,19 +323,19 @@ fn job() -> Cluster {
 }
 
 #[test]
-fn a_job_is_counted_by_its_last_run() {
+fn job_progress_counts_only_the_latest_run() {
     let mut c = job();
     let store = c.store();
     let missing = store.missing(&c.services[0]);
     assert_eq!((missing.running, missing.desired, missing.job), (0, 0, Some((2, 2))));
     assert!(all(&c).iter().all(|p| p.severity == Severity::Advice));
-    // Started anew, and it fails.
+    // The job is run again, and this run fails.
     c.last().run = 1;
     let mut c = c.task(1, TaskState::Running, "", 3);
     c.tasks.last_mut().unwrap().desired = TaskState::Complete;
     let missing = c.store().missing(&c.services[0]);
     assert_eq!((missing.running, missing.desired, missing.job), (1, 2, Some((0, 2))));
-    assert!(all(&c).iter().all(|p| p.severity == Severity::Advice), "it has just begun");
+    assert!(all(&c).iter().all(|p| p.severity == Severity::Advice), "the run has just started");
     let c = c.task(2, TaskState::Failed, "task: non-zero exit (5)", 4);
     let found = all(&c);
     assert_eq!((found[0].rule, found[0].cause), ("job-failed", Some("exit-code")));
@@ -345,7 +347,7 @@ fn a_job_is_counted_by_its_last_run() {
 }
 
 #[test]
-fn a_global_job_wants_what_is_not_done_yet() {
+fn global_job_desires_only_its_unfinished_tasks() {
     let mut c = job();
     c.last().mode = Mode::GlobalJob;
     let mut c = c.task(0, TaskState::Pending, "", 4);
@@ -355,7 +357,7 @@ fn a_global_job_wants_what_is_not_done_yet() {
 }
 
 #[test]
-fn what_failed_is_explained_by_its_own_spec() {
+fn failed_task_is_explained_by_its_own_spec() {
     let rolled_back = |err: &str, state: TaskState| {
         let mut c = cluster().manager("n1").node("n2").service("web", 1);
         c.tasks.clear();
@@ -386,7 +388,7 @@ fn what_failed_is_explained_by_its_own_spec() {
         ),
         "{said}"
     );
-    // The limit was taken away since, or there was none and there is one now.
+    // The task's memory limit counts, even if the service's limit was since removed or added.
     let mut c = rolled_back("task: non-zero exit (137)", TaskState::Failed);
     c.last().limits = Resources::default();
     assert_eq!(all(&c)[0].cause, Some("oom-killed"));
@@ -395,7 +397,8 @@ fn what_failed_is_explained_by_its_own_spec() {
     assert_eq!(all(&c)[0].cause, Some("killed"));
 }
 
-/// A service whose tasks failed so, and how its nodes say that their containers ended.
+/// Returns the problem for a service whose tasks failed with `err`, after a node has reported `end`
+/// for one of the containers.
 fn ended(err: &str, limit: u64, end: &ContainerEnd) -> Problem {
     let mut c = cluster().manager("m1").node("n2").service("web", 2);
     c.tasks.clear();
@@ -408,18 +411,18 @@ fn ended(err: &str, limit: u64, end: &ContainerEnd) -> Problem {
     }
     let mut store = c.store();
     store.apply(Delta::Ended(TaskId::from("gone"), end.clone()), NOW);
-    assert!(store.end_of(&TaskId::from("gone")).is_none(), "of tasks that exist");
+    assert!(store.end_of(&TaskId::from("gone")).is_none(), "unknown tasks should be ignored");
     let before = problems(&store, NOW, &Thresholds::default());
-    // The oldest is known, the newest is not yet: that is enough.
+    // Exit details for the oldest task are enough, even if the newest task has none yet.
     store.apply(Delta::Ended(c.tasks[0].id.clone(), end.clone()), NOW);
     let after = problems(&store, NOW, &Thresholds::default());
-    assert_eq!(before.len(), after.len(), "it is no condition for a finding");
-    assert_eq!(before[0].key(), after[0].key(), "and no other one");
+    assert_eq!(before.len(), after.len(), "exit details should not add or remove problems");
+    assert_eq!(before[0].key(), after[0].key(), "exit details should not change the key");
     Problem::clone(&after[0])
 }
 
 #[test]
-fn what_a_node_says_of_a_container_joins_the_finding() {
+fn container_exit_details_are_added_to_the_finding() {
     let killed = "task: non-zero exit (137)";
     let oom = ContainerEnd { out_of_memory: true, ..ContainerEnd::default() };
     let found = ended(killed, 8 << 20, &oom);
@@ -428,7 +431,10 @@ fn what_a_node_says_of_a_container_joins_the_finding() {
     let found = ended(killed, 0, &oom);
     assert!(found.message.contains("out of memory, without a memory limit"), "{found:?}");
     let found = ended(killed, 8 << 20, &ContainerEnd::default());
-    assert!(found.message.contains("perhaps at its memory limit"), "not all is told: {found:?}");
+    assert!(
+        found.message.contains("perhaps at its memory limit"),
+        "OOM kills can go unreported: {found:?}"
+    );
     let unhealthy = "task: non-zero exit (137): dockerexec: unhealthy container";
     let check = ContainerEnd { check: "db unreachable".into(), ..ContainerEnd::default() };
     let found = ended(unhealthy, 0, &check);
@@ -438,9 +444,9 @@ fn what_a_node_says_of_a_container_joins_the_finding() {
     assert!(found.evidence.iter().any(|e| e.text.ends_with("engine says: no device")), "{found:?}");
 }
 
-/// The words do not change with each crash, whose node is asked a moment later.
+/// Exit details arrive a moment after each crash, and the message must not flicker in between.
 #[test]
-fn an_earlier_end_tells_why_the_newest_task_was_killed() {
+fn earlier_exit_details_explain_why_the_newest_task_was_killed() {
     let killed = "task: non-zero exit (137)";
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
@@ -457,9 +463,9 @@ fn an_earlier_end_tells_why_the_newest_task_was_killed() {
     assert!(found[0].message.contains("out of memory at its limit"), "{found:?}");
 }
 
-/// Its tasks are meant for one node each, and refused in other words.
+/// Each task of a global service is bound to one node, and the engine words its error differently.
 #[test]
-fn a_global_service_whose_host_port_is_taken_is_told_by_whom() {
+fn global_service_port_conflict_names_the_service_using_the_port() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("proxy", 1);
     c = c.port(9100);
     c.last().ports[0].mode = PublishMode::Host;
@@ -477,9 +483,9 @@ fn a_global_service_whose_host_port_is_taken_is_told_by_whom() {
     assert!(message.contains("host port 9100 is taken by proxy on "), "{message}");
 }
 
-/// One that had run for a while was up until it failed, whatever failed before it.
+/// A task that ran for a while means that the service was up, regardless of earlier failures.
 #[test]
-fn it_is_down_since_the_last_failure_if_it_ran_before_that() {
+fn outage_starts_at_the_last_failure_if_that_task_ran_for_a_while() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("cache", 1);
     c.tasks.clear();
     c.last().updated = Some(ago(420));
@@ -493,9 +499,9 @@ fn it_is_down_since_the_last_failure_if_it_ran_before_that() {
     assert_eq!((told.rule, told.since.exactly()), ("service-down", Some(ago(5))), "{told:?}");
 }
 
-/// A hostile engine leaves the time out.
+/// A misbehaving engine may omit the creation time.
 #[test]
-fn failures_without_a_time_are_judged() {
+fn failed_tasks_without_a_creation_time_are_still_diagnosed() {
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     for age in [20, 10] {

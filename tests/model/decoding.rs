@@ -1,4 +1,4 @@
-//! Decoders on JSON recorded from engines 20.10, 26.1 and 28.5.
+//! Tests the decoders against JSON recorded from Docker 20.10, 26.1 and 28.5.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ fn decode_services(json: &[u8]) -> Result<Vec<Arc<Service>>, String> {
 }
 
 #[test]
-fn recorded_lists_are_read() {
+fn recorded_lists_are_decoded() {
     for engine in ENGINES {
         let nodes = decode_nodes(fixture(engine, "nodes").as_bytes()).unwrap();
         assert_eq!(nodes.len(), 5, "{engine}");
@@ -40,7 +40,7 @@ fn recorded_lists_are_read() {
         );
         assert!(
             nodes.iter().all(|n| n.addr.starts_with("10.77.0.")),
-            "0.0.0.0 gives way to the manager address"
+            "0.0.0.0 should be replaced by the manager address"
         );
 
         let services = decode_services(fixture(engine, "services").as_bytes()).unwrap();
@@ -76,7 +76,7 @@ fn recorded_lists_are_read() {
                 .iter()
                 .any(|t| t.state == TaskState::Pending && t.err.contains("no suitable node"))
         );
-        // Running tasks of an update that is over are made from the service's template.
+        // After an update completes, the running tasks match the service's template.
         let web = named("web");
         let live: Vec<_> = tasks
             .iter()
@@ -87,13 +87,13 @@ fn recorded_lists_are_read() {
         let old = tasks.iter().filter(|t| t.service == web.id && t.image_tag() == "lab/app:1.0");
         assert!(
             old.into_iter().all(|t| t.spec.template != web.template),
-            "{engine}: old tasks tell"
+            "{engine}: old tasks should have a different fingerprint"
         );
     }
 }
 
 #[test]
-fn unknown_words_never_fail_a_list() {
+fn unknown_enum_values_do_not_fail_a_list() {
     for engine in ENGINES {
         let odd = fixture(engine, "nodes")
             .replace("\"ready\"", "\"hibernating\"")
@@ -114,7 +114,7 @@ fn unknown_words_never_fail_a_list() {
 }
 
 #[test]
-fn one_bad_element_costs_only_itself() {
+fn invalid_element_does_not_affect_the_rest_of_the_list() {
     let json =
         r#"[{"ID":"a","Spec":{"Name":"a"}},{"ID":{"not":"text"}},{"ID":"c","Spec":{"Name":"c"}}]"#;
     let names: Vec<_> =
@@ -140,7 +140,7 @@ fn bad_elements_are_counted() {
 }
 
 #[test]
-fn nulls_and_absences_are_empty() {
+fn null_and_missing_fields_decode_as_empty() {
     let json = r#"[{"ID":"t","Spec":null,"Status":{"State":"failed","Err":"dial \u0000{","ContainerStatus":null},"Slot":1}]"#;
     let task = tasks(json).pop().unwrap();
     assert_eq!(&*task.err, "dial \0{");
@@ -148,20 +148,20 @@ fn nulls_and_absences_are_empty() {
 }
 
 #[test]
-fn what_did_not_change_is_not_read_again() {
+fn unchanged_services_are_reused() {
     let json = fixture("28.5", "services");
     let mut reader = ServiceReader::default();
     let first = reader.read(json.as_bytes()).unwrap();
     let again = reader.read(json.as_bytes()).unwrap().items;
     assert!(first.iter().zip(&again).all(|(a, b)| Arc::ptr_eq(a, b)));
-    // A list that does not count keeps the counts of the last one.
+    // A list without `ServiceStatus` keeps the counts from the previous list.
     let mut plain: Vec<serde_json::Value> = serde_json::from_str(&json).unwrap();
     for service in &mut plain {
         service.as_object_mut().unwrap().remove("ServiceStatus");
     }
     let uncounted = reader.read(&serde_json::to_vec(&plain).unwrap()).unwrap().items;
     assert!(first.iter().zip(&uncounted).all(|(a, b)| Arc::ptr_eq(a, b)));
-    // Other counts, or another version, are another service; its neighbours stay as they were.
+    // New counts or a new version replace only the affected service.
     plain[0]["ServiceStatus"] = serde_json::json!({ "RunningTasks": 77 });
     plain[1]["Version"]["Index"] = 1_000_000.into();
     plain[1]["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = "new:1".into();
@@ -173,7 +173,7 @@ fn what_did_not_change_is_not_read_again() {
 }
 
 #[test]
-fn a_list_is_the_same_in_whatever_pieces_it_comes() {
+fn task_list_decodes_the_same_for_any_chunk_size() {
     for engine in ENGINES {
         let json = fixture(engine, "tasks");
         let whole = tasks(&json);
@@ -182,13 +182,13 @@ fn a_list_is_the_same_in_whatever_pieces_it_comes() {
             for piece in json.as_bytes().chunks(size) {
                 cut.extend(reader.feed(piece).unwrap());
             }
-            assert_eq!(cut, whole, "{engine} in pieces of {size}");
+            assert_eq!(cut, whole, "{engine} in chunks of {size}");
         }
     }
 }
 
 #[test]
-fn a_container_id_is_hex_or_none() {
+fn container_id_is_dropped_unless_it_is_hex() {
     let container = |id: &str| {
         let status =
             serde_json::json!({ "State": "running", "ContainerStatus": { "ContainerID": id } });
@@ -201,7 +201,7 @@ fn a_container_id_is_hex_or_none() {
     }
 }
 
-/// JSON as another program writes it: indented, members in another order, `/` escaped.
+/// Reformats JSON as another program might write it: indented, with keys reversed and `/` escaped.
 fn written_anew(json: &str) -> String {
     fn turned(value: serde_json::Value) -> serde_json::Value {
         match value {
@@ -218,7 +218,7 @@ fn written_anew(json: &str) -> String {
 }
 
 #[test]
-fn a_template_is_known_again_however_it_is_written() {
+fn template_fingerprint_ignores_json_formatting() {
     for engine in ENGINES {
         let json = fixture(engine, "tasks");
         let (plain, anew) = (tasks(&json), tasks(&written_anew(&json)));
@@ -235,7 +235,7 @@ fn a_template_is_known_again_however_it_is_written() {
         }
         assert_eq!(plain.len(), anew.len());
     }
-    // What differs stays different.
+    // Different templates still have different fingerprints.
     let of = |container: &str| {
         let service = format!(
             r#"{{"ID":"s","Spec":{{"Name":"a","TaskTemplate":{{"ContainerSpec":{container}}}}}}}"#

@@ -1,4 +1,5 @@
-//! A deploy followed as one action: its writes in their order, then its services until they converge.
+//! Tests tracking a stack deploy as one action: first its writes in order, then its services until
+//! they converge.
 
 use serde_json::{Value, json};
 use skep::{
@@ -21,7 +22,7 @@ fn swarm() -> Cluster {
     cluster().manager("m1").node("n2").service("shop_api", 2).service("shop_web", 2)
 }
 
-/// The deploy of a config, and of two services that exist.
+/// Starts tracking a deploy that creates a config and updates two existing services.
 fn follow() -> StackFollow {
     let write = |kind, target, body| RecordedWrite { kind, target, body, credentials: None };
     let config = json!({ "Name": "shop_cfg", "Data": "eA==" });
@@ -45,7 +46,7 @@ fn later(secs: i64) -> Timestamp {
     NOW.shifted(secs * 1_000_000_000)
 }
 
-/// The cluster as it is once both were written.
+/// Returns the cluster after both service updates have been applied.
 fn written() -> Cluster {
     let mut cluster = swarm();
     for service in &mut cluster.services {
@@ -56,7 +57,7 @@ fn written() -> Cluster {
 }
 
 #[test]
-fn a_deploy_is_over_when_every_service_converged() {
+fn deploy_finishes_when_every_service_has_converged() {
     let mut deploy = follow();
     let config = Target::New(StackObject::Config, "shop_cfg".into());
     let api = Target::Service("id-of-shop_api".into());
@@ -64,20 +65,24 @@ fn a_deploy_is_over_when_every_service_converged() {
     deploy.taken(1);
     deploy.taken(100);
     assert_eq!((deploy.written(), deploy.is_sent()), ((2, 3), false));
-    assert!(!deploy.will_write(&api), "it is written");
+    assert!(!deploy.will_write(&api), "shop_api was already written");
     deploy.taken(100);
     deploy.update(&swarm().store_at(later(1)), later(1));
-    assert_eq!((deploy.converged(), deploy.is_over()), ((0, 2), false), "the store is older");
+    assert_eq!(
+        (deploy.converged(), deploy.is_over()),
+        ((0, 2), false),
+        "the store predates the writes"
+    );
     deploy.update(&written().store_at(later(2)), later(2));
-    assert!(!deploy.is_over(), "they are watched");
+    assert!(!deploy.is_over(), "the services are still being monitored");
     deploy.update(&written().store_at(later(20)), later(20));
     assert_eq!((deploy.converged(), deploy.is_over()), ((2, 2), true));
     assert!(!deploy.has_failed() && deploy.to_undo().is_none());
 }
 
-/// The first one converges and crashes while the other still starts.
+/// The first service converges and then crashes while the second is still starting.
 #[test]
-fn a_service_that_converged_is_looked_at_until_all_have() {
+fn converged_service_is_monitored_until_all_services_converge() {
     let mut deploy = follow();
     (0..3).for_each(|_| deploy.taken(100));
     let with = |service: usize, state: TaskState| {
@@ -96,9 +101,9 @@ fn a_service_that_converged_is_looked_at_until_all_have() {
     assert_eq!(look(&with(0, TaskState::Failed), 50), ((1, 2), false));
 }
 
-/// A label that somebody adds meanwhile is no reason to undo a good deploy; another image is.
+/// A label added by someone else is no reason to roll back a good deploy, but a different image is.
 #[test]
-fn only_what_a_deploy_wrote_has_to_stay() {
+fn concurrent_change_fails_a_deploy_only_if_it_overwrites_a_deployed_field() {
     let end = |path: &str, value: Value| {
         let mut deploy = follow();
         (0..3).for_each(|_| deploy.taken(100));
@@ -120,11 +125,11 @@ fn only_what_a_deploy_wrote_has_to_stay() {
 }
 
 #[test]
-fn after_the_first_failure_it_is_told_what_is_done_and_what_is_not() {
+fn failed_write_reports_the_completed_and_remaining_steps() {
     let mut deploy = follow();
     deploy.taken(1);
     deploy.failed("no such image".into());
-    assert!(deploy.to_undo().is_none(), "the last one may still be sent");
+    assert!(deploy.to_undo().is_none(), "the last write may still be sent");
     deploy.failed("nothing was sent".into());
     let stop = deploy.stopped.clone().unwrap();
     assert_eq!((stop.title.as_str(), stop.why.as_str()), ("deploy shop_api", "no such image"));
@@ -132,7 +137,7 @@ fn after_the_first_failure_it_is_told_what_is_done_and_what_is_not() {
     assert_eq!(deploy.titles_left(), ["deploy shop_web"]);
     assert!(deploy.is_over() && deploy.has_failed());
     assert_eq!(deploy.to_undo().map(|written| written.targets().len()), Some(1));
-    // One that may have been written is looked at, too.
+    // A write with an unknown outcome is included in the rollback.
     let mut deploy = follow();
     deploy.taken(1);
     deploy.unknown("the link was lost".into());
@@ -141,7 +146,7 @@ fn after_the_first_failure_it_is_told_what_is_done_and_what_is_not() {
 }
 
 #[test]
-fn a_service_that_fails_asks_for_the_way_back() {
+fn failed_service_makes_the_deploy_offer_a_rollback() {
     let mut deploy = follow();
     (0..3).for_each(|_| deploy.taken(100));
     let mut failing = written();
@@ -152,9 +157,9 @@ fn a_service_that_fails_asks_for_the_way_back() {
     assert_eq!(deploy.to_undo().map(|written| written.targets().len()), Some(3));
 }
 
-/// A service that crashes may only lack another one that still starts.
+/// A crashing service may just be waiting for a dependency that is still starting.
 #[test]
-fn a_crash_loop_counts_once_nothing_else_is_under_way() {
+fn crash_loop_fails_a_deploy_only_after_other_services_have_started() {
     let mut deploy = follow();
     (0..3).for_each(|_| deploy.taken(100));
     let until = |second: i64, api: TaskState| {
@@ -179,14 +184,14 @@ fn a_crash_loop_counts_once_nothing_else_is_under_way() {
 }
 
 #[test]
-fn a_service_that_is_never_listed_is_not_awaited_for_ever() {
+fn deploy_times_out_if_a_service_never_appears() {
     let mut deploy = follow();
     (0..3).for_each(|_| deploy.taken(100));
     let nothing = cluster().manager("m1").store();
     deploy.update(&nothing, later(1));
     deploy.lose_sight();
     deploy.update(&nothing, later(100));
-    assert!(!deploy.is_over(), "nobody could see it");
+    assert!(!deploy.is_over(), "time spent disconnected should not count");
     deploy.update(&nothing, later(160));
     assert!(deploy.is_over() && deploy.has_failed());
 }

@@ -1,4 +1,4 @@
-//! Drift: what differs from the last deploy, and which writes were one.
+//! Tests drift detection: what has changed since the last deploy, and which writes were deploys.
 
 use serde_json::{Value, json};
 use skep::{
@@ -11,12 +11,12 @@ use skep::{
 
 use crate::cluster_fixture::{Cluster, ago, cluster};
 
-/// As a deploy writes it: it notes the image in a label.
+/// Returns a spec as a deploy writes it, with the image recorded in a label.
 fn spec(image: &str, replicas: u64) -> Value {
     by_hand(image, image, replicas)
 }
 
-/// As a change by hand leaves it: the label has the image of the last deploy.
+/// Returns a spec after a manual change, where the label still has the last deployed image.
 fn by_hand(image: &str, noted: &str, replicas: u64) -> Value {
     json!({
         "Labels": { "com.docker.stack.image": noted, "com.docker.stack.namespace": "shop" },
@@ -25,13 +25,13 @@ fn by_hand(image: &str, noted: &str, replicas: u64) -> Value {
     })
 }
 
-/// The same with a variable more.
+/// Adds an environment variable to `spec`.
 fn with_env(mut spec: Value) -> Value {
     spec["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["A=1"]);
     spec
 }
 
-/// Specs by the names of their services, and those of services that are gone.
+/// Stored spec history by service name, plus the history of removed services.
 #[derive(Default)]
 struct Kept<'p> {
     past: &'p [(&'p str, Vec<SpecVersion>)],
@@ -72,13 +72,14 @@ fn version(at: Timestamp, spec: &Value, by: Option<(&str, &str)>) -> SpecVersion
     }
 }
 
-/// The same, as a deploy found it that wrote nothing; `None` is one by others, which wrote it again.
+/// Records a deploy that left `version` unchanged. `who` is `None` for a deploy made outside skep,
+/// which rewrites the same spec.
 fn found_by(mut version: SpecVersion, at: Timestamp, who: Option<&str>) -> SpecVersion {
     version.deploys.push(StackDeploy { at, who: who.map(Into::into) });
     version
 }
 
-/// Adds a service that had these specs; it was made long ago.
+/// Adds a service that was created long ago and has the given spec history.
 fn with(cluster: Cluster, name: &str, past: &[SpecVersion]) -> Cluster {
     let mut cluster = cluster.service(name, 2);
     let service = cluster.last();
@@ -89,14 +90,14 @@ fn with(cluster: Cluster, name: &str, past: &[SpecVersion]) -> Cluster {
     cluster
 }
 
-/// The stack `shop` beside its last deploy.
+/// Returns the drift of the `shop` stack from its last deploy.
 fn whole_drift(cluster: &Cluster, past: &[(&str, Vec<SpecVersion>)]) -> Drift {
     let store = cluster.store();
     let mut kept = Kept { past, ..Kept::default() };
     plan::drift_of(&store, store.relations().stack("shop").unwrap(), &mut kept)
 }
 
-/// What differs of it, in words.
+/// Returns the drift of the `shop` stack as one line per service.
 fn drift(cluster: &Cluster, past: &[(&str, Vec<SpecVersion>)]) -> Vec<String> {
     let drift = whole_drift(cluster, past);
     assert!(drift.deploy.is_some(), "{drift:?}");
@@ -106,21 +107,21 @@ fn drift(cluster: &Cluster, past: &[(&str, Vec<SpecVersion>)]) -> Vec<String> {
     all.map(|one| format!("{}: {}{}", one.name, one.words.join(", "), by(&one.by))).collect()
 }
 
-/// The same where these are all its services.
+/// Returns the drift lines for a stack that consists of exactly the services in `past`.
 fn drift_of(past: &[(&str, Vec<SpecVersion>)]) -> Vec<String> {
     let all = past.iter().fold(cluster(), |all, (name, past)| with(all, name, past));
     drift(&all, past)
 }
 
 #[test]
-fn what_changed_since_a_deploy_by_skep_is_told_with_who_did_it() {
+fn changes_since_a_skep_deploy_are_reported_with_their_author() {
     let deploy = Some(("ann", "deploy"));
     let web = vec![
         version(ago(900), &spec("web:1", 2), None),
         version(ago(600), &spec("web:2", 2), deploy),
         version(ago(60), &spec("web:2", 5), Some(("bob", "scale"))),
     ];
-    // Not written by that deploy, since it did not differ.
+    // The latest deploy skipped this service because it was unchanged.
     let api = vec![version(ago(9_000), &spec("api:1", 1), deploy)];
     let db = vec![
         version(ago(9_001), &spec("db:1", 1), deploy),
@@ -132,9 +133,9 @@ fn what_changed_since_a_deploy_by_skep_is_told_with_who_did_it() {
     );
 }
 
-/// The way back from a deploy is recorded as one, and leaves no deploy behind.
+/// A stack rollback is recorded with the deploy action, but does not count as a deploy.
 #[test]
-fn a_deploy_that_was_undone_hides_no_change_by_hand() {
+fn rolled_back_deploy_does_not_hide_a_manual_change() {
     let deploy = Some(("ann", "deploy"));
     let undone =
         |at, spec: &Value| SpecVersion { deploys: Vec::new(), ..version(ago(at), spec, deploy) };
@@ -146,34 +147,38 @@ fn a_deploy_that_was_undone_hides_no_change_by_hand() {
         undone(30, &changed),
     ];
     let past = [("shop_web", web)];
-    assert_eq!(drift_of(&past), ["shop_web: env A=1 added"], "and not by ann");
+    assert_eq!(
+        drift_of(&past),
+        ["shop_web: env A=1 added"],
+        "the change should not be attributed to ann"
+    );
     let drift = whole_drift(&with(cluster(), "shop_web", &past[0].1), &past);
     assert_eq!(drift.services[0].since, Some(ago(300)));
 }
 
 #[test]
-fn of_deploys_in_quick_succession_the_last_counts() {
+fn last_of_several_rapid_deploys_is_the_baseline() {
     let deploy = |at, image: &str| version(ago(at), &spec(image, 2), Some(("ann", "deploy")));
     let web = |images: &[&str]| {
         let all = (0..).zip(images).map(|(n, image)| deploy(90 - 20 * n, image));
         all.collect::<Vec<_>>()
     };
     let nothing: [&str; 0] = [];
-    // The last of these is a deploy that was undone.
+    // The last case is a deploy that was rolled back.
     for images in [&["web:1", "web:2"][..], &["web:1", "web:2", "web:1"], &["web:9", "web:1"]] {
         assert_eq!(drift_of(&[("shop_web", web(images))]), nothing, "{images:?}");
     }
     let mut changed = web(&["web:1", "web:2"]);
     changed.push(version(ago(5), &by_hand("web:3", "web:2", 2), None));
     assert_eq!(drift_of(&[("shop_web", changed)]), ["shop_web: image web:2 → web:3"]);
-    // The second deploy found what was changed by hand as its file has it.
+    // The manual change already matched the Compose file of the second deploy.
     let by_hand = version(ago(80), &spec("api:2", 2), None);
     let api = vec![deploy(91, "api:1"), found_by(by_hand, ago(70), Some("ann"))];
     assert_eq!(drift_of(&[("shop_api", api), ("shop_web", web(&["web:1", "web:2"]))]), nothing);
 }
 
 #[test]
-fn a_service_that_skep_made_is_of_its_deploy_whatever_the_clock_of_the_engine() {
+fn service_created_by_skep_belongs_to_its_deploy_despite_clock_skew() {
     let web = vec![version(ago(60), &spec("web:1", 2), Some(("ann", "deploy")))];
     let mut all = with(cluster(), "shop_web", &web);
     let service = all.last();
@@ -184,7 +189,7 @@ fn a_service_that_skep_made_is_of_its_deploy_whatever_the_clock_of_the_engine() 
 }
 
 #[test]
-fn a_deploy_by_docker_is_known_by_what_it_writes_at_once() {
+fn docker_deploy_is_recognized_by_simultaneous_writes() {
     let web = |last| {
         vec![
             version(ago(900), &spec("web:1", 2), Some(("ann", "deploy"))),
@@ -201,7 +206,7 @@ fn a_deploy_by_docker_is_known_by_what_it_writes_at_once() {
     let changed = version(ago(60), &by_hand("web:3", "web:2", 2), None);
     let both = [("shop_api", api(598, "api:2")), ("shop_web", web(changed))];
     assert_eq!(drift_of(&both), ["shop_web: image web:2 → web:3"]);
-    // An autoscaler that moves both is no deploy.
+    // An autoscaler that scales both services at once is not a deploy.
     let scaled = |image: &str| {
         let deployed = version(ago(900), &spec(image, 2), Some(("ann", "deploy")));
         vec![deployed, version(ago(60), &spec(image, 4), None)]
@@ -213,7 +218,7 @@ fn a_deploy_by_docker_is_known_by_what_it_writes_at_once() {
 }
 
 #[test]
-fn an_update_that_the_engine_undid_is_no_fault_of_anybody() {
+fn automatic_rollback_is_attributed_to_the_engine() {
     let web = vec![
         version(ago(900), &spec("web:1", 2), Some(("ann", "deploy"))),
         version(ago(600), &spec("web:2", 2), Some(("ann", "deploy"))),
@@ -228,7 +233,7 @@ fn an_update_that_the_engine_undid_is_no_fault_of_anybody() {
     let said = drift(&all, &[("shop_web", web.clone())]);
     assert_eq!(said, ["shop_web: image web:2 → web:1 (the engine rolled it back)"]);
 
-    // The deploy is undone as a whole, and finds this service as it was before.
+    // The whole deploy is rolled back, and this service already has its previous spec.
     let mut web = web;
     let last = web.pop().unwrap();
     web.push(found_by(last, ago(500), Some("ann")));
@@ -237,9 +242,9 @@ fn an_update_that_the_engine_undid_is_no_fault_of_anybody() {
     assert_eq!(drift.deploy.unwrap().who.as_deref(), Some("ann"));
 }
 
-/// The same deploy again after a change and its rollback: it finds the spec that came back, and writes an equal one.
+/// After a change and its rollback, deploying the same files again writes an identical spec.
 #[test]
-fn a_deploy_after_a_rollback_leaves_what_came_back() {
+fn redeploy_after_a_rollback_makes_the_restored_spec_the_baseline() {
     let back = SpecVersion {
         action: Some(ROLLED_BACK.into()),
         ..version(ago(300), &spec("web:1", 2), None)
@@ -252,14 +257,15 @@ fn a_deploy_after_a_rollback_leaves_what_came_back() {
     let api = vec![found_by(version(ago(900), &spec("api:1", 2), None), ago(60), None)];
     let nothing: [&str; 0] = [];
     assert_eq!(drift_of(&[("shop_api", api.clone()), ("shop_web", web.clone())]), nothing);
-    // What is changed after that differs from it.
+    // A later change counts as drift from that spec.
     let changed = [web, vec![version(ago(30), &spec("web:1", 4), None)]].concat();
     assert_eq!(drift_of(&[("shop_api", api), ("shop_web", changed)]), ["shop_web: replicas 2 → 4"]);
 }
 
-/// The engine keeps a spec that was rolled back as the one before: a skep that came later knows no other.
+/// The engine stores the rolled-back spec as the previous spec. If skep starts after the rollback,
+/// that is the only history it has.
 #[test]
-fn a_change_that_was_undone_before_skep_came_is_no_deploy() {
+fn change_rolled_back_before_skep_started_is_not_a_deploy() {
     let told = |undone: Value| {
         let at = ago(60);
         let back = version(at, &spec("web:1", 2), None);
@@ -273,13 +279,13 @@ fn a_change_that_was_undone_before_skep_came_is_no_deploy() {
     let nothing: [&str; 0] = [];
     assert_eq!(told(by_hand("web:3", "web:1", 2)), nothing);
     assert_eq!(told(with_env(spec("web:1", 2))), nothing);
-    // Only a deploy notes another image.
+    // Only a deploy changes the image label.
     let said = "shop_web: image web:2 → web:1 (rolled back by an unknown user)";
     assert_eq!(told(spec("web:2", 2)), [said]);
 }
 
 #[test]
-fn a_deploy_is_known_by_the_image_that_it_notes_and_by_writing_what_is_equal() {
+fn deploy_is_recognized_by_the_image_label_or_by_identical_writes() {
     let noted = |image: &str, label: &str| {
         let mut spec = spec(image, 2);
         spec["Labels"] = json!({ "com.docker.stack.image": label });
@@ -292,7 +298,8 @@ fn a_deploy_is_known_by_the_image_that_it_notes_and_by_writing_what_is_equal() {
     let web = vec![first.clone(), by_hand];
     assert_eq!(drift_of(&[("shop_web", web.clone())]), ["shop_web: image web:1 → web:2"]);
 
-    // A deploy of what is there by then, twice: nobody saw the first, and the second changed nothing.
+    // The current state is deployed twice. skep missed the first deploy, and the second changed
+    // nothing.
     let mut web = web;
     let equal = SpecVersion { exactly: false, ..version(ago(10), &noted("web:2", "web:2"), None) };
     web.push(found_by(equal, ago(20), None));
@@ -306,7 +313,7 @@ fn a_deploy_is_known_by_the_image_that_it_notes_and_by_writing_what_is_equal() {
 }
 
 #[test]
-fn what_a_deploy_found_as_its_files_have_it_is_no_drift() {
+fn manual_change_that_matches_a_later_deploy_is_not_drift() {
     let deploy = Some(("ann", "deploy"));
     let web = |found: bool| {
         let changed = version(ago(300), &by_hand("web:2", "web:1", 2), None);
@@ -321,7 +328,7 @@ fn what_a_deploy_found_as_its_files_have_it_is_no_drift() {
 }
 
 #[test]
-fn services_changed_by_hand_at_once_are_no_deploy() {
+fn simultaneous_manual_changes_are_not_a_deploy() {
     let changed = |name: &str, at| {
         let first = spec(&format!("{name}:1"), 1);
         let deployed = version(ago(900), &first, Some(("ann", "deploy")));
@@ -330,18 +337,18 @@ fn services_changed_by_hand_at_once_are_no_deploy() {
     let db = vec![version(ago(900), &spec("db:1", 1), Some(("ann", "deploy")))];
     let both = [("shop_api", changed("api", 60)), ("shop_web", changed("web", 58))];
     let told = ["shop_api: env A=1 added", "shop_web: env A=1 added"];
-    assert_eq!(drift_of(&both), told, "also if these are all there are");
+    assert_eq!(drift_of(&both), told, "even when every service in the stack changed");
     let mut all = both.to_vec();
     all.push(("shop_db", db.clone()));
     assert_eq!(drift_of(&all), told);
-    // docker writes those that do not change as well.
+    // `docker stack deploy` also writes the unchanged services.
     all[2].1 = vec![found_by(db[0].clone(), ago(59), None)];
     assert!(drift_of(&all).is_empty());
-    // What follows that at leisure is no part of it.
+    // A change made several seconds later is not part of the deploy.
     all[1].1 = changed("web", 50);
     assert_eq!(drift_of(&all), ["shop_web: env A=1 added"]);
 
-    // Where skep knows no more than the last change of each, they are taken for a deploy.
+    // If skep knows only the last change of each service, it assumes that they were a deploy.
     let unseen = both.map(|(name, mut past)| {
         past[0] = SpecVersion { exactly: false, ..version(past[1].at, &past[0].spec, None) };
         (name, past)
@@ -350,7 +357,7 @@ fn services_changed_by_hand_at_once_are_no_deploy() {
 }
 
 #[test]
-fn a_service_that_was_removed_since_a_deploy_is_told() {
+fn service_removed_since_a_skep_deploy_is_reported() {
     let deployed = |name: &str, at: i64| {
         let mut spec = spec(&format!("{name}:1"), 1);
         spec["Name"] = format!("shop_{name}").into();
@@ -359,13 +366,13 @@ fn a_service_that_was_removed_since_a_deploy_is_told() {
     let past = [("shop_web", deployed("web", 900))];
     let store = with(cluster(), "shop_web", &past[0].1).store();
     let stack = store.relations().stack("shop").unwrap();
-    // The other one went with an earlier deploy.
+    // `shop_old` was removed by an earlier deploy.
     let gone = vec![deployed("api", 900), deployed("old", 9_000)];
     let mut kept = Kept { past: &past, gone, ..Kept::default() };
     let drift = plan::drift_of(&store, stack, &mut kept);
     let told: Vec<_> = drift.services.iter().map(|one| (&*one.name, one.is_gone)).collect();
     assert_eq!(told, [("shop_api", true)]);
-    // Going back makes it again.
+    // A rollback recreates the removed service.
     let mut changed = past[0].1.clone();
     changed.push(version(ago(60), &by_hand("web:2", "web:1", 1), None));
     let past = [("shop_web", changed)];
@@ -376,9 +383,10 @@ fn a_service_that_was_removed_since_a_deploy_is_told() {
     assert_eq!(deploys[0].services.last().unwrap().id, None);
 }
 
-/// `docker stack deploy` writes all services of its files at once: what it did not write was gone before it.
+/// `docker stack deploy` writes every service in its files at once, so a service that it did not
+/// write was already gone.
 #[test]
-fn a_service_that_was_removed_since_a_deploy_by_docker_is_told() {
+fn service_removed_since_a_docker_deploy_is_reported() {
     let made = |name: &str, at: i64| {
         let mut spec = spec(&format!("{name}:1"), 1);
         spec["Name"] = format!("shop_{name}").into();
@@ -400,9 +408,9 @@ fn a_service_that_was_removed_since_a_deploy_by_docker_is_told() {
     assert_eq!(deploys[0].changes, ["api: made again", "equal: made again"]);
 }
 
-/// A new service of the stack is no deploy of the others.
+/// Creating a service in the stack does not count as a deploy of the other services.
 #[test]
-fn what_somebody_adds_to_a_stack_hides_no_change_of_the_rest() {
+fn service_added_to_a_stack_does_not_hide_other_drift() {
     let web = vec![
         version(ago(900), &spec("web:1", 2), Some(("ann", "deploy"))),
         version(ago(60), &with_env(spec("web:1", 2)), None),
@@ -414,9 +422,9 @@ fn what_somebody_adds_to_a_stack_hides_no_change_of_the_rest() {
     assert_eq!(drift(&all, &past), ["shop_new: made since", "shop_web: env A=1 added"]);
 }
 
-/// The engine tells one spec before the one in force: nobody knows when that came.
+/// The engine reports only one previous spec, and not when that spec was applied.
 #[test]
-fn many_changes_of_replicas_are_one_since_the_deploy() {
+fn repeated_scaling_is_reported_as_one_change_since_the_deploy() {
     let web = vec![
         version(ago(900), &spec("web:1", 3), None),
         SpecVersion { exactly: false, ..version(ago(60), &spec("web:1", 8), None) },
@@ -428,7 +436,7 @@ fn many_changes_of_replicas_are_one_since_the_deploy() {
 }
 
 #[test]
-fn a_careful_rollout_and_an_autoscaler_hide_nothing_else() {
+fn canary_rollout_and_autoscaling_do_not_hide_other_drift() {
     let careful = json!({
         "Parallelism": 1, "Delay": 300_000_000_000_u64, "Monitor": 300_000_000_000_u64,
         "FailureAction": "rollback", "MaxFailureRatio": 0,
@@ -441,7 +449,7 @@ fn a_careful_rollout_and_an_autoscaler_hide_nothing_else() {
     let deployed = version(ago(900), &spec("web:1", 2), Some(("ann", "deploy")));
     let policy = version(ago(600), &with_policy("web:1", 2), Some(("ann", "restore")));
     let mut all = vec![deployed, policy];
-    assert!(drift_of(&[("shop_web", all.clone())]).is_empty(), "its policy goes with the rollout");
+    assert!(drift_of(&[("shop_web", all.clone())]).is_empty(), "the canary policy is temporary");
     let changed = |replicas: u64| {
         let mut spec = with_policy("web:2", replicas);
         spec["Labels"]["com.docker.stack.image"] = "web:1".into();
@@ -455,10 +463,10 @@ fn a_careful_rollout_and_an_autoscaler_hide_nothing_else() {
     assert!(!drift.services[0].is_only_scaled());
 }
 
-/// docker writes one service after the other: one that it only scaled back is of the deploy, too, and what
-/// somebody does by hand right after it is not.
+/// Docker writes the services one by one. A service that it only scaled back belongs to the deploy,
+/// but a manual change made right afterward does not.
 #[test]
-fn a_deploy_by_others_ends_with_its_last_write() {
+fn external_deploy_ends_with_its_last_write() {
     let first =
         |name: &str| version(ago(900), &spec(&format!("{name}:1"), 2), Some(("ann", "deploy")));
     let api = vec![first("api"), version(ago(60), &spec("api:2", 2), None)];
@@ -477,12 +485,13 @@ fn a_deploy_by_others_ends_with_its_last_write() {
     web.pop();
     web.push(version(ago(55), &by_hand("web:3", "web:1", 2), None));
     assert_eq!(all(&web), ["shop_web: image web:1 → web:3"]);
-    // Not written by the deploy, and scaled seconds after it.
+    // The deploy did not write this service, which was scaled seconds later.
     let web = [first("web"), version(ago(50), &spec("web:1", 7), None)];
     assert_eq!(all(&web), ["shop_web: replicas 2 → 7"]);
 }
 
-/// The earlier deploys of the stack `shop`, each with the changes that going back to it makes.
+/// Returns the earlier deploys of the `shop` stack, each with the changes that a rollback to it
+/// would make.
 fn past_deploys(past: &[(&str, Vec<SpecVersion>)]) -> Vec<(Timestamp, Vec<String>)> {
     let store = past.iter().fold(cluster(), |all, (name, past)| with(all, name, past)).store();
     let mut kept = Kept { past, ..Kept::default() };
@@ -490,11 +499,11 @@ fn past_deploys(past: &[(&str, Vec<SpecVersion>)]) -> Vec<(Timestamp, Vec<String
     deploys.into_iter().map(|past| (past.deploy.at, past.changes)).collect()
 }
 
-/// A deploy that found a service as its files have it is one of those that had its spec.
+/// A spec belongs to every deploy that used it, including deploys that left the service unchanged.
 #[test]
-fn a_stack_goes_back_to_any_of_its_deploys_as_a_whole() {
+fn whole_stack_can_be_rolled_back_to_any_past_deploy() {
     let by_ann = |at| StackDeploy { at: ago(at), who: Some("ann".into()) };
-    // Written some seconds after their deploys began.
+    // Each spec was written a few seconds after its deploy started.
     let had = |image: &str, at: i64, deploys: &[i64]| SpecVersion {
         deploys: deploys.iter().map(|at| by_ann(*at)).collect(),
         ..version(ago(at), &spec(image, 2), Some(("ann", "deploy")))
@@ -514,9 +523,9 @@ fn a_stack_goes_back_to_any_of_its_deploys_as_a_whole() {
     let mut kept = Kept { past: &both, ..Kept::default() };
     let deploys = plan::past_deploys(&store, store.relations().stack("shop").unwrap(), &mut kept);
     let until: Vec<_> = deploys.iter().map(|past| past.until).collect();
-    assert_eq!(until, [300, 500, 700].map(|at| Some(ago(at))), "each until the next");
+    assert_eq!(until, [300, 500, 700].map(|at| Some(ago(at))), "each deploy lasts until the next");
 
-    // What somebody changed since then is a way back to the last deploy.
+    // After a later change, the last deploy becomes a rollback target too.
     let mut changed = web;
     changed.push(version(ago(60), &spec("web:9", 2), None));
     let ways = past_deploys(&[("shop_api", api), ("shop_web", changed)]);
@@ -524,9 +533,9 @@ fn a_stack_goes_back_to_any_of_its_deploys_as_a_whole() {
     assert_eq!(ways.len(), 4);
 }
 
-/// Going back writes them, too.
+/// A rollback also restores the update policies.
 #[test]
-fn other_update_policies_are_changes_since_a_deploy() {
+fn changed_update_policy_counts_as_drift() {
     let with = |mut spec: Value, parallelism: u64| {
         spec["UpdateConfig"] = json!({ "Parallelism": parallelism });
         spec
@@ -546,7 +555,7 @@ fn other_update_policies_are_changes_since_a_deploy() {
     );
     let changes = ["api: update parallelism 5 → 2", "web: replicas 3 → 2"].map(str::to_owned);
     assert_eq!(past_deploys(&all), [(ago(900), changes.to_vec())]);
-    // Where there is nothing else, it is hardly what somebody looks for who goes back.
+    // A deploy that differs only in policy is flagged, as it is rarely the intended target.
     let is_policy_only = |past: &[(&str, Vec<SpecVersion>)]| {
         let store =
             past.iter().fold(cluster(), |c, (name, past)| self::with(c, name, past)).store();
@@ -558,7 +567,7 @@ fn other_update_policies_are_changes_since_a_deploy() {
 }
 
 #[test]
-fn the_policy_of_a_careful_deploy_does_not_come_back_with_it() {
+fn rollback_to_a_canary_deploy_does_not_restore_the_canary_policy() {
     let careful = json!({
         "Parallelism": 1, "Delay": 300_000_000_000_u64, "Monitor": 300_000_000_000_u64,
         "FailureAction": "rollback", "MaxFailureRatio": 0,
@@ -573,14 +582,14 @@ fn the_policy_of_a_careful_deploy_does_not_come_back_with_it() {
     web.push(version(ago(60), &spec("web:2", 2), None));
     let changes = vec!["web: image web:2 → web:1".to_owned()];
     assert_eq!(past_deploys(&[("shop_web", web)])[0], (ago(900), changes));
-    // One that is still there ends with the next write, and is none by itself.
+    // A leftover canary policy is removed by the next write and does not count as a change.
     let own = version(ago(900), &spec("web:1", 2), Some(("ann", "deploy")));
     let rollout = version(ago(60), &deployed, Some(("ann", "restore")));
     assert_eq!(past_deploys(&[("shop_web", vec![own, rollout])]), []);
 }
 
 #[test]
-fn a_deploy_that_did_not_come_to_its_end_is_told_until_the_next() {
+fn unfinished_deploy_is_reported_until_the_next_deploy() {
     let deploy = |at| StackDeploy { at, who: Some("ann".into()) };
     let unfinished = |at| UnfinishedDeploy {
         deploy: deploy(at),
@@ -603,19 +612,19 @@ fn a_deploy_that_did_not_come_to_its_end_is_told_until_the_next() {
     let said = "the deploy by ann ended after 1 of 5 writes; perhaps not done: \
                 update shop_api, update shop_db, update shop_log and 1 more";
     assert_eq!(told(unfinished(ago(900))).as_deref(), Some(said));
-    assert_eq!(told(unfinished(ago(60))).as_deref(), Some(said), "nothing of it was written");
-    assert_eq!(told(unfinished(ago(9_000))), None, "a later one was whole");
+    assert_eq!(told(unfinished(ago(60))).as_deref(), Some(said), "even if no service was written");
+    assert_eq!(told(unfinished(ago(9_000))), None, "a later deploy completed");
     let under_way = UnfinishedDeploy { is_under_way: true, ..unfinished(ago(60)) };
     let said = "the deploy by ann is under way: 1 of 5 writes made";
     assert_eq!(told(under_way).as_deref(), Some(said));
 }
 
-/// `kill -9` under a write: the engine has it, and nobody noted whose it is.
+/// After a `kill -9` during a write, the engine has the new spec but its author was never recorded.
 #[test]
-fn the_write_under_way_of_a_killed_deploy_is_no_deploy_by_somebody_else() {
+fn in_flight_write_of_a_killed_deploy_is_not_an_external_deploy() {
     let api = vec![
         version(ago(9_000), &spec("api:1", 2), Some(("ann", "deploy"))),
-        // Noted as a deploy only once all of it is written.
+        // A write is recorded as a deploy only after the whole deploy has been applied.
         version(ago(60), &spec("api:2", 2), Some(("ann", "update"))),
     ];
     let web = vec![
@@ -632,15 +641,15 @@ fn the_write_under_way_of_a_killed_deploy_is_no_deploy_by_somebody_else() {
     let stack = store.relations().stack("shop").unwrap();
     let drift = plan::drift_of(&store, stack, &mut kept);
     assert!(drift.deploy.is_some_and(|deploy| deploy.who.is_some()));
-    assert!(drift.unfinished.is_some(), "the rest is still to be done");
+    assert!(drift.unfinished.is_some(), "the remaining writes are still outstanding");
     assert!(
         plan::past_deploys(&store, stack, &mut kept).iter().all(|one| one.deploy.who.is_some())
     );
 }
 
-/// A service that was removed and made again has another ID, and is the same to whoever goes back.
+/// A recreated service has a new ID, but a rollback treats it as the same service.
 #[test]
-fn a_service_that_was_made_again_goes_back_with_its_stack() {
+fn recreated_service_is_rolled_back_with_its_stack() {
     let named = |image: &str| {
         let mut spec = spec(image, 2);
         spec["Name"] = "shop_web".into();

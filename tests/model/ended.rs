@@ -1,5 +1,5 @@
-//! Work that ends: what a write makes run again, and how that is followed. Every case was measured on
-//! engines 20.10, 26.1 and 28.5.
+//! Tests services whose tasks run to completion: which changes rerun them, and how those runs are
+//! tracked. Every case was measured on Docker 20.10, 26.1 and 28.5.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::cluster_fixture::{Cluster, NOW, cluster};
 
 const PAUSED: &str = "update paused due to failure or early termination of task ";
 
-/// A service of `n` replicas whose tasks all ended with exit 0.
+/// Builds a service with `n` replicas whose tasks all exited with code 0.
 fn ended(n: u64, condition: RestartCondition, delay: u64) -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("work", 0);
     c.last().mode = Mode::Replicated(n);
@@ -34,7 +34,7 @@ fn one_shot(n: u64) -> Cluster {
     ended(n, RestartCondition::None, 5)
 }
 
-/// As [`ended`], the next runs wait for the restart delay.
+/// Builds a daily service whose next run is waiting for the restart delay.
 fn cron() -> Cluster {
     let mut c = ended(1, RestartCondition::Any, 86_400).task(1, TaskState::Ready, "", 98);
     c.tasks.last_mut().unwrap().desired = TaskState::Ready;
@@ -74,7 +74,7 @@ fn plan(document: &Document, change: Change, c: &Cluster) -> Plan {
 }
 
 #[test]
-fn a_run_that_ends_early_stops_the_update() {
+fn plan_warns_that_a_short_run_stops_the_update() {
     let mut document = document(&replicas(3));
     let said = |document: &Document, change| {
         plan(document, change, &one_shot(3)).warnings.texts().join("\n")
@@ -82,7 +82,7 @@ fn a_run_that_ends_early_stops_the_update() {
     assert!(said(&document, Change::Force).contains("within 5s"));
     assert!(said(&document, Change::Force).contains("and the others may not run"));
     document.spec["UpdateConfig"] = json!({ "Parallelism": 0 });
-    assert!(!said(&document, Change::Force).contains("within"), "all run at once");
+    assert!(!said(&document, Change::Force).contains("within"), "all tasks run at once");
     document.spec["UpdateConfig"] =
         json!({ "FailureAction": "rollback", "Monitor": 9_000_000_000_u64 });
     let warned = said(&document, Change::Force);
@@ -94,7 +94,7 @@ fn a_run_that_ends_early_stops_the_update() {
 }
 
 #[test]
-fn what_runs_of_a_job_is_stopped_and_no_completions_run_nothing() {
+fn job_change_stops_running_tasks_and_zero_completions_starts_none() {
     let mut label = document(&completions(3)).spec;
     label["Labels"] = json!({ "a": "b" });
     let plan_of = plan(&document(&completions(3)), Change::Spec(Box::new(label)), &job(1, 3));
@@ -108,7 +108,7 @@ fn what_runs_of_a_job_is_stopped_and_no_completions_run_nothing() {
 }
 
 #[test]
-fn what_is_done_is_scaled_to_nothing_without_alarm() {
+fn scaling_completed_work_to_zero_needs_only_a_simple_confirmation() {
     let zero = || Change::Scale(ScaleTo::Exactly(0));
     let done = plan(&document(&replicas(1)), zero(), &one_shot(1));
     assert!(done.warnings.is_empty() && done.confirm == Confirm::Yes, "{:?}", done.warnings);
@@ -123,7 +123,7 @@ fn what_is_done_is_scaled_to_nothing_without_alarm() {
 }
 
 #[test]
-fn the_engines_own_rollback_is_named_as_why_there_is_no_way_back() {
+fn rejected_rollback_explains_that_the_engine_already_rolled_back() {
     let c = one_shot(1).update(UpdateState::RollbackCompleted, "rollback completed");
     let refused = plan(&document(&replicas(1)), Change::Rollback, &c).refused;
     assert!(refused[0].contains("the engine rolled its last update back"), "{refused:?}");
@@ -131,9 +131,9 @@ fn the_engines_own_rollback_is_named_as_why_there_is_no_way_back() {
     assert!(refused[0].ends_with("it was never updated"), "{refused:?}");
 }
 
-/// While it rolls back, the engine takes a slot whose task ended for none.
+/// During a rollback, the engine treats a slot whose task has exited as empty.
 #[test]
-fn a_rollback_runs_finished_work_again_be_it_by_a_label() {
+fn rollback_reruns_completed_work_even_if_only_a_label_changes() {
     let mut document = document(&replicas(1));
     let mut previous = document.spec.clone();
     previous["Labels"] = json!({ "a": "b" });
@@ -142,21 +142,22 @@ fn a_rollback_runs_finished_work_again_be_it_by_a_label() {
     assert_eq!(back.steps[0].touches, "1 task starts");
     assert!(back.warnings.texts().join("\n").contains("the work runs again now: 1 task"));
     let back = plan(&document, Change::Rollback, &cron());
-    assert_eq!(back.steps[0].touches, "no task is touched", "it waits on");
+    assert_eq!(back.steps[0].touches, "no task is touched", "the next run keeps waiting");
     let mut previous = document.spec.clone();
     previous["TaskTemplate"]["ContainerSpec"]["Image"] = "api:0".into();
     document.previous = Some(previous);
     document.spec["UpdateConfig"] = json!({ "FailureAction": "rollback" });
     let back = plan(&document, Change::Rollback, &one_shot(1));
     assert!(back.warnings.texts().join("\n").contains("the work runs again now: 1 task"));
-    assert!(!back.warnings.texts().join("\n").contains("within"), "no end is watched");
+    assert!(!back.warnings.texts().join("\n").contains("within"), "exits are not monitored");
 }
 
 fn later(secs: i64) -> Timestamp {
     NOW.shifted(secs * 1_000_000_000)
 }
 
-/// `c` after a redeploy at [`NOW`] of which the tasks in `slots` came to `state`, one second later.
+/// Returns `c` after a redeploy at [`NOW`], with the new tasks in `slots` reaching `state` one
+/// second later.
 fn updated(mut c: Cluster, slots: &[u64], state: &TaskState, err: &str) -> Cluster {
     c.last().version = 100;
     c.last().template = 2;
@@ -183,7 +184,7 @@ fn paused(c: Cluster) -> Cluster {
 }
 
 #[test]
-fn a_one_shot_that_ran_has_not_failed() {
+fn completed_one_shot_is_not_a_failed_update() {
     for condition in [RestartCondition::None, RestartCondition::OnFailure] {
         let f =
             followed(1, &paused(updated(ended(1, condition, 5), &[1], &TaskState::Complete, "")));
@@ -202,7 +203,7 @@ fn a_one_shot_that_ran_has_not_failed() {
     let f = followed(1, &paused(failed));
     assert!(matches!(&f.phase, Phase::Failed(why) if why.starts_with("update paused")));
     assert!(f.failing.is_some());
-    // A server that ends, be it with exit 0, does not serve.
+    // A server that exits has failed, even with exit code 0.
     let server = ended(1, RestartCondition::Any, 5);
     let f = followed(1, &paused(updated(server, &[1], &TaskState::Complete, "")));
     assert!(matches!(f.phase, Phase::Failed(_)), "{:?}", f.phase);
@@ -231,7 +232,7 @@ fn failed_task_that_will_be_replaced_is_still_awaited() {
 }
 
 #[test]
-fn a_successful_run_that_the_engine_rolled_back_is_told_as_such() {
+fn successful_run_rolled_back_by_the_engine_is_reported_as_having_run() {
     let mut c = updated(one_shot(1), &[1], &TaskState::Complete, "");
     c.last().template = 1;
     let c = c.task(1, TaskState::Complete, "", -2);
@@ -245,7 +246,7 @@ fn a_successful_run_that_the_engine_rolled_back_is_told_as_such() {
 }
 
 #[test]
-fn a_job_that_is_scaled_is_done_when_its_new_run_is() {
+fn scaled_job_is_done_when_its_new_run_completes() {
     let mut c = job(5, 5);
     c.last().version = 100;
     c.last().run = 1;
@@ -254,7 +255,11 @@ fn a_job_that_is_scaled_is_done_when_its_new_run_is() {
     let mut f = Follow::new(&plan.steps[0], NOW);
     f.sent(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert_eq!((f.phase.clone(), f.done, f.total), (Phase::Converging, 0, 2), "the old run's");
+    assert_eq!(
+        (f.phase.clone(), f.done, f.total),
+        (Phase::Converging, 0, 2),
+        "the previous run should not count"
+    );
     for slot in 1..=2 {
         c = c.task(slot, TaskState::Complete, "", -2);
         c.tasks.last_mut().unwrap().desired = TaskState::Complete;
@@ -264,7 +269,7 @@ fn a_job_that_is_scaled_is_done_when_its_new_run_is() {
 }
 
 #[test]
-fn what_serves_while_an_update_goes_on_is_counted() {
+fn old_tasks_count_as_running_during_an_update() {
     let mut c = cluster().manager("m1").node("n2").service("work", 3);
     c.last().version = 100;
     c.last().template = 2;
@@ -272,24 +277,24 @@ fn what_serves_while_an_update_goes_on_is_counted() {
     assert_eq!((f.done, f.total, f.running), (0, 3, 3));
 }
 
-/// Only what ran of the new spec, since the write, says that the work was done.
+/// Only a task that ran the new spec after the write shows that the work was done.
 #[test]
-fn a_rollback_for_another_reason_is_told_in_the_engines_words() {
+fn other_engine_rollbacks_are_not_reported_as_successful_runs() {
     let back = |c: Cluster| {
         let f = followed(1, &c.update(UpdateState::RollbackCompleted, "rollback completed"));
         let Phase::Failed(why) = f.phase else { panic!("{:?}", f.phase) };
         why
     };
-    // A server that ends, be it with exit 0.
+    // A server exited with code 0.
     let mut server = updated(ended(1, RestartCondition::Any, 5), &[1], &TaskState::Complete, "");
     server.last().template = 1;
     assert_eq!(back(server), "rolled back by the engine");
-    // What ran before the write, of a spec before that.
+    // The task ran an older spec before the write.
     let mut old = updated(one_shot(1), &[1], &TaskState::Complete, "");
     old.tasks.last_mut().unwrap().created = Some(later(-3_600));
     old.last().template = 1;
     assert_eq!(back(old), "rolled back by the engine");
-    // That the old spec, run once more, fails is no reason for the rollback.
+    // The old spec fails when the rollback reruns it, but that failure did not cause the rollback.
     let mut again = updated(one_shot(1), &[1], &TaskState::Complete, "");
     again.last().template = 1;
     let mut again = again.task(1, TaskState::Failed, "task: non-zero exit (3)", -2);
@@ -297,9 +302,8 @@ fn a_rollback_for_another_reason_is_told_in_the_engines_words() {
     assert!(back(again).starts_with("ran, exit 0, but the engine"));
 }
 
-/// What a job completed is done, also if the node where it ran is down since.
 #[test]
-fn a_completed_task_counts_though_its_node_is_lost() {
+fn completed_job_task_counts_even_if_its_node_is_down() {
     let mut c = job(2, 2);
     c.last().version = 100;
     let plan = plan(&document(&completions(3)), Change::Scale(ScaleTo::Exactly(2)), &job(3, 3));

@@ -1,8 +1,8 @@
-//! What others read of skep, and what skep reads of its own past: every field, byte for byte or name
-//! for name, so that none is renamed and no old file becomes unreadable.
+//! Golden tests for skep's machine-readable output and state files. They compare every field, so
+//! that no field is renamed and no old file becomes unreadable.
 //!
-//! Added fields are written into the golden files with `SKEP_GOLDEN=1 cargo test --test model golden`;
-//! anything else that these tests find breaks a promise.
+//! After adding a field, update the golden files with
+//! `SKEP_GOLDEN=1 cargo test --test model golden`. Any other difference is a breaking change.
 
 use std::{
     collections::BTreeSet,
@@ -44,7 +44,7 @@ fn is_written_anew() -> bool {
     std::env::var_os("SKEP_GOLDEN").is_some()
 }
 
-/// Where `now` differs from what it was.
+/// Appends a description of each difference between `was` and `now` to `found`.
 fn differences(was: &Value, now: &Value, path: &str, found: &mut Vec<String>) {
     match (was, now) {
         (Value::Object(a), Value::Object(b)) => {
@@ -52,7 +52,7 @@ fn differences(was: &Value, now: &Value, path: &str, found: &mut Vec<String>) {
             for key in keys {
                 let inner = format!("{path}.{key}");
                 match (a.get(key), b.get(key)) {
-                    (Some(_), None) => found.push(format!("{inner} is gone")),
+                    (Some(_), None) => found.push(format!("{inner} was removed")),
                     (None, _) => found.push(format!("{inner} is new: see the top of golden.rs")),
                     (Some(a), Some(b)) => differences(a, b, &inner, found),
                 }
@@ -64,7 +64,7 @@ fn differences(was: &Value, now: &Value, path: &str, found: &mut Vec<String>) {
             }
         }
         _ if was == now => {}
-        _ => found.push(format!("{path} was {was} and is {now}")),
+        _ => found.push(format!("{path} changed from {was} to {now}")),
     }
 }
 
@@ -79,8 +79,8 @@ fn holds(name: &str, now: &Value) {
     assert_eq!(found, Vec::<String>::new(), "{name}");
 }
 
-/// Something of everything that the JSON can tell. What the rules say is tested elsewhere: here the
-/// problems are made by hand.
+/// Builds a snapshot that exercises every field of the JSON output. The problems are hard-coded
+/// because the rules are tested elsewhere.
 fn taken() -> Taken {
     let mut c: Cluster = cluster().manager("mgr-1").node("node-2").node("node-3");
     c = c.service("shop_web", 2).port(80);
@@ -217,7 +217,7 @@ fn golden_audit() {
     assert_eq!(found, Vec::<String>::new());
 }
 
-/// Every kind of entry, as 0.1.0 wrote them too.
+/// Returns one timeline entry of each kind, matching those in the 0.1.0 fixture.
 fn entries() -> Vec<Entry> {
     let web = || Subject::Service("s1".into());
     let node = |id: &str| Subject::Node(id.into());
@@ -276,9 +276,9 @@ fn quieted() -> Vec<Quieted> {
     ]
 }
 
-/// What is quieted is found again by its key, by every later skep.
+/// Muted and acknowledged problems are stored by key, so keys must be stable across versions.
 #[test]
-fn golden_keys_of_quieted_problems() {
+fn golden_keys_of_muted_problems() {
     let found = Problem::clone(&taken().problems[0]);
     let key = |rule: &Rule, subject| Problem { rule: rule.id, subject, ..found.clone() }.key();
     let keys = |rule: &Rule| {
@@ -294,7 +294,7 @@ fn golden_keys_of_quieted_problems() {
     let mut all: serde_json::Map<String, Value> =
         RULES.iter().map(|rule| (rule.id.to_owned(), keys(rule))).collect();
     if !is_written_anew() {
-        // Nobody has quieted anything of a rule that is newer.
+        // Rules added since the golden file was written have no stored keys to preserve.
         let was = fs::read_to_string(golden(name)).unwrap();
         let was: serde_json::Map<String, Value> = serde_json::from_str(&was).unwrap();
         all.retain(|rule, _| was.contains_key(rule));
@@ -311,7 +311,7 @@ fn history(dir: &Path) -> History {
 }
 
 #[test]
-fn golden_timeline_and_quieted_problems() {
+fn golden_timeline_and_muted_problems() {
     let dir = tempfile::tempdir().unwrap();
     let here = history(dir.path());
     here.append("swarm1", &entries(), NOW).unwrap();
@@ -326,7 +326,7 @@ fn golden_timeline_and_quieted_problems() {
     }
 }
 
-/// Specs that a service had, as a skep saw them.
+/// Returns a service's spec history: one spec that skep observed and one that it wrote.
 fn specs() -> Vec<SpecInForce> {
     let spec = |image: &str| {
         let container = json!({ "Image": image, "Env": ["DB_PASSWORD=x\u{202e}"] });
@@ -379,10 +379,10 @@ fn golden_specs() {
     assert_eq!(images, ["web:1", "web:2", "web:3"]);
 }
 
-/// A config file that 0.1.0 took is taken as it is, also where it uses keys that mean more by now: what
-/// it says holds, and newer keys yield to it.
+/// A config file that was valid in 0.1.0 loads unchanged. Its key bindings take precedence over
+/// default bindings that were added later.
 #[test]
-fn a_config_file_of_0_1_0_goes_on_working() {
+fn config_file_from_0_1_0_still_works() {
     let file = ConfigFile::load(Some(&golden("0.1.0/config.toml"))).unwrap();
     assert_eq!(file.clusters.len(), 2);
     let keymap = keymap(&file.keys).unwrap();
@@ -418,7 +418,7 @@ fn a_config_file_of_0_1_0_goes_on_working() {
 fn golden_files_of_every_version_are_read() {
     for version in ["0.1.0", "state"] {
         let past = history(&golden(version)).load("swarm1", NOW);
-        // 0.1.0 had no field for who did it: that was a part of the text.
+        // 0.1.0 had no field for the user, which was part of the text instead.
         let written = entries().into_iter().map(|entry| match version {
             "0.1.0" => Entry { text: entry.said().into(), who: None, ..entry },
             _ => entry,

@@ -1,11 +1,11 @@
-//! A write changes only what it names: also fields that don't exist yet.
+//! Tests that a write changes only the fields it targets and preserves fields unknown to skep.
 
 use serde_json::{Value, json};
 use skep::action::plan::{Change, Document, ScaleTo, from_yaml, mask_to_edit, to_yaml};
 
 use crate::decoding::fixture;
 
-/// The service with every field, from each engine, and one from the future.
+/// Returns every recorded service of each engine version, with and without added unknown fields.
 fn documents() -> Vec<Document> {
     let mut out = Vec::new();
     for engine in ["20.10", "26.1", "28.5"] {
@@ -63,7 +63,7 @@ fn image_and_force_change_one_value() {
 }
 
 #[test]
-fn rollback_is_the_previous_spec_whole() {
+fn rollback_restores_the_entire_previous_spec() {
     for document in documents() {
         let after = Change::Rollback.apply(&document);
         match &document.previous {
@@ -74,7 +74,7 @@ fn rollback_is_the_previous_spec_whole() {
 }
 
 #[test]
-fn the_editor_gives_back_what_was_not_touched() {
+fn editor_round_trip_preserves_untouched_fields() {
     for document in documents() {
         let mut shown = document.spec.clone();
         mask_to_edit(&mut shown);
@@ -84,7 +84,7 @@ fn the_editor_gives_back_what_was_not_touched() {
         assert_eq!(
             back.to_string(),
             document.spec.to_string(),
-            "untouched is byte for byte the same"
+            "an unedited spec should round-trip byte for byte"
         );
         let edited = text.replacen("Image: lab/app:", "Image: lab/other:", 1);
         let back = from_yaml(&edited, &document.spec).unwrap().to_string();

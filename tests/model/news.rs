@@ -1,4 +1,4 @@
-//! What is new among the problems: it stands in front for some minutes, and then where its harm puts it.
+//! Tests that a new problem is listed first for a few minutes and is then ranked by impact.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::{
     triage::Watched,
 };
 
-/// A Swarm with a service whose image has been missing for eleven minutes.
+/// Builds a cluster with a service whose image has been missing for 11 minutes.
 fn with_an_old_one() -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4").service("db", 1);
     c.tasks.clear();
@@ -25,11 +25,11 @@ fn loud(all: &[Arc<Problem>]) -> Vec<&Problem> {
 }
 
 #[test]
-fn a_new_problem_stands_before_a_worse_old_one_for_some_minutes() {
+fn new_problem_precedes_a_worse_old_problem_for_a_few_minutes() {
     let mut w = Watched::new(with_an_old_one());
     let first = w.after(1).to_vec();
     assert_eq!(first[0].object, "db");
-    assert!(!first[0].is_new(w.now), "it was there eleven minutes ago");
+    assert!(!first[0].is_new(w.now), "the problem started 11 minutes ago");
     w.node("n4", NodeState::Down);
     w.after(1);
     let now = w.now;
@@ -41,12 +41,16 @@ fn a_new_problem_stands_before_a_worse_old_one_for_some_minutes() {
     assert_eq!(all[0].noticed, Some(now));
     let all = w.after(6 * 60).to_vec();
     let all = loud(&all);
-    assert_eq!((&*all[0].object, &*all[1].object), ("db", "n4"), "then the worst is first");
+    assert_eq!(
+        (&*all[0].object, &*all[1].object),
+        ("db", "n4"),
+        "the worst problem should be first again"
+    );
     assert!(all.iter().all(|p| !p.is_new(w.now)));
 }
 
 #[test]
-fn one_look_orders_by_harm_alone() {
+fn one_off_check_sorts_by_impact_only() {
     let mut w = Watched::new(with_an_old_one());
     w.after(1);
     w.node("n4", NodeState::Down);
@@ -57,7 +61,7 @@ fn one_look_orders_by_harm_alone() {
 }
 
 #[test]
-fn a_paused_update_of_a_service_that_was_short_is_new() {
+fn paused_update_of_an_already_degraded_service_is_new() {
     let mut w = Watched::new(with_an_old_one().service("shop", 3));
     let tasks = &mut w.cluster.tasks;
     let task = tasks.iter_mut().find(|t| t.service.as_str() == "id-of-shop").unwrap();
@@ -74,11 +78,11 @@ fn a_paused_update_of_a_service_that_was_short_is_new() {
     let all = w.after(1).to_vec();
     let first = loud(&all)[0];
     assert_eq!((&*first.object, first.rule), ("shop", "update-paused"), "{all:?}");
-    assert!(first.is_new(w.now), "its update paused just now");
+    assert!(first.is_new(w.now), "the update has just paused");
 }
 
 #[test]
-fn what_is_known_is_not_new() {
+fn acknowledged_problem_is_not_new() {
     let mut w = Watched::new(with_an_old_one());
     w.after(1);
     w.node("n4", NodeState::Down);
@@ -91,9 +95,9 @@ fn what_is_known_is_not_new() {
     assert!(!known.is_new(w.now));
 }
 
-/// While its node is lost it is told with it.
+/// While the node is down, the service's problem is grouped under the node's problem.
 #[test]
-fn what_outlasts_the_loss_of_a_node_is_as_old_as_it_was() {
+fn problem_that_outlasts_a_node_outage_keeps_its_start_time() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4").service("web", 3);
     c.tasks.retain(|t| t.slot != 1);
     c = c.task(
@@ -120,7 +124,7 @@ fn what_outlasts_the_loss_of_a_node_is_as_old_as_it_was() {
 }
 
 #[test]
-fn a_warning_that_comes_and_goes_is_no_news_any_more() {
+fn flapping_warning_stops_being_new() {
     let mut w = Watched::new(with_an_old_one());
     w.after(1);
     for time in 1..=4 {
@@ -129,7 +133,7 @@ fn a_warning_that_comes_and_goes_is_no_news_any_more() {
         let node = all.iter().find(|p| p.object == "n4").unwrap();
         assert_eq!(node.times, time);
         let is_critical = node.severity == skep::triage::Severity::Critical;
-        assert_eq!(node.is_new(w.now), is_critical || time <= 2, "time {time}: {node:?}");
+        assert_eq!(node.is_new(w.now), is_critical || time <= 2, "occurrence {time}: {node:?}");
         w.node("n4", NodeState::Ready);
         w.after(1);
         w.after(6 * 60);
@@ -137,8 +141,8 @@ fn a_warning_that_comes_and_goes_is_no_news_any_more() {
 }
 
 #[test]
-fn after_a_restart_an_old_problem_is_not_new() {
-    // The manager remembers only the last tasks: of those it looks as if it had just begun.
+fn old_problem_is_not_new_after_skep_restarts() {
+    // The manager retains only the last few tasks, which make the problem look recent.
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     for age in [40, 30, 20, 10] {
@@ -149,7 +153,7 @@ fn after_a_restart_an_old_problem_is_not_new() {
         let mut triage = Triage::new(Thresholds::default());
         triage.update(&mut store, NOW);
         let first = triage.problems()[0].clone();
-        assert!(!first.is_new(NOW), "nothing tells");
+        assert!(!first.is_new(NOW), "the start time is unknown");
         let kept =
             |secs| Beginning { key: first.key(), since: ago(secs), exactly: true, seen: ago(5) };
         store.recall_beginnings(began.map(kept).into_iter().collect());

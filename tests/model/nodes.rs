@@ -1,4 +1,4 @@
-//! Plans for nodes: what they change, and the guard of the quorum.
+//! Tests plans for nodes, including the quorum safety checks.
 
 use serde_json::json;
 use skep::{
@@ -17,7 +17,7 @@ use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 fn document(c: &Cluster, name: &str) -> Document {
-    let node = c.nodes.iter().find(|n| &*n.hostname == name).expect("it is there");
+    let node = c.nodes.iter().find(|n| &*n.hostname == name).expect("the node should exist");
     Document::read_node(&json!({
         "ID": node.id.as_str(), "Version": { "Index": node.version },
         "Description": { "Hostname": name },
@@ -38,20 +38,20 @@ fn three() -> Cluster {
 }
 
 #[test]
-fn a_drain_changes_one_word_and_says_what_moves() {
+fn drain_changes_only_availability_and_describes_the_moving_tasks() {
     let plan = plan(&three(), "w1", NodeChange::Availability(Availability::Drain));
     let step = &plan.steps[0];
     let mut wished = step.before.clone();
     wished["Availability"] = "drain".into();
-    assert_eq!(step.after, wished, "all else stays, also what skep does not know");
+    assert_eq!(step.after, wished, "other fields, including unknown ones, should be preserved");
     assert_eq!(plan.title, "drain w1");
     assert_eq!(step.command, "docker node update --availability drain w1");
     assert!(step.touches.contains("on other nodes") || step.touches.contains("another node"));
 }
 
-/// Other nodes have room for it, but no GPU, or are of another platform.
+/// The other nodes have enough capacity, but lack the GPU or have a different platform.
 #[test]
-fn a_task_that_only_this_node_can_run_has_no_other() {
+fn drain_warns_when_a_task_needs_the_nodes_gpu_or_platform() {
     let nowhere = |needs: &str| {
         let mut c = cluster().manager("m1").node("w1").service("web", 1);
         c.nodes[1].generic = vec![("gpu".into(), 1)];
@@ -69,9 +69,9 @@ fn a_task_that_only_this_node_can_run_has_no_other() {
     assert!(nowhere("gpu") && nowhere("arm64") && !nowhere("nothing"));
 }
 
-/// The new task waits until the old one has left it the port.
+/// The new task is pending until the old task releases the host port.
 #[test]
-fn a_drain_names_the_service_whose_task_is_being_replaced_there() {
+fn drain_includes_a_service_whose_task_is_being_replaced_on_the_node() {
     let mut c = cluster().manager("m1").node("w1").node("w2").service("hp", 3).port(8080);
     c = c.update(UpdateState::Updating, "update in progress");
     c.last().ports[0].mode = PublishMode::Host;
@@ -85,13 +85,13 @@ fn a_drain_names_the_service_whose_task_is_being_replaced_there() {
     let step = &plan(&c, "w1", drain()).steps[0];
     assert_eq!(step.touches, "1 task stops and fits on no other node");
     assert_eq!(step.leaving[0].service.as_str(), "id-of-hp");
-    // It is none of the other nodes' business.
+    // The pending task does not count toward the drain of any other node.
     let other = &plan(&c, "w2", drain()).steps[0];
     assert_eq!(other.leaving.iter().map(|one| one.tasks).sum::<u64>(), 1);
 }
 
 #[test]
-fn what_is_so_already_is_not_done() {
+fn node_change_that_is_already_in_effect_is_rejected() {
     for change in [NodeChange::Availability(Availability::Active), NodeChange::Role(Role::Worker)] {
         let plan = plan(&three(), "w1", change);
         assert!(plan.is_empty() && plan.refused[0].contains("already"), "{:?}", plan.refused);
@@ -99,7 +99,7 @@ fn what_is_so_already_is_not_done() {
 }
 
 #[test]
-fn the_last_node_for_tasks_is_drained_only_by_name() {
+fn draining_the_last_active_node_requires_typing_its_name() {
     let mut c = cluster().manager("m1").node("w1").service("web", 2);
     c.nodes[0].availability = Availability::Drain;
     for task in &mut c.tasks {
@@ -111,19 +111,19 @@ fn the_last_node_for_tasks_is_drained_only_by_name() {
 }
 
 #[test]
-fn a_demotion_never_costs_the_quorum() {
+fn demotion_that_would_lose_quorum_is_rejected() {
     let demote = NodeChange::Role(Role::Worker);
     let whole = plan(&three(), "m2", demote.clone());
-    assert_eq!(whole.confirm, Confirm::Type("m2".into()), "two managers stand no loss");
+    assert_eq!(whole.confirm, Confirm::Type("m2".into()), "two managers tolerate no failure");
     assert_eq!(whole.steps[0].command, "docker node demote m2");
     let mut weak = three();
     let lost = weak.nodes.iter_mut().find(|n| &*n.hostname == "m3").unwrap();
     lost.state = NodeState::Down;
     lost.manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     let refused = plan(&weak, "m2", demote.clone());
-    assert!(refused.is_empty(), "one of two managers is no quorum");
+    assert!(refused.is_empty(), "one of two managers is not a quorum");
     assert!(refused.refused[0].contains("would lose its quorum"), "{:?}", refused.refused);
-    assert!(!plan(&weak, "m3", demote.clone()).is_empty(), "the lost one may go");
+    assert!(!plan(&weak, "m3", demote.clone()).is_empty(), "the lost manager can be demoted");
     let last = plan(&cluster().manager("m1").node("w1"), "m1", demote);
     assert!(last.refused[0].contains("last manager"), "{:?}", last.refused);
 }
@@ -134,13 +134,13 @@ fn plan_all(c: &Cluster, names: &[&str], change: NodeChange) -> Plan {
 }
 
 #[test]
-fn several_nodes_are_not_judged_as_if_the_others_stayed() {
+fn plan_for_several_nodes_considers_their_combined_effect() {
     let demoted = plan_all(&three(), &["m1", "m2", "m3"], NodeChange::Role(Role::Worker));
     assert_eq!(demoted.steps.len(), 2, "{:?}", demoted.refused);
     assert_eq!(demoted.refused, ["m3: it is the last manager: promote another one first"]);
     let promoted = plan_all(&three(), &["w1", "w2"], NodeChange::Role(Role::Manager));
     assert!(promoted.steps[1].touches.contains("managers 4 → 5"), "{:?}", promoted.steps[1]);
-    assert!(promoted.warnings.is_empty(), "five are an odd number: {:?}", promoted.warnings);
+    assert!(promoted.warnings.is_empty(), "five is an odd number: {:?}", promoted.warnings);
 
     let mut c = cluster().node("a").node("b").node("c").service("web", 2);
     c.nodes[2].availability = Availability::Drain;
@@ -150,13 +150,13 @@ fn several_nodes_are_not_judged_as_if_the_others_stayed() {
     let drained = plan_all(&c, &["a", "b"], NodeChange::Availability(Availability::Drain));
     for step in &drained.steps {
         assert_eq!(step.touches, "1 task stops and fits on no other node");
-        assert_eq!(step.leaving[0].elsewhere, 0, "the other one leaves as well");
+        assert_eq!(step.leaving[0].elsewhere, 0, "the other node is drained too");
     }
 }
 
-/// Somebody else demotes another one while the plan is read.
+/// Someone else demotes another manager while the user is reviewing the plan.
 #[test]
-fn a_demotion_that_leaves_fewer_managers_than_was_shown_is_outdated() {
+fn demotion_is_outdated_if_it_would_leave_fewer_managers_than_shown() {
     let demote = || NodeChange::Role(Role::Worker);
     let mut c = three();
     let shown = plan(&c, "m1", demote());
@@ -166,9 +166,9 @@ fn a_demotion_that_leaves_fewer_managers_than_was_shown_is_outdated() {
     assert!(!shown.is_outdated_by(&plan(&three(), "m1", demote())));
 }
 
-/// Somebody else drains the other one while the plan is read.
+/// Someone else drains the only other active node while the user is reviewing the plan.
 #[test]
-fn a_drain_that_stops_more_than_was_shown_is_outdated() {
+fn drain_is_outdated_if_it_would_strand_more_tasks_than_shown() {
     let drain = || NodeChange::Availability(Availability::Drain);
     let mut c = cluster().manager("m1").manager("m2").node("w1").service("web", 6);
     c.nodes[0].availability = Availability::Drain;
@@ -179,7 +179,7 @@ fn a_drain_that_stops_more_than_was_shown_is_outdated() {
     shown.ask_typing();
     assert_eq!(shown.steps[0].touches, "3 tasks stop, and start on other nodes");
 
-    // Tasks come and go.
+    // Ordinary task churn does not invalidate the plan.
     let mut busy = c.clone();
     busy.tasks[0].node = Some(c.nodes[2].id.clone());
     assert!(!shown.is_outdated_by(&plan(&busy, "w1", drain())));
@@ -191,15 +191,15 @@ fn a_drain_that_stops_more_than_was_shown_is_outdated() {
     let mut now = plan(&c, "w1", drain());
     assert!(shown.is_outdated_by(&now), "{:?}", now.steps[0].touches);
     now.succeed(&shown);
-    assert!(!now.is_outdated_by(&plan(&c, "w1", drain())), "it is shown once");
+    assert!(!now.is_outdated_by(&plan(&c, "w1", drain())), "the refreshed plan should be current");
 }
 
 #[test]
-fn only_a_worker_that_is_not_ready_is_removed() {
+fn only_workers_that_are_not_ready_can_be_removed() {
     let c = three().node("w3").down("w3", "heartbeat failure");
     assert!(plan(&c, "w1", NodeChange::Remove).refused[0].contains("drain it"));
     assert!(plan(&c, "m1", NodeChange::Remove).refused[0].contains("demote it first"));
-    // What may still run is removed as docker does, with a word of warning.
+    // Like Docker, skep allows removing a node that may still be running, but it warns first.
     let mut unknown = c.clone();
     unknown.nodes.iter_mut().find(|n| &*n.hostname == "w1").unwrap().state = NodeState::Unknown;
     let removal = plan(&unknown, "w1", NodeChange::Remove);
@@ -212,7 +212,7 @@ fn only_a_worker_that_is_not_ready_is_removed() {
 }
 
 #[test]
-fn labels_are_told_as_flags_and_constraints_are_minded() {
+fn label_change_shows_its_flags_and_warns_about_constraints() {
     let mut c = three();
     c.last().constraints = vec!["node.labels.zone==a".into()];
     for node in &mut c.nodes {
@@ -228,7 +228,7 @@ fn labels_are_told_as_flags_and_constraints_are_minded() {
     assert_eq!(plan.confirm, Confirm::Type("w1".into()));
 }
 
-/// Two tasks on the only node that this constraint names.
+/// Builds a service with `constraint` whose two tasks both run on `node`.
 fn bound(constraint: &str, node: &str) -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("w1").service("only", 2);
     c.last().constraints = vec![constraint.into()];
@@ -244,9 +244,9 @@ fn relabel(zone: &str) -> NodeChange {
     NodeChange::Labels([("zone".to_owned(), Some(zone.to_owned()))].into())
 }
 
-/// The Swarm stops tasks on an active node that does not meet their constraints any more.
+/// Swarm stops the tasks on an active node that no longer meets their constraints.
 #[test]
-fn tasks_that_constraints_take_from_a_node_are_told() {
+fn plan_reports_tasks_evicted_by_a_role_or_label_change() {
     let nowhere = "2 tasks stop and fit on no other node";
     for (constraint, change) in [
         ("node.role==worker", NodeChange::Role(Role::Manager)),
@@ -276,9 +276,9 @@ fn tasks_that_constraints_take_from_a_node_are_told() {
     assert!(active.steps[0].touches.starts_with(nowhere), "{}", active.steps[0].touches);
 }
 
-/// As `docker service create --constraint` takes them.
+/// The syntax is that of `docker service create --constraint`.
 #[test]
-fn constraints_name_addresses_and_networks() {
+fn ip_constraints_match_addresses_and_subnets() {
     let mut c = cluster().node("w1");
     let mut meets = |address: &str, constraint: &str| {
         c.nodes[0].addr = address.into();
@@ -301,7 +301,7 @@ fn constraints_name_addresses_and_networks() {
 }
 
 #[test]
-fn tasks_that_a_label_brings_are_told() {
+fn plan_reports_tasks_that_a_new_label_lets_start() {
     let mut c = bound("node.labels.zone==y", "w1").service("agent", 0);
     c.last().mode = Mode::Global;
     c.last().constraints = vec!["node.labels.zone==y".into()];
@@ -312,9 +312,9 @@ fn tasks_that_a_label_brings_are_told() {
     assert_eq!(touches, "1 task of a global service starts; 2 waiting tasks may start there");
 }
 
-/// As with a drain: the node is as asked, and what was lost with it is told.
+/// As with a drain, the change itself succeeds and a note lists the affected services.
 #[test]
-fn what_a_label_or_a_role_costs_is_told_in_the_end() {
+fn completed_role_or_label_change_reports_stranded_tasks() {
     for (constraint, change) in [
         ("node.role==worker", NodeChange::Role(Role::Manager)),
         ("node.labels.zone==x", relabel("y")),
@@ -330,7 +330,11 @@ fn what_a_label_or_a_role_costs_is_told_in_the_end() {
             _ => c.nodes[3].labels = vec![("zone".into(), "y".into())],
         }
         follow.update(&c.store_at(NOW), NOW);
-        assert_eq!(follow.phase, Phase::Converging, "{constraint}: its tasks are there still");
+        assert_eq!(
+            follow.phase,
+            Phase::Converging,
+            "{constraint}: the tasks are still on the node"
+        );
         for task in &mut c.tasks {
             (task.state, task.desired) = (TaskState::Rejected, TaskState::Shutdown);
             task.err = "assigned node no longer meets constraints".into();
@@ -347,7 +351,8 @@ fn what_a_label_or_a_role_costs_is_told_in_the_end() {
     }
 }
 
-/// Of five tasks on w1 three move: one is of a global service, one fits nowhere else.
+/// Builds a cluster with five tasks on `w1`. Three can move, one belongs to a global service, and
+/// one fits on no other node.
 fn crowded() -> Cluster {
     let mut c = three().service("agent", 0).service("db", 1).service("api", 3);
     c.services[1].mode = skep::cluster::Mode::Global;
@@ -366,7 +371,7 @@ fn crowded() -> Cluster {
 }
 
 #[test]
-fn a_drain_tells_how_many_tasks_really_move() {
+fn drain_counts_only_tasks_that_can_move() {
     let mut c = crowded();
     let drain = NodeChange::Availability(Availability::Drain);
     let step = plan(&c, "w1", drain.clone()).steps.remove(0);
@@ -375,19 +380,19 @@ fn a_drain_tells_how_many_tasks_really_move() {
         "3 tasks stop, and start on other nodes; 1 task stops and fits on no other node; \
          1 task of a global service ends"
     );
-    // The same in the table of what dies with it.
+    // The node's blast radius agrees with the plan.
     let blast = skep::triage::blast(&c.store(), &c.nodes[3]);
     let hit = |name: &str| blast.hits.iter().find(|h| h.name == name).unwrap();
     assert!(hit("db").nowhere && hit("agent").global && !hit("agent").ends());
     assert!(!hit("api").nowhere && blast.homeless == 0);
-    // And while it goes on: three are waited for, and then what has no place is told.
+    // The drain waits for the three movable tasks, then reports the task that has no node.
     let mut follow = Follow::new(&step, NOW);
     follow.sent(c.nodes[3].version);
     c.nodes[3].availability = Availability::Drain;
     follow.update(&c.store_at(NOW), NOW);
     assert_eq!((&follow.phase, follow.done, follow.total), (&Phase::Converging, 0, 3));
     let w1 = c.nodes[3].id.clone();
-    // The agent's next task never got a place and was called off: it stays as it is.
+    // The agent's next task was canceled before it was scheduled, so it stays pending.
     let called_off = c.tasks.iter_mut().find(|t| t.service.as_str() == "id-of-agent").unwrap();
     called_off.state = skep::cluster::TaskState::Pending;
     called_off.desired = skep::cluster::TaskState::Shutdown;
@@ -413,7 +418,7 @@ fn a_drain_tells_how_many_tasks_really_move() {
 }
 
 #[test]
-fn tasks_are_counted_as_the_scheduler_would_place_them() {
+fn drain_respects_replica_limits_host_ports_and_reservations() {
     let drain = NodeChange::Availability(Availability::Drain);
     let said = |change: &dyn Fn(&mut Cluster)| {
         let mut c = cluster().manager("m1").node("w1").node("w2").service("web", 3);
@@ -444,7 +449,7 @@ fn tasks_are_counted_as_the_scheduler_would_place_them() {
 }
 
 #[test]
-fn a_drain_is_followed_until_nothing_runs_there() {
+fn drain_is_tracked_until_no_task_runs_on_the_node() {
     let mut c = three();
     for task in &mut c.tasks {
         task.node = Some(c.nodes[3].id.clone());
@@ -468,9 +473,8 @@ fn a_drain_is_followed_until_nothing_runs_there() {
     assert_eq!(follow.phase, Phase::Done);
 }
 
-/// A task that waits for its restart delay does not move with the drain.
 #[test]
-fn a_drain_does_not_wait_for_a_next_run() {
+fn drain_does_not_wait_for_a_task_in_its_restart_delay() {
     let mut c = cluster().manager("m1").node("w1").node("w2").service("cron", 1);
     let w1 = c.nodes[1].id.clone();
     let task = &mut c.tasks[0];
@@ -484,7 +488,7 @@ fn a_drain_does_not_wait_for_a_next_run() {
     c.nodes[1].availability = Availability::Drain;
     follow.update(&c.store_at(NOW), NOW);
     assert_eq!((&follow.phase, follow.done, follow.total), (&Phase::Done, 0, 0));
-    // Nothing else could run it: its loss would be told, and its drain does not stop it.
+    // No other node can run the task. The blast radius shows this, but the drain does not stop it.
     c.nodes[1].availability = Availability::Active;
     c.services[0].constraints = vec!["node.hostname==w1".into()];
     step = plan(&c, "w1", drain).steps.remove(0);
@@ -492,9 +496,9 @@ fn a_drain_does_not_wait_for_a_next_run() {
     assert!(skep::triage::blast(&c.store(), &c.nodes[1]).hits[0].nowhere);
 }
 
-/// Its node is its place: it does not wait there for a next run, and has none elsewhere.
+/// A global task is bound to its node, so it neither waits for its next run nor moves elsewhere.
 #[test]
-fn a_drain_ends_the_waiting_task_of_a_global_service() {
+fn drain_stops_the_waiting_task_of_a_global_service() {
     let mut c = cluster().manager("m1").node("w1").node("w2").service("agent", 1);
     c.last().mode = Mode::Global;
     let w1 = c.nodes[1].id.clone();
@@ -505,9 +509,9 @@ fn a_drain_ends_the_waiting_task_of_a_global_service() {
     assert_eq!(plan(&c, "w1", drain).steps[0].touches, "1 task of a global service ends");
 }
 
-/// The engine takes a new task that stops for one that failed, as long as it watches it.
+/// During the monitor period, the engine counts a new task that stops as a failure.
 #[test]
-fn a_drain_tells_which_updates_it_stops() {
+fn drain_warns_about_updates_that_it_would_interrupt() {
     let drain = || NodeChange::Availability(Availability::Drain);
     let said = |policy: serde_json::Value, edit: &dyn Fn(&mut Cluster)| {
         let mut c = cluster()
@@ -530,14 +534,14 @@ fn a_drain_tells_which_updates_it_stops() {
     assert_eq!(said(policy("rollback", 60), &as_is), "api is being updated: this rolls it back");
     assert_eq!(said(policy("pause", 60), &as_is), "api is being updated: this pauses it");
     assert_eq!(said(policy("continue", 60), &as_is), "");
-    assert_eq!(said(policy("pause", 15), &as_is), "", "it has run for longer than it is watched");
+    assert_eq!(said(policy("pause", 15), &as_is), "", "the monitor period has passed");
     let starts = |c: &mut Cluster| c.tasks[0].state = TaskState::Starting;
     assert_eq!(said(json!({}), &starts), "api is being updated: this may pause it");
     let old = |c: &mut Cluster| c.tasks[0].created = Some(ago(200));
-    assert_eq!(said(policy("rollback", 600), &old), "", "it is none of the update's");
+    assert_eq!(said(policy("rollback", 600), &old), "", "the task predates the update");
     let mut tolerant = policy("rollback", 60);
     tolerant["MaxFailureRatio"] = 0.5.into();
-    assert_eq!(said(tolerant.clone(), &as_is), "", "one of two may fail");
+    assert_eq!(said(tolerant.clone(), &as_is), "", "one of the two tasks may fail");
     tolerant["MaxFailureRatio"] = 0.4.into();
     assert_eq!(said(tolerant, &as_is), "api is being updated: this may roll it back");
     let back = |c: &mut Cluster| {
@@ -546,9 +550,9 @@ fn a_drain_tells_which_updates_it_stops() {
     assert_eq!(said(policy("rollback", 60), &back), "api is being rolled back: this pauses it");
 }
 
-/// With a node that is lost, tasks end that were replaced long ago.
+/// Removing a lost node also terminates its tasks that were replaced long ago.
 #[test]
-fn a_removal_and_a_label_tell_which_updates_they_stop() {
+fn removal_and_label_change_warn_about_updates_that_they_would_interrupt() {
     let mut c = bound("node.labels.zone==x", "w1").update(UpdateState::Updating, "");
     c.last().spec = json!({ "UpdateConfig": { "Monitor": 60_000_000_000_u64 } }).to_string().into();
     c.tasks[0].created = Some(ago(22));
@@ -562,7 +566,7 @@ fn a_removal_and_a_label_tell_which_updates_they_stop() {
 }
 
 #[test]
-fn a_drain_names_what_does_not_start_elsewhere() {
+fn drain_reports_a_replacement_task_that_fails_to_start() {
     let mut c = cluster().manager("m1").node("w1").node("w2").service("web", 1);
     let nodes: Vec<_> = c.nodes.iter().map(|n| n.id.clone()).collect();
     c.tasks[0].node = Some(nodes[1].clone());
@@ -584,14 +588,14 @@ fn a_drain_names_what_does_not_start_elsewhere() {
     given_up.update(&rejected.store_at(NOW), NOW);
     assert_eq!(given_up.phase, Phase::Done);
     assert_eq!(given_up.note.as_deref(), Some("web 0/1: No such image: web:2"));
-    // What ended before the drain says nothing of it.
+    // A failed task that was created before the drain is ignored.
     rejected.tasks.last_mut().unwrap().created = Some(crate::cluster_fixture::ago(5));
     follow.update(&rejected.store_at(NOW), NOW);
     assert_eq!(follow.phase, Phase::Converging);
 }
 
 #[test]
-fn nodes_that_share_their_host_name_are_told_apart() {
+fn nodes_with_the_same_hostname_are_identified_by_id() {
     let mut c = three().node("w3").down("w3", "heartbeat failure");
     c.nodes[5].id = "k3j2abcdefghijklmnopqrstu".into();
     let mut document = document(&c, "w3");
@@ -612,7 +616,7 @@ fn nodes_that_share_their_host_name_are_told_apart() {
 }
 
 #[test]
-fn what_starts_again_and_what_is_given_up_is_counted() {
+fn activation_counts_starting_tasks_and_removal_counts_abandoned_tasks() {
     let mut c = three().service("agent", 1);
     c.last().mode = Mode::Global;
     c.tasks.retain(|t| t.service != c.services.last().unwrap().id);
@@ -620,7 +624,7 @@ fn what_starts_again_and_what_is_given_up_is_counted() {
     c.nodes[drained].availability = Availability::Drain;
     let active = plan(&c, "w1", NodeChange::Availability(Availability::Active));
     assert!(active.steps[0].touches.starts_with("1 task of a global service starts; "));
-    // Its tasks are not wanted there any more, and are running for all the Swarm knows.
+    // The node's tasks should be shut down, but their last reported state is running.
     let mut c = three().node("w3").down("w3", "heartbeat failure").service("web", 2);
     let gone = c.nodes.last().unwrap().id.clone();
     for task in c.tasks.iter_mut().rev().take(2) {
@@ -631,13 +635,16 @@ fn what_starts_again_and_what_is_given_up_is_counted() {
     assert_eq!(removed.steps[0].touches, told);
 }
 
-/// A join that broke off leaves an entry on which nothing ever ran.
+/// An interrupted join leaves a node entry that never ran a task.
 #[test]
-fn an_entry_that_never_joined_is_removed_with_one_key() {
+fn node_that_never_finished_joining_is_removed_with_a_simple_confirmation() {
     let mut c = three();
     c.nodes[4].state = NodeState::Unknown;
     let known = plan(&c, "w2", NodeChange::Remove);
-    assert!(!known.warnings.is_empty() && known.confirm != Confirm::Yes, "a leader change");
+    assert!(
+        !known.warnings.is_empty() && known.confirm != Confirm::Yes,
+        "the state may be due to a leader change"
+    );
     c.nodes[4].engine = "".into();
     let never = plan(&c, "w2", NodeChange::Remove);
     assert!(never.warnings.is_empty() && never.refused.is_empty(), "{:?}", never.warnings);
@@ -645,9 +652,8 @@ fn an_entry_that_never_joined_is_removed_with_one_key() {
     assert_eq!(never.steps[0].touches, "the Swarm forgets the entry; nothing ever ran there");
 }
 
-/// Of a node that is down already it is told what was there, not that nothing is.
 #[test]
-fn a_node_that_is_down_has_lost_its_tasks_already() {
+fn blast_radius_of_a_down_node_lists_its_last_known_tasks() {
     let mut c = cluster().manager("m1").node("n2").service("web", 2);
     c.nodes[1].state = skep::cluster::NodeState::Down;
     let on = c.tasks.iter().filter(|task| task.node.as_ref() == Some(&c.nodes[1].id)).count();
@@ -659,7 +665,7 @@ fn a_node_that_is_down_has_lost_its_tasks_already() {
     assert!(!said.iter().any(|s| s.contains("no task runs")), "{said:?}");
 }
 
-/// `w1` after the write, as `change` leaves it, is followed by the plan for it.
+/// Plans `change` for `w1`, simulates its effect with `edit`, and returns the updated tracker.
 fn followed(c: &mut Cluster, change: NodeChange, edit: impl FnOnce(&mut Cluster)) -> Follow {
     let plan = plan(c, "w1", change);
     assert_eq!(plan.refused, Vec::<String>::new());
@@ -672,17 +678,17 @@ fn followed(c: &mut Cluster, change: NodeChange, edit: impl FnOnce(&mut Cluster)
 }
 
 #[test]
-fn a_manager_is_one_once_it_is_reached_and_none_once_it_left() {
+fn promotion_waits_for_reachability_and_demotion_waits_for_leaving_raft() {
     let mut c = three();
     let manager = c.nodes[1].manager.clone();
     let mut f = followed(&mut c, NodeChange::Role(Role::Manager), |c| {
         c.nodes[3].role = Role::Manager;
     });
-    assert_eq!(f.phase, Phase::Converging, "it was only told to be one");
+    assert_eq!(f.phase, Phase::Converging, "only the node's spec has changed");
     c.nodes[3].manager.clone_from(&manager);
     c.nodes[3].manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     f.update(&c.store_at(NOW), NOW);
-    assert_eq!(f.phase, Phase::Converging, "the others do not reach it");
+    assert_eq!(f.phase, Phase::Converging, "the new manager is unreachable");
     c.nodes[3].manager = manager;
     f.update(&c.store_at(NOW), NOW);
     assert_eq!(f.phase, Phase::Done);
@@ -690,14 +696,14 @@ fn a_manager_is_one_once_it_is_reached_and_none_once_it_left() {
     let mut f = followed(&mut c, NodeChange::Role(Role::Worker), |c| {
         c.nodes[3].role = Role::Worker;
     });
-    assert_eq!(f.phase, Phase::Converging, "it is still one of the managers");
+    assert_eq!(f.phase, Phase::Converging, "the node is still a Raft member");
     c.nodes[3].manager = None;
     f.update(&c.store_at(NOW), NOW);
     assert_eq!(f.phase, Phase::Done);
 }
 
 #[test]
-fn a_removed_node_is_what_was_asked_for_and_a_label_left_out_is_not() {
+fn removal_succeeds_when_the_node_is_gone_and_relabeling_fails_if_a_label_is_missing() {
     let mut c = three().node("w3");
     c.nodes[3].state = NodeState::Down;
     let f = followed(&mut c, NodeChange::Remove, |c| drop(c.nodes.remove(3)));
@@ -713,9 +719,9 @@ fn a_removed_node_is_what_was_asked_for_and_a_label_left_out_is_not() {
     );
 }
 
-/// What ran elsewhere before has not moved, and what still stops is not gone.
+/// Tasks that already ran elsewhere do not count as moved, and stopping tasks do not count as gone.
 #[test]
-fn a_drain_is_over_when_its_own_tasks_run_elsewhere_and_none_is_left() {
+fn drain_finishes_when_replacements_run_and_old_tasks_have_stopped() {
     let mut c = three();
     let (w1, w2) = (c.nodes[3].id.clone(), c.nodes[4].id.clone());
     for task in &mut c.tasks {
@@ -729,7 +735,7 @@ fn a_drain_is_over_when_its_own_tasks_run_elsewhere_and_none_is_left() {
         }
     });
     assert_eq!((&f.phase, f.done, f.total), (&Phase::Converging, 0, 2));
-    // One that was on its way there when it was drained fails there: it says nothing of the others.
+    // A task that was assigned to the node just as it was drained fails there and is ignored.
     let mut late = c.clone().task(1, TaskState::Rejected, "No such image: web:2", -1);
     (late.tasks[4].node, late.tasks[4].created) = (Some(w1.clone()), Some(NOW));
     f.update(&late.store_at(NOW), NOW);
@@ -740,16 +746,16 @@ fn a_drain_is_over_when_its_own_tasks_run_elsewhere_and_none_is_left() {
     }
     c.tasks[0].state = TaskState::Running;
     f.update(&c.store_at(NOW), NOW);
-    assert_eq!((&f.phase, f.done, f.total), (&Phase::Converging, 2, 2), "one is still stopping");
+    assert_eq!((&f.phase, f.done, f.total), (&Phase::Converging, 2, 2), "a task is still stopping");
     c.tasks[0].state = TaskState::Shutdown;
     f.update(&c.store_at(NOW), NOW);
     assert_eq!(f.phase, Phase::Done);
 }
 
 #[test]
-fn a_drain_promises_no_task_of_a_spec_that_fails() {
+fn drain_warns_that_replacements_will_fail_if_the_current_spec_is_failing() {
     let drain = NodeChange::Availability(Availability::Drain);
-    // An update to an image that is missing is paused: two of three tasks are still of the spec before.
+    // An update to a missing image is paused. Two of the three tasks still run the previous spec.
     let mut c = three().service("api", 3).update(UpdateState::Paused, "update paused");
     c.last().template = 2;
     c.tasks.pop();
@@ -766,7 +772,8 @@ fn a_drain_promises_no_task_of_a_spec_that_fails() {
     let warnings = skep::triage::blast(&c.store(), &c.nodes[3]).warnings();
     let told = "api: what starts elsewhere will fail, as its last task did: No such image: api:2";
     assert_eq!(warnings, [told]);
-    // Nor is one reason enough that its engine's restart left, or one accident beside tasks that run.
+    // No warning is given for an engine restart, a single failure next to running tasks of the same
+    // spec, or a task that failed after running for a while.
     let last = c.tasks.len() - 1;
     for (err, age, beside) in [
         ("No such container: api.3.6n2w07hobtl0r8lfqm2yu2767", 5, false),
@@ -784,7 +791,7 @@ fn a_drain_promises_no_task_of_a_spec_that_fails() {
         let step = plan(&once, "w1", drain.clone()).steps.remove(0);
         assert!(step.touches.ends_with("start on other nodes"), "{err}: {}", step.touches);
     }
-    // One that failed once and runs since is no reason.
+    // No warning is given if the slot failed once and has been running since.
     let mut healed = c.clone();
     healed.tasks.push(skep::cluster::Task {
         id: "runs-since".into(),
@@ -798,7 +805,7 @@ fn a_drain_promises_no_task_of_a_spec_that_fails() {
 }
 
 #[test]
-fn a_promotion_warns_of_a_node_that_is_down_and_of_an_even_number() {
+fn promotion_warns_about_a_down_node_and_an_even_manager_count() {
     let plan =
         plan(&three().down("w1", "heartbeat failure"), "w1", NodeChange::Role(Role::Manager));
     let said = plan.warnings.texts().join("; ");

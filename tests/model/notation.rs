@@ -1,9 +1,9 @@
-//! What means the same in a spec: fields as they were sent, and as engines wrote them down.
+//! Tests spec equivalence by comparing fields as they were sent with how engines stored them.
 
 use serde_json::{Map, Value, json};
 use skep::cluster::{changes, in_notation_of, same_spec};
 
-/// Defaults that engines write down if they are sent, and go by if not.
+/// Default values, which engines store when they are sent and assume when they are omitted.
 const DEFAULTS: [(&str, &str); 14] = [
     ("/BindOptions/Propagation", "\"rprivate\""),
     ("/Seccomp/Mode", "\"default\""),
@@ -21,11 +21,11 @@ const DEFAULTS: [(&str, &str); 14] = [
     ("/File/Mode", "0"),
 ];
 
-/// Lists whose order means nothing.
+/// Lists whose order is insignificant.
 const UNORDERED: [&str; 7] =
     ["Constraints", "Env", "Mounts", "Networks", "Ports", "Secrets", "Configs"];
 
-/// A field as an engine wrote it down, without its defaults and what is empty.
+/// Strips defaults and empty values from a field as stored by an engine.
 fn bare(path: &str, value: &Value) -> Value {
     let name = path.rsplit('/').next().unwrap();
     match value {
@@ -69,14 +69,14 @@ fn bare(path: &str, value: &Value) -> Value {
             }
             items.into()
         }
-        // Some are written down though they are empty.
+        // Engines store some fields even when they are empty.
         Value::String(text) if text.is_empty() => Value::Null,
         Value::Bool(false) if name != "Init" => Value::Null,
         value => value.clone(),
     }
 }
 
-/// A spec with this field.
+/// Returns a minimal spec with `value` at `path`.
 fn spec(path: &str, value: &Value) -> Value {
     let mut spec =
         json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": { "Image": "a:1" } } });
@@ -92,10 +92,11 @@ fn spec(path: &str, value: &Value) -> Value {
     spec
 }
 
-/// Each field that a deploy sends: taken away, emptied and changed, in what is sent and in what an engine
-/// has. They are the same if, and only if, the engine would write the same down, or a default of its own.
+/// Each field that a deploy sends is removed, emptied and changed, in both the sent and the stored
+/// spec. Two specs are equal if and only if the engine would store the same values, ignoring its
+/// own defaults.
 #[test]
-fn every_difference_that_an_engine_makes_is_one() {
+fn specs_differ_exactly_when_the_engine_would_store_them_differently() {
     let mut wrong = Vec::new();
     for engine in [
         include_str!("../fixtures/20.10/notation.json"),
@@ -106,7 +107,7 @@ fn every_difference_that_an_engine_makes_is_one() {
             let path = group["path"].as_str().unwrap();
             let cases = group["cases"].as_array().unwrap();
             for (at, sent) in cases.iter().enumerate() {
-                // Whole, without it, as it is, and the one beside it.
+                // Compare against the complete value, the omitted value, this case and the next.
                 for there in [0, 1, at, at + 1].into_iter().filter_map(|at| cases.get(at)) {
                     let wanted = bare(path, &sent[1]) == bare(path, &there[1]);
                     let (new, old) = (spec(path, &sent[0]), spec(path, &there[1]));
@@ -115,7 +116,7 @@ fn every_difference_that_an_engine_makes_is_one() {
                     let is_same = same_spec(&new, &old);
                     if is_same != wanted || (after == old) != wanted || words.is_empty() != wanted {
                         wrong.push(format!(
-                            "{path}: {} over {}: same {is_same}, should be {wanted}: {words:?}",
+                            "{path}: {} over {}: same_spec is {is_same}, expected {wanted}: {words:?}",
                             sent[0], there[1]
                         ));
                     }
@@ -123,5 +124,5 @@ fn every_difference_that_an_engine_makes_is_one() {
             }
         }
     }
-    assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
+    assert!(wrong.is_empty(), "{} mismatches\n{}", wrong.len(), wrong.join("\n"));
 }

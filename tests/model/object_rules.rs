@@ -1,5 +1,5 @@
-//! Rules about networks, secrets, configs, ports and spare replicas: what each finds, and what it must not
-//! take for a fault.
+//! Tests the rules for networks, secrets, configs, ports and replica redundancy, including cases
+//! that they must not report.
 
 use skep::{
     cluster::{
@@ -29,22 +29,23 @@ fn is_told(c: &Cluster, rule: &str) -> bool {
     told(&c.store(), rule).is_some()
 }
 
-/// Nothing is gone that nobody looked for, that a refused list hides, or that is only just missed.
+/// An object is not reported as missing if it was never looked up, if its list is unavailable, or
+/// if it disappeared only moments ago.
 #[test]
-fn what_is_not_known_to_be_gone_is_not_told() {
+fn object_is_reported_missing_only_once_confirmed() {
     let mut c = calm();
-    assert!(!is_told(&c, "secret-gone"), "its list has not got it, and nobody has looked since");
+    assert!(!is_told(&c, "secret-gone"), "the secret is unlisted but has not been looked up");
     c.absent = vec![(Part::Secrets, "id-of-db_password"), (Part::Networks, "id-of-back")];
     assert!(is_told(&c, "secret-gone") && is_told(&c, "network-gone"));
     let mut store = c.store();
     store.apply(Delta::Unread(Part::Secrets, "refused".into()), NOW);
     assert_eq!(told(&store, "secret-gone"), None);
-    assert!(told(&store, "network-gone").is_some(), "that is another list");
+    assert!(told(&store, "network-gone").is_some(), "the network list is still available");
     let mut host = cluster().network("host", "").networks.remove(0);
     host.id = "id-of-back".into();
     store.apply(Delta::UnlistedNetwork(host), NOW);
-    assert_eq!(told(&store, "network-gone"), None, "every node has it");
-    // A service that is changed away from a secret, which is removed then, was read before that.
+    assert_eq!(told(&store, "network-gone"), None, "every node has the host network");
+    // The service may have been read just before it stopped using the secret that was removed.
     let mut just = calm().store();
     just.apply(Delta::Absent(Part::Secrets, "id-of-db_password".into()), NOW);
     assert_eq!(told(&just, "secret-gone"), None);
@@ -56,9 +57,9 @@ fn what_is_not_known_to_be_gone_is_not_told() {
     assert_eq!(told_at(&just, "secret-gone", NOW.shifted(20_000_000_000)), None);
 }
 
-/// It is told when it is found out, and over when it is there again: no list of services comes between.
+/// The problem opens and resolves without any update to the service list.
 #[test]
-fn triage_notices_by_itself() {
+fn triage_reacts_to_a_secret_disappearing_and_returning() {
     let c = calm().secret("db_password");
     let mut store = c.store();
     let mut triage = Triage::new(Thresholds::default());
@@ -88,14 +89,14 @@ fn full(c: &mut Cluster) {
 }
 
 #[test]
-fn a_network_is_full_by_what_stays_and_not_by_what_an_update_adds() {
+fn network_full_ignores_addresses_held_temporarily_by_an_update() {
     let mut c = calm().network("back", "10.9.0.0/28");
     full(&mut c);
     assert!(is_told(&c, "network-full"));
     let mut larger = c.clone();
     larger.networks[0].subnets[0].reserved = 0;
-    assert!(!is_told(&larger, "network-full"), "nine of thirteen");
-    // Old tasks of an update hold theirs until they have ended.
+    assert!(!is_told(&larger, "network-full"), "only 9 of 13 addresses are in use");
+    // During an update, the old tasks hold their addresses until they exit.
     let mut updating = larger.clone();
     for slot in 1..=4 {
         updating = updating.task(slot, TaskState::Running, "", 1);
@@ -106,7 +107,7 @@ fn a_network_is_full_by_what_stays_and_not_by_what_an_update_adds() {
     }
     let store = updating.store();
     let network = store.network("id-of-back").unwrap();
-    assert_eq!(store.address_use(network).used(), 13, "all are gone for the moment");
+    assert_eq!(store.address_use(network).used(), 13, "all addresses are temporarily in use");
     assert_eq!(told(&store, "network-full"), None);
     let mut store = c.store();
     store.apply(Delta::Unread(Part::Tasks, "refused".into()), NOW);
@@ -116,9 +117,8 @@ fn a_network_is_full_by_what_stays_and_not_by_what_an_update_adds() {
     assert!(!is_told(&v6, "network-full"));
 }
 
-/// The warning belongs to the service that suffers from it.
 #[test]
-fn a_full_network_that_a_service_gets_no_address_of_is_one_problem() {
+fn full_network_is_grouped_under_the_service_that_gets_no_address() {
     let mut c = calm().network("back", "10.9.0.0/28");
     full(&mut c);
     c.networks[0].subnets[0].reserved = 4;
@@ -131,9 +131,9 @@ fn a_full_network_that_a_service_gets_no_address_of_is_one_problem() {
     assert!(one.folded.iter().any(|folded| folded.rule == "network-full"), "{one:?}");
 }
 
-/// Each is a finding of its own, on the screen of its kind.
+/// Each gets its own finding, which appears on the screen for its object type.
 #[test]
-fn networks_and_stacks_are_the_objects_of_their_findings() {
+fn network_and_stack_findings_have_their_own_subjects() {
     let mut c = calm().network("back", "10.9.0.0/28").network("side", "10.9.1.0/29");
     full(&mut c);
     let both = c.tasks[0].attachments.iter().cloned().chain(
@@ -158,7 +158,7 @@ fn networks_and_stacks_are_the_objects_of_their_findings() {
 }
 
 #[test]
-fn one_port_is_a_clash_only_on_the_routing_mesh() {
+fn shared_port_conflicts_only_if_the_routing_mesh_is_involved() {
     let port = |c: &mut Cluster, protocol: &str, mode| {
         let protocol = protocol.into();
         c.last().ports.push(Port { protocol, target: 80, published: 8080, mode });
@@ -173,9 +173,15 @@ fn one_port_is_a_clash_only_on_the_routing_mesh() {
     let (mesh, host) = (PublishMode::Ingress, PublishMode::Host);
     assert!(both(("tcp", mesh.clone()), ("tcp", mesh.clone())));
     assert!(both(("tcp", host.clone()), ("tcp", mesh.clone())));
-    assert!(!both(("tcp", mesh.clone()), ("udp", mesh.clone())), "DNS does so");
-    assert!(!both(("tcp", host.clone()), ("tcp", host.clone())), "on different nodes");
-    // One service may publish one port twice over.
+    assert!(
+        !both(("tcp", mesh.clone()), ("udp", mesh.clone())),
+        "TCP and UDP can share a port, as in DNS"
+    );
+    assert!(
+        !both(("tcp", host.clone()), ("tcp", host.clone())),
+        "the services can run on different nodes"
+    );
+    // A single service may publish the same port twice.
     let mut c = calm();
     port(&mut c, "tcp", mesh);
     port(&mut c, "tcp", host);
@@ -183,24 +189,27 @@ fn one_port_is_a_clash_only_on_the_routing_mesh() {
 }
 
 #[test]
-fn versions_in_a_stack_differ_only_when_nothing_is_being_deployed() {
+fn mixed_versions_in_a_stack_are_not_reported_during_a_deploy() {
     let mut c = calm().service("shop_web", 2).service("shop_api", 2);
     c.last().image = "shop/api:1.9@sha256:11".into();
     assert!(is_told(&c, "stack-versions"));
     let mut written = c.clone();
     written.last().updated = Some(ago(120));
-    assert!(is_told(&written, "stack-versions"), "nothing of its spec has changed");
+    assert!(is_told(&written, "stack-versions"), "the spec has not changed");
     let mut recent = c.clone().update(UpdateState::Completed, "update completed");
     recent.last().updated = Some(ago(120));
-    assert!(!is_told(&recent, "stack-versions"), "a deploy goes from service to service");
+    assert!(!is_told(&recent, "stack-versions"), "the deploy may not have reached every service");
     let store = recent.store();
     let later = NOW.shifted(600_000_000_000);
-    assert!(told_at(&store, "stack-versions", later).is_some(), "and ends");
+    assert!(
+        told_at(&store, "stack-versions", later).is_some(),
+        "the deploy should have finished by now"
+    );
     let updating = c.clone().update(UpdateState::Updating, "update in progress");
     assert!(!is_told(&updating, "stack-versions"));
     let mut same = c.clone();
     same.last().image = "shop/api:1.8@sha256:22".into();
-    assert!(!is_told(&same, "stack-versions"), "a digest is another rule's");
+    assert!(!is_told(&same, "stack-versions"), "another rule covers digests");
     let mut others = c.clone();
     others.last().image = "shop/web:2".into();
     assert!(!is_told(&others, "stack-versions"));
@@ -208,24 +217,27 @@ fn versions_in_a_stack_differ_only_when_nothing_is_being_deployed() {
     for service in &mut alone.services {
         service.stack = None;
     }
-    assert!(!is_told(&alone, "stack-versions"), "services of no stack share nothing");
+    assert!(!is_told(&alone, "stack-versions"), "services outside a stack are unrelated");
     let mut apart = c;
     apart.last().stack = Some("other".into());
     assert!(!is_told(&apart, "stack-versions"));
 }
 
 #[test]
-fn drift_is_advice_unless_an_autoscaler_or_a_rollout_makes_it() {
+fn drift_is_reported_unless_caused_by_scaling_or_a_rollout() {
     let told = |c: &Cluster, drift: Drift| is_told(&with_drift(c, drift), "stack-drift");
     let c = calm().service("shop_web", 2);
     let image = "TaskTemplate.ContainerSpec.Image";
     assert!(told(&c, drift(image, ago(120))));
-    assert!(!told(&c, drift(image, ago(20))), "a deploy goes from service to service");
-    assert!(!told(&c, drift("Mode.Replicated.Replicas", ago(120))), "an autoscaler");
+    assert!(!told(&c, drift(image, ago(20))), "the deploy may not have reached every service");
+    assert!(
+        !told(&c, drift("Mode.Replicated.Replicas", ago(120))),
+        "an autoscaler may set the replica count"
+    );
     let unknown = Drift { deploy: None, ..drift(image, ago(120)) };
-    assert!(!told(&c, unknown), "nobody saw a deploy");
+    assert!(!told(&c, unknown), "no deploy was recorded");
     let updating = c.update(UpdateState::Updating, "update in progress");
-    assert!(!told(&updating, drift(image, ago(120))), "a rollout is under way");
+    assert!(!told(&updating, drift(image, ago(120))), "a rollout is in progress");
 }
 
 fn with_drift(c: &Cluster, drift: Drift) -> Cluster {
@@ -235,22 +247,22 @@ fn with_drift(c: &Cluster, drift: Drift) -> Cluster {
 }
 
 #[test]
-fn what_is_unused_is_so_for_certain() {
+fn object_is_reported_unused_only_when_certain() {
     let rotated = || calm().secret("db_password").secret("db-1").secret("db-2");
     let mut c = rotated();
     c.last().secrets.push(Reference { id: "id-of-db-2".into(), name: "db-2".into() });
     assert!(is_told(&c, "secret-unused"));
-    // A rollback would need the one before.
+    // A rollback would need the previous secret.
     c.last().named_before = vec!["id-of-db-1".into()];
     assert!(!is_told(&c, "secret-unused"));
-    // It was made for what is still to come.
+    // A recently created secret may be meant for an upcoming deploy.
     let mut new = rotated();
     new.secrets.iter_mut().for_each(|s| s.created = Some(ago(3_600)));
     assert!(!is_told(&new, "secret-unused"));
     let mut store = rotated().store();
     assert!(told(&store, "secret-unused").is_some());
     store.apply(Delta::Unread(Part::Services, "refused".into()), NOW);
-    assert_eq!(told(&store, "secret-unused"), None, "nobody knows what they use");
+    assert_eq!(told(&store, "secret-unused"), None, "the service list is unavailable");
     let mut store = rotated().store();
     store.apply(Delta::Gaps(Part::Services, "1 of 2 can't be read".into()), NOW);
     assert_eq!(told(&store, "secret-unused"), None);
@@ -265,7 +277,7 @@ fn what_is_unused_is_so_for_certain() {
     };
     assert!(network(|_| {}));
     assert!(!network(|c| c.networks[0].ingress = true));
-    assert!(!network(|c| c.networks[0].attachable = true), "containers may be on it");
+    assert!(!network(|c| c.networks[0].attachable = true), "standalone containers may be attached");
     assert!(!network(|c| c.last().networks = vec!["id-of-front".into()]));
     assert!(!network(|c| c.networks[0]
         .labels
@@ -274,9 +286,10 @@ fn what_is_unused_is_so_for_certain() {
     assert!(is_told(&calm().config("conf"), "config-unused"));
 }
 
-/// The last replica, or more than half of them, with one node.
+/// A service lacks redundancy if losing one node would take its last replica, or more than half of
+/// its replicas.
 #[test]
-fn spare_is_told_of_every_service_and_every_node() {
+fn lack_of_redundancy_is_reported_per_service_and_per_node() {
     let mut c = calm().service("db", 1).service("job", 1).service("agent", 2).service("pair", 2);
     let node = |at: usize| c.nodes[at].id.clone();
     let (m1, m2) = (node(0), node(1));
@@ -291,7 +304,7 @@ fn spare_is_told_of_every_service_and_every_node() {
     let mut slot = 0;
     for task in &mut c.tasks {
         task.node = Some(match task.service.as_str() {
-            // Three of four.
+            // Put three of the four replicas on `m1`.
             "id-of-web" if slot < 3 => {
                 slot += 1;
                 m1.clone()
@@ -312,7 +325,7 @@ fn spare_is_told_of_every_service_and_every_node() {
     };
     assert_eq!(names(all_without_spare(&store)), ["db last 0/1", "web half 1/4"]);
     assert_eq!(names(not_spared(&store, &m1)), ["db last 0/1", "web half 1/4"]);
-    assert_eq!(names(not_spared(&store, &m2)), [""; 0], "half of a pair is half");
+    assert_eq!(names(not_spared(&store, &m2)), [""; 0], "losing exactly half is acceptable");
     let loss = without_spare(&store, store.service(&web).unwrap()).unwrap();
     assert_eq!((loss.node, loss.loses), (m1.clone(), 3));
     let said = blast(&store, store.node(&m1).unwrap()).sentences();
@@ -326,9 +339,12 @@ fn spare_is_told_of_every_service_and_every_node() {
     nightly.last().health_check = false;
     assert!(is_told(&nightly, "single-replica"));
     let nightly = nightly.task(1, TaskState::Complete, "", 86_400);
-    assert!(!is_told(&nightly, "single-replica"), "it does its work and ends");
-    // One that is being changed is uneven for a while, and one that is down has worse to tell.
+    assert!(!is_told(&nightly, "single-replica"), "the service runs to completion");
+    // An uneven spread is expected during an update.
     let moving = calm().update(UpdateState::Updating, "update in progress");
     assert!(!is_told(&moving, "half-on-one"));
-    assert!(!is_told(&cluster().manager("m1").service("db", 1), "single-replica"), "one node");
+    assert!(
+        !is_told(&cluster().manager("m1").service("db", 1), "single-replica"),
+        "the cluster has only one node"
+    );
 }

@@ -1,4 +1,5 @@
-//! Networks, secrets, configs, volumes and stacks: read, kept, and told who uses what.
+//! Tests decoding and storing networks, secrets, configs, volumes and stacks, and finding the
+//! services that use them.
 
 use std::sync::Arc;
 
@@ -22,11 +23,11 @@ use crate::{
 const ENGINES: [&str; 3] = ["20.10", "26.1", "28.5"];
 
 #[test]
-fn recorded_lists_are_read() {
+fn recorded_lists_are_decoded() {
     for engine in ENGINES {
         let networks = decode_networks(fixture(engine, "networks").as_bytes()).unwrap();
         let names: Vec<&str> = networks.iter().map(|n| &*n.name).collect();
-        assert_eq!(names, ["back", "ingress"], "{engine}: those of one node are none of the Swarm");
+        assert_eq!(names, ["back", "ingress"], "{engine}: node-local networks should be excluded");
         let (back, ingress) = (&networks[0], &networks[1]);
         assert_eq!((&*back.driver, &*back.scope), ("overlay", "swarm"));
         assert_eq!((&*back.subnets[0].gateway, back.addresses()), ("10.0.1.1", Some(253)));
@@ -56,12 +57,15 @@ fn recorded_lists_are_read() {
             assert_eq!(networks, [&ingress.id, &back.id], "{engine}");
         }
         let ended = of_web().filter(|t| t.state.is_terminal());
-        assert!(ended.into_iter().all(|t| t.attachments.is_empty()), "they gave theirs back");
+        assert!(
+            ended.into_iter().all(|t| t.attachments.is_empty()),
+            "finished tasks release their addresses"
+        );
     }
 }
 
 #[test]
-fn one_bad_element_costs_only_itself() {
+fn invalid_element_does_not_affect_the_rest_of_the_list() {
     let json = r#"[{"Id":"a","Name":"a","Scope":"swarm"},{"Id":"b","Name":["b"],"Scope":"swarm"},
         {"Id":"","Name":"c","Scope":"swarm"},{"Id":"d","Name":"d","Scope":"swarm","IPAM":null,
         "Options":null,"Labels":null,"Created":"no time"},7]"#;
@@ -79,9 +83,9 @@ fn one_bad_element_costs_only_itself() {
     assert_eq!((configs.len(), configs.gaps.count), (2, 2));
 }
 
-/// References as clients of several ages write them.
+/// Different client versions write references in different fields.
 #[test]
-fn every_way_to_refer_to_something_is_read() {
+fn legacy_and_current_reference_formats_are_decoded() {
     let json = r#"{"ID":"s","Spec":{"Name":"web","Networks":[{"Target":"old","Aliases":["www"]}],
         "EndpointSpec":{"Mode":"dnsrr"},"TaskTemplate":{"ContainerSpec":{
         "Configs":[{"ConfigID":"c1","ConfigName":"conf"}],
@@ -108,9 +112,9 @@ fn volume(source: &str, driver: &str) -> Mount {
     }
 }
 
-/// The local driver mounts other machines' file systems, too, and memory.
+/// The `local` driver can also mount network file systems and tmpfs.
 #[test]
-fn what_the_local_driver_mounts_from_elsewhere_is_not_of_one_node() {
+fn network_and_tmpfs_mounts_are_not_local_volumes() {
     let is_local = |options: &str| {
         let json = format!(
             r#"{{"ID":"s","Spec":{{"Name":"web","TaskTemplate":{{"ContainerSpec":{{"Mounts":[{{
@@ -142,7 +146,7 @@ fn what_the_local_driver_mounts_from_elsewhere_is_not_of_one_node() {
     }
 }
 
-/// Two stacks and a service of none.
+/// Builds a cluster with two stacks and one standalone service.
 fn shop() -> Cluster {
     let mut c = cluster().manager("m1").node("n2").node("n3");
     c = c.network("back", "10.0.1.0/24").network("front", "10.0.2.0/29");
@@ -171,7 +175,7 @@ fn names<'s>(store: &'s Store, ids: &'s [ServiceId]) -> Vec<&'s str> {
 }
 
 #[test]
-fn who_uses_what_is_told_from_specs_alone() {
+fn relations_are_derived_from_service_specs() {
     let store = shop().store();
     let relations = store.relations();
     let on = |id: &str| names(&store, relations.on_network(&id.into()));
@@ -194,7 +198,7 @@ fn who_uses_what_is_told_from_specs_alone() {
     assert_eq!(images, [("proxy", "2", 1), ("shop/api", "1.8", 3)]);
     let volumes: Vec<(&str, &str)> =
         relations.volumes().iter().map(|v| (&*v.name, &*v.driver)).collect();
-    assert_eq!(volumes, [("data", "nfs")], "an anonymous one is none");
+    assert_eq!(volumes, [("data", "nfs")], "anonymous volumes should be excluded");
     assert_eq!(
         names(&store, &relations.volume("data").unwrap().services),
         ["edge_proxy", "shop_api"]
@@ -202,9 +206,9 @@ fn who_uses_what_is_told_from_specs_alone() {
 }
 
 #[test]
-fn stacks_have_health_images_and_what_they_share() {
+fn stack_aggregates_health_images_and_shared_objects() {
     let mut c = shop();
-    // One of two tasks of the API has failed.
+    // One of the API's two tasks has failed.
     let api = ServiceId::from("id-of-shop_api");
     c.tasks.iter_mut().find(|t| t.service == api).unwrap().state = TaskState::Failed;
     let store = c.store();
@@ -222,9 +226,9 @@ fn stacks_have_health_images_and_what_they_share() {
     assert!(store.relations().stack("nowhere").is_none());
 }
 
-/// Old tasks count too: the volume that they made is still there.
+/// Old tasks count too, because the volumes that they created still exist.
 #[test]
-fn a_volume_is_on_the_nodes_where_tasks_had_containers() {
+fn volume_is_listed_on_nodes_where_tasks_had_containers() {
     let mut c = shop();
     let mounts: Arc<[Mount]> = vec![volume("data", "")].into();
     let api = ServiceId::from("id-of-shop_api");
@@ -262,9 +266,10 @@ fn attach(c: &mut Cluster, network: &str) {
     }
 }
 
-/// Tasks, virtual IPs and the nodes with tasks; of the routing mesh every node.
+/// Tasks, virtual IPs and nodes with tasks each use an address. On the ingress network, every node
+/// uses one.
 #[test]
-fn addresses_in_use_are_counted_as_far_as_they_are_told() {
+fn address_usage_counts_tasks_vips_and_nodes() {
     let mut c = shop();
     attach(&mut c, "id-of-front");
     c.services[0].vips = vec![("id-of-front".into(), "10.0.2.2/29".into())];
@@ -279,34 +284,33 @@ fn addresses_in_use_are_counted_as_far_as_they_are_told() {
         let store = c.store();
         store.address_use(store.network("id-of-front").unwrap()).nodes
     };
-    assert_eq!(nodes(&c), 2, "two are left, and the third node has none");
+    assert_eq!(nodes(&c), 2, "only two addresses are left, so the third node gets none");
     c.networks[1].subnets[0].subnet = "10.0.2.0/28".into();
     assert_eq!(nodes(&c), 3);
 }
 
-/// Whether something exists that a service names: unknown, until somebody has looked for it.
 #[test]
-fn what_is_gone_is_known_only_after_it_was_looked_for() {
+fn referenced_object_is_absent_only_after_a_lookup_confirms_it() {
     let c = shop();
     let mut store = c.store();
     let gone = |store: &Store| store.absent_since(Part::Secrets, "id-of-key-2").is_some();
     store.take_touched();
     store.apply(Delta::Secrets(vec![]), NOW);
-    assert!(!gone(&store), "its list may be older than the service");
+    assert!(!gone(&store), "the secret list may be older than the service");
     store.take_touched();
     store.apply(Delta::Absent(Part::Secrets, "id-of-key-2".into()), NOW);
     assert!(gone(&store));
     let touched: Vec<ServiceId> = store.take_touched().services.into_iter().collect();
-    assert_eq!(touched.len(), 2, "those that name it: {touched:?}");
-    // Refused: nothing is known.
+    assert_eq!(touched.len(), 2, "both services reference the secret: {touched:?}");
+    // If the list is unavailable, the secret's existence is unknown.
     let mut refused = store.clone();
     refused.apply(Delta::Unread(Part::Secrets, "refused".into()), NOW);
     assert!(!gone(&refused) && !refused.lists(Part::Secrets) && refused.lists(Part::Configs));
-    // It was made again under its id, as after a restore.
+    // The secret reappears with the same ID, as it would after a restore.
     store.apply(Delta::Secrets(c.secrets.clone()), NOW);
     assert!(!gone(&store));
     assert_eq!(store.take_touched().services.len(), 2);
-    // What every node has by itself is there, though no list has it.
+    // A network that is built into every node exists even though it is never listed.
     let mut host = c.networks[0].clone();
     (host.id, host.name) = ("host".into(), "host".into());
     store.apply(Delta::UnlistedNetwork(host), NOW);
@@ -315,9 +319,9 @@ fn what_is_gone_is_known_only_after_it_was_looked_for() {
     assert!(store.network("host").is_some() && store.networks().len() == 2);
 }
 
-/// Lists that say what is known change nothing, and what changes moves its own kind alone.
+/// An identical list changes no revision, and a change bumps only the revision of its own kind.
 #[test]
-fn only_what_changed_moves() {
+fn revisions_advance_only_for_what_changed() {
     let c = shop();
     let mut store = c.store();
     let before = store.revision();
@@ -334,14 +338,14 @@ fn only_what_changed_moves() {
     assert_eq!(store.revision_of(Kind::Secrets), store.revision());
     assert!(store.revision_of(Kind::Configs) <= before);
     assert!(store.revision_of(Kind::Services) <= before);
-    // A service of other uses makes other relations.
+    // Changing a service's references updates the relations.
     let mut services: Vec<Service> = c.services.clone();
     services[0].secrets.clear();
     services[0].version += 1;
     store.apply(listed(&services), NOW);
     let with = store.relations().with_secret(&"id-of-key-2".into());
     assert_eq!(names(&store, with), ["shop_api"]);
-    // Another Swarm has none of them.
+    // Switching to a different swarm clears all objects.
     let mut other = c.info();
     other.id = "another".into();
     store.apply(Delta::Cluster(other), NOW);
@@ -349,9 +353,9 @@ fn only_what_changed_moves() {
     assert!(!store.lists(Part::Networks) && store.relations().stacks().is_empty());
 }
 
-/// A Swarm of 5,000 services, 300 stacks and 200 networks.
+/// Uses 5,000 services, about 300 stacks and 200 networks.
 #[test]
-fn large_swarms_are_told() {
+fn relations_are_correct_for_a_large_swarm() {
     let mut c = cluster().manager("m1");
     for at in 0..5_000 {
         c = c.service(&format!("stack{}_svc{at}", at / 17), 0).port(20_000 + at as u32);
@@ -372,9 +376,10 @@ fn large_swarms_are_told() {
     assert_eq!((relations.publishers(7).count(), relations.publishers(20_017).count()), (5_000, 1));
 }
 
-/// A part that is refused is null in a snapshot, and the others are there; so is what follows from it.
+/// An unavailable list is null in a snapshot, as is anything derived from it. Other lists are
+/// unaffected.
 #[test]
-fn a_snapshot_tells_what_is_unknown_apart_from_what_is_empty() {
+fn snapshot_distinguishes_unknown_from_empty() {
     let snapshot = |store: Store| -> serde_json::Value {
         let (name, at) = ("prod".to_owned(), "unix:///run/docker.sock".to_owned());
         let age = std::time::Duration::ZERO;

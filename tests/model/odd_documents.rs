@@ -1,4 +1,4 @@
-//! Documents with fields of other types than an engine gives them: a plan or an error, never a panic.
+//! Tests that documents with fields of unexpected types produce a plan or an error, never a panic.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -51,7 +51,8 @@ fn collections() -> [Value; 3] {
     [json!([]), json!(["x"]), json!({})]
 }
 
-/// The document with each of its fields, at every depth, as each of these.
+/// Returns a copy of `document` for every combination of a field, at any depth, and a replacement
+/// value from `wrong`. Each copy comes with a description of the replacement.
 fn odd(document: &Value, wrong: &[Value]) -> Vec<(String, Value)> {
     fn places(value: &Value, at: &str, all: &mut Vec<String>) {
         all.push(at.to_owned());
@@ -95,18 +96,18 @@ fn planned(read: Result<Document, String>, all: &[Change], store: &Store) -> usi
     plans.filter(|plan| !plan.is_empty()).count()
 }
 
-/// Whether it ends in a plan or an error.
+/// Returns true if `plan` does not panic.
 fn is_plain(plan: impl FnOnce() -> usize) -> bool {
     catch_unwind(AssertUnwindSafe(plan)).is_ok()
 }
 
 #[test]
-fn a_service_with_scalars_in_wrong_places_is_planned_or_refused() {
+fn service_with_misplaced_scalars_does_not_panic() {
     plan_service_with(&scalars());
 }
 
 #[test]
-fn a_service_with_collections_in_wrong_places_is_planned_or_refused() {
+fn service_with_misplaced_collections_does_not_panic() {
     plan_service_with(&collections());
 }
 
@@ -139,7 +140,7 @@ fn plan_service_with(wrong: &[Value]) {
         );
     }
     for (place, odd) in odd(&service(), wrong) {
-        // The spec before this one is for going back, and for telling that one can.
+        // The previous spec is used only to roll back and to show that a rollback is possible.
         let is_before = place.starts_with("/PreviousSpec");
         let changes = if is_before { &all[2..4] } else { &all[..] };
         let done = is_plain(|| planned(Document::read(&odd), changes, &store));
@@ -147,7 +148,7 @@ fn plan_service_with(wrong: &[Value]) {
         if is_before {
             continue;
         }
-        // As someone may write it in the editor.
+        // A user could also type the same mistake in the editor.
         let written = Change::Spec(Box::new(odd["Spec"].clone()));
         let done = is_plain(|| planned(Ok(sound.clone()), &[written], &store));
         assert!(done, "{place}, edited");
@@ -155,7 +156,7 @@ fn plan_service_with(wrong: &[Value]) {
 }
 
 #[test]
-fn a_node_is_planned_or_refused() {
+fn node_with_wrongly_typed_fields_does_not_panic() {
     let labels = parse_labels("zone=a").unwrap();
     let all = [
         Change::Node(NodeChange::Availability(Availability::Drain)),
@@ -170,9 +171,8 @@ fn a_node_is_planned_or_refused() {
     }
 }
 
-/// The part is named, and what it is.
 #[test]
-fn a_part_of_another_type_is_told() {
+fn type_error_names_the_field_and_its_actual_type() {
     let read = |place: &str, wrong: Value| {
         let mut odd = service();
         *odd.pointer_mut(place).unwrap() = wrong;
@@ -187,9 +187,9 @@ fn a_part_of_another_type_is_told() {
     assert_eq!(read("/Spec", Value::Null), "its Spec is missing");
 }
 
-/// An equal spec would take the place of the previous one, and with it the way back.
+/// Writing an identical spec would overwrite the previous spec and make a rollback impossible.
 #[test]
-fn a_change_that_changes_nothing_is_refused() {
+fn change_without_effect_is_rejected() {
     let document = Document::read(&service()).unwrap();
     let [now, other] =
         ["Spec", "PreviousSpec"].map(|spec| move || Box::new(service()[spec].clone()));
@@ -210,7 +210,7 @@ fn a_change_that_changes_nothing_is_refused() {
 }
 
 #[test]
-fn an_edit_that_the_engine_would_refuse_is_told_with_its_line() {
+fn invalid_edit_is_reported_with_its_line_number() {
     let original = json!({ "Name": "web", "Mode": { "Global": {} } });
     for (edited, said) in [
         ("- web", "line 1: a spec is a map"),

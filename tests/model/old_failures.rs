@@ -1,5 +1,6 @@
-//! Failures that are over: a start that had to be tried again is no crash loop, however many replicas did so, and does
-//! not come back when something else happens to the service. The times are those of a real Swarm.
+//! Tests that resolved failures stay resolved. A start that needed retries is not a crash loop, no
+//! matter how many replicas retried, and later events do not bring it back. The timings were taken
+//! from a real swarm.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +15,7 @@ use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 const EXIT: &str = "task: non-zero exit (1)";
 
-/// A service that was created so long ago, without tasks yet.
+/// Builds a service that was created `age` seconds ago and has no tasks.
 fn created(replicas: u64, age: i64) -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("api", replicas);
     c.tasks.clear();
@@ -22,7 +23,7 @@ fn created(replicas: u64, age: i64) -> Cluster {
     c
 }
 
-/// A task that was created and came to its state at these times.
+/// Adds a task that was created `created` seconds ago and entered `state` `since` seconds ago.
 fn task(c: Cluster, slot: u64, state: TaskState, created: i64, since: i64) -> Cluster {
     let err = if state == TaskState::Failed { EXIT } else { "" };
     let mut c = c.task(slot, state, err, since);
@@ -30,14 +31,15 @@ fn task(c: Cluster, slot: u64, state: TaskState, created: i64, since: i64) -> Cl
     c
 }
 
-/// The next task, which waits for the restart delay.
+/// Adds a task that is waiting for its restart delay to pass.
 fn retry(c: Cluster, slot: u64, age: i64) -> Cluster {
     let mut c = task(c, slot, TaskState::Ready, age, age);
     c.tasks.last_mut().unwrap().desired = TaskState::Ready;
     c
 }
 
-/// Three replicas that failed so often at their start, each time after 4 s, and have run since.
+/// Builds three replicas that each failed `failures` times, 4 seconds after starting, and have now
+/// been running for `up` seconds.
 fn running(failures: i64, up: i64) -> Cluster {
     let begun = up + 9 * failures;
     let mut c = created(3, begun);
@@ -59,11 +61,11 @@ fn said(c: &Cluster) -> Vec<(&'static str, Severity, String)> {
 }
 
 #[test]
-fn replicas_that_fail_once_each_are_no_crash_loop() {
+fn replicas_that_each_fail_once_are_not_a_crash_loop() {
     for up in [0, 1, 5, 14, 60] {
         assert_eq!(said(&running(1, up)), [], "{up} s after the start");
     }
-    // Nobody has had it yet while its first tasks are tried again: that is told, and wakes nobody.
+    // A new service has no users yet, so retrying its first tasks is only a warning.
     let begins = |age: i64, failures: i64| {
         let mut c = created(3, age);
         for slot in 1..=3 {
@@ -78,31 +80,35 @@ fn replicas_that_fail_once_each_are_no_crash_loop() {
     assert_eq!((told.len(), told[0].0, told[0].1), (1, "service-down", Severity::Warning));
     assert!(told[0].2.starts_with("api 0/3: task: non-zero exit (1)"), "{told:?}");
     for (age, failures) in [(16, 2), (25, 3), (55, 4)] {
-        assert_eq!(said(&begins(age, failures))[0].1, Severity::Warning, "its database starts");
+        assert_eq!(
+            said(&begins(age, failures))[0].1,
+            Severity::Warning,
+            "its database may still be starting"
+        );
     }
-    assert_eq!(said(&begins(61, 4))[0].1, Severity::Critical, "it still does not stay up");
-    assert_eq!(said(&begins(86_400, 1))[0].1, Severity::Critical, "it was up");
+    assert_eq!(said(&begins(61, 4))[0].1, Severity::Critical, "still failing after a minute");
+    assert_eq!(said(&begins(86_400, 1))[0].1, Severity::Critical, "the service was up before");
     let mut given_up = begins(7, 1);
     given_up.tasks.retain(|t| t.state == TaskState::Failed);
     for task in &mut given_up.tasks {
         Arc::make_mut(&mut task.spec).restart.condition = RestartCondition::None;
     }
-    assert_eq!(said(&given_up)[0].1, Severity::Critical, "it is not tried again");
+    assert_eq!(said(&given_up)[0].1, Severity::Critical, "the tasks will not be restarted");
     let mut no_image = begins(7, 1);
     for task in no_image.tasks.iter_mut().filter(|t| t.state == TaskState::Failed) {
         (task.state, task.err) = (TaskState::Rejected, "No such image: shop/api:9".into());
     }
-    assert_eq!(said(&no_image)[0].1, Severity::Critical, "another try mends no missing image");
+    assert_eq!(said(&no_image)[0].1, Severity::Critical, "a retry cannot fix a missing image");
     let mut no_program = begins(7, 1);
     for task in no_program.tasks.iter_mut().filter(|t| t.state == TaskState::Failed) {
         task.err = "task: non-zero exit (127)".into();
     }
-    assert_eq!(said(&no_program)[0].1, Severity::Critical, "nor a missing program");
+    assert_eq!(said(&no_program)[0].1, Severity::Critical, "a retry cannot fix a missing program");
 }
 
-/// The failed ones were there for 4 s each.
+/// Each failed task ran for 4 seconds.
 #[test]
-fn what_has_run_for_longer_than_what_failed_stays_up() {
+fn task_that_outlives_the_failed_tasks_counts_as_stable() {
     for failures in 2..=4 {
         let told = |up: i64, age: i64| {
             let mut c = running(failures, up);
@@ -123,14 +129,15 @@ fn what_has_run_for_longer_than_what_failed_stays_up() {
     }
 }
 
-/// The tasks in these slots leave their node. `step` 0: they are stopped, 1: the next ones start, 2: those run.
+/// Drains the tasks in `slots` from their node. At `step` 0 the old tasks are stopping, at 1 their
+/// replacements are starting, and at 2 the replacements are running.
 fn moved(mut c: Cluster, slots: &[u64], step: u8) -> Cluster {
     let node = c.nodes[1].id.clone();
     (c.nodes[1].availability, c.nodes[1].updated) = (Availability::Drain, Some(ago(2)));
     for slot in slots {
         let runs = |t: &&mut skep::cluster::Task| t.slot == *slot && t.state == TaskState::Running;
         let old = c.tasks.iter_mut().find(runs).unwrap();
-        // Its node tells the old state anew when it begins to stop it.
+        // The node reports the running state again when it starts to stop the task.
         (old.desired, old.updated, old.since) = (TaskState::Shutdown, Some(ago(1)), Some(ago(1)));
         old.node = Some(node.clone());
         if step > 0 {
@@ -147,7 +154,7 @@ fn moved(mut c: Cluster, slots: &[u64], step: u8) -> Cluster {
 }
 
 #[test]
-fn a_drain_does_not_revive_the_failures_of_a_start() {
+fn drain_does_not_revive_startup_failures() {
     for (failures, up) in [(1, 25), (2, 75), (3, 75), (4, 140), (4, 420)] {
         for slots in [&[2][..], &[1, 2, 3]] {
             for step in 0..3 {
@@ -156,14 +163,14 @@ fn a_drain_does_not_revive_the_failures_of_a_start() {
             }
         }
     }
-    // A loop goes on wherever its tasks are.
+    // An ongoing crash loop is still reported after its tasks move.
     let mut c = moved(running(4, 3), &[1, 2, 3], 2);
     c.last().created = Some(ago(3_600));
     assert_eq!(said(&c)[0].1, Severity::Critical);
 }
 
 #[test]
-fn a_lost_node_does_not_revive_the_failures_of_a_start() {
+fn lost_node_does_not_revive_startup_failures() {
     let mut c = running(4, 300);
     let lost = c.tasks.last().unwrap().node.clone();
     let node = c.nodes.iter_mut().find(|n| Some(&n.id) == lost.as_ref()).unwrap();
@@ -173,9 +180,9 @@ fn a_lost_node_does_not_revive_the_failures_of_a_start() {
     assert_eq!(rules, ["node-down"]);
 }
 
-/// A node whose engine was restarted tells the ends of all its old tasks as if they were new.
+/// After an engine restart, a node reports the exits of all its old tasks with new timestamps.
 #[test]
-fn failures_that_are_told_anew_are_as_old_as_they_were() {
+fn failures_reported_again_after_an_engine_restart_stay_old() {
     let mut c = running(4, 300);
     c.nodes[0].updated = Some(ago(15));
     for task in &mut c.tasks {
@@ -193,7 +200,7 @@ fn failures_that_are_told_anew_are_as_old_as_they_were() {
 }
 
 #[test]
-fn work_that_is_done_at_last_is_done() {
+fn work_that_completes_after_retries_is_not_reported() {
     for (failures, replicas) in [(1, 1), (3, 1), (4, 1), (4, 3)] {
         for ended in [0, 10, 360] {
             let mut c = created(replicas, ended + 30);
@@ -213,7 +220,7 @@ fn work_that_is_done_at_last_is_done() {
             assert_eq!(said(&c), [], "{failures} failures, done {ended} s ago");
         }
     }
-    // A job whose first try failed goes on with the rest of its work.
+    // A job whose first attempt failed is fine once it continues with the remaining work.
     let mut c = created(3, 60);
     c.last().mode = Mode::ReplicatedJob { concurrent: 1, total: 3 };
     c = task(c, 1, TaskState::Failed, 58, 50);
@@ -226,9 +233,9 @@ fn work_that_is_done_at_last_is_done() {
     assert_eq!(said(&c), []);
 }
 
-/// The manager keeps what failed in a slot, and not what ran there until the service was scaled down.
+/// After a scale-down, the manager retains a slot's failed tasks but not the task that was running.
 #[test]
-fn an_old_failure_is_no_cause_of_a_scale_up() {
+fn old_failure_is_not_blamed_after_a_scale_up() {
     let scaled = |left: &[u64], age: i64| {
         let mut c = running(1, 95);
         c.tasks.retain(|t| t.state == TaskState::Failed || left.contains(&t.slot));
@@ -239,7 +246,7 @@ fn an_old_failure_is_no_cause_of_a_scale_up() {
         c
     };
     for left in [&[1][..], &[]] {
-        assert_eq!(said(&scaled(left, 1)), [], "{left:?} ran on");
+        assert_eq!(said(&scaled(left, 1)), [], "slots {left:?} kept running");
         let late = said(&scaled(left, 20));
         assert!(
             late[0].2.contains(": 2 tasks wait in pending")
@@ -247,7 +254,7 @@ fn an_old_failure_is_no_cause_of_a_scale_up() {
             "{late:?}"
         );
     }
-    // Nor of a drain soon after it.
+    // The old failure is not blamed during a drain shortly afterward either.
     let mut c = scaled(&[1], 25);
     for task in c.tasks.iter_mut().filter(|t| t.state == TaskState::Pending) {
         (task.state, task.since) = (TaskState::Running, Some(ago(24)));
@@ -257,9 +264,9 @@ fn an_old_failure_is_no_cause_of_a_scale_up() {
     }
 }
 
-/// Its nodes tell their states anew.
+/// After a leader change, nodes report their task states again with new timestamps.
 #[test]
-fn a_new_leader_makes_no_task_a_new_one() {
+fn leader_change_does_not_make_running_tasks_look_new() {
     let mut c = running(5, 180);
     for task in c.tasks.iter_mut().filter(|t| t.state == TaskState::Running) {
         task.since = Some(ago(8));
@@ -267,9 +274,9 @@ fn a_new_leader_makes_no_task_a_new_one() {
     assert_eq!(said(&c), []);
 }
 
-/// They ran for ten minutes, until their database was gone for a minute.
+/// The tasks ran for ten minutes, until their database went down for a minute.
 #[test]
-fn what_ran_well_before_an_outage_is_no_measure_of_the_time_after_it() {
+fn long_run_before_an_outage_does_not_delay_recovery() {
     let mut c = created(2, 3_600);
     for slot in [1, 2] {
         for (made, end) in [(760, 160), (160, 150), (150, 140), (140, 130), (130, 120)] {
@@ -280,7 +287,8 @@ fn what_ran_well_before_an_outage_is_no_measure_of_the_time_after_it() {
     assert_eq!(said(&c), []);
 }
 
-/// Two replicas that failed at their start for a while, and had run well for minutes before.
+/// Builds two replicas that ran for minutes, crashed repeatedly, and have now been running for `up`
+/// seconds.
 fn mended(up: i64) -> Cluster {
     let mut c = created(2, 3_600);
     for slot in [1, 2] {
@@ -293,19 +301,19 @@ fn mended(up: i64) -> Cluster {
 }
 
 #[test]
-fn what_recovers_is_never_told_as_worse() {
+fn severity_never_increases_during_recovery() {
     let mut last = Severity::Critical;
     for up in 1..90 {
         let now = said(&mended(up)).first().map_or(Severity::Advice, |(_, severity, _)| *severity);
-        assert!(now <= last, "{up} s after it: {:?}", said(&mended(up)));
+        assert!(now <= last, "{up} s after recovery: {:?}", said(&mended(up)));
         last = now;
     }
     assert_eq!(last, Severity::Advice);
 }
 
-/// Their database was restarted, minutes after an outage.
+/// The database is restarted minutes after an earlier outage.
 #[test]
-fn one_failure_long_after_others_is_the_first_again() {
+fn failure_long_after_an_outage_starts_a_new_count() {
     let mut c = mended(190);
     for task in c.tasks.iter_mut().filter(|t| t.state == TaskState::Running) {
         (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
@@ -316,16 +324,16 @@ fn one_failure_long_after_others_is_the_first_again() {
     }
     let [(_, _, told)] = &*said(&c) else { panic!("{:?}", said(&c)) };
     assert_eq!(told, "api 0/2: task: non-zero exit (1), 2 times");
-    // Also if what ran before the outage ran nearly as long as what ran after it.
+    // The same holds if the tasks ran almost as long before the outage as after it.
     for task in c.tasks.iter_mut().filter(|t| t.created == Some(ago(900 + 190))) {
         task.created = Some(ago(60 + 190 + 150));
     }
     assert_eq!(said(&c)[0].2, "api 0/2: task: non-zero exit (1), 2 times");
 }
 
-/// In the evening all was scaled to 0. What had run until then is gone; what failed before it is not.
+/// Scaling to zero removes the tasks that were running, but earlier failed tasks remain.
 #[test]
-fn a_service_that_is_scaled_up_from_0_has_the_first_minute_of_a_new_one() {
+fn service_scaled_up_from_zero_gets_the_grace_period_of_a_new_service() {
     let told = |age: i64, before: u64| {
         let mut c = created(1, 86_400);
         let spec = |replicas| {
@@ -339,16 +347,18 @@ fn a_service_that_is_scaled_up_from_0_has_the_first_minute_of_a_new_one() {
         c = task(c, 1, TaskState::Failed, age, age - 4);
         c = retry(c, 1, age - 4);
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        let down = all.iter().find(|p| p.rule == "service-down").expect("it is down").clone();
+        let down =
+            all.iter().find(|p| p.rule == "service-down").expect("api should be down").clone();
         assert_eq!(down.since.exactly(), Some(ago(age - 4)), "{down:?}");
         down.severity
     };
-    assert_eq!(told(8, 0), Severity::Warning, "its database starts");
-    assert_eq!(told(8, 2), Severity::Critical, "it was up");
-    assert_eq!(told(61, 0), Severity::Critical, "it still does not stay up");
+    assert_eq!(told(8, 0), Severity::Warning, "its database may still be starting");
+    assert_eq!(told(8, 2), Severity::Critical, "the service was up before");
+    assert_eq!(told(61, 0), Severity::Critical, "still failing after a minute");
 }
 
-/// Tasks lived for 4 s each when it was updated, and so many of the new spec have failed since.
+/// Builds a service that was updated while its tasks crashed every 4 seconds. Each slot has failed
+/// `failed_since` times with the new spec.
 fn updated_in_a_loop(failed_since: i64, up: i64) -> Cluster {
     let mut c = running(3, up);
     let changed = ago(up + 1 + 9 * failed_since);
@@ -361,7 +371,7 @@ fn updated_in_a_loop(failed_since: i64, up: i64) -> Cluster {
 }
 
 #[test]
-fn an_update_has_ended_a_crash_loop_only_when_its_tasks_outlive_the_failed_ones() {
+fn update_resolves_a_crash_loop_only_once_new_tasks_outlive_the_failed_ones() {
     for failed_since in [0, 1] {
         let told = said(&updated_in_a_loop(failed_since, 3));
         assert!(matches!(told[..], [("crash-loop", Severity::Warning, _)]), "{told:?}");
@@ -370,7 +380,8 @@ fn an_update_has_ended_a_crash_loop_only_when_its_tasks_outlive_the_failed_ones(
     }
 }
 
-/// Tasks of so many of two replicas failed so often, each after 40 s, and the next ones have run for `up` seconds.
+/// Builds a two-replica service in which `replicas` slots each failed `failures` times after 40
+/// seconds. Their replacements have been running for `up` seconds.
 fn failing_slowly(replicas: u64, failures: i64, up: i64) -> Cluster {
     let begun = up + 45 * failures;
     let mut c = created(2, 86_400);
@@ -399,12 +410,12 @@ fn is_too_early(c: &Cluster) -> bool {
 }
 
 #[test]
-fn a_replica_that_failed_twice_is_well_only_when_it_outlives_both() {
-    assert!(!is_too_early(&failing_slowly(1, 1, 10)), "once is no sign");
+fn replica_that_failed_twice_recovers_only_after_outliving_both_failures() {
+    assert!(!is_too_early(&failing_slowly(1, 1, 10)), "a single failure is not a pattern");
     assert!(is_too_early(&failing_slowly(1, 2, 10)));
     assert!(is_too_early(&failing_slowly(1, 2, 45)));
     assert!(!is_too_early(&failing_slowly(1, 2, 55)));
-    // Work that repeats: one run between the two ended well.
+    // Periodic work is not reported if a run between the two failures succeeded.
     let mut repeats = failing_slowly(1, 3, 10);
     repeats.last().health_check = false;
     let between = &mut repeats.tasks[1];
@@ -413,7 +424,7 @@ fn a_replica_that_failed_twice_is_well_only_when_it_outlives_both() {
 }
 
 #[test]
-fn an_update_whose_tasks_all_failed_is_well_only_when_one_outlives_them() {
+fn update_whose_tasks_all_failed_recovers_only_once_a_task_outlives_them() {
     let updated = |replicas, up| {
         let mut c = failing_slowly(replicas, 1, up).update(UpdateState::Completed, "");
         let api = c.last();
@@ -425,8 +436,8 @@ fn an_update_whose_tasks_all_failed_is_well_only_when_one_outlives_them() {
     };
     assert!(is_too_early(&updated(2, 10)));
     assert!(!is_too_early(&updated(2, 55)));
-    assert!(!is_too_early(&updated(1, 10)), "the other one stays up");
-    assert!(!is_too_early(&failing_slowly(2, 1, 10)), "nothing was changed");
+    assert!(!is_too_early(&updated(1, 10)), "the other replica stayed up");
+    assert!(!is_too_early(&failing_slowly(2, 1, 10)), "the service was not updated");
     let alone = |exit_code| {
         let mut c = updated(2, 10);
         c.last().mode = Mode::Replicated(1);
@@ -434,11 +445,11 @@ fn an_update_whose_tasks_all_failed_is_well_only_when_one_outlives_them() {
         c.tasks[0].exit_code = Some(exit_code);
         said(&c).len()
     };
-    assert_eq!((alone(1), alone(137)), (1, 0), "one docker kill is no sign");
+    assert_eq!((alone(1), alone(137)), (1, 0), "a single `docker kill` is not a pattern");
 }
 
 #[test]
-fn a_change_that_replaces_no_task_leaves_a_crash_loop_as_it_is() {
+fn change_that_replaces_no_task_does_not_affect_a_crash_loop() {
     let mut c = running(3, 2);
     c.last().created = Some(ago(3_600));
     let before = said(&c);
@@ -449,7 +460,7 @@ fn a_change_that_replaces_no_task_leaves_a_crash_loop_as_it_is() {
 }
 
 #[test]
-fn a_slower_loop_is_not_over_with_an_update_either() {
+fn update_does_not_immediately_resolve_a_slow_crash_loop() {
     let mut c = created(1, 3_600);
     for end in [15, 40, 65, 90] {
         c = task(c, 1, TaskState::Failed, end + 25, end);
@@ -458,19 +469,19 @@ fn a_slower_loop_is_not_over_with_an_update_either() {
     c.last().previous = Some(r#"{"Name":"api"}"#.into());
     for changed in [12, 37, 62] {
         c.last().updated = Some(ago(changed));
-        assert_eq!(said(&c).len(), 1, "{changed} s after it");
+        assert_eq!(said(&c).len(), 1, "{changed} s after the update");
     }
 }
 
 #[test]
-fn a_replica_that_is_added_to_a_crash_loop_has_yet_to_stay_up() {
+fn adding_a_replica_does_not_resolve_a_crash_loop() {
     let mut c = task(running(3, 2), 4, TaskState::Running, 2, 1);
     (c.last().created, c.last().mode) = (Some(ago(3_600)), Mode::Replicated(4));
     assert_eq!(said(&c)[0].1, Severity::Critical, "{:?}", said(&c));
 }
 
 #[test]
-fn a_loop_that_fails_twice_after_a_change_goes_on() {
+fn crash_loop_stays_critical_after_two_failures_since_an_update() {
     let mut c = created(1, 3_600);
     for end in [15, 40, 65, 90] {
         c = task(c, 1, TaskState::Failed, end + 25, end);

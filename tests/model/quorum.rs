@@ -1,4 +1,4 @@
-//! Who votes, and whose vote is lost; hosts that joined again.
+//! Tests quorum tracking: which managers vote, which votes are lost, and hosts that rejoin.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use skep::{
 use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
-/// Three managers and a worker, each at an address of its own.
+/// Builds a cluster of three managers and a worker, each with its own address.
 fn three() -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("w4");
     for at in 0..c.nodes.len() {
@@ -34,7 +34,7 @@ fn address(c: &mut Cluster, node: usize, host: usize) {
     }
 }
 
-/// The host of `node` joins again, as one of that id.
+/// Makes the host of `node` rejoin the swarm with the given ID and role.
 fn joined_again(mut c: Cluster, node: usize, id: &str, role: Role) -> Cluster {
     let mut new = c.nodes[node].clone();
     new.id = id.into();
@@ -49,7 +49,8 @@ fn joined_again(mut c: Cluster, node: usize, id: &str, role: Role) -> Cluster {
     c
 }
 
-/// As the engine lists it: `Down … Reachable`, since the new node answers at its address.
+/// Marks a node as down but leaves it reachable, which is how the engine lists an old entry whose
+/// address now belongs to a new node.
 fn down(mut c: Cluster, node: usize) -> Cluster {
     c.nodes[node].state = NodeState::Down;
     c.nodes[node].message = "heartbeat failure".into();
@@ -57,7 +58,7 @@ fn down(mut c: Cluster, node: usize) -> Cluster {
     c
 }
 
-/// A manager that left by force and joined again as a manager: four voters, three hosts.
+/// Builds a cluster in which a manager force-left and rejoined, leaving four voters on three hosts.
 fn four_voters() -> Cluster {
     down(joined_again(three(), 2, "id-of-m3-now", Role::Manager), 2)
 }
@@ -77,7 +78,7 @@ fn plan(c: &Cluster, node: usize, change: NodeChange) -> Plan {
 }
 
 #[test]
-fn a_lost_voter_that_looks_reachable_is_lost() {
+fn replaced_voter_is_lost_even_though_it_looks_reachable() {
     let c = four_voters();
     let store = c.store();
     let health = store.health();
@@ -89,7 +90,7 @@ fn a_lost_voter_that_looks_reachable_is_lost() {
     assert!(quorum.keeps(&"id-of-m3-now".into()));
 
     let found = all(&c);
-    let risk = found.iter().find(|p| p.rule == "quorum-risk").expect("told");
+    let risk = found.iter().find(|p| p.rule == "quorum-risk").expect("quorum-risk should fire");
     assert_eq!(
         risk.message,
         "quorum at risk: 3 of 4 managers reachable, one more loss stops the Swarm (the old entry id-of-m3 of m3 away)"
@@ -103,11 +104,11 @@ fn a_lost_voter_that_looks_reachable_is_lost() {
 }
 
 #[test]
-fn a_voter_is_lost_before_its_state_says_so() {
-    // For 15 s the old entry is still `ready`, and the raft address answers.
+fn replaced_voter_is_lost_while_still_listed_as_ready() {
+    // For 15 seconds, the old entry is still `ready` and its Raft address responds.
     let c = joined_again(three(), 2, "id-of-m3-now", Role::Manager);
     assert_eq!(c.store().health().reachable, 3);
-    // Another host behind the same address that came as a worker proves nothing while it is ready.
+    // A new worker at the same address could be another host while the old entry is still ready.
     let mut c = joined_again(three(), 3, "id-of-w4-now", Role::Worker);
     assert!(c.store().successor(&c.nodes[3]).is_none());
     c = down(c, 3);
@@ -115,7 +116,7 @@ fn a_voter_is_lost_before_its_state_says_so() {
 }
 
 #[test]
-fn a_manager_that_is_down_is_lost_whatever_raft_says() {
+fn down_manager_is_lost_regardless_of_raft_reachability() {
     let c = down(three(), 2);
     assert_eq!(c.store().health().reachable, 2);
     let found = all(&c);
@@ -126,16 +127,16 @@ fn a_manager_that_is_down_is_lost_whatever_raft_says() {
 }
 
 #[test]
-fn plans_count_what_is_lost() {
+fn plans_account_for_lost_voters() {
     let c = four_voters();
     let said = blast(&c.store(), &c.nodes[1]).sentences();
     assert_eq!(said[0], "quorum is lost: 2 of 4 managers left, 3 needed");
     let demote = || NodeChange::Role(Role::Worker);
-    // Of three voters two would be left, one of them lost.
+    // Demoting `m2` would leave three voters, one of which is lost.
     let refused = plan(&c, 1, demote());
     assert!(!refused.is_empty() && refused.confirm == Confirm::Type("m2".into()));
     assert!(refused.warnings.texts()[0].contains("2 of 3 managers"), "{:?}", refused.warnings);
-    // Taking the old entry's vote away mends it.
+    // Demoting the old entry restores fault tolerance.
     let mends = plan(&c, 2, demote());
     assert!(mends.warnings.is_empty(), "{:?}", mends.warnings);
     assert!(mends.steps[0].touches.contains("tolerates one failure"), "{}", mends.steps[0].touches);
@@ -151,19 +152,19 @@ fn plans_count_what_is_lost() {
         "{}",
         promoted.steps[0].touches
     );
-    // A worker that is drained says nothing of managers.
+    // Draining a worker gives no quorum warning.
     assert!(plan(&c, 3, NodeChange::Availability(Availability::Drain)).warnings.is_empty());
 }
 
 #[test]
-fn a_demotion_that_two_losses_forbid_is_refused() {
+fn demotion_is_rejected_when_two_voters_are_already_lost() {
     let c = down(four_voters(), 1);
     let refused = plan(&c, 0, NodeChange::Role(Role::Worker));
     assert!(refused.refused[0].contains("1 of 3 managers reachable"), "{:?}", refused.refused);
 }
 
 #[test]
-fn a_host_that_joined_again_leaves_advice_behind() {
+fn stale_entry_of_a_rejoined_host_is_only_advice() {
     let mut c = down(joined_again(three(), 3, "id-of-w4-now-0123", Role::Worker), 3);
     for task in &mut c.tasks {
         task.node = Some(c.nodes[0].id.clone());
@@ -171,13 +172,14 @@ fn a_host_that_joined_again_leaves_advice_behind() {
     let found = all(&c);
     let loud: Vec<_> = found.iter().filter(|p| p.severity > Severity::Advice).collect();
     assert!(loud.is_empty(), "{loud:?}");
-    let advice = found.iter().find(|p| p.rule == "node-left-behind").expect("told");
+    let advice =
+        found.iter().find(|p| p.rule == "node-left-behind").expect("node-left-behind should fire");
     assert_eq!(
         advice.message,
         "the old entry id-of-w4 of w4 is left behind by a node that is back as id-of-w4-now"
     );
     assert_eq!(advice.remedies[0].0, Remedy::Delete);
-    // Another machine with its name, or its address, is another machine.
+    // A node that shares only the hostname or only the address is a different machine.
     let changes: [fn(&mut Node); 2] = [|n| n.hostname = "x".into(), |n| n.addr = "10.9.9.9".into()];
     for change in changes {
         let mut c = c.clone();
@@ -187,26 +189,29 @@ fn a_host_that_joined_again_leaves_advice_behind() {
 }
 
 #[test]
-fn an_old_manager_without_a_vote_is_removed_as_docker_does() {
-    // After `--force-new-cluster`: its role is manager, and raft knows it no more.
+fn former_manager_without_a_vote_can_be_removed() {
+    // After `--force-new-cluster`, the node has the manager role but is not a Raft member.
     let mut c = down(three(), 2);
     c.nodes[2].manager = None;
     let told = |c: &Cluster| {
         let found = all(c);
-        let down = found.iter().find(|p| p.rule == "node-down").expect("told");
+        let down = found.iter().find(|p| p.rule == "node-down").expect("node-down should fire");
         down.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Delete)
     };
-    assert!(told(&c) && !told(&down(three(), 2)), "offered where it works");
+    assert!(
+        told(&c) && !told(&down(three(), 2)),
+        "removal should be offered only if it would work"
+    );
     let plan = plan(&c, 2, NodeChange::Remove);
     assert!(plan.refused.is_empty() && !plan.is_empty(), "{:?}", plan.refused);
     assert_eq!(c.nodes[2].role, Role::Manager);
-    // One with a vote is not.
+    // A manager that still has a vote cannot be removed.
     let voter = down(three(), 2);
     assert!(self::plan(&voter, 2, NodeChange::Remove).refused[0].contains("demote it first"));
 }
 
 #[test]
-fn an_election_loses_nobody() {
+fn managers_in_unknown_state_during_an_election_count_as_reachable() {
     let mut c = three();
     for node in &mut c.nodes {
         node.state = NodeState::Unknown;
@@ -217,14 +222,14 @@ fn an_election_loses_nobody() {
     assert_eq!(c.store().health().reachable, 3);
 }
 
-/// One message between two managers that took too long, as on a busy host: the next one arrives.
+/// On a busy host, a single message between two managers can time out while the next one arrives.
 #[test]
-fn a_manager_that_missed_a_message_is_no_alarm() {
+fn briefly_unreachable_manager_is_not_reported() {
     let mut store = three().store();
     let mut nodes = three().nodes;
     nodes[2].manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     store.apply(Delta::Nodes(nodes.clone()), NOW);
-    assert_eq!(store.health().reachable, 2, "the header says what the engine says");
+    assert_eq!(store.health().reachable, 2, "the header should match the engine");
     let told = |store: &Store, at| {
         let all = problems(store, at, &Thresholds::default());
         let of_quorum =
@@ -232,8 +237,12 @@ fn a_manager_that_missed_a_message_is_no_alarm() {
         all.iter().filter(of_quorum).map(|p| p.rule).collect::<Vec<_>>()
     };
     assert!(told(&store, ago(-14)).is_empty());
-    assert_eq!(told(&store, ago(-15)), ["quorum-risk"], "the other is folded into it");
-    // Without heartbeats as well it is lost at once.
+    assert_eq!(
+        told(&store, ago(-15)),
+        ["quorum-risk"],
+        "manager-unreachable should be grouped under it"
+    );
+    // A manager whose heartbeats have also stopped is reported immediately.
     nodes[2].state = NodeState::Down;
     nodes[2].version += 1;
     store.apply(Delta::Nodes(nodes), ago(-2));
@@ -252,7 +261,8 @@ fn answering(id: &str, managers: usize) -> Answering {
     }
 }
 
-/// One manager of three answers; of the others skep was given so many, and they do not.
+/// Returns an update in which one of three managers responds without a leader, and `silent` other
+/// configured managers do not respond.
 fn leaderless(silent: usize, since: i64) -> Delta {
     let answering = vec![answering("id-of-m1", 3)];
     Delta::Leaderless(Leaderless { since: ago(since), answering, silent })
@@ -263,28 +273,32 @@ fn lost(store: &Store, at: Timestamp) -> Option<Arc<Problem>> {
 }
 
 #[test]
-fn a_swarm_without_a_leader_has_lost_quorum_or_holds_an_election() {
+fn missing_leader_is_reported_as_lost_quorum_after_the_election_timeout() {
     let mut store = Store::default();
     store.apply(leaderless(0, 0), NOW);
-    assert!(lost(&store, NOW).is_none(), "an election is no outage");
-    // What is told again does not begin again.
+    assert!(lost(&store, NOW).is_none(), "an election is not an outage");
+    // A repeated update does not restart the timer.
     store.apply(leaderless(0, -10), ago(-10));
-    assert!(lost(&store, ago(-11)).is_none(), "an election is no outage");
-    let late = lost(&store, ago(-13)).expect("no election takes so long");
+    assert!(lost(&store, ago(-11)).is_none(), "an election is not an outage");
+    let late = lost(&store, ago(-13)).expect("an election should have finished by now");
     assert_eq!(
         late.message,
         "quorum lost, or m1 is cut off: no leader, 1 of 3 managers answers (m1), 2 needed; not asked or silent: 10.0.0.2, 10.0.0.3"
     );
     assert_eq!(late.severity, Severity::Critical);
-    // It had none already when skep came.
+    // The leader was already missing when skep connected.
     assert_eq!(late.since, Began::By(NOW));
     let mut store = three().store();
     store.apply(leaderless(2, 0), NOW);
-    assert_eq!(lost(&store, NOW).unwrap().since, Began::By(NOW), "a manager says so late");
+    assert_eq!(
+        lost(&store, NOW).unwrap().since,
+        Began::By(NOW),
+        "managers report a missing leader late"
+    );
 }
 
 #[test]
-fn too_few_that_answer_of_all_that_were_asked_is_certain() {
+fn quorum_is_lost_immediately_if_all_managers_were_queried_and_too_few_respond() {
     let mut store = three().store();
     store.apply(leaderless(2, 0), NOW);
     let found = problems(&store, NOW, &Thresholds::default());
@@ -293,36 +307,36 @@ fn too_few_that_answer_of_all_that_were_asked_is_certain() {
         found[0].message,
         "quorum lost: no leader, 1 of 3 managers answers (m1), 2 needed; no answer from m2, m3"
     );
-    // A list comes from a leader.
+    // Receiving a node list shows that there is a leader.
     store.apply(Delta::Nodes(three().nodes), NOW);
     assert!(lost(&store, NOW).is_none() && store.leaderless().is_none());
 }
 
-/// The last list said that two of three are unreachable: no election can help, and the story stays.
+/// The last node list showed two of three managers as unreachable, so an election cannot succeed.
 #[test]
-fn lost_quorum_stays_told_until_there_is_a_leader() {
+fn lost_quorum_stays_reported_until_there_is_a_leader() {
     let mut before = three();
     for at in [1, 2] {
         let manager = before.nodes[at].manager.as_mut().unwrap();
         manager.reachability = Reachability::Unreachable;
     }
     let mut store = before.store();
-    let known = lost(&store, NOW).expect("its nodes tell").message.clone();
+    let known = lost(&store, NOW).expect("the node list shows lost quorum").message.clone();
     store.apply(leaderless(0, 0), NOW);
-    assert_eq!(lost(&store, NOW).expect("still").message, known);
+    assert_eq!(lost(&store, NOW).expect("quorum should still be lost").message, known);
     assert!(lost(&store, ago(-21)).is_some_and(|p| p.message.contains("no leader, 1 of 3")));
     store.apply(Delta::Nodes(three().nodes), NOW);
     assert!(lost(&store, NOW).is_none());
 }
 
 #[test]
-fn lost_quorum_that_is_over_is_told_as_lost() {
+fn resolved_problem_keeps_the_quorum_lost_message() {
     let mut store = three().store();
     let mut triage = Triage::new(Thresholds::default());
     triage.update(&mut store, NOW);
     store.apply(leaderless(2, 0), NOW);
     triage.look_at_swarm(&store, NOW);
-    // One is back, and they elect a leader.
+    // One manager returns, and the two elect a leader.
     let answering = vec![answering("id-of-m1", 3), answering("id-of-m2", 3)];
     let told = Leaderless { since: ago(-20), answering, silent: 1 };
     store.apply(Delta::Leaderless(told), ago(-20));
@@ -334,9 +348,10 @@ fn lost_quorum_that_is_over_is_told_as_lost() {
     assert!(over.resolved.is_some() && over.message.starts_with("quorum lost"), "{over:?}");
 }
 
-/// Without a leader no task is started: a service that waits for one has no trouble of its own. One that fails has.
+/// No task can start without a leader, so a waiting service is not a separate problem. A failing
+/// service is.
 #[test]
-fn what_waits_for_a_leader_is_told_with_lost_quorum() {
+fn service_waiting_for_a_leader_is_grouped_under_lost_quorum() {
     let found = |state, err| {
         let mut c = three();
         for at in [1, 2] {
@@ -357,15 +372,15 @@ fn what_waits_for_a_leader_is_told_with_lost_quorum() {
     assert_eq!(rules, ["quorum-lost", "service-below"]);
 }
 
-/// A manager may list what it remembers: then no manager leads in its list.
+/// A manager may return a stale node list in which no manager is the leader.
 #[test]
-fn a_list_without_a_leader_is_no_sign_of_health() {
+fn node_list_without_a_leader_does_not_count_as_healthy() {
     let mut headless = three();
     let managers = headless.nodes.iter_mut().filter_map(|node| node.manager.as_mut());
     managers.for_each(|manager| manager.leader = false);
     let mut store = three().store();
     store.apply(Delta::Nodes(headless.nodes.clone()), NOW);
-    assert!(lost(&store, ago(-2)).is_none(), "an election");
+    assert!(lost(&store, ago(-2)).is_none(), "an election may be in progress");
     store.apply(Delta::Nodes(headless.nodes), ago(-20));
     assert!(lost(&store, ago(-20)).is_some_and(|p| p.message.contains("no leader")));
     store.apply(Delta::Nodes(three().nodes), ago(-30));
@@ -375,7 +390,7 @@ fn a_list_without_a_leader_is_no_sign_of_health() {
 }
 
 #[test]
-fn a_majority_that_answers_is_given_time_to_elect() {
+fn responding_majority_gets_time_to_elect_a_leader() {
     let mut store = Store::default();
     let answering = vec![answering("id-of-m1", 3), answering("id-of-m2", 3)];
     let told = Leaderless { since: NOW, answering, silent: 1 };
@@ -384,7 +399,7 @@ fn a_majority_that_answers_is_given_time_to_elect() {
 }
 
 #[test]
-fn it_is_told_in_check_snapshot_and_report() {
+fn lost_quorum_appears_in_check_snapshot_and_report() {
     let mut store = Store::default();
     store.apply(leaderless(2, 5), NOW);
     let (name, endpoint) = ("default".to_owned(), "unix:///d".to_owned());
@@ -395,14 +410,14 @@ fn it_is_told_in_check_snapshot_and_report() {
     let report = taken.incident(Since::At(ago(60))).markdown();
     assert!(report.contains("| nodes | unknown: the Swarm has no leader |"), "{report}");
     assert!(report.contains("1 of 3 managers answers"), "{report}");
-    // What is not known is left out.
+    // Unknown details are omitted.
     assert!(report.starts_with("# Incident report: unix:///d\n"), "{report}");
     assert!(report.contains("| swarm | through unix:///d |"), "{report}");
     assert!(!report.contains("## Versions") && !report.contains("- API"), "{report}");
     let all = [Ok(taken)];
     let (verdict, text) = check(&all, false);
     assert!(verdict == Verdict::Critical && text.contains("SWARM CRITICAL: quorum lost"), "{text}");
-    let [Ok(taken)] = all else { panic!("one look") };
+    let [Ok(taken)] = all else { panic!("expected one snapshot") };
     let text = snapshot_text(std::slice::from_ref(&taken));
     assert_eq!(text.matches("  unknown: quorum lost: no leader, 1 of 3").count(), 3, "{text}");
     let json: serde_json::Value = serde_json::from_str(&snapshot_json(&[taken])).unwrap();
@@ -411,7 +426,7 @@ fn it_is_told_in_check_snapshot_and_report() {
 }
 
 #[test]
-fn quorum_at_risk_comes_before_a_service_that_never_ran() {
+fn quorum_risk_ranks_above_a_service_that_never_ran() {
     let found = |created: i64| {
         let mut c = down(three(), 2).service("web", 1);
         c.nodes[2].state = NodeState::Ready;
@@ -428,5 +443,5 @@ fn quorum_at_risk_comes_before_a_service_that_never_ran() {
         all(&c).iter().map(|p| p.rule).take(2).collect::<Vec<_>>()
     };
     assert_eq!(found(60), ["quorum-risk", "service-down"]);
-    assert_eq!(found(86_400), ["service-down", "quorum-risk"], "users had it");
+    assert_eq!(found(86_400), ["service-down", "quorum-risk"], "the service had users");
 }

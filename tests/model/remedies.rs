@@ -1,4 +1,4 @@
-//! Remedies that can work, beginnings and changes that are true.
+//! Tests that suggested remedies can work, and that reported start times and changes are accurate.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ fn offers(cluster: &Cluster, remedy: Remedy) -> bool {
     first(cluster).remedies.iter().any(|(r, _)| *r == remedy)
 }
 
-/// One task, which failed so.
+/// Builds a service whose only task failed with the given state and error.
 fn failing(state: TaskState, err: &str) -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("web", 1);
     c.tasks.clear();
@@ -33,32 +33,32 @@ fn spec(image: &str) -> Arc<str> {
 }
 
 #[test]
-fn a_rollback_is_offered_only_to_another_spec_that_did_not_fail() {
+fn rollback_is_offered_only_to_a_different_spec_that_did_not_fail() {
     let mut c = failing(TaskState::Failed, "task: non-zero exit (3)");
     c.last().spec = spec("api:1.9");
-    assert!(!offers(&c, Remedy::Rollback), "it was never updated");
+    assert!(!offers(&c, Remedy::Rollback), "the service was never updated");
     c.last().previous = Some(spec("api:1.9"));
-    assert!(!offers(&c, Remedy::Rollback), "the one before is the same");
+    assert!(!offers(&c, Remedy::Rollback), "the previous spec is identical");
     c.last().previous = Some(spec("api:1.8"));
     (c.last().previous_template, c.last().updated) = (Some(2), Some(ago(30)));
     assert!(offers(&c, Remedy::Rollback));
-    // Rolled back on demand: the spec before is the one that failed.
+    // After a manual rollback, the previous spec is the one that failed.
     let mut c = c.task(1, TaskState::Failed, "task: non-zero exit (7)", 90);
     Arc::make_mut(&mut c.tasks[1].spec).template = 2;
     let c = c.update(UpdateState::RollbackCompleted, "rollback completed");
-    assert!(!offers(&c, Remedy::Rollback), "it would return to what failed");
+    assert!(!offers(&c, Remedy::Rollback), "a rollback would restore the failing spec");
 }
 
 #[test]
-fn a_log_is_offered_only_where_there_was_a_container() {
+fn logs_are_offered_only_if_a_container_ran() {
     assert!(offers(&failing(TaskState::Failed, "task: non-zero exit (3)"), Remedy::Logs));
     assert!(!offers(&failing(TaskState::Rejected, "No such image: api:1.9"), Remedy::Logs));
     let unmade = "starting container failed: unable to find user nosuchuser";
-    assert!(!offers(&failing(TaskState::Failed, unmade), Remedy::Logs), "it never ran");
+    assert!(!offers(&failing(TaskState::Failed, unmade), Remedy::Logs), "the container never ran");
 }
 
 #[test]
-fn a_rollback_tells_when_it_changes_nothing_or_returns_to_what_failed() {
+fn rollback_plan_reports_an_identical_or_previously_failing_spec() {
     let mut c = failing(TaskState::Failed, "task: non-zero exit (7)");
     c.tasks[0].spec = {
         let mut spec = (*c.tasks[0].spec).clone();
@@ -91,7 +91,7 @@ fn a_rollback_tells_when_it_changes_nothing_or_returns_to_what_failed() {
 }
 
 #[test]
-fn what_never_ran_is_told_since_its_creation() {
+fn problem_of_a_service_that_never_ran_starts_at_its_creation() {
     let mut c = failing(TaskState::Rejected, "No such image: api:1.9");
     c.last().created = Some(ago(1_440));
     assert_eq!(first(&c).since, Began::At(ago(1_440)));
@@ -100,9 +100,9 @@ fn what_never_ran_is_told_since_its_creation() {
         c = c.task(1, TaskState::Rejected, "No such image: api:1.9", age);
     }
     let full = first(&c);
-    assert_eq!(full.since, Began::At(ago(1_440)), "the kept history is full");
+    assert_eq!(full.since, Began::At(ago(1_440)), "even when the task history is full");
     assert!(full.why.starts_with("as far as the manager remembers, it never ran"), "{}", full.why);
-    // It ran once: no longer so.
+    // This no longer applies once a task has run.
     let ran = c.clone().task(1, TaskState::Failed, "task: non-zero exit (1)", 30);
     assert_ne!(first(&ran).since, Began::At(ago(1_440)));
     let updated = c.update(UpdateState::Updating, "update in progress");
@@ -110,21 +110,21 @@ fn what_never_ran_is_told_since_its_creation() {
 }
 
 #[test]
-fn the_spec_changed_when_it_did_not_when_its_object_was_written() {
+fn change_time_ignores_writes_that_leave_the_spec_unchanged() {
     let changed = |c: &Cluster| c.store().changed(&c.services[0]);
     let mut c = cluster().manager("m1").service("web", 1);
-    // A lost quorum returned: nobody changed anything.
+    // Regaining quorum rewrites the service without changing its spec.
     c.last().updated = Some(ago(5));
     assert_eq!(changed(&c), Some(ago(12 * 86_400)));
-    // An update: its end writes the object as well.
+    // Completing an update also rewrites the service.
     let mut updated = c.clone().update(UpdateState::Completed, "update completed");
     updated.last().updated = Some(ago(5));
     assert_eq!(changed(&updated), Some(ago(130)));
-    // A scale has no status.
+    // Scaling sets no update status.
     c.last().spec = spec("api:1.9");
     c.last().previous = Some(spec("api:1.8"));
     assert_eq!(changed(&c), Some(ago(5)));
-    // Written again without a change: when it changed is not known, unless it was seen.
+    // After an identical write, the time of the last change is unknown unless skep observed it.
     c.last().previous = Some(spec("api:1.9"));
     assert_eq!(changed(&c), None);
     let mut store = c.store();
@@ -144,7 +144,7 @@ fn the_spec_changed_when_it_did_not_when_its_object_was_written() {
     assert_eq!(store.changed(&c.services[0]), Some(ago(700)));
 }
 
-/// An update that starts first and has no place for the new task beside the old one.
+/// Builds a start-first update whose new task does not fit next to the old one.
 fn stuck(fill: impl FnOnce(&mut Cluster), err: &str) -> Cluster {
     let mut c = cluster().manager("n1").service("web", 1);
     fill(&mut c);
@@ -159,7 +159,7 @@ fn stuck(fill: impl FnOnce(&mut Cluster), err: &str) -> Cluster {
 }
 
 #[test]
-fn a_stuck_update_is_freed_by_its_order_first() {
+fn stuck_start_first_update_suggests_stop_first() {
     let port = |c: &mut Cluster| {
         c.last().ports.push(Port {
             protocol: "tcp".into(),
@@ -192,7 +192,7 @@ fn a_stuck_update_is_freed_by_its_order_first() {
 }
 
 #[test]
-fn a_rolled_back_update_is_told_while_it_is_recent_though_the_service_is_short() {
+fn recent_rollback_takes_precedence_over_missing_replicas() {
     let at = |age: i64| {
         let mut c = cluster().manager("m1").node("n2").service("web", 2);
         c.tasks.pop();
@@ -202,7 +202,7 @@ fn a_rolled_back_update_is_told_while_it_is_recent_though_the_service_is_short()
             "update rolled back due to failure or early termination of task x",
         );
         c.last().update.as_mut().unwrap().completed = Some(ago(age));
-        // It was made of the spec that failed.
+        // The failed task ran the spec that was rolled back.
         Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 77;
         first(&c)
     };
@@ -213,7 +213,7 @@ fn a_rolled_back_update_is_told_while_it_is_recent_though_the_service_is_short()
 }
 
 #[test]
-fn one_restart_attempt_is_told_in_the_singular() {
+fn single_restart_attempt_uses_the_singular() {
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     c.last().restart.max_attempts = 1;
@@ -224,9 +224,9 @@ fn one_restart_attempt_is_told_in_the_singular() {
     assert!(told.message.contains("its one restart attempt is used up"), "{told:?}");
 }
 
-/// The spec has it in bytes.
+/// The spec stores the limit in bytes.
 #[test]
-fn a_memory_limit_is_raised_to_a_figure_that_can_be_typed() {
+fn suggested_memory_limit_is_given_in_bytes() {
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     c.last().limits = Resources { memory: 8 << 20, ..Resources::default() };
@@ -236,7 +236,7 @@ fn a_memory_limit_is_raised_to_a_figure_that_can_be_typed() {
 }
 
 #[test]
-fn a_rollback_says_that_the_problem_is_older_than_the_change() {
+fn rollback_remedy_notes_when_the_problem_predates_the_change() {
     let advice = |changed: i64, template: u64| {
         let mut c = failing(TaskState::Failed, "task: non-zero exit (3)");
         for age in [30, 40, 50] {
@@ -248,7 +248,11 @@ fn a_rollback_says_that_the_problem_is_older_than_the_change() {
         let told = first(&c);
         told.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Rollback).unwrap().1.clone()
     };
-    assert_eq!(advice(43, 2), "or go back to the spec before", "one failure may be by chance");
+    assert_eq!(
+        advice(43, 2),
+        "or go back to the spec before",
+        "one earlier failure may be a coincidence"
+    );
     assert_eq!(advice(60, 2), "or go back to the spec before");
     assert_eq!(
         advice(25, 2),
@@ -258,7 +262,7 @@ fn a_rollback_says_that_the_problem_is_older_than_the_change() {
 }
 
 #[test]
-fn a_rollback_warns_of_a_spec_that_failed_until_it_was_replaced() {
+fn rollback_warns_if_the_previous_spec_was_failing_when_replaced() {
     let warns = |ages: &[i64]| {
         let mut c = cluster().manager("m1").service("web", 1);
         for age in ages {
@@ -285,7 +289,7 @@ fn a_rollback_warns_of_a_spec_that_failed_until_it_was_replaced() {
     assert!(!warns(&[40]) && !warns(&[900, 910]));
 }
 
-/// One more task, of the spec in force in [`paused_twice`].
+/// Adds a task that runs the current spec of [`paused_twice`].
 fn of_last_update(c: Cluster, slot: u64, state: TaskState, err: &str) -> Cluster {
     let age = if state == TaskState::Running { 300 } else { 20 };
     let mut c = c.task(slot, state, err, age);
@@ -294,8 +298,9 @@ fn of_last_update(c: Cluster, slot: u64, state: TaskState, err: &str) -> Cluster
     c
 }
 
-/// An update to an image that no node has was paused, and then a variable was added. The manager has forgotten the tasks
-/// of the first update; one task runs, of this template.
+/// Builds a service whose update to a missing image was paused and then followed by an environment
+/// change. The tasks of the first update have been pruned. One task with the template `running` is
+/// still up.
 fn paused_twice(running: u64) -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("web", 2);
     c.tasks.truncate(1);
@@ -311,15 +316,21 @@ fn paused_twice(running: u64) -> Cluster {
 }
 
 #[test]
-fn one_step_back_is_no_cure_where_only_tasks_of_an_even_older_spec_run() {
+fn rollback_is_not_enough_if_only_tasks_of_an_even_older_spec_run() {
     let problem = first(&paused_twice(1));
     assert!(problem.why.contains("an earlier update did not finish either"), "{problem:?}");
-    assert!(matches!(problem.since, Began::By(_)), "it began before the last change: {problem:?}");
+    assert!(
+        matches!(problem.since, Began::By(_)),
+        "the problem predates the last change: {problem:?}"
+    );
     assert_eq!(
         problem.remedies[0],
         (Remedy::Update, "back to shop/api:1.8, which still runs".into())
     );
-    assert!(!first(&paused_twice(2)).why.contains("earlier update"), "the one before runs");
+    assert!(
+        !first(&paused_twice(2)).why.contains("earlier update"),
+        "the previous spec is running"
+    );
 
     let back = |c: Cluster| {
         let spec = |env: &[&str]| {
@@ -336,7 +347,7 @@ fn one_step_back_is_no_cure_where_only_tasks_of_an_even_older_spec_run() {
     };
     assert_eq!(back(paused_twice(1)), (true, Confirm::Type("web".into())));
     assert_eq!(back(paused_twice(2)), (false, Confirm::Yes));
-    // Two updates in quick succession, and nothing fails.
+    // Two updates were made in quick succession, and nothing is failing.
     let mut healthy = paused_twice(1).update(UpdateState::Updating, "update in progress");
     healthy.tasks.truncate(1);
     assert_eq!(
@@ -344,8 +355,8 @@ fn one_step_back_is_no_cure_where_only_tasks_of_an_even_older_spec_run() {
         (false, Confirm::Yes)
     );
     let pulls = of_last_update(healthy, 2, TaskState::Preparing, "failed to resolve reference");
-    assert!(back(pulls).0, "engine 29 does not give up on an image");
-    // Scaled in the middle of an update, and one task of it was killed.
+    assert!(back(pulls).0, "Docker 29 keeps retrying a failed pull");
+    // The service was scaled during an update, and one of the update's tasks was killed.
     let mut scaled = of_last_update(paused_twice(1), 3, TaskState::Running, "");
     scaled.last().previous_template = Some(3);
     assert!(!back(scaled).0);

@@ -1,4 +1,4 @@
-//! What is told without a screen: reports, `check` and `snapshot`, from fixtures.
+//! Tests non-interactive output (incident reports, `check` and `snapshot`) against fixtures.
 
 use std::{sync::Arc, time::Duration};
 
@@ -47,7 +47,7 @@ fn entry(age: i64, (kind, name): (&str, &str), text: &str, meaning: Meaning) -> 
     }
 }
 
-/// `web`, one of whose tasks fails again and again.
+/// Builds a `web` service with one crash-looping replica.
 fn looping() -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("web", 2);
     c.tasks.retain(|t| t.slot != 1);
@@ -58,7 +58,7 @@ fn looping() -> Cluster {
 }
 
 #[test]
-fn what_happens_again_and_again_is_one_row_and_hides_no_change() {
+fn repeated_events_collapse_into_one_row_between_changes() {
     let mut past = vec![entry(4_000, ("service", "web"), "image a:1 → a:2", Meaning::Change)];
     let fails = |age: i64| {
         let text = format!("→ failed on n{}: task: non-zero exit (3)", age % 3);
@@ -80,7 +80,7 @@ fn what_happens_again_and_again_is_one_row_and_hides_no_change() {
 }
 
 #[test]
-fn many_small_things_do_not_push_a_change_out_of_the_report() {
+fn many_minor_events_do_not_push_a_change_out_of_the_report() {
     let mut past = vec![entry(4_000, ("service", "web"), "image a:1 → a:2", Meaning::Change)];
     past.extend((0..2_000).map(|n| {
         entry(3_900 - n, ("task", &format!("job.{n}")), "→ failed: no", Meaning::Failure)
@@ -94,11 +94,11 @@ fn many_small_things_do_not_push_a_change_out_of_the_report() {
 }
 
 #[test]
-fn a_finding_is_told_with_what_to_do_and_the_end_of_its_log() {
+fn finding_includes_its_remedy_and_last_log_lines() {
     let store = looping().store();
     let mut taken = taken(store);
     let tasks = witnesses(&taken.store, &taken.problems);
-    assert_eq!(tasks.len(), 1, "of each problem one");
+    assert_eq!(tasks.len(), 1, "expected one task per problem");
     let told = |taken: &Taken| taken.incident(Since::At(ago(3_600))).markdown();
     assert!(told(&taken).contains("- to do: read the log: what it wrote last"), "{}", told(&taken));
     let lines = vec![(ago(11), "no \u{1b}[31mdatabase`".to_owned()), (ago(10), "bye".to_owned())];
@@ -115,9 +115,9 @@ fn a_finding_is_told_with_what_to_do_and_the_end_of_its_log() {
     assert!(said.contains("- log of web.1: can't be read: nothing comes from its node"), "{said}");
 }
 
-/// What can't be read may hide something worse than a warning, whichever way it is unknown.
+/// Unavailable data may hide something worse than a warning, whatever the reason it is unavailable.
 #[test]
-fn a_warning_beside_an_unknown_part_is_unknown() {
+fn check_is_unknown_if_a_warning_coincides_with_missing_required_data() {
     let refused = |part, why: &str| Delta::Unread(part, why.into());
     let gaps = Delta::Gaps(Part::Nodes, "1 of 3 can't be read".into());
     let silent = Delta::Silent(Part::Nodes, "no answer".into(), NOW);
@@ -140,7 +140,7 @@ fn a_warning_beside_an_unknown_part_is_unknown() {
 }
 
 #[test]
-fn what_can_not_be_read_at_all_is_not_counted() {
+fn unavailable_lists_are_shown_as_unknown_instead_of_zero() {
     let mut store = cluster().manager("m1").store();
     for part in [Part::Services, Part::Tasks] {
         store.apply(Delta::Unread(part, "2 of 2 can't be read".into()), NOW);
@@ -153,21 +153,23 @@ fn what_can_not_be_read_at_all_is_not_counted() {
     assert!(said.contains("1 nodes; services unknown: 2 of 2"), "{said}");
 }
 
-/// An age counts back from the manager's clock, whatever ours says.
 #[test]
-fn the_age_of_a_report_counts_by_the_managers_clock() {
+fn relative_report_period_uses_the_managers_clock() {
     let store = cluster().manager("m1").service("web", 1).store();
     let (name, endpoint) = ("prod".into(), "unix:///x".into());
     let taken = Taken::new(store, NOW, name, endpoint, Duration::ZERO, &Thresholds::default());
     let covers = |since| taken.incident(since).since;
     assert_eq!(covers(Since::Ago(Duration::from_secs(900))), ago(900));
     assert_eq!(covers(Since::At(ago(60))), ago(60));
-    assert!(covers(Since::Ago(Duration::MAX)) < ago(900), "an age without end is no panic");
+    assert!(
+        covers(Since::Ago(Duration::MAX)) < ago(900),
+        "the maximum duration should not overflow"
+    );
 }
 
-/// An engine that is five years ahead makes no report of the future.
+/// A manager whose clock is five years ahead must not produce a report dated in the future.
 #[test]
-fn a_report_is_written_by_our_clock() {
+fn report_date_uses_the_local_clock() {
     let mut taken = taken(looping().store());
     let text = |taken: &Taken| taken.incident(Since::At(ago(60))).markdown();
     assert!(!text(&taken).contains("| clock |"));
@@ -179,10 +181,8 @@ fn a_report_is_written_by_our_clock() {
     assert!(check(&[Ok(taken)], false).1.contains("; clock 5y behind the manager's"));
 }
 
-/// What was done before the time that it covers is none of it, nor are passing states; nothing that somebody
-/// wrote is Markdown.
 #[test]
-fn a_report_tells_its_own_time_in_its_own_words() {
+fn report_omits_old_and_transient_events_and_escapes_markdown() {
     let mut store = looping().store();
     let scaled = |age| entry(age, ("action", "web"), &format!("scale {age}"), Meaning::Action);
     let passing = Entry {
@@ -200,11 +200,11 @@ fn a_report_tells_its_own_time_in_its_own_words() {
     assert!(!report.contains("new → preparing"), "{report}");
     assert!(report.contains(r"image \[a\](http://b) \| \`c\` \<d\>"), "{report}");
     assert!(report.contains("| **!** ready → down |"), "{report}");
-    assert!(report.contains("0 critical, 1 warning."), "advice is none: {report}");
+    assert!(report.contains("0 critical, 1 warning."), "advice should not be counted: {report}");
 }
 
 #[test]
-fn a_node_that_is_away_is_asked_for_no_log() {
+fn logs_are_not_requested_from_a_down_node() {
     let on = |node: &str, state: skep::cluster::NodeState| {
         let mut c = looping();
         c.nodes.iter_mut().find(|n| &*n.hostname == node).unwrap().state = state;
@@ -220,7 +220,7 @@ fn a_node_that_is_away_is_asked_for_no_log() {
 }
 
 #[test]
-fn a_start_and_its_end_are_two_things() {
+fn task_starts_and_exits_collapse_into_separate_rows() {
     let text = |age, text: &str| entry(age, ("task", "cron.1"), text, Meaning::Other);
     let past = [300, 200, 100].into_iter().flat_map(|age| {
         [text(age, "starting → running on n1"), text(age - 9, "running → complete on n1")]
@@ -232,9 +232,9 @@ fn a_start_and_its_end_are_two_things() {
     assert!(rows.len() == 2 && rows.iter().all(|row| row.contains("(3 times until ")), "{rows:#?}");
 }
 
-/// A spec is not to blame for tasks whose engine was powered off.
+/// A spec is not to blame for tasks whose node was powered off.
 #[test]
-fn what_went_with_its_node_speaks_against_no_spec() {
+fn tasks_lost_with_their_node_do_not_count_against_the_spec() {
     let failed = |age: i64, code: u8| {
         let text = format!("→ failed on n2: task: non-zero exit ({code})");
         entry(age, ("task", "web.1"), &text, Meaning::Failure)
@@ -250,13 +250,13 @@ fn what_went_with_its_node_speaks_against_no_spec() {
 }
 
 #[test]
-fn a_failure_counts_for_the_spec_that_its_task_ran() {
+fn failure_counts_against_the_spec_that_its_task_ran() {
     let mut c = cluster().manager("m1").service("web", 1);
     for (age, image) in [(50, "web:2"), (40, "web:2"), (30, "web:1")] {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
         Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).image = image.into();
     }
-    // Of the spec before, though of the same image: it ended while another one came into force.
+    // This task ran the previous spec with the same image, and failed after the update.
     c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", 55);
     let old = c.tasks.last_mut().unwrap();
     old.created = Some(ago(500));
@@ -271,7 +271,7 @@ fn a_failure_counts_for_the_spec_that_its_task_ran() {
 }
 
 #[test]
-fn a_report_has_the_cause_and_the_versions_and_says_where_there_is_nothing() {
+fn report_includes_cause_and_versions_and_marks_empty_sections() {
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     let text = report(c.task(1, TaskState::Rejected, "No such image: web:1", 60).store());

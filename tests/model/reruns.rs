@@ -1,4 +1,5 @@
-//! What a plan says of work that runs again: jobs, one-shots, work that repeats, paused updates.
+//! Tests how plans describe work that runs again: jobs, one-shot and periodic services, and paused
+//! updates.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +30,7 @@ fn plan(c: &Cluster, document: &Document, change: &Change) -> Plan {
     Plan::new(ClusterNo(0), std::slice::from_ref(document), change, &c.store())
 }
 
-/// What happens to the tasks, the warnings, and whether the name must be typed.
+/// Returns the plan's task summary, its warnings, and whether it requires typing the name.
 fn told(c: &Cluster, document: &Document, change: &Change) -> (String, String, bool) {
     let mut plan = plan(c, document, change);
     let typed = matches!(plan.confirm, Confirm::Type(_));
@@ -51,7 +52,7 @@ fn work(replicas: u64, condition: RestartCondition, delay: u64) -> Cluster {
 }
 
 #[test]
-fn a_one_shot_that_is_done_runs_again_with_a_new_template_only() {
+fn completed_one_shot_reruns_only_if_its_template_changes() {
     for condition in [RestartCondition::None, RestartCondition::OnFailure] {
         let c = work(1, condition, 5).task(1, TaskState::Complete, "", 300);
         for change in [Change::Force, Change::Image("shop/api:1.9".into())] {
@@ -68,7 +69,7 @@ fn a_one_shot_that_is_done_runs_again_with_a_new_template_only() {
 }
 
 #[test]
-fn work_that_waits_for_its_next_run_runs_now() {
+fn template_change_runs_a_waiting_periodic_task_immediately() {
     let mut c = work(1, RestartCondition::Any, 86_400).task(1, TaskState::Complete, "", 3_600);
     c = c.task(1, TaskState::Ready, "", 3_600);
     let task = c.tasks.last_mut().unwrap();
@@ -79,7 +80,7 @@ fn work_that_waits_for_its_next_run_runs_now() {
 }
 
 #[test]
-fn what_is_missing_starts_with_what_is_replaced() {
+fn redeploy_also_starts_missing_tasks() {
     let mut c = work(3, RestartCondition::Any, 5);
     for slot in 1..3 {
         c = c.task(slot, TaskState::Running, "", 300);
@@ -90,7 +91,7 @@ fn what_is_missing_starts_with_what_is_replaced() {
 }
 
 #[test]
-fn every_write_to_a_job_runs_all_of_it_again() {
+fn any_change_to_a_job_reruns_all_of_its_tasks() {
     let mut c = work(3, RestartCondition::None, 5);
     c.last().mode = Mode::ReplicatedJob { concurrent: 3, total: 3 };
     for slot in 1..4 {
@@ -131,12 +132,15 @@ fn any_write_resumes_a_paused_update() {
             assert_eq!(typed, is_paused);
         }
         let (_, warnings, typed) = told(&c, &replicated(4), &Change::Image("a:3".into()));
-        assert!(!warnings.contains("this resumes") && !typed, "it replaces all: {warnings}");
+        assert!(
+            !warnings.contains("this resumes") && !typed,
+            "a new image replaces every task: {warnings}"
+        );
     }
 }
 
 #[test]
-fn only_a_job_scaled_to_nothing_is_told_as_a_job() {
+fn service_scaled_to_zero_is_not_described_as_a_job() {
     let mut c = work(2, RestartCondition::Any, 5);
     for slot in 1..3 {
         c = c.task(slot, TaskState::Running, "", 300);
@@ -145,9 +149,9 @@ fn only_a_job_scaled_to_nothing_is_told_as_a_job() {
     assert!(text.starts_with("2 of 2 replicas stop"), "{text}");
 }
 
-/// The engine takes an early end for a failure, unless it may have as many as it likes.
+/// The engine counts an early exit as a failure, unless the policy tolerates any number of them.
 #[test]
-fn an_early_end_is_warned_of_where_it_does_harm() {
+fn early_exit_warning_appears_only_if_it_would_trigger_a_rollback() {
     let c = work(1, RestartCondition::None, 5).task(1, TaskState::Complete, "", 300);
     let warned = |policy: Value| {
         let mut document = replicated(1);
@@ -160,9 +164,8 @@ fn an_early_end_is_warned_of_where_it_does_harm() {
     assert!(!warned(json!({ "FailureAction": "continue" })));
 }
 
-/// Tasks of the old spec that stop already are not replaced any more.
 #[test]
-fn a_resumed_update_replaces_only_what_is_wanted() {
+fn resumed_update_does_not_count_tasks_that_are_already_stopping() {
     let mut c = work(2, RestartCondition::Any, 5);
     for slot in 1..3 {
         c = c.task(slot, TaskState::Running, "", 300);

@@ -91,7 +91,7 @@ fn slot_left_by_a_scale_down_is_not_given_up() {
 }
 
 #[test]
-fn global_service_misses_no_task_on_a_node_that_it_left() {
+fn global_service_is_not_missing_a_task_on_a_node_it_was_evicted_from() {
     for (state, err) in [(TaskState::Shutdown, ""), (TaskState::Rejected, EVICTED)] {
         let mut c = service(0, RestartCondition::None, 0).task(0, state, err, 300);
         c.last().mode = Mode::Global;

@@ -1,4 +1,4 @@
-//! An update that the engine rolled back: what is told is the update that failed, once.
+//! Tests that an update rolled back by the engine is reported once, as the update that failed.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ fn spec(tag: &str) -> Arc<str> {
         .into()
 }
 
-/// `web`, of two replicas, before its update.
+/// Builds a `web` service with two replicas, before its update.
 fn before() -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 2);
     let web = c.last();
@@ -34,7 +34,7 @@ fn before() -> Cluster {
     c
 }
 
-/// The service while it is updated.
+/// Starts an update of the service to `lab/app:1.1`.
 fn updating(mut c: Cluster) -> Cluster {
     c = c.update(UpdateState::Updating, "update in progress");
     let web = c.last();
@@ -46,7 +46,7 @@ fn updating(mut c: Cluster) -> Cluster {
     c
 }
 
-/// A task of the new spec failed.
+/// Adds a failed task that ran the new spec.
 fn failed(mut c: Cluster) -> Cluster {
     c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", 50);
     let task = c.tasks.last_mut().unwrap();
@@ -55,7 +55,7 @@ fn failed(mut c: Cluster) -> Cluster {
     c
 }
 
-/// The engine went back to the spec before.
+/// Completes the engine's automatic rollback to the previous spec.
 fn rolled_back(mut c: Cluster) -> Cluster {
     let web = c.last();
     web.version += 1_000;
@@ -83,12 +83,12 @@ fn loud(all: &[Arc<Problem>]) -> Vec<&Problem> {
 }
 
 #[test]
-fn what_the_failed_update_changed_is_told_once() {
+fn failed_update_is_reported_once_with_its_changes() {
     let mut triage = Triage::new(Thresholds::default());
     let c = before();
     let mut store = c.store();
     triage.update(&mut store, ago(70));
-    // The update, and the task that fails of it.
+    // The update starts and its first task fails.
     let mut c = updating(c);
     store.apply(listed(&c.services), ago(59));
     c.tasks.retain(|t| t.slot != 1);
@@ -96,7 +96,7 @@ fn what_the_failed_update_changed_is_told_once() {
     tell_tasks(&mut store, &c, 5, 49);
     triage.update(&mut store, ago(49));
     assert_eq!(loud(triage.problems()).len(), 1, "{:?}", triage.problems());
-    // The tasks are told before the service: it looks well for a moment.
+    // The task list arrives before the service, so the service briefly looks healthy.
     c = c.task(1, TaskState::Running, "", 46);
     let old = c.tasks.last_mut().unwrap();
     Arc::make_mut(&mut old.spec).image = "lab/app:1.0".into();
@@ -109,12 +109,16 @@ fn what_the_failed_update_changed_is_told_once() {
     let all = triage.problems();
     let told = loud(all);
     assert_eq!((told.len(), told[0].rule), (1, "update-rolled-back"), "{told:?}");
-    assert_eq!(told[0].times, 1, "it is one event");
-    assert_eq!(told[0].since, Began::At(ago(50)), "since it failed, not since it was undone");
+    assert_eq!(told[0].times, 1, "the failure and the rollback are one incident");
+    assert_eq!(
+        told[0].since,
+        Began::At(ago(50)),
+        "the problem starts at the failure, not the rollback"
+    );
     let change = told[0].before.as_ref().unwrap();
     assert_eq!(change.text, "image lab/app:1.0 → lab/app:1.1, command changed");
     assert_eq!(change.at, ago(60));
-    // In the time line the engine's own step is none of a user's changes.
+    // The timeline does not list the engine's rollback as a user's change.
     let of = |meaning| {
         let of = store.journal().iter().filter(move |e| e.meaning == meaning);
         of.map(|e| e.text.to_string()).collect::<Vec<_>>()
@@ -127,7 +131,7 @@ fn what_the_failed_update_changed_is_told_once() {
 }
 
 #[test]
-fn skep_started_later_reads_the_failed_update_from_its_tasks() {
+fn failed_update_is_reconstructed_from_tasks_if_skep_starts_later() {
     let c = rolled_back(failed(before()));
     let all = problems(&c.store(), NOW, &Thresholds::default());
     let told = loud(&all);
@@ -135,7 +139,7 @@ fn skep_started_later_reads_the_failed_update_from_its_tasks() {
     assert_eq!(told[0].since, Began::At(ago(50)));
     let change = told[0].before.as_ref().unwrap();
     assert_eq!((change.text.as_str(), change.at), ("image lab/app:1.0 → lab/app:1.1", ago(60)));
-    // The image was the same: something else of the spec was not.
+    // The image is unchanged, so some other part of the spec must have differed.
     let mut c = rolled_back(failed(before()));
     Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).image = "lab/app:1.0".into();
     let all = problems(&c.store(), NOW, &Thresholds::default());
@@ -144,7 +148,7 @@ fn skep_started_later_reads_the_failed_update_from_its_tasks() {
 }
 
 #[test]
-fn a_rollback_that_someone_asked_for_is_their_change() {
+fn manual_rollback_is_recorded_as_a_change() {
     let mut c = updating(before());
     let mut store = c.store();
     let web = c.last();
@@ -164,7 +168,7 @@ fn a_rollback_that_someone_asked_for_is_their_change() {
     assert_eq!(said, Some(("image lab/app:1.1 → lab/app:1.0, command changed", ago(30))));
 }
 
-/// The only finding above advice: its rule, and what it says.
+/// Returns the rule and message of the only problem more severe than advice.
 fn only(c: &Cluster) -> (&'static str, String) {
     let all = problems(&c.store(), NOW, &Thresholds::default());
     let told = loud(&all);
@@ -175,15 +179,15 @@ fn only(c: &Cluster) -> (&'static str, String) {
 const UNDONE: &str = "update rolled back: task: non-zero exit (3)";
 
 #[test]
-fn what_fails_after_a_rollback_is_no_cause_of_it() {
+fn failure_after_a_rollback_is_not_reported_as_its_cause() {
     let undone = rolled_back(failed(before()));
     assert_eq!(only(&undone), ("update-rolled-back", format!("web 2/2: {UNDONE}")));
     for err in ["task: non-zero exit (137)", "task: non-zero exit (1)", "No such container: x"] {
-        // It was started again.
+        // The failed task was restarted.
         let c = undone.clone().task(1, TaskState::Failed, err, 20);
         assert_eq!(only(&c), ("update-rolled-back", format!("web 2/2: {UNDONE}")));
     }
-    // It was not, and that is another story; also if nothing runs any more.
+    // A task that was not restarted is a separate problem, even if no task is left running.
     let killed = "killed (exit 137)";
     for (left, rule) in [(1, "service-below"), (0, "service-down")] {
         let mut c = undone.clone();
@@ -198,21 +202,22 @@ fn what_fails_after_a_rollback_is_no_cause_of_it() {
 }
 
 #[test]
-fn a_rollback_is_told_without_a_gap_while_the_service_is_short() {
+fn rollback_stays_reported_while_the_service_is_degraded() {
     for age in [10, 45, 3_600] {
         let mut c = rolled_back(before());
         let update = c.last().update.as_mut().unwrap();
         (update.started, update.completed) = (Some(ago(age + 10)), Some(ago(age)));
         c.tasks.pop();
-        // Its node was lost, and the next task has just been made: what is missing is not missing for the update.
+        // The task's node was lost and its replacement was just created, so the update is not to
+        // blame for the missing replica.
         let c = c.task(2, TaskState::Preparing, "", 2);
         assert_eq!(only(&c), ("update-rolled-back", "web: update rolled back".into()), "{age}");
     }
 }
 
-/// The program exits when its database is gone, minutes after a bad update of it was undone.
+/// Minutes after a bad update was rolled back, the program exits because its database is gone.
 #[test]
-fn an_update_that_was_undone_is_not_why_something_fails_later() {
+fn rolled_back_update_is_not_blamed_for_a_later_failure() {
     let mut w = Watched::new(before());
     w.cluster = failed(updating(w.cluster.clone()));
     w.cluster.tasks.retain(|t| t.slot != 1 || t.state == TaskState::Failed);
@@ -220,7 +225,7 @@ fn an_update_that_was_undone_is_not_why_something_fails_later() {
     w.cluster = rolled_back(w.cluster.clone()).task(1, TaskState::Running, "", 46);
     assert_eq!(loud(w.after(1))[0].rule, "update-rolled-back");
     w.after(300);
-    // One replica notices it first.
+    // One replica fails first.
     let exit = "task: non-zero exit (1)";
     let fails = |c: &mut Cluster, slot, at: i64| {
         let runs = |t: &&mut skep::cluster::Task| t.slot == slot && t.state == TaskState::Running;
@@ -235,7 +240,7 @@ fn an_update_that_was_undone_is_not_why_something_fails_later() {
         (told.rule, told.since, &told.before),
         ("service-below", Began::At(ago(-303)), &None)
     );
-    // The manager keeps the last four of each slot.
+    // The manager retains only the last four tasks of each slot.
     w.cluster.tasks.clear();
     for at in [315, 321, 327, 333] {
         for slot in [1, 2] {
@@ -244,19 +249,19 @@ fn an_update_that_was_undone_is_not_why_something_fails_later() {
     }
     let told = loud(w.after(30))[0].clone();
     assert_eq!((told.rule, told.times, &told.before), ("service-down", 1, &None), "{told:?}");
-    let since = told.since.exactly().expect("it was seen");
+    let since = told.since.exactly().expect("the start was observed");
     assert!((ago(-303)..=ago(-306)).contains(&since), "{since:?}");
-    // One that looks only now has nothing else to say of it.
+    // A one-off check without any history does not blame the update either.
     let now = problems(&w.cluster.store_at(w.now), w.now, &Thresholds::default());
     assert_eq!(loud(&now)[0].before, None);
-    // In the time line it led to the one failure that it was undone for.
+    // The timeline links the update only to the failure that caused its rollback.
     let led_to: Vec<u32> = consequences(w.store.journal()).values().map(|c| c.failures).collect();
     assert_eq!(led_to, [1]);
 }
 
-/// Both replicas had to leave their node a moment ago.
+/// Both replicas were evicted from their node a moment ago.
 #[test]
-fn old_failures_are_not_why_an_update_was_undone() {
+fn unrelated_old_failures_are_not_reported_as_the_cause_of_a_rollback() {
     let mut c = rolled_back(failed(before()));
     let update = c.last().update.as_mut().unwrap();
     (update.started, update.completed) = (Some(ago(910)), Some(ago(900)));
@@ -276,9 +281,9 @@ fn old_failures_are_not_why_an_update_was_undone() {
     assert_eq!(only(&c), ("update-rolled-back", "web: update rolled back".into()));
 }
 
-/// Somebody rolled a bad update back, and the manager has forgotten its tasks.
+/// Someone rolled back a bad update, and the manager has since pruned that update's tasks.
 #[test]
-fn no_rollback_is_offered_to_a_spec_that_was_undone() {
+fn rollback_is_not_offered_to_a_spec_that_was_rolled_back() {
     let offers = |is_undone: bool| {
         let mut c = updating(before());
         let web = c.last();
@@ -300,9 +305,9 @@ fn no_rollback_is_offered_to_a_spec_that_was_undone() {
     assert!(!offers(true));
 }
 
-/// The service is read before its tasks, and its last message names no task.
+/// The service is read before its tasks, and its final update message does not name a task.
 #[test]
-fn a_rollback_that_ends_is_told_without_a_gap() {
+fn rollback_stays_reported_at_the_moment_it_completes() {
     let mut c = rolled_back(failed(updating(before())));
     let update = c.last().update.as_mut().unwrap();
     (update.message, update.completed) = ("rollback completed".into(), Some(ago(1)));
@@ -311,7 +316,7 @@ fn a_rollback_that_ends_is_told_without_a_gap() {
 }
 
 #[test]
-fn going_back_from_what_had_no_node_ends_no_outage_until_a_task_runs() {
+fn rollback_of_an_unschedulable_spec_is_an_outage_until_a_task_runs() {
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     c = c.task(1, TaskState::Pending, "no suitable node", 20).task(1, TaskState::Ready, "", 1);
@@ -321,14 +326,15 @@ fn going_back_from_what_had_no_node_ends_no_outage_until_a_task_runs() {
     let told = |c: &Cluster| problems(&c.store(), NOW, &Thresholds::default());
     let down = loud(&told(&c)).first().map(|p| (p.rule, p.since.exactly()));
     assert_eq!(down, Some(("service-down", c.tasks[0].created)));
-    // It stays in the list, also through the next update.
+    // The pending task stays listed, but is ignored during the next update.
     let later = told(&c.task(1, TaskState::Shutdown, "", 2));
     assert!(loud(&later).is_empty(), "{later:?}");
 }
 
-/// So many of its two replicas fail with this exit code; then an update is paused whose tasks fail with 3.
+/// `failing` of the two replicas are already exiting with `code`. Then an update is paused because
+/// its tasks exit with code 3.
 #[test]
-fn an_update_is_not_blamed_for_what_failed_as_badly_before_it() {
+fn update_is_not_blamed_if_the_service_failed_the_same_way_before() {
     let is_blamed = |failing: u64, code: u8| {
         let mut c = before();
         c.tasks.retain(|task| task.slot > failing);
@@ -351,16 +357,19 @@ fn an_update_is_not_blamed_for_what_failed_as_badly_before_it() {
         assert_eq!(told.rule, "update-paused");
         assert_eq!(told.before.is_some(), told.since != since, "{told:?}");
         let named = told.before.as_ref().map_or(&told.why, |before| &before.text);
-        assert!(named.contains("lab/app:1.1"), "either way: {told:?}");
+        assert!(
+            named.contains("lab/app:1.1"),
+            "the update should be mentioned either way: {told:?}"
+        );
         told.before.is_some()
     };
-    assert!(is_blamed(2, 1), "it fails in another way");
-    assert!(is_blamed(1, 3), "it made it worse");
+    assert!(is_blamed(2, 1), "the exit code changed");
+    assert!(is_blamed(1, 3), "more replicas fail after the update");
     assert!(!is_blamed(2, 3));
 }
 
 #[test]
-fn a_rollback_is_offered_where_the_new_image_can_not_be_pulled() {
+fn rollback_is_offered_if_the_new_image_cannot_be_pulled() {
     let offers = |changed: i64| {
         let mut c = updating(before());
         let update = c.last().update.as_mut().unwrap();
@@ -373,6 +382,6 @@ fn a_rollback_is_offered_where_the_new_image_can_not_be_pulled() {
         assert_eq!(loud(&all)[0].cause, Some("registry-unreachable"));
         loud(&all)[0].remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
     };
-    assert!(!offers(900), "it had run since");
+    assert!(!offers(900), "the service has run since the update");
     assert!(offers(25));
 }

@@ -1,4 +1,4 @@
-//! Careful rollouts: their plan, what is told while they run, and the ways out.
+//! Tests canary rollouts: their plans, their progress, and how to promote or roll them back.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ fn spec(image: &str, policy: Value) -> Value {
         "Mode": { "Replicated": { "Replicas": 4 } }, "UpdateConfig": policy })
 }
 
-/// The service's own policy: two at a time, and a third of them may fail.
+/// Returns the service's own update policy: two tasks at a time, of which 30% may fail.
 fn own() -> Value {
     json!({ "Parallelism": 2, "Delay": 0, "Monitor": 5_000_000_000_u64, "FailureAction": "pause",
         "MaxFailureRatio": 0.3, "Order": "start-first" })
@@ -53,7 +53,7 @@ fn update() -> Plan {
     plan(&Change::Image("api:2".into()), document(&spec("api:1", own()), None), &swarm())
 }
 
-/// One task of four is new since `age` seconds ago.
+/// Builds a canary rollout in which one of four tasks was replaced `age` seconds ago.
 fn under_way(age: i64) -> Cluster {
     let mut c = swarm();
     c.tasks.retain(|task| task.slot != 2);
@@ -80,14 +80,14 @@ fn under_way(age: i64) -> Cluster {
 }
 
 #[test]
-fn the_other_way_is_one_write_with_the_policy_in_its_diff() {
+fn canary_plan_is_one_write_with_the_policy_in_its_diff() {
     let plan = update();
     assert_eq!(plan.watch(), None);
     let turned = plan.turned(WATCH, &swarm().store()).unwrap();
     assert_eq!(turned.watch(), Some(WATCH));
     assert_eq!(turned.title, "update image of web carefully");
     let [step] = &turned.steps[..] else { panic!("{:?}", turned.steps) };
-    // The order stays the service's own; no failure is let pass.
+    // The canary policy keeps the service's update order and tolerates no failures.
     assert_eq!(step.after, spec("api:2", careful()));
     let diff: Vec<&str> = step.diff.iter().map(|line| line.text.trim()).collect();
     assert!(
@@ -100,13 +100,13 @@ fn the_other_way_is_one_write_with_the_policy_in_its_diff() {
     for text in ["goes on by itself", "change of leader", "keeps this policy"] {
         assert!(said.contains(text), "{text}: {said}");
     }
-    // And back: the plan as it was.
+    // Toggling again restores the original plan.
     let back = turned.turned(WATCH, &swarm().store()).unwrap();
     assert_eq!((back.watch(), &back.steps[0].after), (None, &plan.steps[0].after));
 }
 
 #[test]
-fn a_service_without_a_policy_gets_one_and_loses_it_again() {
+fn canary_policy_is_removed_again_from_a_service_that_had_no_policy() {
     let mut before = spec("api:1", Value::Null);
     before.as_object_mut().unwrap().remove("UpdateConfig");
     let plan = plan(&Change::Force, document(&before, None), &swarm());
@@ -119,7 +119,7 @@ fn a_service_without_a_policy_gets_one_and_loses_it_again() {
 }
 
 #[test]
-fn what_has_no_other_way_says_why() {
+fn change_without_a_canary_option_explains_why() {
     let why = |change: &Change, spec: &Value| {
         let plan = plan(change, document(spec, Some(&self::spec("api:0", own()))), &swarm());
         assert!(!plan.is_empty(), "{:?}", plan.refused);
@@ -138,9 +138,9 @@ fn what_has_no_other_way_says_why() {
     assert!(why(&Change::Force, &spec("api:1", careful())).contains("careful one already"));
 }
 
-/// What it leaves behind is the policy of that spec, not the one in force now.
+/// Afterward, the service gets the update policy of the restored spec, not of the current spec.
 #[test]
-fn an_older_spec_can_be_restored_carefully() {
+fn older_spec_can_be_restored_with_a_canary_rollout() {
     let mut policy = own();
     policy["Parallelism"] = 3.into();
     let then = spec("api:0", policy);
@@ -167,7 +167,7 @@ fn an_older_spec_can_be_restored_carefully() {
 }
 
 #[test]
-fn one_replica_is_told_what_it_means() {
+fn canary_plan_warns_about_a_single_replica() {
     let mut one = spec("api:1", own());
     one["Mode"]["Replicated"]["Replicas"] = 1.into();
     let plan = plan(&Change::Force, document(&one, None), &swarm());
@@ -184,25 +184,25 @@ fn followed(c: &Cluster) -> Follow {
 }
 
 #[test]
-fn the_next_task_is_counted_down_to() {
+fn canary_counts_down_to_the_next_task() {
     let follow = followed(&under_way(60));
     let careful = follow.careful.clone().unwrap();
     assert_eq!(careful.next, Next::At(ago(60).later(WATCH)));
     assert_eq!((careful.old, careful.failed), (3, (0, 0)));
     assert_eq!(follow.telling_task(), careful.newest.as_ref());
     assert_eq!((follow.phase, follow.done), (Phase::Converging, 1));
-    // Until it runs, nothing is waited for.
+    // The countdown does not start until the new task is running.
     let mut c = under_way(60);
     c.tasks.last_mut().unwrap().state = TaskState::Starting;
     assert_eq!(followed(&c).careful.unwrap().next, Next::Replacing);
-    // A policy of another kind is no careful rollout.
+    // An update with a different policy is not a canary rollout.
     let mut c = under_way(60);
     c.last().update_config.on_failure = FailureAction::Pause;
     assert_eq!(followed(&c).careful, None);
 }
 
 #[test]
-fn another_leader_does_not_wait_for_as_long() {
+fn leader_change_cuts_the_canary_delay_short() {
     let mut store = under_way(60).store();
     let mut c = under_way(60).manager("m3");
     let lead = |c: &mut Cluster, at: usize, leads: bool| {
@@ -218,9 +218,10 @@ fn another_leader_does_not_wait_for_as_long() {
     assert_eq!(follow.careful.unwrap().next, Next::Soon);
 }
 
-/// The engine's own way back is the spec in the middle after "go on": ours is the one from before.
+/// After a canary is promoted, the engine's previous spec is the one with the canary policy. skep
+/// rolls back to the spec from before the rollout instead.
 #[test]
-fn both_ways_out_are_plans_and_going_on_keeps_the_way_back() {
+fn canary_can_be_promoted_or_rolled_back_and_promotion_keeps_the_rollback_target() {
     let c = under_way(60);
     let follow = followed(&c);
     let middle = document(&spec("api:2", careful()), Some(&spec("api:1", own())));
@@ -240,9 +241,8 @@ fn both_ways_out_are_plans_and_going_on_keeps_the_way_back() {
     assert_eq!(back.steps[0].after, spec("api:1", own()));
 }
 
-/// It takes back the rollout, and not what somebody else has changed since.
 #[test]
-fn the_way_back_leaves_the_work_of_others() {
+fn canary_rollback_preserves_changes_made_by_others() {
     let c = under_way(60);
     let with_others = |mut spec: Value| {
         spec["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["K2=1"]);
@@ -255,15 +255,15 @@ fn the_way_back_leaves_the_work_of_others() {
     assert_eq!(back.steps[0].after, with_others(spec("api:1", own())));
 }
 
-/// The words of the audit file stand by themselves.
+/// Action names in the audit file must make sense without a service name after them.
 #[test]
-fn what_is_recorded_needs_no_name_after_it() {
+fn recorded_action_names_are_complete_phrases() {
     assert_eq!(Change::GoOn(own().into()).recorded(), "go on at full speed");
     assert_eq!(Change::Policy(own().into()).recorded(), "restore the update policy");
 }
 
 #[test]
-fn a_write_during_a_careful_rollout_says_that_it_goes_on() {
+fn write_during_a_canary_rollout_warns_that_the_rollout_advances() {
     let c = under_way(60);
     let now = spec("api:2", careful());
     let mut labelled = now.clone();
@@ -277,7 +277,7 @@ fn a_write_during_a_careful_rollout_says_that_it_goes_on() {
 }
 
 #[test]
-fn one_that_somebody_else_began_is_found_by_its_policy() {
+fn canary_started_by_someone_else_is_recognized_by_its_policy() {
     let c = under_way(60);
     let mut found = Follow::found(&c.services[0]).unwrap();
     found.update(&c.store_at(NOW), NOW);
@@ -287,14 +287,14 @@ fn one_that_somebody_else_began_is_found_by_its_policy() {
     assert_eq!(policy, Change::GoOn(own().into()));
     let (written, before) = (spec("api:2", careful()), spec("api:1", own()));
     assert_eq!(found.way_back().unwrap(), Change::Undo(written.into(), before.into()));
-    // Another spec since: it is something else.
+    // A newer spec supersedes the rollout.
     let mut c = c;
     c.last().version = 9;
     c.last().spec = spec("api:3", own()).to_string().as_str().into();
     found.update(&c.store_at(NOW), NOW);
     assert!(found.is_moot());
 
-    // A service that is always updated so, and one whose update is over.
+    // Neither a service that always has this policy nor a completed update is a canary rollout.
     let mut c = under_way(60);
     c.last().previous = Some(spec("api:1", careful()).to_string().as_str().into());
     assert!(Follow::found(&c.services[0]).is_none());

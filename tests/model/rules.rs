@@ -1,4 +1,4 @@
-//! Every rule against a Swarm made for it, and against one that is well.
+//! Tests every rule against a cluster built to trigger it, and against a healthy cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,36 +15,36 @@ use skep::{
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster, drift, unfinished};
 
-/// Three managers, a worker, and a service that is well in every respect.
+/// Builds a cluster with three managers, a worker and a service that triggers no rule.
 fn calm() -> Cluster {
     cluster().manager("m1").manager("m2").manager("m3").node("n4").service("web", 4)
 }
 
-/// The service without its tasks.
+/// Builds the healthy cluster without any tasks.
 fn bare() -> Cluster {
     let mut c = calm();
     c.tasks.clear();
     c
 }
 
-/// One of its tasks failed so, and nothing runs.
+/// Builds a service with no running tasks and one task that failed with `err`.
 fn failing(err: &str) -> Cluster {
     bare().task(1, TaskState::Failed, err, 20)
 }
 
-/// Its tasks are rejected so.
+/// Builds a service with no running tasks and one task that was rejected with `err`.
 fn rejected(err: &str) -> Cluster {
     bare().task(1, TaskState::Rejected, err, 20)
 }
 
-/// A task waits in this state for so long.
+/// Builds a service with one task that has been waiting in `state` for `age` seconds.
 fn waiting(state: TaskState, err: &str, age: i64) -> Cluster {
     let mut c = calm();
     c.tasks.pop();
     c.task(4, state, err, age)
 }
 
-/// An update of one that holds a host port, start-first: a new task waits beside each old one.
+/// Builds a start-first update whose new task is waiting for a host port that the old tasks hold.
 fn beside(age: i64) -> Cluster {
     let mut c = calm().update(UpdateState::Updating, "update in progress").port(8080);
     c.last().ports[0].mode = PublishMode::Host;
@@ -87,7 +87,7 @@ fn event(at: i64, subject: Subject, meaning: Meaning, text: &str) -> Entry {
     }
 }
 
-/// A Swarm, and what was seen of it before.
+/// A cluster and its earlier timeline entries.
 struct Given(Cluster, Vec<Entry>);
 
 impl From<Cluster> for Given {
@@ -113,7 +113,7 @@ fn published(c: &mut Cluster, mode: PublishMode) {
     c.last().ports.push(Port { protocol: "tcp".into(), target: 80, published: 8080, mode });
 }
 
-/// Each task of the last service has an address on its network, which has three to spare for others.
+/// Gives each task an address on the `back` network and reserves three more addresses.
 fn on_back(c: &mut Cluster) {
     c.networks[0].subnets[0].reserved = 3;
     c.last().vips = vec![("id-of-back".into(), "10.9.0.2/28".into())];
@@ -123,10 +123,10 @@ fn on_back(c: &mut Cluster) {
     }
 }
 
-/// A task of the last service runs on each node, and one more is wanted.
+/// Runs a task of the last service on every node, with one more task pending.
 fn running_everywhere(c: &mut Cluster) {
     let nodes: Vec<_> = c.nodes.iter().map(|n| n.id.clone()).collect();
-    let waits = c.tasks.pop().expect("one that waits");
+    let waits = c.tasks.pop().expect("the last task should be pending");
     let like = c.tasks[0].clone();
     c.tasks.clear();
     for (slot, node) in (1..).zip(nodes) {
@@ -141,7 +141,8 @@ fn node_id(c: &Cluster, at: usize) -> Subject {
     Subject::Node(c.nodes[at].id.clone())
 }
 
-/// A service with a local volume runs on another node than before, where its task ended like this.
+/// Builds a service with a local volume that has moved to another node. Its previous task finished
+/// in the state `end`.
 fn moved(end: TaskState) -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("db", 1);
     c.last().mounts = vec![Mount {
@@ -158,7 +159,7 @@ fn moved(end: TaskState) -> Cluster {
     with(c.task(1, end, "", 62), |c| c.tasks[1].node = there)
 }
 
-/// A Swarm for each rule, and what its finding must say.
+/// Returns each rule's ID, a scenario that triggers it, and text that its message must contain.
 #[allow(clippy::too_many_lines, reason = "one table")]
 fn cases() -> Vec<(&'static str, Given, &'static str)> {
     let no = "no suitable node";
@@ -271,7 +272,7 @@ fn find<'p>(all: &'p [Arc<Problem>], rule: &str) -> Option<&'p Arc<Problem>> {
 }
 
 #[test]
-fn every_rule_finds_what_it_is_for() {
+fn every_rule_fires_in_its_scenario() {
     let thresholds = Thresholds::default();
     let mut wrong = Vec::new();
     for (rule, given, says) in cases() {
@@ -286,7 +287,7 @@ fn every_rule_finds_what_it_is_for() {
                 wrong.push(format!("{rule}: not found among {all:?}"));
             }
             Some(p) if !p.message.contains(says) => {
-                wrong.push(format!("{rule}: '{}' does not say '{says}'", p.message));
+                wrong.push(format!("{rule}: '{}' does not contain '{says}'", p.message));
             }
             Some(_) => {}
         }
@@ -295,18 +296,18 @@ fn every_rule_finds_what_it_is_for() {
 }
 
 #[test]
-fn every_rule_has_its_case_and_none_finds_anything_in_a_healthy_swarm() {
+fn every_rule_has_a_scenario_and_none_fires_in_a_healthy_swarm() {
     let tested: BTreeSet<&str> = cases().iter().map(|(rule, _, _)| *rule).collect();
     let all: BTreeSet<&str> = RULES.iter().map(|rule| rule.id).collect();
     assert_eq!(tested, all);
-    assert_eq!(RULES.len(), all.len(), "a rule is named twice");
+    assert_eq!(RULES.len(), all.len(), "rule IDs should be unique");
     assert!(all.len() >= 40);
     let found = problems(&calm().store(), NOW, &Thresholds::default());
     assert_eq!(found, []);
 }
 
 #[test]
-fn a_demoted_manager_is_leaving_not_lost() {
+fn recently_demoted_manager_is_not_reported_as_lost() {
     let demoted = |age: i64| {
         with(calm(), |c| {
             reach(c, 2, Reachability::Unreachable);
@@ -316,11 +317,14 @@ fn a_demoted_manager_is_leaving_not_lost() {
     let found = |age: i64| problems(&demoted(age).store(), NOW, &Thresholds::default());
     assert_eq!(found(2), []);
     let late = found(60);
-    assert!(find(&late, "quorum-risk").is_some(), "one that never leaves is told: {late:?}");
+    assert!(
+        find(&late, "quorum-risk").is_some(),
+        "a manager that never leaves should be reported: {late:?}"
+    );
 }
 
 #[test]
-fn a_start_that_was_called_off_is_no_cause() {
+fn canceled_task_start_is_not_reported_as_the_cause() {
     let waiting = "no suitable node (scheduling constraints not satisfied on 4 nodes)";
     let swarm = with(pending(waiting), |c| {
         c.last().constraints = vec!["node.labels.zone==mars".into()];
@@ -338,7 +342,7 @@ fn a_start_that_was_called_off_is_no_cause() {
 }
 
 #[test]
-fn a_new_role_is_given_a_minute() {
+fn role_change_gets_a_minute_to_take_effect() {
     let promoted = |age: i64, engine: &str| {
         let swarm = with(calm(), |c| {
             (c.nodes[3].role, c.nodes[3].updated) = (Role::Manager, Some(ago(age)));
@@ -350,7 +354,7 @@ fn a_new_role_is_given_a_minute() {
     assert!(find(&promoted(5, &same), "role-pending").is_none());
     let remedy = |engine: &str| {
         let all = promoted(120, engine);
-        find(&all, "role-pending").expect("told").remedies[0].1.clone()
+        find(&all, "role-pending").expect("role-pending should fire").remedies[0].1.clone()
     };
     assert_eq!(remedy(&same), "restart the engine on n4");
     assert!(remedy("29.0.1").ends_with("restart those of m1, m2, m3, one at a time"));
@@ -358,7 +362,7 @@ fn a_new_role_is_given_a_minute() {
         (c.nodes[2].role, c.nodes[2].updated) = (Role::Worker, Some(ago(120)));
     });
     let all = problems(&demoted.store(), NOW, &Thresholds::default());
-    let found = find(&all, "role-pending").expect("told");
+    let found = find(&all, "role-pending").expect("role-pending should fire");
     assert!(
         found.message == "m3 is to be a worker, and still is a manager"
             && found.why.contains("quorum")
@@ -366,7 +370,7 @@ fn a_new_role_is_given_a_minute() {
 }
 
 #[test]
-fn a_rule_that_is_ignored_finds_nothing() {
+fn ignored_rule_never_fires() {
     for (rule, given, _) in cases() {
         let mut thresholds = Thresholds::default();
         thresholds.ignore.insert(rule.into());
@@ -379,9 +383,8 @@ fn spec(task: &mut Task) -> &mut TaskSpec {
     std::sync::Arc::make_mut(&mut task.spec)
 }
 
-/// Of a host port that is taken, who has it is told for each node.
 #[test]
-fn a_host_port_names_who_has_it_where() {
+fn host_port_conflict_names_the_service_using_the_port_on_each_node() {
     let no = "no suitable node";
     let mut c = pending(&format!("{no} (host-mode port already in use on 4 nodes)"));
     published(&mut c, PublishMode::Host);
@@ -390,7 +393,7 @@ fn a_host_port_names_who_has_it_where() {
     let mut c = c.remade().service("other", 1);
     published(&mut c, PublishMode::Host);
     let other = c.last().id.clone();
-    // The other has it on the first node, where no task of ours is.
+    // The other service uses the port on the first node, where `web` has no task.
     let first = c.nodes[0].id.clone();
     c.tasks.retain(|task| task.service != own || task.node.as_ref() != Some(&first));
     for task in c.tasks.iter_mut().filter(|task| task.service == other) {
@@ -411,9 +414,10 @@ fn a_host_port_names_who_has_it_where() {
     assert!(said.ends_with(&end), "{said}\n{end}");
 }
 
-/// An election makes every node unknown for some seconds; one that stays so may be lost.
+/// An election puts every node in the unknown state for a few seconds. A node that stays there may
+/// be lost.
 #[test]
-fn a_node_that_no_new_leader_hears_of_is_told() {
+fn node_that_stays_unknown_after_an_election_is_reported() {
     for (age, told) in [(5, false), (60, true)] {
         let mut c = calm();
         for node in &mut c.nodes {
@@ -426,7 +430,7 @@ fn a_node_that_no_new_leader_hears_of_is_told() {
 }
 
 #[test]
-fn a_node_in_a_state_that_skep_does_not_know_is_told() {
+fn node_in_an_unrecognized_state_is_reported() {
     for (word, said) in [
         ("weird", "node n4 is in a state that skep does not know: weird"),
         ("", "node n4 has no state"),
@@ -439,9 +443,10 @@ fn a_node_in_a_state_that_skep_does_not_know_is_told() {
     }
 }
 
-/// A node is back that could have the task, and the manager does not look again (measured).
+/// A node that could run the task is back, but the manager does not retry scheduling (observed on a
+/// real swarm).
 #[test]
-fn what_has_room_again_is_not_told_to_have_none() {
+fn pending_task_that_would_fit_again_is_reported_as_not_retried() {
     let mut c = pending("no suitable node (max replicas per node limit exceed)");
     c.last().max_per_node = 1;
     running_everywhere(&mut c);
@@ -454,24 +459,24 @@ fn what_has_room_again_is_not_told_to_have_none() {
 }
 
 #[test]
-fn repeating_work_leaves_no_data_behind() {
+fn periodic_work_is_not_reported_for_leaving_a_volume_behind() {
     let found = |end| problems(&moved(end).store(), NOW, &Thresholds::default());
     assert!(find(&found(TaskState::Shutdown), "volume-left").is_some());
     assert!(find(&found(TaskState::Complete), "volume-left").is_none());
 }
 
 #[test]
-fn data_stay_where_a_task_wrote_them_however_it_ended() {
+fn volume_left_behind_is_reported_even_if_the_old_task_failed() {
     let told = |c: &Cluster| {
         let all = problems(&c.store(), NOW, &Thresholds::default());
         find(&all, "volume-left").map(|found| found.message.clone())
     };
-    // Its node comes back and tells that the task ended with it.
+    // The old node returns and reports that the task failed when the node went down.
     let mut c = moved(TaskState::Failed);
     c.tasks[1].created = Some(ago(500));
     let first = told(&c).unwrap();
     assert!(first.starts_with("db runs without its data: volume data is on "), "{first}");
-    // It is back where it was before that, with what it had written until then.
+    // The service is back on an earlier node, with only the data that it had written there.
     let here = c.tasks[0].node.clone();
     let mut back = c.clone().task(1, TaskState::Shutdown, "", 501);
     back.tasks[2].node = here;
@@ -482,12 +487,12 @@ fn data_stay_where_a_task_wrote_them_however_it_ended() {
         "{said}"
     );
     c.tasks[1].created = Some(ago(64));
-    assert_eq!(told(&c), None, "one that failed at its start wrote nothing");
+    assert_eq!(told(&c), None, "a task that failed on startup wrote no data");
 }
 
-/// Scaled to 0 it has no tasks that tell where it was.
+/// Scaling to zero removes the tasks that show where the service ran.
 #[test]
-fn data_are_looked_for_where_removed_tasks_ran() {
+fn volume_location_is_remembered_after_tasks_are_removed() {
     let mut c = moved(TaskState::Shutdown);
     let new = c.tasks.remove(0);
     let home = c.tasks[0].node.clone();
@@ -503,7 +508,7 @@ fn data_are_looked_for_where_removed_tasks_ran() {
         find(&all, "volume-left").map(|found| found.remedies.clone()).unwrap_or_default()
     };
     assert!(matches!(told(&store).as_slice(), [(Remedy::Update, _), ..]), "{:?}", told(&store));
-    // Bound to a node that takes no tasks it would not run at all.
+    // Pinning the service to a drained node would stop it from running at all.
     let drained = c.nodes.iter_mut().find(|node| Some(&node.id) == home.as_ref()).unwrap();
     drained.availability = Availability::Drain;
     store.apply(Delta::Nodes(c.nodes), NOW);
@@ -511,11 +516,13 @@ fn data_are_looked_for_where_removed_tasks_ran() {
     assert!(first.contains("is drained"), "{first}");
 }
 
-/// The service moved from node to node, and each has a volume of that name: only the first one's was not made empty.
+/// A service that moved between nodes has a volume of the same name on each. All but the first were
+/// created empty.
 #[test]
-fn data_are_where_a_service_was_first_and_not_where_it_passed_through() {
+fn data_is_located_on_the_original_node_not_on_nodes_passed_through() {
     const HOUR: i64 = 3_600;
-    // Runs on n1 for a minute, and before that on these nodes, the last one first, for so long.
+    // The service has run on `m1` for a minute. `before` lists its earlier `(node, seconds)` stays,
+    // newest first.
     let told = |before: &[(usize, i64)]| {
         let mut c = moved(TaskState::Shutdown).node("n3").node("n4");
         c.tasks.truncate(1);
@@ -536,10 +543,10 @@ fn data_are_where_a_service_was_first_and_not_where_it_passed_through() {
     let (said, pins) = told(&[(2, 90), (1, 600)]);
     assert_eq!(said, "db runs without its data: volume data is on n2, its task on m1");
     assert!(pins.ends_with("constraint node.hostname==n2"), "{pins}");
-    // It is back where it only passed through.
+    // The service is back on a node where it ran only briefly.
     let (said, pins) = told(&[(2, 90), (0, 30), (1, 600)]);
     assert!(said.contains("volume data is on n2") && pins.ends_with("==n2"), "{said}");
-    // Each of them may have the data that count.
+    // After long stays on several nodes, any of them may have the important data.
     for before in [[(2, 5 * HOUR), (1, 48 * HOUR)], [(2, 900), (1, 600)]] {
         let (said, pins) = told(&before);
         assert!(
@@ -548,16 +555,16 @@ fn data_are_where_a_service_was_first_and_not_where_it_passed_through() {
         );
         assert_eq!(pins, "");
     }
-    // The manager keeps but the last tasks.
+    // The manager retains only the last few tasks.
     let (said, pins) = told(&[(2, 60); 4]);
     assert!(said.ends_with("was used on n3 (4m) and perhaps others") && pins.is_empty(), "{said}");
     let (said, _) = told(&[(2, 60), (1, HOUR), (1, HOUR), (1, HOUR)]);
     assert!(said.contains("volume data is on n2"), "{said}");
 }
 
-/// Whoever is elected after a loss is no sign of slow disks.
+/// An election caused by a lost manager does not indicate slow disks.
 #[test]
-fn elections_after_lost_managers_are_no_finding() {
+fn elections_after_lost_managers_are_not_reported() {
     let c = calm();
     let lost = node_id(&c, 1);
     let all = |at: i64, subject: &Subject, meaning| {
@@ -569,16 +576,15 @@ fn elections_after_lost_managers_are_no_finding() {
         |past: Vec<Entry>| problems(&Given(c.clone(), past).store(), NOW, &Thresholds::default());
     assert!(find(&found(elections.clone()), "leader-changes").is_some());
     assert!(find(&found([elections.clone(), losses].concat()), "leader-changes").is_none());
-    // One that was back before it was told as down.
+    // The manager was unreachable, but returned before it was marked as down.
     let away = all(105, &lost, Meaning::ManagerLost).to_vec();
     let told = found([elections, away].concat());
     let why = &find(&told, "leader-changes").unwrap().why;
     assert!(why.starts_with("the other managers did not reach m2 for a while"), "{why}");
 }
 
-/// What a lost node takes with it is not the doing of an update that was undone before.
 #[test]
-fn an_undone_update_is_not_blamed_for_a_lost_node() {
+fn rolled_back_update_is_not_blamed_for_a_lost_node() {
     let message = "update rolled back due to failure or early termination of task x";
     let mut c = calm().update(UpdateState::RollbackCompleted, message);
     c.last().update.as_mut().unwrap().completed = Some(ago(300));
@@ -589,7 +595,7 @@ fn an_undone_update_is_not_blamed_for_a_lost_node() {
 }
 
 #[test]
-fn a_demotion_is_told_as_one_and_not_as_a_loss() {
+fn demotion_is_logged_as_a_role_change_not_as_a_lost_manager() {
     let mut c = calm();
     let mut store = c.store();
     reach(&mut c, 2, Reachability::Unreachable);

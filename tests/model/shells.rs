@@ -1,4 +1,4 @@
-//! A shell's plan, which task it is for, and the lines about it in the audit file.
+//! Tests shell plans, task lookup by name, and the audit records of shell sessions.
 
 use skep::{
     action::{
@@ -30,7 +30,7 @@ fn plan(grant: &ShellGrant) -> ShellPlan {
 }
 
 #[test]
-fn a_task_is_found_as_docker_prints_it() {
+fn task_is_found_by_any_name_that_docker_prints() {
     let store = store();
     let named = |called: &str| find_task(&store, called).map(|task| store.task_name(task));
     assert_eq!(named("web.2"), Ok("web.2".into()));
@@ -38,15 +38,15 @@ fn a_task_is_found_as_docker_prints_it() {
     for called in [format!("web.2.{id}"), id.to_string()] {
         assert_eq!(named(&called), Ok("web.2".into()), "{called}");
     }
-    assert_eq!(named("db"), Ok("db.1".into()), "the one that runs, not the one that failed");
+    assert_eq!(named("db"), Ok("db.1".into()), "the running task should win over the failed one");
     let many = named("web").unwrap_err();
     assert!(many.starts_with("'web' may be web.1 (task") && many.ends_with(": name one"), "{many}");
-    assert!(named("task0").unwrap_err().contains("may be"), "the beginning of several ids");
+    assert!(named("task0").unwrap_err().contains("may be"), "the prefix matches several IDs");
     assert_eq!(named("nothing").unwrap_err(), "no task is called 'nothing', and no id begins so");
 }
 
 #[test]
-fn only_what_runs_has_a_shell() {
+fn shell_requires_a_running_task_on_a_reachable_linux_node() {
     let swarm = cluster().manager("m1").service("web", 0);
     let store = swarm.task(1, TaskState::Failed, "boom", 60).store();
     let task = find_task(&store, "web.1").unwrap();
@@ -65,7 +65,7 @@ fn only_what_runs_has_a_shell() {
 }
 
 #[test]
-fn production_wants_the_name_and_another_cluster_gets_none() {
+fn shell_approval_needs_the_typed_name_in_production_and_a_matching_cluster() {
     let (easy, strict) = (grant(false), grant(true));
     assert!(plan(&easy).approve(&easy, &Confirmation::Yes).is_ok());
     let asked = plan(&strict);
@@ -77,7 +77,7 @@ fn production_wants_the_name_and_another_cluster_gets_none() {
     assert_eq!(
         plan(&easy).approve(&strict, &Confirmation::Yes).err(),
         Some(NotApproved::Answer),
-        "a plan made before the cluster was known to be production's"
+        "the plan was created before the cluster was known to be production"
     );
     let other = permit_shell(ClusterNo(1), false, false).unwrap();
     let refused = plan(&easy).approve(&other, &Confirmation::Yes).err();
@@ -86,7 +86,7 @@ fn production_wants_the_name_and_another_cluster_gets_none() {
 }
 
 #[test]
-fn the_audit_file_and_the_next_skep_tell_of_it() {
+fn shell_session_is_audited_and_loaded_into_history() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("audit.jsonl");
     let audit = Audit::new(path.clone(), "ann".into());
@@ -120,7 +120,7 @@ fn the_audit_file_and_the_next_skep_tell_of_it() {
         "began",
         "result",
     ];
-    assert_eq!(names(&lines[0]), first, "the contract: fields may be added, never renamed");
+    assert_eq!(names(&lines[0]), first, "fields may be added but never renamed");
     assert_eq!(names(&lines[1])[first.len()..], ["ended", "exit", "detail"]);
     assert_eq!((&lines[1]["action"], &lines[1]["exit"]), (&"shell".into(), &7.into()));
     let past =
@@ -133,7 +133,7 @@ fn the_audit_file_and_the_next_skep_tell_of_it() {
 }
 
 #[tokio::test]
-async fn a_shell_approved_for_one_cluster_is_not_started_in_another() {
+async fn shell_approved_for_one_cluster_is_not_started_in_another() {
     let approved = plan(&grant(false)).approve(&grant(false), &Confirmation::Yes).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let starter = ShellStarter {

@@ -1,4 +1,5 @@
-//! Tasks that wait though nothing is wrong with their spec: for the Swarm to look again, for others of an update.
+//! Tests tasks that are pending despite a valid spec, because they are waiting for the scheduler to
+//! retry or for other tasks of an update.
 
 use std::sync::Arc;
 
@@ -12,12 +13,12 @@ use crate::{
     triage::Watched,
 };
 
-/// The most urgent problem.
+/// Returns the most urgent problem.
 fn first(c: &Cluster) -> Arc<Problem> {
     problems(&c.store(), NOW, &Thresholds::default())[0].clone()
 }
 
-/// `hq`, of which each task takes port 9556 of its node.
+/// Builds the service `hq`, whose tasks each use host port 9556.
 fn with_host_port(replicas: u64) -> Cluster {
     let mut c = cluster().manager("n1").node("n2").node("n3").service("hq", replicas);
     c.last().ports.push(Port {
@@ -32,7 +33,7 @@ fn with_host_port(replicas: u64) -> Cluster {
 const PORTS: &str = "no suitable node (host-mode port already in use on 3 nodes)";
 
 #[test]
-fn a_node_that_became_free_is_told_where_the_swarm_does_not_try_again() {
+fn freed_node_is_reported_when_the_scheduler_does_not_retry() {
     let mut c = with_host_port(2).task(3, TaskState::Pending, PORTS, 60);
     c.last().mode = Mode::Replicated(3);
     c.tasks.last_mut().unwrap().node = None;
@@ -42,7 +43,7 @@ fn a_node_that_became_free_is_told_where_the_swarm_does_not_try_again() {
     let said = format!("host port 9556 is free on {free}, but the Swarm has not tried again");
     assert!(told.message.ends_with(&said), "{told:?}");
     assert_eq!(told.remedies[0].0, Remedy::Scale);
-    // What is being stopped there still has it.
+    // A task that is being stopped still holds the port.
     let mut stops = c.tasks[0].clone();
     stops.id = "stops".into();
     (stops.desired, stops.slot) = (TaskState::Shutdown, 9);
@@ -51,9 +52,9 @@ fn a_node_that_became_free_is_told_where_the_swarm_does_not_try_again() {
     assert!(!first(&c).message.contains("is free"), "{:?}", first(&c));
 }
 
-/// It does so within seconds of the end of a drain.
+/// The scheduler normally places the task within seconds of the node becoming active.
 #[test]
-fn the_swarm_has_time_to_place_a_task_on_a_node_that_is_back() {
+fn scheduler_gets_time_to_place_a_task_on_a_reactivated_node() {
     const LIMIT: &str = "no suitable node (max replicas per node limit exceed)";
     for is_placed in [true, false] {
         let mut c = cluster().manager("n1").node("n2").node("n3").service("one-each", 3);
@@ -91,7 +92,7 @@ fn the_swarm_has_time_to_place_a_task_on_a_node_that_is_back() {
 }
 
 #[test]
-fn an_update_that_waits_for_its_other_new_task_is_not_stuck() {
+fn update_waiting_for_another_new_task_is_not_stuck() {
     let mut c = with_host_port(2).update(UpdateState::Updating, "update in progress");
     c.last().update_config.order = "start-first".into();
     c.last().template = 77;
@@ -106,17 +107,17 @@ fn an_update_that_waits_for_its_other_new_task_is_not_stuck() {
         let store = c.store();
         stalled(store.service(&"id-of-hq".into()).unwrap(), &store).is_some()
     };
-    assert!(is_stuck(&c), "nothing else is under way");
+    assert!(is_stuck(&c), "no other task is making progress");
     let starting = new(c.clone(), 2, TaskState::Starting, "");
     assert!(!is_stuck(&starting));
-    // It runs, and the old one beside it is about to go.
+    // The other new task is running, and the old task that it replaces is about to stop.
     let mut runs = new(c, 2, TaskState::Running, "");
     runs.tasks.iter_mut().find(|t| t.slot == 2).unwrap().desired = TaskState::Shutdown;
     assert!(!is_stuck(&runs));
 }
 
 #[test]
-fn a_task_that_waits_for_one_without_a_node_is_explained() {
+fn task_waiting_for_an_unscheduled_predecessor_is_explained() {
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     c = c

@@ -1,4 +1,5 @@
-//! Any order of deltas and resyncs gives the same model as a fresh load.
+//! Tests the store, including that any sequence of deltas followed by a resync gives the same model
+//! as a fresh load.
 
 use proptest::prelude::*;
 use skep::cluster::{
@@ -8,7 +9,7 @@ use skep::cluster::{
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster, listed, shop};
 
-/// Everything the store says, in an order of its own.
+/// Dumps the store's contents in a deterministic order.
 fn said(store: &Store) -> String {
     let mut lines: Vec<String> =
         store.nodes().map(|n| format!("{n:?} {:?}", store.node_tally(&n.id))).collect();
@@ -32,20 +33,20 @@ fn said(store: &Store) -> String {
     lines.join("\n")
 }
 
-/// What may happen between two resyncs.
+/// An event that can occur between two resyncs.
 #[derive(Clone, Debug)]
 enum Step {
-    /// The tasks of some services, complete or broken off.
+    /// A task list for some services, either complete or aborted.
     List { services: Vec<usize>, part: usize, complete: bool },
-    /// A full list that breaks off.
+    /// A full task list that is aborted after this many tasks.
     Broken(usize),
     /// A node flips between ready and down.
     Flip(usize),
     /// A node leaves.
     Leave(usize),
-    /// Services come and go.
+    /// A service list that omits the service at this index.
     Services(usize),
-    /// Another state of a task, older or newer.
+    /// An outdated version of a task, in a different state.
     Move { task: usize, state: usize, age: u64 },
 }
 
@@ -130,7 +131,7 @@ fn play(store: &mut Store, truth: &Cluster, steps: &[Step]) {
             }
             Step::Move { task, state, age } => {
                 let mut task = truth.tasks[task % truth.tasks.len()].clone();
-                // Only what was: the truth has the newest version of each task.
+                // Send only older versions, because `truth` has the newest version of each task.
                 task.version = task.version.saturating_sub(*age + 1);
                 task.state = STATES[*state].clone();
                 if let Some(node) = truth.nodes.get(*state) {
@@ -158,7 +159,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_history_then_a_resync_is_as_a_fresh_load(before in steps(), loaded in any::<bool>()) {
+    fn resync_after_any_history_equals_a_fresh_load(before in steps(), loaded in any::<bool>()) {
         let truth = shop();
         let mut store = if loaded { truth.store() } else { Store::default() };
         store.apply(Delta::Cluster(truth.info()), NOW);
@@ -168,7 +169,7 @@ proptest! {
 }
 
 #[test]
-fn a_broken_list_removes_nothing() {
+fn aborted_list_removes_nothing() {
     let truth = shop();
     let mut store = truth.store();
     let before = said(&store);
@@ -176,14 +177,14 @@ fn a_broken_list_removes_nothing() {
     store.apply(Delta::Tasks(ListId(9), truth.tasks[..2].to_vec()), NOW);
     store.apply(Delta::TasksAbort(ListId(9)), NOW);
     assert_eq!(said(&store), before);
-    // And its pieces that come late are nobody's.
+    // Chunks that arrive after the abort are ignored.
     store.apply(Delta::Tasks(ListId(9), truth.tasks.clone()), NOW);
     store.apply(Delta::TasksEnd(ListId(9)), NOW);
     assert_eq!(said(&store), before);
 }
 
 #[test]
-fn an_older_list_brings_no_dead_task_back() {
+fn older_list_does_not_resurrect_a_removed_task() {
     let truth = cluster().manager("m1").service("web", 2);
     let mut store = truth.store();
     let (old, new) = (ListId(5), ListId(6));
@@ -194,27 +195,27 @@ fn an_older_list_brings_no_dead_task_back() {
     store.apply(Delta::TasksEnd(new), NOW);
     store.apply(Delta::Tasks(old, truth.tasks.clone()), NOW);
     store.apply(Delta::TasksEnd(old), NOW);
-    assert_eq!(store.task_count(), 1, "web.2 was gone already when the newer list was made");
+    assert_eq!(store.task_count(), 1, "web.2 was already gone in the newer list");
 }
 
 #[test]
-fn tasks_are_gone_with_their_service_though_they_still_stop() {
+fn tasks_of_a_removed_service_are_dropped_while_still_stopping() {
     let mut truth = cluster().manager("m1").service("web", 2).service("old", 3);
     truth.services.pop();
     let node = truth.nodes[0].id.clone();
     let mut store = truth.store();
     assert_eq!((store.task_count(), store.tasks_on(&node).count()), (2, 2));
-    // Nor do they come back with a list that tells of them once more.
+    // They stay dropped if a later list includes them again.
     tell_list(&mut store, 9, Scope::All, &truth.tasks, None);
     assert_eq!(store.task_count(), 2);
-    // Those of containers that joined a network by themselves have no service.
+    // The network attachment tasks of standalone containers have no service, and are kept.
     let alone = Task { id: "alone".into(), service: "".into(), ..truth.tasks[0].clone() };
     tell_list(&mut store, 10, Scope::All, &[&truth.tasks[..], &[alone]].concat(), None);
     assert_eq!(store.task_count(), 3);
 }
 
 #[test]
-fn transitions_are_told_in_words() {
+fn task_transition_is_added_to_the_journal() {
     let truth = cluster().manager("m1").node("node3").service("web", 2);
     let mut store = truth.store();
     let mut task = truth.tasks[1].clone();
@@ -231,7 +232,7 @@ fn transitions_are_told_in_words() {
 }
 
 #[test]
-fn what_one_list_tells_is_told_in_order() {
+fn journal_entries_from_one_list_are_sorted_by_time() {
     let truth = cluster().manager("m1").service("web", 4);
     let mut store = truth.store();
     let list = ListId(2);
@@ -244,7 +245,7 @@ fn what_one_list_tells_is_told_in_order() {
     store.apply(Delta::TasksBegin(list, Scope::All), NOW);
     store.apply(Delta::Tasks(list, tasks), NOW);
     store.apply(Delta::TasksEnd(list), NOW);
-    // As one that is learned long after it happened.
+    // An entry that is recorded long after it happened is sorted into place too.
     store.note(crate::cluster_fixture::ago(2), "skep", "late".into(), skep::cluster::Gravity::Note);
     let told: Vec<(Timestamp, u64)> = store.journal().iter().map(|e| e.key()).collect();
     assert!(told.is_sorted() && told.len() == 5, "{told:?}");
@@ -261,7 +262,7 @@ fn tasks_on_a_lost_node_do_not_run() {
 }
 
 #[test]
-fn another_cluster_id_is_another_model() {
+fn different_cluster_id_resets_the_store() {
     let truth = shop();
     let mut store = truth.store();
     let mut other = truth.info();
@@ -272,18 +273,18 @@ fn another_cluster_id_is_another_model() {
 }
 
 #[test]
-fn equal_lists_change_nothing() {
+fn identical_lists_do_not_advance_the_revision() {
     let truth = shop();
     let mut store = truth.store();
     let before = store.revision();
     for delta in truth.deltas(7) {
         store.apply(delta, NOW.shifted(1));
     }
-    assert_eq!(store.revision(), before, "nothing changed, so nothing is drawn");
+    assert_eq!(store.revision(), before, "an unchanged store should not trigger a redraw");
 }
 
 #[test]
-fn a_place_never_comes_to_mean_another_task() {
+fn task_handle_never_refers_to_a_different_task() {
     let truth = cluster().manager("m1").service("web", 2);
     let mut store = truth.store();
     let (gone, kept) = (&truth.tasks[0], &truth.tasks[1]);
@@ -299,17 +300,20 @@ fn a_place_never_comes_to_mean_another_task() {
     let mut new = gone.clone();
     new.id = "new".into();
     tell(&mut store, 3, vec![kept.clone(), new]);
-    assert!(store.task_at(place).is_none(), "not even when its place is taken again");
+    assert!(
+        store.task_at(place).is_none(),
+        "the handle should stay invalid after its slot is reused"
+    );
     let taken = store.place_of(&"new".into()).unwrap();
     assert_eq!(store.task_at(taken).unwrap().id.as_str(), "new");
     let mut other = truth.info();
     other.id = "cluster-2".into();
     store.apply(Delta::Cluster(other), NOW);
     tell(&mut store, 1, truth.tasks.clone());
-    assert!(store.task_at(taken).is_none(), "nor in another Swarm");
+    assert!(store.task_at(taken).is_none(), "the handle should be invalid in another swarm");
 }
 
-/// Tells a list of the tasks in a scope, with what of it can't be read.
+/// Applies a task list for `scope`. `gaps` describes any tasks that could not be decoded.
 fn tell_list(store: &mut Store, list: u64, scope: Scope, tasks: &[Task], gaps: Option<&str>) {
     let list = ListId(list);
     store.apply(Delta::TasksBegin(list, scope), NOW);
@@ -321,13 +325,13 @@ fn tell_list(store: &mut Store, list: u64, scope: Scope, tasks: &[Task], gaps: O
 }
 
 #[test]
-fn tasks_that_cannot_be_read_are_unknown_until_a_whole_list_can() {
+fn unreadable_tasks_are_unknown_until_a_full_list_decodes() {
     let truth = cluster().manager("m1").service("web", 2);
     let (mut store, all) = (truth.store(), &truth.tasks);
     tell_list(&mut store, 2, Scope::All, &all[..1], Some("1 of 2 can't be read"));
     assert_eq!(store.unread().why(Part::Tasks), Some("1 of 2 can't be read"));
     assert!(!store.tasks_known() && store.is_loaded() && store.unread().has_gaps());
-    // What a service's own list says is no news beside it, and a whole one of a service says little.
+    // A list for a single service neither replaces the error nor clears it.
     let web: ServiceId = truth.services[0].id.clone();
     tell_list(&mut store, 3, Scope::Services(vec![web.clone()]), &[], Some("1 of 1 can't be read"));
     tell_list(&mut store, 4, Scope::Services(vec![web]), all, None);
@@ -339,37 +343,37 @@ fn tasks_that_cannot_be_read_are_unknown_until_a_whole_list_can() {
 }
 
 #[test]
-fn tasks_that_were_silent_are_known_with_the_next_list_of_all() {
+fn timed_out_tasks_are_known_again_after_the_next_full_list() {
     let truth = cluster().manager("m1").service("web", 2);
     let mut store = truth.store();
     store.apply(Delta::TasksBegin(ListId(2), Scope::All), NOW);
     store.apply(Delta::Silent(Part::Tasks, "no answer".into(), NOW), NOW);
     store.apply(Delta::Tasks(ListId(2), truth.tasks.clone()), NOW);
     store.apply(Delta::TasksEnd(ListId(2)), NOW);
-    assert!(!store.tasks_known(), "that list began before");
+    assert!(!store.tasks_known(), "the list started before the timeout");
     assert_eq!(store.unread().silent(), Some((Part::Tasks, NOW)));
     tell_list(&mut store, 3, Scope::All, &truth.tasks, None);
     assert!(store.tasks_known() && store.unread().why(Part::Tasks).is_none());
 }
 
-/// Nodes that are listed no more are still those that were: their names are needed, and their age is told.
+/// The last known nodes are kept because their names are still needed, and their age is shown.
 #[test]
-fn nodes_that_fall_silent_stay_and_are_called_old() {
+fn nodes_are_kept_and_marked_outdated_after_a_timeout() {
     let truth = cluster().manager("m1").node("n2").service("web", 2);
     let mut store = truth.store();
     store.apply(Delta::Silent(Part::Nodes, "GET /nodes: no".into(), NOW), NOW);
     store.apply(Delta::Silent(Part::Tasks, "GET /tasks: no".into(), NOW.shifted(1)), NOW);
     assert_eq!((store.nodes().len(), store.nodes_known(), store.tasks_known()), (2, false, false));
-    assert_eq!(store.unread().silent(), Some((Part::Nodes, NOW)), "the oldest");
+    assert_eq!(store.unread().silent(), Some((Part::Nodes, NOW)), "expected the oldest timeout");
     let said = "nodes outdated: GET /nodes: no; tasks unknown: GET /tasks: no";
     assert_eq!(store.unread().sentence().as_deref(), Some(said));
     store.apply(Delta::Read(Part::Nodes), NOW);
     assert!(store.nodes_known());
 }
 
-/// A join that broke off leaves an entry without a name, and a task of each global service for it.
+/// An interrupted join leaves a nameless node entry, with a pending task for each global service.
 #[test]
-fn a_node_that_never_joined_is_owed_no_task() {
+fn node_that_never_joined_does_not_count_toward_desired_tasks() {
     let mut c = cluster().manager("m1").node("n2").node("n3").service("agent", 0);
     c.last().mode = Mode::Global;
     for (at, state) in
@@ -387,7 +391,7 @@ fn a_node_that_never_joined_is_owed_no_task() {
         (m.running, m.desired, store.node_tally(&c.nodes[2].id).wanted, store.total().wanted)
     };
     assert_eq!((health(&store), counts(&store)), ((1, 0), (2, 2, 0, 2)));
-    // All are unknown for a moment when the leader changes: that one joined.
+    // Every node is briefly unknown after a leader change. An engine version shows that it joined.
     let mut nodes = c.nodes.clone();
     nodes[2].engine = engine;
     store.apply(Delta::Nodes(nodes), NOW);
@@ -395,10 +399,10 @@ fn a_node_that_never_joined_is_owed_no_task() {
     store.apply(Delta::Nodes(c.nodes.clone()), NOW);
     assert_eq!((health(&store), counts(&store)), ((1, 0), (2, 2, 0, 2)));
     store.apply(Delta::Nodes(c.nodes[..2].to_vec()), NOW);
-    assert_eq!(counts(&store).3, 3, "one that is not known is up");
+    assert_eq!(counts(&store).3, 3, "an unlisted node is assumed to be up");
 }
 
-/// The kinds that move with these deltas.
+/// Applies `deltas` and returns the kinds whose revision advanced.
 fn moved(store: &mut Store, deltas: Vec<Delta>) -> Vec<Kind> {
     let before = Kind::ALL.map(|kind| store.revision_of(kind));
     for delta in deltas {
@@ -409,19 +413,23 @@ fn moved(store: &mut Store, deltas: Vec<Delta>) -> Vec<Kind> {
     Kind::ALL.into_iter().zip(before).filter_map(has_moved).collect()
 }
 
-/// A screen of one kind need not look at it while others move.
+/// This lets a screen that shows one kind skip its refresh when only other kinds change.
 #[test]
-fn only_the_kinds_that_change_have_a_new_revision() {
+fn only_changed_kinds_get_a_new_revision() {
     let truth = shop();
     let mut store = truth.store();
-    assert_eq!(moved(&mut store, truth.deltas(2)), [], "nothing is new");
+    assert_eq!(moved(&mut store, truth.deltas(2)), [], "nothing changed");
 
     let mut nodes = truth.nodes.clone();
     nodes[0].engine = "29.0.0".into();
     assert_eq!(moved(&mut store, vec![Delta::Nodes(nodes.clone())]), [Kind::Nodes]);
     nodes[1].state = NodeState::Down;
     let kinds = moved(&mut store, vec![Delta::Nodes(nodes)]);
-    assert_eq!(kinds, [Kind::Nodes, Kind::Tasks, Kind::Journal], "its tasks count no more");
+    assert_eq!(
+        kinds,
+        [Kind::Nodes, Kind::Tasks, Kind::Journal],
+        "the node's tasks no longer count as running"
+    );
 
     let mut services = truth.services.clone();
     services[0].labels.push(("team".into(), "hive".into()));
@@ -455,7 +463,7 @@ fn only_the_kinds_that_change_have_a_new_revision() {
 }
 
 #[test]
-fn a_service_is_called_by_its_name_or_the_beginning_of_its_id() {
+fn service_is_found_by_name_or_id_prefix() {
     let swarm =
         cluster().manager("m1").service("web", 1).service("web2", 1).service("id-of-web", 1);
     let store = swarm.store();
@@ -463,14 +471,14 @@ fn a_service_is_called_by_its_name_or_the_beginning_of_its_id() {
     assert_eq!(called("web"), Some("web"));
     assert_eq!(called("id-of-web2"), Some("web2"));
     assert_eq!(called("id-of-id"), Some("id-of-web"));
-    // A name comes first; of several nobody knows which is meant.
+    // A name takes precedence over an ID, and an ambiguous prefix matches nothing.
     assert_eq!(called("id-of-web"), Some("id-of-web"));
     assert_eq!([called("id-of"), called(""), called("we")], [None; 3]);
 }
 
-/// The engine takes any number, and has its tasks wait for ever.
+/// The engine accepts any number and leaves the tasks pending forever.
 #[test]
-fn what_no_machine_has_can_be_added_up() {
+fn huge_reservations_and_replica_counts_do_not_overflow() {
     let mut c = cluster().manager("m1").service("big", 3).service("many", 1).service("more", 1);
     for task in &mut c.tasks {
         let spec = std::sync::Arc::make_mut(&mut task.spec);
@@ -484,7 +492,7 @@ fn what_no_machine_has_can_be_added_up() {
 }
 
 #[test]
-fn a_service_that_comes_or_goes_is_told_once_with_or_without_its_event() {
+fn service_creation_and_removal_are_journaled_once_with_or_without_events() {
     let event = |action: &str| {
         let (kind, id) = ("service".into(), "id-of-web".into());
         Delta::Event(EngineEvent { at: NOW, kind, action: action.into(), id, attributes: vec![] })
@@ -510,9 +518,9 @@ fn a_service_that_comes_or_goes_is_told_once_with_or_without_its_event() {
     }
 }
 
-/// The scheduler says why a moment after a task is pending.
+/// The scheduler sets the error a moment after the task becomes pending.
 #[test]
-fn a_reason_that_comes_without_a_new_state_is_journalled_once() {
+fn error_that_arrives_without_a_state_change_is_journaled_once() {
     let mut c = cluster().manager("m1").service("web", 1).task(2, TaskState::Pending, "", 1);
     let mut store = c.store();
     for nodes in [2, 3] {
@@ -524,7 +532,7 @@ fn a_reason_that_comes_without_a_new_state_is_journalled_once() {
 }
 
 #[test]
-fn a_change_that_an_earlier_skep_saw_hides_no_later_one() {
+fn change_stored_by_an_earlier_session_does_not_hide_a_later_change() {
     let scaled = |from: u8, to: u8, at| {
         let spec = |n| format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{n}}}}}}}"#).into();
         let mut c = cluster().manager("m1").service("web", 1);
@@ -537,7 +545,7 @@ fn a_change_that_an_earlier_skep_saw_hides_no_later_one() {
     scaled(1, 2, 600).deltas(2).into_iter().for_each(|delta| earlier.apply(delta, NOW));
     let kept =
         || earlier.journal().iter().map(|e| skep::cluster::Entry { kept: true, ..e.clone() });
-    // A quorum that returns moves `UpdatedAt` as well.
+    // Regaining quorum also advances `UpdatedAt`.
     for (now, changed) in [(scaled(2, 3, 5), 5), (scaled(1, 2, 5), 600)] {
         let mut store = now.store();
         store.recall(kept().collect());

@@ -1,4 +1,5 @@
-//! Findings over a whole Swarm and over time: folded, ranked, remembered, kept up to date.
+//! Tests triage across a whole swarm and over time: grouping, ranking, history and incremental
+//! updates.
 
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ fn calm() -> Cluster {
 }
 
 #[test]
-fn a_lost_node_explains_what_it_took_with_it() {
+fn lost_node_groups_the_services_it_affected() {
     let mut c = calm().service("db", 1).down("n4", "heartbeat failure");
     let there = c.nodes[3].id.clone();
     c.tasks.last_mut().unwrap().node = Some(there);
@@ -41,11 +42,11 @@ fn a_lost_node_explains_what_it_took_with_it() {
     assert_eq!(found[0].brief, " is down; db is down; 1 service is short of replicas");
     let folded: Vec<_> = found[0].folded.iter().map(|p| (p.rule, &*p.object)).collect();
     assert_eq!(folded, [("service-down", "db"), ("service-below", "web")]);
-    assert!(found[0].harm > 90, "as bad as what users feel of it");
+    assert!(found[0].harm > 90, "the node problem should inherit the impact of the outage");
 }
 
 #[test]
-fn a_service_that_fails_by_itself_is_not_the_nodes_doing() {
+fn service_with_its_own_failure_is_not_grouped_under_a_lost_node() {
     let mut c = calm().down("n4", "heartbeat failure");
     c.tasks.retain(|t| t.slot != 4);
     c = c.task(4, TaskState::Failed, "task: non-zero exit (3)", 30);
@@ -54,7 +55,7 @@ fn a_service_that_fails_by_itself_is_not_the_nodes_doing() {
 }
 
 #[test]
-fn what_failed_before_it_ran_on_the_lost_node_is_not_why_it_is_short() {
+fn failure_before_a_node_was_lost_is_not_blamed_for_the_missing_replica() {
     let mut c = calm().down("n4", "heartbeat failure");
     let on_n4 = c.tasks.iter().position(|t| t.node.as_ref() == Some(&c.nodes[3].id)).unwrap();
     let slot = c.tasks[on_n4].slot;
@@ -62,13 +63,13 @@ fn what_failed_before_it_ran_on_the_lost_node_is_not_why_it_is_short() {
     c = c.task(slot, TaskState::Failed, "task: non-zero exit (255)", 130);
     c = c.task(slot, TaskState::Ready, "", 1);
     assert_eq!(found(&c), [("node-down", Severity::Critical)]);
-    // But one that failed after it is told.
+    // A failure after the node was lost is reported separately.
     c = c.task(slot, TaskState::Failed, "task: non-zero exit (255)", 5);
     assert_eq!(found(&c).len(), 2);
 }
 
 #[test]
-fn a_lost_manager_puts_quorum_at_risk_once() {
+fn lost_manager_and_quorum_risk_are_one_problem() {
     let mut c = calm().down("m3", "heartbeat failure");
     c.nodes[2].manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     let found = all(&c);
@@ -85,7 +86,7 @@ fn a_lost_manager_puts_quorum_at_risk_once() {
 }
 
 #[test]
-fn a_full_history_tells_no_beginning() {
+fn start_time_is_approximate_when_task_history_is_full() {
     let mut c = calm();
     c.tasks.clear();
     let mut c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", 8);
@@ -94,12 +95,12 @@ fn a_full_history_tells_no_beginning() {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
     }
     let first = &all(&c)[0];
-    assert_eq!(first.since, Began::By(ago(8)), "it may have failed before what is kept");
+    assert_eq!(first.since, Began::By(ago(8)), "earlier failures may have been pruned");
     assert!(first.message.ends_with("at least 4 times"), "{}", first.message);
 }
 
 #[test]
-fn the_number_of_failures_does_not_go_back_while_a_loop_goes_on() {
+fn failure_count_does_not_decrease_during_a_crash_loop() {
     let slots = |kept: [usize; 2]| {
         let mut c = calm();
         c.tasks.clear();
@@ -111,10 +112,13 @@ fn the_number_of_failures_does_not_go_back_while_a_loop_goes_on() {
         let first = all(&c)[0].clone();
         (first.message.clone(), first.brief.clone())
     };
-    // The manager keeps one more of a place for a moment.
+    // The manager briefly retains one extra task per slot.
     let (message, brief) = slots([4, 4]);
     assert!(message.ends_with("at least 8 times"), "{message}");
-    assert!(brief.ends_with("exit 3, 8+×"), "the least, also in few words: {brief}");
+    assert!(
+        brief.ends_with("exit 3, 8+×"),
+        "the short form should also show a lower bound: {brief}"
+    );
     for kept in [[5, 4], [5, 5], [4, 5]] {
         assert_eq!(slots(kept), (message.clone(), brief.clone()), "{kept:?}");
     }
@@ -122,7 +126,7 @@ fn the_number_of_failures_does_not_go_back_while_a_loop_goes_on() {
 }
 
 #[test]
-fn a_restarted_skep_knows_since_when() {
+fn start_time_survives_a_restart_of_skep() {
     let mut c = calm();
     c.tasks.clear();
     c.last().created = Some(ago(90));
@@ -137,27 +141,42 @@ fn a_restarted_skep_knows_since_when() {
     triage.look_at_all(&store, NOW);
     let kept = triage.take_beginnings(&store, NOW).unwrap();
     assert_eq!(kept.iter().map(|b| b.since).collect::<Vec<_>>(), [ago(60)]);
-    assert_eq!(triage.take_beginnings(&store, NOW), None, "written once");
-    assert!(triage.take_beginnings(&store, NOW.shifted(61_000_000_000)).is_some(), "it goes on");
+    assert_eq!(
+        triage.take_beginnings(&store, NOW),
+        None,
+        "unchanged start times should not be written again"
+    );
+    assert!(
+        triage.take_beginnings(&store, NOW.shifted(61_000_000_000)).is_some(),
+        "an ongoing problem should be refreshed after a minute"
+    );
 
     let mut store = c.store();
     let mut later = Triage::new(Thresholds::default());
     later.update(&mut store, NOW);
     let problem = &later.problems()[0];
-    assert_eq!(problem.since, Began::By(ago(8)), "the rest is forgotten by the manager");
+    assert_eq!(problem.since, Began::By(ago(8)), "the manager has pruned the older tasks");
     assert_eq!(problem.since.short(NOW), ">8s");
     let (by, created) = (ago(8).clock(), ago(90).clock());
     let says = format!("{by}, 8s ago, or earlier; it was created at {created}");
     assert_eq!(unknown_beginning(&store, problem, NOW), says);
-    assert_eq!(later.take_beginnings(&store, NOW), None, "what was kept is not read yet");
+    assert_eq!(
+        later.take_beginnings(&store, NOW),
+        None,
+        "the stored start times have not been loaded yet"
+    );
     store.recall_beginnings(kept);
     later.update(&mut store, NOW);
-    assert_eq!(later.problems()[0].since, began, "an earlier skep saw it begin");
+    assert_eq!(later.problems()[0].since, began, "the earlier session observed the start");
 
     let kept = later.take_beginnings(&store, NOW).unwrap();
-    assert_eq!((kept[0].since, kept[0].exactly), (ago(60), true), "kept as it was");
+    assert_eq!(
+        (kept[0].since, kept[0].exactly),
+        (ago(60), true),
+        "the stored start time should be unchanged"
+    );
 
-    // One that came too late to see it begin still knows that it goes on since then.
+    // A session that missed the start still stores the earliest time it knew about.
     let mut newer = c.clone();
     newer.tasks.clear();
     for age in [1, 2, 3, 4] {
@@ -172,7 +191,7 @@ fn a_restarted_skep_knows_since_when() {
 }
 
 #[test]
-fn without_tasks_no_cause_is_known() {
+fn cause_is_unknown_when_tasks_are_unavailable() {
     let found = |counts: Option<Counts>| {
         let mut c = calm();
         c.last().counts = counts;
@@ -182,21 +201,25 @@ fn without_tasks_no_cause_is_known() {
     };
     let short = found(Some(Counts { running: 0, desired: 4, completed: 0 }));
     assert_eq!(short[0].message, "web 0/4");
-    assert_eq!(short[0].since, Began::Unknown, "nor since when");
+    assert_eq!(short[0].since, Began::Unknown, "the start time should be unknown too");
     let unknown = found(None);
-    assert!(unknown.is_empty(), "without counts nothing is known of it: {unknown:?}");
+    assert!(unknown.is_empty(), "nothing can be reported without task counts: {unknown:?}");
 }
 
 #[test]
-fn an_asked_for_rollback_is_no_problem() {
+fn manual_rollback_is_not_a_problem() {
     let undone = calm().update(UpdateState::RollbackCompleted, "rollback completed");
-    assert_eq!(found(&undone), [("update-rolled-back", Severity::Warning)], "by the engine");
+    assert_eq!(
+        found(&undone),
+        [("update-rolled-back", Severity::Warning)],
+        "an automatic rollback is a warning"
+    );
     let mut old = undone.clone();
     old.last().update.as_mut().unwrap().completed = Some(ago(90_000));
     assert_eq!(
         found(&old),
         [("update-rolled-back", Severity::Advice)],
-        "a day later it is history"
+        "a day-old rollback is only advice"
     );
     let mut asked = undone;
     asked.last().previous = Some("{}".into());
@@ -204,7 +227,7 @@ fn an_asked_for_rollback_is_no_problem() {
 }
 
 #[test]
-fn advice_of_one_rule_is_told_once_and_last() {
+fn advice_from_one_rule_is_grouped_and_listed_last() {
     let mut c = calm();
     for name in ["a", "b", "c"] {
         c = c.service(name, 1);
@@ -215,12 +238,12 @@ fn advice_of_one_rule_is_told_once_and_last() {
     let last = found.last().unwrap();
     assert_eq!((last.rule, last.severity, last.folded.len()), ("no-limits", Severity::Advice, 3));
     assert_eq!(last.message, "a service without a memory limit: 3 (a, b, c)");
-    assert_eq!(last.brief, "", "it names no single object");
+    assert_eq!(last.brief, "", "the group has no single subject");
     assert_eq!(found[0].rule, "node-down");
 }
 
 #[test]
-fn what_changed_before_is_told_with_who_did_it() {
+fn preceding_change_is_reported_with_its_author() {
     let mut c = calm();
     c.last().spec = r#"{"TaskTemplate":{"ContainerSpec":{"Image":"shop/api:1.8"}}}"#.into();
     let mut store = c.store();
@@ -258,7 +281,7 @@ fn tell(store: &mut Store, tasks: Vec<skep::cluster::Task>, list: u64, at: Times
     store.apply(Delta::TasksEnd(list), at);
 }
 
-/// A Swarm over time, judged as it goes.
+/// A simulated swarm whose problems are re-evaluated as time advances.
 pub struct Watched {
     pub cluster: Cluster,
     pub store: Store,
@@ -298,7 +321,7 @@ impl Watched {
 }
 
 #[test]
-fn what_is_over_stays_for_a_while_and_what_comes_back_is_counted() {
+fn resolved_problem_lingers_and_recurrences_are_counted() {
     let mut w = Watched::new(calm());
     assert!(w.after(1).is_empty());
     w.node("n4", NodeState::Down);
@@ -312,11 +335,11 @@ fn what_is_over_stays_for_a_while_and_what_comes_back_is_counted() {
     assert!(again.is_loud() && again.times == 2);
     w.node("n4", NodeState::Ready);
     w.after(1);
-    assert!(w.after(16 * 60).is_empty(), "after a quarter of an hour it is history");
+    assert!(w.after(16 * 60).is_empty(), "resolved problems expire after 15 minutes");
 }
 
 #[test]
-fn a_service_that_goes_up_and_down_is_one_problem_until_it_stays() {
+fn flapping_service_is_one_problem_until_it_stays_up() {
     let failed = |c: Cluster, age| c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
     let looping = |last| {
         let mut c = cluster().manager("m1").service("web", 1);
@@ -327,22 +350,22 @@ fn a_service_that_goes_up_and_down_is_one_problem_until_it_stays() {
     let first = w.after(1)[0].clone();
     assert_eq!((first.rule, first.severity), ("service-down", Severity::Critical));
     assert_eq!(first.message, "web: nothing stays up (0/1 now): task: non-zero exit (3), 3 times");
-    // It runs, for a moment.
+    // A new task runs briefly.
     w.cluster = looping(0).task(1, TaskState::Running, "", 0);
     let up = w.after(1);
     let loud: Vec<_> = up.iter().filter(|p| p.severity > Severity::Advice).collect();
     assert_eq!(loud.len(), 1, "{loud:?}");
     assert!(loud[0].key() == first.key() && loud[0].resolved.is_none());
     assert!(loud[0].message.starts_with("web: nothing stays up (1/1 now)"), "{loud:?}");
-    assert_eq!(loud[0].since, first.since, "as long as it has gone on");
-    // For longer than those that failed: it is up, and has not proved that it stays.
+    assert_eq!(loud[0].since, first.since, "the start time should not change");
+    // The task has outlived the failed ones, so the service is up but not yet proven stable.
     let on = w.after(3);
     assert_eq!((on[0].rule, on[0].severity), ("crash-loop", Severity::Warning));
-    assert!(w.after(12)[0].resolved.is_some(), "it stays");
+    assert!(w.after(12)[0].resolved.is_some(), "the task stayed up");
 }
 
 #[test]
-fn quorum_at_risk_that_is_lost_is_one_problem() {
+fn quorum_risk_escalates_to_lost_quorum_as_one_problem() {
     let mut w = Watched::new(calm());
     w.after(1);
     let away = |w: &mut Watched, at: usize| {
@@ -351,18 +374,19 @@ fn quorum_at_risk_that_is_lost_is_one_problem() {
         node.version += 1;
     };
     away(&mut w, 1);
-    assert!(w.after(1).is_empty(), "a message that was missed is no alarm yet");
+    assert!(w.after(1).is_empty(), "a single missed message should not be reported");
     assert_eq!(w.after(15)[0].rule, "quorum-risk");
     away(&mut w, 2);
     w.after(1);
     let all = w.after(15);
     assert_eq!(all[0].rule, "quorum-lost");
-    assert!(all.iter().all(|p| p.resolved.is_none()), "nothing is over: {all:?}");
+    assert!(all.iter().all(|p| p.resolved.is_none()), "nothing should be resolved: {all:?}");
 }
 
-/// Two lists say that the other managers are unreachable: that is no missed message.
+/// Two node lists in a row show the other managers as unreachable, which rules out a single missed
+/// message.
 #[test]
-fn lost_quorum_is_told_within_seconds() {
+fn lost_quorum_is_reported_within_seconds() {
     let mut w = Watched::new(calm());
     w.after(1);
     w.node("m3", NodeState::Down);
@@ -374,9 +398,10 @@ fn lost_quorum_is_told_within_seconds() {
     assert_eq!(w.after(6)[0].rule, "quorum-lost");
 }
 
-/// Another manager leads because nobody heard the one before: that is no missed message either.
+/// A new leader was elected because the old one stopped responding, which rules out a single missed
+/// message.
 #[test]
-fn a_lost_leader_puts_quorum_at_risk_at_once() {
+fn lost_leader_puts_quorum_at_risk_immediately() {
     let mut w = Watched::new(calm());
     w.after(1);
     let lost = w.now;
@@ -394,7 +419,7 @@ fn a_lost_leader_puts_quorum_at_risk_at_once() {
 }
 
 #[test]
-fn what_is_over_is_told_with_its_cause() {
+fn resolved_problem_keeps_its_cause() {
     let up = || cluster().manager("m1").service("web", 1);
     let mut w = Watched::new(up());
     w.after(1);
@@ -412,7 +437,7 @@ fn what_is_over_is_told_with_its_cause() {
 }
 
 #[test]
-fn what_is_still_so_gets_no_younger() {
+fn ongoing_problem_keeps_its_start_time_as_tasks_are_pruned() {
     let failed = |c: Cluster, age| c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
     let looping = |ages: &[i64]| {
         let mut c = cluster().manager("m1").service("web", 1);
@@ -422,14 +447,14 @@ fn what_is_still_so_gets_no_younger() {
     let mut w = Watched::new(looping(&[30, 20, 10]));
     let first = w.after(1)[0].clone();
     assert_eq!(first.since, Began::At(ago(30)));
-    // The oldest ones are dropped.
+    // The manager prunes the oldest task.
     w.cluster = looping(&[20, 10, 1]);
     let later = w.after(1)[0].clone();
     assert_eq!((later.rule, later.since), (first.rule, Began::At(ago(30))));
 }
 
 #[test]
-fn what_is_known_is_quiet_until_it_changes() {
+fn acknowledged_problem_stays_silent_until_it_worsens() {
     let mut w = Watched::new(calm());
     w.cluster = calm().task(4, TaskState::Failed, "task: non-zero exit (3)", 5);
     w.cluster.tasks.retain(|t| t.slot != 4 || t.state == TaskState::Failed);
@@ -437,20 +462,20 @@ fn what_is_known_is_quiet_until_it_changes() {
     assert_eq!(problem.rule, "service-below");
     w.triage.quiet(&problem, Some(Quiet::Acknowledged), w.now);
     assert!(!w.after(1)[0].is_loud());
-    // Kept across a restart.
+    // The acknowledgment survives a restart.
     let kept = w.triage.quieted();
     let mut next = Triage::new(Thresholds::default());
     next.recall(serde_json::from_str(&serde_json::to_string(&kept).unwrap()).unwrap());
     next.look_at_all(&w.store, w.now);
     assert_eq!(next.problems()[0].quiet, Some(Quiet::Acknowledged));
-    // Worse than it was known to be.
+    // The problem becomes worse than it was when acknowledged.
     w.cluster.tasks.retain(|t| t.state == TaskState::Failed);
     let worse = &w.after(1)[0];
     assert!(worse.rule == "service-down" && worse.is_loud());
 }
 
 #[test]
-fn a_mute_ends_by_itself() {
+fn mute_expires() {
     let mut w = Watched::new(calm().down("n4", ""));
     let problem = w.after(1)[0].clone();
     let until = w.now.shifted(60_000_000_000);
@@ -460,7 +485,7 @@ fn a_mute_ends_by_itself() {
 }
 
 #[test]
-fn a_replica_that_is_missing_gets_time_before_it_is_a_problem() {
+fn missing_replica_gets_a_grace_period() {
     let mut w = Watched::new(calm());
     let mut fresh = calm().tasks.pop().unwrap();
     fresh.state = TaskState::Assigned;
@@ -469,12 +494,16 @@ fn a_replica_that_is_missing_gets_time_before_it_is_a_problem() {
     fresh.version += 50;
     *w.cluster.tasks.last_mut().unwrap() = fresh;
     assert!(w.after(5).is_empty());
-    assert_eq!(w.after(11)[0].rule, "service-below", "time alone makes it one");
+    assert_eq!(
+        w.after(11)[0].rule,
+        "service-below",
+        "the problem should appear without any new data"
+    );
 }
 
-/// Its node was drained in the middle of a loop: that begins nothing anew.
+/// Draining the node in the middle of a crash loop does not start a new problem.
 #[test]
-fn a_loop_that_was_moved_is_as_old_as_it_was() {
+fn crash_loop_keeps_its_start_time_when_its_task_moves() {
     let mut c = calm();
     c.tasks.retain(|t| t.slot != 4);
     let ends = [(400, true), (350, true), (320, false), (270, true), (220, true)];
@@ -488,19 +517,19 @@ fn a_loop_that_was_moved_is_as_old_as_it_was() {
     }
     let problem = &all(&c)[0];
     assert_eq!(problem.since, Began::By(ago(400)), "{problem:?}");
-    // Nor is it over while the next task runs that will fail.
+    // The problem is not resolved while the next task is still young enough to fail.
     c.tasks.retain(|t| t.since != Some(ago(400)));
     let last = c.tasks.last_mut().unwrap();
     (last.state, last.err, last.exit_code) = (TaskState::Shutdown, "".into(), None);
     c = c.task(4, TaskState::Running, "", 20);
     assert_eq!(found(&c), [("service-below", Severity::Warning)]);
     c.tasks.last_mut().unwrap().since = Some(ago(200));
-    assert_eq!(found(&c), [], "it lasts");
+    assert_eq!(found(&c), [], "the task stayed up");
 }
 
-/// It runs on for its grace period, and is gone then.
+/// The task runs only until its stop grace period ends.
 #[test]
-fn a_task_that_is_being_stopped_does_not_stay_up() {
+fn stopping_task_does_not_count_as_staying_up() {
     let mut c = calm();
     c.tasks.truncate(1);
     c.tasks[0].desired = TaskState::Shutdown;
@@ -513,16 +542,16 @@ fn a_task_that_is_being_stopped_does_not_stay_up() {
 }
 
 #[test]
-fn an_old_failure_says_nothing_of_a_task_that_moves() {
-    // Failed days ago, ran well since, and is being moved off its node just now.
+fn old_failure_is_not_blamed_for_a_task_that_is_moving() {
+    // The slot failed days ago, has run fine since, and is now being moved off its node.
     let mut c = calm();
     c.tasks.pop();
     c = c.task(4, TaskState::Failed, "task: non-zero exit (3)", 3 * 86_400);
     c = c.task(4, TaskState::Shutdown, "", 4);
     c.tasks.last_mut().unwrap().created = Some(ago(3 * 86_400 - 5));
     c = c.task(4, TaskState::Preparing, "", 3);
-    assert_eq!(found(&c), [], "it gets its time");
-    // The same once it takes long, with the reason of today.
+    assert_eq!(found(&c), [], "the new task is within its grace period");
+    // If the move takes too long, the problem has the current cause instead of the old one.
     c.tasks.last_mut().unwrap().created = Some(ago(150));
     c.tasks.last_mut().unwrap().since = Some(ago(149));
     let problem = &all(&c)[0];
@@ -530,7 +559,7 @@ fn an_old_failure_says_nothing_of_a_task_that_moves() {
 }
 
 #[test]
-fn the_past_from_disk_counts_flaps_on() {
+fn stored_history_counts_toward_node_flapping() {
     let c = calm();
     let lost = |secs| Entry {
         seq: 0,
@@ -556,9 +585,9 @@ fn the_past_from_disk_counts_flaps_on() {
     assert!(found[0].folded.iter().any(|p| p.rule == "node-flapping"));
 }
 
-/// Whatever happens in whatever order: what is kept up to date says what a fresh look says.
+/// Applies random changes and checks after each step that both evaluations agree.
 #[test]
-fn kept_up_to_date_is_as_good_as_a_fresh_look() {
+fn incremental_triage_matches_a_full_evaluation() {
     let mut seed = 7_u64;
     let mut random = move |below: usize| {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -611,7 +640,7 @@ fn kept_up_to_date_is_as_good_as_a_fresh_look() {
         }
         let pause = [1, 1, 5, 40][random(4)];
         w.after(pause);
-        // What counts others' tasks may lag by seconds.
+        // Findings that count the tasks of other objects may lag by a few seconds.
         w.after(6);
         let told = |p: &Arc<Problem>| (p.key(), p.rule, p.severity, p.cause, p.message.clone());
         let mut kept: Vec<_> =
@@ -625,7 +654,7 @@ fn kept_up_to_date_is_as_good_as_a_fresh_look() {
 }
 
 #[test]
-fn the_blast_radius_of_a_node() {
+fn blast_radius_lists_affected_services_and_quorum() {
     let mut c = calm().service("db", 1).service("cache", 1);
     let there = c.nodes[3].id.clone();
     for task in c.tasks.iter_mut().rev().take(2) {
@@ -650,7 +679,7 @@ fn the_blast_radius_of_a_node() {
     let store = free.store();
     let said = skep::triage::blast(&store, store.node(&there).unwrap()).sentences();
     assert!(said.contains(&"each of its tasks fits on another node".to_owned()), "{said:?}");
-    // What does not run there is not lost, and its figures say that it has no other node.
+    // Tasks that are not running yet are not lost, but the summary notes that they cannot move.
     let mut failing = c.clone();
     for task in failing.tasks.iter_mut().rev().take(2) {
         task.state = TaskState::Starting;
@@ -676,7 +705,7 @@ fn the_blast_radius_of_a_node() {
 }
 
 #[test]
-fn a_loop_is_over_when_a_task_was_seen_to_stay_and_not_by_the_clock() {
+fn crash_loop_is_not_resolved_by_elapsed_time_without_new_data() {
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     for age in [30, 20, 10] {

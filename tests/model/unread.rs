@@ -1,5 +1,5 @@
-//! A service of which the engine tells what skep can't read: it is there, by its name, and nothing is
-//! concluded from the rest.
+//! Tests services that skep cannot decode. Such a service stays listed by name, and no conclusions
+//! are drawn from its other fields.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ fn json(version: i64, endpoint: &str) -> String {
 }
 
 #[test]
-fn a_service_that_can_not_be_read_is_there_by_its_name() {
+fn unreadable_service_is_still_listed_by_name() {
     let mut reader = ServiceReader::default();
     let mut read = |version, endpoint| reader.read(json(version, endpoint).as_bytes()).unwrap();
     for (version, endpoint, is_unread) in
@@ -34,7 +34,7 @@ fn a_service_that_can_not_be_read_is_there_by_its_name() {
         let list = read(version, endpoint);
         let web = list.iter().find(|service| service.id.as_str() == "w").unwrap();
         assert_eq!((&*web.name, web.is_unread), ("web", is_unread), "{version} {endpoint}");
-        assert_eq!(web.counts.map(|c| c.running), Some(2), "those of the last list hold");
+        assert_eq!(web.counts.map(|c| c.running), Some(2), "the last known counts should be kept");
         assert_eq!(list.len(), 2);
         let names: Vec<&str> = list.gaps.names.iter().map(|name| &**name).collect();
         assert_eq!(
@@ -45,7 +45,7 @@ fn a_service_that_can_not_be_read_is_there_by_its_name() {
 }
 
 #[test]
-fn a_list_of_some_services_leaves_the_others_as_they_were() {
+fn partial_service_list_leaves_other_services_unchanged() {
     let mut reader = ServiceReader::default();
     assert!(!reader.has_read());
     reader.read(json(1, "{}").as_bytes()).unwrap();
@@ -60,15 +60,22 @@ fn a_list_of_some_services_leaves_the_others_as_they_were() {
     assert!(reader.read_some(b"{}").is_err() && reader.has_read());
     let removed = std::collections::HashSet::from(["a".into()]);
     assert_eq!(reader.without(&removed).map(|left| left.len()), Some(1));
-    assert!(ServiceReader::default().without(&removed).is_none(), "that is no empty list");
-    assert_eq!(reader.read_some(b"[]").unwrap().items[0].id.as_str(), "w", "it stays away");
+    assert!(
+        ServiceReader::default().without(&removed).is_none(),
+        "a list that was never read is not an empty list"
+    );
+    assert_eq!(
+        reader.read_some(b"[]").unwrap().items[0].id.as_str(),
+        "w",
+        "the removed service should not return"
+    );
 }
 
 fn swarm() -> Cluster {
     cluster().manager("m1").node("n2").service("web", 3)
 }
 
-/// Tells a list of services in which `web` can't be read.
+/// Applies a service list in which `web` is unreadable.
 fn tell_unread(store: &mut Store, c: &mut Cluster) {
     let web = c.last();
     let unread = Service::unread(web.id.clone(), Arc::clone(&web.name), web.counts);
@@ -77,7 +84,7 @@ fn tell_unread(store: &mut Store, c: &mut Cluster) {
 }
 
 #[test]
-fn nothing_is_lost_of_it_and_nothing_concluded() {
+fn unreadable_service_keeps_its_tasks_and_raises_no_problems() {
     let mut c = swarm();
     c.tasks.retain(|task| task.slot != 1);
     c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", 12);
@@ -92,8 +99,8 @@ fn nothing_is_lost_of_it_and_nothing_concluded() {
     let entries = store.journal().iter().len();
     tell_unread(&mut store, &mut c);
     assert!(store.service(&id).is_some_and(|service| service.is_unread));
-    assert_eq!(store.tasks_of(&id).count(), 3, "its tasks are still there");
-    assert_eq!(store.health().converged, 0, "whether it is as it should be is not known");
+    assert_eq!(store.tasks_of(&id).count(), 3, "the tasks should be kept");
+    assert_eq!(store.health().converged, 0, "convergence is unknown");
     assert_eq!(about(&store), 0);
     store.apply(Delta::Read(Part::Services), NOW);
     store.apply(listed(&c.services), NOW);
@@ -101,9 +108,9 @@ fn nothing_is_lost_of_it_and_nothing_concluded() {
     assert_eq!(store.journal().iter().len(), entries, "no spec was changed");
 }
 
-/// It was not removed, and nobody changed it.
+/// An unreadable service must not be mistaken for one that was removed or changed.
 #[test]
-fn an_action_on_it_goes_on() {
+fn tracking_continues_while_the_service_is_unreadable() {
     let mut c = swarm();
     let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 2 } } } });

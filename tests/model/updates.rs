@@ -1,4 +1,5 @@
-//! Updates that the engine calls failed: those whose tasks only did their work, those it is undoing.
+//! Tests updates that the engine considers failed, including updates whose tasks simply completed
+//! and updates that are being rolled back, and crash loop detection.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +13,7 @@ use skep::{
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
-/// A service without tasks yet that was updated 130 s ago.
+/// Builds a service that was updated 130 seconds ago and has no tasks.
 fn updated(condition: RestartCondition, delay: u64, replicas: u64, state: UpdateState) -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4");
     c = c.service("migrate", replicas);
@@ -27,7 +28,7 @@ fn updated(condition: RestartCondition, delay: u64, replicas: u64, state: Update
     c.update(state, &format!("{what} due to failure or early termination of task x"))
 }
 
-/// A task of the spec in force, or of another one.
+/// Adds a task that runs the current spec, or a different spec if `is_current` is false.
 fn ran(c: Cluster, slot: u64, state: TaskState, age: i64, is_current: bool) -> Cluster {
     let err = if state == TaskState::Failed { "task: non-zero exit (1)" } else { "" };
     let mut c = c.task(slot, state, err, age);
@@ -37,7 +38,7 @@ fn ran(c: Cluster, slot: u64, state: TaskState, age: i64, is_current: bool) -> C
     c
 }
 
-/// The message of the update names the last task.
+/// Makes the update's status message name the last task.
 fn named(mut c: Cluster) -> Cluster {
     let id = c.tasks.last().unwrap().id.to_string();
     let update = c.last().update.as_mut().unwrap();
@@ -45,7 +46,7 @@ fn named(mut c: Cluster) -> Cluster {
     c
 }
 
-/// What is told, advice that every fixture gets left out.
+/// Returns the reported problems, without the advice that every fixture triggers.
 fn said(c: &Cluster) -> Vec<(&'static str, Severity, String)> {
     let all = problems(&c.store(), NOW, &Thresholds::default());
     let of_update = |rule: &str| rule == "update-paused-done";
@@ -54,7 +55,7 @@ fn said(c: &Cluster) -> Vec<(&'static str, Severity, String)> {
 }
 
 #[test]
-fn an_update_paused_by_work_that_is_done_is_advice() {
+fn update_paused_by_completed_work_is_only_advice() {
     let policies = [
         (RestartCondition::None, 5),
         (RestartCondition::OnFailure, 5),
@@ -81,7 +82,7 @@ fn an_update_paused_by_work_that_is_done_is_advice() {
 }
 
 #[test]
-fn an_update_paused_by_a_failure_or_by_the_end_of_a_server_is_critical_while_tasks_are_missing() {
+fn update_paused_by_a_failure_or_server_exit_is_critical_while_tasks_are_missing() {
     let c = updated(RestartCondition::None, 5, 1, UpdateState::Paused);
     let failed = named(ran(c.clone(), 1, TaskState::Failed, 120, true));
     assert!(said(&failed).iter().all(|s| s.1 == Severity::Critical), "{:?}", said(&failed));
@@ -91,14 +92,14 @@ fn an_update_paused_by_a_failure_or_by_the_end_of_a_server_is_critical_while_tas
     assert_eq!((said(&c)[0].0, said(&c)[0].1), ("update-paused", Severity::Critical));
     let mut just = ran(c.clone(), 1, TaskState::Running, 3, true);
     just.last().updated = Some(ago(4));
-    assert_eq!(said(&just)[0].1, Severity::Critical, "it may fail as the one before");
+    assert_eq!(said(&just)[0].1, Severity::Critical, "the new task may fail like the previous one");
     let server = ran(c, 1, TaskState::Running, 110, true);
     assert_eq!((said(&server)[0].0, said(&server)[0].1), ("update-paused", Severity::Warning));
 }
 
-/// A service is read before its tasks: whether something failed is told once their ends are read.
+/// A service is read before its tasks, so a failure is reported only once the task's exit is known.
 #[test]
-fn an_update_that_stopped_is_judged_by_the_end_of_its_task() {
+fn stopped_update_is_judged_by_how_its_task_exited() {
     for state in [UpdateState::Paused, UpdateState::RollbackPaused, UpdateState::RollbackStarted] {
         for condition in [RestartCondition::None, RestartCondition::OnFailure] {
             let stopped = |age: i64| {
@@ -108,8 +109,8 @@ fn an_update_that_stopped_is_judged_by_the_end_of_its_task() {
                 c
             };
             assert_eq!(said(&stopped(1)), [], "{state}");
-            assert!(!said(&stopped(20)).is_empty(), "{state}: the engine says so all the time");
-            // Its task was made after the last list.
+            assert!(!said(&stopped(20)).is_empty(), "{state}: a lasting state should be reported");
+            // The update's task was created after the last task list was read.
             let mut unknown = stopped(1);
             unknown.tasks.clear();
             let unknown = ran(unknown, 1, TaskState::Complete, 900, false);
@@ -124,9 +125,9 @@ fn an_update_that_stopped_is_judged_by_the_end_of_its_task() {
     }
 }
 
-/// The engine takes a new task that a drain stops for one that failed.
+/// The engine counts a new task that is stopped by a drain as a failure.
 #[test]
-fn an_update_paused_by_a_drain_is_no_fault_of_its_spec() {
+fn update_paused_by_a_drain_does_not_blame_the_spec() {
     let paused = [
         (UpdateState::Paused, "update-paused", "go on with the update"),
         (UpdateState::RollbackPaused, "rollback-paused", "go on with the rollback"),
@@ -136,7 +137,7 @@ fn an_update_paused_by_a_drain_is_no_fault_of_its_spec() {
         let c = named(ran(c, 1, TaskState::Shutdown, 120, true));
         let c = ran(c, 1, TaskState::Running, 110, true);
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        let told = all.iter().find(|p| p.rule == rule).expect("it is told");
+        let told = all.iter().find(|p| p.rule == rule).expect("the pause should be reported");
         assert_eq!((told.severity, told.since.exactly()), (Severity::Warning, Some(ago(120))));
         assert!(told.why.contains("as by a drain of its node"), "{}", told.why);
         assert!(told.remedies[0].1.contains(go_on), "{:?}", told.remedies);
@@ -144,7 +145,7 @@ fn an_update_paused_by_a_drain_is_no_fault_of_its_spec() {
 }
 
 #[test]
-fn an_update_paused_before_all_ran_the_new_spec_says_how_many_did_not() {
+fn paused_update_reports_how_many_tasks_have_not_run_the_new_spec() {
     let mut c = updated(RestartCondition::None, 5, 3, UpdateState::Paused);
     for slot in 1..=3 {
         c = ran(c, slot, TaskState::Complete, 900, false);
@@ -157,7 +158,7 @@ fn an_update_paused_before_all_ran_the_new_spec_says_how_many_did_not() {
 }
 
 #[test]
-fn a_rollback_because_the_work_was_done_says_so() {
+fn rollback_caused_by_completed_work_mentions_the_zero_exit() {
     let c = updated(RestartCondition::None, 5, 1, UpdateState::RollbackCompleted);
     let c = ran(c, 1, TaskState::Complete, 900, true);
     let c = ran(c, 1, TaskState::Complete, 125, false);
@@ -169,7 +170,7 @@ fn a_rollback_because_the_work_was_done_says_so() {
 }
 
 #[test]
-fn a_failed_update_is_told_while_it_is_being_rolled_back() {
+fn failed_update_is_reported_while_it_is_being_rolled_back() {
     let rolling = |message: &str| {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4");
         c = c.service("web", 4).update(UpdateState::RollbackStarted, message);
@@ -183,12 +184,12 @@ fn a_failed_update_is_told_while_it_is_being_rolled_back() {
     let failed = rolling("update rolled back due to failure or early termination of task x");
     let want = "web 4/4: update failed, rolling back: task: non-zero exit (1)";
     assert_eq!(failed, [("update-rolled-back", Severity::Warning, want.to_owned())]);
-    assert_eq!(rolling("rollback in progress"), [], "asked for");
+    assert_eq!(rolling("rollback in progress"), [], "a manual rollback is not a problem");
 }
 
 #[test]
-fn a_slow_crash_loop_keeps_its_severity_between_two_failures() {
-    // Two replicas that run for 25 s and are started again after 5 s.
+fn slow_crash_loop_keeps_its_severity_between_failures() {
+    // Two replicas each run for 25 seconds and restart after 5 seconds.
     for phase in 1..=24 {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 2);
         c.tasks.clear();
@@ -211,7 +212,7 @@ fn a_slow_crash_loop_keeps_its_severity_between_two_failures() {
 }
 
 #[test]
-fn an_update_that_ended_while_all_its_tasks_fail_says_so_all_the_time() {
+fn update_whose_tasks_all_fail_is_reported_in_every_phase_of_the_loop() {
     let ended = |state: UpdateState, phase: i64, age: i64| {
         let mut c = crash_loop(3, 1, phase).update(state, "update completed");
         c.last().update_config.on_failure = FailureAction::Continue;
@@ -224,20 +225,20 @@ fn an_update_that_ended_while_all_its_tasks_fail_says_so_all_the_time() {
         assert_eq!((all.len(), all[0].0), (1, "update-endless"), "{phase} {all:?}");
         assert!(all[0].2.contains(": the update ended, and all its new tasks fail"), "{all:?}");
         assert_eq!(ended(UpdateState::Updating, phase, 58)[0].0, "update-endless", "{phase}");
-        // Whether they failed from the start is not known any more.
+        // After an hour, it is no longer known whether the tasks failed from the start.
         assert_eq!(ended(UpdateState::Completed, phase, 3_600)[0].0, "service-down", "{phase}");
     }
 }
 
-/// A crash loop: each task of each place runs for `life`, and is started again after 5 s. `phase` after the
-/// last start; the manager keeps four failures of each place.
+/// Builds a crash loop in which each task runs for `life` seconds and restarts after 5 seconds.
+/// `phase` is the time since the last start. The manager retains four failed tasks per slot.
 fn crash_loop(replicas: u64, life: i64, phase: i64) -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", replicas);
     c.tasks.clear();
     for slot in 1..=replicas {
         let shift = i64::try_from(slot).unwrap() * 7 % (life + 5);
         let phase = (phase + shift) % (life + 5);
-        // The last one failed before the delay, or has just done so.
+        // The newest failure happened either before the last restart delay or just now.
         let newest = if phase < life { phase + 5 } else { phase - life };
         for round in 0..4 {
             let age = newest + (life + 5) * round;
@@ -247,7 +248,7 @@ fn crash_loop(replicas: u64, life: i64, phase: i64) -> Cluster {
         if phase < life {
             c = ran(c, slot, TaskState::Running, phase, true);
         } else {
-            // It waits for its delay, and is meant to run.
+            // The next task is waiting for its restart delay.
             c = ran(c, slot, TaskState::Ready, phase - life, true);
             c.tasks.last_mut().unwrap().desired = TaskState::Ready;
         }
@@ -256,16 +257,19 @@ fn crash_loop(replicas: u64, life: i64, phase: i64) -> Cluster {
 }
 
 #[test]
-fn a_loop_of_tasks_that_live_for_minutes_holds_its_severity() {
+fn crash_loop_with_tasks_that_run_for_minutes_keeps_its_severity() {
     let lives = [(1, 100), (2, 100), (1, 150), (3, 150), (1, 200), (6, 200)];
-    // Four of these do not fit into a quarter of an hour.
+    // Four failures at these intervals span more than 15 minutes.
     let slower = [(1, 226), (1, 240), (2, 300), (1, 420), (3, 600), (1, 840)];
     for (replicas, life) in lives.into_iter().chain(slower) {
         for phase in (0..life + 5).step_by(9) {
             let said = said(&crash_loop(replicas, life, phase));
             let first = said.first().map(|s| (s.0, s.1));
             let want = Some(("service-down", Severity::Critical));
-            assert_eq!(first, want, "{replicas} that live {life} s, at {phase}: {said:?}");
+            assert_eq!(
+                first, want,
+                "{replicas} replicas running for {life} s, at {phase}: {said:?}"
+            );
             assert!(said[0].2.starts_with("web: nothing stays up"), "{said:?}");
             let every = match life + 5 {
                 secs @ 0..180 => format!("times, every ~{secs}s"),
@@ -276,9 +280,9 @@ fn a_loop_of_tasks_that_live_for_minutes_holds_its_severity() {
     }
 }
 
-/// From the third failure at regular times on it is a loop, not each failure for itself.
+/// Three failures at regular intervals are enough to count as a loop.
 #[test]
-fn a_slow_loop_is_one_before_its_history_is_full() {
+fn slow_crash_loop_is_detected_before_task_history_is_full() {
     for (kept, life) in [(3, 100), (3, 240), (3, 600), (4, 240)] {
         for phase in (0..life + 5).step_by(9) {
             let mut c = crash_loop(1, life, phase);
@@ -288,15 +292,14 @@ fn a_slow_loop_is_one_before_its_history_is_full() {
             let said = said(&c);
             assert_eq!(
                 said[0].0, "service-down",
-                "{kept} that lived {life} s, at {phase}: {said:?}"
+                "{kept} tasks that ran for {life} s, at {phase}: {said:?}"
             );
         }
     }
 }
 
-/// What failed once, or now and then, is no loop while it runs.
 #[test]
-fn failures_now_and_then_are_no_loop() {
+fn occasional_failures_of_a_running_service_are_not_a_crash_loop() {
     for ages in
         [&[3_600][..], &[1_000], &[400], &[200, 1_300], &[300, 3_900, 7_500], &[200, 500, 1_300]]
     {
@@ -312,9 +315,9 @@ fn failures_now_and_then_are_no_loop() {
     }
 }
 
-/// Failures that are over by minutes do not make a loop of what is missing for another reason.
+/// Failures from minutes ago do not turn an unrelated missing replica into a crash loop.
 #[test]
-fn what_failed_twice_at_its_start_is_no_loop_later() {
+fn two_startup_failures_do_not_count_as_a_crash_loop_later() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 2);
     c.tasks.clear();
     for (ended, took) in [(310, 2), (303, 7)] {
@@ -326,9 +329,10 @@ fn what_failed_twice_at_its_start_is_no_loop_later() {
     assert_eq!(said(&c), []);
 }
 
-/// It failed once, ran for an hour, and its node was lost a moment ago: what is to replace it has its time to start.
+/// The slot failed once and then ran for an hour, until its node was lost a moment ago. The
+/// replacement task gets time to start.
 #[test]
-fn an_old_failure_is_not_why_a_lost_node_left_nothing() {
+fn old_failure_is_not_blamed_for_an_outage_caused_by_a_lost_node() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4").service("web", 1);
     c.tasks.clear();
     c = ran(c, 1, TaskState::Failed, 3_700, true);
@@ -340,9 +344,9 @@ fn an_old_failure_is_not_why_a_lost_node_left_nothing() {
     assert_eq!(rules, ["node-down"]);
 }
 
-/// Whoever got nothing since the new spec failed gets nothing either while the old one starts again.
+/// The outage that began when the new spec failed continues while the old spec is starting.
 #[test]
-fn a_service_is_down_until_something_runs_again() {
+fn service_stays_down_until_a_task_runs_again() {
     let cluster = || {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
         c.tasks.clear();
@@ -354,18 +358,18 @@ fn a_service_is_down_until_something_runs_again() {
         let down: Vec<_> = said(&c).into_iter().map(|s| (s.0, s.1)).collect();
         assert_eq!(down, [("service-down", Severity::Critical)], "{state:?}");
         let c = ran(cluster().update(state.clone(), ""), 1, TaskState::Starting, 8, true);
-        assert_eq!(said(&c), [], "{state:?}: a start is given its time");
+        assert_eq!(said(&c), [], "{state:?}: a normal start gets a grace period");
     }
 }
 
-/// What failed twice, each time a moment after its start, has not come back by starting a third time.
+/// After two failures right after startup, a third start does not count as a recovery.
 #[test]
-fn what_failed_twice_at_once_is_down_until_it_has_run_for_longer() {
+fn service_that_failed_twice_on_startup_is_down_until_a_task_runs_longer() {
     for life in [2, 6, 10] {
         for up in [0, 1, life, 2 * life + 2] {
             let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
             c.tasks.clear();
-            // The second was started after a delay.
+            // The second task started after the restart delay.
             for (ended, took) in [(up + 5 + life + 5, life), (up + 5, life + 5)] {
                 c = ran(c, 1, TaskState::Failed, ended, true);
                 c.tasks.last_mut().unwrap().created = Some(ago(ended + took));
@@ -383,8 +387,8 @@ fn what_failed_twice_at_once_is_down_until_it_has_run_for_longer() {
 }
 
 #[test]
-fn one_that_failed_after_a_long_good_life_is_up_again_soon() {
-    // It ran for days, failed four times at once, and runs again.
+fn service_that_failed_after_a_long_healthy_run_recovers_quickly() {
+    // The service ran for a long time, failed four times in quick succession, and is running again.
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
     c.tasks.clear();
     for (age, life) in [(260, 250), (250, 2), (243, 2), (236, 2)] {
@@ -397,8 +401,8 @@ fn one_that_failed_after_a_long_good_life_is_up_again_soon() {
 }
 
 #[test]
-fn a_service_mended_by_an_update_is_not_judged_by_what_the_update_replaced() {
-    // Tasks of the spec before failed all the while the update went through them, one after the other.
+fn service_fixed_by_an_update_is_not_judged_by_the_replaced_tasks() {
+    // Tasks of the previous spec kept failing while the update replaced them one by one.
     for newest in [1, 5, 20, 40] {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 6);
         c.tasks.clear();
@@ -412,13 +416,13 @@ fn a_service_mended_by_an_update_is_not_judged_by_what_the_update_replaced() {
             }
             c = ran(c, slot, TaskState::Running, start, true);
         }
-        assert_eq!(said(&c), [], "{newest} s after the last one");
+        assert_eq!(said(&c), [], "{newest} s after the last task was replaced");
     }
 }
 
 #[test]
-fn a_new_task_in_a_place_that_never_failed_is_as_good_as_any() {
-    // Slot 1 failed again and again, and has run well for long; slot 6 was moved here a moment ago.
+fn new_task_in_a_slot_that_never_failed_counts_as_healthy() {
+    // Slots 1 and 2 failed repeatedly but have long been stable. Slot 6 moved a moment ago.
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 6);
     c.tasks.retain(|t| t.slot != 1 && t.slot != 6);
     for age in [400, 435, 470, 505] {
@@ -438,9 +442,9 @@ fn a_new_task_in_a_place_that_never_failed_is_as_good_as_any() {
     assert_eq!(said(&c), []);
 }
 
-/// The task that failed is forgotten sooner or later; the time and the weight of the pause stay.
+/// The failed task is eventually pruned, but the pause keeps its start time and severity.
 #[test]
-fn a_pause_is_told_alike_for_as_long_as_it_lasts() {
+fn paused_update_is_reported_consistently_while_it_lasts() {
     let told = |c: &Cluster| {
         let all = problems(&c.store(), NOW, &Thresholds::default());
         let paused = all.iter().find(|p| p.rule == "update-paused").unwrap();
@@ -450,15 +454,15 @@ fn a_pause_is_told_alike_for_as_long_as_it_lasts() {
     c.last().updated = Some(ago(100));
     c = ran(c, 1, TaskState::Running, 90, true);
     let with_failed = ran(c.clone(), 1, TaskState::Failed, 101, true);
-    assert_eq!(told(&with_failed), (Some(ago(100)), Severity::Warning), "all replicas run");
+    assert_eq!(told(&with_failed), (Some(ago(100)), Severity::Warning), "all replicas are running");
     assert_eq!(told(&c), told(&with_failed));
     c.tasks.clear();
     assert_eq!(told(&c), (Some(ago(100)), Severity::Critical));
 }
 
-/// Engine 29 goes on trying for an image, and leaves the task in `preparing`.
+/// Docker 29 keeps retrying a failed pull and leaves the task in `preparing`.
 #[test]
-fn an_update_whose_image_is_not_found_is_told_while_the_old_tasks_run() {
+fn update_that_cannot_pull_its_image_is_reported_while_old_tasks_run() {
     let err = "failed to resolve reference \"docker.io/shop/web:2\": failed to do request: Head \"https://registry-1.docker.io/v2/shop/web/manifests/2\": dial tcp: lookup registry-1.docker.io: no such host";
     let updating = |age: i64| {
         let mut c = updated(RestartCondition::Any, 5, 1, UpdateState::Updating);
@@ -473,9 +477,9 @@ fn an_update_whose_image_is_not_found_is_told_while_the_old_tasks_run() {
     assert!(told[0].2.starts_with(message) && told[0].2.contains("registry"), "{told:?}");
 }
 
-/// The engine tells no state before a rollback that somebody asked for.
+/// The event for a manual rollback has no previous update state.
 #[test]
-fn only_the_engines_own_rollback_is_an_alarm() {
+fn only_an_automatic_rollback_is_logged_as_an_error() {
     let gravity = |before: Option<&str>| {
         let old = before.map(|state| ("updatestate.old".into(), state.into()));
         let new = Some(("updatestate.new".into(), "rollback_started".into()));
