@@ -1,4 +1,4 @@
-//! Something between skep and an engine, which answers in its place when a test wants it to.
+//! A mock proxy between skep and an engine. Tests use it to override the engine's responses.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,19 +11,19 @@ use tokio::{
     net::{UnixListener, UnixStream},
 };
 
-/// What becomes of a request.
+/// How the proxy handles a request.
 #[derive(Clone)]
 pub enum Fate {
-    /// An engine answers it.
+    /// Forwards the request to the engine at this socket.
     To(PathBuf),
-    /// This is the answer, and then the connection ends.
+    /// Sends this raw response and closes the connection.
     Answered(String),
-    /// It is never answered.
+    /// Never responds.
     Hangs,
 }
 
 impl Fate {
-    /// It is answered with this document.
+    /// Responds with `200 OK` and `document` as the body.
     pub fn with(document: &serde_json::Value) -> Self {
         let body = document.to_string();
         let head = format!("200 OK\r\nConnection: close\r\nContent-Length: {}", body.len());
@@ -33,7 +33,7 @@ impl Fate {
 
 type Choose = Box<dyn FnMut(&str) -> Fate + Send>;
 
-/// A socket whose every request is a connection of its own.
+/// A proxy on a Unix socket that handles one request per connection.
 pub struct Between {
     engine: PathBuf,
     choose: Arc<Mutex<Choose>>,
@@ -41,7 +41,7 @@ pub struct Between {
 }
 
 impl Between {
-    /// Passes all on to this engine.
+    /// Starts a proxy that forwards every request to `engine`.
     pub fn new(engine: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(dir.path().join("d.sock")).unwrap();
@@ -56,7 +56,7 @@ impl Between {
         Endpoint::Unix(self.dir.path().join("d.sock"))
     }
 
-    /// What the engine answers to a GET of this path.
+    /// Sends a GET request for `path` directly to the engine and returns the response body.
     pub async fn body_of(&self, path: &str) -> String {
         let mut engine = UnixStream::connect(&self.engine).await.unwrap();
         let get = format!("GET {path} HTTP/1.1\r\nHost: d\r\nConnection: close\r\n\r\n");
@@ -66,18 +66,18 @@ impl Between {
         answer.split_once("\r\n\r\n").unwrap().1.to_owned()
     }
 
-    /// Chooses by the first line of each request from now on.
+    /// Sets the function that decides how to handle each request, based on its request line.
     pub fn choose(&self, choose: impl FnMut(&str) -> Fate + Send + 'static) {
         *self.choose.lock().unwrap() = Box::new(choose);
     }
 
-    /// Passes all on.
+    /// Removes all overrides, so that every request is forwarded to the engine.
     pub fn pass_all(&self) {
         let to = self.engine.clone();
         self.choose(move |_| Fate::To(to.clone()));
     }
 
-    /// Answers requests of this path as an engine does whose leader is too slow.
+    /// Fails requests for `path` with the error that an engine returns when the leader times out.
     pub fn fail(&self, path: &'static str) {
         let said =
             r#"{"message":"rpc error: code = DeadlineExceeded desc = context deadline exceeded"}"#;
@@ -86,7 +86,7 @@ impl Between {
         self.answer(path, format!("{head}\r\n\r\n{said}"));
     }
 
-    /// Answers requests of this path with a status and all that follows it.
+    /// Sends a raw response to requests for `path`. The response must start with the status code.
     pub fn answer(&self, path: &'static str, answer: String) {
         let to = self.engine.clone();
         let answer = answer.replacen("\r\n", "\r\nConnection: close\r\n", 1);
@@ -103,7 +103,7 @@ async fn listen(listener: UnixListener, choose: Arc<Mutex<Choose>>) {
     }
 }
 
-/// Carries one request and its answer.
+/// Handles a single request.
 async fn carry(mut client: UnixStream, choose: Arc<Mutex<Choose>>) -> std::io::Result<()> {
     let mut head = Vec::new();
     while !head.windows(4).any(|end| end == b"\r\n\r\n") {

@@ -1,4 +1,4 @@
-//! What watching asks of a manager.
+//! The load that skep puts on a manager while it watches a cluster.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{
     serve,
 };
 
-/// An embedded Swarm with one service of so many tasks, in which nothing happens.
+/// Starts an idle simulated Swarm with a single service that has `tasks` tasks.
 fn serve_one_service(tasks: usize, faults: &[String]) -> (Demo, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let size = Size { nodes: 3, services: 1, tasks, stacks: 1, networks: 1, churn: 0.0 };
@@ -23,9 +23,8 @@ fn serve_one_service(tasks: usize, faults: &[String]) -> (Demo, tempfile::TempDi
     (Demo::start(&dir.path().join("docker.sock"), options).unwrap(), dir)
 }
 
-/// When nothing happens little is asked; and what is in view is asked for at once by a key.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_calm_swarm_is_left_in_peace() {
+async fn idle_swarm_is_polled_rarely_until_a_key_is_pressed() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = Live::start(&demo, true);
     live.until("● live").await;
@@ -34,12 +33,12 @@ async fn a_calm_swarm_is_left_in_peace() {
     live.listen(Duration::from_secs(10)).await;
     let asked = demo.requests()[before..].to_vec();
     assert!((3..=9).contains(&asked.len()), "{asked:?}");
-    // Their events tell of them.
+    // These are listed only once, because events report changes to them.
     let listed = |kind: &str| demo.requests().iter().filter(|r| r.ends_with(kind)).count();
     for kind in ["/networks", "/secrets", "/configs"] {
         assert_eq!(listed(kind), 1, "{kind}");
     }
-    // A service runs on the network of its node, which no list has.
+    // One service uses a node-local network, which is missing from the network list.
     let looked_up = demo.requests().iter().filter(|r| r.contains("/networks/")).count();
     assert_eq!(looked_up, 1);
     let before = demo.requests().len();
@@ -49,9 +48,10 @@ async fn a_calm_swarm_is_left_in_peace() {
     assert!(asked.iter().any(|r| r.ends_with("/tasks")), "{asked:?}");
 }
 
-/// While the list of all tasks is awaited, nobody asks for those of a service with most of them as well.
+/// While the full task list is loading, skep doesn't separately request the tasks of a service that
+/// owns most of them.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tasks_of_a_large_service_are_read_once() {
+async fn tasks_of_a_large_service_are_fetched_once() {
     let asked_with = async |tasks| {
         let (demo, _dir) = serve_one_service(tasks, &["silent=tasks".into()]);
         let mut live = Live::start(&demo, true);
@@ -64,9 +64,8 @@ async fn the_tasks_of_a_large_service_are_read_once() {
     assert!(large == 1 && small > 1, "{large} {small}");
 }
 
-/// A manager that can't take over is left in peace for a while before it is asked again.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_manager_is_not_asked_without_end() {
+async fn failover_to_a_dead_manager_is_retried_with_a_delay() {
     let (demo, _dir) = serve("calm", &["silent=tasks@1000"]);
     let dead = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = dead.local_addr().unwrap().port();
@@ -87,10 +86,10 @@ async fn a_dead_manager_is_not_asked_without_end() {
     assert!((2..40).contains(&tried), "{tried}");
 }
 
-/// skep comes while a task starts, so it has heard no event of that. The engine's counts may be from before the task
-/// ran, or from after.
+/// If skep connects while a task is starting, it has missed the event that created the task. The
+/// engine's running count may or may not include the task yet.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_that_is_starting_when_skep_comes_is_followed() {
+async fn task_that_is_starting_when_skep_connects_is_tracked() {
     let followed = async |counted: u64| {
         let (demo, _dir) = serve_one_service(3, &[]);
         let between = Between::new(demo.socket());
@@ -109,13 +108,14 @@ async fn a_task_that_is_starting_when_skep_comes_is_followed() {
         });
         let mut live = Live::unsparing(between.endpoint());
         live.until("starting").await;
-        // The first frame asks for what is in view.
+        // The first frame triggers a request for the visible data.
         live.listen(Duration::from_millis(500)).await;
         let before = demo.requests().len();
         between.pass_all();
         live.until("starting → running").await;
         let asked = demo.requests()[before..].to_vec();
-        // A sign of life is asked for after seconds in which nothing else was.
+        // The liveness check (`GET /swarm`) is only sent after several idle seconds, so the
+        // tasks must be fetched before it.
         let until_read = asked.iter().take_while(|request| !request.ends_with("/tasks"));
         assert_eq!(until_read.filter(|r| r.ends_with("/swarm")).count(), 0, "{counted}: {asked:?}");
     };

@@ -1,4 +1,5 @@
-//! Several managers, several clusters: who is used, who takes over, and what is one Swarm.
+//! Multiple managers and clusters: manager selection, failover, and merging the endpoints of one
+//! Swarm.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +24,7 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn endpoints_of_one_swarm_become_one_cluster() {
+async fn endpoints_of_the_same_swarm_are_merged() {
     let (one, _a) = serve("calm", &[]);
     let (two, _b) = serve("calm", &[]);
     let (other, _c) = serve_seed(8, "calm", &[]);
@@ -33,14 +34,14 @@ async fn endpoints_of_one_swarm_become_one_cluster() {
     live.until("ready").await;
     let text = live.text();
     let endpoints = [&one, &two].map(|d| d.socket().display().to_string());
-    // The one in use and the one that could be.
+    // Both the active and the standby endpoint are listed.
     assert!(endpoints.iter().all(|e| text.contains(&e[..15])), "{text}");
-    // One of the two was not to be written to: then neither is the Swarm.
+    // One of the two endpoints is read-only, which makes the merged cluster read-only.
     live.until("RO").await;
     assert_eq!(text.lines().filter(|l| l.contains(" RW ")).count(), 1, "{text}");
 }
 
-/// What `wanted` makes of the first of a session's events that it knows.
+/// Waits for the first session event for which `wanted` returns `Some`, and returns that value.
 async fn heard<T>(sessions: &mut Sessions, wanted: impl Fn(SessionEvent) -> Option<T>) -> T {
     let first = async {
         loop {
@@ -49,13 +50,15 @@ async fn heard<T>(sessions: &mut Sessions, wanted: impl Fn(SessionEvent) -> Opti
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), first).await.expect("it is told")
+    tokio::time::timeout(Duration::from_secs(60), first)
+        .await
+        .expect("timed out waiting for an event")
 }
 
-/// An endpoint that is read-only turns out to lead to a Swarm that is open for writing: from then on
-/// not even a plan that was approved before leaves.
+/// Once a read-only endpoint turns out to lead to a Swarm that is open for writing, even plans that
+/// are already approved are rejected.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_swarm_that_is_read_only_once_is_not_written_to() {
+async fn merging_a_read_only_endpoint_blocks_writes() {
     let (one, dir) = serve("calm", &[]);
     let (two, _b) = serve("calm", &[]);
     let config = |no, demo: &Demo, read_only| SessionConfig {
@@ -82,7 +85,7 @@ async fn a_swarm_that_is_read_only_once_is_not_written_to() {
         _ => None,
     });
     assert_eq!(merged.await, (1, 0, true));
-    // Both are known to the one session: it has taken in what came.
+    // Once the session lists both managers, it has processed the merge.
     let managers = |told| match told {
         SessionEvent::Cluster(_, Event::Managers(lines)) => (lines.len() == 2).then_some(()),
         _ => None,
@@ -109,10 +112,10 @@ async fn a_swarm_that_is_read_only_once_is_not_written_to() {
     assert!(asked.iter().all(|request| request.starts_with("GET ")), "{asked:?}");
 }
 
-/// Docker's contexts are asked when somebody looks, and opened beside what is open; one that leads to a Swarm
-/// that is open already leads there.
+/// Docker contexts are probed when the context list is opened. Selecting a context whose Swarm is
+/// already open switches to the existing cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_context_is_opened_beside_the_others() {
+async fn context_opens_alongside_existing_clusters() {
     let (own, _a) = serve("calm", &[]);
     let (same, _b) = serve("calm", &[]);
     let (other, dir) = serve_seed(8, "calm", &[]);
@@ -131,7 +134,7 @@ async fn a_context_is_opened_beside_the_others() {
         let mut tui = Tui::start_in(120, 30, &["-H", &host(&own)], &env);
         tui.shows(SOON, "● live");
         tui.keys(":ctx\r");
-        tui.until(SOON, "all are asked", |s| {
+        tui.until(SOON, "all contexts are probed", |s| {
             s.matches("manager mgr-").count() == 2 && !s.contains("is asked")
         });
         assert!(
@@ -139,11 +142,15 @@ async fn a_context_is_opened_beside_the_others() {
             "{}",
             tui.screen()
         );
-        // The default one, then by name: again, lost, other.
+        // The default context comes first, then the others by name: again, lost, other.
         tui.keys("G\r");
-        tui.until(SOON, "the other is shown", |s| s.contains(" other ") && s.contains("● live"));
+        tui.until(SOON, "the second cluster is shown", |s| {
+            s.contains(" other ") && s.contains("● live")
+        });
         tui.keys(":ctx\rj\r");
-        tui.until(SOON, "the first is shown", |s| !s.lines().next().unwrap().contains("other"));
+        tui.until(SOON, "the first cluster is shown", |s| {
+            !s.lines().next().unwrap().contains("other")
+        });
         tui.keys("8");
         tui.shows(SOON, "Clusters 2");
         tui.quit();
@@ -151,7 +158,7 @@ async fn a_context_is_opened_beside_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_fastest_is_used_and_another_takes_over_when_it_dies() {
+async fn fastest_manager_is_used_and_another_takes_over_when_it_dies() {
     let (slow, _a) = serve("calm", &["delay=150"]);
     let (fast, _b) = serve("calm", &[]);
     let mut live = Live::open(&[(&[&slow, &fast], false)]);
@@ -172,8 +179,8 @@ async fn the_fastest_is_used_and_another_takes_over_when_it_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_that_owes_an_answer_is_left_for_another() {
-    // Takes requests and answers no list: what a manager without quorum does for 20 s.
+async fn unresponsive_manager_is_skipped() {
+    // Accepts list requests but never responds, as a manager without quorum does for 20 seconds.
     let (stuck, _a) = serve("calm", &["silent"]);
     let (well, _b) = serve("calm", &["delay=50"]);
     let mut live = Live::open(&[(&[&stuck, &well], false)]);
@@ -183,7 +190,7 @@ async fn a_manager_that_owes_an_answer_is_left_for_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_among_the_managers_is_told_and_not_used() {
+async fn manager_of_another_swarm_is_reported_and_not_used() {
     let (ours, _a) = serve("calm", &[]);
     let (stranger, _b) = serve_seed(8, "calm", &["delay=100"]);
     let mut live = Live::open(&[(&[&ours, &stranger], false)]);
@@ -197,7 +204,7 @@ async fn a_stranger_among_the_managers_is_told_and_not_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn endpoints_given_together_are_one_swarm_until_one_says_otherwise() {
+async fn endpoints_passed_together_are_split_when_their_swarms_differ() {
     let (one, _a) = serve("calm", &[]);
     let (two, _b) = serve("calm", &[]);
     let (other, dir) = serve_seed(8, "calm", &[]);
@@ -209,15 +216,14 @@ async fn endpoints_given_together_are_one_swarm_until_one_says_otherwise() {
     live.until("● live").await;
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
     live.keys("8").await;
-    // Of four endpoints three are managers of one Swarm, and one is another.
+    // Three of the four endpoints are grouped as one Swarm. The fourth is a separate cluster.
     live.until("Clusters 2").await;
     live.until("no such socket").await;
     assert!(!live.text().contains("another Swarm"), "{}", live.text());
 }
 
-/// An endpoint in the way costs nothing: the Swarm is looked at through the one that answers.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_endpoint_is_passed_over_at_once() {
+async fn commands_skip_a_dead_endpoint_without_delay() {
     let (alive, dir) = serve("calm", &[]);
     let (stuck, _b) = serve("calm", &["silent"]);
     let gone = format!("unix://{}", dir.path().join("gone.sock").display());
@@ -236,9 +242,9 @@ async fn a_dead_endpoint_is_passed_over_at_once() {
     }
 }
 
-/// Where several Swarms answer, nobody knows whose manager a dead endpoint is.
+/// With several Swarms, there is no way to know which one a dead endpoint belongs to.
 #[tokio::test(flavor = "multi_thread")]
-async fn of_several_swarms_a_dead_endpoint_is_unknown() {
+async fn dead_endpoint_among_several_swarms_makes_the_check_unknown() {
     let (one, dir) = serve("calm", &[]);
     let (other, _b) = serve_seed(8, "calm", &[]);
     let gone = format!("unix://{}", dir.path().join("gone.sock").display());
@@ -249,10 +255,10 @@ async fn of_several_swarms_a_dead_endpoint_is_unknown() {
     assert!(code == 3 && out.contains("no such socket"), "{code} {out}");
 }
 
-/// Only the engine of a task's node knows why its container ended. A service fails on each of two managers: whichever of
-/// them is read, both ends are told.
+/// Only the engine on a task's node knows why its container exited. Here a service fails on each of
+/// two managers, and both causes must be reported regardless of which manager is in use.
 #[tokio::test(flavor = "multi_thread")]
-async fn how_containers_ended_does_not_depend_on_who_answers_first() {
+async fn exit_causes_do_not_depend_on_which_manager_responds_first() {
     let (demo, _dir) = serve("calm", &[]);
     let managers = [Between::new(demo.socket()), Between::new(demo.socket())];
     let read =
@@ -303,10 +309,10 @@ async fn how_containers_ended_does_not_depend_on_who_answers_first() {
     assert_eq!(out.matches("out of memory at its limit").count(), 2 + 1, "{out}{err}");
 }
 
-/// A proxy before one of the managers keeps to itself which Swarm it is: it is taken at the user's word,
-/// whichever of them is in use.
+/// A proxy in front of one manager hides its Swarm ID. skep trusts the user that both managers
+/// belong to the same Swarm, regardless of which one is in use.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_that_does_not_tell_its_swarm_is_no_stranger() {
+async fn manager_without_a_swarm_id_is_usable_for_failover() {
     let cases: [[&[&str]; 2]; 2] =
         [[&["deny=info"], &["delay=150"]], [&[], &["deny=info", "delay=150"]]];
     for faults in cases {
@@ -328,10 +334,9 @@ async fn a_manager_that_does_not_tell_its_swarm_is_no_stranger() {
     }
 }
 
-/// What is read of logs is read through whichever manager is in use, also if they were opened while none
-/// was.
+/// Logs are streamed through the current manager, even if they were opened while disconnected.
 #[tokio::test(flavor = "multi_thread")]
-async fn logs_go_on_through_another_manager_and_begin_with_one() {
+async fn logs_resume_after_failover_and_start_after_reconnect() {
     let (fast, _a) = serve("calm", &[]);
     let (slow, dir) = serve("calm", &["delay=150"]);
     let mut live = Live::open(&[(&[&slow, &fast], true)]);
@@ -366,9 +371,9 @@ async fn logs_go_on_through_another_manager_and_begin_with_one() {
     }
 }
 
-/// Whoever does not want to wait for the next try does not: a dozen of them by themselves take minutes.
+/// With the normal backoff, a dozen attempts would take minutes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_waits_for_nothing() {
+async fn manual_retry_skips_the_backoff() {
     let dir = tempfile::tempdir().unwrap();
     let config = SessionConfig {
         managers: vec![Connector::new(Endpoint::Unix(dir.path().join("none.sock")))],

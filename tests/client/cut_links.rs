@@ -1,4 +1,4 @@
-//! The wall as a process on a pseudo-terminal, while its manager goes and comes back.
+//! Wall mode on a pseudo-terminal while its manager goes down and comes back.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ fn restart(dir: &tempfile::TempDir) -> skep::demo::Demo {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_survives_what_a_wall_sees() {
+async fn wall_mode_survives_reconnects_and_resizes() {
     let (demo, dir) = serve("calm", &[]);
     let config = dir.path().join("config.toml");
     std::fs::write(&config, "[wall]\nturn = \"2s\"\n").unwrap();
@@ -38,11 +38,13 @@ async fn it_survives_what_a_wall_sees() {
         });
         demo = Some(restart(&dir));
         tokio::task::block_in_place(|| {
-            tui.until(Duration::from_secs(20), "it lives again", |s| s.contains("live"));
+            tui.until(Duration::from_secs(20), "the connection is restored", |s| {
+                s.contains("live")
+            });
         });
     }
     tokio::task::block_in_place(|| {
-        // Keys change nothing, and q ends it.
+        // Action keys have no effect in wall mode, but `q` quits.
         tui.keys("srufDy\r");
         tui.keys("q");
         assert_eq!(tui.ended(SOON), 0);
@@ -53,7 +55,7 @@ async fn it_survives_what_a_wall_sees() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_link_runs_on_critical_once() {
+async fn lost_connection_runs_on_critical_once() {
     let (demo, dir) = serve("calm", &[]);
     let called = dir.path().join("called");
     let config = dir.path().join("config.toml");
@@ -70,11 +72,11 @@ async fn a_lost_link_runs_on_critical_once() {
             std::thread::sleep(Duration::from_millis(50));
         }
         std::fs::remove_file(&called).unwrap();
-        // It is told of the loss by now, and of each further try to connect.
+        // By now the UI has been notified of the lost connection and of each reconnect attempt.
         tui.shows(SOON, "next try");
         tui.resize(80, 24);
         tui.shows(SOON, "next try");
-        assert!(!called.exists(), "run again at once");
+        assert!(!called.exists(), "on_critical ran a second time");
         tui.quit();
     });
 }

@@ -1,4 +1,4 @@
-//! The real docker CLI against the embedded Swarm, compared with what skep says.
+//! Runs the real docker CLI against the simulated Swarm and compares its output with skep's.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::{host, live::Live, run, serve, skep};
 
-/// Without the CLI these say that they were skipped; in CI (SKEP_SWARM) that is a failure.
+/// Returns true if the docker CLI is installed. Otherwise reports that the test is skipped, or
+/// panics in CI, where `SKEP_SWARM` is set.
 pub async fn have_docker() -> bool {
     let have = tokio::process::Command::new("docker").arg("--version").output().await.is_ok();
     if !have {
@@ -34,9 +35,9 @@ fn text<'v>(value: &'v Value, field: &str) -> &'v str {
     value[field].as_str().unwrap_or("")
 }
 
-/// `node ls`, `service ls`, `service ps` and `stack services` say what skep says.
+/// Covers `node ls`, `service ls`, `service ps` and `stack services`.
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_say_what_skep_says() {
+async fn docker_listings_match_the_snapshot() {
     if !have_docker().await {
         return;
     }
@@ -130,9 +131,8 @@ async fn lists_say_what_skep_says() {
     }
 }
 
-/// scale, update --image and rollback converge as the CLI follows them.
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_converge() {
+async fn scale_update_and_rollback_converge() {
     if !have_docker().await {
         return;
     }
@@ -168,9 +168,8 @@ async fn writes_converge() {
     );
 }
 
-/// A bad image pauses the update, in the engine's words.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_image_pauses() {
+async fn missing_image_pauses_the_update() {
     if !have_docker().await {
         return;
     }
@@ -194,9 +193,8 @@ async fn a_bad_image_pauses() {
     );
 }
 
-/// Logs are framed, labelled and cut as the CLI expects.
 #[tokio::test(flavor = "multi_thread")]
-async fn logs_are_read() {
+async fn service_logs_are_framed_labeled_and_limited_as_docker_expects() {
     if !have_docker().await {
         return;
     }
@@ -210,9 +208,10 @@ async fn logs_are_read() {
     assert!(said.lines().count() >= 1 && said.contains("HTTP/2"), "{said}");
 }
 
-/// What another client makes and removes is read at once, and nothing else is.
+/// When another client creates or removes an object, skep immediately refreshes the list of that
+/// kind, and no other list.
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_of_another_client_are_read_by_their_events() {
+async fn object_events_refresh_only_the_affected_list() {
     if !have_docker().await {
         return;
     }
@@ -239,7 +238,7 @@ async fn objects_of_another_client_are_read_by_their_events() {
                 all.iter().filter(|request| **request == list).count()
             };
             for other in ["network", "secret", "config"] {
-                // The client itself lists none of them.
+                // The docker CLI doesn't request these lists, so every match comes from skep.
                 let wanted = usize::from(other == kind);
                 assert_eq!(ours(other), wanted, "{kind} {args:?}: {other} in {all:?}");
             }
@@ -247,9 +246,8 @@ async fn objects_of_another_client_are_read_by_their_events() {
     }
 }
 
-/// `ls` and `inspect` of networks, secrets and configs say what skep says.
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_are_listed_and_inspected() {
+async fn networks_secrets_and_configs_match_the_snapshot() {
     if !have_docker().await {
         return;
     }
@@ -270,7 +268,7 @@ async fn objects_are_listed_and_inspected() {
     assert_eq!(
         names(docker(&host, &local).await),
         ["bridge", "docker_gwbridge", "host", "none"],
-        "each of them once"
+        "each local network should be listed once"
     );
     let secrets = ["shop_db_password", "edge_tls-1", "edge_tls-2"];
     for name in secrets {
@@ -288,7 +286,7 @@ async fn objects_are_listed_and_inspected() {
     let labelled = ["config", "ls", "--filter", "label=com.docker.stack.namespace=mon"];
     let said = docker(&host, &[&labelled[..], &format].concat()).await;
     assert_eq!(said.trim(), "mon_agent_conf");
-    // What skep lists is what docker lists, with the users that docker does not tell.
+    // skep lists the same objects as docker, and also the services that use them.
     let seen = snapshot(&host).await;
     let column = |array: &str, field: &str| -> Vec<String> {
         let all = seen[array].as_array().unwrap().iter();
@@ -329,7 +327,7 @@ async fn objects_are_listed_and_inspected() {
     assert_eq!(text(&shop["IPAM"]["Config"][0], "Subnet"), "10.0.1.0/24");
     assert!(inspect("mon_net").await["Options"].get("encrypted").is_some());
     assert_eq!(inspect("ingress").await["Ingress"], true);
-    // What is in use stays, as on a real Swarm.
+    // As on a real Swarm, objects that are in use can't be removed.
     for (kind, name, said) in [
         ("network", "shop_net", "is in use by service"),
         ("secret", "edge_tls-2", "is in use by the following service: edge_proxy"),
@@ -340,15 +338,14 @@ async fn objects_are_listed_and_inspected() {
     }
     let (code, ..) = run("docker", &["-H", &host, "secret", "inspect", "nowhere"]).await;
     assert_eq!(code, 1);
-    // Services and tasks have addresses on them.
+    // Services have virtual IPs on their networks.
     let vip = "{{range .Endpoint.VirtualIPs}}{{.Addr}} {{end}}";
     let said = docker(&host, &["service", "inspect", "shop_web", "--format", vip]).await;
     assert!(said.starts_with("10.0.1."), "{said}");
 }
 
-/// Node updates, and objects by name.
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_and_objects() {
+async fn docker_can_drain_nodes_and_look_up_objects_by_name() {
     if !have_docker().await {
         return;
     }

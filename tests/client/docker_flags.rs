@@ -1,4 +1,5 @@
-//! The `docker` command that a plan shows, carried out by the real docker CLI: it does what the plan does.
+//! Runs the `docker` command shown in a plan with the real docker CLI, and checks that it has the
+//! same effect as the plan.
 
 use serde_json::{Value, json};
 use skep::{
@@ -21,7 +22,7 @@ async fn inspect(host: &str) -> Value {
     serde_json::from_str::<Value>(&read).unwrap()[0].clone()
 }
 
-/// Without what is as if it were not there, and without the order of lists that have none.
+/// Removes empty and zero values and sorts arrays, so that equivalent specs compare equal.
 fn plain(value: &mut Value) {
     match value {
         Value::Object(map) => {
@@ -44,7 +45,7 @@ fn plain(value: &mut Value) {
     }
 }
 
-/// A spec as the engine acts on it: with its defaults.
+/// Returns the normalized spec with the engine's defaults filled in.
 fn in_force(spec: &Value) -> Value {
     const SECOND: u64 = 1_000_000_000;
     let mut spec = spec.clone();
@@ -72,7 +73,7 @@ fn in_force(spec: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plans_command_does_what_the_plan_does() {
+async fn docker_command_has_the_same_effect_as_the_plan() {
     if !have_docker().await {
         return;
     }
@@ -146,7 +147,7 @@ async fn a_plans_command_does_what_the_plan_does() {
     container["Ulimits"][0]["Soft"] = 11.into();
     other["EndpointSpec"]["Ports"][1]["PublishedPort"] = 5354.into();
 
-    // docker takes no log driver away again.
+    // The docker CLI can't remove a log driver once it is set.
     let mut least = bare.clone();
     least["TaskTemplate"]["LogDriver"] = other["TaskTemplate"]["LogDriver"].clone();
     for wanted in [&full, &other, &full, &other, &least] {
@@ -162,9 +163,9 @@ async fn a_plans_command_does_what_the_plan_does() {
     }
 }
 
-/// Files may have labels that no flag takes, and lines in them that a screen can't show.
+/// Compose files can set labels that no flag accepts, and values that contain control characters.
 #[tokio::test(flavor = "multi_thread")]
-async fn odd_labels_are_written_as_docker_and_a_shell_take_them() {
+async fn unusual_labels_are_quoted_for_docker_and_the_shell() {
     if !have_docker().await {
         return;
     }

@@ -1,4 +1,4 @@
-//! A Swarm that is exchanged for another behind one endpoint, as by a forward that leads elsewhere now.
+//! An endpoint that starts leading to a different Swarm, as when a port forward is redirected.
 
 use std::path::PathBuf;
 
@@ -11,8 +11,8 @@ use tokio::{
 
 use super::{live::Live, serve_seed};
 
-/// Leads each connection to the engine of the moment. At a change all are cut but streams of events: who only
-/// listens is told nothing.
+/// Forwards each connection to the current engine. When the engine changes, all connections are
+/// closed except for event streams, so a client that only listens doesn't notice the change.
 async fn lead(listener: UnixListener, to: watch::Receiver<PathBuf>) {
     while let Ok((mut client, _)) = listener.accept().await {
         let mut to = to.clone();
@@ -32,7 +32,7 @@ async fn lead(listener: UnixListener, to: watch::Receiver<PathBuf>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_for_one_swarm_is_not_carried_out_in_another() {
+async fn plan_is_discarded_when_the_endpoint_leads_to_another_swarm() {
     let (one, _one) = serve_seed(1, "calm", &[]);
     let (other, _other) = serve_seed(2, "calm", &[]);
     let dir = tempfile::tempdir().unwrap();

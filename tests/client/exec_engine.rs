@@ -1,6 +1,6 @@
-//! The embedded Swarm with an engine in front of it that runs commands: what is asked for in a container
-//! runs on this machine, on a terminal of its own if it wants one. As with a real engine it goes on when
-//! its connection is lost.
+//! A mock engine that adds exec support to the simulated Swarm. Commands run on this machine, on
+//! their own pseudo-terminal if they request one. As with a real engine, a command keeps running
+//! after its connection is lost.
 
 use std::{
     collections::HashMap,
@@ -16,7 +16,7 @@ use portable_pty::{CommandBuilder, MasterPty, PtySize, native_pty_system};
 use serde_json::{Value, json};
 use skep::demo::Demo;
 
-/// A task on the node of the manager that is asked.
+/// A task that runs on the manager that skep connects to.
 pub const TASK: &str = "edge_proxy.mgr-1";
 
 pub struct ExecEngine {
@@ -26,7 +26,7 @@ pub struct ExecEngine {
     _dir: tempfile::TempDir,
 }
 
-/// What was asked for, and what became of it.
+/// An exec request and the state of its process.
 #[derive(Default)]
 pub struct Exec {
     command: Vec<String>,
@@ -34,7 +34,7 @@ pub struct Exec {
     tty: bool,
     pub pid: Option<u32>,
     code: Option<u32>,
-    /// Rows and columns that it was told, with its start at first.
+    /// Every terminal size received, as (rows, columns), starting with the initial size.
     pub sizes: Vec<(u16, u16)>,
     master: Option<Box<dyn MasterPty + Send>>,
 }
@@ -42,10 +42,10 @@ pub struct Exec {
 #[derive(Default)]
 struct State {
     execs: Mutex<Vec<Exec>>,
-    /// A started command's connection is not handed over.
+    /// While true, commands start but the connection upgrade is delayed.
     held: Mutex<bool>,
     released: Condvar,
-    /// Requests with this part in their path are answered with this status and these words.
+    /// An error to inject, as (path segment to match, status, message).
     refusal: Mutex<Option<(&'static str, u16, &'static str)>>,
     demo: PathBuf,
 }
@@ -76,29 +76,29 @@ impl ExecEngine {
         format!("unix://{}", self.socket.display())
     }
 
-    /// Whether commands that were started are not handed over.
+    /// Sets whether the connection upgrade is delayed after a command starts.
     pub fn hold(&self, held: bool) {
         *self.state.held.lock().unwrap() = held;
         self.state.released.notify_all();
     }
 
-    /// Answers all further requests that have this part in their path with an error.
+    /// Fails all further requests whose path contains the segment `part`.
     pub fn refuse(&self, part: &'static str, status: u16, said: &'static str) {
         *self.state.refusal.lock().unwrap() = Some((part, status, said));
     }
 
-    /// The command that was asked for first.
+    /// Applies `get` to the first exec, if there is one.
     pub fn first<T>(&self, get: impl FnOnce(&Exec) -> T) -> Option<T> {
         self.state.execs().first().map(get)
     }
 
-    /// The process of the command that was asked for first, once it runs.
+    /// Returns the process ID of the first exec, once it is running.
     pub fn pid(&self) -> Option<u32> {
         self.first(|exec| exec.pid).flatten()
     }
 }
 
-/// A request, up to its body.
+/// An HTTP request.
 struct Request {
     method: String,
     path: String,
@@ -170,7 +170,7 @@ fn number(id: &str) -> usize {
     id.trim_start_matches("exec").parse().unwrap()
 }
 
-/// To the embedded Swarm, which answers and hangs up.
+/// Forwards a request to the simulated Swarm, then closes the connection.
 fn forward(state: &State, request: &Request, out: &mut UnixStream) {
     let Ok(mut demo) = UnixStream::connect(&state.demo) else { return };
     let head = request.head.replacen("\r\n", "\r\nConnection: close\r\n", 1);
@@ -206,7 +206,8 @@ fn resize(state: &State, no: usize, query: &str) -> String {
     ok(200, &Value::Null)
 }
 
-/// As the engine does: what ps says, and only if it says which process it is.
+/// Implements the `top` endpoint as the engine does, by running `ps` and splitting its output into
+/// columns.
 fn top(query: &str) -> String {
     let args = query.strip_prefix("ps_args=").unwrap_or("-ef");
     let args = args.replace("%20", " ").replace("%2C", ",").replace('+', " ");
@@ -259,12 +260,12 @@ fn start(
             exec.master = Some(pair.master);
             exec.pid = child.process_id();
         }
-        // Of a command that nobody hears any more the terminal is still read.
+        // Keep draining the terminal even if the client has disconnected.
         let _ = hand_over(&mut out);
         thread::spawn(move || {
             let mut keys = keys;
             pass_on(reader, &mut keys);
-            // Dropped it types an end of file; an engine types nothing.
+            // Dropping the writer would send EOF to the terminal, which a real engine doesn't do.
             std::mem::forget(keys);
         });
         let mut buffer = [0; 1 << 14];
@@ -273,8 +274,8 @@ fn start(
         }) {}
         child.wait().unwrap().exit_code()
     } else {
-        // In a session of its own before it has the mark, as in a container: what ends a shell ends its session, and
-        // that must never be the one of the tests.
+        // Start a new session before setting the marker variable, as in a container. Terminating a
+        // shell kills its whole session, and that must never be the session of the test runner.
         let mut child = Command::new("setsid")
             .arg("env")
             .args(env.iter().map(|(name, value)| format!("{name}={value}")))
@@ -301,7 +302,7 @@ fn start(
     let _ = out.shutdown(std::net::Shutdown::Both);
 }
 
-/// What is typed.
+/// Copies the client's input to the command until either side closes.
 fn pass_on(mut from: BufReader<UnixStream>, to: &mut impl Write) {
     let mut buffer = [0; 1 << 14];
     while let Ok(read @ 1..) = from.read(&mut buffer) {

@@ -1,4 +1,4 @@
-//! Several managers, of which not all list everything.
+//! Failover between managers when some of them can't serve every list.
 
 use std::{
     sync::{Arc, Mutex},
@@ -24,11 +24,12 @@ fn cut() -> Fate {
     Fate::Answered("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 99\r\n\r\n[".into())
 }
 
-/// Three managers of one Swarm.
+/// Three managers of the same Swarm.
 struct Managers {
     demo: Demo,
     all: [Between; 3],
-    /// The managers that were asked for events, in order. Only one that is watched, or is about to be, is.
+    /// The managers that received an events request, in order. skep only requests events from the
+    /// manager that it uses or is about to use.
     watched: Arc<Mutex<Vec<usize>>>,
     _dir: tempfile::TempDir,
 }
@@ -42,7 +43,7 @@ impl Managers {
         managers
     }
 
-    /// Has a manager answer a path in this way, and pass all else on.
+    /// Overrides how one manager handles `path`. All other requests are forwarded.
     fn answer(&self, manager: usize, path: &'static str, fate: Fate) {
         let (engine, watched) = (self.demo.socket().to_owned(), Arc::clone(&self.watched));
         self.all[manager].choose(move |line| {
@@ -63,10 +64,10 @@ impl Managers {
         Live::open_at(vec![(self.all.iter().map(Between::endpoint).collect(), true)])
     }
 
-    /// The same, once all is read.
+    /// Opens the UI and waits until everything is loaded.
     async fn opened(&self) -> Live {
         let mut live = self.open();
-        attend(&mut live, "all is read", is_whole).await;
+        attend(&mut live, "everything is loaded", is_whole).await;
         live
     }
 
@@ -75,12 +76,13 @@ impl Managers {
     }
 }
 
-/// Has tasks in view read often until the screen is so. A key would dismiss what it says.
+/// Waits until the screen satisfies `is_so`. Keys are pressed once at the start, so that the visible
+/// tasks are polled often. Pressing more keys later would dismiss the message on screen.
 async fn attend(live: &mut Live, what: &str, is_so: impl Fn(&str) -> bool) {
     let begun = Instant::now();
     live.keys("jk").await;
     while !is_so(&live.text()) {
-        assert!(begun.elapsed() < LATER, "never: {what}\n{}", live.text());
+        assert!(begun.elapsed() < LATER, "timed out waiting for: {what}\n{}", live.text());
         live.listen(Duration::from_millis(200)).await;
     }
 }
@@ -90,14 +92,14 @@ fn is_whole(screen: &str) -> bool {
     header.contains("● live") && header.contains("tasks ") && !header.contains(['?', '…'])
 }
 
-/// Whichever is in use: only one of the three goes on listing it.
+/// Only one of the three managers keeps serving the list, and it is not the one in use.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_that_stops_listing_something_is_left_for_the_one_that_does_not() {
+async fn session_fails_over_to_the_manager_that_still_serves_a_list() {
     let left = async |path, fate: Fate| {
         let managers = Managers::new();
         let mut live = managers.opened().await;
         let watched = managers.watched.lock().unwrap().clone();
-        // On a slow machine all were asked for their lists at first.
+        // On a slow machine, skep may already have tried all three managers at startup.
         let Some(healthy) = (0..3).find(|manager| !watched.contains(manager)) else { return };
         (0..3).filter(|m| *m != healthy).for_each(|m| managers.answer(m, path, fate.clone()));
         let moved = format!("now through {}", managers.all[healthy].endpoint());
@@ -106,9 +108,9 @@ async fn a_manager_that_stops_listing_something_is_left_for_the_one_that_does_no
     tokio::join!(left("/nodes", refused()), left("/tasks", refused()), left("/tasks", Fate::Hangs));
 }
 
-/// A move would mend nothing, cost all lists anew, and keep old tasks on the screen as live.
+/// Failing over would fix nothing, reload every list, and keep showing stale tasks as live.
 #[tokio::test(flavor = "multi_thread")]
-async fn where_no_manager_lists_tasks_skep_stays_and_says_so() {
+async fn session_stays_and_reports_the_error_when_no_manager_lists_tasks() {
     let stays = async |fate, said| {
         let managers = Managers::new();
         let mut live = managers.opened().await;
@@ -116,42 +118,42 @@ async fn where_no_manager_lists_tasks_skep_stays_and_says_so() {
         managers.all_answer("/tasks", &fate);
         attend(&mut live, said, |screen| screen.contains(said)).await;
         live.listen(Duration::from_secs(3)).await;
-        // A busy machine may keep a manager from answering for a while.
+        // On a busy machine, a slow response can cause an extra reconnect or two.
         assert!(managers.links() <= links + 2, "{said}: {} after {links}", managers.links());
     };
     tokio::join!(stays(refused(), "GET /tasks is refused"), stays(Fate::Hangs, "tasks silent"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn managers_that_all_fail_take_turns_so_that_one_that_heals_is_found() {
+async fn failing_managers_are_tried_in_turn_until_one_recovers() {
     let found = async |heals| {
         let managers = Managers::new();
         managers.all_answer("/tasks", &cut());
         let mut live = managers.open();
-        attend(&mut live, "all are avoided", |_| managers.links() > 6).await;
+        attend(&mut live, "every manager has failed", |_| managers.links() > 6).await;
         managers.heal(heals);
-        attend(&mut live, "all is read", is_whole).await;
+        attend(&mut live, "everything is loaded", is_whole).await;
     };
     tokio::join!(found(0), found(2));
 }
 
-/// Each link brings services anew: tasks of long ago would pass for as old as those.
+/// Each connection reloads the services, so stale tasks would appear to be just as fresh.
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_are_dropped_when_link_after_link_ends_without_them() {
+async fn stale_tasks_are_dropped_when_repeated_connections_fail_to_load_them() {
     let managers = Managers::new();
     let mut live = managers.opened().await;
     live.keys("4").await;
     live.until("shop_web.1").await;
     managers.all_answer("/tasks", &cut());
-    attend(&mut live, "they are dropped", |screen| !screen.contains("shop_web.1")).await;
+    attend(&mut live, "the tasks are dropped", |screen| !screen.contains("shop_web.1")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_go_on_to_the_manager_that_lists_everything() {
+async fn commands_fail_over_to_the_manager_that_serves_every_list() {
     let managers = Managers::new();
     let hosts = managers.all.each_ref().map(|manager| manager.endpoint().to_string());
     let hosts = hosts.iter().flat_map(|host| ["-H", host]).collect::<Vec<_>>();
-    // Each in turn, since any may answer first.
+    // Any manager may respond first, so make each one the healthy manager in turn.
     let broken = [("/tasks", refused()), ("/nodes", refused()), ("/tasks", cut())];
     for (healthy, (path, fate)) in broken.iter().cycle().take(6).enumerate() {
         managers.all_answer(path, fate);

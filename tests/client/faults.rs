@@ -1,4 +1,4 @@
-//! Bad days: each gets a clear message, nothing hangs, nothing panics.
+//! Fault injection. Every fault must produce a clear message, without a hang or a panic.
 
 use std::{
     sync::{
@@ -30,14 +30,14 @@ async fn check_exits(expected: i32, faults: &[&str], says: &str, limit: Duration
     let (code, out, err) = skep(&["-H", &host(&demo), "check"]).await;
     assert_eq!(code, expected, "{faults:?}: {out}{err}");
     assert!(out.contains(says) && out.trim().lines().count() == 1, "{faults:?}: {out}");
-    // Twice as long on a busy machine.
+    // Allow twice the limit in case the machine is busy.
     assert!(begun.elapsed() < 2 * limit, "{faults:?} took {:?}", begun.elapsed());
 }
 
 const QUICK: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_that_are_none() {
+async fn check_is_unknown_when_list_responses_are_invalid() {
     check(&["garbage"], "not a Docker Engine", QUICK).await;
     check(&["cut"], "broke off", QUICK).await;
     check(&["error"], "something broke in the engine", QUICK).await;
@@ -45,8 +45,9 @@ async fn lists_that_are_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn managers_that_cannot_answer() {
-    // What an election may take is waited for; then it is a finding, not an unknown.
+async fn check_explains_why_an_engine_is_unusable() {
+    // skep waits long enough for an election. After that, the missing leader is a critical finding
+    // rather than an unknown state.
     let lost = "no leader, 1 of 3 managers answers";
     let limit = Duration::from_secs(17);
     tokio::join!(
@@ -62,7 +63,7 @@ async fn managers_that_cannot_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_without_a_leader_is_titled_by_its_endpoint() {
+async fn report_without_a_leader_uses_the_endpoint_as_its_title() {
     let (demo, _dir) = serve("calm", &["no-leader"]);
     let host = host(&demo);
     let (code, out, err) = skep(&["-H", &host, "report"]).await;
@@ -71,15 +72,14 @@ async fn a_report_without_a_leader_is_titled_by_its_endpoint() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_engine_that_says_nothing() {
+async fn check_times_out_when_the_engine_never_responds() {
     let limit = Duration::from_secs(17);
     check(&["silent"], "no answer to GET /nodes within 14s", limit).await;
 }
 
-/// One request that is not answered leaves one part unknown, and is named.
 #[tokio::test(flavor = "multi_thread")]
-async fn one_request_that_is_not_answered() {
-    // Of 15 s in all; the rest is for a machine that is busy.
+async fn unanswered_request_is_named_and_leaves_only_its_part_unknown() {
+    // The overall timeout is 15 seconds. The rest is slack for a busy machine.
     let limit = Duration::from_secs(17);
     tokio::join!(
         check_exits(0, &["silent=info"], "info unknown: unix:///", limit),
@@ -93,9 +93,9 @@ async fn one_request_that_is_not_answered() {
     );
 }
 
-/// Tasks that are not answered any more: old ones are not taken for the present.
+/// Stale tasks must not be presented as current.
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_that_fall_silent_are_unknown() {
+async fn tasks_become_unknown_when_their_requests_stop_being_answered() {
     let (demo, _dir) = serve("calm", &["silent=tasks@3000"]);
     let mut live = Live::start(&demo, true);
     live.until("● live").await;
@@ -106,9 +106,10 @@ async fn tasks_that_fall_silent_are_unknown() {
     live.until("unknown: unix:///").await;
 }
 
-/// `/info` and events go on while a list fails: its age and the reason are told, and nothing is live.
+/// `/info` and events keep working while one list fails. The UI shows the age of the data and the
+/// error.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_that_goes_on_failing_is_not_live() {
+async fn cluster_is_not_shown_as_live_while_a_list_keeps_failing() {
     tokio::join!(
         failing("/nodes", "◍ nodes silent", "nodes outdated: GET /nodes: the engine answered 500"),
         failing("/tasks", "◍ tasks silent", "tasks unknown: GET /tasks: the engine answered 500"),
@@ -127,18 +128,18 @@ async fn failing(list: &'static str, header: &str, reason: &str) {
     live.until(reason).await;
     assert!(!live.text().contains("● live"), "{}", live.text());
     between.pass_all();
-    // Else it is asked for again within a minute.
+    // Without a manual refresh, the next retry could take up to a minute.
     live.keys("C").await;
     live.until("● live").await;
 }
 
-/// A proxy cuts every list of tasks: the link is tried again ever more seldom, and told as lost once.
+/// A proxy truncates every task list. The lost connection is reported only once.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_that_breaks_with_every_list_is_not_tried_all_the_time() {
+async fn reconnects_back_off_when_every_connection_breaks() {
     tokio::join!(breaking(1, 6, 4), breaking(2, 7, 1));
 }
 
-/// So many tries take more than so many seconds.
+/// Asserts that `tries` connection attempts take more than `seconds` seconds.
 async fn breaking(managers: usize, tries: usize, seconds: u64) {
     let (demo, _dir) = serve("calm", &[]);
     let (opened, begun) = (Arc::new(AtomicUsize::new(0)), Instant::now());
@@ -167,9 +168,9 @@ async fn breaking(managers: usize, tries: usize, seconds: u64) {
     assert!(told.count() <= managers && !text.contains("connected again"), "{text}");
 }
 
-/// A balancer in front of two Swarms: each request may go to the other one.
+/// A load balancer sends requests to two Swarms in turn.
 #[tokio::test(flavor = "multi_thread")]
-async fn two_swarms_at_one_address_are_told_apart_and_not_judged() {
+async fn two_swarms_at_one_address_are_detected_and_not_evaluated() {
     let (one, _one) = serve_seed(1, "calm", &[]);
     let (other, _other) = serve_seed(2, "calm", &[]);
     let between = Between::new(one.socket());
@@ -191,20 +192,19 @@ async fn two_swarms_at_one_address_are_told_apart_and_not_judged() {
     }
 }
 
-/// Lists that do not end have one limit together.
 #[tokio::test(flavor = "multi_thread")]
-async fn endless_lists_take_no_more_than_one() {
+async fn concurrent_endless_lists_share_one_size_limit() {
     let (demo, _dir) = serve("calm", &["endless"]);
     let engine = Engine::new(Connector::new(Endpoint::Unix(demo.socket().to_owned())));
     let lists = tokio::join!(engine.networks(), engine.secrets(), engine.configs());
     assert!(lists.0.is_err() && lists.1.is_err() && lists.2.is_err());
-    // 21, 32 and 64 MiB, one after the other.
+    // The lists are cut off one after another, at 21, 32 and 64 MiB.
     assert!(engine.cost().bytes < 150 << 20, "{:?}", engine.cost());
 }
 
-/// A manager that is greeted while a leader is elected, when `/info` hangs, is not watched without a name.
+/// `/info` hangs during a leader election, so a manager that is probed then has no name at first.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_that_does_not_tell_which_it_is_is_asked_again() {
+async fn manager_info_is_requested_again_after_a_timeout() {
     let (demo, _dir) = serve("calm", &["silent=info@0-13000"]);
     let mut live = Live::start(&demo, true);
     live.until("no answer to GET /info within 4s").await;
@@ -212,7 +212,7 @@ async fn a_manager_that_does_not_tell_which_it_is_is_asked_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_socket_that_speaks_no_http() {
+async fn non_http_socket_is_reported_as_not_an_engine() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("odd.sock");
     let listener = tokio::net::UnixListener::bind(&path).unwrap();
@@ -228,7 +228,7 @@ async fn a_socket_that_speaks_no_http() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_command_lines_and_configs() {
+async fn invalid_arguments_and_config_files_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let config = dir.path().join("c.toml");
     std::fs::write(&config, "# mine\nread_onli = true\n").unwrap();
@@ -258,9 +258,8 @@ async fn bad_command_lines_and_configs() {
     }
 }
 
-/// A terminal that takes nothing any more keeps neither the loop nor the process.
 #[test]
-fn a_terminal_that_hangs_keeps_nobody() {
+fn sigterm_exits_even_when_terminal_output_is_blocked() {
     use portable_pty::{CommandBuilder, PtySize, native_pty_system};
     let pair = native_pty_system()
         .openpty(PtySize { cols: 200, rows: 60, pixel_width: 0, pixel_height: 0 })
@@ -269,23 +268,23 @@ fn a_terminal_that_hangs_keeps_nobody() {
     command.args(["--demo"]);
     command.env("TERM", "xterm-256color");
     command.env("XDG_STATE_HOME", std::env::temp_dir().join("skep-client-tests"));
-    // Nobody reads what it draws: the first frames fill what the terminal can hold.
+    // Nothing reads the output, so the first frames fill the terminal's buffer.
     let mut child = pair.slave.spawn_command(command).unwrap();
     std::thread::sleep(Duration::from_secs(4));
-    assert!(child.try_wait().unwrap().is_none(), "it runs");
+    assert!(child.try_wait().unwrap().is_none(), "skep should still be running");
     let pid = i32::try_from(child.process_id().unwrap()).unwrap();
     let pid = rustix::process::Pid::from_raw(pid).unwrap();
     let begun = Instant::now();
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     while child.try_wait().unwrap().is_none() {
-        assert!(begun.elapsed() < Duration::from_secs(8), "it does not end");
+        assert!(begun.elapsed() < Duration::from_secs(8), "skep did not exit");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// As a proxy closes an idle connection.
+/// This happens when a proxy closes an idle connection.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_whose_connection_is_closed_is_sent_once_more() {
+async fn read_is_retried_once_when_its_connection_is_closed() {
     let (demo, _dir) = serve("calm", &[]);
     for (closed, is_read) in [(1, true), (2, false)] {
         let (between, to) = (Between::new(demo.socket()), demo.socket().to_owned());

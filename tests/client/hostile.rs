@@ -1,5 +1,5 @@
-//! A Swarm whose every text means harm: whatever is asked, nothing of it reaches a terminal, a report or
-//! a file that somebody looks at.
+//! A Swarm in which every string contains malicious control sequences. None of them may reach a
+//! terminal, a report or a file that someone might view.
 
 use std::{fs, io::Read, os::unix::fs::PermissionsExt, path::Path};
 
@@ -12,14 +12,14 @@ use crate::{
     tui::{LATER, SOON, Tui},
 };
 
-/// Runs skep on a terminal to its end; what the terminal got.
+/// Runs skep to completion on a terminal and returns the raw output.
 fn on_terminal(args: &[&str], env: &[(String, String)]) -> String {
     let mut tui = Tui::start_in(200, 50, args, env);
     tui.ended(LATER);
-    String::from_utf8(tui.raw()).unwrap_or_else(|e| panic!("{args:?}: raw bytes: {e}"))
+    String::from_utf8(tui.raw()).unwrap_or_else(|e| panic!("{args:?}: invalid UTF-8: {e}"))
 }
 
-/// Everything a terminal got of these is harmless, and there was something to harm.
+/// Runs skep and asserts that its output includes hostile text, but only in sanitized form.
 fn is_harmless(args: &[&str], env: &[(String, String)]) -> String {
     let text = on_terminal(args, env);
     assert_eq!(harm(&text), None, "{args:?}");
@@ -35,7 +35,7 @@ fn hostile(more: &[&str]) -> (Demo, tempfile::TempDir, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_command_lets_a_swarm_speak_to_the_terminal() {
+async fn command_output_is_sanitized() {
     let (_demo, _dir, host) = hostile(&[]);
     let service = format!("shop_web{NAME}");
     let nothing = format!("nothing{NAME}");
@@ -54,7 +54,7 @@ async fn no_command_lets_a_swarm_speak_to_the_terminal() {
             serde_json::from_str::<serde_json::Value>(&text).unwrap();
         }
     }
-    // The story goes wrong after some seconds.
+    // The `story` scenario takes a few seconds to develop problems.
     let begun = std::time::Instant::now();
     for args in [&["-H", &host, "check"][..], &["-H", &host, "check", "--json"]] {
         loop {
@@ -63,20 +63,20 @@ async fn no_command_lets_a_swarm_speak_to_the_terminal() {
             if text.contains("pwned") {
                 break;
             }
-            assert!(begun.elapsed() < LATER, "nothing is wrong: {text}");
+            assert!(begun.elapsed() < LATER, "no problem was reported: {text}");
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_error_lets_an_engine_speak_to_the_terminal() {
+async fn engine_errors_are_sanitized() {
     let faults =
         ["no-leader", "worker", "locked", "expired", "no-swarm", "error", "garbage", "cut"];
     let engines = faults.map(|fault| (fault, hostile(&[fault])));
     let commands: [&[&str]; 5] =
         [&["check"], &["check", "--json"], &["snapshot"], &["report"], &["logs", "shop_web"]];
-    // Most of the time is spent in waiting for them.
+    // Run the commands in parallel, because they spend most of their time waiting.
     tokio::task::block_in_place(|| {
         std::thread::scope(|scope| {
             for (fault, (_, _, host)) in &engines {
@@ -91,9 +91,9 @@ async fn no_error_lets_an_engine_speak_to_the_terminal() {
     });
 }
 
-/// Names come from scripts, too.
+/// Arguments may come from scripts that pass on untrusted names.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_word_of_the_command_line_speaks_to_the_terminal() {
+async fn command_line_arguments_are_sanitized_in_errors() {
     let flag = format!("--{NAME}");
     for args in [
         &["-H", NAME, "check"][..],
@@ -113,7 +113,7 @@ async fn no_word_of_the_command_line_speaks_to_the_terminal() {
         &[NAME],
         &["--budget", NAME],
     ] {
-        // clap colours its errors.
+        // clap colors its errors.
         let raw = tokio::task::block_in_place(|| on_terminal(args, &[]));
         let text = without_own_sequences(&raw);
         assert_eq!(harm(&text), None, "{args:?}");
@@ -121,9 +121,9 @@ async fn no_word_of_the_command_line_speaks_to_the_terminal() {
     }
 }
 
-/// Somebody else's export of a context, somebody else's config file.
+/// Contexts and config files may have been written by someone else.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_context_speaks_to_the_terminal() {
+async fn context_and_cluster_names_are_sanitized() {
     let (_demo, dir, host) = hostile(&[]);
     let meta = dir.path().join("docker/contexts/meta");
     for (n, endpoint) in [host.as_str(), NAME].into_iter().enumerate() {
@@ -153,10 +153,10 @@ async fn no_context_speaks_to_the_terminal() {
     });
 }
 
-/// In a pipe a log's message is what the container wrote, byte for byte, as docker hands it on. What
-/// skep adds is clean there, too.
+/// Like docker, skep passes log messages to a pipe byte for byte. The prefix that skep adds is
+/// still sanitized.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pipe_gets_messages_as_they_were_written_and_clean_names() {
+async fn piped_logs_have_raw_messages_and_sanitized_names() {
     let (_demo, _dir, host) = hostile(&[]);
     let service = format!("shop_web{NAME}");
     let run = async |args: &[&str]| {
@@ -186,7 +186,10 @@ async fn a_pipe_gets_messages_as_they_were_written_and_clean_names() {
         let json = String::from_utf8(run(args).await).unwrap();
         assert_eq!(harm(&json), None, "{args:?}");
         let value: serde_json::Value = serde_json::from_str(&json).unwrap();
-        assert!(value.to_string().contains('\u{202e}'), "{args:?}: the name itself is in it");
+        assert!(
+            value.to_string().contains('\u{202e}'),
+            "{args:?}: the JSON should decode to the original name"
+        );
     }
     let json = String::from_utf8(run(&["logs", &service, "--tail", "5", "--json"]).await).unwrap();
     assert_eq!(harm(&json), None);
@@ -196,7 +199,8 @@ async fn a_pipe_gets_messages_as_they_were_written_and_clean_names() {
     }
 }
 
-/// Everything below a folder is for nobody else's eyes, and harmless to look at.
+/// Asserts that every file under `dir` is private and safe to display. Returns the number of files
+/// that contain sanitized hostile text.
 fn is_harmless_to_read(dir: &Path) -> usize {
     let mut files = 0;
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
@@ -219,9 +223,9 @@ fn is_harmless_to_read(dir: &Path) -> usize {
     files
 }
 
-/// Every view, page, box and plan; then what was written to files meanwhile.
+/// Visits every view, page, dialog and plan, then checks the files that were written meanwhile.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_screen_and_no_file_lets_a_swarm_speak() {
+async fn screens_and_state_files_are_sanitized() {
     let (_demo, dir, host) = hostile(&[]);
     let state = dir.path().join("state");
     let work = dir.path().join("work");
@@ -242,7 +246,7 @@ async fn no_screen_and_no_file_lets_a_swarm_speak() {
         };
         at("2", " Services ");
         at("/shop_web\r", "›");
-        // The end of a page may be below the screen: an update adds lines to it.
+        // An update adds lines to the page, so its end may be off screen.
         at("d", "Esc back");
         at("\x1b", " Services ");
         at("y", "TaskTemplate");
@@ -282,11 +286,12 @@ async fn no_screen_and_no_file_lets_a_swarm_speak() {
         at("\x1b", " Services ");
         let raw = String::from_utf8(tui.raw()).expect("UTF-8");
         tui.quit();
-        // The last sequence may be half written.
+        // The last escape sequence may be incomplete.
         let text = without_own_sequences(&raw[..raw.rfind('\x1b').unwrap_or(raw.len())]);
-        // Frames are joined without line ends: what begins a line can't be told here.
+        // Frames aren't separated by newlines, so the check for text at the start of a line doesn't
+        // apply here.
         let text = text.replace("pwned", "");
         assert_eq!(harm(&text), None);
     });
-    assert!(is_harmless_to_read(&state) >= 1, "the audit at least");
+    assert!(is_harmless_to_read(&state) >= 1, "at least the audit log should contain hostile text");
 }

@@ -1,30 +1,30 @@
-//! Many keys at once: pasted, held, or left over from a link that hung. Whatever came, the next key acts
-//! at once.
+//! Bursts of input, as caused by a paste, a held key or a stalled connection. The next key after a
+//! burst must take effect immediately.
 
 use std::time::Duration;
 
 use super::tui::{LATER, SOON, Tui};
 
-/// Types so much at once, then a key that must act by itself.
+/// Sends `bytes` all at once, then checks that the next key works without further input.
 fn burst(tui: &mut Tui, bytes: &str) {
     tui.keys(bytes);
     tui.keys("?");
-    tui.until(LATER, &format!("the help after {} bytes", bytes.len()), |s| {
+    tui.until(LATER, &format!("the help opens after {} bytes", bytes.len()), |s| {
         s.contains("any other key closes")
     });
     tui.keys("\x1b");
-    tui.until(SOON, "the help is gone", |s| !s.contains("any other key closes"));
+    tui.until(SOON, "the help closes", |s| !s.contains("any other key closes"));
 }
 
 #[test]
-fn every_key_after_a_burst_acts_at_once() {
+fn key_after_a_burst_takes_effect_immediately() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
     tui.shows(SOON, "● live");
     for size in [1, 1_023, 1_024, 1_025, 2_048, 4_096, 5_000] {
         burst(&mut tui, &"k".repeat(size));
     }
     burst(&mut tui, &"\x1b[A".repeat(230_000 / 3));
-    // The mouse, dragged and turned: whole sequences, and cut anywhere.
+    // Mouse drag and scroll events, first complete and then with the start cut off.
     let storm: String = (0..4_000)
         .map(|i| format!("\x1b[<{};{};{}M", [32, 64, 65][i % 3], i % 99 + 1, i % 29 + 1))
         .collect();
@@ -36,11 +36,11 @@ fn every_key_after_a_burst_acts_at_once() {
 }
 
 #[test]
-fn an_unfinished_sequence_holds_neither_the_screen_nor_a_key() {
+fn incomplete_escape_sequence_blocks_neither_drawing_nor_input() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
     tui.shows(SOON, "● live");
     tui.keys("?\x1b[<35;1");
     tui.shows(SOON, "any other key closes");
     tui.keys("\x1b");
-    tui.until(SOON, "the help is gone", |s| !s.contains("any other key closes"));
+    tui.until(SOON, "the help closes", |s| !s.contains("any other key closes"));
 }

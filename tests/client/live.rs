@@ -1,4 +1,4 @@
-//! skep's UI over a real session, without a terminal.
+//! A test harness that runs skep's UI on a real session, without a terminal.
 
 use std::time::{Duration, Instant};
 
@@ -15,20 +15,20 @@ use skep::{
     ui::{App, Effect, Msg, OpenCluster, Opening, draw},
 };
 
-/// No machine is slower than this.
+/// A timeout that is long enough for the slowest machine.
 const LATER: Duration = Duration::from_secs(90);
 
-/// The UI over a real session, without a terminal.
+/// The UI, connected to a real session and drawn to an in-memory buffer.
 pub struct Live {
     pub app: App,
     sessions: Sessions,
     screen: Terminal<TestBackend>,
     pub dir: tempfile::TempDir,
-    /// How far the UI's clock was put forward, in nanoseconds.
+    /// How far the UI's clock has been advanced, in nanoseconds.
     ahead: i64,
-    /// How many plans it had carried out.
+    /// The number of plans that the UI has submitted to be applied.
     pub carried_out: usize,
-    /// Documents that were asked for to plan with, and did not come yet.
+    /// The number of pending requests for the documents that a plan is built from.
     to_read: usize,
 }
 
@@ -41,7 +41,7 @@ impl Live {
         Self::open(&[(&[demo], read_only)])
     }
 
-    /// Clusters with their managers, and whether each is read-only.
+    /// Opens clusters, each given as its managers and whether it is read-only.
     pub fn open(clusters: &[(&[&Demo], bool)]) -> Self {
         let endpoint = |demo: &&Demo| Endpoint::Unix(demo.socket().to_owned());
         let at = |(managers, read_only): &(&[&Demo], bool)| {
@@ -50,7 +50,7 @@ impl Live {
         Self::open_at(clusters.iter().map(at).collect())
     }
 
-    /// Endpoints that were given together.
+    /// Opens endpoints that may belong to different Swarms, as with repeated `-H` flags.
     pub fn together(endpoints: Vec<Endpoint>) -> Self {
         let spares = endpoints.len() - 1;
         let mut all = vec![(endpoints, false)];
@@ -58,12 +58,13 @@ impl Live {
         Self::open_all(all, true, Budget::default())
     }
 
-    /// The same by their endpoints.
+    /// Like [`Self::open`], but takes the managers as endpoints.
     pub fn open_at(clusters: Vec<(Vec<Endpoint>, bool)>) -> Self {
         Self::open_all(clusters, false, Budget::default())
     }
 
-    /// One manager, all of whose time may be used: slow answers on a busy machine put off no request.
+    /// Opens one manager with an unlimited request budget, so that slow responses on a busy machine
+    /// don't delay later requests.
     pub fn unsparing(endpoint: Endpoint) -> Self {
         Self::open_all(vec![(vec![endpoint], true)], false, Budget::new(1.0, false))
     }
@@ -135,7 +136,8 @@ impl Live {
         }
     }
 
-    /// Carries out a line of the palette, pasted: typed, each letter finds anew.
+    /// Runs a palette command. The line is pasted, because typing it would rerun the search for each
+    /// character.
     pub async fn command(&mut self, line: &str) {
         self.keys(":").await;
         let effects = self.app.update(Msg::Paste(line.to_owned()), self.now());
@@ -143,7 +145,7 @@ impl Live {
         self.keys("\r").await;
     }
 
-    /// Reads the plan on the screen, and says yes to it.
+    /// Confirms the plan on the screen, after advancing the clock as if the user had read it.
     pub async fn confirm(&mut self) {
         self.app.drawn(self.now());
         self.ahead += 400_000_000;
@@ -157,7 +159,7 @@ impl Live {
         self.do_all(effects).await;
     }
 
-    /// Takes in what the session tells until every plan that was begun has what it is made from.
+    /// Processes session events until every pending plan has received its documents.
     pub async fn planned(&mut self) {
         while self.to_read > 0 {
             let told = tokio::time::timeout(LATER, self.sessions.told.recv()).await;
@@ -165,7 +167,7 @@ impl Live {
         }
     }
 
-    /// Takes in what the session tells for a while.
+    /// Processes session events for the given duration.
     pub async fn listen(&mut self, time: Duration) {
         let end = tokio::time::Instant::now() + time;
         while let Ok(Some(told)) = tokio::time::timeout_at(end, self.sessions.told.recv()).await {
@@ -180,7 +182,7 @@ impl Live {
     }
 
     pub fn text(&mut self) -> String {
-        // The frame itself: sending it to a backend takes longer than drawing it.
+        // Read the frame buffer directly, because flushing it to a backend is slower than drawing.
         self.screen.current_buffer_mut().reset();
         draw(&self.app, &mut self.screen.get_frame());
         self.app.drawn(self.now());
@@ -197,8 +199,8 @@ impl Live {
     pub async fn until(&mut self, what: &str) {
         let begun = Instant::now();
         while !self.text().contains(what) {
-            assert!(begun.elapsed() < LATER, "never: {what}\n{}", self.text());
-            // A long wait draws the screen less often.
+            assert!(begun.elapsed() < LATER, "timed out waiting for: {what}\n{}", self.text());
+            // Redraw less often the longer the wait lasts.
             let pause =
                 (begun.elapsed() / 10).clamp(Duration::from_millis(50), Duration::from_millis(300));
             self.listen(pause).await;

@@ -1,4 +1,4 @@
-//! `skep logs` when a node with tasks does not answer.
+//! `skep logs`, especially when a node that runs tasks doesn't respond.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use skep::{
 
 use super::{between::Between, host, serve, skep};
 
-/// The nodes that tasks of this service have lines from.
+/// Returns the nodes that appear in the logs of `service`.
 async fn nodes(host: &str, service: &str) -> Vec<String> {
     let (code, lines, said) = skep(&["-H", host, "logs", service, "--tail", "3"]).await;
     assert_eq!((code, &*said), (0, ""), "{lines}");
@@ -23,7 +23,8 @@ async fn nodes(host: &str, service: &str) -> Vec<String> {
     nodes
 }
 
-/// The same Swarm, once well and once with a node whose logs fail so.
+/// Runs `skep logs` with `fault` injected on one node, and checks that the other nodes' logs are
+/// shown. Returns the faulty node, the command's result and the elapsed time.
 async fn with_a_node_that(fault: &str) -> (String, (i32, String, String), Duration) {
     let (well, _dir) = serve("calm", &[]);
     let nodes = nodes(&host(&well), "shop_web").await;
@@ -34,7 +35,9 @@ async fn with_a_node_that(fault: &str) -> (String, (i32, String, String), Durati
     let at = host(&demo);
     let args = ["-H", &at, "logs", "shop_web", "--tail", "3"];
     let reading = skep(&args);
-    let ended = tokio::time::timeout(Duration::from_secs(60), reading).await.expect("it ends");
+    let ended = tokio::time::timeout(Duration::from_secs(60), reading)
+        .await
+        .expect("skep logs should exit");
     for node in &nodes[1..] {
         assert!(ended.1.contains(&format!("@{node} | ")), "{node}: {ended:?}");
     }
@@ -43,7 +46,7 @@ async fn with_a_node_that(fault: &str) -> (String, (i32, String, String), Durati
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_says_nothing_is_named_and_the_others_are_shown() {
+async fn unresponsive_node_is_reported_and_other_logs_are_shown() {
     let (bad, (code, lines, said), took) = with_a_node_that("silent-logs").await;
     assert_eq!(code, 1, "{lines}{said}");
     let told = format!(" on {bad} can't be read: nothing comes from its node");
@@ -52,7 +55,7 @@ async fn a_node_that_says_nothing_is_named_and_the_others_are_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_the_engine_gives_up_is_named_with_its_words() {
+async fn failed_log_stream_is_reported_with_the_engine_error() {
     let (bad, (code, lines, said), _) = with_a_node_that("broken-logs").await;
     assert_eq!(code, 1, "{lines}{said}");
     let told = format!(" on {bad} can't be read: Error grabbing logs: ");
@@ -60,17 +63,17 @@ async fn a_log_that_the_engine_gives_up_is_named_with_its_words() {
     let mut all: Vec<&str> = said.lines().collect();
     all.sort_unstable();
     all.dedup();
-    assert_eq!(all.len(), said.lines().count(), "each is told once: {said}");
+    assert_eq!(all.len(), said.lines().count(), "each error should be reported once: {said}");
 }
 
-/// An engine that goes on and on is not listened to for more than was asked for.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_ends_with_the_last_line_that_was_asked_for() {
+async fn endless_log_stops_after_the_requested_number_of_lines() {
     let (demo, _dir) = serve("calm", &["endless-logs"]);
     let host = host(&demo);
     let args = ["-H", &host, "logs", "shop_web", "--tail", "3"];
-    let (code, lines, said) =
-        tokio::time::timeout(Duration::from_secs(60), skep(&args)).await.expect("it ends");
+    let (code, lines, said) = tokio::time::timeout(Duration::from_secs(60), skep(&args))
+        .await
+        .expect("skep logs should exit");
     assert_eq!((code, &*said), (0, ""), "{lines}");
     let mut tasks: Vec<&str> = lines.lines().filter_map(|l| Some(l.split_once('@')?.0)).collect();
     assert!(tasks.len() > 3 && tasks.len().is_multiple_of(3), "{lines}");
@@ -79,7 +82,7 @@ async fn a_log_ends_with_the_last_line_that_was_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_logs_of_a_stack_are_those_of_its_services() {
+async fn stack_logs_include_all_of_its_services() {
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);
     let (code, lines, said) = skep(&["-H", &host, "logs", "shop", "--tail", "1"]).await;
@@ -91,9 +94,8 @@ async fn the_logs_of_a_stack_are_those_of_its_services() {
     assert!(code == 1 && said.contains("no service or stack 'shopp'"), "{said}");
 }
 
-/// The lines of the others come while the silent one is still waited for.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lines_of_the_others_do_not_wait_for_a_silent_one() {
+async fn unresponsive_node_does_not_delay_other_logs() {
     let (well, _dir) = serve("calm", &[]);
     let bad = nodes(&host(&well), "shop_web").await.remove(0);
     let (demo, _dir) = serve("calm", &[&format!("silent-logs={bad}")]);
@@ -110,14 +112,19 @@ async fn the_lines_of_the_others_do_not_wait_for_a_silent_one() {
     let mut out = tokio::io::BufReader::new(child.stdout.take().unwrap());
     let mut line = String::new();
     let read = tokio::io::AsyncBufReadExt::read_line(&mut out, &mut line);
-    tokio::time::timeout(Duration::from_secs(60), read).await.expect("a line comes").unwrap();
+    tokio::time::timeout(Duration::from_secs(60), read)
+        .await
+        .expect("a line should arrive")
+        .unwrap();
     assert!(!line.is_empty());
-    assert!(child.try_wait().unwrap().is_none(), "the silent one is still waited for");
+    assert!(
+        child.try_wait().unwrap().is_none(),
+        "skep should still be waiting for the unresponsive node"
+    );
 }
 
-/// A log that is followed says nothing either where its node hangs: that is told, and it is read on.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_node_is_told_while_logs_are_followed() {
+async fn follow_reports_an_unresponsive_node_and_continues() {
     let (well, _dir) = serve("calm", &[]);
     let bad = nodes(&host(&well), "shop_web").await.remove(0);
     let (demo, _dir) = serve("calm", &[&format!("silent-logs={bad}")]);
@@ -134,17 +141,20 @@ async fn a_silent_node_is_told_while_logs_are_followed() {
     let mut said = tokio::io::BufReader::new(child.stderr.take().unwrap());
     let mut line = String::new();
     let read = tokio::io::AsyncBufReadExt::read_line(&mut said, &mut line);
-    tokio::time::timeout(Duration::from_secs(40), read).await.expect("it is told").unwrap();
+    tokio::time::timeout(Duration::from_secs(40), read)
+        .await
+        .expect("the node should be reported")
+        .unwrap();
     assert!(
         line.contains(&format!(" on {bad} can't be read: nothing comes from its node")),
         "{line}"
     );
-    assert!(child.try_wait().unwrap().is_none(), "it goes on");
+    assert!(child.try_wait().unwrap().is_none(), "skep should keep following");
 }
 
-/// What a report has of logs: those of a node that hangs hold up neither it nor the others.
+/// An unresponsive node must block neither the incident report nor the logs of other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ends_of_logs_are_read_in_bounded_time() {
+async fn log_tails_are_read_in_bounded_time() {
     let (well, _dir) = serve("calm", &[]);
     let bad = nodes(&host(&well), "shop_web").await.remove(0);
     let (demo, _dir) = serve("calm", &[&format!("silent-logs={bad}")]);
@@ -172,9 +182,8 @@ async fn the_ends_of_logs_are_read_in_bounded_time() {
     }
 }
 
-/// The list of tasks has one that can't be read: its log is missed, and that is told.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_that_can_not_be_read_is_not_left_out_in_silence() {
+async fn malformed_task_is_reported_as_missing_logs() {
     let (demo, _dir) = serve("calm", &[]);
     let between = Between::new(demo.socket());
     let tasks = between.body_of("/v1.41/tasks").await;

@@ -1,10 +1,10 @@
-//! Real clients against the embedded Swarm, over its socket: the docker CLI, bollard, and skep's own
-//! binary on its worst days.
+//! Runs real clients against the simulated Swarm over its socket: the docker CLI, bollard and the
+//! skep binary. Many of the tests inject faults.
 
 #![allow(
     clippy::unwrap_used,
     clippy::print_stderr,
-    reason = "a test may panic, and says what it skips"
+    reason = "tests may panic, and they report when they are skipped"
 )]
 
 mod api_version;
@@ -23,7 +23,7 @@ mod faults;
 mod harm;
 mod hostile;
 mod keyboard;
-#[allow(dead_code, reason = "the soak uses more of it")]
+#[allow(dead_code, reason = "the soak test uses the other helpers")]
 mod live;
 mod log_driver;
 mod logs;
@@ -36,7 +36,7 @@ mod ssh_config;
 mod stack_command_line;
 mod stacks;
 #[path = "../swarm/tui.rs"]
-#[allow(dead_code, reason = "the suite on a real Swarm uses more of it")]
+#[allow(dead_code, reason = "the tests against a real Swarm use the other helpers")]
 mod tui;
 mod wall;
 mod writes;
@@ -45,17 +45,17 @@ use std::path::PathBuf;
 
 use skep::demo::{Demo, Faults, Options};
 
-/// Where skep keeps what it keeps, for these tests.
+/// Returns the state directory for these tests.
 pub fn state_home() -> PathBuf {
     std::env::temp_dir().join(format!("skep-client-{}", std::process::id()))
 }
 
-/// An embedded Swarm on a socket of its own.
+/// Starts a simulated Swarm on its own socket.
 pub fn serve(scenario: &str, faults: &[&str]) -> (Demo, tempfile::TempDir) {
     serve_seed(7, scenario, faults)
 }
 
-/// The same with another seed: another Swarm.
+/// Like [`serve`], but with a custom seed. Each seed produces a different Swarm.
 pub fn serve_seed(seed: u64, scenario: &str, faults: &[&str]) -> (Demo, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let faults: Vec<String> = faults.iter().map(|f| (*f).to_owned()).collect();
@@ -73,7 +73,7 @@ pub fn host(demo: &Demo) -> String {
     format!("unix://{}", demo.socket().display())
 }
 
-/// Runs a program to its end off the async thread; exit code, stdout, stderr.
+/// Runs a program to completion and returns its exit code, stdout and stderr.
 pub async fn run(program: &str, args: &[&str]) -> (i32, String, String) {
     let state: PathBuf = std::env::temp_dir().join("skep-client-tests");
     let out = tokio::process::Command::new(program)

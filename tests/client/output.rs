@@ -1,4 +1,4 @@
-//! Where answers go: one that could not be written is an error, and only a closed pipe is silent.
+//! Failures to write to stdout. Every failure is an error, except for a closed pipe.
 
 use std::{
     fs::File,
@@ -9,7 +9,7 @@ use skep::commands::help::TOPICS;
 
 use crate::{host, serve, skep};
 
-/// Every command that answers, with and without an engine.
+/// Returns the arguments of each command that prints output, whether or not it needs an engine.
 fn commands(host: &str) -> Vec<Vec<&str>> {
     let engine = ["-H", host];
     let with = |more: &[&'static str]| [&engine, more].concat();
@@ -33,7 +33,7 @@ fn commands(host: &str) -> Vec<Vec<&str>> {
     ]
 }
 
-/// The exit code and what was said on stderr, with such a stdout.
+/// Runs skep with the given stdout and returns its exit code and stderr.
 fn ended(args: &[&str], stdout: impl Into<Stdio>) -> (Option<i32>, String) {
     let out = Command::new(env!("CARGO_BIN_EXE_skep"))
         .args(args)
@@ -49,7 +49,7 @@ fn ended(args: &[&str], stdout: impl Into<Stdio>) -> (Option<i32>, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_not_be_written_is_an_error() {
+async fn unwritable_stdout_is_an_error() {
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);
     for args in commands(&host) {
@@ -66,7 +66,7 @@ async fn what_can_not_be_written_is_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_closed_pipe_is_silent() {
+async fn closed_pipe_is_not_an_error() {
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);
     for args in commands(&host) {
@@ -77,9 +77,8 @@ async fn a_closed_pipe_is_silent() {
     }
 }
 
-/// Topics are listed, completed, and named when one is asked for that is none.
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_of_the_help_are_found() {
+async fn help_topics_are_listed_completed_and_suggested() {
     let (code, list, _) = skep(&["help"]).await;
     assert_eq!(code, 0);
     let (code, out, said) = skep(&["help", "kyes"]).await;
@@ -91,13 +90,13 @@ async fn topics_of_the_help_are_found() {
         assert!(code == 0 && text.lines().count() > 8, "{}", topic.name);
         for shell in shells {
             let (_, script, _) = skep(&["completions", shell]).await;
-            assert!(script.contains(topic.name), "{shell} knows {}", topic.name);
+            assert!(script.contains(topic.name), "{shell} completions lack {}", topic.name);
         }
     }
 }
 
 #[test]
-fn an_odd_umask_file_limit_or_temporary_folder_does_no_harm() {
+fn unusual_umask_file_size_limit_and_tmpdir_are_handled() {
     use std::os::unix::fs::PermissionsExt;
     let home = tempfile::tempdir().unwrap();
     let long = home.path().join("x".repeat(110));

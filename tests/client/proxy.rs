@@ -1,4 +1,5 @@
-//! A socket proxy before the engine: what it refuses is unknown, and everything else goes on.
+//! A socket proxy in front of the engine. Data that it denies is reported as unknown, and
+//! everything else keeps working.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{between::Between, host, live::Live, serve, skep};
 
-/// One look through a proxy that refuses these.
+/// Runs `check`, `snapshot` and `report` through a proxy that denies the given endpoints. Returns
+/// the exit code of `check`, the combined text output, and the cluster's JSON snapshot.
 async fn look(deny: &[&str]) -> (i32, String, Value) {
     let faults: Vec<String> = deny.iter().map(|part| format!("deny={part}")).collect();
     let faults: Vec<&str> = faults.iter().map(String::as_str).collect();
@@ -31,15 +33,15 @@ async fn look(deny: &[&str]) -> (i32, String, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_proxy_refuses_is_unknown_and_the_rest_goes_on() {
+async fn denied_part_is_unknown_and_the_rest_still_works() {
     let (code, _, whole) = look(&[]).await;
     assert!(code == 0 && whole["unknown"].is_null());
     for part in ["info", "nodes", "tasks", "networks", "secrets", "configs", "events", "ping"] {
         let (code, text, state) = look(&[part]).await;
-        // Nodes and tasks are what is judged: without them nothing can be called well.
+        // Health is derived from nodes and tasks, so the check can't pass without them.
         let judged = matches!(part, "nodes" | "tasks");
         assert_eq!(code, if judged { 3 } else { 0 }, "{part}: {text}");
-        // One look opens no event stream; a ping has a stand-in.
+        // One-shot commands don't open an event stream, and the ping has a fallback.
         let is_told = !matches!(part, "events" | "ping");
         assert_eq!(state["unknown"][0]["part"] == part, is_told, "{part}: {state}");
         let said = format!("{part} unknown: GET /{part} is refused (403 Forbidden)");
@@ -56,9 +58,9 @@ async fn what_a_proxy_refuses_is_unknown_and_the_rest_goes_on() {
     }
 }
 
-/// The proxy's own default but services: little is left, and it is told truly.
+/// This is the proxy's default configuration, with only services allowed in addition.
 #[tokio::test(flavor = "multi_thread")]
-async fn services_alone_are_enough() {
+async fn services_are_the_only_required_list() {
     let all = ["info", "nodes", "tasks", "networks", "secrets", "configs", "ping", "version"];
     let (code, text, state) = look(&all).await;
     assert_eq!(code, 3, "{text}");
@@ -69,14 +71,14 @@ async fn services_alone_are_enough() {
     assert_eq!(serde_json::from_str::<Value>(&out).unwrap()["unknown"][0]["part"], "nodes");
     let (demo, _dir) = serve("calm", &["deny=services"]);
     let (code, out, _) = skep(&["-H", &host(&demo), "snapshot", "--json"]).await;
-    assert_eq!((code, &*out), (3, ""), "nothing that could be taken for an empty Swarm");
+    assert_eq!((code, &*out), (3, ""), "the output must not look like an empty Swarm");
     let (code, out, _) = skep(&["-H", &host(&demo), "check"]).await;
     assert!(code == 3 && out.contains("refuses GET /services (403 Forbidden)"), "{out}");
 }
 
-/// A service that is short is found by the engine's own counts, where tasks are not told.
+/// When tasks are denied, skep falls back to the engine's replica counts.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_short_service_is_found_without_its_tasks() {
+async fn missing_replicas_are_detected_without_the_task_list() {
     let (demo, _dir) = serve("story", &["deny=tasks"]);
     let (code, out, _) = skep(&["-H", &host(&demo), "check"]).await;
     assert!((1..=3).contains(&code) && out.contains("tasks unknown"), "{out}");
@@ -87,7 +89,7 @@ async fn a_short_service_is_found_without_its_tasks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_screen_says_what_is_unknown() {
+async fn every_screen_shows_which_parts_are_unknown() {
     let (demo, _dir) = serve("calm", &["deny=nodes", "deny=tasks", "deny=info", "deny=networks"]);
     let mut live = Live::start(&demo, true);
     live.until("● live").await;
@@ -111,9 +113,9 @@ async fn every_screen_says_what_is_unknown() {
     assert!(!live.text().contains("0 of 0"), "{}", live.text());
 }
 
-/// It is refused, not silent: the link holds.
+/// A denied request is not a timeout, so the connection stays live.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_refused_after_the_start_becomes_unknown() {
+async fn list_denied_after_startup_becomes_unknown() {
     let (demo, _dir) = serve("calm", &[]);
     let between = Between::new(demo.socket());
     let mut live = Live::open_at(vec![(vec![between.endpoint()], true)]);
@@ -127,9 +129,9 @@ async fn what_is_refused_after_the_start_becomes_unknown() {
     live.until("● live").await;
 }
 
-/// A proxy's rules may change: `C` and events ask for what was refused.
+/// A proxy's rules can change while skep is running.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_refused_no_more_is_known_again() {
+async fn manual_refresh_retries_denied_lists() {
     let deny = ["networks", "secrets", "nodes"].map(|part| format!("deny={part}@0-1500"));
     let (demo, _dir) = serve("calm", &deny.each_ref().map(String::as_str));
     let mut live = Live::start(&demo, true);
@@ -146,7 +148,7 @@ async fn what_is_refused_no_more_is_known_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_asks_for_what_was_refused() {
+async fn event_retries_the_denied_list() {
     let (demo, _dir) = serve("calm", &["deny=secrets@0-1500"]);
     let mut live = Live::start(&demo, true);
     live.until("● live").await;
@@ -167,9 +169,8 @@ async fn an_event_asks_for_what_was_refused() {
     live.until("fresh").await;
 }
 
-/// Without its event stream changes are seen from list to list.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_swarm_without_events_is_watched() {
+async fn changes_are_detected_by_polling_when_events_are_denied() {
     let (demo, _dir) = serve("calm", &["deny=events"]);
     let mut live = Live::start(&demo, false);
     live.until("● live").await;
@@ -178,12 +179,12 @@ async fn a_swarm_without_events_is_watched() {
     live.confirm().await;
     live.until("converged").await;
     let asked = demo.requests().into_iter().filter(|r| r.ends_with("/events")).count();
-    assert_eq!(asked, 1, "asked once, and not again");
+    assert_eq!(asked, 1, "events should be requested only once");
 }
 
-/// A write that a proxy refuses is refused in words, and nothing is unknown.
+/// The outcome is a definite rejection rather than unknown.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_that_only_reads_says_so() {
+async fn write_denied_by_a_read_only_proxy_is_reported() {
     let (demo, _dir) = serve("calm", &["deny=post"]);
     let mut live = Live::start(&demo, false);
     live.until("● live").await;
@@ -193,16 +194,16 @@ async fn a_proxy_that_only_reads_says_so() {
     live.until("refuses POST").await;
 }
 
-/// An idle timeout that ends the event stream is no lost link.
+/// An idle timeout that closes the event stream doesn't count as a lost connection.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_is_cut_is_opened_again_without_a_word() {
+async fn closed_event_stream_is_reopened_silently() {
     let (demo, _dir) = serve("calm", &["cut-events=700"]);
     let mut live = Live::start(&demo, true);
     live.until("● live").await;
     let begun = Instant::now();
     let opened = || demo.requests().iter().filter(|r| r.ends_with("/events")).count();
     while opened() < 4 {
-        assert!(begun.elapsed() < Duration::from_secs(30), "it is opened again");
+        assert!(begun.elapsed() < Duration::from_secs(30), "the event stream was not reopened");
         live.listen(Duration::from_millis(50)).await;
         let text = live.text();
         assert!(!text.contains("lost") && text.contains("● live"), "{text}");

@@ -1,4 +1,5 @@
-//! skep's own session against the embedded Swarm: what it reads, and what it must never send.
+//! skep's session against the simulated Swarm: the data that it reads and the requests that it must
+//! never send.
 
 use std::{
     collections::BTreeSet,
@@ -27,10 +28,9 @@ use super::{
     serve, skep,
 };
 
-/// A stream that falls silent while its task writes on is noticed and opened anew; no line is shown
-/// twice.
+/// The stream goes silent while its task keeps logging. No line may be shown twice afterward.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_stalls_goes_on() {
+async fn stalled_log_stream_is_reopened() {
     let (demo, _dir) = serve("calm", &["stall-logs"]);
     let mut live = Live::start(&demo, true);
     live.until("● live").await;
@@ -49,12 +49,12 @@ async fn a_log_that_stalls_goes_on() {
         live.listen(Duration::from_millis(200)).await;
     }
     let logs = |r: &&String| r.contains("/logs");
-    assert!(demo.requests().iter().filter(logs).count() > 4, "opened anew");
+    assert!(demo.requests().iter().filter(logs).count() > 4, "the streams should be reopened");
 }
 
-/// There is nothing behind the addresses of the embedded Swarm's nodes, and nobody logs in to them.
+/// The simulated nodes have made-up addresses, so skep must not try to log in to them.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_embedded_swarm_has_no_machines() {
+async fn simulated_nodes_are_not_accessed_over_ssh() {
     let (demo, _dir) = serve("calm", &[]);
     let (code, text, _) = skep(&["-H", &host(&demo), "nodes", "--json"]).await;
     let json: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -67,10 +67,10 @@ async fn the_embedded_swarm_has_no_machines() {
     }
 }
 
-/// Containers of the manager's own node, whoever made them: listed while they are looked at, and their logs
-/// read of that node's engine.
+/// All containers on the manager's node are listed, including standalone ones, but only while they
+/// are on screen. Their logs come from that node's engine.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nodes_containers_and_their_logs() {
+async fn node_containers_are_polled_while_visible_and_have_logs() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = Live::start(&demo, true);
     live.until("● live").await;
@@ -78,7 +78,7 @@ async fn a_nodes_containers_and_their_logs() {
         let lists = demo.requests().into_iter().filter(|r| r.ends_with("/containers/json"));
         lists.count()
     };
-    assert_eq!(lists(&demo), 0, "nobody looked");
+    assert_eq!(lists(&demo), 0, "containers should not be listed before the view opens");
     live.keys(":containers mgr-1\r").await;
     live.until("node-exporter").await;
     live.until("edge_proxy.mgr-1").await;
@@ -88,8 +88,8 @@ async fn a_nodes_containers_and_their_logs() {
     live.until("still alive").await;
     let before = lists(&demo);
     live.listen(Duration::from_secs(8)).await;
-    assert!(lists(&demo) <= before + 1, "nobody looks any more");
-    // One that ended, and a task's.
+    assert!(lists(&demo) <= before + 1, "polling should stop after leaving the view");
+    // A stopped container, then a task's container.
     live.keys(":containers mgr-1\r").await;
     live.key(KeyCode::Esc, KeyModifiers::NONE).await;
     live.until("restic").await;
@@ -102,14 +102,18 @@ async fn a_nodes_containers_and_their_logs() {
     live.until("HTTP/2").await;
     let logs = demo.requests().into_iter().filter(|r| r.contains("/containers/"));
     assert!(logs.filter(|r| r.ends_with("/logs")).count() >= 3);
-    assert!(!demo.requests().iter().any(|r| r.contains("/tasks/")), "of no manager");
+    assert!(
+        !demo.requests().iter().any(|r| r.contains("/tasks/")),
+        "the task logs endpoint should not be used"
+    );
 }
 
-/// Where keys are pressed: every view, logs, and pages about a service, a node, a task, a problem and a
-/// container. At an @ the list of containers is waited for.
+/// The screens to test keys on, each with the keys that open it: every view, the logs, and the
+/// detail pages of a service, node, task, problem and container. An `@` waits for the container
+/// list to load.
 const PLACES: [(&str, KeyContext); 17] = [
     ("1", KeyContext::Table),
-    // Not the first ones: a job and a global service.
+    // Skip the first rows, which are a job and a global service.
     ("2gjjj", KeyContext::Table),
     ("3", KeyContext::Table),
     ("4", KeyContext::Table),
@@ -128,17 +132,17 @@ const PLACES: [(&str, KeyContext); 17] = [
     (":containers mgr-1@l", KeyContext::Log),
 ];
 
-/// Presses every key of every action of the table in these places, calls each action by its name, and says
-/// yes to whatever opens.
+/// On each of the given screens, presses every action's keys, runs every action from the palette,
+/// and confirms any dialog that opens.
 async fn press_everything(live: &mut Live, places: &[(&str, KeyContext)]) {
     let keymap = Keymap::default();
-    // Also those it has elsewhere: here they may mean something else, or nothing.
+    // Include keys that are bound in other contexts. They may do something else here, or nothing.
     let keys = ACTIONS.iter().flat_map(|action| {
         let elsewhere = action.keys_in.iter().flat_map(|(_, keys)| keys.iter());
         action.keys.iter().chain(elsewhere)
     });
     let keys: BTreeSet<&str> = keys.copied().collect();
-    let press = |key| Keymap::press(key).unwrap_or_else(|| panic!("{key} is no key"));
+    let press = |key| Keymap::press(key).unwrap_or_else(|| panic!("invalid key: {key}"));
     for (place, context) in places {
         for key in &keys {
             let event = press(key);
@@ -170,7 +174,7 @@ async fn go_to(live: &mut Live, place: &str) {
         None => live.keys(way).await,
     }
     if way.len() < place.len() {
-        // What is paused is not read.
+        // Nothing is fetched while the view is paused.
         if live.text().contains("PAUSED") {
             live.keys("p").await;
         }
@@ -179,7 +183,7 @@ async fn go_to(live: &mut Live, place: &str) {
     live.keys(rest).await;
 }
 
-/// Answers whatever opened, until all is closed.
+/// Confirms any open dialogs, then closes whatever remains open.
 async fn say_yes(live: &mut Live, writes: bool) {
     if writes {
         live.planned().await;
@@ -204,9 +208,8 @@ fn writes(demo: &Demo) -> Vec<String> {
     demo.requests().into_iter().filter(|r| !r.starts_with("GET ")).collect()
 }
 
-/// Every action of the table in every view, read-only: the engine sees nothing but reads.
 #[tokio::test(flavor = "multi_thread")]
-async fn read_only_sends_no_write_whatever_is_pressed() {
+async fn no_key_or_action_sends_a_write_in_read_only_mode() {
     let (demo, _dir) = serve("story", &[]);
     let mut pressed = tokio::task::JoinSet::new();
     for place in &PLACES {
@@ -221,14 +224,17 @@ async fn read_only_sends_no_write_whatever_is_pressed() {
     }
     pressed.join_all().await;
     assert_eq!(writes(&demo), Vec::<String>::new());
-    assert!(demo.requests().len() > 10, "it did read");
+    assert!(demo.requests().len() > 10, "reads should still be sent");
     let documents = demo.requests().into_iter().filter(|r| r.contains("/containers/"));
-    assert!(documents.filter(|r| r.ends_with("/json")).count() > 10, "containers as well");
+    assert!(
+        documents.filter(|r| r.ends_with("/json")).count() > 10,
+        "containers should be read too"
+    );
 }
 
-/// The same keys write where they may: else the test above would prove nothing.
+/// This is the control for the test above, which would prove nothing if the keys never wrote.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_keys_write_where_they_may() {
+async fn same_keys_send_writes_in_read_write_mode() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = Live::start(&demo, false);
     live.until("● live").await;
@@ -239,9 +245,8 @@ async fn the_same_keys_write_where_they_may() {
     assert!(writes.contains("/services/") && writes.contains("/nodes/"), "{writes}");
 }
 
-/// A write with all that follows: the plan, the convergence, the audit line.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scale_goes_all_the_way() {
+async fn scale_is_planned_applied_and_audited() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = Live::start(&demo, false);
     live.until("● live").await;
@@ -257,15 +262,14 @@ async fn a_scale_goes_all_the_way() {
     assert_eq!(results, ["sent", "taken"]);
     assert_eq!(lines[0]["command"], "docker service scale shop_web=6");
     assert_eq!(lines[0]["who"], "tester");
-    // By the Swarm's own id: an endpoint may lead to another one tomorrow.
+    // Entries identify the cluster by Swarm ID, because an endpoint may later lead elsewhere.
     assert!(lines.iter().all(|l| l["cluster"].as_str().unwrap().len() == 25), "{audit}");
     let posts = demo.requests().into_iter().filter(|r| r.starts_with("POST")).count();
-    assert_eq!(posts, 1, "one write, sent once");
+    assert_eq!(posts, 1, "the write should be sent exactly once");
 }
 
-/// A version that is always stale ends, and says so.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_that_is_never_right_gives_up() {
+async fn write_gives_up_after_repeated_version_conflicts() {
     let (demo, _dir) = serve("calm", &["conflict"]);
     let mut live = Live::start(&demo, false);
     live.until("● live").await;
@@ -275,15 +279,14 @@ async fn a_version_that_is_never_right_gives_up() {
     live.until("keeps changing").await;
 }
 
-/// A lost engine keeps its last state on the screen, and skep comes back by itself.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_engine_comes_back() {
+async fn ui_keeps_the_last_state_and_reconnects_after_losing_the_engine() {
     let (demo, dir) = serve("calm", &[]);
     let mut live = Live::start(&demo, false);
     live.until("● live").await;
     live.until("shop_db").await;
     drop(demo);
-    // Its connections end with it; the UI tells the reason and keeps what it had.
+    // Stopping the engine closes its connections. The UI reports that and keeps its data.
     live.until("✗ lost").await;
     assert!(live.text().contains("shop_db"), "{}", live.text());
     let options = skep::demo::Options {
@@ -296,9 +299,8 @@ async fn a_lost_engine_comes_back() {
     live.until("● live").await;
 }
 
-/// Events that never come are made up for by the lists.
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_events_are_no_lost_changes() {
+async fn polling_catches_changes_whose_events_were_lost() {
     let (demo, _dir) = serve("calm", &["skip-events"]);
     let mut live = Live::start(&demo, false);
     live.until("● live").await;
@@ -314,7 +316,6 @@ async fn lost_events_are_no_lost_changes() {
     live.until("5/5").await;
 }
 
-/// Networks, secrets and configs of the embedded Swarm, by the lists.
 #[tokio::test(flavor = "multi_thread")]
 async fn networks_secrets_and_configs_are_listed() {
     let (demo, _dir) = serve("calm", &[]);
@@ -328,9 +329,8 @@ async fn networks_secrets_and_configs_are_listed() {
     assert!(store.configs().any(|c| &*c.name == "shop_proxy_conf-2" && c.size > 0));
 }
 
-/// bollard, over our connector, looks up what no list has.
 #[tokio::test(flavor = "multi_thread")]
-async fn bollard_looks_up_a_network() {
+async fn bollard_looks_up_a_network_through_the_connector() {
     let (demo, _dir) = serve("calm", &[]);
     let mut engine = Engine::new(Connector::new(Endpoint::Unix(demo.socket().to_owned())));
     engine.probe(now).await.unwrap();
@@ -343,12 +343,11 @@ async fn bollard_looks_up_a_network() {
     );
     assert_eq!(engine.unlisted_network(&"nowhere".into()).await, Ok(None));
     let path = format!("GET /v1.51/networks/{}", shop.id);
-    assert!(demo.requests().contains(&path), "the API version is sent");
+    assert!(demo.requests().contains(&path), "the path should include the API version");
 }
 
-/// The story's trouble is seen within its first minute.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_story_is_told() {
+async fn story_scenario_produces_a_critical_problem() {
     let (demo, _dir) = serve("story", &[]);
     let mut live = Live::start(&demo, false);
     live.until("update paused").await;
@@ -357,9 +356,8 @@ async fn the_story_is_told() {
     live.until("crit").await;
 }
 
-/// A Swarm by numbers has those numbers.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_swarm_by_numbers() {
+async fn generated_swarm_has_the_requested_size() {
     let dir = tempfile::tempdir().unwrap();
     let size = skep::demo::Size {
         nodes: 50,
@@ -384,9 +382,8 @@ async fn a_swarm_by_numbers() {
     live.until("running → failed").await;
 }
 
-/// Stacks, services and networks in such numbers as large Swarms have.
 #[tokio::test(flavor = "multi_thread")]
-async fn many_stacks_and_networks() {
+async fn large_swarm_has_consistent_stacks_and_networks() {
     let dir = tempfile::tempdir().unwrap();
     let size = skep::demo::Size {
         nodes: 20,
@@ -410,7 +407,7 @@ async fn many_stacks_and_networks() {
     assert_eq!(store.networks().filter(|n| !n.ingress).count(), 200);
     assert_eq!((store.secrets().len(), store.configs().len()), (30, 30));
     assert!(relations.volumes().len() > 50, "{}", relations.volumes().len());
-    // Each network is joined, and no address is given twice.
+    // Every network is in use, and no address is assigned twice.
     let joined = store.networks().filter(|n| !relations.on_network(&n.id).is_empty()).count();
     assert_eq!(joined, 201);
     let running = store.tasks().filter(|t| !t.state.is_terminal());
@@ -423,9 +420,9 @@ async fn many_stacks_and_networks() {
     assert!(all >= 1_500 && addresses.len() == all, "{} of {all}", addresses.len());
 }
 
-/// Whatever lies where history is kept, a report is written in time, and says what it could not read.
+/// Pipes, devices and huge files in the state directory must not block the report.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_does_not_wait_for_what_is_no_file() {
+async fn report_skips_and_names_unreadable_history_files() {
     let (demo, dir) = serve("calm", &[]);
     let (_, json, _) = skep(&["-H", &host(&demo), "snapshot", "--json"]).await;
     let state: serde_json::Value = serde_json::from_str(&json).unwrap();
@@ -458,9 +455,9 @@ async fn a_report_does_not_wait_for_what_is_no_file() {
     assert!(said.contains(&format!("{} is larger than 16 MiB", large.display())), "{said}");
 }
 
-/// What may not leave does not leave, whoever asks for it.
+/// The client itself enforces read-only mode, regardless of the caller.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_only_transport_lets_nothing_out() {
+async fn read_only_engine_client_sends_no_writes() {
     use skep::{
         cluster::{NodeId, ServiceId},
         connect::{Connector, Endpoint},

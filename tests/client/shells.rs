@@ -1,5 +1,5 @@
-//! A shell on a bad day: signals while it starts, stops, what is typed and not read. Its commands run on
-//! this machine.
+//! Container shells under adverse conditions: signals during startup, suspension, and input that is
+//! never read. The commands run on this machine.
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
@@ -12,10 +12,10 @@ use super::{
     tui::{LATER, SOON, Tui},
 };
 
-/// Between keys of a person.
+/// The delay between keystrokes that simulates a person typing.
 const TYPED: Duration = Duration::from_millis(300);
 
-/// skep exec on a terminal, with a state directory of its own.
+/// Starts `skep exec` on a terminal, with `state` as its state directory.
 fn exec_in(engine: &ExecEngine, state: &Path, command: &[&str]) -> Tui {
     let host = engine.host();
     let args = [&["-H", &*host, "exec", TASK][..], command].concat();
@@ -34,9 +34,9 @@ fn is_gone(pid: u32) -> bool {
     test_kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap()).is_err()
 }
 
-/// As `skep exec web.1 -- yes | head -1`.
+/// Equivalent to `skep exec web.1 -- yes | head -1`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_nobody_reads_ends_as_with_a_broken_pipe() {
+async fn exec_exits_with_141_when_stdout_is_closed() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
     let mut exec = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
         .args(["-H", &engine.host(), "exec", "-y", TASK, "--", "yes"])
@@ -50,39 +50,40 @@ async fn a_command_that_nobody_reads_ends_as_with_a_broken_pipe() {
     assert_eq!((&first, exec.wait().await.unwrap().code()), (b"y\n", Some(141)));
 }
 
-/// Number of shells that are noted.
+/// Returns the number of shell records in the state directory.
 fn notes(state: &Path) -> usize {
     fs::read_dir(state.join("skep/shells")).map_or(0, Iterator::count)
 }
 
-/// Nothing that was noted is left, and the audit file's last line has this result.
+/// Asserts that no shell records remain and that the last audit entry has the given result.
 fn is_over(state: &Path, result: &str) {
-    assert_eq!(notes(state), 0, "each note is removed");
+    assert_eq!(notes(state), 0, "all shell records should be removed");
     let audit = fs::read_to_string(state.join("skep/audit.jsonl")).unwrap();
     let last: serde_json::Value = serde_json::from_str(audit.lines().last().unwrap()).unwrap();
     assert_eq!(last["result"], result, "{audit}");
 }
 
-/// Between its start on the node and the first byte that is carried nothing of it would be seen.
+/// The shell is already running on the node, but its stream isn't attached yet, so it could be left
+/// behind unnoticed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signal_while_a_shell_starts_ends_it() {
+async fn signal_during_startup_terminates_the_shell() {
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)] {
         let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
         engine.hold(true);
         let mut tui = exec_in(&engine, state.path(), &[]);
-        wait("it runs on the node", || engine.pid().is_some());
+        wait("the shell is running", || engine.pid().is_some());
         send(tui.pid(), signal);
         std::thread::sleep(Duration::from_millis(200));
         engine.hold(false);
         assert_eq!(tui.ended(LATER), code, "{}", tui.screen());
         let shell = engine.pid().unwrap();
-        wait("the shell is ended", || is_gone(shell));
+        wait("the shell exits", || is_gone(shell));
         is_over(state.path(), "left");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signal_at_the_question_starts_nothing() {
+async fn interrupt_at_the_confirmation_prompt_starts_nothing() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
     let config = state.path().join("config.toml");
     let cluster = format!("[[cluster]]\nname = \"p\"\nendpoints = [\"{}\"]\n", engine.host());
@@ -95,9 +96,9 @@ async fn a_signal_at_the_question_starts_nothing() {
     assert_eq!(engine.pid(), None);
 }
 
-/// The screen's shell, while it starts: a signal, a quit, and one that nobody waits for any more.
+/// Covers both a signal and quitting after canceling the wait for the shell.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_ends_the_screen_while_a_shell_starts_ends_the_shell() {
+async fn exiting_the_ui_during_startup_terminates_the_shell() {
     for keys in [None, Some("\x1b\x03y")] {
         let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
         engine.hold(true);
@@ -109,19 +110,19 @@ async fn what_ends_the_screen_while_a_shell_starts_ends_the_shell() {
         tui.keys("!");
         tui.shows(SOON, &format!("Shell in {TASK}"));
         tui.keys("y");
-        wait("it runs on the node", || engine.pid().is_some());
+        wait("the shell is running", || engine.pid().is_some());
         match keys {
             Some(keys) => keys.chars().for_each(|key| tui.keys(&key.to_string())),
             None => send(tui.pid(), Signal::TERM),
         }
-        wait("the screen is given back", || !tui.in_alternate_screen());
+        wait("the terminal is restored", || !tui.in_alternate_screen());
         engine.hold(false);
         tui.ended(LATER);
         let shell = engine.pid().unwrap();
         if notes(state.path()) > 0 {
-            // Its end waits some seconds and no longer: on a busy machine the next skep does the rest.
+            // skep only waits a few seconds on exit. On a busy machine, the next run cleans up.
             let mut next = Tui::start_in(100, 30, &args, &in_state(state.path()));
-            wait("the note is removed", || notes(state.path()) == 0);
+            wait("the shell record is removed", || notes(state.path()) == 0);
             next.keys("q");
             next.ended(LATER);
         }
@@ -130,45 +131,47 @@ async fn what_ends_the_screen_while_a_shell_starts_ends_the_shell() {
     }
 }
 
-/// skep exec run by a shell with job control, at a prompt in the container, and its process ID.
+/// Starts `skep exec` from a shell with job control and waits for the container's prompt. Returns
+/// the terminal and skep's process ID.
 fn in_a_shell(engine: &ExecEngine) -> (Tui, u32) {
     let mut tui = Tui::shell(80, 24);
     let (skep, host) = (env!("CARGO_BIN_EXE_skep"), engine.host());
     tui.keys(&format!("PS1='shell''> '; {skep} -H {host} exec {TASK} -- sh\r"));
-    // Not the prompt of the shell around it.
+    // Wait for the container's prompt, not the outer shell's.
     tui.until(SOON, "a prompt", |screen| screen.trim_end().lines().last() == Some("#"));
-    let skep = child_of(i32::try_from(tui.pid()).unwrap()).expect("the shell runs it");
+    let skep =
+        child_of(i32::try_from(tui.pid()).unwrap()).expect("skep should be a child of the shell");
     (tui, skep.try_into().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_from_outside_gives_the_terminal_back_until_it_goes_on() {
+async fn suspending_exec_restores_the_terminal_until_resumed() {
     let engine = ExecEngine::start();
     let (mut tui, skep) = in_a_shell(&engine);
     for signal in [Signal::TSTP, Signal::STOP] {
         tui.keys("printf '\\033[?1h\\033[?25l'; echo on-$((40+2))\r");
         tui.shows(SOON, "on-42");
         send(skep, signal);
-        wait("it is stopped", || stat(skep.try_into().unwrap()).unwrap().0 == 'T');
+        wait("skep is stopped", || stat(skep.try_into().unwrap()).unwrap().0 == 'T');
         if signal == Signal::TSTP {
-            wait("the modes are the shell's", || tui.modes()[2..4] == [false; 2]);
+            wait("the terminal modes are restored", || tui.modes()[2..4] == [false; 2]);
             tui.keys("clear; stty -a\r");
             tui.until(SOON, "lines are echoed", |s| s.contains(" echo ") && s.contains(" icanon"));
         }
         tui.resize(100, 30);
         tui.keys("clear; fg\r");
-        wait("its size is told", || {
+        wait("the new size is sent", || {
             engine.first(|exec| exec.sizes.last() == Some(&(30, 100))).unwrap()
         });
         // Keys go to the container again.
         tui.keys("sleep 1000\r");
         let shell = engine.pid().unwrap().try_into().unwrap();
-        wait("it runs", || child_of(shell).is_some());
+        wait("sleep is running", || child_of(shell).is_some());
         tui.keys("\x03");
         tui.keys("echo raw-$((40+2))\r");
         tui.shows(SOON, "raw-42");
         tui.resize(80, 24);
-        wait("its size is told", || {
+        wait("the new size is sent", || {
             engine.first(|exec| exec.sizes.last() == Some(&(24, 80))).unwrap()
         });
         tui.keys("clear\r");
@@ -182,13 +185,14 @@ async fn a_stop_from_outside_gives_the_terminal_back_until_it_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_screen_that_is_stopped_under_a_shell_goes_on_under_it() {
+async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
     let engine = ExecEngine::start();
     let mut tui = Tui::shell(100, 30);
     let (skep, host) = (env!("CARGO_BIN_EXE_skep"), engine.host());
     tui.keys(&format!("PS1='shell''> '; {skep} -H {host}\r"));
     tui.shows(SOON, "● live");
-    let skep = child_of(i32::try_from(tui.pid()).unwrap()).expect("the shell runs it");
+    let skep =
+        child_of(i32::try_from(tui.pid()).unwrap()).expect("skep should be a child of the shell");
     tui.keys(&format!("4/\x15{TASK}\r"));
     tui.line(SOON, &["›", TASK]);
     tui.keys("!");
@@ -198,21 +202,21 @@ async fn a_screen_that_is_stopped_under_a_shell_goes_on_under_it() {
     tui.keys("\rPS1='in''side '\r");
     tui.shows(SOON, "inside");
     send(skep.try_into().unwrap(), Signal::TSTP);
-    wait("it is stopped", || stat(skep).unwrap().0 == 'T');
+    wait("skep is stopped", || stat(skep).unwrap().0 == 'T');
     tui.keys("clear; echo here-$((40+2))\r");
     tui.shows(SOON, "here-42");
     tui.keys("fg\r");
-    wait("it goes on", || stat(skep).unwrap().0 != 'T');
+    wait("skep resumes", || stat(skep).unwrap().0 != 'T');
     tui.keys("clear; echo there-$((40+2))\r");
     tui.shows(SOON, "there-42");
     tui.keys("exit 7\r");
     tui.shows(SOON, "exit code 7");
-    assert!(tui.in_alternate_screen(), "it is not stopped once more");
+    assert!(tui.in_alternate_screen(), "skep should not suspend a second time");
 }
 
-/// A program that reads nothing: what is pasted fills every buffer on the way.
+/// The program never reads its input, so a large paste fills every buffer along the way.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_way_out_is_open_while_nobody_reads_what_is_typed() {
+async fn escape_sequence_works_when_the_program_reads_no_input() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
     for size in [1 << 20, 10 << 20] {
         let mut tui = exec_in(&engine, state.path(), &["--", "sh"]);
@@ -224,7 +228,7 @@ async fn the_way_out_is_open_while_nobody_reads_what_is_typed() {
             tui.shows(LATER, "skep: the program reads nothing");
         }
         for key in ["\r", "~", "."] {
-            // What comes together with a paste leads nowhere.
+            // The escape sequence is ignored if it arrives as part of a paste.
             std::thread::sleep(TYPED);
             tui.keys(key);
         }
@@ -233,7 +237,7 @@ async fn the_way_out_is_open_while_nobody_reads_what_is_typed() {
     }
 }
 
-/// Leaves a shell by hand.
+/// Leaves a shell by typing the escape sequence `Enter ~ .`.
 fn leave(tui: &mut Tui) {
     for key in ["\r", "~", "."] {
         std::thread::sleep(TYPED);
@@ -241,7 +245,7 @@ fn leave(tui: &mut Tui) {
     }
 }
 
-/// The process of a command that was typed into the shell, once it runs.
+/// Waits for a process with the given command line and returns its ID.
 fn started(command: &str) -> u32 {
     let found = || {
         let all = fs::read_dir("/proc").unwrap().flatten();
@@ -251,12 +255,12 @@ fn started(command: &str) -> u32 {
             words.trim_end_matches('\0').replace('\0', " ") == command
         })
     };
-    wait("it runs", || found().is_some());
+    wait("the command is running", || found().is_some());
     found().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_without_the_mark_is_ended_with_its_shell() {
+async fn child_without_the_marker_is_terminated_with_its_shell() {
     let sleep = format!("sleep {}", 1_000_000 + std::process::id());
     let child = format!("env -i {sleep} &");
     let orphan = format!("(env -i {sleep} &)");
@@ -276,14 +280,14 @@ async fn a_command_without_the_mark_is_ended_with_its_shell() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_of_a_shell_can_not_be_ended_is_told() {
+async fn process_that_survives_its_shell_is_reported() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
     let mut tui = exec_in(&engine, state.path(), &["--", "sh"]);
     tui.until(SOON, "a prompt", |screen| screen.trim_end().ends_with('#'));
     let shell = engine.pid().unwrap();
     tui.keys("exec env -i sleep 4242\r");
     let is_replaced = || fs::read_to_string(format!("/proc/{shell}/comm")).unwrap() == "sleep\n";
-    wait("nothing has the mark", is_replaced);
+    wait("no process has the marker", is_replaced);
     leave(&mut tui);
     assert_eq!(tui.ended(LATER), 129, "{}", tui.screen());
     let told = tui.screen().replace('\n', "");
@@ -293,9 +297,9 @@ async fn what_of_a_shell_can_not_be_ended_is_told() {
     is_over(state.path(), "left");
 }
 
-/// The shell runs on, so its note must stay for the next skep to end it.
+/// The shell is still running, so its record must remain for the next run to clean up.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateways_404_is_no_sign_that_a_container_is_gone() {
+async fn gateway_404_does_not_mean_that_a_container_was_removed() {
     for (said, is_gone) in [("No such container: c1", true), ("no route matched", false)] {
         let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
         let mut tui = exec_in(&engine, state.path(), &["--", "sh"]);
@@ -313,9 +317,9 @@ async fn a_gateways_404_is_no_sign_that_a_container_is_gone() {
     }
 }
 
-/// A script that takes 126 for "never ran" would run it twice.
+/// Exit code 126 means "never ran", so a script could run the command a second time.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_whose_start_was_not_answered_may_have_run() {
+async fn unanswered_start_request_exits_with_125() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
     engine.refuse("start", 502, "no answer from upstream");
     let mut tui = exec_in(&engine, state.path(), &["--", "true"]);
@@ -325,7 +329,7 @@ async fn a_command_whose_start_was_not_answered_may_have_run() {
     assert!(audit.contains(r#""result":"lost""#) && !audit.contains("refused"), "{audit}");
 }
 
-/// A note of an earlier skep about a shell on this node.
+/// Writes the record that an earlier run would have left for a shell on `node`.
 fn note(state: &Path, swarm: &str, node: &str) -> std::path::PathBuf {
     let path = state.join("skep/shells/mark.json");
     let note = serde_json::json!({
@@ -336,7 +340,7 @@ fn note(state: &Path, swarm: &str, node: &str) -> std::path::PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_note_of_a_node_that_is_gone_is_told_once_and_dropped() {
+async fn stale_shell_records_are_reported_and_eventually_dropped() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
     let host = engine.host();
     fs::create_dir_all(state.path().join("skep")).unwrap();
@@ -369,7 +373,7 @@ async fn a_note_of_a_node_that_is_gone_is_told_once_and_dropped() {
     let nodes = state_now["clusters"][0]["nodes"].as_array().unwrap();
     let other = nodes.iter().find(|node| node["hostname"] == "node-4").unwrap();
     let other = other["id"].as_str().unwrap();
-    // One that can't be reached: worth a try for a month.
+    // For an unreachable node, cleanup is retried for 30 days.
     let month = Duration::from_secs(31 * 24 * 3600);
     for (swarm, age, said, stays) in [
         (swarm, Duration::ZERO, "that an earlier skep left in old.1 may still run", true),

@@ -1,4 +1,5 @@
-//! What ends or stops skep from outside: the terminal is given back, whatever it was, and taken again.
+//! Signals that terminate or suspend skep. The terminal must always be restored, and set up again
+//! on resume.
 
 use std::{fs, path::PathBuf, time::Instant};
 
@@ -25,7 +26,7 @@ fn send(pid: i32, signal: Signal) {
 }
 
 #[test]
-fn whatever_ends_it_gives_the_terminal_back() {
+fn every_terminating_signal_restores_the_terminal() {
     let asked = [Signal::TERM, Signal::HUP, Signal::INT].map(|signal| (signal, 0));
     for (signal, code) in asked.into_iter().chain([(Signal::QUIT, 131), (Signal::ABORT, 134)]) {
         let mut tui = Tui::start(100, 30, &["--demo"]);
@@ -37,9 +38,10 @@ fn whatever_ends_it_gives_the_terminal_back() {
     }
 }
 
-/// A terminal that does not tell its colours is waited for in raw mode, before the screen is taken.
+/// Before entering the alternate screen, skep waits in raw mode for the terminal to report its
+/// colors. This terminal never does.
 #[test]
-fn a_signal_at_the_start_gives_the_terminal_back() {
+fn signal_during_startup_restores_the_terminal() {
     for signal in [Signal::TERM, Signal::HUP, Signal::INT, Signal::QUIT] {
         let pair = native_pty_system().openpty(PtySize::default()).unwrap();
         let name = pair.master.tty_name().unwrap();
@@ -62,12 +64,13 @@ fn a_signal_at_the_start_gives_the_terminal_back() {
         };
         wait("raw mode", &mut || modes() != before);
         send(i32::try_from(child.process_id().unwrap()).unwrap(), signal);
-        wait("the end", &mut || child.try_wait().unwrap().is_some());
+        wait("exit", &mut || child.try_wait().unwrap().is_some());
         assert_eq!(modes(), before, "{signal:?}");
     }
 }
 
-/// Set where a process of this test is to take the terminal and abort: how, and the file that it waits for.
+/// Environment variables that make a child test process start the UI and then abort. The first
+/// selects how to abort. The second names a file whose creation triggers the abort.
 const ABORTS: [&str; 2] = ["SKEP_TEST_ABORTS", "SKEP_TEST_ABORTS_ONCE"];
 
 #[inline(never)]
@@ -75,12 +78,12 @@ fn endless(depth: u64) -> u64 {
     if std::hint::black_box(depth) == u64::MAX { depth } else { endless(depth + 1) + 1 }
 }
 
-/// Panics while it is dropped.
+/// Panics when dropped.
 struct Panics;
 
 impl Drop for Panics {
     fn drop(&mut self) {
-        panic!("in a panic");
+        panic!("second panic");
     }
 }
 
@@ -92,13 +95,13 @@ fn abort(how: &str) {
         }
         "a panic in a panic" => {
             let _panics = Panics;
-            panic!("the first");
+            panic!("first panic");
         }
         _ => std::process::abort(),
     }
 }
 
-/// What the test below runs in processes of their own.
+/// The child process for the test below. Does nothing unless the `ABORTS` variables are set.
 #[test]
 fn a_program_that_aborts() {
     let [Some(how), Some(once)] = ABORTS.map(|name| std::env::var(name).ok()) else { return };
@@ -134,9 +137,9 @@ fn a_program_that_aborts() {
     });
 }
 
-/// No destructor runs then.
+/// Destructors don't run on abort.
 #[test]
-fn an_abort_from_within_gives_the_terminal_back() {
+fn abort_restores_the_terminal() {
     for how in ["a call", "a stack that overflows", "memory that runs out", "a panic in a panic"] {
         let dir = tempfile::tempdir().unwrap();
         let once = dir.path().join("now");
@@ -154,7 +157,7 @@ fn an_abort_from_within_gives_the_terminal_back() {
     }
 }
 
-/// State and parent of a process.
+/// Returns the state and the parent ID of a process.
 pub fn stat(pid: i32) -> Option<(char, i32)> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
@@ -170,32 +173,34 @@ pub fn child_of(parent: i32) -> Option<i32> {
 pub fn wait(what: &str, is_so: impl Fn() -> bool) {
     let begun = Instant::now();
     while !is_so() {
-        assert!(begun.elapsed() < LATER, "not: {what}");
+        assert!(begun.elapsed() < LATER, "timed out waiting until {what}");
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
 }
 
-/// skep run by a shell with job control, and its process ID.
+/// Starts skep from a shell with job control. Returns the terminal and skep's process ID.
 fn in_a_shell() -> (Tui, i32) {
     let mut tui = Tui::shell(100, 30);
     tui.keys(&format!("PS1='shell''> '; {} --demo\r", env!("CARGO_BIN_EXE_skep")));
     tui.shows(SOON, "● live");
-    let skep = child_of(i32::try_from(tui.pid()).unwrap()).expect("the shell runs it");
+    let skep =
+        child_of(i32::try_from(tui.pid()).unwrap()).expect("skep should be a child of the shell");
     (tui, skep)
 }
 
-/// Whether what skep changes of a terminal and a shell does not is as it was.
+/// Returns true if the terminal is on the main screen with a visible cursor. Only these modes are
+/// checked, because the shell changes others itself.
 fn is_the_shells(tui: &Tui) -> bool {
     let [alternate, _, no_cursor, ..] = tui.modes();
     !alternate && !no_cursor
 }
 
-/// Quits, and the shell has a terminal that works.
+/// Quits skep and asserts that the shell is left with a working terminal.
 fn the_shell_goes_on(tui: &mut Tui) {
     tui.keys("q");
     // An earlier prompt may still be on the screen.
-    wait("skep has ended", || child_of(i32::try_from(tui.pid()).unwrap()).is_none());
-    wait("the terminal is the shell's", || is_the_shells(tui));
+    wait("skep has exited", || child_of(i32::try_from(tui.pid()).unwrap()).is_none());
+    wait("the terminal is restored", || is_the_shells(tui));
     tui.keys("echo still-$((40+2))\r");
     tui.shows(SOON, "still-42");
     tui.keys("stty -a\r");
@@ -203,7 +208,7 @@ fn the_shell_goes_on(tui: &mut Tui) {
 }
 
 #[test]
-fn what_stops_it_gives_the_terminal_back_until_it_goes_on() {
+fn suspend_restores_the_terminal_until_resumed() {
     let (mut tui, skep) = in_a_shell();
     for by_key in [true, false, true] {
         if by_key {
@@ -218,38 +223,38 @@ fn what_stops_it_gives_the_terminal_back_until_it_goes_on() {
         tui.shows(SOON, "the-shell-42");
         tui.keys("fg\r");
         tui.shows(SOON, "● live");
-        assert!(!tui.screen().contains("the-shell-42"), "it is drawn anew");
+        assert!(!tui.screen().contains("the-shell-42"), "the screen should be redrawn");
         assert!(tui.modes()[0] && tui.modes()[1] && tui.modes()[2]);
-        // Keys are its own again.
+        // skep receives keys again.
         tui.keys("?");
         tui.shows(SOON, "any other key closes");
         tui.keys("\x1b");
-        tui.until(SOON, "the help is gone", |s| !s.contains("any other key closes"));
+        tui.until(SOON, "the help closes", |s| !s.contains("any other key closes"));
     }
     the_shell_goes_on(&mut tui);
 }
 
 #[test]
-fn in_the_background_it_waits_for_the_terminal_and_can_be_ended() {
+fn background_process_waits_for_the_terminal_and_can_be_killed() {
     let (mut tui, skep) = in_a_shell();
     let is_stopped = || stat(skep).is_some_and(|(state, _)| state == 'T');
     tui.keys("\x1a");
     tui.shows(SOON, "Stopped");
-    // `wait` returns when it has stopped again.
+    // `wait` returns once skep has stopped again.
     tui.keys("bg; wait %1; clear; fg\r");
     tui.shows(SOON, "● live");
     tui.keys("\x1a");
     tui.shows(SOON, "Stopped");
-    wait("it is stopped", is_stopped);
-    // On a busy machine it may stop again before it has heard the first one.
+    wait("skep is stopped", is_stopped);
+    // On a busy machine, skep may stop again before it handles the first signal.
     tui.keys("while kill %1; do sleep 1; done\r");
-    tui.until(LATER, "it has ended", |_| stat(skep).is_none_or(|(state, _)| state == 'Z'));
+    tui.until(LATER, "skep has exited", |_| stat(skep).is_none_or(|(state, _)| state == 'Z'));
     assert!(is_the_shells(&tui));
 }
 
-/// After `q` skep waits for its files, here for a pipe that nobody reads.
+/// On exit, skep waits for its files to be written. Here it blocks on a pipe that has no reader.
 #[test]
-fn what_is_typed_while_it_ends_is_left_to_the_shell() {
+fn input_typed_during_shutdown_goes_to_the_shell() {
     let dir = tempfile::tempdir().unwrap();
     let (file, pipe) = (dir.path().join("log"), dir.path().join("pipe"));
     let (mut tui, _) = in_a_shell();
@@ -257,7 +262,7 @@ fn what_is_typed_while_it_ends_is_left_to_the_shell() {
     tui.keys("l");
     tui.shows(LATER, "HTTP/2");
     tui.keys(&format!(":tee {}\r", file.display()));
-    wait("the file is made", || file.exists());
+    wait("the file exists", || file.exists());
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     fs::rename(pipe, file).unwrap();
     let lines = |screen: &str| screen.lines().rfind(|l| l.contains("HTTP/2")).map(str::to_owned);
@@ -266,33 +271,33 @@ fn what_is_typed_while_it_ends_is_left_to_the_shell() {
         tui.until(LATER, "another line", |screen| lines(screen) != before);
     }
     tui.keys("\x03");
-    wait("the terminal is the shell's", || is_the_shells(&tui));
+    wait("the terminal is restored", || is_the_shells(&tui));
     tui.keys("echo still-$((40+2))\n");
     tui.shows(SOON, "still-42");
 }
 
-/// SIGSTOP tells nobody. Whatever the terminal is like when skep goes on, it is drawn anew, and is given
-/// back in the end as it was before skep.
+/// SIGSTOP can't be caught, so the terminal may be in any state when skep resumes. skep must set it
+/// up again, and restore the original state on exit.
 #[test]
-fn it_draws_anew_after_a_stop_that_it_could_not_see() {
+fn screen_is_redrawn_after_sigstop() {
     let (mut tui, skep) = in_a_shell();
     send(skep, Signal::STOP);
-    wait("it is stopped", || stat(skep).is_some_and(|(state, _)| state == 'T'));
+    wait("skep is stopped", || stat(skep).is_some_and(|(state, _)| state == 'T'));
     tui.keys("\rprintf '\\033[?1049l\\033[?2004l\\033[?25h\\033[2J'; stty sane\r");
-    wait("the terminal is the shell's", || is_the_shells(&tui));
+    wait("the terminal is restored", || is_the_shells(&tui));
     tui.keys("fg\r");
     tui.shows(SOON, "● live");
-    wait("the terminal is skep's", || tui.modes()[..3] == [true; 3]);
+    wait("skep has set up the terminal", || tui.modes()[..3] == [true; 3]);
     tui.keys("?");
     tui.shows(SOON, "any other key closes");
     tui.keys("\x1b");
-    tui.until(SOON, "the help is gone", |s| !s.contains("any other key closes"));
+    tui.until(SOON, "the help closes", |s| !s.contains("any other key closes"));
     the_shell_goes_on(&mut tui);
 }
 
-/// Where nobody can let it go on, it does not stop: as ssh runs a command, or a container its first.
+/// Nothing could resume skep when it runs as an ssh command or as a container's first process.
 #[test]
-fn without_a_shell_it_does_not_stop() {
+fn suspend_is_ignored_without_job_control() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
     tui.shows(SOON, "● live");
     let skep = i32::try_from(tui.pid()).unwrap();
@@ -305,7 +310,7 @@ fn without_a_shell_it_does_not_stop() {
         tui.keys("?");
         tui.shows(SOON, "any other key closes");
         tui.keys("\x1b");
-        tui.until(SOON, "the help is gone", |s| !s.contains("any other key closes"));
+        tui.until(SOON, "the help closes", |s| !s.contains("any other key closes"));
         assert_ne!(stat(skep).unwrap().0, 'T');
     }
     tui.quit();

@@ -1,4 +1,4 @@
-//! Deploys of stacks through the real docker CLI, on the embedded Swarm.
+//! Stack deploys to the simulated Swarm, using the real docker CLI.
 
 use std::{
     os::unix::fs::PermissionsExt,
@@ -29,7 +29,7 @@ configs: { cfg: { file: ./cfg.txt } }
 secrets: { pw: { file: ./pw.txt } }
 "#;
 
-/// Writes the file, with some of its text replaced.
+/// Writes the Compose file with the given replacements applied, and returns its path.
 fn file(dir: &Path, name: &str, changes: &[(&str, &str)]) -> String {
     let mut text = FILE.to_owned();
     for (from, to) in changes {
@@ -43,9 +43,10 @@ fn file(dir: &Path, name: &str, changes: &[(&str, &str)]) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// The plan writes nothing, the deploy only what differs, and docker finds it as if it had deployed.
+/// Planning writes nothing, deploying writes only the differences, and docker sees the stack as if
+/// it had deployed the stack itself.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stack_is_planned_and_deployed() {
+async fn stack_can_be_planned_deployed_updated_and_removed() {
     if !have_docker().await {
         return;
     }
@@ -61,7 +62,7 @@ async fn a_stack_is_planned_and_deployed() {
     let (code, out, err) = of("plan", &first, &[]).await;
     assert_eq!(code, 2, "{out}{err}");
     assert!(out.starts_with("Stack new: 6 to create; no running task restarts\n"), "{out}");
-    assert!(demo.requests().iter().all(|r| r.starts_with("GET")), "a plan only reads");
+    assert!(demo.requests().iter().all(|r| r.starts_with("GET")), "planning should only read");
 
     let (code, out, err) = of("deploy", &first, &["--yes"]).await;
     assert_eq!(code, 0, "{out}{err}");
@@ -75,7 +76,7 @@ async fn a_stack_is_planned_and_deployed() {
         "{said}"
     );
 
-    // Once more: nothing is sent, but the secret's content where its check is asked for.
+    // Deploying again sends no writes, except for the secret's content with `--check-secrets`.
     let before = demo.requests().len();
     for more in [&["--yes"][..], &[]] {
         let (code, out, err) = of("deploy", &first, more).await;
@@ -90,7 +91,7 @@ async fn a_stack_is_planned_and_deployed() {
         demo.requests()[before..].iter().filter(|r| !r.starts_with("GET")).cloned().collect();
     assert!(sent.len() == 1 && sent[0].contains("/secrets/"), "{sent:?}");
 
-    // A change of one service writes that one.
+    // Changing one service updates only that service.
     let second = file(
         dir.path(),
         "b.yml",
@@ -115,7 +116,7 @@ async fn a_stack_is_planned_and_deployed() {
         .filter(|r| r.contains("/services/") && r.starts_with("POST"))
         .count();
     assert_eq!(sent, 1);
-    // The engine's own way back is still there.
+    // `docker service rollback` still works.
     let (code, _, err) = run("docker", &["-H", &host, "service", "rollback", "new_web"]).await;
     assert_eq!(code, 0, "{err}");
     let (_, image, _) = run(
@@ -133,7 +134,7 @@ async fn a_stack_is_planned_and_deployed() {
     .await;
     assert_eq!(image.trim(), "2");
 
-    // Another content of the secret stops it before anything else is written.
+    // A changed secret stops the deploy before anything else is written.
     std::fs::write(dir.path().join("pw.txt"), "other").unwrap();
     let before = demo.requests().len();
     let (code, out, err) = of("deploy", &second, &["--yes"]).await;
@@ -148,7 +149,7 @@ async fn a_stack_is_planned_and_deployed() {
     let posts = demo.requests()[before..].iter().filter(|r| r.starts_with("POST")).count();
     assert_eq!(posts, 1);
 
-    // Another content of the config is told, and made anew if that is wanted.
+    // A changed config blocks the deploy, unless `--rotate` creates a new version of it.
     std::fs::write(dir.path().join("pw.txt"), "secret").unwrap();
     std::fs::write(dir.path().join("cfg.txt"), "a = 2").unwrap();
     let (_, out, _) = of("plan", &second, &[]).await;
@@ -161,7 +162,10 @@ async fn a_stack_is_planned_and_deployed() {
     let (code, out, err) = of("deploy", &second, &["--yes", "--rotate"]).await;
     assert!(code == 0 && out.contains("✓ create config new_cfg-"), "{out}{err}");
     let (code, out, _) = of("plan", &second, &[]).await;
-    assert!(code == 0 && out.contains("new_cfg-"), "it is known by its content: {out}");
+    assert!(
+        code == 0 && out.contains("new_cfg-"),
+        "the rotated config should be matched by content: {out}"
+    );
 
     let all: Vec<&str> = vec!["-H", &host, "stack", "ls"];
     let (code, out, _) = skep(&all).await;
@@ -174,9 +178,9 @@ async fn a_stack_is_planned_and_deployed() {
     assert!(code == 1 && err.contains("there is nothing of a stack new"), "{err}");
 }
 
-/// A deploy that does not converge is undone as a whole, what was made and removed included.
+/// The rollback also covers objects that the deploy created or removed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_deploy_goes_back_as_a_whole() {
+async fn failed_deploy_is_rolled_back_completely() {
     if !have_docker().await {
         return;
     }
@@ -186,7 +190,7 @@ async fn a_failed_deploy_goes_back_as_a_whole() {
     let (code, out, err) =
         skep(&["-H", &host, "stack", "deploy", "new", "-c", &first, "--yes"]).await;
     assert_eq!(code, 0, "{out}{err}");
-    // One fails, one is replaced, one is new, and with it a network.
+    // One service fails, one is replaced, and one is added along with a network.
     let second = file(
         dir.path(),
         "b.yml",
@@ -210,9 +214,9 @@ async fn a_failed_deploy_goes_back_as_a_whole() {
     assert!(code == 0 && !out.contains("is not in the Compose files"), "{out}");
 }
 
-/// Right after a deploy nothing differs from it, however soon it follows another, and undone or not.
+/// This holds even for deploys in quick succession, and for deploys that were rolled back.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_differs_right_after_a_deploy() {
+async fn there_is_no_drift_right_after_a_deploy() {
     if !have_docker().await {
         return;
     }
@@ -221,7 +225,7 @@ async fn nothing_differs_right_after_a_deploy() {
     let skep = async |args: &[&str]| {
         let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"));
         command.args(["-H", &host, "stack"]).args(args);
-        // A past of its own.
+        // Use a separate deploy history.
         command.env("XDG_STATE_HOME", dir.path()).env("XDG_CONFIG_HOME", dir.path());
         let out = command.output().await.unwrap();
         let text = [out.stdout, out.stderr].concat();
@@ -236,7 +240,7 @@ async fn nothing_differs_right_after_a_deploy() {
         assert!(got == Some(0) && said.contains(": nothing differs since"), "{image}: {said}");
     }
 
-    // What somebody changed by hand differs as before from the deploy that is in force again.
+    // After a rollback, a manual change still counts as drift from the restored deploy.
     let by_hand = ["-H", &host, "service", "update", "-d", "--label-add", "team=x", "new_web"];
     let (code, out, err) = run("docker", &by_hand).await;
     assert_eq!(code, 0, "{out}{err}");
@@ -248,8 +252,8 @@ async fn nothing_differs_right_after_a_deploy() {
     assert!(said.contains("new_web: label team=x added") && !said.contains("deploy)"), "{said}");
 }
 
-/// Forwards what is written to a socket, but holds the write that updates a second service for ever; tells when that
-/// has come.
+/// Starts a proxy that forwards requests but blocks forever on the second service update. The
+/// returned channel fires when that update arrives.
 fn hold_second_update(path: &Path, to: &Path) -> tokio::sync::oneshot::Receiver<()> {
     let listener = tokio::net::UnixListener::bind(path).unwrap();
     let (held, is_held) = tokio::sync::oneshot::channel();
@@ -285,9 +289,9 @@ fn hold_second_update(path: &Path, to: &Path) -> tokio::sync::oneshot::Receiver<
     is_held
 }
 
-/// A deploy that is killed between two writes: whoever looks next is told what it left undone.
+/// The deploy is killed between two writes. Later commands report which steps may be missing.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deploy_that_was_killed_is_told_until_it_is_done_again() {
+async fn interrupted_deploy_is_reported_until_it_is_repeated() {
     if !have_docker().await {
         return;
     }
@@ -330,9 +334,9 @@ async fn a_deploy_that_was_killed_is_told_until_it_is_done_again() {
     assert!(!drift.contains("ended after"), "{drift}");
 }
 
-/// A file that docker refuses, an answer that is missing, and read-only.
+/// Covers a file that docker rejects, a missing confirmation, and read-only mode.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_written_without_a_plan_that_was_answered() {
+async fn nothing_is_written_without_a_confirmed_plan() {
     if !have_docker().await {
         return;
     }
@@ -373,9 +377,9 @@ async fn nothing_is_written_without_a_plan_that_was_answered() {
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")));
 }
 
-/// A CLI that is too old, refuses, or sends something else.
+/// Covers a CLI that is too old, fails, or sends unexpected requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strange_cli_is_told() {
+async fn misbehaving_docker_cli_is_reported() {
     let (demo, dir) = serve("calm", &[]);
     let (host, file) = (host(&demo), file(dir.path(), "a.yml", &[]));
     let bin = dir.path().join("bin");
@@ -420,9 +424,10 @@ async fn a_strange_cli_is_told() {
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")));
 }
 
-/// Two deploys of one stack at once: what one has made the other plans around, and both see it converge.
+/// Each deploy replans around the objects that the other has created, and both see the stack
+/// converge.
 #[tokio::test(flavor = "multi_thread")]
-async fn two_deploys_at_once_both_end_well() {
+async fn concurrent_deploys_of_the_same_stack_both_succeed() {
     if !have_docker().await {
         return;
     }
@@ -438,12 +443,11 @@ async fn two_deploys_at_once_both_end_well() {
     }
 }
 
-/// A skep that is killed while it records: the next one ends what it left.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_left_of_a_recording_that_was_killed() {
+async fn next_run_cleans_up_after_a_killed_recording() {
     let (demo, dir) = serve("calm", &[]);
     let (host, file) = (host(&demo), file(dir.path(), "a.yml", &[]));
-    // Short, for a socket's path.
+    // Socket paths are limited in length, so use a short directory.
     let runtime = tempfile::tempdir_in("/tmp").unwrap();
     let cli = runtime.path().join("docker");
     let script = "#!/bin/sh\ncase $1 in --version) echo 'Docker version 28.0.0, build x'; exit;; esac\nexec sleep 1000\n";
@@ -474,13 +478,13 @@ async fn nothing_is_left_of_a_recording_that_was_killed() {
             None => tokio::time::sleep(std::time::Duration::from_millis(10)).await,
         }
     };
-    // One that runs is left alone.
+    // A recording that is still running is left alone.
     assert!(skep(&["snapshot"]).status().await.unwrap().success());
     assert_eq!(left().len(), 1);
     killed.kill().await.unwrap();
     assert!(skep(&["snapshot"]).status().await.unwrap().success());
     assert_eq!(left(), Vec::<std::path::PathBuf>::new());
-    // Whoever has to may take a while to clear it away: then it has no command line.
+    // Reaping the process may take a while, but a zombie already has an empty command line.
     let words = || std::fs::read(format!("/proc/{group}/cmdline")).unwrap_or_default();
     while !words().is_empty() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;

@@ -1,4 +1,4 @@
-//! The wall as a process on a pseudo-terminal: the locale knows no UTF-8, and a command is run when it matters.
+//! The UI on unusual terminals: a locale without UTF-8, and an absurdly large reported size.
 
 use crate::{
     serve,
@@ -6,7 +6,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_locale_without_utf8_gets_ascii() {
+async fn locale_without_utf8_produces_ascii_output() {
     let (demo, _dir) = serve("calm", &[]);
     let host = crate::host(&demo);
     tokio::task::block_in_place(|| {
@@ -26,14 +26,14 @@ async fn a_locale_without_utf8_gets_ascii() {
 }
 
 #[test]
-fn no_size_that_a_terminal_claims_costs_more_than_a_screen() {
+fn huge_reported_terminal_size_does_not_hang_the_ui() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
     tui.shows(SOON, "● live");
     tui.claim(u16::MAX, u16::MAX);
-    // It is drawn so, before the next one.
+    // Wait for a frame at the huge size before resizing again.
     let drawn = tui.raw().len();
     tui.keys("?");
-    tui.until(SOON, "it draws", |_| tui.raw().len() > drawn + 10_000);
+    tui.until(SOON, "a frame is drawn", |_| tui.raw().len() > drawn + 10_000);
     tui.resize(100, 30);
     tui.shows(SOON, "any other key closes");
     tui.keys("\x1b");

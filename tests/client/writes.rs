@@ -1,5 +1,5 @@
-//! What becomes of a write, told from the engine's answer and from what is read back: against an engine
-//! that follows a script, so that every way an answer can be lost has its case.
+//! How the outcome of a write is determined from the engine's response and from reading the object
+//! back. A scripted engine simulates each way in which a response can be lost.
 
 use std::sync::{Arc, Mutex};
 
@@ -18,19 +18,19 @@ use skep::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// How a request is answered.
+/// A scripted response.
 #[derive(Clone, Debug)]
 enum Answer {
     Says(u16, String),
-    /// The connection ends without a word.
+    /// Closes the connection without responding.
     Cut,
-    /// An answer begins and does not end.
+    /// Closes the connection partway through the response body.
     Half,
-    /// None comes.
+    /// Never responds.
     Never,
 }
 
-/// What confirms a plan.
+/// Returns the confirmation that `plan` requires.
 fn yes(plan: &Plan) -> Confirmation {
     match &plan.confirm {
         Confirm::Yes => Confirmation::Yes,
@@ -46,15 +46,16 @@ fn fault(status: u16, message: &str) -> Answer {
     says(status, json!({ "message": message }))
 }
 
-/// An engine that answers writes and reads in turn; the last answer of each holds for what follows.
+/// An engine that replays scripted responses to writes and to reads. The last response in each
+/// script is repeated for all later requests.
 struct Scripted {
     engine: Engine,
     asked: Arc<Mutex<Vec<String>>>,
     _dir: tempfile::TempDir,
     audit: std::path::PathBuf,
-    /// The Swarm that was planned for.
+    /// The ID of the Swarm that the plan was made for.
     swarm: &'static str,
-    /// What was told of the audit.
+    /// The errors that were reported while writing the audit log.
     unrecorded: Mutex<Vec<String>>,
 }
 
@@ -77,7 +78,7 @@ impl Scripted {
         Self { engine, asked, _dir: dir, audit, swarm: "test", unrecorded: Mutex::default() }
     }
 
-    /// Carries a plan out; how it ended, and how often something was written.
+    /// Plans and applies `change`. Returns the outcome and the number of writes sent.
     async fn carry_out(&self, document: &Value, change: Change) -> (Outcome, usize) {
         let document = match &change {
             Change::Node(_) => Document::read_node(document).unwrap(),
@@ -169,7 +170,7 @@ fn node(version: u64) -> Value {
         "Spec": { "Role": "worker", "Availability": "drain" }, "Status": { "State": "down" } })
 }
 
-/// Every way the answer to a write may be lost, or leave open what became of it.
+/// Returns every kind of response that leaves the outcome of a write unknown.
 fn lost() -> Vec<Answer> {
     let rpc = |rest: &str| fault(500, &format!("rpc error: code = {rest}"));
     vec![
@@ -184,7 +185,7 @@ fn lost() -> Vec<Answer> {
         says(502, "<html>Bad Gateway</html>"),
         says(503, "<html>No server is available</html>"),
         says(504, ""),
-        // Nothing below is an engine's verdict: its refusals are JSON.
+        // The responses below can't be rejections by the engine, which always sends JSON errors.
         says(301, ""),
         says(307, "<html>Moved</html>"),
         says(400, "<html>Bad Request</html>"),
@@ -193,7 +194,7 @@ fn lost() -> Vec<Answer> {
         says(413, "too large"),
         says(429, "<html>Too Many Requests</html>"),
         fault(429, "slow down"),
-        // More than skep reads.
+        // These exceed the size limit for responses.
         says(200, "[".repeat(600_000)),
         says(500, "x".repeat(2 << 20)),
         Answer::Cut,
@@ -202,7 +203,7 @@ fn lost() -> Vec<Answer> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_whose_answer_was_lost_is_read_back_and_never_sent_again() {
+async fn write_with_a_lost_response_is_read_back_and_never_resent() {
     let scale = || Change::Scale(ScaleTo::Exactly(5));
     for answer in lost() {
         let done = Scripted::new(std::slice::from_ref(&answer), &[says(200, service(8, 5))]);
@@ -224,9 +225,9 @@ async fn a_write_whose_answer_was_lost_is_read_back_and_never_sent_again() {
     }
 }
 
-/// An answer of yes may be a proxy's.
+/// A success response could come from a proxy.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_is_taken_only_when_the_object_says_so() {
+async fn write_succeeds_only_if_reading_back_confirms_it() {
     let warned = says(200, json!({ "Warnings": ["image is not pinned"] }));
     let engine = Scripted::new(&[warned], &[says(200, service(8, 5))]);
     let (outcome, _) = engine.carry_out(&service(7, 2), Change::Scale(ScaleTo::Exactly(5))).await;
@@ -266,12 +267,12 @@ async fn a_write_is_taken_only_when_the_object_says_so() {
         let (outcome, _) = gone.carry_out(&node(7), remove()).await;
         assert!(matches!(outcome, Outcome::Taken { .. }), "{answer:?}: {outcome:?}");
     });
-    // Each waits for seconds, in case the object changes after all.
+    // Run the cases concurrently. Each waits several seconds in case the object still changes.
     futures_util::future::join_all(looks).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxys_page_is_no_sign_that_an_object_is_gone() {
+async fn proxy_error_page_does_not_mean_that_an_object_was_removed() {
     let page = says(404, "<html>Not Found</html>");
     let engine = Scripted::new(&[says(200, "")], std::slice::from_ref(&page));
     let (outcome, _) = engine.carry_out(&node(7), Change::Node(NodeChange::Remove)).await;
@@ -279,10 +280,10 @@ async fn a_proxys_page_is_no_sign_that_an_object_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_conflict_is_read_back_before_it_is_said_that_nothing_was_sent() {
+async fn version_conflict_is_read_back_before_reporting_the_outcome() {
     let stale = fault(500, "rpc error: code = Unknown desc = update out of sequence");
     let change = || Change::Scale(ScaleTo::Exactly(5));
-    // Sent twice by something in between: the first was carried out.
+    // A proxy sent the request twice, and the first copy was applied.
     let done = Scripted::new(std::slice::from_ref(&stale), &[says(200, service(8, 5))]);
     let (outcome, written) = done.carry_out(&service(7, 2), change()).await;
     assert!(
@@ -299,7 +300,7 @@ async fn a_conflict_is_read_back_before_it_is_said_that_nothing_was_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_not_be_read_back_at_first_is_tried_again() {
+async fn failed_read_back_is_retried() {
     let no_leader =
         fault(500, "rpc error: code = Unknown desc = The swarm does not have a leader.");
     let reads = [no_leader.clone(), Answer::Cut, says(200, service(8, 5))];
@@ -311,7 +312,7 @@ async fn what_can_not_be_read_back_at_first_is_tried_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clear_refusal_is_told_as_such() {
+async fn definite_rejection_is_reported_without_reading_back() {
     let clear = [
         fault(400, "invalid reference format"),
         fault(404, "service s1 not found"),
@@ -321,7 +322,7 @@ async fn a_clear_refusal_is_told_as_such() {
         says(403, "<html>Forbidden</html>"),
     ];
     for answer in clear {
-        // Should it ask, it would be told that the write was carried out.
+        // Reading back would wrongly show the write as applied.
         let engine = Scripted::new(std::slice::from_ref(&answer), &[says(200, service(8, 5))]);
         let change = Change::Scale(ScaleTo::Exactly(5));
         let (outcome, written) = engine.carry_out(&service(7, 2), change).await;
@@ -331,7 +332,7 @@ async fn a_clear_refusal_is_told_as_such() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_removal_whose_answer_was_lost_is_read_back_as_done() {
+async fn node_removal_with_a_lost_response_is_verified_by_reading_back() {
     let gone = fault(404, "node n1 not found");
     for answer in lost() {
         let engine = Scripted::new(std::slice::from_ref(&answer), std::slice::from_ref(&gone));
@@ -344,7 +345,7 @@ async fn a_node_removal_whose_answer_was_lost_is_read_back_as_done() {
     }
 }
 
-/// The engine answers for another Swarm than the one that was planned for.
+/// The engine now belongs to a different Swarm than the one that the plan was made for.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_written_to_another_swarm() {
     let mut engine = Scripted::new(&[says(200, "{}")], &[says(200, service(8, 5))]);
@@ -357,10 +358,10 @@ async fn nothing_is_written_to_another_swarm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_conflict_goes_on_only_with_what_the_user_saw() {
+async fn conflict_is_retried_only_if_the_spec_is_unchanged() {
     let stale = fault(500, "rpc error: code = Unknown desc = update out of sequence");
     let change = || Change::Scale(ScaleTo::Exactly(5));
-    // Only the version moved: the engine noted an update's progress.
+    // Only the version changed, because the engine recorded the progress of an update.
     let moved = Scripted::new(
         &[stale.clone(), stale.clone(), says(200, "{}")],
         &[says(200, service(8, 2)), says(200, service(9, 2)), says(200, service(10, 5))],
@@ -370,17 +371,17 @@ async fn a_conflict_goes_on_only_with_what_the_user_saw() {
     assert_eq!(written, 3);
     let asked = moved.asked.lock().unwrap().join("\n");
     assert!(asked.contains("version=7&") && asked.contains("version=9&"), "{asked}");
-    // Someone scaled it meanwhile: nothing is sent again.
+    // Someone else scaled the service in the meantime, so the write is not retried.
     let changed = Scripted::new(std::slice::from_ref(&stale), &[says(200, service(8, 3))]);
     let (outcome, written) = changed.carry_out(&service(7, 2), change()).await;
     assert!(matches!(&outcome, Outcome::Conflict(now) if now.version == 8), "{outcome:?}");
     assert_eq!(written, 1);
-    // It keeps moving: it ends some time.
+    // If the version keeps changing, skep eventually gives up.
     let restless = Scripted::new(std::slice::from_ref(&stale), &[says(200, service(8, 2))]);
     let (outcome, written) = restless.carry_out(&service(7, 2), change()).await;
     assert!(matches!(&outcome, Outcome::Refused(why) if why.contains("keeps changing")));
     assert_eq!(written, 5);
-    // A rollback goes on only to the spec that was shown.
+    // A rollback is retried only if the previous spec is still the one that the plan showed.
     let with_previous = |version: u64, previous: u64| {
         let mut service = service(version, 2);
         service["PreviousSpec"] = self::service(0, previous)["Spec"].clone();
@@ -392,7 +393,7 @@ async fn a_conflict_goes_on_only_with_what_the_user_saw() {
     );
     let (outcome, _) = same.carry_out(&with_previous(7, 3), Change::Rollback).await;
     assert!(matches!(outcome, Outcome::Taken { version: 9, .. }), "{outcome:?}");
-    // The engine is asked to go back, and told the spec that it has now.
+    // The request asks for a server-side rollback and includes the current spec.
     let asked = same.asked.lock().unwrap().clone();
     let written: Vec<_> = asked.iter().filter(|a| a.starts_with("POST ")).collect();
     let now = with_previous(7, 3)["Spec"].to_string();
@@ -408,7 +409,7 @@ async fn a_conflict_goes_on_only_with_what_the_user_saw() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_write_is_in_the_audit_with_how_it_ended() {
+async fn audit_log_records_each_write_and_its_outcome() {
     let engine = Scripted::new(&[Answer::Cut], &[says(200, service(8, 5))]);
     engine.carry_out(&service(7, 2), Change::Scale(ScaleTo::Exactly(5))).await;
     let audit = std::fs::read_to_string(&engine.audit).unwrap();
@@ -418,9 +419,10 @@ async fn every_write_is_in_the_audit_with_how_it_ended() {
     assert!(lines.iter().all(|l| l["service"] == "web" && l["who"] == "ops@test"), "{audit}");
 }
 
-/// Killed between the write and its answer: the next skep finds out, and adds it to the audit file once.
+/// skep is killed between a write and its response. The next run determines the outcome and adds it
+/// to the audit log once.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_became_of_a_write_that_skep_was_killed_under_is_found_out() {
+async fn outcome_of_an_interrupted_write_is_resolved_on_the_next_run() {
     let scale = Change::Scale(ScaleTo::Exactly(5));
     let removed = fault(404, "service s1 not found");
     for (change, read, result, said) in [
@@ -443,13 +445,12 @@ async fn what_became_of_a_write_that_skep_was_killed_under_is_found_out() {
         let audit = std::fs::read_to_string(&engine.audit).unwrap();
         let last: Value = serde_json::from_str(audit.lines().last().unwrap()).unwrap();
         assert_eq!((&last["result"], &last["service_id"]), (&result.into(), &"s1".into()));
-        assert_eq!(last["read_back"], true, "not again at the next start");
+        assert_eq!(last["read_back"], true, "the entry should be marked as resolved");
     }
 }
 
-/// An approved plan that came to the session of another cluster: nothing leaves.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_of_another_cluster_is_not_carried_out() {
+async fn plan_approved_for_another_cluster_is_rejected() {
     let engine = Scripted::new(&[says(200, "{}")], &[says(200, service(8, 5))]);
     let document = Document::read(&service(7, 2)).unwrap();
     let change = Change::Scale(ScaleTo::Exactly(5));
@@ -473,9 +474,9 @@ async fn a_plan_of_another_cluster_is_not_carried_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_audit_that_can_not_be_written_is_told_once_and_stops_no_write() {
+async fn audit_log_failure_is_reported_once_and_does_not_block_the_write() {
     let engine = Scripted::new(&[says(200, "{}")], &[says(200, service(8, 5))]);
-    // As good as a full disk, also for root.
+    // A directory makes writes fail like a full disk would, even for root.
     std::fs::create_dir(&engine.audit).unwrap();
     let (outcome, written) =
         engine.carry_out(&service(7, 2), Change::Scale(ScaleTo::Exactly(5))).await;
@@ -499,9 +500,9 @@ async fn accepted_write_succeeds_although_the_engine_drops_a_field() {
     );
 }
 
-/// An answer of yes, or none, for a service that has gone since.
+/// Covers both a successful response and a lost one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_is_gone_after_its_update_is_told_as_such() {
+async fn service_removed_after_its_update_is_reported_as_gone() {
     let gone = fault(404, "service s1 not found");
     for (answer, said) in [(says(200, "{}"), "accepted, but"), (Answer::Cut, "the service is gone")]
     {
@@ -516,9 +517,9 @@ async fn a_service_that_is_gone_after_its_update_is_told_as_such() {
     }
 }
 
-/// What was so before the write is no proof of it: its version must have moved.
+/// A matching spec proves nothing unless the version has advanced.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_object_of_the_version_that_was_written_to_proves_nothing() {
+async fn outcome_is_unknown_when_the_version_is_unchanged() {
     for answer in [says(200, "{}"), Answer::Cut] {
         let engine = Scripted::new(&[answer], &[says(200, service(7, 5))]);
         let change = Change::Scale(ScaleTo::Exactly(5));
@@ -527,9 +528,9 @@ async fn an_object_of_the_version_that_was_written_to_proves_nothing() {
     }
 }
 
-/// An election may take some seconds.
+/// An election can take several seconds.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_object_is_read_back_through_a_whole_election() {
+async fn read_back_is_retried_throughout_a_leader_election() {
     let no_leader =
         fault(500, "rpc error: code = Unknown desc = The swarm does not have a leader.");
     let reads = [no_leader.clone(), no_leader.clone(), no_leader, says(200, service(8, 5))];
@@ -539,9 +540,10 @@ async fn an_object_is_read_back_through_a_whole_election() {
     assert_eq!((outcome, written), (Outcome::Taken { version: 8, warnings: vec![] }, 1));
 }
 
-/// The link ends under the first of two writes: how it ended is unknown, and the second is not sent.
+/// The connection is lost during the first of two writes. Its outcome is unknown, and the second
+/// write is not sent.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_that_is_lost_under_a_write_ends_the_plan() {
+async fn connection_lost_during_a_write_aborts_the_plan() {
     let engine = Scripted::new(&[Answer::Never], &[says(200, service(8, 5))]);
     let other = |mut service: Value| {
         service["ID"] = json!("s2");
@@ -585,9 +587,9 @@ async fn a_link_that_is_lost_under_a_write_ends_the_plan() {
     assert_eq!(results, ["sent", "unknown", "refused"]);
 }
 
-/// The engine removes a service whatever its version is.
+/// The engine doesn't check the version when it removes a service, so skep has to.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_was_changed_or_removed_since_the_plan_is_not_removed() {
+async fn removal_is_skipped_if_the_service_changed_since_planning() {
     let remove = async |now| {
         Scripted::new(&[says(200, "")], &[now]).carry_out(&service(7, 2), Change::Remove).await
     };
@@ -595,18 +597,19 @@ async fn a_service_that_was_changed_or_removed_since_the_plan_is_not_removed() {
     assert!(matches!(remove(fault(404, "service s1 not found")).await, (Outcome::Outdated(_), 0)));
 }
 
-/// A removal writes no spec, and that of a stack's secret has none to compare with.
+/// A removal writes no spec, so the only thing to check is whether the object still exists. A
+/// stack's secret doesn't even have a spec to compare.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_whose_answer_was_lost_says_that_its_object_is_still_there() {
+async fn removal_with_a_lost_response_reports_that_the_object_still_exists() {
     let engine = Scripted::new(&[Answer::Cut], &[says(200, service(7, 2))]);
     let (outcome, _) = engine.carry_out(&service(7, 2), Change::Remove).await;
     let said = "the service is still there";
     assert!(matches!(&outcome, Outcome::Unknown(why) if why.ends_with(said)), "{outcome:?}");
 }
 
-/// An engine's own 404 names what it does not find.
+/// The engine's own 404 response names the missing object.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateways_404_is_no_sign_that_an_object_was_removed() {
+async fn gateway_404_does_not_mean_that_an_object_was_removed() {
     let no_route = || fault(404, "Route /v1.41/nodes/n1 not found");
     for (write, read) in [(no_route(), says(200, node(7))), (Answer::Cut, no_route())] {
         let engine = Scripted::new(&[write], &[read]);
