@@ -1,4 +1,4 @@
-//! Themes, the palette, and keys the user chose.
+//! Themes, the command palette and custom key bindings.
 
 use std::{fmt::Write, sync::Arc};
 
@@ -22,16 +22,16 @@ fn background(driver: &Driver) -> Color {
 }
 
 #[test]
-fn a_theme_is_tried_on_and_given_back_or_kept() {
+fn theme_preview_is_reverted_by_esc_and_applied_by_enter() {
     let mut driver = Driver::new(&shop(), false);
     let own = background(&driver);
     let nord = Color::Rgb(0x2e, 0x34, 0x40);
     driver.keys(":theme no");
-    assert_eq!(background(&driver), nord, "as it is typed");
+    assert_eq!(background(&driver), nord, "typing should preview the theme");
     driver.keys("<esc>");
-    assert_eq!(background(&driver), own, "back without a trace");
+    assert_eq!(background(&driver), own, "Esc should restore the original theme");
     driver.keys(":theme <down><down>");
-    assert_ne!(background(&driver), own, "as one goes through them");
+    assert_ne!(background(&driver), own, "moving the selection should preview the theme");
     driver.keys("<up><up><up><esc>:theme nord<enter>");
     assert_eq!(background(&driver), nord);
     assert!(driver.screen(120, 40).contains("theme = \"nord\" in the config file keeps it"));
@@ -42,7 +42,7 @@ fn a_theme_is_tried_on_and_given_back_or_kept() {
 }
 
 #[test]
-fn the_palette_knows_what_was_used_last_and_tells_the_key() {
+fn palette_lists_recent_commands_and_suggests_the_shortcut() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys(":nodes<enter>");
     assert!(driver.screen(120, 40).contains("next time, 3 does that"));
@@ -55,7 +55,7 @@ fn the_palette_knows_what_was_used_last_and_tells_the_key() {
 }
 
 #[test]
-fn keys_of_ones_own_are_what_is_shown_and_what_works() {
+fn custom_key_bindings_replace_the_defaults() {
     let keys = [("scale", vec!["F5".to_owned()]), ("help", vec!["s".to_owned()])];
     let changes = keys.each_ref().map(|(action, keys)| KeyChange { context: None, action, keys });
     let keymap = Keymap::new(None, &changes).unwrap();
@@ -73,7 +73,7 @@ fn keys_of_ones_own_are_what_is_shown_and_what_works() {
 }
 
 #[test]
-fn the_keys_of_the_example_are_good_ones() {
+fn example_config_has_valid_key_bindings() {
     let example: String = skep::config::EXAMPLE
         .lines()
         .map(|line| line.strip_prefix("#: ").unwrap_or(line).to_owned() + "\n")
@@ -83,7 +83,8 @@ fn the_keys_of_the_example_are_good_ones() {
     skep::commands::keymap(&file.keys).unwrap();
 }
 
-/// The colours of a screen: a letter a style, with how many cells it goes on for.
+/// Run-length encodes the styles of a screen. Each run is a letter for the style, followed by a
+/// cell count. A legend of the letters comes last.
 fn colours(buffer: &Buffer) -> String {
     let mut styles: Vec<Style> = Vec::new();
     let mut out = String::new();
@@ -112,7 +113,7 @@ fn colours(buffer: &Buffer) -> String {
 }
 
 #[test]
-fn borders_are_round_or_plain() {
+fn borders_setting_selects_rounded_or_plain_corners() {
     for (borders, corner) in [(Borders::Rounded, "╭ Nodes"), (Borders::Plain, "┌ Nodes")] {
         let appearance = Appearance { borders, ..Appearance::default() };
         let opening = Opening { appearance, ..Opening::default() };
@@ -128,7 +129,7 @@ fn borders_are_round_or_plain() {
 }
 
 #[test]
-fn all_views_in_two_themes() {
+fn view_colors_match_snapshots_in_dark_and_light_themes() {
     let themes = Themes::embedded(TerminalColours { depth: Depth::True, dark: None });
     for name in ["dark", "light"] {
         let appearance = Appearance {
@@ -154,7 +155,7 @@ fn all_views_in_two_themes() {
 }
 
 #[test]
-fn help_is_pointed_to_until_it_was_used() {
+fn help_hint_disappears_after_help_is_opened() {
     let path = std::path::PathBuf::from("/state/help-used");
     let opening = Opening { hint: Some(path.clone()), ..Opening::default() };
     let mut driver = Driver::opened(opening, vec![OpenCluster::default()]);
@@ -165,11 +166,11 @@ fn help_is_pointed_to_until_it_was_used() {
         .effects
         .iter()
         .any(|e| matches!(e, skep::ui::Effect::Write { path: p, fresh: true, .. } if *p == path));
-    assert!(made, "and not again the next time");
+    assert!(made, "a marker file should suppress the hint in later sessions");
 }
 
 #[test]
-fn the_palette_takes_nodes_by_name() {
+fn palette_accepts_node_names() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys(":drain no");
     let screen = driver.screen(120, 40);
@@ -188,7 +189,7 @@ fn the_palette_takes_nodes_by_name() {
 }
 
 #[test]
-fn the_palette_scales_by_a_number() {
+fn palette_scale_command_accepts_a_replica_count() {
     for typed in ["scale shop_db 2", "scale 2"] {
         let mut driver = Driver::new(&shop(), false);
         driver.keys(&format!("2/shop_db<enter>:{typed}<enter>"));
@@ -206,7 +207,7 @@ fn the_palette_scales_by_a_number() {
 }
 
 #[test]
-fn the_palette_tells_long_names_apart() {
+fn palette_keeps_long_names_distinguishable() {
     let mut c = cluster().manager("m1");
     for place in ["eu-west", "us-east"] {
         c = c.service(&format!("payments-production_checkout-gateway-{place}"), 1);
@@ -220,7 +221,7 @@ fn the_palette_tells_long_names_apart() {
 }
 
 #[test]
-fn every_unsafe_way_to_a_manager_stands_out_whatever_its_words() {
+fn insecure_transports_are_highlighted() {
     let style = |way: Way| {
         let mut driver = Driver::new(&shop(), true);
         let line = ManagerLine { endpoint: "there".into(), way, node: None, reach: Reach::Untried };

@@ -1,4 +1,4 @@
-//! Which columns a table has depends on its room, and not on what happens to be in them.
+//! A table's columns depend on the available width, not on the data.
 
 use skep::cluster::TaskState;
 
@@ -7,7 +7,7 @@ use crate::{
     driver::Driver,
 };
 
-/// The heads of the first table.
+/// Returns the column headers of the first table on the screen.
 fn heads(driver: &Driver, width: u16, height: u16) -> Vec<String> {
     let screen = driver.screen(width, height);
     let head = screen.lines().find(|l| l.contains(" NAME") || l.contains(" TASK")).unwrap();
@@ -16,7 +16,7 @@ fn heads(driver: &Driver, width: u16, height: u16) -> Vec<String> {
 }
 
 #[test]
-fn ports_of_services_are_there_at_80_columns() {
+fn services_table_shows_ports_at_80_columns() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2");
     let screen = driver.screen(80, 24);
@@ -28,7 +28,7 @@ fn ports_of_services_are_there_at_80_columns() {
 }
 
 #[test]
-fn columns_do_not_come_and_go_with_the_data() {
+fn columns_do_not_depend_on_the_data() {
     let calm = cluster().manager("m1").manager("m2").service("web", 2);
     let mut noisy = shop();
     noisy.services[0].ports.clear();
@@ -45,9 +45,9 @@ fn columns_do_not_come_and_go_with_the_data() {
     }
 }
 
-/// With names as long as they are in real Swarms.
+/// The names are as long as those in real Swarms.
 #[test]
-fn what_is_looked_up_is_whole_at_80_columns() {
+fn key_values_are_not_truncated_at_80_columns() {
     let mut swarm = cluster()
         .manager("swarm-manager-1")
         .node("swarm-worker-01")
@@ -105,7 +105,7 @@ fn what_is_looked_up_is_whole_at_80_columns() {
 }
 
 #[test]
-fn the_error_wins_over_what_is_wanted_and_the_image() {
+fn error_column_takes_priority_over_desired_state_and_image() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("4");
     let screen = driver.screen(80, 24);

@@ -1,4 +1,4 @@
-//! The containers of a node.
+//! The Containers view of a node.
 
 use serde_json::{Value, json};
 use skep::{
@@ -16,7 +16,8 @@ use crate::{
     driver::Driver,
 };
 
-/// One node as manager and one as worker, and tasks whose containers have ids.
+/// Returns a Swarm with one manager and one worker. The worker runs every task, and every task has
+/// a container ID.
 fn swarm() -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("web", 2);
     c = c.task(1, TaskState::Failed, "task: non-zero exit (137)", 60);
@@ -53,7 +54,7 @@ fn of_task(c: &Cluster, at: usize, status: &str) -> Value {
     line(&format!("c{at}c{at}"), &format!("web.{}.{}", task.slot, task.id), status, labels)
 }
 
-/// All there can be.
+/// Returns one container of each kind that the view distinguishes.
 fn all(c: &Cluster) -> Vec<Value> {
     let labels = |task: &str, node: &str| {
         json!({
@@ -73,7 +74,7 @@ fn all(c: &Cluster) -> Vec<Value> {
         line("d2d2", "exporter", "Up 2 days", json!({})),
         line("d3d3", "shop-db-1", "Up 2 days", json!({ "com.docker.compose.project": "shop" })),
         line("d4d4", "backup", "Exited (1) 3 hours ago", json!({})),
-        // It says that it is of a task, and the task has another container.
+        // The labels claim a task, but that task has a different container.
         line("d5d5", "liar", "Up 2 days", labels(c.tasks[0].id.as_str(), here)),
     ]
 }
@@ -84,7 +85,7 @@ fn listed(driver: &mut Driver, node: &NodeId, all: &[Value]) {
     driver.send(Event::Containers(node.clone(), Box::new(Ok(listed))));
 }
 
-/// The nodes whose containers the session was told to list, one after the other.
+/// Returns the node of each container list request, in order. `None` stops the listing.
 fn asked(driver: &Driver) -> Vec<Option<String>> {
     let of = |effect: &Effect| match effect {
         Effect::Session(_, Command::Containers(node)) => {
@@ -95,7 +96,7 @@ fn asked(driver: &Driver) -> Vec<Option<String>> {
     driver.effects.iter().filter_map(of).collect()
 }
 
-/// The screen of n2 with all its containers.
+/// Opens the Containers view of n2 and fills it with every kind of container.
 fn open(c: &Cluster) -> Driver {
     let mut driver = Driver::new(c, true);
     driver.keys("3ji");
@@ -110,7 +111,7 @@ fn rows(driver: &Driver, width: u16) -> Vec<String> {
 }
 
 #[test]
-fn what_is_not_well_comes_first_and_what_is_outside_is_marked() {
+fn failing_containers_sort_first_and_non_swarm_containers_are_marked() {
     let c = swarm();
     let driver = open(&c);
     for (width, height) in [(80, 24), (160, 24)] {
@@ -136,54 +137,54 @@ fn what_is_not_well_comes_first_and_what_is_outside_is_marked() {
 }
 
 #[test]
-fn they_are_asked_for_only_while_they_are_looked_at() {
+fn containers_are_requested_only_while_visible() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("1234567890");
     driver.later(5);
-    assert_eq!(asked(&driver), [], "nobody looked");
+    assert_eq!(asked(&driver), [], "the view has not been opened");
     driver.keys("3ji");
     let n2 = Some(c.nodes[1].id.to_string());
     assert_eq!(asked(&driver), vec![n2.clone()]);
     listed(&mut driver, &c.nodes[1].id, &all(&c));
     driver.keys("d<esc>y<esc>");
     driver.later(5);
-    assert_eq!(asked(&driver), vec![n2.clone()], "a page lies over the list");
+    assert_eq!(asked(&driver), vec![n2.clone()], "opening a page should not stop the listing");
     driver.keys("p");
-    assert_eq!(asked(&driver), [n2.clone(), None], "what is paused is not read");
+    assert_eq!(asked(&driver), [n2.clone(), None], "pausing should stop the listing");
     let m1 = c.nodes[0].id.clone();
     listed(&mut driver, &c.nodes[1].id, &[]);
-    assert!(driver.screen(160, 30).contains("exporter"), "what is paused stays");
+    assert!(driver.screen(160, 30).contains("exporter"), "a paused list should keep its rows");
     driver.keys("p");
     assert_eq!(asked(&driver), [n2.clone(), None, n2.clone()]);
     driver.keys("w");
-    assert_eq!(asked(&driver).last(), Some(&None), "the wall lies over it");
+    assert_eq!(asked(&driver).last(), Some(&None), "opening the wall should stop the listing");
     driver.keys("w1");
     driver.later(5);
     assert_eq!(asked(&driver).last(), Some(&None));
-    // Without a node it is that of the manager in use; by name any other.
+    // The command defaults to the connected manager and accepts the name of any other node.
     let mut driver = Driver::new(&c, true);
     driver.keys(":containers<enter>");
     assert_eq!(asked(&driver), [Some(m1.to_string())]);
     driver.keys(":containers n2<enter>");
     assert_eq!(asked(&driver).last(), Some(&n2));
     driver.keys(":co<enter>");
-    assert_eq!(asked(&driver).last(), Some(&n2), "it stays");
+    assert_eq!(asked(&driver).last(), Some(&n2), "the view should stay on the same node");
 }
 
 #[test]
-fn a_task_leads_to_its_container() {
+fn opening_containers_from_a_task_selects_its_container() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("4/web.1<enter>i");
     listed(&mut driver, &c.nodes[1].id, &all(&c));
     let rows = rows(&driver, 160);
-    let under = rows.iter().find(|row| row.contains('›')).expect("a cursor");
+    let under = rows.iter().find(|row| row.contains('›')).expect("a row should be selected");
     assert!(under.contains("web.1") && under.contains("Up 12 days"), "{rows:#?}");
 }
 
 #[test]
-fn a_node_without_an_engine_to_ask_says_why_and_what_to_do() {
+fn unreachable_node_shows_the_reason_and_a_hint() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("3ji");
@@ -205,7 +206,7 @@ fn a_node_without_an_engine_to_ask_says_why_and_what_to_do() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains("can't be listed: no ") && screen.contains("say how"), "{screen}");
     assert!(!screen.contains('\u{1b}'));
-    // Rows that were there stay, and are said to be old.
+    // Existing rows stay on the screen and are marked as stale.
     listed(&mut driver, &node, &all(&c));
     assert!(!driver.screen(80, 24).contains("not heard"));
     told(&mut driver, "cable cut");
@@ -213,7 +214,7 @@ fn a_node_without_an_engine_to_ask_says_why_and_what_to_do() {
     assert!(screen.contains("not heard any more: cable cut") && screen.contains("exporter"));
     listed(&mut driver, &node, &[]);
     assert!(driver.screen(80, 24).contains("no containers"));
-    // What can't be read is told; of another node nothing is heard.
+    // Unreadable entries are reported. A list from a different node is ignored.
     listed(&mut driver, &node, &[json!({ "Id": 7 }), all(&c).remove(6)]);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("1 more can't be read") && screen.contains("exporter"), "{screen}");
@@ -222,7 +223,7 @@ fn a_node_without_an_engine_to_ask_says_why_and_what_to_do() {
 }
 
 #[test]
-fn tasks_that_can_not_be_read_make_no_outsiders() {
+fn containers_are_not_marked_non_swarm_while_tasks_are_unavailable() {
     let c = swarm();
     let mut driver = Driver::unconnected(true);
     driver.connect(0);
@@ -231,12 +232,12 @@ fn tasks_that_can_not_be_read_make_no_outsiders() {
     driver.keys(":containers n2<enter>");
     listed(&mut driver, &c.nodes[1].id, &all(&c));
     let screen = driver.screen(160, 30);
-    let web = screen.lines().find(|line| line.contains("web.1")).expect("a row");
+    let web = screen.lines().find(|line| line.contains("web.1")).expect("web.1 should be listed");
     assert!(!web.contains("outside") && web.contains('?'), "{screen}");
 }
 
 #[test]
-fn it_is_filtered_and_sorted_as_other_lists() {
+fn containers_can_be_filtered_and_sorted() {
     let c = swarm();
     let mut driver = open(&c);
     for (filter, found) in [
@@ -252,16 +253,16 @@ fn it_is_filtered_and_sorted_as_other_lists() {
         assert!(screen.contains(&format!(" {found}/10 ")), "{filter}: {screen}");
         driver.keys("<esc>");
     }
-    // Two letters are in many an ID.
+    // Two characters would match too many IDs, so IDs are not searched.
     driver.keys("/d3<enter>");
     assert!(driver.screen(120, 30).contains("hides all 10 containers"));
     driver.keys("<esc>/nothing<enter>");
     assert!(driver.screen(120, 30).contains("hides all 10 containers"));
     driver.keys("<esc>o");
-    assert!(rows(&driver, 160)[0].contains("backup"), "by name");
+    assert!(rows(&driver, 160)[0].contains("backup"), "rows should be sorted by name");
 }
 
-/// The document of the container under the cursor, as an engine tells it.
+/// Returns the engine's inspect response for the `exporter` container.
 fn document() -> Value {
     json!({
         "Id": "d2d2", "Path": "/bin/exporter", "Args": ["--all"], "RestartCount": 3,
@@ -279,7 +280,7 @@ fn document() -> Value {
     })
 }
 
-/// The last request for a container's document.
+/// Returns the most recent request to inspect a container.
 fn asked_document(driver: &Driver) -> Option<(Token, NodeId, ContainerId)> {
     driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Session(_, Command::ContainerDocument(token, node, id)) => {
@@ -290,11 +291,11 @@ fn asked_document(driver: &Driver) -> Option<(Token, NodeId, ContainerId)> {
 }
 
 #[test]
-fn a_page_has_all_of_a_container_and_hides_what_looks_secret() {
+fn container_page_shows_details_and_masks_secrets() {
     let c = swarm();
     let mut driver = open(&c);
     driver.keys("/exporter<enter><enter>");
-    let (token, node, id) = asked_document(&driver).expect("its document is read");
+    let (token, node, id) = asked_document(&driver).expect("the container should be inspected");
     assert_eq!((node, id.as_str()), (c.nodes[1].id.clone(), "d2d2"));
     driver.send(Event::Raw(token, Ok(Box::new(document()))));
     insta::assert_snapshot!("container_page", driver.screen(100, 50));
@@ -304,10 +305,10 @@ fn a_page_has_all_of_a_container_and_hides_what_looks_secret() {
     driver.keys("x");
     let screen = driver.screen(100, 60);
     assert!(screen.contains("hunter2") && screen.contains("t0k3n"), "{screen}");
-    // It stays live: read again, and gone when its engine lists it no more.
+    // The page refreshes, and reports when the engine no longer lists the container.
     driver.effects.clear();
     driver.later(3);
-    let (token, ..) = asked_document(&driver).expect("it is read again");
+    let (token, ..) = asked_document(&driver).expect("the container should be inspected again");
     listed(&mut driver, &c.nodes[1].id, &[]);
     driver.send(Event::Raw(token, Err("no such container".into())));
     let screen = driver.screen(100, 60);
@@ -315,11 +316,11 @@ fn a_page_has_all_of_a_container_and_hides_what_looks_secret() {
 }
 
 #[test]
-fn its_raw_document_is_masked_and_it_is_copied_by_its_name() {
+fn raw_view_masks_secrets_and_copy_uses_the_container_name() {
     let c = swarm();
     let mut driver = open(&c);
     driver.keys("/exporter<enter>y");
-    let (token, ..) = asked_document(&driver).expect("its document is read");
+    let (token, ..) = asked_document(&driver).expect("the container should be inspected");
     driver.send(Event::Raw(token, Ok(Box::new(document()))));
     let screen = driver.screen(100, 90);
     assert!(screen.contains("Env:") && !screen.contains("hunter2"), "{screen}");
@@ -330,7 +331,7 @@ fn its_raw_document_is_masked_and_it_is_copied_by_its_name() {
 }
 
 #[test]
-fn nothing_it_shows_is_obeyed_by_a_terminal() {
+fn control_characters_in_container_fields_are_sanitized() {
     const EVIL: &str = "a\u{1b}]0;pwned\u{7}\u{1b}[2J\u{0}\u{9b}31m\u{202e}b\u{200d}c\n\r\t";
     let c = swarm();
     let mut driver = Driver::new(&c, true);
@@ -356,7 +357,7 @@ fn nothing_it_shows_is_obeyed_by_a_terminal() {
 }
 
 #[test]
-fn a_hundred_thousand_containers_are_drawn() {
+fn view_handles_100_000_containers() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("3ji");
@@ -367,7 +368,7 @@ fn a_hundred_thousand_containers_are_drawn() {
     assert!(driver.screen(80, 24).contains(" 1/100000 "), "{}", driver.screen(80, 24));
 }
 
-/// The logs that the session was last told to follow.
+/// Returns the most recent request to follow logs.
 fn followed(driver: &Driver) -> Option<(Token, Vec<FollowedLog>)> {
     driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Session(_, Command::Logs(token, logs)) => Some((*token, logs.clone())),
@@ -376,15 +377,15 @@ fn followed(driver: &Driver) -> Option<(Token, Vec<FollowedLog>)> {
 }
 
 #[test]
-fn its_log_is_read_of_its_own_engine() {
+fn container_log_is_read_from_its_own_node() {
     let c = swarm();
     let node = c.nodes[1].id.clone();
     let mut driver = open(&c);
     driver.keys("/exporter<enter>l");
-    let (token, logs) = followed(&driver).expect("a log is followed");
+    let (token, logs) = followed(&driver).expect("the log should be requested");
     let of = |id: &str| LogWriterId::Container(node.clone(), ContainerId::from(id));
     assert_eq!(logs, [FollowedLog { of: of("d2d2"), alive: true }]);
-    assert_eq!(asked(&driver).last(), Some(&None), "the list is not on the screen");
+    assert_eq!(asked(&driver).last(), Some(&None), "opening the log should stop the listing");
     let frame = |secs: i64, text: &str| LogFrame {
         at: Some(NOW.shifted(-secs * 1_000_000_000)),
         output: Output::Stdout,
@@ -399,22 +400,22 @@ fn its_log_is_read_of_its_own_engine() {
         Effect::Session(_, Command::OlderLogs(_, asked)) => Some(asked.clone()),
         _ => None,
     };
-    let older = driver.effects.iter().find_map(older).expect("older lines are read");
+    let older = driver.effects.iter().find_map(older).expect("older lines should be requested");
     assert_eq!(older, [(of("d2d2"), NOW.shifted(-9_000_000_000), 2)]);
     let why = Some("no such container".to_owned());
     driver.send(Event::LogTrouble(token, of("d2d2"), why));
     assert!(driver.screen(80, 24).contains("exporter can't be read: no such container"));
-    // Back at the list the cursor is where it was. One that ended is read to its end.
+    // Back in the list, the log of an exited container is read to its end instead of followed.
     driver.keys("<esc><esc>");
     listed(&mut driver, &node, &all(&c));
     driver.keys("/backup<enter>l");
-    let (again, logs) = followed(&driver).expect("a log is read");
+    let (again, logs) = followed(&driver).expect("the log should be requested");
     assert!(again != token);
     assert_eq!(logs, [FollowedLog { of: of("d4d4"), alive: false }]);
 }
 
 #[test]
-fn a_status_is_told_whole_in_80_columns() {
+fn status_is_abbreviated_to_fit_80_columns() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("3ji");
@@ -432,7 +433,7 @@ fn a_status_is_told_whole_in_80_columns() {
 }
 
 #[test]
-fn a_page_has_its_log_and_help_and_says_why_a_key_does_nothing() {
+fn container_page_opens_logs_and_help_and_explains_unavailable_keys() {
     let c = swarm();
     let mut driver = Driver::new(&c, false);
     driver.keys("3ji");
@@ -449,11 +450,14 @@ fn a_page_has_its_log_and_help_and_says_why_a_key_does_nothing() {
     let screen = driver.screen(100, 30);
     assert!(screen.contains("Logs of exporter container on n2"), "{screen}");
     let of = LogWriterId::Container(c.nodes[1].id.clone(), ContainerId::from("d2d2"));
-    assert_eq!(followed(&driver).expect("its log").1, [FollowedLog { of, alive: true }]);
+    assert_eq!(
+        followed(&driver).expect("the log should be requested").1,
+        [FollowedLog { of, alive: true }]
+    );
 }
 
 #[test]
-fn going_back_the_cursor_is_where_it_was() {
+fn returning_to_the_list_restores_the_selection() {
     let c = swarm();
     let mut driver = open(&c);
     driver.keys("jjjl");
@@ -464,19 +468,22 @@ fn going_back_the_cursor_is_where_it_was() {
     driver.keys("<esc>");
     assert!(driver.screen(80, 24).contains("reading …"), "{}", driver.screen(80, 24));
     driver.keys("d");
-    assert!(driver.screen(80, 24).contains("nothing is selected"), "no old row is acted on");
+    assert!(
+        driver.screen(80, 24).contains("nothing is selected"),
+        "keys should not act on a stale row"
+    );
     listed(&mut driver, &c.nodes[1].id, &all(&c));
     assert!(under(&driver).contains("exporter"), "{}", driver.screen(160, 30));
 }
 
 #[test]
-fn a_shell_is_asked_for_in_the_container_of_a_task_that_runs() {
+fn shell_is_offered_only_for_the_container_of_a_running_task() {
     let c = swarm();
     let node = c.nodes[1].id.clone();
     for (filter, keys, asks) in [
         ("c0c0", "!", true),
         ("c0c0", "d!", true),
-        // One that ended, and one that is no task's.
+        // An exited container, then a container that does not belong to a task.
         ("c2c2", "!", false),
         ("exporter", "!", false),
         ("exporter", "d!", false),

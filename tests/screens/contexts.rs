@@ -1,4 +1,4 @@
-//! What could be opened beside the open clusters.
+//! The Contexts list, which offers clusters that are not open yet.
 
 use skep::{
     commands::permit,
@@ -35,7 +35,7 @@ fn driver() -> Driver {
     Driver::opened(opening, clusters)
 }
 
-/// Clusters that were to be opened, and those that were greeted.
+/// Drains the effects and returns the numbers of the clusters to open and of those to probe.
 fn asked(driver: &mut Driver) -> (Vec<usize>, Vec<usize>) {
     let (mut opened, mut greeted) = (Vec::new(), Vec::new());
     for effect in driver.effects.drain(..) {
@@ -53,34 +53,39 @@ fn header(driver: &Driver) -> String {
 }
 
 #[test]
-fn what_could_be_opened_is_asked_and_opened() {
+fn contexts_are_probed_when_listed_and_opened_with_enter() {
     let mut driver = driver();
-    assert_eq!(asked(&mut driver), (vec![], vec![]), "nothing is asked before somebody looks");
+    assert_eq!(
+        asked(&mut driver),
+        (vec![], vec![]),
+        "nothing should be probed until the list opens"
+    );
     driver.keys(":ctx<enter>");
     assert_eq!(asked(&mut driver), (vec![], vec![1, 2]));
     let answer = Ok("manager n1 of Swarm abc, engine 28.5.2, 3 ms, by ssh".into());
     driver.told(SessionEvent::Greeted { no: ClusterNo(1), answer });
     insta::assert_snapshot!("contexts_80x24", driver.screen(80, 24));
     insta::assert_snapshot!("contexts_120x40", driver.screen(120, 40));
-    // One that can't be opened stays where it is.
+    // Enter on a context that can't be opened leaves the list on the screen.
     driver.keys("jj<enter>");
     assert!(driver.screen(80, 24).contains("Contexts"));
     assert_eq!(asked(&mut driver).0, Vec::<usize>::new());
     driver.keys("gg<enter>");
     assert_eq!(asked(&mut driver).0, [1]);
     assert!(header(&driver).contains("staging"), "{}", header(&driver));
-    // It is open once, and the way there and back is as for all that are open.
+    // A context is opened only once. After that, it behaves like any other open cluster.
     driver.keys(":ctx<enter>");
-    assert_eq!(asked(&mut driver), (vec![], vec![2]), "what is open is not greeted");
+    assert_eq!(asked(&mut driver), (vec![], vec![2]), "an open cluster should not be probed");
     assert!(driver.screen(80, 24).contains("open: Enter goes there"));
     driver.keys("<enter>[");
     assert_eq!(asked(&mut driver).0, Vec::<usize>::new());
     assert!(header(&driver).contains("prod"), "{}", header(&driver));
 }
 
-/// An open cluster can't be closed: one that is known not to answer is not opened, and says why.
+/// An open cluster can't be closed, so skep shows the error instead of opening a context that is
+/// known to be unreachable.
 #[test]
-fn what_does_not_answer_is_not_opened() {
+fn unreachable_context_is_not_opened() {
     let mut driver = driver();
     driver.keys(":ctx<enter>");
     driver.told(SessionEvent::Greeted { no: ClusterNo(1), answer: Err("no answer".into()) });
@@ -89,9 +94,8 @@ fn what_does_not_answer_is_not_opened() {
     assert!(driver.screen(80, 24).contains("no answer"), "{}", driver.screen(80, 24));
 }
 
-/// A context may lead to a Swarm that is open already: then that is what it opens.
 #[test]
-fn a_second_way_to_a_swarm_leads_to_the_first() {
+fn context_for_an_already_open_swarm_switches_to_that_swarm() {
     let mut driver = driver();
     driver.keys(":contexts<enter><enter>");
     assert_eq!(asked(&mut driver).0, [1]);
@@ -101,5 +105,5 @@ fn a_second_way_to_a_swarm_leads_to_the_first() {
     driver.keys(":ctx<enter>");
     assert_eq!(asked(&mut driver), (vec![], vec![2]));
     driver.keys("<enter>");
-    assert_eq!(asked(&mut driver).0, Vec::<usize>::new(), "it is not opened again");
+    assert_eq!(asked(&mut driver).0, Vec::<usize>::new(), "the context should not be opened again");
 }

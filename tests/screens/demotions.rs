@@ -1,4 +1,4 @@
-//! The manager that skep is connected to, made a worker.
+//! Demoting the manager that skep is connected to.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ fn in_use() -> ManagerLine {
     line(HERE, "m1", Reach::InUse { round_trip: FAST })
 }
 
-/// The plan to demote the manager in use, one of these.
+/// Opens a plan to demote m1, the connected manager. `managers` are the known endpoints.
 fn with_plan(managers: Vec<ManagerLine>) -> Driver {
     let c = four();
     let mut driver = Driver::new(&c, false);
@@ -58,7 +58,7 @@ fn taken(driver: &mut Driver) {
     driver.send(Event::Outcome(target, Box::new(outcome)));
 }
 
-/// The first manager as it is now.
+/// Sends a cluster update in which m1 has the given role.
 fn heard_role(driver: &mut Driver, role: Role, version: u64) {
     let mut c = four();
     (c.nodes[0].role, c.nodes[0].version) = (role, version);
@@ -70,31 +70,31 @@ fn flat(screen: &str) -> String {
 }
 
 #[test]
-fn the_plan_names_the_manager_that_takes_over() {
+fn demotion_plan_names_the_failover_manager() {
     let other = line("ssh://m2", "m2", Reach::Ready { round_trip: FAST });
     let mut driver = with_plan(vec![in_use(), other]);
     let screen = driver.screen(80, 24);
     assert!(flat(&screen).contains("connected to it, and goes on through ssh://m2"), "{screen}");
     driver.keys("y");
     taken(&mut driver);
-    // Somebody else takes it back at once: it was carried out all the same.
+    // Someone else promotes the node again immediately. The demotion still counts as applied.
     heard_role(&mut driver, Role::Manager, 5_001);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("! demote m1") && screen.contains("changed since"), "{screen}");
 }
 
 #[test]
-fn a_demotion_that_leaves_skep_blind_says_so_before_and_after() {
+fn demotion_without_a_failover_manager_warns_before_and_after() {
     let out = line("ssh://m2", "m2", Reach::Out { why: "no route to host".into() });
     let screen = with_plan(vec![in_use(), out]).screen(80, 24);
     assert!(flat(&screen).contains("can use no other manager that it was given"), "{screen}");
 
-    // Another way to the same node is none.
+    // A second endpoint for the same node is not a failover target.
     let same = line("ssh://m1", "m1", Reach::Ready { round_trip: FAST });
     let mut driver = with_plan(vec![in_use(), same]);
     insta::assert_snapshot!("demotion_blind_plan", driver.screen(80, 24));
     driver.keys("y<enter>");
-    assert!(!is_sent(&driver), "it wants the name");
+    assert!(!is_sent(&driver), "the plan should require typing the node name");
     driver.keys("<c-u>m1<enter>");
     taken(&mut driver);
 
@@ -111,11 +111,11 @@ fn a_demotion_that_leaves_skep_blind_says_so_before_and_after() {
     let screen = driver.screen(80, 24);
     assert!(flat(&screen).contains(remedy), "{screen}");
     insta::assert_snapshot!("demotion_blind", screen);
-    // Nothing is under way any more.
+    // No action is in progress, so skep quits without a prompt.
     driver.keys("q");
     assert!(driver.effects.iter().any(|effect| matches!(effect, Effect::Quit)));
 
-    // It is promoted again by other means.
+    // The node is promoted again outside skep.
     driver.connect(0);
     heard_role(&mut driver, Role::Manager, 5_002);
     let screen = driver.screen(80, 24);

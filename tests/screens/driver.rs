@@ -1,4 +1,5 @@
-//! The UI without a terminal or a session: keys and events in, effects and screens out.
+//! Drives the UI without a terminal or a session. Tests send it keys and events, then inspect the
+//! effects and the rendered screen.
 
 use std::time::Duration;
 
@@ -44,12 +45,12 @@ impl Driver {
         Self::with(vec![open])
     }
 
-    /// Several clusters, none of them connected.
+    /// Creates a driver for several clusters, all of them disconnected.
     pub fn with(open_clusters: Vec<OpenCluster>) -> Self {
         Self::opened(Opening::default(), open_clusters)
     }
 
-    /// The same, begun in some way.
+    /// Like `with`, but takes custom startup options.
     pub fn opened(opening: Opening, open_clusters: Vec<OpenCluster>) -> Self {
         let opening = Opening { who: "tester".into(), ..opening };
         Self { app: App::new(opening, open_clusters, NOW), now: NOW, effects: Vec::new() }
@@ -61,7 +62,7 @@ impl Driver {
         self.send(Event::Link(Generation(1), link));
     }
 
-    /// The link is lost.
+    /// Simulates a lost connection.
     pub fn lose(&mut self) {
         let (endpoint, why) = ("unix:///test.sock".to_owned(), "gone".to_owned());
         let lost = Link::Lost { endpoint, why, wait: Duration::from_secs(1), leaderless: None };
@@ -92,14 +93,16 @@ impl Driver {
         self.effects.extend(effects);
     }
 
-    /// One key, at once.
+    /// Presses a key without advancing the clock or marking the screen as drawn.
     pub fn press(&mut self, key: KeyEvent) {
         let effects = self.app.update(Msg::Key(key), self.now);
         self.effects.extend(effects);
     }
 
-    /// Types keys; names in angle brackets: `<enter> <esc> <tab> <c-x> <down>`. Before a `y` the screen is
-    /// read for a while.
+    /// Types `keys`. Special keys go in angle brackets: `<enter> <esc> <tab> <c-x> <down>`.
+    ///
+    /// The clock advances before each `y`, because a plan ignores a confirmation that comes too
+    /// soon.
     pub fn keys(&mut self, keys: &str) {
         let mut rest = keys;
         while let Some(c) = rest.chars().next() {
@@ -120,7 +123,7 @@ impl Driver {
         }
     }
 
-    /// The token of the last request for documents.
+    /// Returns the token of the most recent request for documents.
     pub fn asked_documents(&self) -> Option<Token> {
         self.effects.iter().rev().find_map(|e| match e {
             Effect::Session(_, Command::Documents(token, _)) => Some(*token),
@@ -129,23 +132,26 @@ impl Driver {
     }
 
     pub fn answer_documents(&mut self, documents: Vec<Document>) {
-        let token = self.asked_documents().expect("documents were asked for");
+        let token = self.asked_documents().expect("documents should have been requested");
         self.send(Event::Documents(token, Ok(documents)));
     }
 
-    /// Answers what was asked to be read back, of one object.
+    /// Responds to the most recent read-back request with a single document.
     pub fn answer_read_back(&mut self, document: Document) {
         let asked = self.effects.iter().rev().find_map(|e| match e {
             Effect::Session(_, Command::ReadBack(token, _)) => Some(*token),
             _ => None,
         });
         let found = (document.target.clone(), ReadObject::There(Box::new(document)));
-        self.send(Event::ReadBack(asked.expect("it is read back"), vec![found]));
+        self.send(Event::ReadBack(
+            asked.expect("a read-back should have been requested"),
+            vec![found],
+        ));
     }
 
-    /// The screen with its colours.
+    /// Renders the screen into a buffer, which includes the styles.
     pub fn buffer(&self, width: u16, height: u16) -> Buffer {
-        // The frame itself: sending it to a backend takes longer than drawing it.
+        // Take the frame's buffer directly. Flushing it to a backend is slower than drawing it.
         let options = TerminalOptions { viewport: Viewport::Fixed(Rect::new(0, 0, width, height)) };
         let mut terminal = Terminal::with_options(TestBackend::new(0, 0), options).unwrap();
         draw(&self.app, &mut terminal.get_frame());
@@ -190,7 +196,8 @@ fn named(name: &str) -> (KeyCode, KeyModifiers) {
         "space" => (KeyCode::Char(' '), plain),
         "delete" => (KeyCode::Delete, plain),
         _ => {
-            let c = name.strip_prefix("c-").and_then(|c| c.chars().next()).expect("a known key");
+            let c =
+                name.strip_prefix("c-").and_then(|c| c.chars().next()).expect("unknown key name");
             (KeyCode::Char(c), KeyModifiers::CONTROL)
         }
     }

@@ -1,4 +1,4 @@
-//! The events: one period for the list and its chart, and whether the list follows.
+//! The Events view: the time range that the list and chart share, and follow mode.
 
 use skep::{
     cluster::TaskState,
@@ -14,14 +14,14 @@ fn line<'s>(screen: &'s str, has: &str) -> &'s str {
     screen.lines().find(|l| l.contains(has)).unwrap_or_else(|| panic!("no {has}:\n{screen}"))
 }
 
-/// `web` with a failure at each of these times.
+/// Returns a cluster whose `web` service failed at each of these ages, in seconds.
 fn failed(at: &[i64]) -> Cluster {
     let c = cluster().manager("m1").service("web", 1);
     at.iter().fold(c, |c, secs| c.task(1, TaskState::Failed, "task: non-zero exit (3)", *secs))
 }
 
 #[test]
-fn the_list_and_its_chart_are_of_one_period_which_the_title_tells() {
+fn list_and_chart_use_the_time_range_in_the_title() {
     let mut driver = Driver::new(&failed(&[7_200, 300]), true);
     driver.keys("5");
     for (key, title, chart) in [
@@ -38,7 +38,7 @@ fn the_list_and_its_chart_are_of_one_period_which_the_title_tells() {
 }
 
 #[test]
-fn what_happened_leaves_the_period_as_time_passes() {
+fn events_age_out_of_the_time_range() {
     let mut driver = Driver::new(&failed(&[590, 300]), true);
     driver.keys("5>>>>");
     assert!(driver.screen(120, 40).contains("Events 2/2 last 10m"));
@@ -49,7 +49,7 @@ fn what_happened_leaves_the_period_as_time_passes() {
 }
 
 #[test]
-fn events_that_do_not_follow_say_so() {
+fn scrolling_up_pauses_the_events_view() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("5");
     let (title, footer) = ("Events 5", 39);
@@ -68,13 +68,16 @@ fn events_that_do_not_follow_say_so() {
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "Events 6").contains("PAUSED +1"), "{screen}");
     driver.keys("1");
-    assert!(line(&driver.screen(120, 40), "Events 6").contains("PAUSED +1"), "also as a pane");
+    assert!(
+        line(&driver.screen(120, 40), "Events 6").contains("PAUSED +1"),
+        "the Overview pane should be paused too"
+    );
     driver.keys("5G");
     assert!(!line(&driver.screen(120, 40), "Events 6").contains("PAUSED"));
 }
 
 #[test]
-fn those_of_all_clusters_say_so_too() {
+fn scrolling_up_pauses_events_in_the_clusters_view() {
     let open = ["a", "b"].map(|name| OpenCluster {
         name: Some(name.into()),
         endpoint: format!("unix:///{name}.sock"),

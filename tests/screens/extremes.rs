@@ -1,4 +1,4 @@
-//! Numbers that no Swarm has, wherever an engine writes one: each is a number like any other to skep.
+//! Extreme numbers and timestamps in any field of an engine response must not cause a panic.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -19,7 +19,8 @@ use crate::{
     driver::Driver,
 };
 
-/// Those that fit into every field come first, except that a port has no room for the last of them.
+/// The first `FIT` values fit every numeric field, except that the last of them is too large for a
+/// port.
 const NUMBERS: [&str; 9] = [
     "0",
     "1",
@@ -41,16 +42,17 @@ const TIMES: [&str; 5] = [
     "9999-12-31T23:59:59Z",
 ];
 
-/// Each field has another number in each.
+/// Number of randomized rounds. Each round picks new values for the fields.
 const ROUNDS: u64 = 16;
 
-/// A list as an engine wrote it.
+/// Loads a list that was recorded from a real engine.
 fn recorded(name: &str) -> Vec<Value> {
     let path = format!("{}/tests/fixtures/28.5/{name}.json", env!("CARGO_MANIFEST_DIR"));
     serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
 }
 
-/// Services with every number that skep reads, and their tasks.
+/// Returns the recorded services, tasks and nodes, extended with every numeric field that skep
+/// reads.
 fn lists() -> [Vec<Value>; 3] {
     let (mut services, mut tasks) = (recorded("services"), recorded("tasks"));
     let states = ["updating", "paused", "rollback_started", "completed", "updating", "updating"];
@@ -78,8 +80,8 @@ fn lists() -> [Vec<Value>; 3] {
     [services, tasks, recorded("nodes")]
 }
 
-/// Gives every number and time another value, by its own name and its parent's: a template and the tasks made
-/// from it get the same.
+/// Replaces numbers and timestamps with the values from `pick`. A field is identified by its key
+/// and its parent's key, so a task template and the tasks created from it get the same values.
 fn change(value: &mut Value, path: [&str; 2], pick: &mut Pick<'_>) {
     match value {
         Value::Object(all) => {
@@ -98,10 +100,10 @@ fn change(value: &mut Value, path: [&str; 2], pick: &mut Pick<'_>) {
     }
 }
 
-/// Another value for a number, or else a time, of this name.
+/// Picks a replacement for a field. The flag is true for a number and false for a timestamp.
 type Pick<'p> = dyn FnMut([&str; 2], bool) -> Option<Value> + 'p;
 
-/// As skep reads them: what can't be read is left out.
+/// Decodes the lists as skep does, which skips unreadable entries.
 fn read([services, tasks, nodes]: &[Vec<Value>; 3]) -> Cluster {
     let bytes = |all: &Vec<Value>| serde_json::to_vec(all).unwrap();
     let services = ServiceReader::default().read(&bytes(services)).unwrap();
@@ -112,7 +114,7 @@ fn read([services, tasks, nodes]: &[Vec<Value>; 3]) -> Cluster {
     read
 }
 
-/// Everything that is told of a Swarm without a screen, and every plan.
+/// Generates every non-interactive report and every kind of plan.
 fn tell(cluster: &Cluster, [services, _, nodes]: &[Vec<Value>; 3]) {
     let (name, thresholds) = (String::from("prod"), Thresholds::default());
     let taken = Taken::new(cluster.store(), NOW, name.clone(), name, Duration::ZERO, &thresholds);
@@ -143,7 +145,7 @@ fn tell(cluster: &Cluster, [services, _, nodes]: &[Vec<Value>; 3]) {
     }
 }
 
-/// Every view, the pages of its objects, and a plan.
+/// Renders every view, the details pages and a plan.
 fn show(cluster: &Cluster, services: &[Value]) {
     let mut driver = Driver::new(cluster, false);
     for keys in [
@@ -173,7 +175,7 @@ fn show(cluster: &Cluster, services: &[Value]) {
     }
 }
 
-/// Everything there is, of the recorded Swarm with these values.
+/// Runs all reports and views on the recorded Swarm, with its values replaced by `pick`.
 fn bears(pick: &mut Pick<'_>) {
     let mut lists = lists();
     for value in lists.iter_mut().flatten() {
@@ -185,7 +187,7 @@ fn bears(pick: &mut Pick<'_>) {
 }
 
 #[test]
-fn no_number_and_no_time_is_too_large() {
+fn extreme_numbers_and_timestamps_do_not_panic() {
     for round in 0..ROUNDS {
         let mut random = fastrand::Rng::with_seed(round);
         let mut chosen: HashMap<[String; 2], Option<Value>> = HashMap::new();
@@ -195,7 +197,8 @@ fn no_number_and_no_time_is_too_large() {
                     return (random.u8(0..8) == 0)
                         .then(|| (*random.choice(&TIMES).unwrap()).into());
                 }
-                // What does not fit takes its whole object with it.
+                // An out-of-range value makes its whole object unreadable, so most rounds avoid
+                // those.
                 let fit = FIT - usize::from(path[1].ends_with("Port"));
                 let all = if round % 8 == 7 { &NUMBERS[..] } else { &NUMBERS[..fit] };
                 let number = random.choice(all).filter(|_| random.u8(0..4) > 0)?;
@@ -207,7 +210,7 @@ fn no_number_and_no_time_is_too_large() {
 }
 
 #[test]
-fn an_update_may_take_longer_than_any_time() {
+fn overflowing_update_duration_does_not_panic() {
     bears(&mut |path, _| match path {
         [_, "Replicas"] => Some(2_000_000_000.into()),
         ["UpdateConfig", "Parallelism"] => Some(1.into()),

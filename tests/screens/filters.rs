@@ -1,4 +1,4 @@
-//! Filters look at everything that the object of a row carries, and an empty result says what was searched.
+//! Filters search all attributes of an object, and an empty result lists the searched fields.
 
 use skep::cluster::{Delta, TaskState};
 
@@ -7,9 +7,9 @@ use crate::{
     driver::Driver,
 };
 
-/// A filter finds what no column shows as well: the cursor goes to what is called so.
+/// Filters also match attributes that have no column, so a match on the name gets the cursor.
 #[test]
-fn the_cursor_goes_to_the_name_that_is_typed() {
+fn filter_selects_the_row_whose_name_matches() {
     let mut c = shop();
     c.services[0].labels = vec![("needs".into(), "shop_web".into())];
     let mut driver = Driver::new(&c, true);
@@ -21,16 +21,16 @@ fn the_cursor_goes_to_the_name_that_is_typed() {
     assert!(selected(&driver).contains("shop_api"), "{}", selected(&driver));
     driver.keys("/web<enter>");
     assert!(selected(&driver).contains("shop_web"), "{}", selected(&driver));
-    // Where it was moved it stays.
+    // Once the user moves the cursor, updates don't move it back.
     driver.keys("k");
     assert!(selected(&driver).contains("edge_proxy"), "{}", selected(&driver));
     driver.heard(c.deltas(2));
     assert!(selected(&driver).contains("edge_proxy"), "{}", selected(&driver));
 }
 
-/// At 80 columns the mode has no room, unless the rows are sorted by it.
+/// At 80 columns, the MODE column is hidden unless it is the sort column.
 #[test]
-fn what_the_rows_are_sorted_by_is_shown() {
+fn sort_column_is_always_visible() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2");
     assert!(!driver.screen(80, 24).contains("MODE"));
@@ -38,14 +38,14 @@ fn what_the_rows_are_sorted_by_is_shown() {
     assert!(driver.screen(80, 24).contains("MODE▴"), "{}", driver.screen(80, 24));
 }
 
-/// Rows that a filter leaves of a view, at the smallest size, and the title of the pane.
+/// Applies `filter` to `view` at 80x24. Returns the match count from the title, and the screen.
 fn found(cluster: &Cluster, view: &str, filter: &str) -> (usize, String) {
     let mut driver = Driver::new(cluster, true);
     driver.keys(&format!("{view}/{filter}<enter>"));
     let screen = driver.screen(80, 24);
     let title = screen.lines().find(|l| l.starts_with('╭')).unwrap_or("").to_owned();
     let shown = title.split_whitespace().find_map(|w| w.split_once('/')?.0.parse().ok());
-    (shown.unwrap_or_else(|| panic!("no count\n{screen}")), screen)
+    (shown.unwrap_or_else(|| panic!("the title has no match count:\n{screen}")), screen)
 }
 
 #[track_caller]
@@ -57,7 +57,7 @@ fn finds(cluster: &Cluster, view: &str, all: &[(&str, usize)]) {
 }
 
 #[test]
-fn services_by_all_that_they_carry() {
+fn service_filter_matches_any_attribute() {
     let mut c = shop();
     c.services[1].labels = vec![
         ("team".into(), "payments".into()),
@@ -90,7 +90,7 @@ fn services_by_all_that_they_carry() {
 }
 
 #[test]
-fn nodes_by_all_that_they_carry() {
+fn node_filter_matches_any_attribute() {
     let mut c = shop();
     c.nodes[3].labels.push(("rack".into(), "b12".into()));
     c.nodes[4].engine_labels.push(("gpu".into(), "a100".into()));
@@ -114,7 +114,7 @@ fn nodes_by_all_that_they_carry() {
 }
 
 #[test]
-fn tasks_by_all_that_they_carry() {
+fn task_filter_matches_any_attribute() {
     let mut c = shop();
     let web = c.tasks.iter().position(|t| t.service.as_str() == "id-of-shop_web").unwrap();
     c.tasks[web].container = Some("ab12cd34ef56".into());
@@ -140,7 +140,7 @@ fn tasks_by_all_that_they_carry() {
         ("fd00::7", 1),
     ];
     finds(&c, "4", &by);
-    // What is typed on is no narrower: 10 is no address yet.
+    // Typing more can add matches: "10" is not treated as an address, but "10.0.4" is.
     let mut driver = Driver::new(&c, true);
     driver.keys("4/10");
     driver.later(1);
@@ -149,7 +149,7 @@ fn tasks_by_all_that_they_carry() {
 }
 
 #[test]
-fn tasks_on_a_node_that_goes_down_are_found_then() {
+fn task_filter_is_reapplied_when_a_node_goes_down() {
     let mut c = shop();
     let mut driver = Driver::new(&c, true);
     driver.keys("4/node down<enter>");
@@ -164,7 +164,7 @@ fn tasks_on_a_node_that_goes_down_are_found_then() {
 }
 
 #[test]
-fn problems_by_all_that_they_carry() {
+fn problem_filter_matches_any_attribute() {
     let by = [
         ("critical", 2),
         ("advice", 1),
@@ -179,12 +179,12 @@ fn problems_by_all_that_they_carry() {
 }
 
 #[test]
-fn events_by_kind_and_by_who() {
+fn event_filter_matches_kind_and_name() {
     finds(&shop(), "5", &[("task", 4), ("service", 1), ("shop_api", 5)]);
 }
 
 #[test]
-fn what_hides_all_rows_says_so_and_what_was_searched() {
+fn empty_result_names_the_filter_and_the_searched_fields() {
     for (view, hides, searched) in [
         ("2", "/zzz hides all 4 services", "name, ID, stack"),
         ("3", "/zzz hides all 5 nodes", "name, ID, role"),
@@ -197,7 +197,7 @@ fn what_hides_all_rows_says_so_and_what_was_searched() {
         assert!(screen.contains(&format!("{hides}: Esc shows them")), "{screen}");
         assert!(screen.contains("searched: ") && screen.contains(searched), "{screen}");
     }
-    // Events are hidden by more than text.
+    // The time range can also hide all events.
     let mut driver = Driver::new(&shop(), true);
     driver.later(3_600);
     driver.keys("5>>>>");

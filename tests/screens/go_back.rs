@@ -1,4 +1,4 @@
-//! Going back to a spec that a service had.
+//! Rolling a service back to an earlier spec.
 
 use serde_json::{Value, json};
 use skep::{
@@ -32,7 +32,7 @@ fn document(now: &Value, previous: Option<Value>) -> Document {
     .unwrap()
 }
 
-/// A spec that was in force from `secs` ago.
+/// Returns a stored version of `spec` that took effect `secs` seconds ago.
 fn version(spec: &Value, secs: i64, who: Option<&str>) -> SpecVersion {
     SpecVersion {
         hash: "0123".into(),
@@ -47,7 +47,7 @@ fn version(spec: &Value, secs: i64, who: Option<&str>) -> SpecVersion {
     }
 }
 
-/// `r` on a service that has this past.
+/// Presses `r` on a service with the given spec history.
 fn rolled_back(document: Document, versions: Vec<SpecVersion>) -> Driver {
     rolled_back_in(Driver::new(&shop(), false), document, versions)
 }
@@ -61,7 +61,8 @@ fn rolled_back_in(mut driver: Driver, document: Document, versions: Vec<SpecVers
         _ => None,
     });
     let past = PastSpecs { document, versions, missing: None };
-    driver.send(Event::Versions(token.expect("the past is asked for"), Ok(Box::new(past))));
+    driver
+        .send(Event::Versions(token.expect("the history should be requested"), Ok(Box::new(past))));
     driver
 }
 
@@ -79,12 +80,12 @@ fn with_versions() -> Driver {
         version(&other, 90_000, Some("bob")),
         version(&gone, 900_000, None),
     ];
-    // An equal deploy: the engine has lost its way back.
+    // An identical redeploy has overwritten the engine's previous spec.
     rolled_back(document(&now, Some(now.clone())), versions)
 }
 
 #[test]
-fn specs_are_offered_where_the_engine_has_none() {
+fn stored_specs_are_offered_when_the_engine_cannot_roll_back() {
     let mut driver = with_versions();
     for (width, height) in [(80, 24), (140, 40)] {
         let screen = driver.screen(width, height);
@@ -92,7 +93,7 @@ fn specs_are_offered_where_the_engine_has_none() {
             screen.lines().skip_while(|line| !line.contains("GOING BACK CHANGES")).collect();
         let line = |image: &str| rows.iter().find(|line| line.contains(image)).map_or("", |l| *l);
         assert!(screen.contains("the previous spec is equal to this one"), "{screen}");
-        // What was undone is not offered first.
+        // A spec that was already rolled back is not preselected.
         assert!(line("api:1.8").contains("2h") && line("api:1.8").contains("undone"), "{screen}");
         assert!(line("api:1.7").contains("› "), "{screen}");
         assert!(line("api:1.7").contains("bob") && line("api:1.7").contains("env"), "{screen}");
@@ -108,7 +109,7 @@ fn specs_are_offered_where_the_engine_has_none() {
     let screen = driver.screen(140, 40);
     assert!(screen.contains("Plan: roll back shop_api"), "{screen}");
     assert!(screen.contains("docker service update") && !screen.contains("0ther"), "{screen}");
-    // Back to the list, and what can't be is refused.
+    // Back in the list, a spec that uses a deleted secret is rejected.
     driver.keys("<esc>");
     assert!(driver.screen(140, 40).contains("GOING BACK CHANGES"));
     driver.keys("G");
@@ -121,13 +122,13 @@ fn specs_are_offered_where_the_engine_has_none() {
         Effect::Session(_, Command::CarryOut(approved)) => Some(approved.plan().steps[0].clone()),
         _ => None,
     });
-    let step = sent.expect("it is carried out");
+    let step = sent.expect("the plan should be applied");
     assert!(matches!(step.change, Change::Restore(_)));
-    assert_eq!(step.after, spec("shop/api:1.8", 3), "secrets and all");
+    assert_eq!(step.after, spec("shop/api:1.8", 3), "the spec should include its secret values");
 }
 
 #[test]
-fn the_engines_own_way_comes_first_and_alone_at_once() {
+fn previous_spec_is_listed_first_and_planned_directly_if_it_is_the_only_one() {
     let (now, before) = (spec("shop/api:1.9", 3), spec("shop/api:1.8", 3));
     let known = vec![version(&now, 60, None), version(&before, 600, None)];
     let driver = rolled_back(document(&now, Some(before.clone())), known.clone());
@@ -143,9 +144,9 @@ fn the_engines_own_way_comes_first_and_alone_at_once() {
     assert!(driver.screen(120, 40).contains("docker service rollback shop_api"));
 }
 
-/// The engine's own rollback keeps the start of the update that it undoes.
+/// An automatic rollback keeps the start time of the update that it reverts.
 #[test]
-fn the_spec_that_failed_is_blamed_and_not_the_one_that_came_back() {
+fn failures_are_attributed_to_the_failed_spec_not_the_restored_one() {
     let dir = tempfile::tempdir().unwrap();
     let kept = Versions::new(Some(dir.path().into()));
     let good = spec("shop/api:1.8", 3);
@@ -176,7 +177,8 @@ fn the_spec_that_failed_is_blamed_and_not_the_one_that_came_back() {
     see(&good, None, UpdateState::RollbackStarted, 600, 584, None);
     see(&good, None, UpdateState::RollbackCompleted, 600, 570, None);
     see(&mended, Some(&good), UpdateState::Updating, 300, 300, None);
-    // Both of the spec that failed: the second ends only after the engine has gone back.
+    // Both tasks were created from the failed spec. The second exits only after the rollback
+    // starts.
     for (slot, age) in [(1, 585), (2, 583)] {
         swarm = swarm.task(slot, TaskState::Failed, "task: non-zero exit (1)", age);
         swarm.tasks.last_mut().unwrap().created = Some(ago(585));
@@ -196,11 +198,15 @@ fn the_spec_that_failed_is_blamed_and_not_the_one_that_came_back() {
     let failed = told("j");
     let said = " for 16s, by root: update; rolled back by the engine; 1 task failed after it";
     assert!(failed.contains(said), "{failed}");
-    assert_eq!(failed.matches("1 task failed").count(), 2, "in its line and below: {failed}");
+    assert_eq!(
+        failed.matches("1 task failed").count(),
+        2,
+        "expected in both the row and the details: {failed}"
+    );
 }
 
 #[test]
-fn no_way_back_is_told() {
+fn rollback_without_an_earlier_spec_explains_why() {
     let now = spec("shop/api:1.9", 3);
     let driver = rolled_back(document(&now, Some(now.clone())), vec![version(&now, 60, None)]);
     let screen = driver.screen(140, 40);
@@ -208,9 +214,9 @@ fn no_way_back_is_told() {
     assert!(screen.contains("skep has seen no other spec"), "{screen}");
 }
 
-/// Whoever looks for a way back wants one that held.
+/// The marks help the user pick a deploy that was healthy.
 #[test]
-fn deploys_after_which_tasks_failed_are_marked() {
+fn deploys_followed_by_task_failures_are_marked() {
     let mut driver = Driver::new(&shop(), false);
     let service = || "id-of-shop_api".into();
     let entry = |secs, subject, meaning| Entry {
@@ -229,7 +235,8 @@ fn deploys_after_which_tasks_failed_are_marked() {
     let failed = |secs: i64| {
         entry(secs, Subject::Task(secs.to_string().as_str().into(), service()), Meaning::Failure)
     };
-    // The last is of the spec that came next, the first long after its deploy.
+    // Two failures don't count: the first is long after its deploy, and the last belongs to a later
+    // spec.
     let past = vec![failed(80_000), changed(7_199), failed(7_100), failed(7_090)];
     driver.send(Event::History([past, vec![changed(7_000), failed(6_990)]].concat(), Vec::new()));
     driver.keys("9jr");
@@ -252,13 +259,13 @@ fn deploys_after_which_tasks_failed_are_marked() {
         stay: Vec::new(),
     };
     let deploys = vec![deploy(7_200, "api:2"), deploy(90_000, "api:1")];
-    driver.send(Event::PastDeploys(token.expect("its past is asked for"), Ok(deploys)));
+    driver.send(Event::PastDeploys(token.expect("the history should be requested"), Ok(deploys)));
     let screen = driver.screen(120, 30);
     let line = |image: &str| {
         let said = format!("image → {image}");
         screen.lines().find(|line| line.contains('│') && line.contains(&said)).unwrap_or_default()
     };
     assert!(line("api:2").contains("2 tasks failed after it"), "{screen}");
-    // The cursor begins at the newest that held.
+    // The newest healthy deploy is preselected.
     assert!(line("api:1").contains('›') && !line("api:1").contains("failed"), "{screen}");
 }

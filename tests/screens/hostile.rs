@@ -1,4 +1,4 @@
-//! Names and texts that mean harm: nothing a terminal obeys is ever in the buffer, and columns align.
+//! Malicious names and messages must not put control characters on the screen or misalign columns.
 
 use skep::cluster::{Reachability, TaskState};
 
@@ -10,7 +10,7 @@ use crate::{
 const EVIL: &str = "a\u{1b}]0;pwned\u{7}\u{1b}[2J\u{0}\u{9b}31m\u{202e}b\u{200d}c\u{fe0f}\n\r\t";
 
 #[test]
-fn no_view_lets_control_characters_through() {
+fn every_view_sanitizes_control_characters() {
     let mut evil = shop();
     for node in &mut evil.nodes {
         node.hostname = EVIL.into();
@@ -87,7 +87,7 @@ fn wide_characters_and_combining_marks_keep_columns_aligned() {
 }
 
 #[test]
-fn the_commands_of_the_task_page_are_quoted() {
+fn commands_on_the_task_page_are_shell_quoted() {
     let mut driver = Driver::new(&cluster().manager("m1").service("a; $(reboot)", 1), false);
     driver.keys("4d");
     let screen = driver.screen(120, 60);

@@ -1,5 +1,6 @@
-//! Texts as long as a message of the engine may be: a frame costs what is seen of them. A view that wraps
-//! all of one, or looks at its characters more than a few times, needs minutes for these.
+//! The cost of a frame must depend on the visible text, not on the length of an engine message. A
+//! view that wraps a whole message, or scans it more than a few times, takes minutes on these
+//! inputs.
 
 use skep::{
     cluster::{Availability, TaskState},
@@ -14,10 +15,10 @@ use crate::{
 };
 
 const MEGABYTES: usize = 3 << 20;
-/// Enough for minutes where a view goes through a text again and again.
+/// Large enough to take minutes if a view rescans the text repeatedly.
 const LARGE: usize = 1 << 19;
 
-/// Everything that someone may write is huge.
+/// Returns a cluster with `text` in every free-form field.
 fn huge(text: &str) -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("shop_web", 2);
     c.nodes[1].message = text.into();
@@ -35,7 +36,7 @@ fn huge(text: &str) -> Cluster {
 }
 
 #[test]
-fn no_view_is_slowed_by_a_huge_text() {
+fn huge_fields_do_not_slow_down_any_view() {
     for text in ["x".repeat(LARGE), "a word ".repeat(LARGE / 7)] {
         let mut driver = Driver::new(&huge(&text), false);
         for keys in [
@@ -50,7 +51,7 @@ fn no_view_is_slowed_by_a_huge_text() {
         read.name = text.as_str().into();
         driver.answer_documents(vec![read]);
         assert!(driver.screen(80, 24).contains("Plan: redeploy"));
-        // What is said, as of an engine that refuses with a page.
+        // Cover the message line too, since an engine can return a whole page as its error.
         driver.keys("<esc>:no ");
         driver.keys(&text[..20]);
         driver.screen(80, 24);
@@ -58,7 +59,7 @@ fn no_view_is_slowed_by_a_huge_text() {
 }
 
 #[test]
-fn a_line_of_megabytes_is_read_in_rows() {
+fn multi_megabyte_log_line_does_not_slow_down_the_log_view() {
     let mut driver = Driver::new(&huge("short"), false);
     driver.keys("2l");
     let asked = driver.effects.iter().rev().find_map(|e| match e {

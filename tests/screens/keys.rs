@@ -1,4 +1,4 @@
-//! Every key in every view: what is offered does something, and what is not does nothing.
+//! In every view, the keys listed in the help have an effect and the other keys have none.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::{
     driver::Driver,
 };
 
-/// How to get there: its name, what its keys are, and those that lead there.
+/// The UI states to test: a name, the key context, and the keys that lead to the state.
 const PLACES: [(&str, KeyContext, &str); 12] = [
     ("Overview, services", KeyContext::Table, "j"),
     ("Overview, nodes", KeyContext::Table, "<tab>j"),
@@ -33,7 +33,7 @@ const PLACES: [(&str, KeyContext, &str); 12] = [
     ("Problems", KeyContext::Problems, "7"),
 ];
 
-/// At one of the ends these do nothing.
+/// Movement actions, which have no effect at the top or bottom of a list.
 const MOVES: [&str; 10] = [
     "up",
     "down",
@@ -85,7 +85,8 @@ fn there(keys: &str, read_only: bool) -> Driver {
     driver
 }
 
-/// The screen, and its bottom line apart: that may say why nothing was done.
+/// Returns the screen's cells and, separately, the bottom line, which may only explain why a key
+/// had no effect.
 fn body_and_bottom(driver: &Driver) -> (Vec<Cell>, String) {
     let mut cells = driver.buffer(160, 50).content;
     let bottom = cells.split_off(160 * 49);
@@ -93,11 +94,11 @@ fn body_and_bottom(driver: &Driver) -> (Vec<Cell>, String) {
 }
 
 fn press(driver: &mut Driver, key: &str) {
-    let event = Keymap::press(key).unwrap_or_else(|| panic!("{key} is no key"));
+    let event = Keymap::press(key).unwrap_or_else(|| panic!("{key} is not a valid key"));
     driver.press(event);
 }
 
-/// A place of the screen, and how it looks before a key is pressed.
+/// A UI state and its screen contents before the key under test is pressed.
 struct Start<'p> {
     keys: &'p str,
     from: &'p str,
@@ -119,7 +120,7 @@ impl<'p> Start<'p> {
         driver
     }
 
-    /// Whether a key does more than say that it can't.
+    /// Returns true if `key` has an effect other than an error message.
     fn has_use_for(&self, key: &str) -> bool {
         let mut driver = self.driver();
         press(&mut driver, key);
@@ -128,23 +129,23 @@ impl<'p> Start<'p> {
         if driver.effects.iter().any(told) {
             return true;
         }
-        // A filter is typed, and the beginning of a range told, in the bottom line.
+        // The filter prompt and the start of a range selection appear only in the bottom line.
         let (body, bottom) = body_and_bottom(&driver);
         body != self.body || ["Enter keep", "a range begins"].iter().any(|s| bottom.contains(s))
     }
 }
 
 #[test]
-fn what_is_offered_works_and_what_is_not_does_nothing() {
+fn help_lists_exactly_the_keys_that_work() {
     offered_and_done(false);
 }
 
 #[test]
-fn what_is_offered_read_only_works_and_what_is_not_does_nothing() {
+fn help_lists_exactly_the_keys_that_work_in_read_only_mode() {
     offered_and_done(true);
 }
 
-/// Compares what each place offers with what its keys do there.
+/// Asserts that in every UI state, a key has an effect if and only if the help lists it.
 fn offered_and_done(read_only: bool) {
     let mut wrong = Vec::new();
     let keymap = Keymap::default();
@@ -157,9 +158,13 @@ fn offered_and_done(read_only: bool) {
         for action in ACTIONS.iter() {
             let line = format!("{:>14}  {}", keymap.shown(action, context), action.words);
             let listed = help.contains(&line);
-            assert!(!(read_only && action.writes && listed), "{name}: {} writes", action.id);
+            assert!(
+                !(read_only && action.writes && listed),
+                "{name}: {} is listed in read-only mode",
+                action.id
+            );
             let has_keys = action.contexts.contains(&context);
-            assert!(has_keys || !listed, "{name}: {} has no keys there", action.id);
+            assert!(has_keys || !listed, "{name}: {} is listed but not bound", action.id);
             if !has_keys {
                 continue;
             }
@@ -179,12 +184,12 @@ fn offered_and_done(read_only: bool) {
             }
         }
     }
-    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(wrong.is_empty(), "{} mismatches:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// A log is read as in a pager, and no key in it leads to a plan, a prompt or an editor.
+/// No key in a log may open a plan, a prompt or an editor.
 #[test]
-fn a_log_is_read_as_in_a_pager() {
+fn log_view_uses_pager_keys() {
     let log = "2/shop_web<enter>l6k";
     for (key, as_key) in
         [("f", "PgDn"), ("b", "PgUp"), ("d", "Ctrl-d"), ("u", "Ctrl-u"), ("F", "G")]
@@ -214,9 +219,10 @@ fn a_log_is_read_as_in_a_pager() {
     assert!(driver.screen(160, 50).contains("scale has no key in a log"));
 }
 
-/// The editor opens at once, on the service under the cursor; Ctrl-l draws anew wherever one is.
+/// `e` opens the editor on the selected service, `t` edits node labels, and Ctrl-l redraws any
+/// view.
 #[test]
-fn keys_that_came_with_contexts() {
+fn edit_labels_and_redraw_keys_work_in_their_contexts() {
     let mut driver = there("2/shop_api<enter>", false);
     driver.keys("e");
     assert!(driver.asked_documents().is_some());
@@ -231,9 +237,8 @@ fn keys_that_came_with_contexts() {
     }
 }
 
-/// The help over the view of all clusters has that view's keys.
 #[test]
-fn help_is_of_the_view_on_the_screen() {
+fn help_in_the_clusters_view_lists_the_keys_of_that_view() {
     let mut driver = there("8", false);
     driver.keys("?");
     let help = driver.screen(160, 100);
@@ -241,7 +246,7 @@ fn help_is_of_the_view_on_the_screen() {
     let keymap = Keymap::default();
     for action in ACTIONS.iter() {
         let line = format!("{:>14}  {}", keymap.shown(action, KeyContext::Clusters), action.words);
-        // There is one cluster, and no action.
+        // These keys need a second cluster or an action to dismiss, and there is neither.
         let has_more = ["next-cluster", "previous-cluster", "dismiss"].contains(&action.id);
         let works = action.contexts.contains(&KeyContext::Clusters) && !has_more;
         assert_eq!(help.contains(&line), works, "{}", action.id);
@@ -258,19 +263,22 @@ fn esc_that_dismisses_a_message_does_not_also_go_back() {
         driver.later(1);
         driver.keys("<esc>");
         let screen = driver.screen(120, 40);
-        assert_ne!(screen.lines().last().unwrap(), said, "the message is gone");
-        assert!(!screen.contains("Tasks of"), "{view} is still there: {leads_to}\n{screen}");
+        assert_ne!(screen.lines().last().unwrap(), said, "Esc should dismiss the message");
+        assert!(
+            !screen.contains("Tasks of"),
+            "view {view} ({leads_to}) should stay open:\n{screen}"
+        );
         driver.keys("<esc>");
-        assert!(driver.screen(120, 40).contains("Tasks of"), "and now it goes back");
+        assert!(driver.screen(120, 40).contains("Tasks of"), "a second Esc should go back");
     }
-    // What was pressed before a message could be read was not for it.
+    // An Esc that arrives before the user could have read the message goes back as usual.
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2s<esc>");
     assert!(driver.screen(120, 40).contains("Tasks of"));
 }
 
 #[test]
-fn half_a_page_is_half_of_a_page() {
+fn ctrl_d_and_ctrl_u_move_half_a_page() {
     let swarm = (0..60).fold(cluster().manager("m1"), |c, n| c.service(&format!("s{n:02}"), 1));
     let row_after = |keys: &str| -> usize {
         let mut driver = Driver::new(&swarm, true);
@@ -287,7 +295,7 @@ fn half_a_page_is_half_of_a_page() {
     assert_eq!(row_after("<pgdn><c-u>"), page - page / 2);
 }
 
-/// A line that is skipped may be the warning of a plan.
+/// A skipped line could be a warning in a plan.
 #[test]
 fn paging_through_a_popup_skips_no_line() {
     for (open, rows) in [("?", 24), ("?", 16), ("2/shop_api<enter>d", 16)] {

@@ -1,4 +1,4 @@
-//! What has room beside what, and where keys lead.
+//! Pane layout at different sizes, and navigation between views.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use skep::{
@@ -19,7 +19,7 @@ fn follows(driver: &Driver) -> bool {
 }
 
 #[test]
-fn the_key_of_logs_opens_that_of_the_selection() {
+fn logs_key_opens_the_log_of_the_selection() {
     for from in ["1", "2/shop_web<enter>", "3", "4", "7"] {
         let mut driver = Driver::new(&shop(), true);
         driver.keys(from);
@@ -31,11 +31,11 @@ fn the_key_of_logs_opens_that_of_the_selection() {
     }
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2/zzz<enter>6");
-    assert!(!follows(&driver), "nothing is selected");
+    assert!(!follows(&driver), "no log should open without a selection");
 }
 
 #[test]
-fn actions_under_way_cover_nothing_that_goes_on() {
+fn actions_card_does_not_cover_the_newest_event() {
     for (width, height) in [(80, 24), (120, 40), (200, 60)] {
         for view in ["1", "5"] {
             let mut driver = Driver::new(&shop(), false);
@@ -58,7 +58,7 @@ fn actions_under_way_cover_nothing_that_goes_on() {
 }
 
 #[test]
-fn no_half_of_the_screen_is_empty_beside_a_list_that_is_cut() {
+fn overview_gives_unused_space_to_a_long_list() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3");
     for n in 0..40 {
         c = c.service(&format!("svc{n:02}"), 1);
@@ -70,7 +70,7 @@ fn no_half_of_the_screen_is_empty_beside_a_list_that_is_cut() {
 }
 
 #[test]
-fn what_was_seen_again_and_again_is_one_line() {
+fn repeated_evidence_is_collapsed_into_one_line() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("7z");
     let screen = driver.screen(120, 60);
@@ -78,9 +78,8 @@ fn what_was_seen_again_and_again_is_one_line() {
     assert_eq!(screen.matches("shop_api.1 failed on mgr-1").count(), 1, "{screen}");
 }
 
-/// Whatever key is pressed in a log, nothing is written, planned or asked for that would be.
 #[test]
-fn no_key_in_a_log_writes() {
+fn no_key_in_the_log_view_starts_a_write() {
     let plain = (' '..='~').map(|c| (KeyCode::Char(c), KeyModifiers::NONE));
     let ctrl = ('a'..='z').map(|c| (KeyCode::Char(c), KeyModifiers::CONTROL));
     let named = [KeyCode::Enter, KeyCode::Delete, KeyCode::Backspace, KeyCode::Insert];
@@ -101,9 +100,9 @@ fn no_key_in_a_log_writes() {
     }
 }
 
-/// A pane of tmux may have a few rows: every view is there, and no size is too odd.
+/// A tmux pane may be only a few rows high.
 #[test]
-fn every_view_fits_whatever_rows_there_are() {
+fn every_view_renders_at_any_height() {
     for keys in
         ["", "2", "3", "4", "5", "6", "7", "8", "9", "0", "?", "2d", "2l", "2s5<enter>", "w"]
     {
@@ -119,7 +118,7 @@ fn every_view_fits_whatever_rows_there_are() {
 }
 
 #[test]
-fn clusters_that_differ_in_their_last_letters_are_told_apart() {
+fn header_distinguishes_clusters_with_a_common_prefix() {
     let open = |no| OpenCluster {
         name: Some(format!("prod-region-{no}")),
         endpoint: format!("ssh://region-{no}"),

@@ -1,4 +1,4 @@
-//! Reading logs: what is shown, found, sifted and taken away.
+//! The Logs view: display, search, filtering, copying and saving.
 
 use skep::{
     cluster::{Delta, TaskId, TaskState},
@@ -11,7 +11,7 @@ use crate::{
     driver::Driver,
 };
 
-/// A driver that reads the log of a service; the view's token and the tasks followed.
+/// Opens the log of `service`. Returns the driver, the request token and the followed tasks.
 fn reading(cluster: &Cluster, service: &str) -> (Driver, Token, Vec<TaskId>) {
     let mut driver = Driver::new(cluster, false);
     driver.keys(&format!("2/{service}<enter>l"));
@@ -26,7 +26,7 @@ fn followed(driver: &Driver) -> (Token, Vec<TaskId>) {
         }
         _ => None,
     });
-    asked.expect("logs were asked for")
+    asked.expect("logs should have been requested")
 }
 
 fn say(driver: &mut Driver, token: Token, task: &TaskId, lines: &[(i64, &str)]) {
@@ -39,14 +39,14 @@ fn say(driver: &mut Driver, token: Token, task: &TaskId, lines: &[(i64, &str)]) 
 }
 
 #[test]
-fn a_failing_service_shows_its_dead_tasks_with_their_ends() {
+fn log_of_a_failing_service_includes_exited_tasks_and_their_exit_codes() {
     let (mut driver, token, tasks) = reading(&shop(), "shop_api");
     for task in &tasks {
         say(&mut driver, token, task, &[(200, "starting"), (199, "FATAL: no such table")]);
     }
     let screen = driver.screen(120, 40);
     assert!(screen.contains("── .1 failed") && screen.contains("exit 137"), "{screen}");
-    // To the errors, one after the other.
+    // Jump to the previous error.
     driver.keys("E");
     let screen = driver.screen(120, 40);
     assert!(screen.lines().any(|l| l.contains('›') && l.contains("FATAL")), "{screen}");
@@ -54,7 +54,7 @@ fn a_failing_service_shows_its_dead_tasks_with_their_ends() {
 }
 
 #[test]
-fn sifting_by_key() {
+fn log_is_filtered_by_level_task_stream_and_text() {
     let (mut driver, token, tasks) = reading(&shop(), "shop_web");
     say(&mut driver, token, &tasks[0], &[(9, "one of the first"), (7, "level=error msg=broken")]);
     say(&mut driver, token, &tasks[1], &[(8, "one of the second")]);
@@ -69,12 +69,12 @@ fn sifting_by_key() {
     assert!(has(&driver, "stdout"));
     driver.keys("SS/second<enter>");
     assert!(has(&driver, "1/3") && !has(&driver, "of the first"));
-    // What comes is sifted as well.
+    // The filter also applies to new lines.
     say(&mut driver, token, &tasks[1], &[(1, "second again"), (1, "other")]);
     assert!(has(&driver, "2/5") && has(&driver, "second again") && !has(&driver, "other"));
     driver.keys("<esc>");
     assert!(has(&driver, "of the first"));
-    // Where the keys leave nothing, Esc brings all back as well, as it says.
+    // When the stream filter hides every line, Esc clears it, as the hint says.
     driver.keys("SS");
     assert!(has(&driver, "Esc clears it"));
     driver.keys("<esc>");
@@ -82,7 +82,7 @@ fn sifting_by_key() {
 }
 
 #[test]
-fn finding_and_reading_back() {
+fn log_supports_search_goto_and_loading_older_lines() {
     let (mut driver, token, tasks) = reading(&shop(), "shop_web");
     let texts: Vec<String> = (0..300)
         .map(|i| format!("line {i} {}", if i % 100 == 7 { "needle" } else { "hay" }))
@@ -94,24 +94,24 @@ fn finding_and_reading_back() {
         let screen = d.screen(100, 30);
         screen.lines().find(|l| l.contains('›')).map(str::to_owned).unwrap_or_default()
     };
-    assert!(driver.screen(100, 30).contains("line 299"), "it follows");
+    assert!(driver.screen(100, 30).contains("line 299"), "the view should follow the newest line");
     driver.keys("&needle<enter>");
     assert!(cursor(&driver).contains("line 207"), "{}", cursor(&driver));
     driver.keys("N");
     assert!(cursor(&driver).contains("line 107"));
     driver.keys("n");
     assert!(cursor(&driver).contains("line 207"));
-    // Moving stays in the window, and what comes is counted.
+    // While the view is paused, new lines are counted and the cursor stays put.
     driver.keys("kkk");
     assert!(cursor(&driver).contains("line 204"));
     say(&mut driver, token, &tasks[0], &[(1, "new")]);
     assert!(driver.screen(100, 30).contains("PAUSED +1") && cursor(&driver).contains("line 204"));
     driver.keys("G");
     assert!(driver.screen(100, 30).contains("new") && !driver.screen(100, 30).contains("PAUSED"));
-    // A time: 14:03:12 is now, the lines are seconds apart.
+    // Jump to a relative time. The lines are one second apart.
     driver.keys(":goto -250s<enter>");
     assert!(cursor(&driver).contains("line 150"), "{}", cursor(&driver));
-    // Past the oldest line older ones are asked for, once.
+    // Scrolling past the oldest line requests older lines only once.
     driver.keys("gkk");
     let asked = |d: &Driver| {
         d.effects.iter().filter(|e| matches!(e, Effect::Session(_, Command::OlderLogs(..)))).count()
@@ -122,11 +122,11 @@ fn finding_and_reading_back() {
     driver.send(Event::OlderLines(token, tasks[0].clone().into(), older));
     driver.keys("g");
     assert!(cursor(&driver).contains("much older"));
-    assert!(!driver.screen(120, 40).contains("PAUSED +1"), "an older line is no new one");
+    assert!(!driver.screen(120, 40).contains("PAUSED +1"), "older lines should not count as new");
 }
 
 #[test]
-fn a_line_in_full_a_range_and_a_file() {
+fn log_lines_can_be_expanded_copied_and_saved() {
     let (mut driver, token, tasks) = reading(&shop(), "shop_web");
     let json = r#"{"ts":1,"level":"error","msg":"no user","user":{"id":7}}"#;
     say(&mut driver, token, &tasks[0], &[(5, "first"), (4, json), (3, "third")]);
@@ -151,7 +151,7 @@ fn a_line_in_full_a_range_and_a_file() {
 }
 
 #[test]
-fn a_log_is_saved_in_the_home_by_a_tilde() {
+fn save_expands_a_tilde_to_the_home_directory() {
     let opening = Opening { home: Some("/home/ann".into()), ..Opening::default() };
     let mut driver = Driver::opened(opening, vec![OpenCluster::default()]);
     driver.connect(0);
@@ -162,7 +162,7 @@ fn a_log_is_saved_in_the_home_by_a_tilde() {
 }
 
 #[test]
-fn long_lines_wrap_or_pan_and_colours_are_kept_but_nothing_else() {
+fn long_lines_can_wrap_and_escape_sequences_are_not_printed() {
     let (mut driver, token, tasks) = reading(&shop(), "shop_db");
     let long = format!("{}END", "0123456789".repeat(20));
     say(
@@ -178,7 +178,7 @@ fn long_lines_wrap_or_pan_and_colours_are_kept_but_nothing_else() {
 }
 
 #[test]
-fn a_corpus_of_evil_lines_changes_nothing_but_its_own_cells() {
+fn control_characters_in_log_lines_are_sanitized() {
     let (mut driver, token, tasks) = reading(&shop(), "shop_db");
     let evil = [
         "\u{1b}[2J\u{1b}[H",
@@ -219,7 +219,7 @@ fn a_corpus_of_evil_lines_changes_nothing_but_its_own_cells() {
 }
 
 #[test]
-fn from_an_event_to_the_lines_of_that_moment_and_back() {
+fn log_opens_from_an_event_and_esc_returns_to_events() {
     let cluster = shop();
     let mut driver = Driver::new(&cluster, false);
     let mut changed = cluster.clone();
@@ -244,9 +244,9 @@ fn from_an_event_to_the_lines_of_that_moment_and_back() {
     let _ = NOW;
 }
 
-/// What is pasted into a shell must not run by itself.
+/// A line ending would run the copied text as a command when it is pasted into a shell.
 #[test]
-fn a_line_is_copied_without_line_ends() {
+fn copied_line_contains_no_line_endings() {
     let (mut driver, token, tasks) = reading(&shop(), "shop_web");
     say(&mut driver, token, &tasks[0], &[(5, "first"), (4, "reboot\rhalt\r")]);
     driver.keys("kjc");
@@ -258,7 +258,7 @@ fn a_line_is_copied_without_line_ends() {
 }
 
 #[test]
-fn a_task_that_is_to_start_again_shows_the_log_of_the_one_before() {
+fn task_waiting_to_restart_shows_the_logs_of_its_predecessors() {
     let mut c = cluster().manager("m1").service("gateway", 1);
     c.tasks.clear();
     for age in [40, 20] {
@@ -273,7 +273,7 @@ fn a_task_that_is_to_start_again_shows_the_log_of_the_one_before() {
     assert_eq!(tasks, [c.tasks[0].id.clone(), c.tasks[1].id.clone()]);
     say(&mut driver, token, &tasks[1], &[(21, "no such table")]);
     assert!(driver.screen(80, 24).contains("no such table"), "{}", driver.screen(80, 24));
-    // And what comes in its place is followed.
+    // The replacement task is followed once it runs.
     c = c.task(1, TaskState::Running, "", 0);
     driver.heard(c.deltas(2));
     driver.later(1);
@@ -281,7 +281,7 @@ fn a_task_that_is_to_start_again_shows_the_log_of_the_one_before() {
 }
 
 #[test]
-fn the_log_of_a_service_with_a_long_name_tells_slot_and_node() {
+fn log_prefix_shows_slot_and_node_despite_a_long_service_name() {
     let name = "payments-production_checkout-gateway-eu-west";
     let mut c = cluster().manager("m1").node("node2").node("node3").service(name, 3);
     c = c.task(2, TaskState::Failed, "task: non-zero exit (7)", 30);
@@ -293,7 +293,7 @@ fn the_log_of_a_service_with_a_long_name_tells_slot_and_node() {
     for said in [".1 node3 ", ".2 m1 ", "── .2 failed on m1, exit 7"] {
         assert!(screen.contains(said), "{said}: {screen}");
     }
-    // Of several services their names stand there, and what differs is not cut.
+    // With several services, the prefix keeps the part of each name that differs.
     let c = c.service("payments-production_checkout-gateway-us-east", 2);
     let mut driver = Driver::new(&c, false);
     driver.keys("2L");
@@ -308,7 +308,7 @@ fn the_log_of_a_service_with_a_long_name_tells_slot_and_node() {
 }
 
 #[test]
-fn a_tee_that_ends_with_its_log_says_so() {
+fn switching_logs_reports_that_tee_stopped() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2l:tee b.log<enter><esc>2jl");
     let screen = driver.screen(80, 24);
@@ -316,7 +316,7 @@ fn a_tee_that_ends_with_its_log_says_so() {
 }
 
 #[test]
-fn a_range_reaches_to_the_newest_line() {
+fn range_selection_can_extend_to_the_newest_line() {
     for to_the_end in ["G", "jjjj"] {
         let (mut driver, token, tasks) = reading(&shop(), "shop_web");
         say(&mut driver, token, &tasks[0], &[(5, "first"), (4, "second"), (3, "third")]);

@@ -1,4 +1,4 @@
-//! Snapshots of every view at three sizes, from a fixture store and a TestBackend.
+//! UI tests and snapshots, rendered from fixture clusters with ratatui's `TestBackend`.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

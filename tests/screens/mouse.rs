@@ -1,4 +1,4 @@
-//! The mouse: what it points at, drills into, scrolls and drags.
+//! Mouse input: selecting, drilling down, scrolling and dragging.
 
 use crossterm::event::{KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 use ratatui::layout::Rect;
@@ -8,7 +8,7 @@ use crate::{cluster_fixture::shop, driver::Driver};
 
 impl Driver {
     fn mouse(&mut self, kind: MouseEventKind, (column, row): (u16, u16), size: (u16, u16)) {
-        // As a person has it: drawn before, and drawn after.
+        // Draw first, as the real UI has always done by the time a user clicks.
         self.buffer(size.0, size.1);
         let event = MouseEvent { kind, column, row, modifiers: KeyModifiers::NONE };
         let screen = Rect::new(0, 0, size.0, size.1);
@@ -21,7 +21,7 @@ impl Driver {
         self.mouse(MouseEventKind::Up(MouseButton::Left), at, size);
     }
 
-    /// The first place of a text.
+    /// Returns the column and row of the first occurrence of `said`.
     fn find(&self, said: &str, size: (u16, u16)) -> (u16, u16) {
         let screen = self.screen(size.0, size.1);
         let (row, line) = screen.lines().enumerate().find(|(_, l)| l.contains(said)).expect(said);
@@ -38,7 +38,7 @@ impl Driver {
 const LARGE: (u16, u16) = (140, 44);
 
 #[test]
-fn a_click_puts_the_cursor_there_and_two_drill_down() {
+fn click_selects_and_double_click_drills_down() {
     let mut driver = Driver::new(&shop(), false);
     let at = driver.find("shop_db", LARGE);
     driver.click(at, LARGE);
@@ -49,11 +49,11 @@ fn a_click_puts_the_cursor_there_and_two_drill_down() {
     assert!(driver.screen(140, 44).contains("Tasks on mgr-3"), "{}", driver.screen(140, 44));
     driver.click(node, LARGE);
     assert!(driver.screen(140, 44).contains("╭ Tasks on mgr-3"), "{}", driver.screen(140, 44));
-    assert!(!driver.screen(140, 44).contains("╭ Nodes"), "full size now");
+    assert!(!driver.screen(140, 44).contains("╭ Nodes"), "the Tasks view should fill the screen");
 }
 
 #[test]
-fn slow_clicks_are_two() {
+fn two_slow_clicks_are_not_a_double_click() {
     let mut driver = Driver::new(&shop(), false);
     let at = driver.find("shop_db", LARGE);
     driver.click(at, LARGE);
@@ -63,7 +63,7 @@ fn slow_clicks_are_two() {
 }
 
 #[test]
-fn an_edge_is_dragged() {
+fn dragging_a_border_resizes_panes() {
     let mut driver = Driver::new(&shop(), false);
     let top = |d: &Driver| d.find("╭ Tasks", LARGE).1;
     let (was, column) = (top(&driver), driver.find("╭ Nodes", LARGE).0);
@@ -75,7 +75,7 @@ fn an_edge_is_dragged() {
     driver.mouse(MouseEventKind::Drag(MouseButton::Left), (column - 20, 6), LARGE);
     driver.mouse(MouseEventKind::Up(MouseButton::Left), (column - 20, 6), LARGE);
     assert_eq!(driver.find("╭ Nodes", LARGE).0, column - 20);
-    // Nowhere it is dragged takes a pane away.
+    // Every pane stays visible, however far a border is dragged.
     for to in [(0, 0), (139, 43), (500, 500)] {
         for from in [(20, top(&driver)), (driver.find("╭ Nodes", LARGE).0, 6)] {
             driver.mouse(MouseEventKind::Down(MouseButton::Left), from, LARGE);
@@ -90,7 +90,7 @@ fn an_edge_is_dragged() {
 }
 
 #[test]
-fn tabs_and_wheel_on_a_small_screen() {
+fn tabs_and_scroll_wheel_work_on_a_small_screen() {
     let small = (80, 24);
     let mut driver = Driver::new(&shop(), false);
     let tab = driver.find("Nodes  ", small);
@@ -101,15 +101,15 @@ fn tabs_and_wheel_on_a_small_screen() {
     driver.mouse(MouseEventKind::ScrollDown, at, small);
     let last = driver.cursor(small);
     driver.keys("G");
-    assert_eq!(driver.cursor(small), last, "four rows are one notch and one");
+    assert_eq!(driver.cursor(small), last, "one wheel notch should reach the last of four rows");
     driver.keys("?");
     let before = driver.screen(80, 24);
     driver.mouse(MouseEventKind::ScrollDown, at, small);
-    assert_ne!(driver.screen(80, 24), before, "a page is scrolled");
+    assert_ne!(driver.screen(80, 24), before, "the wheel should scroll the help page");
 }
 
 #[test]
-fn nowhere_does_a_click_do_harm() {
+fn random_mouse_input_never_panics_or_writes() {
     let mut rng = fastrand::Rng::with_seed(9);
     let mut driver = Driver::new(&shop(), false);
     let kinds = [

@@ -1,4 +1,4 @@
-//! What is new stands in front on every screen, and an old trouble does not hide it.
+//! New problems are listed first on every screen, so older problems don't hide them.
 
 use skep::{
     cluster::{NodeState, TaskState},
@@ -10,7 +10,7 @@ use crate::{
     driver::Driver,
 };
 
-/// A Swarm with services whose images have been missing for eleven minutes.
+/// Returns a Swarm with two services whose images have been missing for eleven minutes.
 fn with_old_ones() -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4");
     for name in ["db", "cache"] {
@@ -23,7 +23,7 @@ fn with_old_ones() -> Cluster {
     c
 }
 
-/// The same after a node has been lost, twelve seconds ago.
+/// Marks node n4 as down and advances the clock by twelve seconds.
 fn and_then_a_node(driver: &mut Driver) {
     driver.later(60);
     let mut c = with_old_ones();
@@ -41,7 +41,7 @@ fn row<'s>(screen: &'s str, has: &str) -> &'s str {
 }
 
 #[test]
-fn a_node_that_is_lost_now_is_not_hidden_by_an_image_that_is_missing_for_long() {
+fn new_node_failure_is_listed_before_older_problems() {
     let mut driver = Driver::new(&with_old_ones(), false);
     let strip = |d: &Driver, width| d.screen(width, 24).lines().nth(1).unwrap().to_owned();
     assert!(strip(&driver, 80).contains("cache") && strip(&driver, 80).contains("+1 more"));
@@ -58,7 +58,7 @@ fn a_node_that_is_lost_now_is_not_hidden_by_an_image_that_is_missing_for_long() 
         assert!(row(&screen, "›").contains("new 12s"), "{screen}");
         assert!(screen.contains("(3 to act on, 1 new) "), "{screen}");
     }
-    // The one that is read keeps the cursor when it is new no more.
+    // The problem that the user is reading stays selected when it stops being new.
     driver.keys("<tab>");
     driver.later(6 * 60);
     driver.heard(Vec::new());
@@ -73,7 +73,7 @@ fn a_node_that_is_lost_now_is_not_hidden_by_an_image_that_is_missing_for_long() 
 }
 
 #[test]
-fn the_wall_and_the_view_of_all_clusters_begin_with_what_is_new() {
+fn wall_and_clusters_view_list_new_problems_first() {
     let mut driver = Driver::new(&with_old_ones(), true);
     and_then_a_node(&mut driver);
     driver.keys("8");
@@ -112,12 +112,12 @@ fn the_wall_and_the_view_of_all_clusters_begin_with_what_is_new() {
         }
         wall.keys("j");
     }
-    assert!(pages >= 2, "the page of problems and another");
+    assert!(pages >= 2, "both the Problems page and the Swarm page should be checked");
 }
 
-/// Of equally severe ones the newest is in front, though the other comes first by name.
+/// The two problems are equally severe, and the older one sorts first by name.
 #[test]
-fn the_newest_of_those_that_are_new_is_in_front() {
+fn newest_of_several_new_problems_comes_first() {
     let broken = |c: Cluster, name: &str, driver: &Driver| {
         let mut c = c.service(name, 1);
         c.last().created = Some(driver.now);
@@ -141,7 +141,7 @@ fn the_newest_of_those_that_are_new_is_in_front() {
 }
 
 #[test]
-fn a_long_list_of_all_problems_stands_still_unless_one_is_critical() {
+fn long_cross_cluster_problem_list_updates_immediately_only_for_critical_problems() {
     let swarm = |short: usize, down: usize| {
         let mut c = cluster().manager("m1");
         for at in 0..short + down {
@@ -154,7 +154,7 @@ fn a_long_list_of_all_problems_stands_still_unless_one_is_critical() {
     };
     let mut driver = Driver::new(&swarm(25, 0), true);
     driver.keys("8");
-    // One more than services: they reserve too much.
+    // There is one problem per service, plus one for excessive reservations.
     for (list, (now, secs, shown)) in
         (2..).zip([(swarm(26, 0), 1, 26), (swarm(26, 0), 2, 27), (swarm(26, 1), 1, 28)])
     {

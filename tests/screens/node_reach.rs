@@ -1,4 +1,4 @@
-//! How nodes are reached, and what their machines say.
+//! Node access, and the host metrics that it provides.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ fn nodes() -> Cluster {
     cluster().manager("m1").node("n2").node("n3")
 }
 
-/// The nodes that the session was last told to keep within reach.
+/// Returns the nodes that the UI most recently asked the session to stay connected to.
 fn looked_at(driver: &Driver) -> Option<Vec<String>> {
     driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Session(ClusterNo(0), Command::Look(nodes)) => {
@@ -54,28 +54,32 @@ fn seen(driver: &mut Driver, node: NodeId, machine: Machine) {
 }
 
 #[test]
-fn only_what_is_looked_at_is_kept_within_reach() {
+fn only_nodes_being_viewed_are_connected() {
     let c = nodes();
     let mut driver = Driver::new(&c, true);
     driver.keys("1245678");
     driver.later(1);
-    assert_eq!(looked_at(&driver), None, "no node was looked at");
+    assert_eq!(looked_at(&driver), None, "no node has been viewed yet");
     driver.keys("<esc>3");
     driver.screen(120, 40);
     driver.later(1);
-    assert_eq!(looked_at(&driver), Some(vec![id(&c, 0).to_string()]), "the manager's own alone");
+    assert_eq!(
+        looked_at(&driver),
+        Some(vec![id(&c, 0).to_string()]),
+        "the list should need only the connected manager"
+    );
     driver.keys("jd");
     driver.later(1);
     let mut both = vec![id(&c, 0).to_string(), id(&c, 1).to_string()];
     both.sort();
-    assert_eq!(looked_at(&driver), Some(both), "and the one whose page is open");
+    assert_eq!(looked_at(&driver), Some(both), "opening a node's page should add that node");
     driver.keys("<esc>1");
     driver.later(1);
     assert_eq!(looked_at(&driver), Some(Vec::new()));
 }
 
 #[test]
-fn the_list_reaches_its_rows_where_the_user_said_how() {
+fn nodes_view_connects_to_all_rows_when_node_access_is_configured() {
     let c = nodes();
     let open = OpenCluster { logs_in_to_nodes: true, ..OpenCluster::default() };
     let mut driver = Driver::with(vec![open]);
@@ -88,7 +92,7 @@ fn the_list_reaches_its_rows_where_the_user_said_how() {
 }
 
 #[test]
-fn a_page_tells_how_a_node_is_reached_and_what_is_unknown() {
+fn node_page_shows_access_status_and_marks_unknown_metrics() {
     let c = nodes();
     let mut driver = Driver::new(&c, true);
     driver.keys("3jd");
@@ -111,7 +115,7 @@ fn a_page_tells_how_a_node_is_reached_and_what_is_unknown() {
     has(&driver, &["load", "0.25, 0.50, 0.75", "4 CPUs"]);
     has(&driver, &["memory used", "6/8 GiB, 2 GiB free"]);
     has(&driver, &["disk used", "97/100 GiB, 3 GiB free"]);
-    // Neither is told by this machine.
+    // This host reports neither uptime nor pressure.
     has(&driver, &["up", "?"]);
     has(&driver, &["pressure", "cpu ?, memory ?, io ?"]);
     let unread = Some("over tcp only the engine is asked".into());
@@ -122,7 +126,7 @@ fn a_page_tells_how_a_node_is_reached_and_what_is_unknown() {
 }
 
 #[test]
-fn the_list_marks_what_most_nodes_do_not_have() {
+fn nodes_view_marks_a_kernel_that_differs_from_the_majority() {
     let c = nodes();
     let mut driver = Driver::new(&c, true);
     driver.keys("3");
@@ -140,7 +144,7 @@ fn the_list_marks_what_most_nodes_do_not_have() {
 }
 
 #[test]
-fn versions_of_all_nodes_are_compared_on_a_page() {
+fn versions_page_compares_all_nodes() {
     let mut c = nodes().node("n4").node("n5");
     c.nodes[4].engine = "20.10.24+dfsg1".into();
     let open = OpenCluster { logs_in_to_nodes: true, ..OpenCluster::default() };
@@ -173,7 +177,11 @@ fn versions_of_all_nodes_are_compared_on_a_page() {
         has(&["? of 2 nodes"]);
         driver.keys("<esc>");
         driver.later(1);
-        assert_eq!(looked_at(&driver).map(|nodes| nodes.len()), Some(0), "and left");
+        assert_eq!(
+            looked_at(&driver).map(|nodes| nodes.len()),
+            Some(0),
+            "closing the page should release the nodes"
+        );
     }
     let mut driver = Driver::new(&c, true);
     driver.keys("3V");

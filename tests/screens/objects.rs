@@ -1,4 +1,4 @@
-//! Stacks, networks, secrets, configs and volumes, and the way to them.
+//! Views and pages for stacks, networks, secrets, configs and volumes, and how to navigate to them.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ fn check(name: &str, driver: &Driver) {
     }
 }
 
-/// The shop with the objects that its services name, and some that none does.
+/// Returns the shop fixture with the objects that its services use, plus some unused ones.
 fn objects() -> Cluster {
     let mut cluster = shop()
         .network("back", "10.0.1.0/24")
@@ -64,7 +64,7 @@ fn driver() -> Driver {
     Driver::new(&objects(), false)
 }
 
-/// The line with the cursor.
+/// Returns the selected row.
 fn under_cursor(driver: &Driver) -> String {
     let screen = driver.screen(120, 40);
     let line = screen.lines().find(|line| line.contains('›')).unwrap_or_default();
@@ -72,7 +72,7 @@ fn under_cursor(driver: &Driver) -> String {
 }
 
 #[test]
-fn each_kind_has_its_screen() {
+fn object_views_match_snapshots() {
     for (name, keys) in [
         ("stacks", "9"),
         ("all_kinds", "0"),
@@ -88,7 +88,7 @@ fn each_kind_has_its_screen() {
 }
 
 #[test]
-fn each_kind_has_its_page() {
+fn object_pages_match_snapshots() {
     for (name, keys) in [
         ("stack_page", "9jd"),
         ("network_page", ":shop_net<enter>d"),
@@ -102,9 +102,9 @@ fn each_kind_has_its_page() {
     }
 }
 
-/// At any size its row says that a stack differs, and its page how.
+/// The row flags the drift at every size, and the page shows the details.
 #[test]
-fn drift_is_in_the_row_of_a_stack_and_on_its_page() {
+fn stack_drift_appears_in_the_row_and_on_the_page() {
     let mut driver = driver();
     driver.keys("9j");
     let image = "TaskTemplate.ContainerSpec.Image";
@@ -120,28 +120,28 @@ fn drift_is_in_the_row_of_a_stack_and_on_its_page() {
     insta::assert_snapshot!("stack_page_drift", driver.screen(100, 40));
 }
 
-/// "Who publishes 8080": what is looked for, and at most six keys beside the word itself.
+/// Each lookup takes the search term and at most six other keystrokes.
 #[test]
-fn anything_is_found_in_six_keys() {
+fn palette_finds_any_object_within_six_keystrokes() {
     for (word, more, seen) in [
-        // Who publishes 8080?
+        // Which service publishes port 8080?
         ("8080", "<enter>", "edge_proxy"),
-        // Who mounts this secret, or this volume?
+        // Which services mount this secret or volume?
         ("db_password", "<enter><enter>", "Services of secret db_password"),
         ("db_data", "<enter><enter>", "Services of volume db_data"),
-        // Who is on this network?
+        // Which services are on this network?
         ("shop_net", "<enter><enter>", "Services of network shop_net"),
         // What runs on this node?
         ("mgr-2", "<enter><enter>", "Tasks on mgr-2"),
-        // Where is this image?
+        // Where does this image run?
         ("api:1.8", "<enter><enter>", "Tasks of "),
         // Which task has this address, or this container?
         ("10.0.1.77", "<enter>", "Tasks of "),
         ("ab12", "<enter>", "Tasks of "),
-        // With letters left out.
+        // Fuzzy matches.
         ("dbpw", "<enter><enter>", "Services of secret db_password"),
         ("shpapi", "<enter><enter>", "Tasks of shop_api"),
-        // The stack, and its services.
+        // A stack and its services.
         ("shop", "<enter><enter>", "Services of stack shop"),
     ] {
         let mut driver = driver();
@@ -156,9 +156,9 @@ fn anything_is_found_in_six_keys() {
     assert!(under_cursor(&driver).contains("edge_proxy.1"), "{}", under_cursor(&driver));
 }
 
-/// In a stack the short name of a service is what people type.
+/// Users usually type a service's name without its stack prefix.
 #[test]
-fn a_service_is_found_by_its_short_name_before_all_that_is_named_after_it() {
+fn service_short_name_ranks_above_objects_named_after_it() {
     let mut cluster = objects()
         .service("blog_webhook", 1)
         .service("blog_db", 1)
@@ -175,7 +175,7 @@ fn a_service_is_found_by_its_short_name_before_all_that_is_named_after_it() {
         ("web", "shop_web service"),
         ("WEB", "shop_web service"),
         ("we", "blog_webhook service"),
-        // Its whole name is nearer still.
+        // A match on the full name ranks higher still.
         ("db", "db service"),
         ("cache", "shop_cache config"),
         ("shop", "shop stack"),
@@ -192,9 +192,8 @@ fn a_service_is_found_by_its_short_name_before_all_that_is_named_after_it() {
     }
 }
 
-/// Enter on an object leads to the services that use it, Esc back; a stack's plan is for its services.
 #[test]
-fn a_stack_stands_for_its_services() {
+fn stack_drills_down_to_its_services_and_plans_cover_all_of_them() {
     let mut driver = driver();
     driver.keys("9j");
     let stack = under_cursor(&driver);
@@ -213,14 +212,13 @@ fn a_stack_stands_for_its_services() {
         _ => None,
     });
     assert_eq!(asked, Some(3));
-    // All services again.
+    // The Services view is no longer limited to the stack.
     driver.keys("<esc>2");
     assert!(driver.screen(120, 40).contains("Services 4"));
 }
 
-/// What fresh eyes found: keys that are not offered do nothing, and nothing is lost on the way.
 #[test]
-fn screens_without_a_pane_stay_where_they_are() {
+fn zoom_and_history_keys_do_not_leave_views_that_lack_them() {
     for keys in ["9", "0", ":networks<enter>", ":volumes<enter>"] {
         let mut driver = driver();
         driver.keys(keys);
@@ -230,7 +228,7 @@ fn screens_without_a_pane_stay_where_they_are() {
         assert_eq!(after.lines().nth(2), Some(before.as_str()), "{keys}");
         assert!(after.contains("no pane of the Overview"), "{after}");
     }
-    // History is not turned from a screen that shows none.
+    // `h` does not toggle task history from a view that shows no tasks.
     let mut driver = driver();
     driver.keys(":configs<enter>h");
     assert!(driver.screen(120, 40).contains("press 4"));
@@ -239,7 +237,7 @@ fn screens_without_a_pane_stay_where_they_are() {
 }
 
 #[test]
-fn a_drill_into_a_stack_ends_with_it() {
+fn leaving_a_stack_clears_the_service_filter() {
     let mut driver = driver();
     driver.keys("9j<enter><esc>1");
     assert!(driver.screen(120, 40).contains("Services 4"), "{}", driver.screen(120, 40));
@@ -249,16 +247,15 @@ fn a_drill_into_a_stack_ends_with_it() {
     assert!(screen.contains("no service uses it"), "{screen}");
 }
 
-/// "Can A reach B?", on one page.
 #[test]
-fn a_page_tells_whether_one_service_reaches_another() {
+fn reach_page_shows_whether_one_service_can_reach_another() {
     let mut cluster = objects();
     let proxy = cluster.services.iter_mut().find(|s| &*s.name == "edge_proxy").unwrap();
     proxy.vips.push((NetworkId::from("id-of-back"), "10.0.1.5/24".into()));
     let lonely = cluster.services.iter_mut().find(|s| &*s.name == "shop_db").unwrap();
     lonely.networks.clear();
     let mut driver = Driver::new(&cluster, false);
-    // The names are completed one after the other.
+    // Each Enter completes one name.
     driver.keys(":reach shop_w<enter>edge<enter>");
     insta::assert_snapshot!("reach", driver.screen(100, 40));
     driver.keys("<esc>:reach shop_web shop_db<enter>");
@@ -269,9 +266,9 @@ fn a_page_tells_whether_one_service_reaches_another() {
     assert!(screen.contains("no service 'nobody'"), "{screen}");
 }
 
-/// A filter finds what the row's object carries, in a column or not.
+/// Filters also match attributes that have no column.
 #[test]
-fn objects_are_filtered_by_what_they_carry() {
+fn object_filter_matches_any_attribute() {
     for (view, filter, left) in [
         ("networks", "encrypted", "front"),
         ("networks", "shop_api", "shop_net"),
@@ -290,7 +287,7 @@ fn objects_are_filtered_by_what_they_carry() {
     }
 }
 
-/// The document of a config.
+/// Returns the engine's inspect response for a config with this content.
 fn document(content: &str) -> Box<serde_json::Value> {
     use base64::Engine as _;
     let data = base64::engine::general_purpose::STANDARD.encode(content);
@@ -298,7 +295,7 @@ fn document(content: &str) -> Box<serde_json::Value> {
 }
 
 #[test]
-fn two_configs_are_compared() {
+fn compare_shows_the_diff_between_two_configs() {
     let mut cluster = objects().config("app-1").config("app-2").config("app-10");
     for (name, days) in [("app-1", 9), ("app-2", 5), ("app-10", 1)] {
         let config = cluster.configs.iter_mut().find(|c| &*c.name == name).unwrap();
@@ -315,7 +312,7 @@ fn two_configs_are_compared() {
     };
     let ids =
         |driver: &Driver| -> Vec<String> { asked(driver).into_iter().map(|(_, id)| id).collect() };
-    // With the one of its family before it: by age, not by name.
+    // By default, a config is compared with its previous version, chosen by age and not by name.
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":configs<enter>/app-2<enter>=");
     assert_eq!(ids(&driver), ["id-of-app-1", "id-of-app-2"]);
@@ -328,7 +325,8 @@ fn two_configs_are_compared() {
     assert!(!hidden.contains("password = "), "{hidden}");
     driver.keys("x");
     insta::assert_snapshot!("configs_compared", driver.screen(80, 24));
-    // From its page; two that are marked, the older one first; by name.
+    // Comparing also works from a config's page, on two marked rows and by name. The older config
+    // always comes first.
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":configs<enter>/app<enter>:app-10<enter>d=");
     assert_eq!(ids(&driver)[1..], ["id-of-app-2", "id-of-app-10"]);
@@ -338,11 +336,11 @@ fn two_configs_are_compared() {
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":compare app-10 app-1<enter>");
     assert_eq!(ids(&driver), ["id-of-app-1", "id-of-app-10"]);
-    // The name is completed; one that is alone says so.
+    // The name is completed, and a config with no other version is reported.
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":compare proxy<enter>");
     assert!(driver.screen(120, 40).contains("no config of the family of proxy_conf"));
-    // What can't be read says why, and what is no text is not shown.
+    // If one config is unreadable, the reason appears instead of a diff.
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":compare app-1 app-2<enter>x");
     let [old, new] = asked(&driver).try_into().unwrap();
@@ -352,9 +350,8 @@ fn two_configs_are_compared() {
     assert!(screen.contains("can't be read: gone") && !screen.contains("removed"), "{screen}");
 }
 
-/// A log of what is marked is of all of it.
 #[test]
-fn logs_of_marked_objects_are_of_all_of_them() {
+fn logs_of_marked_configs_cover_all_services_that_use_them() {
     let mut cluster = objects();
     for (service, config) in [("shop_web", "proxy_conf"), ("shop_db", "other_conf")] {
         let service = cluster.services.iter_mut().find(|s| &*s.name == service).unwrap();
@@ -371,12 +368,12 @@ fn logs_of_marked_objects_are_of_all_of_them() {
         Effect::Session(_, Command::Logs(_, tasks)) if !tasks.is_empty() => Some(tasks.len()),
         _ => None,
     });
-    assert_eq!(asked, Some(7), "those of shop_web and shop_db");
+    assert_eq!(asked, Some(7), "expected the tasks of shop_web and shop_db");
 }
 
-/// A service on the network of its nodes is reached at their addresses, whatever it publishes.
+/// Published ports are irrelevant on the host network.
 #[test]
-fn a_service_on_the_network_of_its_nodes_is_reached_there() {
+fn host_network_service_is_reachable_at_its_node_addresses() {
     let mut cluster = objects().network("hostnet", "");
     let network = cluster.networks.last_mut().unwrap();
     network.driver = "host".into();
@@ -391,7 +388,7 @@ fn a_service_on_the_network_of_its_nodes_is_reached_there() {
 }
 
 #[test]
-fn lists_of_which_nothing_can_be_read_are_not_empty() {
+fn unreadable_lists_are_shown_as_unknown_not_empty() {
     let why = "2 of 2 can't be read (it has no ID)";
     let mut driver = Driver::unconnected(false);
     driver.connect(0);

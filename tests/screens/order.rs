@@ -1,4 +1,4 @@
-//! Problems stand in one order, whoever tells them.
+//! The UI, `skep check` and the incident report list problems in the same order.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::{
     driver::Driver,
 };
 
-/// Criticals that hurt alike, of different ages: some are older than what the manager remembers.
+/// Returns a cluster with equally severe critical problems of different ages. Some are older than
+/// the manager's task history.
 fn trouble() -> Cluster {
     let mut c = cluster().manager("mgr-1").manager("mgr-2").manager("mgr-3").node("node-4");
     for (name, newest, kept) in
@@ -33,7 +34,7 @@ fn trouble() -> Cluster {
     c.down("node-4", "heartbeat failure")
 }
 
-/// The services named in a text, in the order of their first mention in a line with `word`.
+/// Returns service and node names in order of first mention, in the lines that contain `word`.
 fn order(text: &str, word: &str) -> Vec<&'static str> {
     let names = ["m_old", "a_new", "z_mid", "b_full", "k_paused", "node-4"];
     let mut found = Vec::new();
@@ -47,10 +48,10 @@ fn order(text: &str, word: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn check_report_and_screen_order_problems_alike() {
+fn check_report_and_ui_list_problems_in_the_same_order() {
     let mut c = trouble();
     let mut driver = Driver::new(&c, false);
-    // It watches for a while: what it knows the beginning of no list tells any more.
+    // After watching for a while, the UI knows start times that are no longer in any task list.
     driver.later(30);
     for task in c.tasks.iter_mut().filter(|t| t.state == TaskState::Failed) {
         task.version += 100_000;
@@ -60,7 +61,7 @@ fn check_report_and_screen_order_problems_alike() {
     driver.keys("7");
     let screen = order(&driver.screen(200, 60), "✗ critical");
     let new = order(&driver.screen(200, 60), " new ");
-    // What is new stands before the rest on screens, and only there.
+    // Only the UI moves new problems to the front.
     let in_front = |told: Vec<&'static str>| -> Vec<&'static str> {
         let (front, rest): (Vec<_>, Vec<_>) = told.into_iter().partition(|one| new.contains(one));
         [front, rest].concat()

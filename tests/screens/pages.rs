@@ -1,4 +1,4 @@
-//! What pages and questions say of what does not run, and of what was typed.
+//! How pages and prompts describe services that aren't running, and invalid input.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use skep::cluster::{Mode, RestartCondition, TaskState};
@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[test]
-fn a_service_at_zero_has_no_log_to_wait_for() {
+fn log_view_explains_that_the_service_is_scaled_to_zero() {
     let c = cluster().manager("m1").service("web", 0);
     let mut driver = Driver::new(&c, true);
     driver.keys("2l");
@@ -19,7 +19,7 @@ fn a_service_at_zero_has_no_log_to_wait_for() {
 }
 
 #[test]
-fn a_jobs_page_has_its_runs_and_no_rollout() {
+fn job_page_shows_runs_and_no_rollout_section() {
     let mut c = cluster().manager("m1").node("n2").service("import", 0);
     c.last().mode = Mode::ReplicatedJob { concurrent: 2, total: 2 };
     for slot in 1..=2 {
@@ -30,7 +30,7 @@ fn a_jobs_page_has_its_runs_and_no_rollout() {
     let screen = driver.screen(120, 60);
     assert!(screen.contains("import.1") && screen.contains("import.2"), "{screen}");
     assert!(!screen.contains("policy") && !screen.contains("never updated"), "{screen}");
-    // Work that is done is no empty section either; what is to run nothing says so.
+    // A completed one-shot task is listed too, and a service with zero replicas is explained.
     let mut c = cluster().manager("m1").service("migrate", 1);
     c.tasks.clear();
     c.last().restart.condition = RestartCondition::None;
@@ -46,9 +46,9 @@ fn a_jobs_page_has_its_runs_and_no_rollout() {
     );
 }
 
-/// Work that is done is no task that is missing, whoever lists the service.
+/// Completed jobs must not look like missing tasks in any view.
 #[test]
-fn a_stacks_page_has_the_jobs_that_are_done() {
+fn stack_row_and_page_show_completed_jobs_as_done() {
     let mut c = cluster().manager("m1").node("n2").service("shop_migrate", 0);
     c.last().mode = Mode::ReplicatedJob { concurrent: 2, total: 2 };
     for slot in 1..=2 {
@@ -64,7 +64,7 @@ fn a_stacks_page_has_the_jobs_that_are_done() {
 }
 
 #[test]
-fn the_page_of_a_service_at_zero_says_since_when_and_what_it_had() {
+fn page_of_a_service_scaled_to_zero_shows_the_time_and_previous_count() {
     let mut c = cluster().manager("m1").service("web", 0);
     let of = |n: u64| format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{n}}}}}}}"#).as_str().into();
     let service = c.last();
@@ -79,7 +79,7 @@ fn the_page_of_a_service_at_zero_says_since_when_and_what_it_had() {
 }
 
 #[test]
-fn what_is_wrong_with_an_image_is_said_whole() {
+fn invalid_image_error_is_not_truncated() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_web<enter>u");
     for _ in 0..60 {

@@ -1,4 +1,4 @@
-//! What is confirmed, by what, and what an action is for.
+//! How plans are confirmed, and which objects an action applies to.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use serde_json::json;
@@ -45,23 +45,23 @@ fn y() -> KeyEvent {
 }
 
 #[test]
-fn a_y_that_comes_before_the_plan_was_read_confirms_nothing() {
+fn y_is_ignored_until_the_plan_has_been_visible_long_enough() {
     let mut driver = with_plan();
     wait(&mut driver, 30);
     driver.press(y());
-    assert!(!sent(&driver), "typed ahead");
+    assert!(!sent(&driver), "a typed-ahead y should not confirm");
     assert!(driver.screen(120, 40).contains("too soon"), "{}", driver.screen(120, 40));
     wait(&mut driver, 399);
     driver.press(y());
-    assert!(!sent(&driver), "the time counts from the last y");
+    assert!(!sent(&driver), "each y should restart the delay");
     wait(&mut driver, 400);
     driver.press(y());
     assert!(sent(&driver));
 }
 
-/// Keys after an Esc go to what it says.
+/// The hint matters because the keys after Esc go to the place that it names.
 #[test]
-fn a_plan_says_where_esc_leads() {
+fn plan_footer_shows_where_esc_goes() {
     let driver = with_plan();
     assert!(driver.screen(120, 40).contains("Esc back without a trace"));
     let mut driver = Driver::new(&shop(), false);
@@ -74,14 +74,14 @@ fn a_plan_says_where_esc_leads() {
 }
 
 #[test]
-fn a_key_held_down_confirms_nothing() {
+fn held_key_does_not_confirm() {
     let mut driver = with_plan();
     for _ in 0..200 {
         driver.press(y());
         wait(&mut driver, 33);
     }
     assert!(!sent(&driver));
-    // Held since before the plan came up.
+    // The key was already held before the plan appeared.
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>f");
     driver.press(y());
@@ -91,14 +91,14 @@ fn a_key_held_down_confirms_nothing() {
     wait(&mut driver, 90);
     driver.press(y());
     assert!(!sent(&driver));
-    // Where the terminal tells that it is a repetition.
+    // The terminal reports the key as a repeat.
     wait(&mut driver, 5_000);
     driver.press(KeyEvent { kind: KeyEventKind::Repeat, ..y() });
     assert!(!sent(&driver));
 }
 
 #[test]
-fn only_the_key_alone_confirms() {
+fn modified_or_pasted_y_does_not_confirm() {
     let mut driver = with_plan();
     for modifiers in [KeyModifiers::CONTROL, KeyModifiers::ALT, KeyModifiers::SHIFT] {
         wait(&mut driver, 5_000);
@@ -107,23 +107,23 @@ fn only_the_key_alone_confirms() {
     }
     wait(&mut driver, 5_000);
     driver.effects.extend(driver.app.update(Msg::Paste("y".into()), driver.now));
-    assert!(!sent(&driver), "pasted");
+    assert!(!sent(&driver), "a pasted y should not confirm");
     wait(&mut driver, 5_000);
     driver.press(y());
     assert!(sent(&driver));
 }
 
 #[test]
-fn a_plan_that_was_never_drawn_takes_no_answer() {
+fn plan_cannot_be_confirmed_before_it_is_drawn() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>f");
     driver.answer_documents(vec![document("shop_api")]);
     wait(&mut driver, 5_000);
     driver.press(y());
-    assert!(!sent(&driver), "a slow link has not shown it yet");
+    assert!(!sent(&driver), "a slow terminal may not have shown the plan yet");
 }
 
-/// What documents were asked for last.
+/// Returns the IDs in the most recent request for documents.
 fn asked(driver: &Driver) -> Vec<String> {
     let last = driver.effects.iter().rev().find_map(|e| match e {
         Effect::Session(_, Command::Documents(_, targets)) => Some(targets),
@@ -137,35 +137,35 @@ fn three() -> Cluster {
 }
 
 #[test]
-fn a_mark_that_is_hidden_is_not_acted_on() {
+fn actions_ignore_marked_rows_hidden_by_a_filter() {
     let mut driver = Driver::new(&three(), false);
     driver.keys("2/api<enter><space>/<c-u>web<enter>");
     assert!(driver.screen(120, 40).contains("1 marked, hidden"), "{}", driver.screen(120, 40));
     driver.keys("f");
     assert_eq!(asked(&driver), ["id-of-web"]);
-    // What is read is what would be written to.
+    // Describe and logs use the same target as a write would.
     driver.keys("<esc>d");
     assert!(driver.screen(120, 40).contains("service web"));
     driver.keys("<esc>l");
     assert!(driver.screen(120, 40).contains("Logs of web"), "{}", driver.screen(120, 40));
-    // Nodes alike.
+    // The same applies to nodes.
     let mut driver = Driver::new(&three(), false);
     driver.keys("3/n2<enter><space>/<c-u>m1<enter>D");
     assert_eq!(asked(&driver), ["id-of-m1"]);
 }
 
 #[test]
-fn marks_count_only_where_the_cursor_is() {
+fn marks_apply_only_to_the_focused_pane() {
     let mut driver = Driver::new(&three(), false);
-    // In the Overview: services marked, and then a task of another one.
+    // In the Overview, mark a service, then select a task of a different service.
     driver.keys("1<home><space><tab><tab><end>");
     driver.keys("f");
     assert_eq!(asked(&driver), ["id-of-web"], "{}", driver.screen(120, 40));
 }
 
-/// What leaves one of them finds no place on the other.
+/// Tasks from one drained node can't move to the other.
 #[test]
-fn nodes_that_are_drained_together_are_told_together() {
+fn draining_several_nodes_reports_their_combined_impact() {
     let mut c = cluster().manager("m1").node("n2").node("n3").service("db", 2);
     c.last().constraints = vec!["node.role==worker".into()];
     let nodes: Vec<_> = c.nodes[1..].iter().map(|node| node.id.clone()).collect();
@@ -188,7 +188,7 @@ fn nodes_that_are_drained_together_are_told_together() {
 }
 
 #[test]
-fn a_set_is_named_in_the_question_and_in_the_plan() {
+fn prompt_and_plan_name_all_marked_services() {
     let mut driver = Driver::new(&three(), false);
     driver.keys("2<home><space><space>s");
     let screen = driver.screen(80, 24);
@@ -198,7 +198,7 @@ fn a_set_is_named_in_the_question_and_in_the_plan() {
     driver.answer_documents(vec![document("api"), document("db")]);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("2 services: api, db"), "{screen}");
-    // The cursor went on to web: one page can't be about two others.
+    // The cursor has moved on to web, which is not one of the two marked services.
     driver.keys("<esc><esc>d");
     assert!(driver.screen(120, 40).contains("2 are marked"), "{}", driver.screen(120, 40));
     driver.keys("kd");
@@ -208,11 +208,14 @@ fn a_set_is_named_in_the_question_and_in_the_plan() {
 }
 
 #[test]
-fn esc_clears_the_marks_before_anything_else() {
+fn esc_clears_marks_before_the_filter() {
     let mut driver = Driver::new(&three(), false);
     driver.keys("2/web<enter><space><esc>");
     let screen = driver.screen(120, 40);
-    assert!(!screen.contains("marked") && !screen.contains(" db "), "the filter stays: {screen}");
+    assert!(
+        !screen.contains("marked") && !screen.contains(" db "),
+        "the filter should remain: {screen}"
+    );
     driver.keys("<esc>");
     assert!(driver.screen(120, 40).contains(" db "));
 }
@@ -220,15 +223,15 @@ fn esc_clears_the_marks_before_anything_else() {
 const SUM: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 #[test]
-fn a_long_image_is_edited_at_its_end_and_told_where_it_changes() {
+fn long_image_scrolls_in_the_prompt_and_the_diff_shows_the_changed_part() {
     let long = "registry.example.org:5000/team/of/the/shop/some/service/api";
     let mut cluster = three();
     cluster.services[0].image = format!("{long}:1.8@{SUM}").as_str().into();
     let mut driver = Driver::new(&cluster, false);
     driver.keys("2<home>u");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("89abcdef▏"), "the end is shown: {screen}");
-    // Back over the digest to the tag: the cursor stays in sight.
+    assert!(screen.contains("89abcdef▏"), "the end of the image should be visible: {screen}");
+    // Move left over the digest to the tag. The cursor stays visible.
     driver.keys("<end>");
     for _ in 0..=SUM.len() {
         driver.press(KeyEvent::new(KeyCode::Left, KeyModifiers::NONE));
@@ -250,7 +253,7 @@ fn a_long_image_is_edited_at_its_end_and_told_where_it_changes() {
 }
 
 #[test]
-fn an_image_with_an_invalid_digest_is_refused() {
+fn image_with_an_invalid_digest_is_rejected() {
     let mut driver = Driver::new(&three(), false);
     driver.keys("2<home>uapi:1.9@sha256:0123<enter>");
     driver.answer_documents(vec![document("api")]);
@@ -259,7 +262,7 @@ fn an_image_with_an_invalid_digest_is_refused() {
 }
 
 #[test]
-fn a_host_name_that_two_nodes_have_is_not_enough() {
+fn ambiguous_hostname_requires_a_node_id() {
     let mut c = cluster().manager("m1").node("n2").node("n3");
     c.nodes[2].hostname = "n2".into();
     let mut driver = Driver::new(&c, false);
@@ -272,7 +275,7 @@ fn a_host_name_that_two_nodes_have_is_not_enough() {
 }
 
 #[test]
-fn what_was_acted_on_keeps_the_cursor_when_another_row_comes_above_it() {
+fn selection_stays_on_the_acted_on_row_when_another_row_sorts_above_it() {
     let mut c = cluster().manager("m1").service("pa", 1).task(1, TaskState::Running, "", 900);
     c = c.service("udp", 1).task(1, TaskState::Running, "", 900);
     let mut driver = Driver::new(&c, false);
@@ -285,7 +288,7 @@ fn what_was_acted_on_keeps_the_cursor_when_another_row_comes_above_it() {
     driver.keys("f");
     driver.answer_documents(vec![document("pa")]);
     driver.keys("<esc>");
-    // The other one matches too now, by its update, and is sorted first.
+    // The other service now matches the filter through its update state, and sorts first.
     c.last().name = "a-udp".into();
     c.last().update = c.clone().update(UpdateState::Paused, "update paused").last().update.clone();
     driver.heard(c.deltas(2));
@@ -295,9 +298,9 @@ fn what_was_acted_on_keeps_the_cursor_when_another_row_comes_above_it() {
     assert!(row(&driver).contains("pa  "), "{screen}");
 }
 
-/// Of many refusals a line says how many: that of a stack was cut after the second.
+/// A stack can have more rejections than fit on a line, so the rest are counted.
 #[test]
-fn what_many_refuse_is_told_in_a_line() {
+fn many_rejections_are_summarized_in_one_line() {
     let mut driver = Driver::new(&three(), false);
     driver.keys("2<home><space><space><space>r");
     driver.answer_documents(vec![document("api"), document("db"), document("web")]);
@@ -306,9 +309,9 @@ fn what_many_refuse_is_told_in_a_line() {
     assert!(screen.contains("; and 1 more"), "{screen}");
 }
 
-/// The same endpoint answers for another Swarm: nothing that was planned is meant for that one.
+/// The plan was made for the original Swarm and must not be applied to the new one.
 #[test]
-fn another_swarm_drops_the_plan() {
+fn plan_is_discarded_when_the_endpoint_switches_swarms() {
     let mut driver = with_plan();
     let other = ClusterInfo { id: "another".into(), ..shop().info() };
     driver.heard(vec![Delta::Cluster(other)]);
@@ -322,7 +325,7 @@ fn another_swarm_drops_the_plan() {
 }
 
 #[test]
-fn a_command_is_shown_whole_however_long_its_words_are() {
+fn long_command_is_wrapped_not_truncated() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>u<c-u>");
     let image = format!("registry/{}:end", "a".repeat(200));
@@ -333,9 +336,9 @@ fn a_command_is_shown_whole_however_long_its_words_are() {
     assert!(whole.contains(&format!("--image{image}shop_api")), "{screen}");
 }
 
-/// A colleague labels the node while the prompt is open: only what is typed there is changed.
+/// Someone else labels the node while the prompt is open. Only the user's own edits are applied.
 #[test]
-fn labels_that_somebody_else_sets_meanwhile_stay() {
+fn label_edit_preserves_concurrent_changes() {
     let mut cluster = cluster().manager("m1").node("n2");
     cluster.nodes[1].labels = vec![("x".into(), "1".into()), ("old".into(), "1".into())];
     let mut driver = Driver::new(&cluster, false);
@@ -349,9 +352,9 @@ fn labels_that_somebody_else_sets_meanwhile_stay() {
     assert!(!screen.contains("- x") && !screen.contains("-   x"), "{screen}");
 }
 
-/// The value that a prompt was filled with is not written over a newer one by a mere Enter.
+/// Pressing Enter must not overwrite a newer value with the prompt's stale default.
 #[test]
-fn a_value_that_somebody_else_changed_meanwhile_is_told() {
+fn prompt_warns_when_the_value_changed_concurrently() {
     let mut cluster = three();
     let mut driver = Driver::new(&cluster, false);
     driver.keys("2/web<enter>s");
@@ -363,12 +366,12 @@ fn a_value_that_somebody_else_changed_meanwhile_is_told() {
     assert!(screen.contains("changed by someone else in the meantime: it is 5 now"), "{screen}");
     assert!(driver.asked_documents().is_none());
     driver.keys("<enter>");
-    assert!(driver.asked_documents().is_some(), "it is meant");
+    assert!(driver.asked_documents().is_some(), "a second Enter should proceed");
 }
 
-/// When it was planned nothing ran; by now it does.
+/// No task was running when the removal was planned, but two are by the time it is confirmed.
 #[test]
-fn a_plan_that_tells_less_than_would_happen_is_made_anew() {
+fn plan_is_rebuilt_when_its_impact_grows() {
     let idle = |running: bool| {
         let mut cluster = three();
         if !running {
@@ -395,10 +398,10 @@ fn node(name: &str, role: &str) -> Document {
     Document::read_node(&node).unwrap()
 }
 
-/// Somebody else drains the other node while the plan stands on the screen: it tells so, and what was typed
-/// confirms nothing.
+/// Someone else drains the other node while the plan is on the screen. The plan reports the change,
+/// and earlier input does not count as confirmation.
 #[test]
-fn a_plan_on_the_screen_keeps_up_with_the_swarm() {
+fn open_plan_is_updated_when_the_swarm_changes() {
     let mut cluster = cluster().manager("m1").node("n2").node("n3").service("web", 2);
     cluster.nodes[0].availability = Availability::Drain;
     for (task, node) in cluster.tasks.iter_mut().zip(&cluster.nodes[1..]) {
@@ -417,14 +420,14 @@ fn a_plan_on_the_screen_keeps_up_with_the_swarm() {
     let screen = driver.screen(120, 40);
     assert!(screen.contains("has changed since this was planned"), "{screen}");
     assert!(screen.contains("! no other node is ready and active"), "{screen}");
-    // It asks for the name now, and is not made anew again and again.
+    // The plan now requires the node name, and is not rebuilt again.
     driver.later(5);
     driver.keys("y<c-u>n3<enter>");
     assert!(sent(&driver), "{}", driver.screen(120, 40));
 }
 
 #[test]
-fn a_plan_that_became_impossible_tells_why_and_asks_nothing() {
+fn plan_that_becomes_impossible_shows_why_and_cannot_be_confirmed() {
     let mut cluster = cluster().manager("m1").manager("m2").manager("m3");
     let mut driver = Driver::new(&cluster, false);
     driver.keys("3/m3<enter>-");

@@ -1,4 +1,4 @@
-//! Careful rollouts: the other way in a plan, and the Actions card while one is under way.
+//! Canary rollouts: choosing one in a plan, and the Actions card while one is in progress.
 
 use std::{sync::Arc, time::Duration};
 
@@ -38,7 +38,7 @@ fn shop() -> Cluster {
     cluster().manager("mgr-1").node("node-2").node("node-3").service("shop_api", 4)
 }
 
-/// One of four tasks is new, for a minute.
+/// Returns a cluster in which one of four tasks was updated a minute ago.
 fn under_way() -> Cluster {
     let mut c = shop();
     c.tasks.retain(|task| task.slot != 2);
@@ -67,7 +67,7 @@ fn planned() -> Driver {
     driver
 }
 
-/// The write of the plan on the screen is taken.
+/// Confirms the plan on the screen and reports that the engine accepted the write.
 fn taken(driver: &mut Driver, version: u64) {
     driver.keys("y");
     let target = document(&spec("", true), 7).target;
@@ -84,7 +84,7 @@ fn rolling_out() -> Driver {
 }
 
 #[test]
-fn tab_in_a_plan_turns_the_way_it_is_rolled_out() {
+fn tab_toggles_canary_rollout_in_a_plan() {
     let mut driver = planned();
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Tab: carefully, one task first, watched 5m"), "{screen}");
@@ -93,7 +93,7 @@ fn tab_in_a_plan_turns_the_way_it_is_rolled_out() {
     insta::assert_snapshot!("careful_plan_140", driver.screen(140, 50));
     driver.keys("<tab>");
     assert!(driver.screen(80, 24).contains("Tab: carefully"), "{}", driver.screen(80, 24));
-    // What can't be rolled out so has no such line, and says why to who asks.
+    // A change that can't use a canary has no Tab hint, and pressing Tab explains why.
     driver.keys("<esc><esc>s5<enter>");
     driver.answer_documents(vec![document(&spec("shop/api:1.8", false), 7)]);
     assert!(!driver.screen(80, 24).contains("Tab:"), "{}", driver.screen(80, 24));
@@ -106,14 +106,14 @@ fn tab_in_a_plan_turns_the_way_it_is_rolled_out() {
 }
 
 #[test]
-fn the_card_counts_down_and_leads_out() {
+fn canary_card_counts_down_and_offers_next_steps() {
     let mut driver = rolling_out();
     insta::assert_snapshot!("careful_card_80", driver.screen(80, 24));
     insta::assert_snapshot!("careful_card_140", driver.screen(140, 50));
     driver.later(9);
     assert!(driver.screen(80, 24).contains("next task in 3m50s"), "{}", driver.screen(80, 24));
 
-    // Its log, going on, and going back.
+    // Try continuing at full speed, rolling back and opening the log.
     let asked = |driver: &Driver| {
         driver
             .effects
@@ -140,7 +140,7 @@ fn the_card_counts_down_and_leads_out() {
 }
 
 #[test]
-fn one_that_is_over_offers_the_old_policy() {
+fn completed_canary_offers_to_restore_the_update_policy() {
     let mut driver = Driver::new(&under_way(), false);
     assert!(driver.screen(80, 24).contains("next task in 4m"), "found: {}", driver.screen(80, 24));
     let mut c = under_way();
@@ -160,14 +160,14 @@ fn one_that_is_over_offers_the_old_policy() {
     driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 101)]);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Plan: restore the update policy of shop_api"), "{screen}");
-    // Whoever may not write sees the same, and no keys.
+    // Read-only mode shows the same card without the key hints.
     let driver = Driver::new(&under_way(), true);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("next task in 4m") && !screen.contains("Ctrl-g"), "{screen}");
 }
 
 #[test]
-fn the_card_goes_on_telling_of_the_rollout_at_full_speed() {
+fn card_keeps_tracking_the_rollout_after_switching_to_full_speed() {
     let mut driver = rolling_out();
     driver.keys("<c-g>");
     driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
@@ -182,9 +182,9 @@ fn the_card_goes_on_telling_of_the_rollout_at_full_speed() {
     assert!(screen.contains("1/4 new, 4 run"), "{screen}");
 }
 
-/// The tasks that run then are those of before, and none of them is new.
+/// After a rollback, every running task has the old spec, so none counts as new.
 #[test]
-fn the_card_of_one_that_went_back_counts_the_old_tasks() {
+fn card_counts_old_tasks_after_a_rollback() {
     let mut driver = rolling_out();
     let failed = "update rolled back due to failure or early termination of task x";
     let mut list = 3;
@@ -201,7 +201,7 @@ fn the_card_of_one_that_went_back_counts_the_old_tasks() {
     assert!(screen.contains("rolling back") && screen.contains("3/4 of the old spec"), "{screen}");
     let screen = hear(&mut driver, UpdateState::RollbackCompleted, Some(2));
     assert!(screen.contains("failed") && screen.contains("3/4 of the old spec"), "{screen}");
-    // The list of tasks may come later than that of services.
+    // The task list may arrive after the service list.
     let screen = hear(&mut driver, UpdateState::RollbackCompleted, None);
     assert!(screen.contains("4/4 of the old spec") && !screen.contains("/4 new"), "{screen}");
 }

@@ -1,4 +1,4 @@
-//! A shell in a task's container: asked for, confirmed, handed over, told.
+//! Shells in task containers: the prompt, confirmation, terminal handover and status messages.
 
 use skep::{
     commands::{permit, permit_shell},
@@ -27,7 +27,7 @@ fn link(name: &str) -> ShellLink {
     }
 }
 
-/// The shell that is to be started.
+/// Returns the token of the most recent request to start a shell.
 fn started(driver: &Driver) -> Option<Token> {
     driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Shell(_, token, approved) => {
@@ -38,14 +38,14 @@ fn started(driver: &Driver) -> Option<Token> {
     })
 }
 
-/// The screen once a shell is over.
+/// Reports that the shell exited and returns the screen.
 fn over(driver: &mut Driver, end: ShellEnd) -> String {
     let over = ShellOver { name: "shop_web.2".into(), end };
     driver.app.update(Msg::ShellOver(ClusterNo(0), over), driver.now);
     driver.screen(120, 24)
 }
 
-/// The screen after news of a shell.
+/// Sends a shell event and returns the screen.
 fn news(driver: &mut Driver, what: ShellFact) -> String {
     let news = ShellNews { cluster: ClusterNo(0), name: "shop_web.2".into(), what };
     driver.app.update(Msg::ShellNews(news), driver.now);
@@ -57,20 +57,20 @@ fn is_handed_over(driver: &Driver) -> bool {
 }
 
 #[test]
-fn a_shell_is_asked_for_and_handed_the_screen() {
+fn confirmed_shell_takes_over_the_terminal() {
     let mut driver = on_a_task(false);
     driver.keys("!");
     insta::assert_snapshot!("shell_asked", driver.screen(80, 24));
     driver.keys("<enter>");
-    assert!(started(&driver).is_none(), "Enter confirms nothing");
+    assert!(started(&driver).is_none(), "Enter should not confirm");
     driver.keys("y");
-    let token = started(&driver).expect("y does");
+    let token = started(&driver).expect("y should confirm");
     insta::assert_snapshot!("shell_starting", driver.screen(80, 24));
     driver.send(Event::Shell(token, Box::new(Ok(link("shop_web.2")))));
     assert!(is_handed_over(&driver));
     let said = over(&mut driver, ShellEnd::Exited(Some(7)));
     assert!(said.contains("shop_web.2: the shell ended, exit code 7"), "{said}");
-    // One whose node is gone.
+    // The shell's node becomes unreachable.
     let said = over(&mut driver, ShellEnd::Lost("no route".into()));
     assert!(said.contains("the connection to the shell is lost: no route"), "{said}");
     let said = news(&mut driver, ShellFact::Left("no route".into()));
@@ -79,7 +79,7 @@ fn a_shell_is_asked_for_and_handed_the_screen() {
 }
 
 #[test]
-fn what_is_not_recorded_of_it_is_told() {
+fn failure_to_record_a_shell_is_reported() {
     let mut driver = on_a_task(false);
     over(&mut driver, ShellEnd::Exited(Some(7)));
     let said = news(&mut driver, ShellFact::Unrecorded("disk full".into()));
@@ -92,7 +92,7 @@ fn what_is_not_recorded_of_it_is_told() {
 }
 
 #[test]
-fn one_that_nobody_waits_for_gets_no_screen() {
+fn canceled_shell_does_not_take_over_the_terminal() {
     let mut driver = on_a_task(false);
     driver.keys("!y");
     let token = started(&driver).unwrap();
@@ -102,7 +102,7 @@ fn one_that_nobody_waits_for_gets_no_screen() {
 }
 
 #[test]
-fn without_a_shell_a_container_beside_it_is_offered_and_confirmed_by_itself() {
+fn container_without_a_shell_offers_a_debug_container_with_its_own_confirmation() {
     let mut driver = on_a_task(false);
     driver.keys("!y");
     let token = started(&driver).unwrap();
@@ -120,7 +120,7 @@ fn without_a_shell_a_container_beside_it_is_offered_and_confirmed_by_itself() {
 }
 
 #[test]
-fn why_none_runs_is_told() {
+fn shell_start_failure_shows_the_reason() {
     let mut driver = on_a_task(false);
     driver.keys("!y");
     let token = started(&driver).unwrap();
@@ -131,9 +131,9 @@ fn why_none_runs_is_told() {
     assert!(screen.contains(why), "{screen}");
 }
 
-/// Whoever reads what to do copies commands from it.
+/// The message contains commands that the user may want to copy.
 #[test]
-fn what_to_do_stays_whole_until_a_key_is_pressed() {
+fn shell_error_stays_fully_visible_until_a_key_is_pressed() {
     let mut driver = on_a_task(false);
     driver.keys("!y");
     let token = started(&driver).unwrap();
@@ -147,7 +147,7 @@ fn what_to_do_stays_whole_until_a_key_is_pressed() {
     };
     driver.later(600);
     assert!(whole(&driver), "{}", driver.screen(80, 24));
-    // What passes by covers it for a moment.
+    // A transient message covers the error only briefly.
     let (endpoint, round_trip) = ("ssh://m2".to_owned(), std::time::Duration::ZERO);
     driver.send(Event::Link(Generation(2), Link::Live { endpoint, skew: 0, round_trip }));
     assert!(driver.screen(80, 24).contains("now through ssh://m2") && !whole(&driver));
@@ -158,7 +158,7 @@ fn what_to_do_stays_whole_until_a_key_is_pressed() {
 }
 
 #[test]
-fn read_only_has_no_shell() {
+fn shell_is_unavailable_in_read_only_mode() {
     let mut driver = on_a_task(true);
     driver.keys("!");
     let screen = driver.screen(120, 24);
@@ -171,7 +171,7 @@ fn read_only_has_no_shell() {
 }
 
 #[test]
-fn production_wants_the_name() {
+fn shell_in_production_requires_typing_the_task_name() {
     let open = OpenCluster {
         endpoint: "unix:///test.sock".into(),
         grant: permit(ClusterNo(0), false, true),
@@ -193,7 +193,7 @@ fn production_wants_the_name() {
 }
 
 #[test]
-fn a_page_of_a_task_leads_to_its_shell() {
+fn shell_opens_from_the_task_page() {
     let mut driver = on_a_task(false);
     driver.keys("d");
     let page = driver.screen(100, 30);

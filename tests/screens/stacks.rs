@@ -1,4 +1,4 @@
-//! Stacks deployed, undone and removed: files, plans, and the card of what becomes of it.
+//! Deploying, undoing and removing stacks: the file prompt, plans and the progress card.
 
 use std::{sync::Arc, time::Duration};
 
@@ -49,7 +49,7 @@ fn known() -> KnownObjects {
     read
 }
 
-/// A deploy that changes two services, makes one and leaves one.
+/// Returns a deploy that updates two services, creates one and leaves one unchanged.
 fn deploy() -> Recording {
     let existing = |name: &str| WriteTarget::Existing { id: format!("id-of-{name}"), version: 7 };
     let new = |id: &str| WriteTarget::New(id.into());
@@ -81,7 +81,7 @@ fn commands(driver: &Driver) -> impl DoubleEndedIterator<Item = &Command> {
     })
 }
 
-/// The last recording that was asked for.
+/// Returns the most recent request to record a stack operation.
 fn asked(driver: &Driver) -> Option<(Token, &StackRequest)> {
     commands(driver).rev().find_map(|command| match command {
         Command::RecordStack(token, request) => Some((*token, request)),
@@ -90,7 +90,7 @@ fn asked(driver: &Driver) -> Option<(Token, &StackRequest)> {
 }
 
 fn record(driver: &mut Driver, recorded: Result<Recording, &str>) {
-    let (token, _) = asked(driver).expect("a recording was asked for");
+    let (token, _) = asked(driver).expect("a recording should have been requested");
     let recorded = recorded.map(Box::new).map_err(str::to_owned);
     driver.send(Event::StackRecorded(token, recorded));
 }
@@ -116,7 +116,7 @@ fn service(name: &str) -> Target {
 }
 
 #[test]
-fn a_stack_is_deployed_from_its_files() {
+fn stack_is_deployed_from_compose_files() {
     let mut driver = Driver::new(&shop(), false);
     let files = vec!["/srv/shop/compose.yml".into(), "/srv/shop/prod.yml".into()];
     driver.send(Event::DeployedFiles(vec![DeployedFiles {
@@ -128,7 +128,7 @@ fn a_stack_is_deployed_from_its_files() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains("files: /srv/shop/compose.yml /srv/shop/prod.yml"), "{screen}");
     assert!(commands(&driver).any(|command| matches!(command, Command::DeployedFiles)));
-    // Another skep has deployed since; what somebody types meanwhile stays.
+    // A deploy by another skep process updates the prompt, unless the user has already typed in it.
     let deployed = |file: &str| {
         let files = vec![file.to_owned()];
         Event::DeployedFiles(vec![DeployedFiles {
@@ -147,7 +147,7 @@ fn a_stack_is_deployed_from_its_files() {
     let Some((_, StackRequest::Deploy(deployed, _))) = asked(&driver) else { panic!() };
     assert_eq!((deployed.stack.as_str(), deployed.prune), ("shop", true));
 
-    // Docker's own words, beside the line that they are about.
+    // Docker's error is shown verbatim, next to the input.
     let said = "docker: services.web Additional property include is not allowed";
     record(&mut driver, Err(said));
     assert!(driver.screen(80, 24).contains(said), "{}", driver.screen(80, 24));
@@ -156,14 +156,14 @@ fn a_stack_is_deployed_from_its_files() {
     check("stack_plan", &driver);
     driver.keys("x");
     check("stack_plan_unfolded", &driver);
-    assert!(!driver.screen(200, 60).contains("abcdef"), "a secret");
-    // Esc leads back to the files.
+    assert!(!driver.screen(200, 60).contains("abcdef"), "secret values should be masked");
+    // Esc returns to the file prompt.
     driver.keys("<esc>");
     assert!(driver.screen(80, 24).contains("files: shop/compose.yml --prune"));
     driver.keys("<enter>");
     record(&mut driver, Ok(deploy()));
     driver.keys("<enter>");
-    assert_eq!(writes(&driver), 0, "Enter confirms nothing");
+    assert_eq!(writes(&driver), 0, "Enter should not confirm");
     driver.keys("y");
     assert_eq!(writes(&driver), 1);
     let kept = commands(&driver).find_map(|command| match command {
@@ -174,7 +174,7 @@ fn a_stack_is_deployed_from_its_files() {
 }
 
 #[test]
-fn a_recording_is_left_with_esc() {
+fn esc_cancels_a_recording() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9jucompose.yml<enter>");
     let (token, _) = asked(&driver).unwrap();
@@ -188,7 +188,7 @@ fn a_recording_is_left_with_esc() {
 }
 
 #[test]
-fn a_failed_deploy_of_another_cluster_is_told_before_quitting() {
+fn quitting_warns_about_a_failed_deploy_in_another_cluster() {
     let open = |no: usize, name: &str| OpenCluster {
         endpoint: format!("unix:///{name}.sock"),
         name: Some(name.into()),
@@ -213,12 +213,12 @@ fn a_failed_deploy_of_another_cluster_is_told_before_quitting() {
 }
 
 #[test]
-fn one_card_follows_the_whole_deploy() {
+fn one_card_tracks_the_whole_deploy() {
     let mut driver = with_plan();
     driver.keys("y");
     taken(&mut driver, service("shop_api"));
     assert!(driver.screen(80, 24).contains("1 of 3 written"), "{}", driver.screen(80, 24));
-    // Nothing else writes to what is still to come.
+    // Other actions can't write to a service that the deploy has yet to update.
     let before = writes(&driver);
     driver.keys("2/shop_web<enter>f");
     let document = Document::read(&listed("shop_web", spec("shop_web", "shop_web:1", 6)));
@@ -233,13 +233,13 @@ fn one_card_follows_the_whole_deploy() {
     driver.send(Event::Outcome(service("shop_web"), Box::new(not_sent)));
     check("stack_stopped", &driver);
 
-    // Nobody else knows what there is to undo.
+    // Quitting asks first, because only this process knows what to undo.
     driver.keys("q");
     check("stack_quit", &driver);
     assert!(!driver.effects.iter().any(|effect| matches!(effect, Effect::Quit)));
     driver.keys("<esc>");
 
-    // What was done is undone as a whole, by a plan of its own.
+    // A separate plan undoes all the applied steps.
     driver.keys("<c-r>");
     let Some((_, StackRequest::WayBack(stack, done))) = asked(&driver) else { panic!() };
     assert_eq!((stack.as_str(), done.targets().len()), ("shop", 1));
@@ -249,19 +249,22 @@ fn one_card_follows_the_whole_deploy() {
 }
 
 #[test]
-fn a_conflict_leads_to_a_new_plan() {
+fn deploy_conflict_produces_a_new_plan() {
     let mut driver = with_plan();
     driver.keys("y");
     let now = Document::read(&listed("shop_api", spec("shop_api", "shop_api:9", 3))).unwrap();
     driver.send(Event::Outcome(service("shop_api"), Box::new(Outcome::Conflict(Box::new(now)))));
-    assert!(!driver.screen(80, 24).contains("Reading"), "it does not take the keyboard yet");
+    assert!(
+        !driver.screen(80, 24).contains("Reading"),
+        "replanning should not take keyboard focus yet"
+    );
     record(&mut driver, Ok(deploy()));
     let screen = driver.screen(120, 40);
     assert!(screen.contains("shop_api was changed by someone else; 0 of 3 steps"), "{screen}");
 }
 
 #[test]
-fn a_stack_is_removed_by_its_typed_name() {
+fn stack_removal_requires_typing_the_name() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9j<delete>");
     assert!(matches!(asked(&driver), Some((_, StackRequest::Removal(name))) if name == "shop"));
@@ -271,17 +274,17 @@ fn a_stack_is_removed_by_its_typed_name() {
     assert_eq!(writes(&driver), 0);
     driver.keys("<c-u>shop<enter>");
     assert_eq!(writes(&driver), 1);
-    // By name as well.
+    // Removal also works from the palette.
     driver.keys(":stack rm edge<enter>");
     assert!(matches!(asked(&driver), Some((_, StackRequest::Removal(name))) if name == "edge"));
 }
 
 #[test]
-fn a_new_stack_is_named_after_its_folder_or_as_typed() {
+fn new_stack_name_defaults_to_its_directory() {
     let name = |driver: &Driver| asked(driver).map(|(_, request)| request.stack().to_owned());
     let mut driver = Driver::new(&shop(), false);
     driver.keys(":stack deploy infra/Mail/compose.yml<enter>");
-    assert_eq!(name(&driver), None, "its name is shown first");
+    assert_eq!(name(&driver), None, "the default name should be shown before recording");
     check("stack_new", &driver);
     driver.keys("<enter>");
     assert_eq!(name(&driver).as_deref(), Some("Mail"));
@@ -289,9 +292,9 @@ fn a_new_stack_is_named_after_its_folder_or_as_typed() {
     assert_eq!(name(&driver).as_deref(), Some("post"));
 }
 
-/// A command that says all leaves no prompt behind that nobody has opened.
+/// A command with all its arguments skips the prompt, so Esc must not return to one.
 #[test]
-fn a_named_deploy_leads_back_to_the_view() {
+fn esc_after_a_complete_deploy_command_returns_to_the_view() {
     let command = ":stack deploy a.yml shop<enter>";
     let mut driver = Driver::new(&shop(), false);
     driver.keys(command);
@@ -303,7 +306,7 @@ fn a_named_deploy_leads_back_to_the_view() {
     driver.keys("<esc>");
     assert!(!driver.screen(80, 24).contains("files:"), "{}", driver.screen(80, 24));
     assert!(commands(&driver).any(|command| matches!(command, Command::StopRecording)));
-    // What is wrong with the line is mended there.
+    // An error opens the prompt so that the user can correct the arguments.
     driver.keys(command);
     record(&mut driver, Err("open a.yml: no such file"));
     let screen = driver.screen(80, 24);
@@ -318,7 +321,7 @@ fn a_named_deploy_leads_back_to_the_view() {
 }
 
 #[test]
-fn each_service_that_is_not_there_yet_has_a_line() {
+fn card_lists_each_service_that_has_not_converged() {
     let mut driver = with_plan();
     driver.keys("y");
     let mail = Target::New(StackObject::Service, "shop_mail".into());
@@ -330,7 +333,7 @@ fn each_service_that_is_not_there_yet_has_a_line() {
 }
 
 #[test]
-fn a_long_reason_leaves_room_for_the_others() {
+fn long_error_does_not_hide_other_lines_of_the_card() {
     let mut driver = with_plan();
     driver.keys("y");
     taken(&mut driver, service("shop_api"));
@@ -341,7 +344,7 @@ fn a_long_reason_leaves_room_for_the_others() {
     assert!(screen.contains("│   written: deploy shop_api"), "{screen}");
     assert!(screen.contains("… 2 more lines"), "{screen}");
     assert!(driver.screen(80, 40).contains("✗ shop_api: update paused"));
-    // All of it is on a page that the card names.
+    // The card points to a page with the full text.
     assert!(screen.contains("X read all"), "{screen}");
     driver.keys("X");
     let page = driver.screen(80, 24);
@@ -350,7 +353,7 @@ fn a_long_reason_leaves_room_for_the_others() {
     assert!(page.contains("✗ shop_api: update paused"), "{page}");
 }
 
-/// The services as they are while one task of `shop_api` is new.
+/// Returns a cluster in which one task of `shop_api` has been updated.
 fn rolling_out() -> Cluster {
     let mut c = shop();
     c.tasks.retain(|task| task.service.as_str() != "id-of-shop_api");
@@ -373,7 +376,7 @@ fn rolling_out() -> Cluster {
 }
 
 #[test]
-fn a_stack_is_rolled_out_carefully() {
+fn stack_deploy_supports_canary_rollout() {
     let mut driver = with_plan();
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Tab: carefully"), "{screen}");
@@ -390,7 +393,7 @@ fn a_stack_is_rolled_out_carefully() {
     driver.heard(rolling_out().deltas(2));
     check("stack_careful_card", &driver);
 
-    // Both ways out are plans of their own.
+    // Rolling back and continuing at full speed each get their own plan.
     driver.keys("<c-r>");
     assert!(matches!(asked(&driver), Some((_, StackRequest::WayBack(..)))));
     driver.keys("<esc><c-g>");
@@ -409,9 +412,8 @@ fn a_stack_is_rolled_out_carefully() {
     check("stack_at_full_speed", &driver);
 }
 
-/// Plans can be looked at; nothing that writes can be reached.
 #[test]
-fn read_only_plans_and_writes_nothing() {
+fn read_only_mode_shows_stack_plans_but_never_writes() {
     let mut driver = Driver::new(&shop(), true);
     for keys in
         ["9ju", "9j<delete>", ":stack deploy a.yml shop<enter><esc>", ":stack rm shop<enter><esc>"]
@@ -432,9 +434,9 @@ fn read_only_plans_and_writes_nothing() {
     assert_eq!(writes(&driver), 0);
 }
 
-/// What would fail half way is shown, and can't be carried out.
+/// The deploy would fail halfway through.
 #[test]
-fn an_impossible_plan_takes_no_answer() {
+fn blocked_deploy_cannot_be_confirmed() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9jucompose.yml<enter>");
     let mut recording = deploy();
@@ -449,7 +451,7 @@ fn an_impossible_plan_takes_no_answer() {
     driver.keys("y");
     assert_eq!(writes(&driver), 0);
 
-    // A config that is made anew can have it.
+    // Rotating the config unblocks the deploy.
     driver.keys("R");
     let screen = driver.screen(80, 24);
     assert!(screen.contains("+ config shop_cfg-"), "{screen}");
@@ -457,9 +459,10 @@ fn an_impossible_plan_takes_no_answer() {
     assert_eq!(writes(&driver), 1);
 }
 
-/// Nobody can read a secret: that its file has another content is known once the engine refuses it.
+/// Secrets can't be read back, so a changed secret is detected only when the engine rejects the
+/// update.
 #[test]
-fn a_changed_secret_leads_to_a_plan_that_makes_it_anew() {
+fn changed_secret_produces_a_plan_that_rotates_it() {
     let with_secret = || {
         let mut recording = deploy();
         let secret = |data: &str| json!({ "Name": "shop_db_pass", "Data": data });
@@ -495,19 +498,19 @@ fn a_changed_secret_leads_to_a_plan_that_makes_it_anew() {
     driver.keys("<esc>");
     let screen = driver.screen(80, 24);
     assert!(screen.contains("--rotate-secret shop_db_pass"), "{screen}");
-    assert_eq!(writes(&driver), before, "and only if it is wanted");
+    assert_eq!(writes(&driver), before, "nothing should be written without confirmation");
 }
 
-/// `r` on a stack: its earlier deploys, and one plan for all of it.
+/// `r` on a stack lists its earlier deploys and builds one plan for all of its services.
 #[test]
-fn a_stack_goes_back_to_an_earlier_deploy_as_a_whole() {
+fn stack_rolls_back_to_an_earlier_deploy() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9jr");
     let token = commands(&driver).rev().find_map(|command| match command {
         Command::PastDeploys(token, services) if services.len() == 3 => Some(*token),
         _ => None,
     });
-    let token = token.expect("its past is asked for");
+    let token = token.expect("the deploy history should be requested");
     let past = |secs, who: Option<&str>, image: &str| PastDeploy {
         stack: "shop".into(),
         deploy: StackDeploy { at: ago(secs), who: who.map(Into::into) },
@@ -547,7 +550,7 @@ fn a_stack_goes_back_to_an_earlier_deploy_as_a_whole() {
 }
 
 #[test]
-fn a_stack_without_another_deploy_says_so() {
+fn stack_rollback_without_an_earlier_deploy_explains_why() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9jr");
     let token = commands(&driver).rev().find_map(|command| match command {
@@ -558,9 +561,9 @@ fn a_stack_without_another_deploy_says_so() {
     assert!(driver.screen(80, 24).contains("no earlier deploy with other specs"));
 }
 
-/// Nothing ran when its removal was planned.
+/// No task was running when the removal was planned.
 #[test]
-fn a_stack_that_runs_by_now_is_not_removed_as_one_that_does_not() {
+fn stack_removal_is_replanned_when_tasks_start() {
     let mut idle = shop();
     idle.tasks.clear();
     let mut driver = Driver::new(&idle, false);
@@ -575,7 +578,7 @@ fn a_stack_that_runs_by_now_is_not_removed_as_one_that_does_not() {
 }
 
 #[test]
-fn a_deploy_that_is_not_in_the_audit_file_says_so_in_its_result() {
+fn deploy_card_reports_a_failed_audit_write() {
     let mut driver = with_plan();
     driver.keys("y");
     let steps = commands(&driver).find_map(|command| match command {
@@ -594,11 +597,11 @@ fn a_deploy_that_is_not_in_the_audit_file_says_so_in_its_result() {
 }
 
 #[test]
-fn a_write_of_a_deploy_whose_answer_was_lost_is_settled_once() {
+fn deploy_write_with_a_lost_response_is_resolved_once() {
     for (version, image, count, learned) in [
         (8, "shop_api:2", "1 of 3 written", &["taken"][..]),
         (7, "shop_api:1", "0 of 3 written", &["not carried out"]),
-        // Somebody else's, written before or after it.
+        // Someone else wrote a different spec, either before or after the deploy's write.
         (9, "shop_api:3", "0 of 3 written", &[]),
     ] {
         let mut swarm = shop();

@@ -1,4 +1,4 @@
-//! Problems and the time line, as an on-call goes through them.
+//! The Problems view and the timeline, as used by an on-call engineer.
 
 use skep::{
     cluster::{
@@ -29,7 +29,7 @@ fn told(driver: &Driver) -> Vec<&Command> {
 }
 
 #[test]
-fn a_manager_that_is_away_is_in_the_header_at_80_columns() {
+fn header_shows_an_unreachable_manager_at_80_columns() {
     let mut shop = shop();
     shop.nodes[1].manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     let driver = Driver::new(&shop, false);
@@ -39,18 +39,20 @@ fn a_manager_that_is_away_is_in_the_header_at_80_columns() {
 }
 
 #[test]
-fn no_remedy_is_cut() {
+fn remedies_are_not_truncated() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7z");
     let screen = driver.screen(80, 24);
-    let from = screen.lines().position(|line| line.contains(" do  ")).expect("a remedy");
-    let to = screen.lines().position(|line| line.contains(" seen  ")).expect("evidence");
+    let from =
+        screen.lines().position(|line| line.contains(" do  ")).expect("a remedy should be shown");
+    let to =
+        screen.lines().position(|line| line.contains(" seen  ")).expect("evidence should be shown");
     let remedies: Vec<&str> = screen.lines().skip(from).take(to - from).collect();
     assert!(remedies.iter().all(|line| !line.contains('…')), "{screen}");
 }
 
 #[test]
-fn a_problem_is_known_muted_and_loud_again() {
+fn problem_can_be_acknowledged_and_muted_until_the_mute_expires() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7");
     let screen = driver.screen(120, 40);
@@ -58,13 +60,16 @@ fn a_problem_is_known_muted_and_loud_again() {
     driver.keys("a");
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "– known").contains("shop_api"));
-    assert!(line(&screen, " ✗ ").contains("node-5"), "the strip goes on to the next");
+    assert!(
+        line(&screen, " ✗ ").contains("node-5"),
+        "the problem strip should show the next problem"
+    );
     let kept = told(&driver).into_iter().rev().find_map(|c| match c {
         Command::Quieted(quieted) => Some(quieted.clone()),
         _ => None,
     });
     assert_eq!(kept.unwrap()[0].quiet, Quiet::Acknowledged);
-    // The cursor stays on it, at the end of what is loud.
+    // The cursor followed the problem to its new position, below the active problems.
     driver.keys("a");
     assert!(line(&driver.screen(120, 40), "›").contains("✗ critical"));
     driver.keys("m");
@@ -76,9 +81,9 @@ fn a_problem_is_known_muted_and_loud_again() {
     assert!(line(&driver.screen(120, 40), "›").contains("✗ critical"));
 }
 
-/// The key of a service that fails without its database is for the database.
+/// The API fails because its database was scaled to zero, so `s` scales the database.
 #[test]
-fn a_service_that_was_stopped_is_scaled_from_the_problem_of_another() {
+fn scale_key_on_a_problem_targets_the_stopped_dependency() {
     let spec = |replicas: u64| -> std::sync::Arc<str> {
         format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{replicas}}}}}}}"#).as_str().into()
     };
@@ -98,7 +103,7 @@ fn a_service_that_was_stopped_is_scaled_from_the_problem_of_another() {
 }
 
 #[test]
-fn a_service_whose_only_task_is_replaced_is_busy_not_down() {
+fn service_replacing_its_only_task_is_shown_as_updating_not_down() {
     let replacing = |failed: bool, age| {
         let mut c = cluster().manager("m1").service("web", 1);
         c = c.update(UpdateState::Updating, "update in progress");
@@ -119,7 +124,7 @@ fn a_service_whose_only_task_is_replaced_is_busy_not_down() {
 }
 
 #[test]
-fn the_last_lines_of_the_failed_task_are_evidence() {
+fn problem_shows_the_last_log_lines_of_the_failed_task() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7");
     driver.later(1);
@@ -130,7 +135,7 @@ fn the_last_lines_of_the_failed_task_are_evidence() {
             _ => None,
         })
         .collect();
-    assert_eq!(asked.len(), 1, "asked once");
+    assert_eq!(asked.len(), 1, "the log should be requested only once");
     let frame = LogFrame {
         at: Some(ago(13)),
         output: Output::Stderr,
@@ -142,7 +147,7 @@ fn the_last_lines_of_the_failed_task_are_evidence() {
 }
 
 #[test]
-fn read_only_offers_no_write() {
+fn read_only_mode_hides_remedies_that_write() {
     let offers = |read_only| {
         let mut driver = Driver::new(&shop(), read_only);
         driver.keys("7");
@@ -154,7 +159,7 @@ fn read_only_offers_no_write() {
 }
 
 #[test]
-fn what_is_not_heard_of_any_more_does_not_age_into_problems() {
+fn stale_data_does_not_become_a_problem_while_disconnected() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("7");
     let mut cluster = shop();
@@ -167,7 +172,7 @@ fn what_is_not_heard_of_any_more_does_not_age_into_problems() {
     driver.heard(cluster.deltas(9));
     driver.later(1);
     let before = driver.screen(120, 40);
-    assert!(!before.contains("shop_db 0/1"), "it gets its time\n{before}");
+    assert!(!before.contains("shop_db 0/1"), "a new task should get time to start:\n{before}");
     let endpoint = "unix:///test.sock".to_owned();
     let wait = std::time::Duration::from_secs(5);
     driver.send(Event::Link(
@@ -177,7 +182,7 @@ fn what_is_not_heard_of_any_more_does_not_age_into_problems() {
     driver.later(600);
     let lost = driver.screen(120, 40);
     assert!(!lost.contains("shop_db 0/1"), "{lost}");
-    // Heard of again, and still preparing: now it is one.
+    // The task is still preparing after the reconnect, so now it is a problem.
     driver.connect(0);
     driver.heard(cluster.deltas(10));
     let back = driver.screen(120, 40);
@@ -185,7 +190,7 @@ fn what_is_not_heard_of_any_more_does_not_age_into_problems() {
 }
 
 #[test]
-fn what_dies_with_a_node() {
+fn blast_radius_page_matches_snapshots_and_requires_a_node() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("3/mgr-2<enter>b");
     for (width, height) in [(80, 24), (120, 40)] {
@@ -211,7 +216,7 @@ fn entry(secs: i64, name: &str, text: &str, gravity: Gravity, meaning: Meaning) 
 }
 
 #[test]
-fn the_time_line_goes_back_before_skep_came_and_is_sifted() {
+fn timeline_includes_stored_history_and_can_be_filtered() {
     let mut driver = Driver::new(&shop(), true);
     let past = vec![
         entry(7_200, "mgr-2", "ready → down", Gravity::Bad, Meaning::NodeLost),
@@ -222,11 +227,17 @@ fn the_time_line_goes_back_before_skep_came_and_is_sifted() {
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "12:03:12").contains("ready → down"));
     assert!(line(&screen, "failures in the last 2h").contains("4 failures"));
-    // In time, by what is bad, by kind, by object.
+    // Filter by time range, severity, object and kind.
     driver.keys(">>");
-    assert!(driver.screen(120, 40).contains("12:03:12"), "two hours ago is within six");
+    assert!(
+        driver.screen(120, 40).contains("12:03:12"),
+        "the 6h range should include a 2h-old event"
+    );
     driver.keys(">");
-    assert!(!driver.screen(120, 40).contains("12:03:12"), "and not within one");
+    assert!(
+        !driver.screen(120, 40).contains("12:03:12"),
+        "the 1h range should exclude a 2h-old event"
+    );
     driver.keys("<<<");
     driver.keys("VV");
     let screen = driver.screen(120, 40);
@@ -242,12 +253,12 @@ fn the_time_line_goes_back_before_skep_came_and_is_sifted() {
 }
 
 #[test]
-fn what_is_done_through_skep_is_in_the_time_line_with_who_did_it() {
+fn applied_action_appears_in_the_timeline_with_its_user() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_web<enter>s7<enter>");
     driver.answer_documents(vec![document("shop_web", 6)]);
     driver.keys("y5");
-    assert!(!driver.screen(120, 40).contains("6 → 7 by tester"), "nobody knows yet");
+    assert!(!driver.screen(120, 40).contains("6 → 7 by tester"), "the outcome is not known yet");
     let taken = Outcome::Taken { version: 9, warnings: Vec::new() };
     driver.send(Event::Outcome(ServiceId::from("id-of-shop_web").into(), Box::new(taken)));
     let screen = driver.screen(120, 40);
@@ -255,7 +266,7 @@ fn what_is_done_through_skep_is_in_the_time_line_with_who_did_it() {
     assert!(
         !told(&driver).iter().any(|c| matches!(c, Command::Remember(entries)
             if entries.iter().any(|e| e.meaning == Meaning::Action))),
-        "the audit file has it: not twice"
+        "actions are already in the audit file and should not be stored twice"
     );
 }
 
@@ -266,7 +277,7 @@ fn written(driver: &Driver) -> Option<(std::path::PathBuf, String, bool)> {
     })
 }
 
-/// skep, started in a folder of the home.
+/// Starts the UI with a working directory inside the user's home directory.
 fn in_a_folder(read_only: bool) -> Driver {
     let folder = "/home/ann/incidents/2026-11-21 checkout down".into();
     let opening = Opening { folder, home: Some("/home/ann".into()), ..Opening::default() };
@@ -284,10 +295,10 @@ fn in_a_folder(read_only: bool) -> Driver {
 }
 
 #[test]
-fn the_report_is_a_new_file_with_all_that_is_known() {
+fn incident_report_is_written_to_a_new_file() {
     let mut driver = in_a_folder(true);
     driver.keys("R");
-    assert!(written(&driver).is_none(), "the log is read first");
+    assert!(written(&driver).is_none(), "the report should wait for the log");
     assert!(driver.screen(80, 24).contains("reading 1 log for the report…"));
     let asked = told(&driver).into_iter().find_map(|c| match c {
         Command::LastLines(task) => Some(task.clone()),
@@ -301,20 +312,23 @@ fn the_report_is_a_new_file_with_all_that_is_known() {
     let folder = std::path::Path::new("/home/ann/incidents/2026-11-21 checkout down");
     assert_eq!(path, folder.join(name));
     assert!(fresh);
-    assert!(!driver.screen(80, 24).contains("is written"), "not before it is");
+    assert!(
+        !driver.screen(80, 24).contains("is written"),
+        "success should be reported only after the write"
+    );
     let done = driver.effects.iter().find_map(|e| match e {
         Effect::Write { done, .. } => Some(done.clone()),
         _ => None,
     });
     driver.app.update(Msg::File(FileNews::Written(done.unwrap())), driver.now);
-    // All of the path can be read, on two lines where one is too short.
+    // The full path is shown, wrapped onto a second line if necessary.
     let screen = driver.screen(80, 24);
     let shown: String =
         screen.lines().rev().take(2).collect::<Vec<_>>().into_iter().rev().collect();
     let shown = shown.split_whitespace().collect::<Vec<_>>().join(" ");
     let said = format!("the last hour is written to ~/incidents/2026-11-21 checkout down/{name}");
     assert_eq!(shown, said, "{screen}");
-    // It goes with the next key, once it could be read.
+    // Once the user has had time to read the message, the next key dismisses it.
     driver.later(1);
     driver.keys("j");
     assert!(!driver.screen(80, 24).contains("the last hour"), "{}", driver.screen(80, 24));
@@ -330,7 +344,7 @@ fn the_report_is_a_new_file_with_all_that_is_known() {
 }
 
 #[test]
-fn a_log_that_is_not_read_in_time_does_not_hold_up_the_report() {
+fn slow_log_does_not_block_the_report() {
     let mut driver = in_a_folder(true);
     driver.keys("R");
     driver.later(4);
@@ -344,7 +358,7 @@ fn a_log_that_is_not_read_in_time_does_not_hold_up_the_report() {
 }
 
 #[test]
-fn what_is_new_is_handed_on_to_be_kept_and_nothing_twice() {
+fn new_timeline_entries_are_stored_exactly_once() {
     let mut driver = Driver::new(&shop(), true);
     let mut cluster = shop();
     for secs in 1..=3 {
@@ -367,12 +381,12 @@ fn what_is_new_is_handed_on_to_be_kept_and_nothing_twice() {
     assert!(!kept.is_empty() && kept.iter().all(|e| e.gravity != Gravity::Quiet));
 }
 
-/// The shop, with a node that was back before Problems was opened.
+/// Returns the shop fixture after its down node recovered while the Problems view was closed.
 fn with_something_over() -> (Driver, crate::cluster_fixture::Cluster) {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7");
     driver.screen(80, 24);
-    // The cursor is on it when it comes back.
+    // The node's problem is selected at the time it is resolved.
     driver.keys("j");
     assert!(line(&driver.screen(80, 24), "›").contains("node-5"));
     driver.keys("<esc>");
@@ -380,7 +394,7 @@ fn with_something_over() -> (Driver, crate::cluster_fixture::Cluster) {
     (driver, c)
 }
 
-/// The lost node of the shop is back.
+/// Reports that node-5, the down node of the shop fixture, is ready again.
 fn node_returns(driver: &mut Driver) -> crate::cluster_fixture::Cluster {
     let mut c = shop();
     for node in c.nodes.iter_mut().filter(|n| &*n.hostname == "node-5") {
@@ -393,7 +407,7 @@ fn node_returns(driver: &mut Driver) -> crate::cluster_fixture::Cluster {
 }
 
 #[test]
-fn problems_open_at_the_worst_and_what_is_over_comes_last() {
+fn problems_view_selects_the_worst_and_lists_resolved_problems_last() {
     let (mut driver, mut c) = with_something_over();
     driver.keys("7");
     let screen = driver.screen(80, 24);
@@ -401,12 +415,12 @@ fn problems_open_at_the_worst_and_what_is_over_comes_last() {
     driver.keys("G");
     let screen = driver.screen(80, 24);
     assert!(line(&screen, "›").contains("✓ resolved"), "{screen}");
-    assert!(screen.contains("1 resolved)"), "each row is counted\n{screen}");
+    assert!(screen.contains("1 resolved)"), "the title should count resolved rows:\n{screen}");
     assert!(!screen.contains("  do  ") && line(&screen, " over ").contains("since"), "{screen}");
-    // From the Overview it opens at the worst again; and back from a page it is where it was.
+    // Reopening the view from the Overview selects the worst problem again.
     driver.keys("17");
     assert!(line(&driver.screen(80, 24), "›").contains("✗ critical"));
-    // A removed node is no news at all.
+    // The resolved problem disappears when its node is removed.
     c.nodes.retain(|n| &*n.hostname != "node-5");
     driver.heard(c.deltas(3));
     driver.later(2);
@@ -415,14 +429,14 @@ fn problems_open_at_the_worst_and_what_is_over_comes_last() {
 }
 
 #[test]
-fn the_cursor_does_not_rest_on_what_is_over_while_something_is_wrong() {
+fn selection_moves_to_the_worst_problem_when_its_own_is_resolved() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7j");
     assert!(line(&driver.screen(80, 24), "›").contains("node-5"));
     node_returns(&mut driver);
     let worst = line(&driver.screen(80, 24), "✗ critical").to_owned();
     assert!(line(&driver.screen(80, 24), "›").contains(worst.trim_matches('│')), "{worst}");
-    // Who goes there stays there, and 7 leads back.
+    // A resolved problem that the user selects stays selected. `7` returns to the worst one.
     driver.keys("G");
     driver.later(2);
     assert!(line(&driver.screen(80, 24), "›").contains("✓ resolved"));
@@ -431,7 +445,7 @@ fn the_cursor_does_not_rest_on_what_is_over_while_something_is_wrong() {
 }
 
 #[test]
-fn the_strip_is_over_a_page_and_its_key_works_there() {
+fn problem_strip_and_its_key_work_on_a_details_page() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2d");
     let screen = driver.screen(80, 24);
@@ -453,25 +467,34 @@ fn tab_scrolls_the_detail_of_a_problem_and_z_enlarges_it() {
     assert!(above.contains("Problems") && above.contains("lines 1–"), "{above}");
     driver.keys("G");
     let below = driver.screen(80, 24);
-    assert_ne!(last(&above), last(&below), "it scrolls\n{below}");
-    assert!(line(&below, "✗ critical").contains("shop_api"), "the cursor stays\n{below}");
+    assert_ne!(last(&above), last(&below), "the details should scroll:\n{below}");
+    assert!(
+        line(&below, "✗ critical").contains("shop_api"),
+        "the selection should not move:\n{below}"
+    );
     driver.keys("<tab>j");
-    assert!(line(&driver.screen(80, 24), "›").contains("node-5"), "the list has the keys again");
+    assert!(
+        line(&driver.screen(80, 24), "›").contains("node-5"),
+        "focus should return to the list"
+    );
     driver.keys("kz");
     let large = driver.screen(80, 24);
     assert!(
         large.contains("the same error each time") && !large.contains("STATE"),
-        "all of it\n{large}"
+        "the details should fill the screen:\n{large}"
     );
     driver.keys("<esc>");
     assert!(driver.screen(80, 24).contains("STATE"));
     for key in ["z", "z", "<tab>", "<s-tab>", "<tab>"] {
         driver.keys(key);
-        assert!(!driver.screen(80, 24).contains("Events"), "{key} leads nowhere else");
+        assert!(
+            !driver.screen(80, 24).contains("Events"),
+            "{key} should not leave the Problems view"
+        );
     }
 }
 
-/// Services whose names are long, and alike.
+/// Returns a cluster whose services have long, similar names.
 fn long_names() -> crate::cluster_fixture::Cluster {
     let mut c = cluster().manager("mgr-1").manager("mgr-2").manager("mgr-3").node("node-4");
     for name in ["checkout-api", "checkout-web", "checkout-worker", "payments-api"] {
@@ -498,7 +521,7 @@ fn long_names() -> crate::cluster_fixture::Cluster {
 }
 
 #[test]
-fn long_names_stay_apart_on_a_small_screen() {
+fn long_names_stay_distinguishable_on_a_small_screen() {
     let mut driver = Driver::new(&long_names(), true);
     for (keys, width, height) in [("2", 80, 24), ("4", 80, 24), ("1", 120, 40), ("1", 160, 50)] {
         driver.keys(keys);
@@ -510,7 +533,7 @@ fn long_names_stay_apart_on_a_small_screen() {
 }
 
 #[test]
-fn a_row_of_problems_has_the_cause_where_its_sentence_has_no_room() {
+fn narrow_problem_row_shows_the_short_form_of_the_cause() {
     let mut driver = Driver::new(&long_names(), true);
     driver.keys("7");
     let screen = driver.screen(80, 24);
@@ -525,7 +548,7 @@ fn a_row_of_problems_has_the_cause_where_its_sentence_has_no_room() {
 }
 
 #[test]
-fn nothing_is_cut_beside_empty_room() {
+fn long_name_is_not_truncated_when_there_is_space() {
     let name = format!("acme-corp-product-{}", "x".repeat(43));
     let cluster = shop().service(&name, 1);
     let mut driver = Driver::new(&cluster, false);
@@ -534,9 +557,10 @@ fn nothing_is_cut_beside_empty_room() {
     assert!(screen.contains(&name), "{screen}");
 }
 
-/// The last list has one of three managers, and no other comes: the header and the findings say the same.
+/// The last node list has one healthy manager out of three, and then updates stop. The header and
+/// the findings must agree.
 #[test]
-fn a_swarm_that_falls_silent_without_quorum_has_lost_it() {
+fn swarm_that_stops_responding_without_a_majority_reports_quorum_lost() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
     c.nodes[2].state = NodeState::Down;
     let mut driver = Driver::new(&c, false);

@@ -1,4 +1,4 @@
-//! Every view and overlay, as it looks.
+//! Rendering and behavior of the main views and popups.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use serde_json::json;
@@ -38,7 +38,7 @@ pub fn document(name: &str, replicas: u64) -> Document {
     Document::read(&raw).unwrap()
 }
 
-/// What happened: the engine's words and a task's fall.
+/// Returns a driver whose timeline has an engine event and a task failure.
 fn with_events() -> Driver {
     let cluster = shop();
     let mut driver = Driver::new(&cluster, false);
@@ -72,7 +72,7 @@ fn with_events() -> Driver {
 }
 
 #[test]
-fn all_views() {
+fn main_views_match_snapshots() {
     for (key, name) in [
         ("1", "overview"),
         ("2", "services"),
@@ -89,7 +89,7 @@ fn all_views() {
 }
 
 #[test]
-fn history_is_folded_under_the_live_task_and_opens() {
+fn task_history_is_collapsed_under_the_current_task_and_expands() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter><enter>");
     assert!(driver.screen(120, 40).contains("+3"));
@@ -98,7 +98,7 @@ fn history_is_folded_under_the_live_task_and_opens() {
 }
 
 #[test]
-fn a_plan_its_question_and_what_follows() {
+fn scale_plan_is_confirmed_with_y_and_then_tracked() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>s5<enter>");
     driver.answer_documents(vec![document("shop_api", 3)]);
@@ -112,7 +112,7 @@ fn a_plan_its_question_and_what_follows() {
 }
 
 #[test]
-fn an_action_that_the_audit_file_lacks_says_so_until_it_is_dismissed() {
+fn failed_audit_write_is_shown_until_the_action_is_dismissed() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>s5<enter>");
     driver.answer_documents(vec![document("shop_api", 3)]);
@@ -122,8 +122,13 @@ fn an_action_that_the_audit_file_lacks_says_so_until_it_is_dismissed() {
     driver.send(Event::Unrecorded(target.clone(), why.into()));
     let said = "not in the audit file: No space left on device";
     let times = |driver: &Driver| driver.screen(120, 40).matches(said).count();
-    assert_eq!(times(&driver), 2, "at once, and with the action:\n{}", driver.screen(120, 40));
-    // What else can't be kept on a full disk does not take its place.
+    assert_eq!(
+        times(&driver),
+        2,
+        "expected in both the toast and the card:\n{}",
+        driver.screen(120, 40)
+    );
+    // A later storage error from the same full disk does not replace the message.
     driver.send(Event::NotKept("the new spec can't be kept".into()));
     assert_eq!(times(&driver), 2, "{}", driver.screen(120, 40));
     let refused = Outcome::Refused("no such image".into());
@@ -135,7 +140,7 @@ fn an_action_that_the_audit_file_lacks_says_so_until_it_is_dismissed() {
 }
 
 #[test]
-fn zero_replicas_want_the_name() {
+fn scaling_to_zero_requires_typing_the_name() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>s0<enter>");
     driver.answer_documents(vec![document("shop_api", 3)]);
@@ -144,7 +149,7 @@ fn zero_replicas_want_the_name() {
     let sent = |d: &Driver| format!("{:?}", d.effects).contains("CarryOut");
     assert!(!sent(&driver));
     driver.keys("<esc>");
-    assert!(driver.screen(120, 40).contains("replicas:"), "Esc goes back to the input");
+    assert!(driver.screen(120, 40).contains("replicas:"), "Esc should return to the prompt");
     driver.keys("<enter>");
     driver.answer_documents(vec![document("shop_api", 3)]);
     driver.keys("shop_api<enter>");
@@ -152,7 +157,7 @@ fn zero_replicas_want_the_name() {
 }
 
 #[test]
-fn a_conflict_shows_the_new_plan() {
+fn version_conflict_shows_a_new_plan() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>s5<enter>");
     driver.answer_documents(vec![document("shop_api", 3)]);
@@ -164,7 +169,7 @@ fn a_conflict_shows_the_new_plan() {
 }
 
 #[test]
-fn an_edit_outlives_a_conflict() {
+fn editor_changes_survive_a_version_conflict() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>e");
     driver.answer_documents(vec![document("shop_api", 3)]);
@@ -179,9 +184,9 @@ fn an_edit_outlives_a_conflict() {
     assert!(screen.contains("Mode: dnsrr") && !screen.contains("hunter2"), "{screen}");
 }
 
-/// Without a link nobody sees whether the tasks stay up.
+/// Without a connection, skep can't see whether the tasks stay up.
 #[test]
-fn an_action_is_not_done_by_the_time_without_a_link() {
+fn action_does_not_complete_while_disconnected() {
     let swarm = cluster().manager("m1").node("n2").service("web", 3);
     let mut driver = Driver::new(&swarm, false);
     driver.keys("2s3<enter>");
@@ -198,14 +203,14 @@ fn an_action_is_not_done_by_the_time_without_a_link() {
     driver.later(1);
     assert!(!is_done(&driver), "{}", driver.screen(120, 40));
     driver.later(10);
-    assert!(!is_done(&driver), "nobody has read its tasks since");
+    assert!(!is_done(&driver), "the tasks have not been listed since the reconnect");
     driver.heard(swarm.deltas(9));
     driver.later(0);
     assert!(is_done(&driver), "{}", driver.screen(120, 40));
 }
 
 #[test]
-fn an_unknown_outcome_is_read_back_once_there_is_a_link() {
+fn unknown_outcome_is_resolved_after_reconnecting() {
     for (replicas, says) in
         [(5, "converging"), (3, "not carried out so far"), (7, "somebody else has changed")]
     {
@@ -228,12 +233,12 @@ fn an_unknown_outcome_is_read_back_once_there_is_a_link() {
         assert_eq!(late.contains("not carried out (conn"), replicas == 3, "{late}");
         let writes =
             driver.effects.iter().filter(|e| format!("{e:?}").contains("CarryOut")).count();
-        assert_eq!(writes, 1, "never sent twice");
+        assert_eq!(writes, 1, "the write should not be retried");
     }
 }
 
 #[test]
-fn pages() {
+fn describe_pages_match_snapshots() {
     for (keys, name) in
         [("2/shop_api<enter>d", "describe_service"), ("3/node-5<enter>d", "describe_node")]
     {
@@ -247,7 +252,7 @@ fn pages() {
 }
 
 #[test]
-fn help_palette_and_editor() {
+fn help_palette_and_editor_match_snapshots() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("?");
     check("help", &driver);
@@ -261,11 +266,14 @@ fn help_palette_and_editor() {
     driver.keys("Nonsense: 1<enter><c-s>");
     assert!(driver.screen(120, 40).contains("line 1: 'Nonsense' is not a field"));
     driver.keys("<esc>");
-    assert!(driver.screen(120, 40).contains("discard the changes?"), "what was typed is not lost");
+    assert!(
+        driver.screen(120, 40).contains("discard the changes?"),
+        "Esc should ask before discarding edits"
+    );
 }
 
 #[test]
-fn the_editor_pages_through_a_long_spec() {
+fn editor_pages_through_a_long_spec() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>e");
     let mut long = document("shop_api", 3);
@@ -284,7 +292,7 @@ fn the_editor_pages_through_a_long_spec() {
     assert_eq!(shown(&driver)[0], 1 + rows);
     driver.keys("<c-v>");
     assert_eq!(shown(&driver)[0], 1 + 2 * rows);
-    // The last page is a full one.
+    // The last page fills the editor.
     driver.keys("<pgdn>");
     let end = shown(&driver);
     assert_eq!(end.len(), rows);
@@ -296,14 +304,14 @@ fn the_editor_pages_through_a_long_spec() {
         driver.press(KeyEvent::new(code, KeyModifiers::CONTROL));
         assert_eq!(shown(&driver)[0], first);
     }
-    // What is typed goes to the line that it leads to.
+    // Paging moves the text cursor too.
     driver.keys("<pgdn><pgup><pgup>#");
     assert!(driver.screen(80, 24).contains(" 1 #Name"), "{}", driver.screen(80, 24));
     assert!(driver.screen(120, 24).contains("PgUp PgDn page"));
 }
 
 #[test]
-fn logs_of_a_service() {
+fn service_logs_match_snapshots() {
     let cluster = shop();
     let mut driver = Driver::new(&cluster, false);
     driver.keys("2/shop_web<enter>l");
@@ -338,7 +346,7 @@ fn logs_of_a_service() {
 }
 
 #[test]
-fn a_lost_link_keeps_the_last_state_dimmed_with_its_age() {
+fn lost_connection_shows_the_last_state_dimmed_with_its_age() {
     let mut driver = Driver::new(&shop(), false);
     driver.later(20);
     let lost = Link::Lost {
@@ -352,16 +360,20 @@ fn a_lost_link_keeps_the_last_state_dimmed_with_its_age() {
     check("lost", &driver);
     let before = driver.screen(120, 40);
     driver.heard(vec![Delta::Nodes(vec![])]);
-    assert_eq!(driver.screen(120, 40), before, "what comes late from an older link is discarded");
+    assert_eq!(
+        driver.screen(120, 40),
+        before,
+        "late updates from an older connection should be discarded"
+    );
 }
 
 #[test]
-fn nothing_heard_yet_is_no_emptiness() {
+fn connecting_screen_does_not_look_like_an_empty_cluster() {
     check("connecting", &Driver::unconnected(false));
 }
 
 #[test]
-fn every_key_is_calm_while_nothing_is_loaded() {
+fn keys_are_harmless_before_data_is_loaded() {
     for view in ["1", "2", "3", "4", "5", "6", "7"] {
         for keys in [
             "s", "u", "r", "f", "l", "d", "y", "c", "h", "o", "O", "p", "z", "x", "R", " ", "g",
@@ -381,7 +393,7 @@ fn every_key_is_calm_while_nothing_is_loaded() {
 }
 
 #[test]
-fn paused_shows_the_past_and_says_so() {
+fn pause_freezes_the_screen_and_shows_an_indicator() {
     let cluster = shop();
     let mut driver = Driver::new(&cluster, false);
     driver.keys("p");
@@ -392,20 +404,23 @@ fn paused_shows_the_past_and_says_so() {
     let screen = driver.screen(120, 40);
     assert!(screen.contains("PAUSED 5s") && !screen.contains("node-6"), "{screen}");
     driver.keys("p");
-    assert!(driver.screen(120, 40).contains("node-6"), "data flowed on");
+    assert!(
+        driver.screen(120, 40).contains("node-6"),
+        "updates received while paused should appear"
+    );
 }
 
 #[test]
 fn ages_use_the_managers_clock() {
     let mut driver = Driver::new(&shop(), false);
-    // Our clock is an hour behind the manager's.
+    // The local clock is an hour behind the manager's.
     driver.connect(3_600_000_000_000);
     let screen = driver.screen(120, 40);
     assert!(screen.contains("clock 1h behind") && screen.contains("15:03:12"), "{screen}");
 }
 
 #[test]
-fn read_only_hides_what_writes() {
+fn read_only_mode_hides_write_actions() {
     let mut driver = Driver::new(&shop(), true);
     let screen = driver.screen(120, 40);
     assert!(screen.contains(" RO ") && !screen.contains("scale"), "{screen}");
@@ -417,7 +432,7 @@ fn read_only_hides_what_writes() {
 }
 
 #[test]
-fn the_selection_follows_the_object() {
+fn selection_stays_on_its_object_when_rows_move() {
     let mut cluster = shop();
     let mut driver = Driver::new(&cluster, false);
     driver.keys("2oG");
@@ -432,11 +447,11 @@ fn the_selection_follows_the_object() {
     driver.heard(cluster.deltas(2));
     assert_eq!(name(&on(&driver)), before);
     driver.keys("O");
-    assert_eq!(name(&on(&driver)), before, "also across a resort");
+    assert_eq!(name(&on(&driver)), before, "the selection should survive reversing the sort");
 }
 
 #[test]
-fn any_size_can_be_drawn() {
+fn views_render_at_any_size() {
     let mut driver = with_events();
     for keys in ["1", "2", "3", "4", "5", "6", "7", "?", "<esc>:", "<esc>d", "<esc>1s"] {
         driver.keys(keys);
@@ -447,14 +462,14 @@ fn any_size_can_be_drawn() {
 }
 
 #[test]
-fn a_summary_when_there_is_no_room() {
+fn tiny_screen_and_healthy_overview_match_snapshots() {
     insta::assert_snapshot!("tiny_50x5", Driver::new(&shop(), false).screen(50, 5));
     let calm = Cluster::default().manager("m1").service("web", 2);
     insta::assert_snapshot!("calm_80x24", Driver::new(&calm, false).screen(80, 24));
 }
 
 #[test]
-fn several_clusters_together() {
+fn clusters_view_and_header_summarize_several_clusters() {
     use skep::session::{ManagerLine, Reach, Way};
     let open = |no, name: &str, production| skep::ui::OpenCluster {
         name: Some(name.into()),
@@ -492,18 +507,21 @@ fn several_clusters_together() {
     driver.send_to(2, Event::Link(Generation(1), lost));
     driver.keys("8");
     check("clusters", &driver);
-    // Whatever is elsewhere in trouble is told in the header of every cluster.
+    // Each cluster's header mentions problems in the other clusters.
     driver.keys("<esc>]");
-    assert!(driver.screen(120, 40).contains("✗ lab +1 "), "the worst, and how many more");
+    assert!(
+        driver.screen(120, 40).contains("✗ lab +1 "),
+        "expected the worst cluster and a count of the rest"
+    );
     driver.keys(":cluster prod<enter>2");
     assert!(driver.screen(80, 24).contains("PRODUCTION prod"));
-    // The problem of a cluster leads to what it is about.
+    // Enter on a problem switches to the affected cluster.
     driver.keys("]8<tab><tab>j<enter>");
     assert!(driver.screen(120, 40).contains("PRODUCTION prod"), "{}", driver.screen(120, 40));
 }
 
 #[test]
-fn production_wants_every_plan_typed() {
+fn production_requires_typing_the_name_for_every_plan() {
     let grant = skep::commands::permit(skep::grant::ClusterNo(0), false, true);
     let open = skep::ui::OpenCluster {
         name: Some("prod".into()),
@@ -522,18 +540,18 @@ fn production_wants_every_plan_typed() {
     driver.answer_documents(vec![document("shop_api", 3)]);
     driver.keys("y<enter>");
     let sent = |d: &Driver| d.effects.iter().any(|e| format!("{e:?}").contains("CarryOut"));
-    assert!(!sent(&driver), "y is not enough");
+    assert!(!sent(&driver), "y alone should not confirm");
     driver.keys("<c-u>shop_api<enter>");
     assert!(sent(&driver), "{}", driver.screen(120, 40));
 }
 
 #[test]
-fn what_watching_costs() {
+fn stats_page_shows_the_cost_of_watching() {
     use skep::session::{Spent, Usage};
     let mut driver = Driver::new(&shop(), true);
     driver.keys(":stats<enter>");
     let asks = |e: &Effect| matches!(e, Effect::Session(_, Command::Usage));
-    assert!(driver.effects.iter().any(asks), "it is asked for");
+    assert!(driver.effects.iter().any(asks), "usage should be requested");
     let ms = std::time::Duration::from_millis;
     let spent = |name, requests, bytes, time, interval| Spent {
         name,
@@ -563,7 +581,7 @@ fn what_watching_costs() {
 }
 
 #[test]
-fn a_filter_finds_a_task_by_any_part_of_it() {
+fn task_filter_supports_substring_regex_fuzzy_and_negation() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("4");
     let count = |driver: &mut Driver, filter: &str| {
@@ -594,7 +612,7 @@ fn a_filter_finds_a_task_by_any_part_of_it() {
 }
 
 #[test]
-fn a_filter_that_is_typed_on_finds_what_a_fresh_one_does() {
+fn incremental_filter_matches_a_fresh_filter() {
     let mut cluster = shop();
     let rows = |d: &Driver| {
         let screen = d.screen(160, 60);
@@ -606,8 +624,8 @@ fn a_filter_that_is_typed_on_finds_what_a_fresh_one_does() {
     let (mut most, mut list) = (0, 100);
     for text in ["shop_w", "api:1.8", "node-4", "task0000", "weird", "!run", "!weird"] {
         typed.keys("/<c-u>");
-        // Tasks change between two letters, and when all is typed: found before and not any more, or
-        // the other way.
+        // Change tasks between keystrokes and after the last one, so that they start or stop
+        // matching.
         for at in 0..text.len() + 10 {
             let so_far = &text[..text.len().min(at + 1)];
             typed.keys(text.get(at..=at).unwrap_or(""));
@@ -627,7 +645,7 @@ fn a_filter_that_is_typed_on_finds_what_a_fresh_one_does() {
         }
         typed.keys("<enter>");
     }
-    assert!(most > 5, "something was found");
+    assert!(most > 5, "the filters should match some rows");
 }
 
 #[test]
@@ -642,9 +660,9 @@ fn both_tasks_of_a_start_first_update_are_listed() {
     assert!(states[1].contains("pending"), "{screen}");
 }
 
-/// A job's first slot is 0, wherever its task ran.
+/// A job's slots start at 0, so slot 0 must not be grouped by node.
 #[test]
-fn the_runs_of_a_jobs_first_slot_are_one_row() {
+fn runs_of_job_slot_zero_share_one_row() {
     let mut c = cluster().manager("m1").node("n2").service("job", 2);
     c.last().mode = Mode::ReplicatedJob { concurrent: 1, total: 1 };
     c.tasks.truncate(1);
@@ -662,7 +680,7 @@ fn the_runs_of_a_jobs_first_slot_are_one_row() {
 }
 
 #[test]
-fn long_names_leave_room_in_the_header_for_a_lost_link() {
+fn long_cluster_names_do_not_hide_a_lost_connection_in_the_header() {
     let open = |name: &str| skep::ui::OpenCluster {
         name: Some(name.into()),
         production: true,

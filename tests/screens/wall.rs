@@ -1,4 +1,4 @@
-//! The wall: its pages, what it never does, and ten days of it.
+//! Wall mode: its pages, its alerts, and a simulated ten-day run.
 
 use std::{cell::RefCell, io::Write, rc::Rc, time::Duration};
 
@@ -39,7 +39,7 @@ fn lose(driver: &mut Driver, generation: u64) {
 }
 
 #[test]
-fn all_pages() {
+fn wall_pages_match_snapshots() {
     let mut driver = on_the_wall(&shop(), WallSettings::default());
     for page in ["figures", "problems", "services", "nodes", "failures"] {
         for (width, height) in SIZES {
@@ -59,7 +59,7 @@ fn all_pages() {
 }
 
 #[test]
-fn a_huge_name_leaves_room_for_the_other_problems() {
+fn huge_service_name_does_not_hide_other_problems() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3");
     for name in ["w".repeat(100_000), "shop_api".into()] {
         c = c.service(&name, 2);
@@ -78,7 +78,7 @@ fn a_huge_name_leaves_room_for_the_other_problems() {
 }
 
 #[test]
-fn no_key_changes_anything_from_the_wall() {
+fn no_key_on_the_wall_starts_a_write() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("w");
     driver.effects.clear();
@@ -94,11 +94,11 @@ fn no_key_changes_anything_from_the_wall() {
     let other: Vec<_> = driver.effects.iter().filter(|e| !harmless(e)).collect();
     assert!(other.is_empty(), "{other:?}");
     driver.keys("w");
-    assert!(driver.screen(120, 40).contains("╭ Services"), "and back");
+    assert!(driver.screen(120, 40).contains("╭ Services"), "w should close the wall");
 }
 
 #[test]
-fn pages_turn_by_themselves_and_stay_when_held() {
+fn pages_rotate_automatically_until_held() {
     let mut driver = on_the_wall(&shop(), WallSettings::default());
     let title = |d: &Driver| d.screen(120, 40).lines().next().unwrap_or("").to_owned();
     let mut seen = Vec::new();
@@ -118,7 +118,7 @@ fn pages_turn_by_themselves_and_stay_when_held() {
     assert_eq!(driver.screen(120, 40).lines().nth(3).map(str::to_owned), held);
 }
 
-/// The Swarm is heard all the while.
+/// Advances the clock by `secs` seconds and sends an empty update every second.
 fn watch(driver: &mut Driver, secs: u32) {
     for _ in 0..secs {
         driver.later(1);
@@ -126,7 +126,7 @@ fn watch(driver: &mut Driver, secs: u32) {
     }
 }
 
-/// Nodes are lost, or are back.
+/// Sets the state of the named nodes and sends the new node list.
 fn nodes(driver: &mut Driver, cluster: &mut Cluster, names: &[&str], state: NodeState) {
     for node in cluster.nodes.iter_mut().filter(|node| names.contains(&&*node.hostname)) {
         node.state = state.clone();
@@ -136,7 +136,7 @@ fn nodes(driver: &mut Driver, cluster: &mut Cluster, names: &[&str], state: Node
 }
 
 #[test]
-fn only_what_is_so_now_is_told_outside() {
+fn alerts_fire_only_for_current_problems() {
     let wall = WallSettings { on_critical: vec!["page-me".into()], ..WallSettings::default() };
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("w1").node("w2");
     let mut driver = on_the_wall(&c, wall);
@@ -152,7 +152,7 @@ fn only_what_is_so_now_is_told_outside() {
     watch(&mut driver, 2);
     nodes(&mut driver, &mut c, &["w1"], NodeState::Ready);
     watch(&mut driver, 10);
-    assert!(told(&driver).is_empty(), "it was so for a moment: {:?}", told(&driver));
+    assert!(told(&driver).is_empty(), "a brief outage should not alert: {:?}", told(&driver));
     nodes(&mut driver, &mut c, &["m3"], NodeState::Down);
     watch(&mut driver, 10);
     assert_eq!(told(&driver).len(), 1);
@@ -160,19 +160,27 @@ fn only_what_is_so_now_is_told_outside() {
     watch(&mut driver, 20);
     nodes(&mut driver, &mut c, &["w1"], NodeState::Ready);
     watch(&mut driver, 60);
-    assert_eq!(told(&driver).len(), 1, "over before it was its turn: {:?}", told(&driver));
+    assert_eq!(
+        told(&driver).len(),
+        1,
+        "a problem resolved during the cooldown should not alert: {:?}",
+        told(&driver)
+    );
     nodes(&mut driver, &mut c, &["w2"], NodeState::Down);
     watch(&mut driver, 10);
     assert!(told(&driver)[1].contains("w2"), "{:?}", told(&driver));
     nodes(&mut driver, &mut c, &["m2"], NodeState::Down);
     watch(&mut driver, 10);
     let all = told(&driver);
-    assert!(all.len() == 3 && all[2].contains("quorum lost"), "the worst does not wait: {all:?}");
+    assert!(
+        all.len() == 3 && all[2].contains("quorum lost"),
+        "quorum loss should skip the cooldown: {all:?}"
+    );
 }
 
-/// Rung and run once for what is new, and not again at once.
+/// The bell and the command fire once per new problem, with a cooldown between alerts.
 #[test]
-fn what_is_new_and_critical_is_told_outside() {
+fn new_critical_problem_triggers_an_alert() {
     let wall = WallSettings {
         bell: true,
         on_critical: vec!["page-me".into(), "now".into()],
@@ -199,7 +207,7 @@ fn what_is_new_and_critical_is_told_outside() {
         node.version += 100;
         driver.heard(vec![Delta::Nodes(c.nodes.clone())]);
         watch(&mut driver, 7);
-        assert_eq!(calls(&driver).len(), 1, "after {} of two", at + 1);
+        assert_eq!(calls(&driver).len(), 1, "after {} of 2 node failures", at + 1);
     }
     let first = calls(&driver).remove(0);
     let said = |key: &str| &first.iter().find(|(k, _)| *k == key).unwrap().1;
@@ -207,12 +215,12 @@ fn what_is_new_and_critical_is_told_outside() {
     assert!(!said("SKEP_MESSAGE").contains('\u{1b}'), "{}", said("SKEP_MESSAGE"));
     assert!(driver.effects.iter().any(|e| matches!(e, Effect::Bell)));
     watch(&mut driver, 70);
-    assert_eq!(calls(&driver).len(), 2, "the second, when it may be told again");
+    assert_eq!(calls(&driver).len(), 2, "the second alert should fire after the cooldown");
 }
 
-/// A wall that starts, or starts again, in the middle of an outage tells of it once.
+/// Covers a wall that starts or reconnects in the middle of an outage.
 #[test]
-fn an_outage_at_the_start_is_told_outside_once() {
+fn outage_at_startup_alerts_once() {
     let wall = || WallSettings {
         bell: true,
         on_critical: vec!["page-me".into()],
@@ -225,7 +233,7 @@ fn an_outage_at_the_start_is_told_outside_once() {
     let c = cluster().manager("m1").manager("m2").manager("m3").node("w1").down("w1", "gone");
     let mut driver = on_the_wall(&c, wall());
     watch(&mut driver, 4);
-    assert_eq!(count(&driver), (0, 0), "it may be over in a moment");
+    assert_eq!(count(&driver), (0, 0), "the alert should wait in case the outage is brief");
     watch(&mut driver, 3);
     assert_eq!(count(&driver), (1, 1));
     lose(&mut driver, 1);
@@ -233,7 +241,7 @@ fn an_outage_at_the_start_is_told_outside_once() {
     driver.connect(0);
     driver.heard(c.deltas(2));
     watch(&mut driver, 200);
-    assert_eq!(count(&driver), (1, 1), "another connection is no news");
+    assert_eq!(count(&driver), (1, 1), "a reconnect should not repeat the alert");
 
     let open = OpenCluster { endpoint: "unix:///test.sock".into(), ..OpenCluster::default() };
     let opening = Opening { wall: WallSettings { open: true, ..wall() }, ..Opening::default() };
@@ -242,18 +250,18 @@ fn an_outage_at_the_start_is_told_outside_once() {
     driver.later(1);
     driver.later(16);
     driver.later(100);
-    assert_eq!(count(&driver), (1, 1), "never reached");
+    assert_eq!(count(&driver), (1, 1), "a cluster that never connects should alert once");
 
-    // Somebody sits there and sees it.
+    // A user who opens the wall interactively can already see the outage.
     let mut driver = Driver::new(&c, true);
     driver.keys("w");
     watch(&mut driver, 10);
     assert_eq!(count(&driver), (0, 0));
 }
 
-/// A manager that is gone before the wall's first look at it was there: that is new.
+/// The connection drops before the wall's first check, which still counts as a new problem.
 #[test]
-fn lost_right_after_the_first_list_is_told_outside() {
+fn connection_lost_right_after_the_first_load_triggers_an_alert() {
     let wall = WallSettings { on_critical: vec!["page-me".into()], ..WallSettings::default() };
     let open = OpenCluster { endpoint: "unix:///test.sock".into(), ..OpenCluster::default() };
     let opening = Opening { wall: WallSettings { open: true, ..wall }, ..Opening::default() };
@@ -265,12 +273,12 @@ fn lost_right_after_the_first_list_is_told_outside() {
     lose(&mut driver, 1);
     driver.later(1);
     let runs = |d: &Driver| d.effects.iter().filter(|e| matches!(e, Effect::Run { .. })).count();
-    assert_eq!(runs(&driver), 0, "it may be back in a moment");
+    assert_eq!(runs(&driver), 0, "the alert should wait in case the connection recovers");
     driver.later(15);
     assert_eq!(runs(&driver), 1);
 }
 
-/// A terminal's side of the cable.
+/// A writer that feeds a terminal emulator and counts the bytes.
 #[derive(Clone)]
 struct Cable(Rc<RefCell<vt100::Parser>>, Rc<RefCell<u64>>);
 
@@ -286,13 +294,13 @@ impl Write for Cable {
     }
 }
 
-/// Minutes between two looks at the wall.
+/// Simulated minutes between two frames.
 const STEP: i64 = 10;
 
-/// Ten days by a clock of its own, every few minutes, on an emulated terminal: tasks fail, the manager
-/// is lost for hours and comes back, the terminal changes its size.
+/// Simulates ten days on an emulated terminal. Tasks fail, and the manager goes away for hours at a
+/// time.
 #[test]
-fn ten_days() {
+fn wall_stays_correct_and_bounded_for_ten_days() {
     let mut c = shop();
     let mut driver = on_the_wall(&c, WallSettings::default());
     let (cols, rows) = (120_u16, 40_u16);
@@ -315,7 +323,7 @@ fn ten_days() {
             driver.send(Event::Link(Generation(generation), link));
         }
         if minute >= lost_until {
-            // Something fails, and is replaced.
+            // A random task fails or recovers.
             let at = rng.usize(..c.tasks.len());
             c.tasks[at].version += 100_000;
             c.tasks[at].since = Some(driver.now);
@@ -342,7 +350,7 @@ fn ten_days() {
         if minute < lost_until {
             assert!(screen.contains("connection refused"), "minute {minute}:\n{screen}");
             let cell = parser.borrow().screen().cell(20, 60).unwrap().bgcolor();
-            assert_ne!(cell, vt100::Color::Default, "the whole screen");
+            assert_ne!(cell, vt100::Color::Default, "the alert color should fill the screen");
         } else {
             assert!(first.contains("live"), "minute {minute}:\n{screen}");
             pages.insert(first.split_whitespace().nth(3).unwrap_or("").to_owned());
@@ -351,15 +359,15 @@ fn ten_days() {
     }
     assert!(losses > 5, "{losses}");
     assert_eq!(pages.len(), 5, "{pages:?}");
-    assert!(places.len() > 1, "nothing burns in");
-    // The journal is full and bounded, the frames are small.
+    assert!(places.len() > 1, "the content should shift to prevent burn-in");
+    // The journal stays bounded and frames stay small.
     assert!(driver.app.cluster().model.store.journal().iter().len() <= 10_000);
     let a_frame = *cable.1.borrow() / (10 * 24 * 60 / STEP as u64);
-    assert!(a_frame < 8_000, "{a_frame} bytes a frame");
+    assert!(a_frame < 8_000, "{a_frame} bytes per frame");
 }
 
 #[test]
-fn services_with_long_names_are_told_apart() {
+fn services_with_long_names_stay_distinguishable() {
     let mut c = cluster().manager("m1");
     let places = ["eu-west", "eu-east", "us-west", "us-east"];
     for place in places {
@@ -375,7 +383,8 @@ fn services_with_long_names_are_told_apart() {
     }
 }
 
-/// Work that is done or waits for its next run, and a job; a one-shot whose run failed.
+/// Returns a cluster with a completed one-shot service, a failed one, a service waiting for its
+/// next run and a completed job.
 fn work() -> Cluster {
     let mut c = cluster().manager("m1").service("shop_migrate", 0);
     c.last().mode = Mode::Replicated(1);
@@ -397,7 +406,7 @@ fn work() -> Cluster {
 }
 
 #[test]
-fn what_is_done_does_not_look_down() {
+fn completed_work_is_not_shown_as_down() {
     let mut driver = on_the_wall(&work(), WallSettings::default());
     assert!(driver.screen(80, 24).contains("services converged"));
     driver.keys("jj");
@@ -407,7 +416,8 @@ fn what_is_done_does_not_look_down() {
     assert_eq!(screen.matches("0/1").count(), 1, "{screen}");
 }
 
-/// Thirty clusters: `c27` has two services down, `c29` never answered, the others are well.
+/// Opens thirty clusters. `c27` has two services down, `c29` is unreachable, and the rest are
+/// healthy.
 fn thirty(is_wall: bool) -> Driver {
     let open = |no| OpenCluster { name: Some(format!("c{no}")), ..OpenCluster::default() };
     let wall = WallSettings { open: is_wall, ..WallSettings::default() };
@@ -429,7 +439,7 @@ fn thirty(is_wall: bool) -> Driver {
 }
 
 #[test]
-fn a_lost_cluster_among_many_is_on_every_page() {
+fn lost_cluster_is_shown_on_every_wall_page() {
     let mut driver = thirty(true);
     while !driver.screen(80, 24).contains("all clusters") {
         driver.keys("j");
@@ -446,7 +456,7 @@ fn a_lost_cluster_among_many_is_on_every_page() {
 }
 
 #[test]
-fn of_many_clusters_the_lost_one_comes_first() {
+fn clusters_view_lists_a_lost_cluster_first() {
     let mut driver = thirty(false);
     driver.keys("8");
     let screen = driver.screen(80, 24);
