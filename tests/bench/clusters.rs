@@ -1,4 +1,4 @@
-//! Many Swarms in one skep: how soon each is there, and their cost while little happens.
+//! Measures startup time and idle cost with many Swarms open in one skep process.
 
 use std::{
     fmt::Write,
@@ -12,12 +12,12 @@ use super::{
 };
 
 const SWARMS: usize = 50;
-/// Of each of them.
+/// The size of each Swarm.
 const SIZE: &[&str] = &["--nodes", "200", "--services", "60", "--tasks", "3000"];
-/// Time over which the cost is measured, after the first excitement.
+/// How long to measure the idle cost, after startup has settled.
 const CALM: Duration = Duration::from_secs(60);
 
-/// Fifty Swarms of 200 nodes and 3,000 tasks, in each of which a task changes every ten seconds.
+/// Opens 50 Swarms of 200 nodes and 3,000 tasks. In each, one task changes every ten seconds.
 pub fn clusters() {
     let mut served = Vec::new();
     let mut config = String::new();
@@ -32,12 +32,13 @@ pub fn clusters() {
     let file = scratch().join("clusters.toml");
     std::fs::write(&file, config).unwrap();
     let skep = Skep::with(&["--config", &file.display().to_string(), "--view", "clusters"]);
-    // The list is longer than the screen: those that are on it stand for the rest, the last ones connect last.
+    // The list is longer than the screen, so the visible rows stand in for the rest. Clusters at
+    // the end of the list connect last.
     let first = skep.until(skep.begun, "the first frame", |s| s.contains("s00"));
-    let all = skep.until(skep.begun, "all there", |s| !s.contains("connecting"));
-    let detail = format!("{:.1} s; the first frame after {:.0} ms", all.as_secs_f64(), ms(first));
+    let all = skep.until(skep.begun, "all clusters to connect", |s| !s.contains("connecting"));
+    let detail = format!("{:.1} s; first frame after {:.0} ms", all.as_secs_f64(), ms(first));
     row(
-        &format!("{SWARMS} Swarms: start to all there / 2 s"),
+        &format!("{SWARMS} Swarms: time to connect to all / 2 s"),
         ratio(all, Duration::from_secs(2)),
         &detail,
     );
@@ -48,15 +49,14 @@ pub fn clusters() {
     let used = (cpu(skep.pid()) - used).as_secs_f64() / took;
     let written = (skep.written() - written) as f64 / took;
     let resident = memory(skep.pid(), "VmRSS") as f64 / 1_048_576.0;
+    row("mostly idle Swarms: CPU / 5%", used / 0.05, &format!("{:.1}% of a core", used * 100.0));
     row(
-        "their CPU while little happens / 5 %",
-        used / 0.05,
-        &format!("{:.1} % of a core", used * 100.0),
-    );
-    row(
-        "bytes to the terminal then, a second / 1,000",
+        "mostly idle Swarms: terminal output / 1,000 B/s",
         written / 1_000.0,
-        &format!("{written:.0}"),
+        &format!("{written:.0} B/s"),
     );
-    println!("| resident memory then | | {resident:.0} MiB, {} tasks |", SWARMS * 3_000);
+    println!(
+        "| mostly idle Swarms: resident memory | | {resident:.0} MiB, {} tasks |",
+        SWARMS * 3_000
+    );
 }

@@ -1,4 +1,4 @@
-//! What watching costs an engine, against the command people run: `watch -n2 docker service ls`.
+//! Compares skep's load on an engine with that of `watch -n2 docker service ls`.
 
 use std::{
     path::Path,
@@ -12,26 +12,27 @@ use super::{
     scale::{all_counted, load},
 };
 
-/// What is looked at closely after the start calms down.
+/// Time to wait for the faster polling after startup to end.
 const SETTLE: Duration = Duration::from_secs(45);
 const MINUTE: Duration = Duration::from_secs(60);
-/// `watch -n2` begins one every two seconds and what it takes.
+/// Number of `docker service ls` runs to sample. The totals are scaled to 30 runs per minute, which
+/// is the most that `watch -n2` can start.
 const RUNS: u32 = 6;
 
-/// A small embedded Swarm where nothing happens.
+/// Measures idle load on a small simulated Swarm.
 pub fn quiet() {
     let served = Served::start(&["--nodes", "5", "--services", "20", "--tasks", "60"]);
-    idle("embedded", &served.socket);
+    idle("simulated", &served.socket);
 }
 
-/// A real one, which has to be there: `tests/bench/real` raises it.
+/// Measures idle load on a real Swarm, which `tests/bench/table real` sets up.
 pub fn quiet_real() {
     if let Some(socket) = real_engine() {
         idle("real", &socket);
     }
 }
 
-/// The same while someone changes a service every ten seconds.
+/// Measures load on a real Swarm while a service is updated every ten seconds.
 pub fn changed_real() {
     let Some(socket) = real_engine() else { return };
     let host = format!("unix://{}", socket.display());
@@ -41,7 +42,7 @@ pub fn changed_real() {
     };
     let relay = Relay::to(&socket, "changed.sock");
     let skep = Skep::start(&relay.socket, &[]);
-    skep.until(skep.begun, "live", |s| s.contains("● live"));
+    skep.until(skep.begun, "a live connection", |s| s.contains("● live"));
     std::thread::sleep(SETTLE);
     let (before, begun) = (relay.passed(), Instant::now());
     for (i, id) in (1..=6).zip(docker(&["service", "ls", "-q"]).lines()) {
@@ -55,22 +56,22 @@ pub fn changed_real() {
     let theirs = other.passed();
     for (what, ours, theirs) in [
         ("requests", after.requests - before.requests, theirs.requests),
-        ("bytes of answers", after.bytes - before.bytes, theirs.bytes),
+        ("response bytes", after.bytes - before.bytes, theirs.bytes),
     ] {
         let theirs = theirs as f64 * 30.0 / f64::from(RUNS);
         row(
-            &format!("real, six changes a minute: {what} / `watch -n2 docker service ls`"),
+            &format!("real, six changes per minute: {what} / `watch -n2 docker service ls`"),
             ours as f64 / theirs,
-            &format!("{ours} / {theirs:.0} a minute"),
+            &format!("{ours} / {theirs:.0} per minute"),
         );
     }
 }
 
-/// The socket of a real manager, if one is named.
+/// Returns the manager socket from `SKEP_BENCH_SOCKET`, or prints a "skipped" row if it is unset.
 fn real_engine() -> Option<std::path::PathBuf> {
     let named = std::env::var_os("SKEP_BENCH_SOCKET").map(Into::into);
     if named.is_none() {
-        println!("| real engine | | skipped: SKEP_BENCH_SOCKET names no manager's socket |");
+        println!("| real engine | | skipped: set SKEP_BENCH_SOCKET to a manager's socket |");
     }
     named
 }
@@ -84,7 +85,7 @@ fn docker_service_ls(socket: &Path) -> bool {
 fn idle(which: &str, socket: &Path) {
     let relay = Relay::to(socket, "idle.sock");
     let skep = Skep::start(&relay.socket, &[]);
-    skep.until(skep.begun, "live", |s| s.contains("● live"));
+    skep.until(skep.begun, "a live connection", |s| s.contains("● live"));
     std::thread::sleep(SETTLE);
     let (used, before, begun, drawn) =
         (cpu(skep.pid()), relay.passed(), Instant::now(), skep.written());
@@ -95,7 +96,9 @@ fn idle(which: &str, socket: &Path) {
     drop(skep);
     let other = Relay::to(socket, "watch.sock");
     if !(0..RUNS).all(|_| docker_service_ls(&other.socket)) {
-        return println!("| idle against docker service ls | | no docker CLI here |");
+        return println!(
+            "| idle load / docker service ls | | skipped: the docker CLI is missing or failed |"
+        );
     }
     let theirs = other.passed();
     let a_minute = |n: u64| n as f64 * 30.0 / f64::from(RUNS);
@@ -103,28 +106,25 @@ fn idle(which: &str, socket: &Path) {
     row(
         &format!("{which}, idle: requests / `watch -n2 docker service ls`"),
         a / b,
-        &format!("{a:.0} / {b:.0} a minute"),
+        &format!("{a:.0} / {b:.0} per minute"),
     );
     let (a, b) = ((after.bytes - before.bytes) as f64, a_minute(theirs.bytes));
     row(
-        &format!("{which}, idle: bytes of answers / `watch -n2 docker service ls`"),
+        &format!("{which}, idle: response bytes / `watch -n2 docker service ls`"),
         a / b,
-        &format!("{:.0} KB / {:.0} KB a minute", a / 1e3, b / 1e3),
+        &format!("{:.0} KB / {:.0} KB per minute", a / 1e3, b / 1e3),
     );
     let percent = share * 100.0;
+    row(&format!("{which}, idle: CPU / 0.5%"), share / 0.005, &format!("{percent:.2}% of a core"));
     row(
-        &format!("{which}, idle: CPU / 0.5 %"),
-        share / 0.005,
-        &format!("{percent:.2} % of a core"),
-    );
-    row(
-        &format!("{which}, idle: bytes to the terminal a second / 300"),
+        &format!("{which}, idle: terminal output / 300 B/s"),
         drawn / 300.0,
-        &format!("{drawn:.0}"),
+        &format!("{drawn:.0} B/s"),
     );
 }
 
-/// 100,000 pending tasks on a real manager: the CPU of all its engines, with `web` in view.
+/// Measures the total CPU of all engines in a real Swarm with 100,000 pending tasks, while skep
+/// shows the `web` service.
 pub fn pending() {
     let Some(socket) = real_engine() else { return };
     let engines = |over: Duration| {
@@ -132,20 +132,20 @@ pub fn pending() {
         std::thread::sleep(over);
         (cpu_of_all("dockerd").saturating_sub(before)).as_secs_f64() / begun.elapsed().as_secs_f64()
     };
-    // 100,000 tasks take their managers a while to get used to.
+    // The managers stay busy for a while after the tasks are created. Wait until they are idle.
     let mut alone = engines(MINUTE);
     while alone > 0.1 {
-        println!("# the managers still use {:.0} % of a core by themselves", alone * 100.0);
+        println!("# waiting for the managers, which still use {:.0}% of a core", alone * 100.0);
         alone = engines(MINUTE);
     }
-    load(&socket, "real, 100,000 pending tasks: start to all counted / curl of the lists");
+    load(&socket, "real, 100,000 pending tasks: load time / curl of the same lists");
     let relay = Relay::to(&socket, "pending.sock");
     let mut skep = Skep::start(&relay.socket, &["--view", "services"]);
-    skep.until(skep.begun, "all counted", all_counted);
+    skep.until(skep.begun, "all tasks to load", all_counted);
     skep.keys("/web\r");
     std::thread::sleep(SETTLE);
     let before = relay.passed();
-    // Someone is at the keyboard all the time.
+    // Keep pressing keys so that skep treats the user as active.
     let typing = std::thread::scope(|scope| {
         let measured = scope.spawn(|| engines(MINUTE));
         while !measured.is_finished() {
@@ -170,26 +170,26 @@ pub fn pending() {
     let _ = watch.wait();
     let (ours, theirs) = (with_skep - alone, with_watch - alone);
     let detail = format!(
-        "{:.1} % / {:.1} % of a core (without either {:.1} %); tasks in view asked {of_web} times a \
-         minute; skep at most {resident:.0} MiB",
+        "{:.1}% / {:.1}% of a core (baseline {:.1}%); {of_web} requests per minute for visible \
+         tasks; skep's peak memory {resident:.0} MiB",
         ours * 100.0,
         theirs * 100.0,
         alone * 100.0
     );
     row(
-        "real, 100,000 pending tasks: managers' CPU / `watch -n2 docker service ls`",
+        "real, 100,000 pending tasks: manager CPU / `watch -n2 docker service ls`",
         ours / theirs,
         &detail,
     );
 }
 
-/// A real Swarm with churn, watched for an hour: whether memory grows.
+/// Measures memory growth while watching a real Swarm with churn for an hour.
 pub fn hour() {
     let Some(socket) = real_engine() else { return };
     let minutes: u64 =
         std::env::var("SKEP_BENCH_MINUTES").ok().and_then(|m| m.parse().ok()).unwrap_or(65);
     let mut skep = Skep::start(&socket, &[]);
-    skep.until(skep.begun, "live", |s| s.contains("● live"));
+    skep.until(skep.begun, "a live connection", |s| s.contains("● live"));
     let mut samples = Vec::new();
     let views = ["1", "2", "4", "7", "3", "5"];
     for minute in 0..minutes {
@@ -205,7 +205,7 @@ pub fn hour() {
     let most = samples[at..].iter().copied().fold(0.0, f64::max);
     let used = cpu(skep.pid()).as_secs_f64() / skep.begun.elapsed().as_secs_f64();
     let detail = format!(
-        "{:.1} MiB after 5 minutes, {:.1} at the end, at most {most:.1}; {:.1} % of a core",
+        "{:.1} MiB after 5 minutes, {:.1} MiB at the end, {most:.1} MiB peak; {:.1}% of a core",
         samples[at],
         samples[samples.len() - 1],
         used * 100.0

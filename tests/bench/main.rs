@@ -1,17 +1,17 @@
-//! Figures, as ratios measured in one run: `cargo bench`. They are not tests: a slow machine must not
-//! fail a build, and a ratio moves far less than a time.
+//! Benchmarks, run with `cargo bench`. They are not tests, because a slow machine must not fail a
+//! build. Results are ratios measured within one run, which vary far less than absolute times.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "figures are printed")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "benchmarks print their results")]
 
 #[path = "../fixtures/cluster.rs"]
 mod cluster_fixture;
 
 #[path = "../screens/driver.rs"]
-#[allow(dead_code, reason = "the screens use more of it")]
+#[allow(dead_code, reason = "shared with the screen tests")]
 mod driver;
 
 #[path = "../client/live.rs"]
-#[allow(dead_code, reason = "the client tests use more of it")]
+#[allow(dead_code, reason = "shared with the client tests")]
 mod live;
 
 mod clusters;
@@ -40,7 +40,7 @@ use skep::{
 use cluster_fixture::{Cluster, NOW, cluster};
 use driver::Driver;
 
-/// The median of some runs.
+/// Calls `run` `runs` times and returns the median duration.
 fn median(runs: usize, mut run: impl FnMut()) -> Duration {
     let mut times: Vec<Duration> = (0..runs)
         .map(|_| {
@@ -61,7 +61,7 @@ fn row(what: &str, ratio: f64, detail: &str) {
     println!("| {what} | {ratio:.2} | {detail} |");
 }
 
-/// A task list of `count` running tasks, as an engine writes it: 1.1 KB each.
+/// Returns a list of `count` running tasks in the engine's JSON format, at 1.1 KB per task.
 fn json(count: usize) -> String {
     let mut out = String::from("[");
     for i in 0..count {
@@ -118,7 +118,7 @@ fn decoding() {
     row("decode a list of 100,000 tasks / copy its bytes", ratio(took, copy), &detail);
 }
 
-/// 500 tasks changed, applied to a store.
+/// Applies 500 changed tasks to `store`.
 fn batch(store: &mut Store, tasks: &[Task], round: u64) {
     let list = ListId(100 + round);
     let changed: Vec<Task> = tasks
@@ -170,12 +170,13 @@ fn drawing(small: &Cluster, large: &Cluster) {
         };
         let (a, b) = (time(large), time(small));
         let detail = format!("{:.2} ms / {:.2} ms", a.as_secs_f64() * 1e3, b.as_secs_f64() * 1e3);
-        row(&format!("draw {name} over 100,000 tasks / over 1,000"), ratio(a, b), &detail);
+        row(&format!("draw {name} with 100,000 tasks / with 1,000"), ratio(a, b), &detail);
     }
 }
 
-/// All rules over 5,000 nodes, 2,000 services and 100,000 tasks: from nothing, after a delta, and the
-/// longest a key waits while a lost node makes everything be looked at anew.
+/// Benchmarks the rules on 5,000 nodes, 2,000 services and 100,000 tasks. Measures a full
+/// evaluation, incremental updates, and the longest input delay while a node failure forces a full
+/// reevaluation.
 fn triage() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3");
     for n in 0..4_997 {
@@ -191,7 +192,7 @@ fn triage() {
     });
     let detail = format!("{:.0} ms", ms(scratch));
     row(
-        "all rules over 100,000 tasks / 200 ms",
+        "evaluate all rules on 100,000 tasks / 200 ms",
         ratio(scratch, Duration::from_millis(200)),
         &detail,
     );
@@ -224,8 +225,8 @@ fn triage() {
             .collect();
         times.sort();
         let took = times[times.len() / 2];
-        let detail = format!("{:.2} ms, at worst {:.2}", ms(took), ms(times[times.len() - 1]));
-        let name = format!("rules after {services} changed tasks of as many services / 5 ms");
+        let detail = format!("{:.2} ms, max {:.2} ms", ms(took), ms(times[times.len() - 1]));
+        let name = format!("reevaluate rules after a task change in {services} services / 5 ms");
         row(&name, ratio(took, Duration::from_millis(5)), &detail);
     }
     let mut nodes = c.nodes.clone();
@@ -242,12 +243,12 @@ fn triage() {
             break;
         }
     }
-    let detail = format!("{:.1} ms, {turns} turns, keys go between", ms(worst));
-    let name = "longest turn of the rules after a lost node / one frame";
+    let detail = format!("{:.1} ms; {turns} batches, with input handled between them", ms(worst));
+    let name = "slowest batch of rules after a node failure / one frame";
     row(name, ratio(worst, Duration::from_millis(33)), &detail);
 }
 
-/// Counts what is written.
+/// A writer that only counts bytes.
 #[derive(Clone, Default)]
 struct Count(Rc<Cell<usize>>);
 
@@ -262,7 +263,7 @@ impl std::io::Write for Count {
     }
 }
 
-/// What an idle second costs the terminal's link.
+/// Measures terminal output per second while nothing changes.
 fn idle_bytes() {
     let mut driver = Driver::new(&cluster_fixture::shop(), true);
     let sent = Count::default();
@@ -282,11 +283,11 @@ fn idle_bytes() {
         terminal.draw(|frame| draw(&driver.app, frame)).unwrap();
     }
     let bytes = (sent.0.get() - first) as f64 / f64::from(seconds);
-    let detail = format!("{bytes:.0} bytes; the first frame takes {first}");
-    row("bytes of an idle second at 120x40 / 300", bytes / 300.0, &detail);
+    let detail = format!("{bytes:.0} B/s; the first frame is {first} bytes");
+    row("idle terminal output at 120x40 / 300 B/s", bytes / 300.0, &detail);
 }
 
-/// What a long log costs: its memory, and looking through all of it.
+/// Measures the memory use and filtering speed of a log with a million lines.
 fn logs() {
     use skep::logs::{Buffer, Incoming, LineKind};
     let resident = || -> f64 {
@@ -317,7 +318,7 @@ fn logs() {
     let memory = resident() - before;
     let detail =
         format!("{:.0} MB for {:.0} MB of text in {count} lines", memory / 1e6, bytes as f64 / 1e6);
-    row("memory of a log / its bytes", memory / bytes as f64, &detail);
+    row("log memory / log text size", memory / bytes as f64, &detail);
     let frame = Duration::from_millis(33);
     let mut look = |lines: usize| {
         median(5, || {
@@ -326,24 +327,24 @@ fn logs() {
         })
     };
     let (some, turn) = (look(50_000), look(100_000));
-    row("filter over 50,000 lines / a frame", ratio(some, frame), &format!("{:.1} ms", ms(some)));
+    row("filter 50,000 lines / one frame", ratio(some, frame), &format!("{:.1} ms", ms(some)));
     row(
-        "a turn of a filter over 1,000,000 / a frame",
+        "one batch of filtering 1,000,000 lines / one frame",
         ratio(turn, frame),
-        &format!("{:.1} ms, ten turns, keys go between", ms(turn)),
+        &format!("{:.1} ms; 10 batches, with input handled between them", ms(turn)),
     );
-    println!("| taking in 1,000,000 lines of 20 tasks | | {:.2} s |", taken.as_secs_f64());
+    println!("| ingest 1,000,000 lines from 20 tasks | | {:.2} s |", taken.as_secs_f64());
 }
 
 fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1_000.0
 }
 
-/// All figures, or those named: `cargo bench -- triage`.
+/// Runs the default benchmarks, or only those named, as in `cargo bench -- triage`.
 fn main() {
     let named: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     let wanted = |name: &str| named.is_empty() || named.iter().any(|n| n == name);
-    println!("| figure | ratio | measured |\n|---|---|---|");
+    println!("| benchmark | ratio | result |\n|---|---|---|");
     if wanted("decoding") {
         decoding();
     }
@@ -374,7 +375,7 @@ fn main() {
     if wanted("clusters") {
         clusters::clusters();
     }
-    // These need a real Swarm, and time: only when they are named.
+    // These are slow or need a real Swarm, so they run only when named.
     for (name, figure) in [
         ("quiet-real", cost::quiet_real as fn()),
         ("changed-real", cost::changed_real),

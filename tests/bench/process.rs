@@ -1,5 +1,5 @@
-//! Real processes, measured from outside: skep on a pseudo-terminal, the embedded Swarm, and a relay
-//! that counts what passes between a client and an engine.
+//! Helpers for measuring real processes: skep on a pseudo-terminal, the simulated Swarm, and a
+//! relay that counts the traffic between a client and an engine.
 
 use std::{
     io::{Read, Write},
@@ -15,14 +15,14 @@ use std::{
 
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 
-/// A place of this run's own.
+/// Returns this run's temporary directory, creating it if necessary.
 pub fn scratch() -> PathBuf {
     let dir = std::env::temp_dir().join(format!("skep-bench-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
     dir
 }
 
-/// CPU time a process used so far, all its threads.
+/// Returns the CPU time that a process has used so far, across all its threads.
 pub fn cpu(pid: u32) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let fields: Vec<&str> =
@@ -31,7 +31,7 @@ pub fn cpu(pid: u32) -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
-/// The same of all processes of that name.
+/// Returns the total CPU time of all processes called `name`.
 pub fn cpu_of_all(name: &str) -> Duration {
     let all = std::fs::read_dir("/proc").unwrap().flatten();
     all.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
@@ -43,14 +43,14 @@ pub fn cpu_of_all(name: &str) -> Duration {
         .sum()
 }
 
-/// A line of `/proc/<pid>/status`, in bytes: `VmRSS`, `VmHWM`.
+/// Returns a field of `/proc/<pid>/status`, such as `VmRSS` or `VmHWM`, in bytes.
 pub fn memory(pid: u32, line: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let found = status.lines().find_map(|l| l.strip_prefix(line)?.strip_prefix(':'));
     found.and_then(|l| l.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
 }
 
-/// The embedded Swarm in a process of its own.
+/// A simulated Swarm that runs in a child process.
 pub struct Served {
     child: Child,
     pub socket: PathBuf,
@@ -61,7 +61,7 @@ impl Served {
         Self::named("engine.sock", args)
     }
 
-    /// One of several.
+    /// Starts a Swarm with a custom socket name, so that several can run at once.
     pub fn named(socket: &str, args: &[&str]) -> Self {
         let socket = scratch().join(socket);
         let _ = std::fs::remove_file(&socket);
@@ -74,7 +74,7 @@ impl Served {
             .unwrap();
         let begun = Instant::now();
         while UnixStream::connect(&socket).is_err() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "the embedded Swarm did not start");
+            assert!(begun.elapsed() < Duration::from_secs(60), "the simulated Swarm did not start");
             std::thread::sleep(Duration::from_millis(20));
         }
         Self { child, socket }
@@ -84,10 +84,10 @@ impl Served {
         self.child.id()
     }
 
-    /// Nothing fails there any more.
+    /// Stops the simulated task failures.
     pub fn calm(&self) {
         let done = Command::new("kill").args(["-USR1", &self.pid().to_string()]).status().unwrap();
-        assert!(done.success(), "kill -USR1");
+        assert!(done.success(), "kill -USR1 failed");
     }
 }
 
@@ -99,16 +99,16 @@ impl Drop for Served {
     }
 }
 
-/// What passed a [`Relay`].
+/// The traffic that has passed through a [`Relay`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Passed {
     pub requests: u64,
-    /// Those of them for tasks of some services.
+    /// The number of requests for a filtered task list.
     pub of_tasks: u64,
     pub bytes: u64,
 }
 
-/// Forwards connections to an engine's socket and counts requests and bytes of answers.
+/// A proxy to an engine's socket that counts requests and response bytes.
 pub struct Relay {
     pub socket: PathBuf,
     requests: Arc<AtomicU64>,
@@ -133,7 +133,8 @@ impl Relay {
                 let (r, t, b) = counters.clone();
                 let (from, to) = (client.try_clone().unwrap(), server.try_clone().unwrap());
                 held.lock().unwrap().extend([client.try_clone().unwrap()]);
-                // A request ends its first line so; none of these clients pipelines.
+                // Count requests by the end of their request line. None of these clients uses
+                // pipelining.
                 std::thread::spawn(move || {
                     pump(from, to, |piece| {
                         let count = |what: &[u8]| {
@@ -153,7 +154,7 @@ impl Relay {
         Self { socket, requests, of_tasks, bytes, open }
     }
 
-    /// Cuts every connection there is.
+    /// Closes all open connections.
     pub fn cut(&self) {
         for stream in self.open.lock().unwrap().drain(..) {
             let _ = stream.shutdown(std::net::Shutdown::Both);
@@ -183,10 +184,11 @@ fn pump(mut from: UnixStream, mut to: UnixStream, mut seen: impl FnMut(&[u8])) {
     let _ = from.shutdown(std::net::Shutdown::Both);
 }
 
-/// What is typed; the terminal's own answers go the same way.
+/// The terminal's input, shared by keystrokes and replies to terminal queries.
 type Typing = Arc<Mutex<Box<dyn Write + Send>>>;
 
-/// What every terminal is asked and answers: which kind it is. Ours does not tell its colours.
+/// The primary device attributes query, which every terminal answers. The emulated terminal does
+/// not answer color queries.
 const ASKED: &[u8] = b"\x1b[c";
 const ANSWER: &[u8] = b"\x1b[?1;2c";
 
@@ -195,7 +197,7 @@ struct Shown {
     bytes: u64,
 }
 
-/// skep on a pseudo-terminal of 120x40.
+/// A skep process on a 120x40 pseudo-terminal.
 pub struct Skep {
     shown: Arc<(Mutex<Shown>, Condvar)>,
     writer: Typing,
@@ -211,7 +213,7 @@ impl Skep {
         Self::with(&[&["-H", &endpoint], args].concat())
     }
 
-    /// With these arguments alone.
+    /// Starts skep with exactly these arguments.
     pub fn with(args: &[&str]) -> Self {
         let size = PtySize { cols: 120, rows: 40, pixel_width: 0, pixel_height: 0 };
         let pair = native_pty_system().openpty(size).unwrap();
@@ -259,12 +261,12 @@ impl Skep {
         self.shown.0.lock().unwrap().parser.screen().contents()
     }
 
-    /// Bytes written to the terminal so far.
+    /// Returns the number of bytes written to the terminal so far.
     pub fn written(&self) -> u64 {
         self.shown.0.lock().unwrap().bytes
     }
 
-    /// Waits, from output to output, until the screen is so; how long since `from`.
+    /// Waits until the screen satisfies `is_so`, and returns the time elapsed since `from`.
     pub fn until(&self, from: Instant, what: &str, is_so: impl Fn(&str) -> bool) -> Duration {
         let mut shown = self.shown.0.lock().unwrap();
         loop {
@@ -272,7 +274,10 @@ impl Skep {
             if is_so(&screen) {
                 return from.elapsed();
             }
-            assert!(from.elapsed() < Duration::from_secs(120), "not {what}:\n{screen}");
+            assert!(
+                from.elapsed() < Duration::from_secs(120),
+                "timed out waiting for {what}:\n{screen}"
+            );
             shown = self.shown.1.wait_timeout(shown, Duration::from_millis(500)).unwrap().0;
         }
     }
@@ -285,7 +290,7 @@ impl Drop for Skep {
     }
 }
 
-/// `curl` of these paths, one after the other, to nowhere.
+/// Fetches `paths` sequentially with `curl`, discards the output and returns the total time.
 pub fn curl(socket: &Path, paths: &[&str]) -> Duration {
     let begun = Instant::now();
     for path in paths {
@@ -295,7 +300,7 @@ pub fn curl(socket: &Path, paths: &[&str]) -> Duration {
             .arg(format!("http://docker/v1.41{path}"))
             .status()
             .unwrap();
-        assert!(done.success(), "curl {path}");
+        assert!(done.success(), "curl {path} failed");
     }
     begun.elapsed()
 }

@@ -1,5 +1,6 @@
-//! A day compressed: a million task changes, a cut link every thousand, other sizes and views all the
-//! time. In the end the model must be what a fresh load says, and memory must not have grown.
+//! Compresses a day of use into one run: a million task changes, a dropped connection after every
+//! thousand, and constant view switching and resizing. At the end, the model must match a fresh
+//! load and memory must not have grown.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,7 @@ use super::{
 
 const CHANGES: u64 = 1_000_000;
 const PER_LINK: u64 = 1_000;
-/// Memory is looked at so often.
+/// Number of changes between memory samples.
 const SAMPLE: u64 = 25_000;
 const SWARM: &[&str] =
     &["--nodes", "50", "--services", "100", "--tasks", "5000", "--churn", "150", "--seed", "11"];
@@ -34,10 +35,10 @@ fn tasks(store: &Store) -> Vec<Task> {
     tasks
 }
 
-/// Asserts that two models say the same of the Swarm.
+/// Asserts that two stores describe the same Swarm state.
 fn compare(ours: &Store, fresh: &Store) {
     let (a, b) = (tasks(ours), tasks(fresh));
-    assert_eq!(a.len(), b.len(), "as many tasks");
+    assert_eq!(a.len(), b.len(), "task counts differ");
     for (a, b) in a.iter().zip(&b) {
         assert_eq!(a, b);
     }
@@ -59,7 +60,7 @@ pub fn soak() {
 }
 
 async fn run() {
-    // In a process of its own: it is skep's memory that is looked at.
+    // The Swarm runs in its own process so that only skep's memory is measured.
     let served = Served::start(SWARM);
     let relay = Relay::to(&served.socket, "soak-relay.sock");
     let endpoint = Endpoint::Unix(relay.socket.clone());
@@ -81,7 +82,8 @@ async fn run() {
             live.resize(cols, rows);
         }
         assert!(!live.text().is_empty());
-        // What a cut link missed counts as well: one that is due is cut as soon as it is live.
+        // Changes missed while disconnected count too, so an overdue drop happens right after
+        // reconnecting.
         if changes >= links * PER_LINK && live.text().contains("● live") {
             links += 1;
             relay.cut();
@@ -90,17 +92,20 @@ async fn run() {
             samples.push(memory(pid, "VmRSS"));
             println!("# {changes} changes: {:.1} MiB", mb(samples[samples.len() - 1]));
         }
-        assert!(begun.elapsed() < Duration::from_secs(3_600), "{changes} changes in an hour");
+        assert!(
+            begun.elapsed() < Duration::from_secs(3_600),
+            "only {changes} changes after an hour"
+        );
     }
     served.calm();
     live.listen(Duration::from_secs(15)).await;
-    // Nothing changes any more: a link of its own reads all of it anew.
+    // The Swarm is now stable. Force a reconnect so that everything is reloaded.
     relay.cut();
     live.listen(Duration::from_secs(8)).await;
     let connector = Connector::new(Endpoint::Unix(served.socket.clone()));
     let (fresh, _, _) = load_once(connector).await.unwrap();
     compare(&live.app.cluster().model.store, &fresh);
-    // History and the list of events fill up first.
+    // Skip the first quarter, during which the task history and the event list fill up.
     let quarter = samples.len() / 4;
     let middle = |part: &[u64]| {
         let mut part = part.to_vec();
@@ -110,8 +115,8 @@ async fn run() {
     let (early, late) =
         (middle(&samples[quarter..2 * quarter]), middle(&samples[samples.len() - quarter..]));
     let detail = format!(
-        "{changes} changes, {links} links, {} tasks with history, {:.0} s; {:.0} MiB in the second \
-         quarter, {:.0} in the last; the model is what a fresh load says",
+        "{changes} changes, {links} connections, {} tasks including history, {:.0} s; {:.0} MiB in \
+         the second quarter, {:.0} MiB in the last; the model matches a fresh load",
         fresh.task_count(),
         begun.elapsed().as_secs_f64(),
         mb(early),

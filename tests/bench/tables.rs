@@ -1,4 +1,4 @@
-//! The longest tables: a key to its frame, every way of sorting, a filter as it is typed.
+//! Key latency in very large tables, including sorting and incremental filtering.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use super::{
 
 const FRAME: Duration = Duration::from_millis(33);
 
-/// Types keys, a frame for each; the longest of them.
+/// Presses each key and draws a frame. Returns the longest time that a key took.
 fn slowest(driver: &mut Driver, terminal: &mut Terminal<TestBackend>, keys: &[&str]) -> Duration {
     let each = keys.iter().map(|key| {
         let begun = Instant::now();
@@ -29,7 +29,7 @@ fn slowest(driver: &mut Driver, terminal: &mut Terminal<TestBackend>, keys: &[&s
     each.max().unwrap()
 }
 
-/// Tells that the first tasks changed.
+/// Sends new versions of `tasks` to the UI.
 fn change(driver: &mut Driver, tasks: &[Task], round: u64) {
     let tasks: Vec<Task> = tasks
         .iter()
@@ -42,7 +42,7 @@ fn change(driver: &mut Driver, tasks: &[Task], round: u64) {
     driver.heard(deltas.into());
 }
 
-/// In the Tasks view: how long a key takes to its frame when 50 tasks changed before it.
+/// Measures key-to-frame latency in the Tasks view when 50 tasks change before each key.
 fn key_after_changes(driver: &mut Driver, cluster: &Cluster) -> (Duration, Terminal<TestBackend>) {
     driver.keys("4");
     let mut terminal = Terminal::new(TestBackend::new(120, 40)).unwrap();
@@ -61,7 +61,7 @@ pub fn tables(large: &Cluster) {
     let mut driver = Driver::new(large, true);
     let (took, mut terminal) = key_after_changes(&mut driver, large);
     row(
-        "a key to its frame, with 50 task changes before it, over 100,000 / one frame",
+        "key latency after 50 task changes among 100,000 / one frame",
         ratio(took, FRAME),
         &format!("{:.1} ms of 33 ms", ms(took)),
     );
@@ -70,35 +70,35 @@ pub fn tables(large: &Cluster) {
     let typed = ["a", "b", "1", "2", "<c-u>", "1", "0", ".", "0", ".", "3", ".", "7", "<c-u>"];
     let named = ["s", "v", "c", "9", "9", "<c-u>", "s", "t", "k", "9", "9", "9"];
     let found = slowest(&mut driver, &mut terminal, &[&typed[..], &named[..]].concat());
-    let detail = format!("{:.1} ms, the slowest key", ms(found));
-    row("`:` over 100,000 tasks as it is typed / one frame", ratio(found, FRAME), &detail);
+    let detail = format!("{:.1} ms for the slowest key", ms(found));
+    row("palette search of 100,000 tasks / one frame", ratio(found, FRAME), &detail);
 }
 
-/// Sort, filter and jump over what the driver has in its Tasks view.
+/// Measures sorting, filtering and jumping in the driver's Tasks view.
 fn longest(driver: &mut Driver, terminal: &mut Terminal<TestBackend>, what: &str) {
-    // Every column, both ways.
+    // Sort by every column in both directions.
     let sorted = slowest(driver, terminal, &["o", "O"].repeat(10));
-    let detail = format!("{:.1} ms, the slowest of every column both ways", ms(sorted));
+    let detail = format!("{:.1} ms for the slowest column and direction", ms(sorted));
     row(&format!("sort {what} / one frame"), ratio(sorted, FRAME), &detail);
     driver.keys("/");
     let first =
         slowest(driver, terminal, &["s", "<c-u>", "z", "<c-u>", "7", "<c-u>", "f", "<c-u>"]);
-    let detail = format!("{:.1} ms, the slowest key", ms(first));
-    row(&format!("a filter's first letter over {what} / one frame"), ratio(first, FRAME), &detail);
+    let detail = format!("{:.1} ms for the slowest key", ms(first));
+    row(&format!("filter {what}, first key / one frame"), ratio(first, FRAME), &detail);
     let filtered = slowest(driver, terminal, &["z", "q", "<c-u>", "s", "v", "c", "1", ".", "7"]);
     let inverted =
         slowest(driver, terminal, &["<c-u>", "!", "s", "v", "c", "1", "<c-u>", "!", "z", "q"]);
     driver.keys("<esc>");
-    let detail = format!("{:.1} ms, the slowest key", ms(filtered));
-    row(&format!("filter {what} as it is typed / one frame"), ratio(filtered, FRAME), &detail);
-    let detail = format!("{:.1} ms, the slowest key", ms(inverted));
-    row("the same inverted (!) / one frame", ratio(inverted, FRAME), &detail);
+    let detail = format!("{:.1} ms for the slowest key", ms(filtered));
+    row(&format!("filter {what}, while typing / one frame"), ratio(filtered, FRAME), &detail);
+    let detail = format!("{:.1} ms for the slowest key", ms(inverted));
+    row("inverted filter (!), while typing / one frame", ratio(inverted, FRAME), &detail);
     let jumped = slowest(driver, terminal, &["G", "g", "G", "<pgup>", "g"]);
     let detail = format!("{:.1} ms", ms(jumped));
     row(&format!("jump to the end of {what} / one frame"), ratio(jumped, FRAME), &detail);
 }
 
-/// 100,000 live tasks and 400,000 that ended: what the model takes, and whether it stays quick.
+/// Measures memory and latency with 100,000 running tasks and 400,000 exited ones.
 pub fn history() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3");
     for n in 0..4_997 {
@@ -130,17 +130,17 @@ pub fn history() {
         store.apply(delta, NOW);
     }
     let applied = begun.elapsed();
-    // The texts are the fixture's: only the rows and their indices are the store's own.
+    // Strings are shared with the fixture, so this counts only the store's rows and indexes.
     let each = (memory(pid, "VmRSS") - before) as f64 / 500_000.0;
     println!(
-        "| model of 100,000 live and 400,000 old tasks | | {each:.0} bytes a task beside its texts, read in in {:.0} ms |",
+        "| model of 100,000 live and 400,000 old tasks | | {each:.0} bytes per task excluding strings, loaded in {:.0} ms |",
         ms(applied)
     );
     drop(store);
     let mut driver = Driver::new(&c, true);
     let (took, mut terminal) = key_after_changes(&mut driver, &c);
     row(
-        "the same key among 500,000 tasks / one frame",
+        "key latency after 50 task changes among 500,000 / one frame",
         ratio(took, FRAME),
         &format!("{:.1} ms of 33 ms", ms(took)),
     );
