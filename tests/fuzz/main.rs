@@ -1,10 +1,11 @@
-//! Everything that reads what others write, fed with what they would not: bytes of real engines,
-//! mutated. Each input is read whole and in pieces, which must say the same, and no input may panic.
+//! Fuzzes every parser of external input with mutations of real data. No input may cause a panic,
+//! and streaming parsers must give the same result for whole and chunked input.
 //!
-//! Less than a second each with the other tests; `SKEP_FUZZ_SECONDS=600 cargo test --release --test fuzz` for
-//! long. What failed once lies in `corpus/` and is tried first.
+//! In the normal test suite, each target runs for less than a second. For a longer run, use
+//! `SKEP_FUZZ_SECONDS=600 cargo test --release --test fuzz`. Failing inputs are saved in `corpus/`
+//! and run first the next time.
 
-#![allow(clippy::print_stdout, clippy::unwrap_used, reason = "a harness of its own")]
+#![allow(clippy::print_stdout, clippy::unwrap_used, reason = "custom test harness")]
 
 mod mutate;
 mod targets;
@@ -25,13 +26,13 @@ fn corpus(target: &Target) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus").join(target.name)
 }
 
-/// What failed before.
+/// Loads the inputs that failed in earlier runs.
 fn known(target: &Target) -> Vec<Vec<u8>> {
     let files = fs::read_dir(corpus(target)).into_iter().flatten().flatten();
     files.filter_map(|f| fs::read(f.path()).ok()).collect()
 }
 
-/// Runs one input; keeps it if it fails.
+/// Runs one input and returns true if it passes. A failing input is saved to the corpus.
 fn passes(target: &Target, input: &[u8]) -> bool {
     if catch_unwind(AssertUnwindSafe(|| (target.check)(input))).is_ok() {
         return true;
@@ -69,7 +70,7 @@ fn main() -> ExitCode {
     let seconds =
         std::env::var("SKEP_FUZZ_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(0.4);
     let named: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
-    // A fixed seed in the suite; another one each time when it runs for long.
+    // Short runs use a fixed seed so that the suite is reproducible. Long runs use a random one.
     let seed = if seconds > 5.0 { fastrand::u64(..) } else { 7 };
     let is_chosen = |t: &&Target| named.is_empty() || named.iter().any(|n| t.name.contains(n));
     let chosen: Vec<&Target> = TARGETS.iter().filter(is_chosen).collect();
@@ -77,7 +78,7 @@ fn main() -> ExitCode {
         let run = |target: &&Target| run(target, Duration::from_secs_f64(seconds), seed);
         share.iter().filter(|target| !run(target)).count()
     };
-    // A core for each share.
+    // Split the targets into one batch per core.
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let failed: usize = thread::scope(|scope| {
         let shares = chosen.chunks(chosen.len().div_ceil(cores).max(1));

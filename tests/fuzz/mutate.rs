@@ -1,9 +1,9 @@
-//! Inputs made from seeds: bits flipped, pieces dropped, doubled, mixed, and words of the format put
-//! where they do not belong.
+//! Generates inputs from seeds by flipping bits, by deleting, duplicating and splicing ranges, and
+//! by inserting dictionary tokens at random positions.
 
 use fastrand::Rng;
 
-/// No input is longer: what breaks a reader breaks it early.
+/// Maximum input size. Parser bugs rarely need a longer input to trigger.
 const LONGEST: usize = 64 << 10;
 
 pub struct Mutator {
@@ -31,7 +31,7 @@ impl Mutator {
 
     fn range(&mut self, length: usize) -> (usize, usize) {
         let from = self.rng.usize(0..=length);
-        // Mostly short.
+        // Prefer short ranges.
         let most = if self.rng.u8(0..4) == 0 { length - from } else { (length - from).min(16) };
         (from, from + self.rng.usize(0..=most))
     }

@@ -1,4 +1,4 @@
-//! What is fed, and what must hold whatever comes.
+//! The fuzz targets, with their seeds, dictionaries and invariants.
 
 use std::{fs, path::PathBuf};
 
@@ -198,7 +198,7 @@ fn fixture(engine: &str, name: &str) -> String {
     fs::read_to_string(root.join("tests/fixtures").join(engine).join(name)).unwrap()
 }
 
-/// Lists of a few elements each, as three engines wrote them.
+/// Returns short lists taken from the recorded responses of three engine versions.
 fn lists() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for engine in ["20.10", "26.1", "28.5"] {
@@ -213,7 +213,7 @@ fn lists() -> Vec<Vec<u8>> {
             let all: Vec<serde_json::Value> = serde_json::from_str(&fixture(engine, name)).unwrap();
             for piece in all.chunks(2).take(6) {
                 seeds.push(serde_json::to_vec(piece).unwrap());
-                // What is no object among them.
+                // Add a variant with elements that are not objects.
                 let mut odd = vec!["]},{".into(), serde_json::json!([[{}], "]"]), (-1.5).into()];
                 odd.splice(1..1, piece.iter().cloned());
                 seeds.push(serde_json::to_vec(&odd).unwrap());
@@ -230,7 +230,7 @@ fn lists() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Each byte the size of a task, or of a chunk, in powers of two.
+/// Returns seeds for `check_large`. Each byte is the base-2 logarithm of a task size or chunk size.
 fn sizes() -> Vec<Vec<u8>> {
     vec![vec![17, 3, 22, 0, 16, 16, 12], vec![0; 12], vec![20, 14, 14, 20], (0..23).collect()]
 }
@@ -293,7 +293,7 @@ fn endpoints() -> Vec<Vec<u8>> {
     all.iter().map(|e| e.as_bytes().to_vec()).collect()
 }
 
-/// Services' specs, as they come into the editor.
+/// Returns service specs as the editor shows them.
 fn specs() -> Vec<Vec<u8>> {
     let all: Vec<serde_json::Value> =
         serde_json::from_str(&fixture("28.5", "services.json")).unwrap();
@@ -305,7 +305,7 @@ fn keys() -> Vec<Vec<u8>> {
     all.iter().map(|key| key.as_bytes().to_vec()).collect()
 }
 
-/// Pieces of an input, cut by the input itself.
+/// Splits `input` into chunks whose sizes are derived from the input itself.
 fn pieces(input: &[u8]) -> Vec<&[u8]> {
     let mut out = Vec::new();
     let mut rest = input;
@@ -319,7 +319,7 @@ fn pieces(input: &[u8]) -> Vec<&[u8]> {
     out
 }
 
-/// The tasks of a list, and the number of elements that can't be read.
+/// Decodes a task list. Returns the tasks and the number of unreadable elements.
 fn tasks<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Result<(Vec<Task>, u64), String> {
     let mut reader = TaskReader::default();
     let mut out = Vec::new();
@@ -334,12 +334,13 @@ fn check_lists(input: &[u8]) {
     let whole = tasks(std::iter::once(input));
     let cut = tasks(pieces(input).into_iter());
     match (whole, cut) {
-        (Ok(whole), Ok(cut)) => assert_eq!(whole, cut, "pieces say something else"),
+        (Ok(whole), Ok(cut)) => assert_eq!(whole, cut, "chunked input decoded differently"),
         (whole, cut) => assert_eq!(whole.is_ok(), cut.is_ok(), "{whole:?}\n{cut:?}"),
     }
     let mut reader = ServiceReader::default();
     if let Ok(first) = reader.read(input) {
-        // Read again it may only be richer: what can't be read is not read where it did not change.
+        // A second read may return more services but never fewer, because the reader skips the
+        // parts that have not changed, even unreadable ones.
         let again = reader.read(input).unwrap();
         assert!(first.len() <= again.len());
         for service in first.iter() {
@@ -357,7 +358,7 @@ fn check_lists(input: &[u8]) {
     }
 }
 
-/// A list of tasks of a byte to 4 MiB, in chunks of a byte to 256 KiB.
+/// Decodes a list with tasks of 1 byte to 4 MiB, fed in chunks of 1 byte to 256 KiB.
 fn check_large(input: &[u8]) {
     let input = &input[..input.len().min(12)];
     let task = |(i, size): (usize, &u8)| {
@@ -411,10 +412,10 @@ fn check_logs(input: &[u8]) {
     };
     let (whole, fault) = read(vec![input]);
     assert_eq!((whole.clone(), fault), read(pieces(input)));
-    assert!(whole.iter().all(|l| !l.text.contains(&b'\n')), "a line has no line end");
+    assert!(whole.iter().all(|l| !l.text.contains(&b'\n')), "lines should not contain newlines");
 }
 
-/// Nothing that moves a cursor or hides text reaches the terminal.
+/// Returns true if `c` is safe to print, meaning that it can't move the cursor or hide text.
 fn is_shown(c: char) -> bool {
     !c.is_control()
         && !matches!(c, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -424,14 +425,14 @@ fn check_text(input: &[u8]) {
     let line = String::from_utf8_lossy(input);
     let clean = text::clean(&line);
     assert!(clean.chars().all(is_shown), "{clean:?}");
-    assert_eq!(text::clean(&clean), clean, "what is clean stays as it is");
+    assert_eq!(text::clean(&clean), clean, "sanitizing should be idempotent");
     for width in [0, 1, 2, 7, 40] {
         assert!(text::width(&text::cut(&clean, width)) <= width, "{clean:?} cut to {width}");
         let _ = text::skip(&clean, width);
     }
     let parts = ansi::pieces(&line);
     let joined: String = parts.iter().map(|(_, part)| *part).collect();
-    assert!(line.len() >= joined.len(), "colours only take away");
+    assert!(line.len() >= joined.len(), "parsing colors should not add text");
     let plain = ansi::plain(&line);
     assert!(text::clean(&plain).chars().all(is_shown));
     let _ = (skep::logs::compact(&plain, &[]), skep::logs::expand(&plain));
@@ -442,7 +443,10 @@ fn check_config(input: &[u8]) {
     let file = String::from_utf8_lossy(input);
     if let Err((line, why)) = ConfigFile::parse(&file) {
         assert!(line >= 1 && line <= file.lines().count() + 1, "line {line} of {file:?}: {why}");
-        assert!(!why.is_empty() && !why.contains('\n'), "one line: {why:?}");
+        assert!(
+            !why.is_empty() && !why.contains('\n'),
+            "the error should be a single line: {why:?}"
+        );
     }
 }
 
@@ -458,8 +462,8 @@ fn check_endpoint(input: &[u8]) {
     }
 }
 
-/// An edited spec is refused with its line, or taken; and what is taken comes out of the editor as it
-/// went in.
+/// Checks that an edited spec is either rejected with a valid line number, or accepted and
+/// unchanged by a round trip through YAML.
 fn check_yaml(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let original = serde_json::json!({
@@ -468,7 +472,7 @@ fn check_yaml(input: &[u8]) {
         "TaskTemplate": { "ContainerSpec": { "Image": "api:1", "Env": ["A=1", "DB_PASSWORD=s3cret"] } },
         "Mode": { "Replicated": { "Replicas": 2 } },
     });
-    // The seeds have names and modes of their own.
+    // Each seed has its own service name, which the original spec must match.
     let named = text.lines().find_map(|line| line.strip_prefix("Name: ")).unwrap_or("web");
     let mut original = original;
     original["Name"] = named.into();
@@ -485,7 +489,7 @@ fn check_yaml(input: &[u8]) {
     }
 }
 
-/// A key that is taken is shown so that it is the same key again.
+/// Checks that an accepted key binding is displayed in a form that parses back to the same key.
 fn check_key(input: &[u8]) {
     let written = String::from_utf8_lossy(input);
     let keys = [written.to_string()];

@@ -1,4 +1,4 @@
-//! Documents that others wrote.
+//! Checks that code can't panic when it modifies JSON documents from external sources.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use syn::{Expr, Lit, visit::Visit};
 
 use crate::{SOURCES, root};
 
-/// Writes to a field of a JSON document by its key, as `spec["Mode"]["Global"] = …`.
+/// Collects the keys of indexed writes to JSON values, such as `spec["Mode"]["Global"] = …`.
 #[derive(Default)]
 pub struct KeyedWrites(pub Vec<String>);
 
@@ -24,7 +24,7 @@ impl KeyedWrites {
     }
 }
 
-/// The key of an index, where it is text and no number.
+/// Returns the key of an index expression that looks like a string, or `None` for a numeric index.
 fn key(index: &Expr) -> Option<String> {
     match index {
         Expr::Lit(lit) => match &lit.lit {
@@ -69,10 +69,10 @@ impl<'a> Visit<'a> for KeyedWrites {
     }
 }
 
-/// Such a write panics where the document has something else than an object in that place.
+/// An indexed write panics if the value being indexed is not an object.
 #[test]
-fn documents_are_changed_without_a_panic() {
-    /// They make documents of their own.
+fn external_json_is_not_modified_by_indexing() {
+    /// Paths that are exempt because they build their own documents.
     const OWN: [&str; 4] = ["demo", "commands", "action/audit.rs", "engine/shell/exec.rs"];
     let (mut found, mut used) = (Vec::new(), BTreeSet::new());
     for (file, source) in SOURCES.iter().filter(|(_, source)| !source.keyed_writes.is_empty()) {
@@ -82,8 +82,12 @@ fn documents_are_changed_without_a_panic() {
             None => found.push(format!("{}: {:?}", name.display(), source.keyed_writes)),
         }
     }
-    assert_eq!(used.len(), OWN.len(), "others write none now: {used:?}");
-    assert_eq!(found, Vec::<String>::new(), "action::plan::document::set says what is wrong");
+    assert_eq!(used.len(), OWN.len(), "only these exemptions are still needed: {used:?}");
+    assert_eq!(
+        found,
+        Vec::<String>::new(),
+        "use action::plan::document::set, which returns an error instead"
+    );
 }
 
 fn is_test_only(attribute: &syn::Attribute) -> bool {

@@ -1,4 +1,4 @@
-//! Who may import whom.
+//! Enforces the allowed imports between modules.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,8 @@ use syn::visit::Visit;
 
 use crate::{SOURCES, module_of, root, sources};
 
-/// Rooms and what of ours each may import. `main`, `cli` and `commands` join everything together.
+/// Each layer and the modules that it may import. `main`, `cli` and `commands` connect the layers
+/// and may import anything.
 const MAY: &[(&str, &[&str])] = &[
     ("text", &[]),
     ("grant", &[]),
@@ -21,7 +22,7 @@ const MAY: &[(&str, &[&str])] = &[
     ("triage", &["cluster", "text"]),
     ("keep", &["cluster", "triage", "text"]),
     ("action/plan", &["cluster", "grant", "text"]),
-    // The pure half of an action after its plan: the UI follows with it.
+    // The pure logic that tracks an applied plan. The UI uses it to show progress.
     ("action/follow", &["cluster", "action::plan", "action::follow", "text"]),
     ("action", &["cluster", "engine", "action", "grant", "keep", "text"]),
     ("engine", &["connect", "cluster", "grant", "text"]),
@@ -49,7 +50,7 @@ const MAY: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Of the session, the UI may know only what they say to each other.
+/// The only session types that the UI may import: those in the protocol between the two.
 const SESSION_WORDS: &[&str] = &[
     "Command",
     "Event",
@@ -85,18 +86,18 @@ const SESSION_WORDS: &[&str] = &[
     "Way",
 ];
 
-/// Number of files of a room below the screen that may import each other in a circle.
+/// Maximum number of files in an import cycle within a layer other than the UI.
 const CIRCLE: usize = 3;
-/// The same for files of the UI.
+/// Maximum number of files in an import cycle within the UI.
 const UI_CIRCLE: usize = 5;
 
-/// Every path into this crate that a source names: in `use`, in code and in what macros get, written
-/// from `crate` or `super`.
+/// The paths starting with `crate`, `self` or `super` that a source file mentions in `use` items,
+/// code and macro arguments.
 pub struct Paths {
-    /// The module whose code is read.
+    /// The module that is currently being visited.
     at: Vec<String>,
     found: BTreeSet<Vec<String>>,
-    /// What `pub use` makes known under the module's own name.
+    /// The module's re-exports, as a map from exported name to target path.
     shown: BTreeMap<String, Vec<String>>,
 }
 
@@ -107,7 +108,7 @@ impl Paths {
         paths
     }
 
-    /// From the crate's root; none if it leads into another crate.
+    /// Resolves `path` from the crate root. Returns `None` if it points to another crate.
     fn absolute(&self, path: &[String]) -> Option<Vec<String>> {
         let mut base = match path.first()?.as_str() {
             "crate" => Vec::new(),
@@ -148,7 +149,7 @@ impl Paths {
                 path.extend((!itself).then(|| ident.to_string()));
                 self.add(path);
                 if is_shown {
-                    // A plain path starts at a module of this one.
+                    // A path without a prefix starts at a child of the current module.
                     let from_here = ["self".to_owned()].into_iter().chain(path.iter().cloned());
                     let from_here: Vec<String> = from_here.collect();
                     let target = self.absolute(path).or_else(|| self.absolute(&from_here));
@@ -202,11 +203,11 @@ impl<'a> Visit<'a> for Paths {
         self.tokens(called.tokens.clone());
     }
 
-    /// Who may see something is no import.
+    /// Skips visibility paths such as `pub(super)`, which are not imports.
     fn visit_visibility(&mut self, _: &'a syn::Visibility) {}
 
     fn visit_item_mod(&mut self, module: &'a syn::ItemMod) {
-        // Tests may look at anything.
+        // Test modules may import anything.
         let is_test = module.attrs.iter().any(|a| a.path().is_ident("cfg"));
         if !is_test {
             self.at.push(module.ident.to_string());
@@ -217,7 +218,7 @@ impl<'a> Visit<'a> for Paths {
 }
 
 #[test]
-fn rooms_import_only_what_they_may() {
+fn layers_import_only_allowed_modules() {
     let src = root().join("src");
     let mut breaches = Vec::new();
     let mut used = BTreeSet::new();
@@ -235,7 +236,10 @@ fn rooms_import_only_what_they_may() {
                 breaches.push(format!("{name} imports {}", path.join("::")));
             }
             if *room == "ui" && head == "session" && !SESSION_WORDS.contains(&path[1].as_str()) {
-                breaches.push(format!("{name} imports {} of the session", path.join("::")));
+                breaches.push(format!(
+                    "{name} imports {}, which is not a protocol type",
+                    path.join("::")
+                ));
             }
         }
     }
@@ -244,12 +248,12 @@ fn rooms_import_only_what_they_may() {
     assert!(unused.is_empty(), "these rules match no file: {unused:?}");
 }
 
-/// Files of one room that import each other in a circle.
+/// Only cycles between files of the same top-level module are counted.
 #[test]
-fn circles_are_small() {
+fn import_cycles_are_small() {
     let all: BTreeMap<Vec<String>, &Paths> =
         SOURCES.iter().map(|(file, source)| (module_of(file), &source.paths)).collect();
-    // The file a path leads into, through what modules show of others.
+    // Resolves a path to the file that defines it, following re-exports.
     let file_of = |path: &[String]| {
         let mut path = path.to_vec();
         for _ in 0..8 {
@@ -296,9 +300,9 @@ fn circles_are_small() {
     assert_eq!(large, Vec::<Vec<String>>::new());
 }
 
-/// Grants are minted in one place, which no room may import; and only what holds one can write.
+/// Every write requires a grant. Grants are created in a single module, which no layer may import.
 #[test]
-fn only_start_up_mints_grants() {
+fn only_startup_code_creates_grants() {
     let src = root().join("src");
     let minting: Vec<String> = sources(&src)
         .iter()
@@ -311,9 +315,9 @@ fn only_start_up_mints_grants() {
     assert_eq!(grant.matches("fn mint(").count(), grant.matches("pub(crate) fn mint(").count());
 }
 
-/// One HTTP client, behind the gate: no request goes around its allow-list, limits and counters.
+/// With a single HTTP client, no request can bypass the gate's allowlist, limits and counters.
 #[test]
-fn only_the_gate_has_a_client() {
+fn only_the_gate_builds_an_http_client() {
     let src = root().join("src");
     let clients: Vec<String> = sources(&src)
         .iter()
@@ -324,7 +328,7 @@ fn only_the_gate_has_a_client() {
 }
 
 #[test]
-fn the_import_reader_opens_groups() {
+fn import_parser_expands_use_groups() {
     let source = "use crate::{a::{B, c::D as E, f::*}, e}; pub use k::L; use super::super::m;
         fn f() -> super::n::O { crate::g::h(); println!(\"{}\", crate::i::J); } // crate::no";
     let paths = Paths::of(vec!["x".into(), "y".into()], &syn::parse_file(source).unwrap());

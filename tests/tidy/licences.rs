@@ -1,12 +1,12 @@
-//! What skep is built from may be given on under the terms that `deny.toml` allows. The workflow runs
-//! cargo-deny with the same file; this needs nothing but cargo.
+//! Checks that every dependency has a license that `deny.toml` allows. CI runs cargo-deny with the
+//! same file, but this test needs only cargo.
 
 use std::{collections::BTreeSet, fs, process::Command};
 
 use crate::root;
 
-/// Whether an SPDX expression can be met with these licences; those it is met with are noted. A slash
-/// is how older crates write `OR`.
+/// Returns true if the `allowed` licenses satisfy an SPDX expression, and adds the matching
+/// licenses to `used`. Older crates write `/` for `OR`.
 fn is_met(expression: &str, allowed: &[String], used: &mut BTreeSet<String>) -> bool {
     let spaced = expression.replace('(', " ( ").replace(')', " ) ").replace('/', " OR ");
     let mut words = spaced.split_whitespace().peekable();
@@ -47,7 +47,7 @@ fn one(words: &mut Words<'_>, allowed: &[String], used: &mut BTreeSet<String>) -
 }
 
 #[test]
-fn licences_are_allowed() {
+fn dependency_licenses_are_allowed() {
     let deny: toml::Table = fs::read_to_string(root().join("deny.toml")).unwrap().parse().unwrap();
     let strings = |value: &toml::Value| -> Vec<String> {
         value.as_array().unwrap().iter().map(|v| v.as_str().unwrap().to_owned()).collect()
@@ -76,11 +76,11 @@ fn licences_are_allowed() {
     assert!(built.len() > 100, "{}", built.len());
     assert_eq!(refused, Vec::<String>::new());
     let unused: Vec<_> = allowed.iter().filter(|licence| !used.contains(*licence)).collect();
-    assert!(unused.is_empty(), "nothing is built from what has these: {unused:?}");
+    assert!(unused.is_empty(), "no dependency uses these allowed licenses: {unused:?}");
 }
 
 #[test]
-fn expressions_are_read() {
+fn spdx_expressions_are_evaluated() {
     let allowed = ["MIT".to_owned(), "ISC".to_owned(), "Apache-2.0 WITH LLVM-exception".to_owned()];
     let met = |expression| is_met(expression, &allowed, &mut BTreeSet::new());
     for yes in ["MIT", "GPL-3.0 OR MIT", "MIT/Apache-2.0", "MIT AND (GPL-3.0 OR ISC)"] {

@@ -1,5 +1,5 @@
-//! The house's own rules: who may import whom, what skep may be built from, and that the documents say
-//! what the code does.
+//! Project conventions: the allowed imports between modules, the allowed dependency licenses, and
+//! documentation that matches the code.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -34,13 +34,13 @@ fn sources(dir: &Path) -> Vec<PathBuf> {
     out
 }
 
-/// What the tests want to know of a source file.
+/// The facts that these tests extract from a source file.
 struct Source {
     paths: Paths,
     keyed_writes: Vec<String>,
 }
 
-/// All of them, each parsed once.
+/// Every file under `src`, parsed once and shared between the tests.
 static SOURCES: LazyLock<BTreeMap<PathBuf, Source>> = LazyLock::new(|| {
     let read = |file: PathBuf| {
         let parsed = syn::parse_file(&fs::read_to_string(&file).unwrap()).unwrap();
@@ -60,7 +60,8 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The module that a file under `src` is: `src/a/b.rs` and `src/a/b/mod.rs` are `a::b`.
+/// Returns the module path of a file under `src`. Both `src/a/b.rs` and `src/a/b/mod.rs` are
+/// `a::b`.
 fn module_of(file: &Path) -> Vec<String> {
     let path = file.strip_prefix(root().join("src")).unwrap().with_extension("");
     let mut parts: Vec<String> =
@@ -71,9 +72,8 @@ fn module_of(file: &Path) -> Vec<String> {
     parts
 }
 
-/// The design's keys do what the design says.
 #[test]
-fn the_contract_of_keys() {
+fn default_key_bindings_are_stable() {
     const EVERYWHERE: &[KeyContext] = &[KeyContext::Table, KeyContext::Log];
     const TABLE: &[KeyContext] = &[KeyContext::Table];
     const LOG: &[KeyContext] = &[KeyContext::Log];
@@ -103,9 +103,8 @@ fn the_contract_of_keys() {
     }
 }
 
-/// No path of a developer's machine, no leftovers.
 #[test]
-fn nothing_is_left_behind() {
+fn source_has_no_todo_or_debug_macros() {
     for file in sources(&root().join("src")) {
         let text = fs::read_to_string(&file).unwrap();
         for (n, line) in text.lines().enumerate() {
@@ -115,10 +114,10 @@ fn nothing_is_left_behind() {
     }
 }
 
-/// What explains a task's failure is read from the task's own spec: after a rollback the service's is
-/// another one.
+/// Rules must explain a task's failure from the task's own spec, because the service has a
+/// different spec after a rollback.
 #[test]
-fn causes_are_read_from_the_tasks_own_spec() {
+fn failure_rules_read_the_task_spec_not_the_service_spec() {
     let rules = root().join("src/triage/rules");
     let fields = [
         "image",
@@ -141,10 +140,10 @@ fn causes_are_read_from_the_tasks_own_spec() {
     }
 }
 
-/// Who did something, what a state or a rule is about, whether a way is safe: these are fields. Nothing
-/// is told apart by looking for words in a text that skep itself wrote.
+/// Facts such as the author of a change, the subject of a rule or the security of a transport
+/// belong in fields. Code must not recover them by parsing text that skep generated.
 #[test]
-fn no_meaning_is_read_out_of_a_sentence() {
+fn code_does_not_parse_its_own_messages() {
     const READS: [&str; 8] = [
         "rule.starts_with(",
         "rule.contains(",
@@ -156,13 +155,13 @@ fn no_meaning_is_read_out_of_a_sentence() {
         "line.contains(\"--",
     ];
     let mut found = Vec::new();
-    // The embedded Swarm finds objects by the beginning of their ids, as the engine does.
+    // The demo Swarm is exempt because it looks up objects by ID prefix, as the engine does.
     let rooms = sources(&root().join("src"))
         .into_iter()
         .filter(|f| module_of(f).first().is_none_or(|room| room != "demo"));
     for file in rooms {
         let text = fs::read_to_string(&file).unwrap();
-        // Tests come last and may read what is said.
+        // Unit tests come last in a file and may inspect messages.
         let code = text.split("\n#[cfg(test)]").next().unwrap_or_default();
         for (n, line) in code.lines().enumerate() {
             if READS.iter().any(|read| line.contains(read)) {
