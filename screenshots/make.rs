@@ -1,7 +1,7 @@
-//! Draws the pictures in this folder from the binary: `cargo build --release`, and then
+//! Regenerates the screenshots in this directory. Run `cargo build --release`, then
 //! `cargo run --release --example screenshots`.
 //!
-//! skep runs on its embedded Swarm in a pseudo-terminal; what stands on the screen is written as SVG.
+//! Each screenshot runs `skep --demo` in a pseudo-terminal and saves the screen as SVG.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a tool for developers")]
 
@@ -16,17 +16,18 @@ use std::{
 
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 
-/// A picture: what is run, what is typed, and when it is taken.
+/// The script for one screenshot.
 struct Picture {
     name: &'static str,
     size: (u16, u16),
-    /// Seconds of story before the keys.
+    /// Seconds to let the demo run before typing the keys.
     before: f32,
+    /// The keys to type. `~` pauses instead of typing.
     keys: &'static str,
-    /// Seconds after them.
+    /// Seconds to wait between the last key and the capture.
     after: f32,
     args: &'static [&'static str],
-    /// Of text and background where the theme leaves the terminal its own.
+    /// The terminal's default foreground and background, used where the theme sets no color.
     own: (&'static str, &'static str),
 }
 
@@ -92,7 +93,7 @@ fn shoot(exe: &std::path::Path, picture: &Picture) -> String {
     let mut command = CommandBuilder::new(exe);
     command.arg("--demo");
     command.args(args);
-    // As someone has it who has found the help before.
+    // Mark the help as already used, which hides the first-run hint.
     let state = std::env::temp_dir().join(format!("skep-pictures-{}", std::process::id()));
     std::fs::create_dir_all(state.join("skep")).unwrap();
     std::fs::write(state.join("skep/help-used"), "").unwrap();
