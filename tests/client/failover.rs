@@ -76,8 +76,8 @@ impl Managers {
     }
 }
 
-/// Waits until the screen satisfies `is_so`. Keys are pressed once at the start, so that the visible
-/// tasks are polled often. Pressing more keys later would dismiss the message on screen.
+/// Waits until the screen satisfies `is_so`. Keys are pressed once at the start, so that the
+/// visible tasks are polled often. Pressing more keys later would dismiss the message on screen.
 async fn attend(live: &mut Live, what: &str, is_so: impl Fn(&str) -> bool) {
     let begun = Instant::now();
     live.keys("jk").await;

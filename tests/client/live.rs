@@ -136,8 +136,8 @@ impl Live {
         }
     }
 
-    /// Runs a palette command. The line is pasted, because typing it would rerun the search for each
-    /// character.
+    /// Runs a palette command. The line is pasted, because typing it would rerun the search for
+    /// each character.
     pub async fn command(&mut self, line: &str) {
         self.keys(":").await;
         let effects = self.app.update(Msg::Paste(line.to_owned()), self.now());
