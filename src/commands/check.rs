@@ -1,4 +1,4 @@
-//! `skep check`: one look, in the convention of monitoring plugins.
+//! `skep check`: a one-shot health check that follows the monitoring plugin conventions.
 
 use serde_json::json;
 
@@ -15,7 +15,7 @@ use crate::{
     triage::{Problem, Severity, Thresholds, rule},
 };
 
-/// Reads every Swarm and prints the verdict, which is the exit code.
+/// Checks every Swarm, prints the verdict and returns it as the exit code.
 pub(super) async fn run(
     choice: Choice,
     mut thresholds: Thresholds,
@@ -24,7 +24,7 @@ pub(super) async fn run(
     ignore: &[String],
 ) -> Result<u8, Fault> {
     for id in only.iter().chain(ignore) {
-        rule(id).ok_or_else(|| fault(USAGE)(format!("there is no rule '{id}'")))?;
+        rule(id).ok_or_else(|| fault(USAGE)(format!("unknown rule '{id}'")))?;
     }
     thresholds.ignore.extend(ignore.iter().cloned());
     let read = read_swarms(choice.clusters, &thresholds, None).await;
@@ -35,32 +35,32 @@ pub(super) async fn run(
     }
     all.extend(choice.notices.into_iter().map(Err));
     let (verdict, text) = check(&all, json);
-    // A verdict that nobody was told is none.
+    // If the verdict can't be printed, the status is UNKNOWN.
     print(&text).map_err(|fault| Fault { code: UNKNOWN, ..fault })?;
     Ok(verdict.code())
 }
 
-/// The exit code's meaning.
+/// The overall result of a check. The discriminant is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing is wrong.
+    /// There are no warnings or critical problems.
     Ok,
     /// The worst problem is a warning.
     Warning,
-    /// A problem is critical.
+    /// At least one problem is critical.
     Critical,
-    /// The Swarm, or a part of it, can't be read.
+    /// All or part of the Swarm can't be read.
     Unknown,
 }
 
 impl Verdict {
-    /// 0, 1, 2, 3.
+    /// Returns the exit code: 0 for OK, 1 for warning, 2 for critical and 3 for unknown.
     pub fn code(self) -> u8 {
         self as u8
     }
 
-    /// Order of verdicts: a cluster that is known to be broken is worse than one that can't be
-    /// read.
+    /// Returns the rank used to pick the worst verdict. A cluster that is known to be broken is
+    /// worse than one that can't be read.
     fn rank(self) -> u8 {
         match self {
             Self::Ok => 0,
@@ -80,7 +80,8 @@ impl Verdict {
     }
 }
 
-/// The verdict over all clusters and what to print: one line first, then a line a problem; or JSON.
+/// Returns the worst verdict of all clusters and the output to print. The text output is a summary
+/// line, followed by one line per problem.
 pub fn check(all: &[Result<Taken, String>], as_json: bool) -> (Verdict, String) {
     let verdict = all.iter().map(of_one).max_by_key(|v| v.rank()).unwrap_or(Verdict::Unknown);
     if as_json {
@@ -98,7 +99,7 @@ pub fn check(all: &[Result<Taken, String>], as_json: bool) -> (Verdict, String) 
     (verdict, out)
 }
 
-/// Problems that monitoring reports: advice is left out.
+/// Returns the problems to report to monitoring, which excludes advice.
 fn loud(taken: &Taken) -> Vec<&Problem> {
     taken.problems.iter().map(|p| &**p).filter(|p| p.is_loud()).collect()
 }
@@ -110,7 +111,7 @@ fn of_one(taken: &Result<Taken, String>) -> Verdict {
         Some(Severity::Warning) => Verdict::Warning,
         Some(Severity::Critical) => Verdict::Critical,
     };
-    // Nodes, services or tasks that can't be read may hide something worse than what is known.
+    // Unreadable nodes, services or tasks may hide a worse problem than the known ones.
     let may_hide = taken.store.unread().unjudged().map(|_| Verdict::Unknown);
     may_hide.into_iter().chain([known]).max_by_key(|v| v.rank()).unwrap_or(known)
 }
@@ -139,7 +140,9 @@ fn head(taken: &Result<Taken, String>, several: bool) -> String {
         None => said,
     };
     let off = taken.as_ref().ok().and_then(|t| clock_off(t.skew));
-    let said = off.map_or(said.clone(), |off| format!("{said}; clock {off} the manager's"));
+    let said = off.map_or(said.clone(), |off| {
+        format!("{said}; local clock is {off} (relative to the manager)")
+    });
     match taken {
         Ok(t) if several => format!("{}: {said}", clean(&t.name)),
         _ => said,

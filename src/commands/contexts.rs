@@ -1,4 +1,4 @@
-//! `skep contexts`: what could be opened, and whether it answers.
+//! `skep contexts`: lists the available contexts and clusters, and whether each one responds.
 
 use super::{fault::Fault, output::print, table::columns};
 use crate::{
@@ -16,23 +16,22 @@ pub(super) async fn run(
     print(&contexts_text(&contexts(file, docker, env).await)).map(|()| 0)
 }
 
-/// A Docker context or a cluster of the config file.
+/// A Docker context, or a cluster from the config file.
 pub struct ContextLine {
-    /// Its name.
     pub name: String,
-    /// skep opens it when nothing else is said.
+    /// Whether skep connects to this entry by default.
     pub current: bool,
-    /// `docker`, `config` or `DOCKER_HOST`.
+    /// Where the entry is defined: `docker`, `config` or `DOCKER_HOST`.
     pub source: &'static str,
-    /// Where it leads.
+    /// The engine's address. Empty if the entry is invalid.
     pub endpoint: String,
-    /// The engine that answered, or why none did.
+    /// A description of the engine that responded, or the error.
     pub answer: Result<String, String>,
 }
 
-/// The table.
+/// Formats the contexts as a table.
 pub fn contexts_text(lines: &[ContextLine]) -> String {
-    let head = ["", "NAME", "FROM", "ENDPOINT", "ANSWERS"].map(str::to_owned).to_vec();
+    let head = ["", "NAME", "SOURCE", "ENDPOINT", "STATUS"].map(str::to_owned).to_vec();
     let rows = lines.iter().map(|line| {
         let answer = match &line.answer {
             Ok(said) => said.clone(),
@@ -50,10 +49,10 @@ pub fn contexts_text(lines: &[ContextLine]) -> String {
     columns(std::iter::once(head).chain(rows).collect())
 }
 
-/// Something that could be opened: its name, where that comes from, and where it leads.
+/// The name, source and endpoint of a context or cluster.
 type FoundContext = (String, &'static str, Result<Endpoint, String>);
 
-/// Everything that could be opened, each greeted.
+/// Probes all available contexts and clusters concurrently.
 async fn contexts(
     file: &ConfigFile,
     docker: &DockerDir,
@@ -71,7 +70,7 @@ async fn contexts(
     futures_util::future::join_all(lines).await
 }
 
-/// Everything that could be opened, and whether skep does so when nothing else is said.
+/// Returns all available contexts and clusters, each with a flag that is true if it is the default.
 fn openable(
     file: &ConfigFile,
     docker: &DockerDir,
@@ -114,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_star_belongs_to_what_skep_opens() {
+    fn star_marks_the_default_context() {
         let dir = tempfile::tempdir().unwrap();
         let meta = dir.path().join("contexts/meta/1");
         std::fs::create_dir_all(&meta).unwrap();

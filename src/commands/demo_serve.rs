@@ -1,9 +1,9 @@
-//! `skep demo-serve`: the embedded Swarm at a socket, for docker and other clients.
+//! `skep demo-serve`: serves the simulated Swarm on a socket, for docker and other clients.
 
 use super::fault::{FAILED, Fault, USAGE, fault};
 use crate::{cli::Sub, demo};
 
-/// Serves until it is ended.
+/// Runs the server until the process is stopped.
 pub(super) async fn run(command: &Sub) -> Result<u8, Fault> {
     let Sub::DemoServe {
         socket,

@@ -1,4 +1,4 @@
-//! Ends of the containers of failed tasks, read from their own nodes for a look that ends.
+//! Fetches the exit details of failed containers from their nodes, for one-shot commands.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -13,20 +13,21 @@ use crate::{
     triage::Thresholds,
 };
 
-/// Time for all nodes together. What is not known by then is told as the Swarm tells it.
+/// The total time allowed for all nodes. After that, problems only show what the Swarm reports.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Tasks of one node that are asked for.
+/// The maximum number of containers to inspect per node.
 const MOST: usize = 16;
 
-/// A task and its container.
+/// A task ID and its container ID.
 type FailedTask = (TaskId, Arc<str>);
 
-/// A task with the end of its container.
+/// A task ID and the exit details of its container.
 type EndedTask = (TaskId, ContainerEnd);
 
-/// Reads how the containers of failed tasks ended that problems name: on the nodes of all managers that were given, so that
-/// it does not depend on who answered first, and on others where the config says how they are reached. Then the problems are
-/// told anew.
+/// Fetches exit details for the failed tasks that problems refer to, then recomputes the problems.
+///
+/// Every configured manager is queried, so the result doesn't depend on which one responded first.
+/// Other nodes are queried only if node access is configured.
 pub(super) async fn add_ends(taken: &mut Taken, cluster: &Wanted, thresholds: &Thresholds) {
     let own = NodeId::from(&*taken.store.info().manager_id);
     let is_manager = |id: &NodeId| {
@@ -54,7 +55,7 @@ pub(super) async fn add_ends(taken: &mut Taken, cluster: &Wanted, thresholds: &T
     taken.problems = crate::triage::problems(&taken.store, taken.at, thresholds);
 }
 
-/// Failed tasks that problems name, by their nodes.
+/// Returns the failed tasks that problems refer to, grouped by node.
 fn failed(taken: &Taken) -> BTreeMap<NodeId, Vec<FailedTask>> {
     let mut failed: BTreeMap<NodeId, Vec<FailedTask>> = BTreeMap::new();
     let all = taken.problems.iter().flat_map(|p| std::iter::once(p).chain(&p.folded));
@@ -69,7 +70,8 @@ fn failed(taken: &Taken) -> BTreeMap<NodeId, Vec<FailedTask>> {
     failed
 }
 
-/// Asks all endpoints which node they are of and how the tasks there ended, until these nodes have told.
+/// Fetches exit details from each endpoint for the tasks on that endpoint's node. Returns as soon
+/// as all of `nodes` have responded.
 async fn read_given(
     endpoints: &[Endpoint],
     wanted: &BTreeMap<NodeId, Vec<FailedTask>>,
@@ -92,7 +94,7 @@ async fn read_given(
     }
 }
 
-/// Reads those of all nodes but `own` as the config says how they are reached, if it does.
+/// Fetches exit details from every node except `own`, if node access is configured.
 async fn read_others(
     manager: Option<&Endpoint>,
     own: &NodeId,
@@ -121,7 +123,7 @@ async fn read_others(
 async fn read(engine: &Engine, tasks: &[FailedTask]) -> Vec<EndedTask> {
     let mut ends = Vec::new();
     for (task, container) in tasks {
-        // A container that is gone has none.
+        // Skip containers that no longer exist.
         let end = engine.container_end(container).await.ok();
         ends.extend(end.map(|end| (task.clone(), end)));
     }

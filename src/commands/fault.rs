@@ -1,24 +1,26 @@
-//! Errors for the user, and exit codes.
+//! Command errors and exit codes.
 
-/// A bad command line or config file (sysexits.h EX_USAGE).
+/// The command line or config file is invalid (`EX_USAGE` in sysexits.h).
 pub(super) const USAGE: u8 = 64;
 /// The command failed.
 pub(super) const FAILED: u8 = 1;
-/// The monitoring plugins' word for what could not be found out.
+/// The state couldn't be determined. Monitoring plugins use this code for UNKNOWN.
 pub(super) const UNKNOWN: u8 = 3;
 
-/// It would write, and this is read-only.
+/// The command would make changes, but the cluster is read-only.
 pub(super) const READ_ONLY: u8 = 4;
-/// The place of a command can't be reached; it was not started. Both as docker has them.
+/// The engine that should run the command is unreachable. Docker uses the same code.
 pub(super) const NOT_REACHED: u8 = 125;
+/// The command couldn't be started in the container. Docker uses the same code.
 pub(super) const NOT_STARTED: u8 = 126;
 
-/// An error for the user: a line, or one a cluster, and the exit code.
+/// An error to show to the user, with the exit code. It has one line, or one line per cluster.
 pub(super) struct Fault {
     pub lines: Vec<String>,
     pub code: u8,
 }
 
+/// Returns a function that turns a message into an error with the given exit code.
 pub(super) fn fault(code: u8) -> impl Fn(String) -> Fault {
     move |line| Fault { lines: vec![line], code }
 }

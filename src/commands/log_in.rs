@@ -1,16 +1,16 @@
-//! Logins that may ask at the terminal, before anything else has it.
+//! Performs SSH logins early, while the terminal is still available for prompts.
 
 use std::time::{Duration, Instant};
 
 use crate::connect::{Connector, SshPrompts};
 
-/// A login, which may ask on the terminal, gets longer.
+/// How long to wait for non-interactive logins. Interactive logins aren't subject to this limit.
 const LOGIN: Duration = Duration::from_secs(3);
-/// Time for other logins once one succeeded.
+/// After one login succeeds, the others get twice as long as it took, plus this much.
 const GRACE: Duration = Duration::from_millis(300);
 
-/// Logs in over ssh while the terminal may still be used for questions: all at once without any, and
-/// then, one after the other, those that had to ask.
+/// Logs in to each endpoint over SSH. Non-interactive logins are tried concurrently first.
+/// Endpoints that need a prompt are then handled one at a time.
 pub(super) async fn log_in(connectors: impl Iterator<Item = &Connector>) {
     let mut tries = tokio::task::JoinSet::new();
     for connector in connectors.cloned() {
@@ -26,16 +26,16 @@ pub(super) async fn log_in(connectors: impl Iterator<Item = &Connector>) {
         tokio::time::timeout_at((begun + patience).into(), tries.join_next()).await
     {
         match tried {
-            // A manager that is down must not hold up those that are not.
+            // A manager that is down must not delay the others.
             Ok(()) => patience = patience.min(begun.elapsed() * 2 + GRACE),
             Err(error) if error.answerable => ask.push(connector),
             Err(_) => {}
         }
     }
-    // A session waits for the same login.
+    // Let pending logins continue in the background. The session will wait for them.
     tries.detach_all();
     for connector in ask {
-        // Why it failed is told by the session, which tries again.
+        // If this fails, the session retries and reports the error.
         let _ = connector.log_in(SshPrompts::Terminal).await;
     }
 }

@@ -1,4 +1,4 @@
-//! `skep logs`: lines of several tasks in one stream, for pipes.
+//! `skep logs`: merges the logs of several tasks into one stream on stdout.
 
 use std::{
     collections::HashMap,
@@ -22,7 +22,7 @@ use crate::{
     text::{clean, clean_json, clean_lines},
 };
 
-/// Prints logs until they end, or nobody reads them any more.
+/// Prints logs until they end or stdout is closed.
 pub(super) async fn run(
     choice: Choice,
     query: LogQuery,
@@ -32,7 +32,7 @@ pub(super) async fn run(
     let mut why = choice.notices.join("; ");
     let follow = query.follow;
     is_written(flush_stdout())?;
-    // Through the first that answers: one that is dead is not waited for.
+    // Use the first manager that responds, so that a dead one causes no delay.
     let mut ready = ready_all(endpoints);
     while let Some(Ok((endpoint, answer))) = ready.join_next().await {
         if let Err(error) = answer {
@@ -43,7 +43,7 @@ pub(super) async fn run(
         let query = query.clone();
         let reader = tokio::spawn(read_logs(Connector::new(endpoint), query, said));
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
-        // A short wait brings lines of several tasks into their order.
+        // When following, buffer lines briefly so that different tasks can be sorted by time.
         let mut pause = tokio::time::interval(Duration::from_millis(250));
         loop {
             let goes_on = tokio::select! {
@@ -57,7 +57,7 @@ pub(super) async fn run(
                         if follow {
                             Ok(())
                         } else {
-                            // The next lines may be long in coming.
+                            // Flush now, because the next lines may take a long time to arrive.
                             printer.print_settled(&mut out).and_then(|()| out.flush())
                         }
                     }
@@ -73,7 +73,7 @@ pub(super) async fn run(
                 },
                 _ = pause.tick(), if follow => printer.print(&mut out).and_then(|()| out.flush()),
             };
-            // Also when nobody reads any more.
+            // Stop on any write error, including a closed pipe.
             if goes_on.is_err() {
                 return is_written(goes_on).map(|()| 0);
             }
@@ -84,7 +84,7 @@ pub(super) async fn run(
         }
         drop(out);
         match reader.await {
-            // Each was told.
+            // Each unreadable log has already been reported.
             Ok(Ok(unread)) => return Ok(if unread > 0 { FAILED } else { 0 }),
             Ok(Err(error)) => why = error,
             Err(error) => why = error.to_string(),
@@ -93,24 +93,26 @@ pub(super) async fn run(
     Err(fault(FAILED)(why))
 }
 
-/// Prints lines in the order of their time.
+/// Prints log lines from several tasks in timestamp order.
 pub struct LogPrinter {
     grep: Option<Regex>,
     json: bool,
     timestamps: bool,
     terminal: bool,
     held: Vec<LogLine>,
-    /// The newest line of each task that may say more.
+    /// The timestamp of the latest line from each task that may still produce more.
     open: HashMap<TaskId, Option<Timestamp>>,
 }
 
 impl LogPrinter {
-    /// A printer; `grep` in small letters ignores case. To a terminal nothing goes that it would obey;
-    /// into a pipe a message goes as it was written, byte for byte, and only the name before it is
-    /// cleaned: who parses `task@node | ` must be able to.
+    /// Creates a printer. `grep` is case-insensitive unless it contains an uppercase letter.
+    ///
+    /// On a terminal, control sequences are removed from messages. In a pipe, messages are passed
+    /// through byte for byte, and only the `task@node | ` prefix is sanitized so that it stays
+    /// parseable.
     ///
     /// # Errors
-    /// It is no regular expression.
+    /// Fails if `grep` is not a valid regular expression.
     pub fn new(
         grep: Option<&str>,
         json: bool,
@@ -128,22 +130,23 @@ impl LogPrinter {
         Ok(Self { grep, json, timestamps, terminal, held: Vec::new(), open: HashMap::new() })
     }
 
-    /// These tasks will be read.
+    /// Sets the tasks whose logs will be read.
     pub fn expect(&mut self, tasks: Vec<TaskId>) {
         self.open = tasks.into_iter().map(|task| (task, None)).collect();
     }
 
-    /// A task has no more to say, or none for now: nothing is held back for it.
+    /// Marks a task as finished or idle, so that other tasks' lines no longer wait for it.
     pub fn quiet(&mut self, task: &TaskId) {
         self.open.remove(task);
     }
 
-    /// Prints what no task can say anything before any more.
+    /// Prints the buffered lines whose order is final, because no task can still send an earlier
+    /// line.
     ///
     /// # Errors
-    /// Nobody reads it.
+    /// Fails if writing to `out` fails.
     pub fn print_settled(&mut self, out: &mut impl Write) -> io::Result<()> {
-        // Where no task says more, all is settled.
+        // Once every task has finished, all lines are final.
         let until = self.open.values().min().copied();
         let is_settled = |line: &LogLine| until.is_none_or(|until| line.at <= until);
         if !self.held.first().is_some_and(is_settled) {
@@ -156,7 +159,7 @@ impl LogPrinter {
         Ok(())
     }
 
-    /// Takes lines in.
+    /// Buffers the lines that match the filter. All of `lines` must come from the same task.
     pub fn take(&mut self, lines: Vec<LogLine>) {
         if let Some(last) = lines.last()
             && let Some(newest) = self.open.get_mut(&last.task_id)
@@ -170,12 +173,12 @@ impl LogPrinter {
         self.held.extend(lines.into_iter().filter(wanted));
     }
 
-    /// Prints what came, in order.
+    /// Prints all buffered lines in timestamp order.
     ///
     /// # Errors
-    /// Nobody reads it.
+    /// Fails if writing to `out` fails.
     pub fn print(&mut self, out: &mut impl Write) -> io::Result<()> {
-        // Stable: lines of one task stay as they came.
+        // The sort is stable, so lines with the same timestamp keep their order.
         self.held.sort_by_key(|line| line.at);
         for line in std::mem::take(&mut self.held) {
             let at = line.at.map_or(String::new(), |at| at.to_string());

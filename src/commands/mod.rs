@@ -1,4 +1,5 @@
-//! The subcommands, a file each, and what they share: errors, exit codes, reading a Swarm once.
+//! The subcommands, one per module, and their shared code: errors, exit codes and one-shot reads of
+//! a Swarm.
 
 mod check;
 mod contexts;
@@ -51,7 +52,7 @@ use crate::{
     text::parse_ago,
 };
 
-/// Does what the command line asks for; returns the exit code.
+/// Runs the command given on the command line and returns its exit code.
 pub fn run(cli: Cli) -> u8 {
     clean_panics();
     keep::allow_own_files();
@@ -64,11 +65,11 @@ pub fn run(cli: Cli) -> u8 {
     }
 }
 
-/// Runs commands that need neither the config file nor an engine; none if it is another one.
+/// Runs the command if it needs neither the config file nor an engine. Returns `None` otherwise.
 fn without_a_swarm(cli: &Cli) -> Result<Option<u8>, Fault> {
     let text = match &cli.command {
         Some(Sub::Completions { shell }) => {
-            // It panics when it can't write.
+            // Generate into a buffer, because `clap_complete` panics on write errors.
             let mut script = Vec::new();
             clap_complete::generate(*shell, &mut cli::for_completion(), "skep", &mut script);
             String::from_utf8_lossy(&script).into_owned()
@@ -100,10 +101,10 @@ fn with_a_swarm(cli: Cli) -> Result<u8, Fault> {
         .build()
         .map_err(|e| fault(FAILED)(e.to_string()))?;
     let code = runtime.block_on(dispatch(cli, file));
-    // Streams may be waiting for an engine that says nothing more.
+    // Don't wait for streams that are blocked on an unresponsive engine.
     runtime.shutdown_timeout(Duration::from_millis(200));
     if keep::DISK.is_behind() {
-        complain(&["the disk of the state directory still does not answer: audit records and notes that wait for it may be lost, and the system may hold skep until it does".into()]);
+        complain(&["the state directory's disk is still not responding. Pending audit and shell records may be lost, and skep may be unable to exit until the disk recovers.".into()]);
     }
     code
 }
@@ -124,7 +125,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, Fault> {
     if let Some(Sub::Contexts) = &cli.command {
         return contexts::run(&file, &docker, env).await;
     }
-    // The demo lives as long as this guard.
+    // The simulated Swarm runs until `demo` is dropped.
     let (mut choice, demo) = match &cli.demo {
         None => {
             let choice = choose(&cli.hosts, &cli.contexts, &file, &docker, env);
@@ -140,7 +141,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, Fault> {
     if choice.clusters.is_empty() {
         return Err(fault(USAGE)(choice.notices.join("; ")));
     }
-    // The demo's user has other Swarms in mind than this machine's.
+    // In demo mode, don't offer the real clusters that are configured on this machine.
     let mut unopened = if demo.is_none() { unopened(&choice, &file, &docker) } else { Vec::new() };
     let others = unopened.iter_mut().filter_map(|one| one.wanted.as_mut().ok());
     for cluster in choice.clusters.iter_mut().chain(others) {
@@ -158,7 +159,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, Fault> {
                 tail: match tail.as_str() {
                     "all" => None,
                     n => Some(n.parse().map_err(|_| {
-                        fault(USAGE)(format!("--tail {n}: write a number, or all"))
+                        fault(USAGE)(format!("invalid --tail value '{n}'. Use a number or 'all'."))
                     })?),
                 },
                 follow: *follow,
@@ -186,14 +187,16 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, Fault> {
     }
 }
 
-/// `2026-11-21T14:03:12Z`, or so long ago.
+/// Parses a `--since` value, which is either a timestamp or a duration before now.
 fn moment(text: &str) -> Result<Since, String> {
     let at = Timestamp::parse(text).map(Since::At);
-    at.or_else(|| parse_ago(text).map(Since::Ago))
-        .ok_or_else(|| format!("--since {text}: write 2026-11-21T14:03:12Z, 90s, 15m or 2h"))
+    at.or_else(|| parse_ago(text).map(Since::Ago)).ok_or_else(|| {
+        format!("invalid --since value '{text}'. Examples: 90s, 15m, 2h, 2026-11-21T14:03:12Z")
+    })
 }
 
-/// History that outlives skep. That of a demo, whose Swarm is new each time, ends with it.
+/// Returns the locations of the persistent history. A demo's history is temporary, because its
+/// Swarm is recreated on every run.
 fn history(file: &ConfigFile, demo: Option<&demo::Demo>) -> History {
     let demo = demo.and_then(|demo| demo.socket().parent());
     let dir = demo.map_or_else(state_dir, Path::to_owned);

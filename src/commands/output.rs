@@ -1,5 +1,5 @@
-//! Output beside the screen: stdout, stderr, files, the log. Text from a Swarm or a script
-//! is cleaned on its way to each of them.
+//! Output outside the UI: stdout, stderr, files and the log. Text that comes from a Swarm or from
+//! the command line is sanitized before it is written.
 
 use std::{
     backtrace::Backtrace,
@@ -27,10 +27,11 @@ use crate::{
     text::{clean, clean_lines, within},
 };
 
-/// Prints an answer. One that could not be written is no answer.
+/// Prints a command's output to stdout. Fails if the output can't be written.
 pub(super) fn print(text: &str) -> Result<(), Fault> {
     let mut out = io::stdout();
-    // The last door: reports have cleaned their cells already. A path in a pipe must stay what it is.
+    // Sanitize again as a last line of defense, although callers have already done so. Piped output
+    // is left unchanged, so that paths stay exact.
     let written = if out.is_terminal() {
         out.write_all(clean_lines(text).as_bytes())
     } else {
@@ -39,10 +40,10 @@ pub(super) fn print(text: &str) -> Result<(), Fault> {
     is_written(written.and_then(|()| flush_stdout()))
 }
 
-/// Prints sentences: at a terminal their lines end between words, and go on under their beginning.
+/// Prints prose. On a terminal, long lines are word-wrapped with a hanging indent.
 pub(super) fn print_sentences(text: &str) -> Result<(), Fault> {
     let width = if io::stdout().is_terminal() { crossterm::terminal::size().ok() } else { None };
-    // A terminal without a size has 0 columns.
+    // A terminal with an unknown size reports 0 columns.
     let width = width.filter(|(columns, _)| *columns > 0);
     print(&width.map_or_else(|| text.to_owned(), |(columns, _)| wrapped(text, columns.into())))
 }
@@ -67,34 +68,32 @@ fn wrapped(text: &str, columns: usize) -> String {
     out
 }
 
-/// Result of writing to stdout. A closed pipe is no error: that is how head and grep -q end us.
+/// Checks the result of writing to stdout. A broken pipe is not an error, because `head` and
+/// `grep -q` close the pipe on purpose.
 pub(super) fn is_written(written: io::Result<()>) -> Result<(), Fault> {
     match written {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(fault(FAILED)(format!("stdout can't be written: {error}")))
+            Err(fault(FAILED)(format!("can't write to stdout: {error}")))
         }
         _ => Ok(()),
     }
 }
 
-/// Flushes stdout. One that is not open for writing is an error, which the standard library keeps to itself.
+/// Flushes stdout. Fails if stdout isn't open for writing, which the standard library silently
+/// ignores.
 pub(super) fn flush_stdout() -> io::Result<()> {
     let is_open = fcntl_getfl(io::stdout())?.intersects(OFlags::WRONLY | OFlags::RDWR);
-    if is_open {
-        io::stdout().flush()
-    } else {
-        Err(io::Error::other("it is open for reading only"))
-    }
+    if is_open { io::stdout().flush() } else { Err(io::Error::other("not open for writing")) }
 }
 
-/// Says what could not be used, a line each, beside what can.
+/// Prints each notice to stderr on its own line, prefixed with `skep:`.
 pub(super) fn complain(notices: &[String]) {
     for notice in notices {
         let _ = writeln!(io::stderr(), "skep: {}", clean(notice));
     }
 }
 
-/// Says what is wrong with the command line, or prints the help that was asked for; the exit code.
+/// Prints a usage error, or the requested help or version, and returns the exit code.
 pub fn print_usage(error: &clap::Error) -> u8 {
     let printed = print_clean(error);
     if !matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
@@ -114,23 +113,24 @@ fn print_clean(error: &clap::Error) -> io::Result<()> {
     if args.iter().all(|arg| clean(arg) == *arg) {
         return error.print();
     }
-    // Errors quote arguments between colours of their own: the clean arguments have the same ones.
+    // clap's colored errors quote the arguments, so sanitizing the error would remove its colors.
+    // Parse the sanitized arguments instead, which produces the same error.
     match Cli::try_parse_from(args.iter().map(|arg| clean(arg).into_owned())) {
         Err(error) => error.print(),
         Ok(_) => write!(io::stderr(), "{}", clean_lines(&error.to_string())),
     }
 }
 
-/// Writes a file of the user's: for nobody else's eyes, never over another one.
+/// Creates a file that only the user can read. Never overwrites an existing file.
 pub(super) fn write_new(path: &Path, text: &str) -> io::Result<()> {
     let mut options = std::fs::OpenOptions::new();
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let written = options.write(true).create_new(true).open(path)?.write_all(text.as_bytes());
-    // An incomplete file would look complete, and the next try would find that it exists.
+    // Remove a partial file. It would look complete, and it would make a retry fail.
     written.inspect_err(|_| drop(std::fs::remove_file(path)))
 }
 
-/// Has a panic told in a line, and the rest in the log.
+/// Installs a panic hook that prints one line to stderr and writes the details to the log.
 pub(super) fn clean_panics() {
     std::panic::set_hook(Box::new(|info| {
         let (thread, trace) = (std::thread::current(), Backtrace::capture());
@@ -141,19 +141,20 @@ pub(super) fn clean_panics() {
     }));
 }
 
-/// A panic for the user. It may quote what a Swarm said.
+/// Formats a panic as one sanitized line. The message may contain text from a Swarm.
 fn panic_line(info: &str, log: Option<&Path>) -> String {
-    // `panicked at src/main.rs:1:1:`, and the message in the next line.
+    // `info` starts with `panicked at src/main.rs:1:1:`, followed by the message on the next line.
     let (place, said) = info.split_once(":\n").unwrap_or(("panicked", info));
-    let log = log.map_or(String::new(), |dir| format!("; the log in {} has more", dir.display()));
+    let log =
+        log.map_or(String::new(), |dir| format!(". See the log in {} for details.", dir.display()));
     format!(
         "{}\n",
         clean(&format!("skep: internal error, please report it: {said} ({place}){log}"))
     )
 }
 
-/// Diagnostics go to a file, never to the screen, and only skep's own: bollard at debug level logs whole
-/// bodies, secrets included (read in its source).
+/// Sends diagnostics to the log file, never to the screen. Only skep's own events are logged,
+/// because bollard logs entire bodies, including secrets, at debug level.
 pub(super) fn log_to_file(level: &str) -> Option<WorkerGuard> {
     let dir = state_dir();
     DISK.run(|| private_dir(&state_dir()), drop).ok()?;
@@ -166,10 +167,10 @@ pub(super) fn log_to_file(level: &str) -> Option<WorkerGuard> {
     Some(guard)
 }
 
-/// An event of the log takes no more: who quotes an engine quotes a stranger.
+/// The maximum size of a log event in bytes. Events may quote untrusted engine responses.
 const LONGEST_EVENT: usize = 4 << 10;
 
-/// The log file: an event is one write and becomes one line, which is safe to look at.
+/// A log writer that turns each event into one sanitized line. Expects one write per event.
 struct CleanLog<W = NonBlocking>(W);
 
 impl<W: Write> Write for CleanLog<W> {
@@ -191,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_one_harmless_line_of_the_log() {
+    fn log_event_becomes_one_sanitized_line() {
         let mut log = CleanLog(Vec::new());
         log.write_all("WARN it said \x1b]0;t\x07\u{9b}2J\u{202e}\nINFO forged\n".as_bytes())
             .unwrap();
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_takes_some_kilobytes_of_the_log_at_most() {
+    fn long_log_event_is_truncated() {
         let mut log = CleanLog(Vec::new());
         log.write_all(format!("WARN it said {}\n", "x\u{9b}".repeat(1 << 20)).as_bytes()).unwrap();
         assert!(log.0.len() < 2 * LONGEST_EVENT && log.0.ends_with(b"\n"), "{}", log.0.len());
@@ -209,17 +210,17 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_one_harmless_line() {
+    fn panic_becomes_one_sanitized_line() {
         let info = "panicked at src/x.rs:1:2:\ncannot access key \u{9b}2J in\nJSON string";
         assert_eq!(
             panic_line(info, Some(Path::new("/state"))),
             "skep: internal error, please report it: cannot access key \u{fffd}2J in␊JSON string \
-             (panicked at src/x.rs:1:2); the log in /state has more\n"
+             (panicked at src/x.rs:1:2). See the log in /state for details.\n"
         );
     }
 
     #[test]
-    fn sentences_end_their_lines_between_words() {
+    fn wrapping_breaks_between_words_and_keeps_the_indent() {
         let said = wrapped("Stack a: nothing\n    ! one two three four\n  unbreakable-word\n", 15);
         assert_eq!(
             said,

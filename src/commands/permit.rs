@@ -1,14 +1,14 @@
-//! The one place where grants are minted.
+//! Creates grants. No other module may do so.
 
 use crate::grant::{ClusterNo, Grant, ShellGrant, WriteGrant};
 
-/// The grant of a cluster as flags and config want it: none for a read-only one, and every plan typed for
-/// one in production.
+/// Returns the write grant for a cluster, or `None` if it is read-only. A grant for a production
+/// cluster requires typed confirmation for every plan.
 pub fn permit(cluster: ClusterNo, read_only: bool, production: bool) -> Option<WriteGrant> {
     granted(cluster, read_only, production)
 }
 
-/// The same for a shell in its containers.
+/// Like [`permit`], but returns the grant for opening shells in the cluster's containers.
 pub fn permit_shell(cluster: ClusterNo, read_only: bool, production: bool) -> Option<ShellGrant> {
     granted(cluster, read_only, production)
 }

@@ -1,4 +1,4 @@
-//! `skep report`: the incident report of every Swarm.
+//! `skep report`: generates an incident report for each Swarm.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// Prints it, or writes it to a file that does not exist yet.
+/// Prints the report, or writes it to `out`, which must not exist yet.
 pub(super) async fn run(
     choice: Choice,
     thresholds: &Thresholds,

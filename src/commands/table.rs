@@ -1,13 +1,13 @@
-//! Answers on stdout: aligned columns, and JSON.
+//! Formats command output as aligned columns or JSON.
 
 use crate::text::clean_json;
 
-/// JSON for a program, which somebody may look at as well.
+/// Pretty-prints JSON, escaping any characters that are unsafe to show on a terminal.
 pub(super) fn json_text(value: &serde_json::Value) -> String {
     format!("{}\n", clean_json(&format!("{value:#}")))
 }
 
-/// Lines of cells, aligned.
+/// Formats rows of cells as left-aligned columns.
 pub(super) fn columns(lines: Vec<Vec<String>>) -> String {
     let wide = |cell: &str| unicode_width::UnicodeWidthStr::width(cell);
     let count = lines.first().map_or(0, Vec::len);

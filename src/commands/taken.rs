@@ -1,4 +1,4 @@
-//! A Swarm as it was at one moment, and what is wrong with it.
+//! A point-in-time snapshot of a Swarm and its problems.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,32 +12,32 @@ use crate::{
     },
 };
 
-/// A Swarm at one moment.
+/// The state of a Swarm at one point in time.
 pub struct Taken {
-    /// The model.
+    /// The cluster's objects.
     pub store: Store,
-    /// When, by the manager's clock.
+    /// When the snapshot was taken, according to the manager's clock.
     pub at: Timestamp,
-    /// The manager's clock minus ours, in nanoseconds.
+    /// The manager's clock minus the local clock, in nanoseconds.
     pub skew: i64,
-    /// The user's name for it.
+    /// The cluster's configured name.
     pub name: String,
-    /// Title of a report: the name, or the endpoint where the user gave none.
+    /// The report title: the cluster's name, or its endpoint if it has no name.
     pub title: String,
-    /// The engine that answered.
+    /// The endpoint that the snapshot was read from, for display.
     pub endpoint: String,
-    /// Time that reading took, and so the age of what was read first.
+    /// How long reading took, which is also the age of the oldest data.
     pub age: Duration,
-    /// Its problems.
+    /// The problems found by triage.
     pub problems: Vec<Arc<Problem>>,
-    /// Through which manager more can be read, if any answers.
+    /// A manager that can be used for further requests, if any responded.
     pub reached: Option<Endpoint>,
-    /// The ends of the logs that were read.
+    /// The last log lines of the tasks whose logs were fetched.
     pub logs: LogEnds,
 }
 
 impl Taken {
-    /// Judges a loaded Swarm.
+    /// Creates a snapshot from a loaded store and runs triage on it.
     pub fn new(
         store: Store,
         at: Timestamp,
@@ -54,19 +54,19 @@ impl Taken {
 }
 
 impl Taken {
-    /// Titles its report by the name that the user gave it, or else by its endpoint.
+    /// Sets the report title to `name`, or to the endpoint if there is no name.
     pub fn titled(&mut self, name: Option<&str>) {
         name.unwrap_or(&self.endpoint).clone_into(&mut self.title);
     }
 
-    /// Why nothing is listed, if nothing is.
+    /// If the Swarm has no leader, returns a message explaining why nothing could be listed.
     pub fn unlisted(&self) -> Option<String> {
         self.store.leaderless()?;
         let lost = self.problems.iter().find(|p| p.rule == "quorum-lost");
         Some(lost.map_or("the Swarm has no leader".into(), |p| p.message.clone()))
     }
 
-    /// Why not all is there: nothing is listed, or one of the lists can't be read, or not all of it.
+    /// If any list is missing or only partly readable, returns a message explaining why.
     pub fn incomplete(&self) -> Option<String> {
         let unread = self.store.unread();
         let is_listed = |part| !matches!(part, Part::Info | Part::Events);
@@ -75,7 +75,7 @@ impl Taken {
         self.unlisted().or_else(|| lacks.then(said).flatten())
     }
 
-    /// Keeps what these rules found, also where it was folded into something else.
+    /// Keeps only the problems found by `rules`, including those grouped under another problem.
     pub fn keep_only(&mut self, rules: &[String]) {
         let wanted =
             |p: &Arc<Problem>| rules.iter().any(|r| r == p.rule || Some(r.as_str()) == p.cause);
@@ -88,7 +88,7 @@ impl Taken {
         rank(&mut self.problems);
     }
 
-    /// Data for an incident report; `since` counts by the manager's clock.
+    /// Returns the data for an incident report. A relative `since` uses the manager's clock.
     pub fn incident(&self, since: Since) -> Incident<'_> {
         Incident {
             name: &self.title,

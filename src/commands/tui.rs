@@ -1,4 +1,4 @@
-//! The terminal UI.
+//! Starts the terminal UI.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,19 +26,19 @@ use crate::{
     },
 };
 
-/// An engine that takes longer is waited for on the screen.
+/// How long to wait for an engine's first response before showing the UI anyway.
 const FIRST_WORD: Duration = Duration::from_millis(400);
-/// Time at the end to end what shells still run.
+/// How long to wait on exit for open shells to be terminated.
 const SWEEPS: Duration = Duration::from_secs(6);
-/// A page of the wall can't be read in less.
+/// The minimum time that wall mode shows each page. Any less would be too short to read it.
 const SHORTEST_TURN: Duration = Duration::from_secs(2);
-/// The engine waits between tasks for at least this long in a careful rollout.
+/// The minimum time that the engine waits between tasks in a canary rollout.
 pub(super) const SHORTEST_WATCH: Duration = Duration::from_secs(1);
 
-/// The keys as the config file has them.
+/// Builds the keymap from the config file's key settings.
 ///
 /// # Errors
-/// The setting that is wrong, and its line.
+/// Returns the line number of the invalid setting and an error message.
 pub fn keymap(config: &KeyConfig) -> Result<Keymap, (usize, String)> {
     let changes: Vec<KeyChange<'_>> = config
         .changes
@@ -55,7 +55,7 @@ pub fn keymap(config: &KeyConfig) -> Result<Keymap, (usize, String)> {
     })
 }
 
-/// Settings of the screen, from the command line and the config file.
+/// UI settings from the command line and the config file.
 pub(super) struct Wishes<'w> {
     keymap: Keymap,
     view: View,
@@ -66,10 +66,11 @@ pub(super) struct Wishes<'w> {
     budget: Budget,
 }
 
-/// Reads it, also for commands without a screen: a config that is tested with one of them must do for it.
+/// Resolves and validates the UI settings. This also runs for commands without a UI, so that a
+/// config file that passes with one of them is known to work for the UI too.
 ///
 /// # Errors
-/// The setting that is wrong.
+/// Fails if a setting is invalid.
 pub(super) fn wishes<'w>(cli: &'w Cli, file: &'w ConfigFile) -> Result<Wishes<'w>, Fault> {
     let keymap = keymap(&file.keys).map_err(|(line, why)| {
         fault(USAGE)(format!("config {}, line {line}: keys: {why}", config_name(cli)))
@@ -78,7 +79,7 @@ pub(super) fn wishes<'w>(cli: &'w Cli, file: &'w ConfigFile) -> Result<Wishes<'w
     let clusters = wanted.eq_ignore_ascii_case("clusters");
     let view = View::named(wanted).or(clusters.then_some(View::Overview)).ok_or_else(|| {
         let names = View::ALL.iter().map(|v| v.kind().id).collect::<Vec<_>>().join(", ");
-        fault(USAGE)(format!("no view '{wanted}'; there are: {names}, clusters"))
+        fault(USAGE)(format!("unknown view '{wanted}'. Available views: {names}, clusters"))
     })?;
     let theme = cli.theme.as_deref().or(file.theme.as_deref());
     let depth = Depth::detect();
@@ -87,14 +88,14 @@ pub(super) fn wishes<'w>(cli: &'w Cli, file: &'w ConfigFile) -> Result<Wishes<'w
     let slow = cli.low_bandwidth || file.low_bandwidth;
     let percent = cli.budget.or(file.budget).unwrap_or(Budget::SHARE * 100.0);
     if !(0.1..=50.0).contains(&percent) {
-        let line = format!("budget {percent}: write a number of percent from 0.1 to 50");
+        let line = format!("invalid budget {percent}. Use a percentage from 0.1 to 50.");
         return Err(fault(USAGE)(line));
     }
     let budget = Budget::new(percent / 100.0, slow);
     Ok(Wishes { keymap, view, clusters, theme, depth, slow, budget })
 }
 
-/// Opens it on the chosen clusters until the user quits.
+/// Runs the UI on the chosen clusters until the user quits.
 pub(super) async fn run(
     cli: &Cli,
     file: &ConfigFile,
@@ -105,10 +106,10 @@ pub(super) async fn run(
     let Wishes { keymap, view, clusters, theme: wanted, depth, slow, budget } = wishes;
     let themes_on = |dark| Themes::load(themes_dir().as_deref(), TerminalColours { depth, dark });
     let on_terminal = ui::is_terminal();
-    // What is wrong with the words is said first: it can be mended here.
+    // Invalid settings have been reported by now, since they can be fixed without a terminal.
     if !on_terminal {
         let line =
-            "stdout is no terminal; for scripts there is 'skep snapshot [--json]' and 'skep check'";
+            "stdout is not a terminal. In scripts, use 'skep snapshot [--json]' or 'skep check'.";
         return Err(fault(FAILED)(line.into()));
     }
     let ascii = cli.ascii || file.ascii || !ui::is_utf8(|name| std::env::var(name).ok());
@@ -150,7 +151,7 @@ pub(super) async fn run(
         let (others, read_only) = (cluster.endpoints.len() - 1, cluster.read_only);
         let others = if cluster.mixed { others } else { 0 };
         let (config, open) = prepare(no, cluster);
-        // For those that turn out to belong to another Swarm.
+        // Reserve spare sessions for endpoints that turn out to belong to another Swarm.
         for _ in 0..others {
             spares.push((
                 read_only,
@@ -162,13 +163,13 @@ pub(super) async fn run(
         open_clusters.push(open);
     }
     for (read_only, config, open) in spares {
-        // A cluster of its own.
+        // Each spare is a separate cluster and needs its own grants.
         let grant = permit(ClusterNo(sessions.len()), read_only, open.production);
         let shell = permit_shell(ClusterNo(sessions.len()), read_only, open.production);
         sessions.push(SessionConfig { grant: grant.clone(), shell: shell.clone(), ..config });
         open_clusters.push(OpenCluster { grant, shell, ..open });
     }
-    // Grants are minted here and nowhere later: also those of clusters that are opened later, if ever.
+    // Grants are only created at startup, so create them now for clusters that may be opened later.
     let (mut later, mut openable) = (Vec::new(), Vec::new());
     for one in unopened {
         let mut line = Openable { name: one.name, source: one.source, ..Openable::default() };
@@ -188,8 +189,8 @@ pub(super) async fn run(
     complain(&notices);
     log_in(sessions.iter().flat_map(|s| &s.managers)).await;
     let mut sessions = Sessions::start(sessions, later);
-    // The terminal is asked for its background while the engines are for their first word. It is in raw
-    // mode meanwhile: a signal must not end skep before the answer, or the time for it, is over.
+    // Query the terminal's background color while waiting for the engines. The terminal is in raw
+    // mode during the query, so a signal must not exit skep until it completes or times out.
     let mut ends = ui::Ends::new().map_err(|error| fault(FAILED)(error.to_string()))?;
     tokio::select! {
         code = ends.next() => return Ok(code),
@@ -246,23 +247,23 @@ pub(super) async fn run(
         Ok(Ended::Unwritten(why)) => Err(fault(FAILED)(why)),
         Ok(Ended::Quit) => Ok(0),
         Ok(Ended::Signal) => Ok(ends.failure().unwrap_or(0)),
-        Err(error) => Err(fault(FAILED)(format!("the terminal failed: {error}"))),
+        Err(error) => Err(fault(FAILED)(format!("terminal error: {error}"))),
     }
 }
 
-/// No engine can be used: why, and what can be done without one.
+/// Returns the error for when no engine is usable, with a hint about demo mode.
 fn unreachable(mut lines: Vec<String>) -> Fault {
-    lines.push("to see skep without a Swarm, try skep --demo".into());
+    lines.push("to try skep without a Swarm, run 'skep --demo'".into());
     Fault { lines, code: FAILED }
 }
 
-/// The config file, as the user knows it.
+/// Returns the config file's path for use in error messages.
 fn config_name(cli: &Cli) -> String {
     let path = cli.config.clone().or_else(default_path);
     path.map_or_else(|| "file".into(), |path| path.display().to_string())
 }
 
-/// The user who runs skep.
+/// Returns the name of the user running skep.
 pub(super) fn whoami() -> String {
     let named = ["SUDO_USER", "USER", "LOGNAME"].iter().filter_map(|v| std::env::var(v).ok());
     named.into_iter().find(|name| !name.is_empty()).unwrap_or_else(|| {
@@ -271,7 +272,7 @@ pub(super) fn whoami() -> String {
     })
 }
 
-/// Name of a user by number; the number, if it has none.
+/// Looks up `uid` in the contents of `/etc/passwd`. Returns `uid N` if there is no entry.
 fn user_name(uid: u32, passwd: &str) -> String {
     let name_of = |line: &str| {
         let fields: Vec<&str> = line.split(':').collect();
@@ -286,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_without_an_environment_has_a_name() {
+    fn user_name_comes_from_passwd_or_falls_back_to_the_uid() {
         let passwd = "root:x:0:0:root:/root:/bin/sh\nann:x:1000:1000::/home/ann:/bin/sh\n";
         assert_eq!(user_name(0, passwd), "root");
         assert_eq!(user_name(1000, passwd), "ann");

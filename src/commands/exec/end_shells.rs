@@ -1,4 +1,4 @@
-//! The end of skep waits for the shells that it started.
+//! Terminates the shells that skep started before it exits.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::{
     ui::Ends,
 };
 
-/// Waits until they are ended, but not for ever, and tells of those that may still run. A signal ends the
-/// wait.
+/// Terminates all open shells and warns about any that may still be running. Stops waiting after
+/// `patience`, or when a signal arrives.
 pub(in crate::commands) async fn end_shells(
     shells: OpenShells,
     mut news: mpsc::UnboundedReceiver<ShellNews>,
@@ -29,7 +29,7 @@ pub(in crate::commands) async fn end_shells(
     silent.iter().for_each(tell);
 }
 
-/// Tells what was heard of shells.
+/// Prints all pending shell events to stderr.
 pub(super) fn complain_of(news: &mut mpsc::UnboundedReceiver<ShellNews>) {
     while let Ok(news) = news.try_recv() {
         tell(&news);
@@ -38,7 +38,7 @@ pub(super) fn complain_of(news: &mut mpsc::UnboundedReceiver<ShellNews>) {
 
 fn tell(news: &ShellNews) {
     complain(&[match &news.what {
-        ShellFact::Left(_) => format!("{news}; the next skep tries again"),
+        ShellFact::Left(_) => format!("{news}. skep will retry the next time it runs."),
         _ => news.to_string(),
     }]);
 }

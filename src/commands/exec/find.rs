@@ -1,15 +1,15 @@
-//! Which task is meant.
+//! Resolves the task argument of `skep exec`.
 
 use crate::cluster::{Store, Task, TaskState};
 
-/// Tasks told of where several are meant.
+/// The maximum number of candidates listed when a name is ambiguous.
 const MOST: usize = 8;
 
-/// The task that is called so: by its name as docker prints it, its service's name, its id or its
-/// container's, or the beginning of an id. One that runs goes before those that do not.
+/// Finds the task that `called` refers to. Tries the task name as Docker prints it, then the
+/// service name, then a prefix of the task or container ID. Running tasks take precedence.
 ///
 /// # Errors
-/// There is none, or there are several.
+/// Fails if no task matches, or if several running tasks do.
 pub fn find_task<'s>(store: &'s Store, called: &str) -> Result<&'s Task, String> {
     let by_name: Vec<&Task> = store.tasks().filter(|task| is_named(store, task, called)).collect();
     let by_service = || -> Vec<&Task> {
@@ -33,14 +33,14 @@ pub fn find_task<'s>(store: &'s Store, called: &str) -> Result<&'s Task, String>
     if found.iter().any(|task| store.is_running(task)) {
         found.retain(|task| store.is_running(task));
     } else {
-        // The newest says how it is.
+        // No match is running. Pick the newest, which best reflects the current state.
         found.sort_by_key(|task| {
             std::cmp::Reverse((task.state == TaskState::Running, task.created))
         });
         found.truncate(1);
     }
     match found.as_slice() {
-        [] => Err(format!("no task is called '{called}', and no id begins so")),
+        [] => Err(format!("no such task: {called}")),
         [one] => Ok(one),
         many => {
             let mut names: Vec<String> = many.iter().map(|task| label(store, task)).collect();
@@ -48,7 +48,7 @@ pub fn find_task<'s>(store: &'s Store, called: &str) -> Result<&'s Task, String>
             let more = names.len().saturating_sub(MOST);
             names.truncate(MOST);
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            Err(format!("'{called}' may be {}{more}: name one", names.join(", ")))
+            Err(format!("'{called}' is ambiguous. Specify one of: {}{more}", names.join(", ")))
         }
     }
 }
@@ -56,7 +56,7 @@ pub fn find_task<'s>(store: &'s Store, called: &str) -> Result<&'s Task, String>
 fn is_named(store: &Store, task: &Task, called: &str) -> bool {
     let name = store.task_name(task);
     let Some(rest) = called.strip_prefix(&*name) else {
-        // Docker prints the id of a global service's node.
+        // For a global service, Docker prints the node ID in place of the slot.
         let service = store.service(&task.service).map_or("", |service| &*service.name);
         let place = called.strip_prefix(service).and_then(|rest| rest.strip_prefix('.'));
         let node = task.node.as_ref().filter(|_| task.slot == 0);
@@ -65,7 +65,7 @@ fn is_named(store: &Store, task: &Task, called: &str) -> bool {
                 || place.strip_prefix(node.as_str()).is_some_and(|id| is_id(task, id))
         });
     };
-    // `web.2.id`, as its container is called.
+    // Also accept the container's name, such as `web.2.<task ID>`.
     rest.is_empty() || is_id(task, rest)
 }
 

@@ -1,4 +1,4 @@
-//! `skep exec`: a shell, or a command, in a task's container.
+//! `skep exec`: runs a shell or a command in a task's container.
 
 mod end_shells;
 mod find;
@@ -38,16 +38,16 @@ use crate::{
     ui::{Ends, RawKeys, carry, shell_means},
 };
 
-/// Time to end what runs, when it is left.
+/// How long to wait on exit for processes in the container to be terminated.
 const SWEEPS: Duration = Duration::from_secs(16);
-/// Time that the end of this waits for what an earlier skep left.
+/// How long to wait for the cleanup of shells left behind by an earlier run.
 const CLEAN_UP: Duration = Duration::from_secs(5);
-/// It was ended by us: its hang-up.
+/// The exit code when the user disconnects from the shell (128 + SIGHUP).
 pub(super) const HUNG_UP: u8 = 128 + 1;
-/// Nobody reads what it writes: as shells tell of a broken pipe.
+/// The exit code when stdout is closed (128 + SIGPIPE), as shells report a broken pipe.
 pub(super) const UNREAD: u8 = 128 + 13;
 
-/// A command line of `skep exec`.
+/// The arguments of `skep exec`.
 pub(super) struct Wish<'a> {
     pub task: &'a str,
     pub command: &'a [String],
@@ -55,13 +55,13 @@ pub(super) struct Wish<'a> {
     pub debug: bool,
 }
 
-/// Runs it; the exit code is the command's, or that of a signal that ends it.
+/// Runs the command and returns its exit code, or that of the signal that interrupted skep.
 pub(super) async fn run(choice: Choice, history: &History, wish: &Wish<'_>) -> Result<u8, Fault> {
     complain(&choice.notices);
     let cluster = only_cluster(choice.clusters, "exec")?;
     let grant = permit_shell(ClusterNo(0), cluster.read_only, cluster.production);
     let grant = grant.ok_or_else(|| {
-        fault(READ_ONLY)("read-only: nothing can be run in a container from here".into())
+        fault(READ_ONLY)("can't run commands in containers in read-only mode".into())
     })?;
     // The target is not announced, because stderr belongs to the command.
     warn_about_ignored_variables(&cluster);
@@ -100,16 +100,16 @@ async fn in_cluster(
         ask: if is_terminal { SshPrompts::Terminal } else { SshPrompts::Never },
         grant,
     };
-    // Commands that an earlier skep left running are ended meanwhile.
+    // In the background, terminate any commands that an earlier run left behind.
     let cleaner = starter.clone();
     let left = tokio::spawn(async move { cleaner.clean_up().await });
     let planned = find_task(&store, wish.task)
         .and_then(|task| ShellPlan::new(&starter.grant, task, wish.command.to_vec(), &store));
     let code = match planned {
         Ok(plan) => in_container(&starter, plan, wish, news).await,
-        // It may be among those that are unknown.
+        // The task may exist in a list that couldn't be read.
         Err(why) => Err(match store.unread().missing() {
-            Some(missing) => fault(NOT_REACHED)(format!("{} can't be found: {missing}", wish.task)),
+            Some(missing) => fault(NOT_REACHED)(format!("can't look up {}: {missing}", wish.task)),
             None => fault(NOT_STARTED)(why),
         }),
     };
@@ -142,12 +142,12 @@ async fn in_container(
     carried(link, means).await
 }
 
-/// Whether a command is asked about before it is started.
+/// Returns true if commands need confirmation, which is the case on production clusters.
 fn is_asked(grant: &ShellGrant) -> bool {
     grant.wants_typing()
 }
 
-/// Asks, unless the answer was given with the command, and starts it.
+/// Prompts for confirmation unless `is_answered` is set, then starts the command.
 async fn start(
     starter: &ShellStarter,
     plan: ShellPlan,
@@ -159,22 +159,22 @@ async fn start(
         Confirm::Type(word) if is_answered => Confirmation::Typed(word.clone()),
         _ => {
             let asked = plan.clone();
-            // Nobody can stop it: a signal ends skep around it.
+            // The blocking read can't be canceled. On a signal, skep exits without waiting for it.
             let answer = tokio::task::spawn_blocking(move || ask(&asked)).await;
             answer.unwrap_or_else(|e| Err(e.to_string())).map_err(fault(NOT_STARTED))?
         }
     };
-    let approved = plan.approve(&starter.grant, &answer).map_err(|_| {
-        fault(NOT_STARTED)("nothing was started: that is not the answer asked for".into())
-    })?;
+    let approved = plan
+        .approve(&starter.grant, &answer)
+        .map_err(|_| fault(NOT_STARTED)("not confirmed, so the command was not started".into()))?;
     Ok(starter.start(&approved, means).await)
 }
 
-/// Asks at the terminal.
+/// Shows the plan and prompts for confirmation on the terminal.
 fn ask(plan: &ShellPlan) -> Result<Confirmation, String> {
     let mut out = std::io::stderr();
     if !(std::io::stdin().is_terminal() && out.is_terminal()) {
-        return Err("nothing was started: nobody is there to confirm it; --yes does".into());
+        return Err("not started: confirmation requires a terminal. Pass --yes to skip it.".into());
     }
     let mut lines = vec![format!(
         "{} in {}, container {} on {}",
@@ -184,12 +184,12 @@ fn ask(plan: &ShellPlan) -> Result<Confirmation, String> {
         plan.host
     )];
     if plan.beside.is_some() {
-        lines.insert(0, "there is no shell in the container".into());
+        lines.insert(0, "the container has no shell".into());
     }
     lines.extend(plan.warnings());
     complain(&lines);
     let question = match &plan.confirm {
-        Confirm::Yes => "y carries it out: ".to_owned(),
+        Confirm::Yes => "Continue? [y/N] ".to_owned(),
         Confirm::Type(word) => format!("type \"{}\" to confirm: ", clean(word)),
     };
     let _ = write!(out, "{question}").and_then(|()| out.flush());
@@ -201,12 +201,12 @@ fn ask(plan: &ShellPlan) -> Result<Confirmation, String> {
     })
 }
 
-/// Carries it until it ends.
+/// Attaches stdin and stdout to the command until it finishes, and returns the exit code.
 async fn carried(mut link: ShellLink, means: ShellMeans) -> Result<u8, Fault> {
     let mut raw = means.size.map(|_| RawKeys::take()).transpose().map_err(failed)?;
     let (end, unwritten) = carry(&mut link, raw.as_mut()).await.map_err(failed)?;
     let name = link.name.clone();
-    // Without it what still runs is ended.
+    // Dropping the connection terminates anything that is still running.
     drop(link);
     if let Some(raw) = raw
         && matches!(end, ShellEnd::Exited(_))
@@ -214,20 +214,20 @@ async fn carried(mut link: ShellLink, means: ShellMeans) -> Result<u8, Fault> {
         raw.keep_modes();
     }
     if let Some(error) = unwritten {
-        return Err(fault(FAILED)(format!("what {name} says can't be written: {error}")));
+        return Err(fault(FAILED)(format!("can't write the output of {name}: {error}")));
     }
     match end {
         ShellEnd::Exited(Some(code)) => Ok(u8::try_from(code).unwrap_or(u8::MAX)),
         ShellEnd::Exited(None) => Err(fault(NOT_REACHED)(format!(
-            "{name}: its container is gone; its exit code is not known"
+            "{name}: the container no longer exists, so the exit code is unknown"
         ))),
         ShellEnd::NotStarted(why) => Err(fault(NOT_STARTED)(why)),
         ShellEnd::Lost(why) => {
-            // Before what may take long.
+            // Report this now, because the cleanup that follows can be slow.
             complain(&[format!("{name}: connection lost: {why}")]);
             Ok(NOT_REACHED)
         }
-        // Only at a terminal it can be left with keys.
+        // The escape sequence only works on a terminal. Without one, stdout must have been closed.
         ShellEnd::Left if means.size.is_none() => Ok(UNREAD),
         ShellEnd::Left => Ok(HUNG_UP),
     }
@@ -237,13 +237,13 @@ fn failed(error: std::io::Error) -> Fault {
     fault(FAILED)(error.to_string())
 }
 
-/// Why nothing runs.
+/// Converts a failure to start a shell into a command error.
 fn told(fault: ShellFault) -> Fault {
     match fault {
         ShellFault::NotReached(why) => super::fault::fault(NOT_REACHED)(why),
         ShellFault::NotStarted(why) => super::fault::fault(NOT_STARTED)(why),
         ShellFault::NoShell(_) => super::fault::fault(NOT_STARTED)(
-            "there is no shell in the container; at a terminal, skep exec --debug makes a container beside it".into(),
+            "the container has no shell. Run 'skep exec --debug' in a terminal to start a debug container.".into(),
         ),
     }
 }

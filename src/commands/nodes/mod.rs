@@ -1,4 +1,4 @@
-//! `skep nodes`: every node, how its engine is reached, and what its machine says.
+//! `skep nodes`: lists every node with its access method and host metrics.
 
 mod text;
 
@@ -21,21 +21,21 @@ use crate::{
     session::{NodeEngines, NodeReach, NodeSeen, greet},
 };
 
-/// A manager that takes longer to answer is left out.
+/// How long to wait for a manager to respond.
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// A node as the Swarm lists it, and as it is itself.
+/// The data for one row of the node table.
 pub struct NodeLine {
-    /// As the Swarm lists it.
+    /// The node as reported by the Swarm.
     pub node: Node,
-    /// As it is.
+    /// The data collected from the node itself.
     pub seen: NodeSeen,
 }
 
-/// Prints the nodes of every Swarm; the exit code tells whether all Swarms could be read.
+/// Prints the nodes of every Swarm. Exits with [`UNKNOWN`] if a Swarm can't be read.
 pub(super) async fn run(choice: Choice, login: bool, json: bool) -> Result<u8, Fault> {
     if login && !std::io::stdin().is_terminal() {
-        return Err(fault(FAILED)("--login asks at the terminal, and stdin is none".into()));
+        return Err(fault(FAILED)("--login requires stdin to be a terminal".into()));
     }
     complain(&choice.notices);
     let (mut all, mut missing) = (Vec::new(), Vec::new());
@@ -66,7 +66,8 @@ pub(super) async fn run(choice: Choice, login: bool, json: bool) -> Result<u8, F
 /// A Swarm's ID and its nodes.
 type SwarmNodes = (String, Vec<NodeLine>);
 
-/// The nodes of each Swarm that these managers are of, through the first that answers.
+/// Reads the nodes of each Swarm behind the cluster's endpoints, using the first manager of that
+/// Swarm to respond.
 async fn read(cluster: Wanted, login: bool) -> Vec<Result<SwarmNodes, String>> {
     let managers: Vec<_> = cluster.endpoints.iter().cloned().map(Connector::new).collect();
     if login {
@@ -78,7 +79,7 @@ async fn read(cluster: Wanted, login: bool) -> Vec<Result<SwarmNodes, String>> {
             let endpoint = manager.endpoint().to_string();
             let greeting = tokio::time::timeout(PATIENCE, greet(manager)).await;
             greeting.map_or_else(
-                |_| Err(format!("{endpoint}: no answer")),
+                |_| Err(format!("{endpoint}: no response")),
                 |g| g.map_err(|e| e.to_string()),
             )
         });
@@ -127,7 +128,8 @@ async fn nodes_of(
     Ok((probe.info.id.to_string(), lines))
 }
 
-/// Logs in to all nodes: at once where nothing is asked, then one after the other.
+/// Logs in to all nodes. Non-interactive logins are tried concurrently first. Nodes that need a
+/// prompt are then handled one at a time.
 async fn ask_all(engines: &NodeEngines, nodes: &[Node]) {
     let tries = nodes.iter().map(|node| async move {
         let tried = engines.engine(&node.id).await;
@@ -135,12 +137,12 @@ async fn ask_all(engines: &NodeEngines, nodes: &[Node]) {
     });
     for node in futures_util::future::join_all(tries).await.into_iter().flatten() {
         complain(&[format!("{}: logging in", node.hostname)]);
-        // Why it failed is told by the table.
+        // The table shows the reason if this fails.
         let _ = engines.engine_asking(&node.id, SshPrompts::Terminal).await;
     }
 }
 
-/// A node as JSON. What is unknown is null. The contract: fields may be added, never renamed.
+/// Returns a node as JSON, with null for unknown values. Fields may be added but never renamed.
 pub fn nodes_json(line: &NodeLine) -> Value {
     let (node, reach) = (&line.node, &line.seen.reach);
     let machine = line.seen.machine.as_deref().cloned().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The nodes as a table of 80 columns, and their versions compared.
+//! Formats the node table and the version comparison to fit in 80 columns.
 
 use super::NodeLine;
 use crate::{
@@ -8,12 +8,12 @@ use crate::{
     text::{age, bytes, bytes_of, clean, shortened},
 };
 
-/// The longest name of a node with which its line fits 80 columns.
+/// The widest node name that keeps a row within 80 columns.
 const NAME: usize = 20;
 
-/// The table, the reasons of what is not within reach, and the versions.
+/// Formats the node table, followed by any access errors and the version comparison.
 pub fn nodes_text(lines: &[NodeLine]) -> String {
-    let head = ["NODE", "REACH", "LOAD", "MEMORY FREE", "DISK FREE", "UP"];
+    let head = ["NODE", "ACCESS", "LOAD", "MEMORY FREE", "DISK FREE", "UP"];
     let mut table = vec![head.map(str::to_owned).to_vec()];
     table.extend(lines.iter().map(row));
     let mut out = columns(table);
@@ -57,7 +57,7 @@ fn row(line: &NodeLine) -> Vec<String> {
     ]
 }
 
-/// The versions, and what most nodes do not have.
+/// Formats the version table, marking versions that differ from most nodes.
 fn matrix(lines: &[NodeLine]) -> String {
     let versions = |line| version_of(line);
     let rows = version_matrix(lines.iter().map(|l| (&*l.node.hostname, versions(l))));
@@ -74,12 +74,13 @@ fn matrix(lines: &[NodeLine]) -> String {
             names += &format!("  {label}: {}\n", nodes.join(" "));
         }
     }
-    let odd = if has_odd { "  ! what most nodes do not have\n" } else { "" };
+    let odd = if has_odd { "  ! differs from most nodes\n" } else { "" };
     let names = if names.is_empty() { names } else { format!("\n{names}") };
     format!("\n{}{odd}{names}", columns(table))
 }
 
-/// The versions of a node; the engine's is known to the Swarm as well.
+/// Returns a node's versions. If the node didn't report its engine version, uses the one that the
+/// Swarm reports.
 fn version_of(line: &NodeLine) -> [Option<&str>; 5] {
     let mut versions = line.seen.machine.as_deref().map_or([None; 5], |m| m.versions());
     versions[0] = versions[0].or(Some(&*line.node.engine).filter(|engine| !engine.is_empty()));
@@ -132,7 +133,7 @@ mod tests {
             unread: text("over tcp only the engine is asked, not its machine"),
             ..usual.clone()
         };
-        let none = NodeReach::None { why: "no\u{1b}[2J route".into(), hint: "mend it".into() };
+        let none = NodeReach::None { why: "no\u{1b}[2J route".into(), hint: "fix it".into() };
         let seen = [
             NodeSeen { reach: NodeReach::Local, machine: Some(Arc::new(usual.clone())) },
             NodeSeen {
@@ -146,9 +147,9 @@ mod tests {
     }
 
     #[test]
-    fn the_table_fits_80_columns_and_marks_what_is_odd() {
+    fn table_fits_80_columns_and_marks_outliers() {
         let text = nodes_text(&lines());
-        // Reasons are sentences, and end where they end.
+        // Error messages are not limited to 80 columns.
         for line in text.lines().filter(|line| !line.contains(": ")) {
             assert!(unicode_width::UnicodeWidthStr::width(line) <= 80, "{line}");
         }

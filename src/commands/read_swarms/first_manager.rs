@@ -1,4 +1,4 @@
-//! The manager through which a command reads and writes one cluster.
+//! Selects the manager that a command uses to read and modify a cluster.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use crate::{
     session::load,
 };
 
-/// Time for a better manager to answer, once one has listed a part of the Swarm.
+/// After one manager returns incomplete data, how long to wait for another that may do better.
 pub(super) const BETTER: Duration = Duration::from_secs(2);
 
-/// A Swarm, as one manager listed it.
+/// The state of a Swarm, together with the manager that it was loaded from.
 pub struct Loaded {
     pub engine: Engine,
     pub probe: Probe,
     pub store: Store,
-    /// The manager's time.
+    /// The load time, according to the manager's clock.
     pub at: Timestamp,
 }
 
-/// Its first manager that answers.
+/// Returns the first of the cluster's managers to respond.
 pub async fn first_manager(cluster: &Wanted) -> Result<(Engine, Probe), String> {
     let mut greeted = greet_all(cluster.endpoints.clone());
     let mut why = Vec::new();
@@ -35,8 +35,9 @@ pub async fn first_manager(cluster: &Wanted) -> Result<(Engine, Probe), String> 
     Err(why.join("; "))
 }
 
-/// Reads a cluster through its first manager that lists nodes, services and tasks; if none does, through the first that
-/// lists a part. `beside` reads more through the same manager meanwhile.
+/// Loads a cluster from the first manager that can list nodes, services and tasks. If none can,
+/// uses the first partial result. `beside` runs concurrently with the load, against the same
+/// manager.
 pub async fn first_loaded<T>(
     cluster: &Wanted,
     beside: impl AsyncFn(&Engine) -> T,
@@ -54,7 +55,7 @@ pub async fn first_loaded<T>(
             }
             _ => return partly.ok_or_else(|| why.join("; ")),
         };
-        // Endpoints that were only given together may be of several Swarms.
+        // Endpoints from repeated `-H` flags may belong to different Swarms.
         let id = &probe.info.id;
         if !id.is_empty() && swarm.get_or_insert_with(|| id.clone()) != id {
             continue;

@@ -1,4 +1,4 @@
-//! One look at each cluster, through whichever manager answers first.
+//! Takes one snapshot of each cluster, using whichever manager responds first.
 
 mod first_manager;
 
@@ -26,28 +26,28 @@ use crate::{
     triage::Thresholds,
 };
 
-/// A one-off look must end, also on an engine that says nothing.
+/// The overall timeout, which ensures that a one-shot command finishes even if an engine hangs.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Time that other endpoints have, once one Swarm is read, to say that they belong to another.
+/// After one Swarm has loaded, how long to wait for endpoints that may belong to another Swarm.
 const OTHERS: Duration = Duration::from_secs(10);
-/// Time for the first manager to send its lists before the next one is asked as well.
+/// How long a manager gets to send its lists before the next manager is tried in parallel.
 const LEAD: Duration = Duration::from_millis(800);
-/// Between two looks at a Swarm without a leader.
+/// The delay before retrying a Swarm that has no leader.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The result.
+/// The result of reading all clusters.
 #[derive(Default)]
 pub(super) struct SwarmsRead {
-    /// A Swarm each, or why one can't be seen.
+    /// A snapshot of each Swarm, or the reason why it couldn't be read.
     pub all: Vec<Result<Taken, String>>,
-    /// Endpoints that could not be used where another of the same Swarm could, and history that can't be
-    /// read.
+    /// Non-fatal errors: unusable endpoints of a Swarm that was read through another endpoint, and
+    /// unreadable history files.
     pub notices: Vec<String>,
 }
 
 type Greeting = Result<(Engine, Probe), EngineError>;
 
-/// Greets all at once; they answer in the order in which they can.
+/// Probes all endpoints concurrently. The results arrive in order of completion.
 pub(super) fn greet_all(endpoints: Vec<Endpoint>) -> JoinSet<(Endpoint, Greeting)> {
     let mut greeted = JoinSet::new();
     for endpoint in endpoints {
@@ -59,17 +59,19 @@ pub(super) fn greet_all(endpoints: Vec<Endpoint>) -> JoinSet<(Endpoint, Greeting
     greeted
 }
 
-/// The only cluster there is; `command` wants no other.
+/// Returns the only cluster, or a usage error if `command` was given several.
 pub(super) fn only_cluster(clusters: Vec<Wanted>, command: &str) -> Result<Wanted, Fault> {
     let [cluster] = <[Wanted; 1]>::try_from(clusters).map_err(|all| {
         let names: Vec<_> = all.into_iter().filter_map(|cluster| cluster.name).collect();
-        let said = format!("{command} wants one cluster: name it with -c ({})", names.join(", "));
+        let said =
+            format!("{command} needs a single cluster. Select one with -c ({})", names.join(", "));
         fault(USAGE)(said)
     })?;
     Ok(cluster)
 }
 
-/// [`greet_all`], and makes sure that each lists something: one without quorum may greet and then hang.
+/// Like [`greet_all`], but also checks that each manager responds to a list request. A manager
+/// without quorum can pass the probe and then hang.
 pub(super) fn ready_all(endpoints: Vec<Endpoint>) -> JoinSet<(Endpoint, Result<(), EngineError>)> {
     let mut ready = JoinSet::new();
     for endpoint in endpoints {
@@ -78,7 +80,7 @@ pub(super) fn ready_all(endpoints: Vec<Endpoint>) -> JoinSet<(Endpoint, Result<(
                 let (engine, _) = greet(Connector::new(endpoint.clone())).await?;
                 match engine.nodes().await {
                     Err(error) if error.is_connection() => Err(error),
-                    // That it refuses them is an answer.
+                    // A rejection still shows that the manager responds.
                     _ => Ok(()),
                 }
             };
@@ -89,7 +91,8 @@ pub(super) fn ready_all(endpoints: Vec<Endpoint>) -> JoinSet<(Endpoint, Result<(
     ready
 }
 
-/// One look at every cluster. With what is remembered of each, if `past` is given.
+/// Takes a snapshot of every cluster. If `history` is given, each snapshot includes the stored
+/// history of its Swarm.
 pub(super) async fn read_swarms(
     clusters: Vec<Wanted>,
     thresholds: &Thresholds,
@@ -103,7 +106,7 @@ pub(super) async fn read_swarms(
         all.all.extend(read.all);
         all.notices.extend(read.notices);
     }
-    // Several clusters of the config may be one Swarm.
+    // Several configured clusters may be the same Swarm.
     all.all.retain(|look| match look {
         Ok(taken) if !taken.store.info().id.is_empty() => {
             seen.insert(taken.store.info().id.clone())
@@ -113,31 +116,31 @@ pub(super) async fn read_swarms(
     all
 }
 
-/// One round of asking all managers of a cluster.
+/// One attempt to load a cluster from its managers.
 #[derive(Default)]
 struct Round {
     greeted: JoinSet<(Endpoint, Greeting)>,
     loads: JoinSet<(Endpoint, LoadResult)>,
-    /// Answered, and are not read yet.
+    /// Managers that passed the probe and are waiting to be loaded from.
     ready: VecDeque<(Endpoint, Engine, Probe)>,
-    /// Being read: of which Swarm each is.
+    /// Managers with a load in progress, each with its Swarm ID.
     loading: Vec<(Endpoint, Arc<str>)>,
     read: Vec<ReadSwarm>,
-    /// Read without nodes, services or tasks: they count where no other manager does better.
+    /// Results that lack nodes, services or tasks. These are used only if no manager does better.
     partly: Vec<ReadSwarm>,
     failed: Vec<EngineError>,
-    /// Why others can't be used.
+    /// Error messages for the managers that timed out.
     slow: Vec<String>,
 }
 
-/// A Swarm with its manager's time, that minus ours, and its endpoint.
+/// A loaded Swarm, as (store, manager's time, clock skew in nanoseconds, endpoint).
 type ReadSwarm = (Store, Timestamp, i64, Endpoint);
 
-/// A manager that takes too long has no result.
+/// The result of loading from one manager. `None` means that the load timed out.
 type LoadResult = Option<Result<(Store, Timestamp, i64), EngineError>>;
 
 impl Round {
-    /// Asks all managers, and reads each Swarm through the first of its that can.
+    /// Probes all managers and loads each Swarm from the first of its managers that succeeds.
     async fn ask(cluster: &Wanted) -> Self {
         let greeted = greet_all(cluster.endpoints.clone());
         let mut round = Self { greeted, ..Self::default() };
@@ -173,24 +176,25 @@ impl Round {
             round.keep(reading);
         }
         if cluster.mixed || round.read.is_empty() {
-            let said = |endpoint: &Endpoint| format!("{endpoint}: no answer");
+            let said = |endpoint: &Endpoint| format!("{endpoint}: no response");
             round.slow.extend(waiting.iter().map(said));
-            let said = |(endpoint, _): &(Endpoint, _)| format!("{endpoint}: no complete answer");
-            // One that was only outrun by another manager of its Swarm is not at fault.
+            let said = |(endpoint, _): &(Endpoint, _)| format!("{endpoint}: incomplete response");
+            // Don't report a manager that was merely slower than another in the same Swarm.
             let unread = round.loading.iter().filter(|(_, swarm)| !round.is_read(swarm));
             round.slow.extend(unread.map(said).collect::<Vec<_>>());
         }
         round
     }
 
-    /// Whether a Swarm was read. A manager that does not tell which it is in, as one that has just started, is taken for
-    /// one of those that were.
+    /// Returns true if the Swarm with this ID has been loaded. An empty ID, as reported by a
+    /// manager that has just started, matches any loaded Swarm.
     fn is_read(&self, swarm: &str) -> bool {
         let is_it = |store: &Store| swarm.is_empty() || *store.info().id == *swarm;
         self.read.iter().any(|(store, ..)| is_it(store))
     }
 
-    /// Whether there is anything to wait for.
+    /// Returns true if there is still work to wait for. Drops queued managers whose Swarm has
+    /// already been loaded.
     fn goes_on(&mut self, mixed: bool) -> bool {
         if !mixed && !self.read.is_empty() {
             return false;
@@ -210,13 +214,13 @@ impl Round {
         });
     }
 
-    /// Takes in what was read; true if it is a Swarm.
+    /// Records the result of a load. Returns true if it produced at least a partial store.
     fn loaded(&mut self, endpoint: Endpoint, loaded: LoadResult) -> bool {
         self.loading.retain(|(of, _)| *of != endpoint);
         match loaded {
             None => {
                 self.slow.push(format!(
-                    "{endpoint}: no complete answer within {}",
+                    "{endpoint}: no complete response within {}",
                     crate::text::exact(LIMIT)
                 ));
             }
@@ -235,7 +239,7 @@ impl Round {
         false
     }
 
-    /// Keeps a Swarm that was not read before.
+    /// Stores a loaded Swarm, unless it is a duplicate.
     fn keep(&mut self, reading: ReadSwarm) {
         if !self.is_read(&reading.0.info().id) {
             self.read.retain(|(known, ..)| !known.info().id.is_empty());
@@ -256,7 +260,7 @@ async fn read_swarm(
         let round = Round::ask(&cluster).await;
         let told = leaderless(&round.failed, now());
         if let Some(mut told) = told.filter(|_| round.read.is_empty()) {
-            // An election is over in seconds, and is no outage.
+            // An election takes a few seconds and doesn't count as an outage.
             let (heard, since) = *first.get_or_insert((Instant::now(), told.since));
             told.since = since;
             if !told.is_certain() && heard.elapsed() < ELECTION {
@@ -268,7 +272,7 @@ async fn read_swarm(
             taken.titled(cluster.name.as_deref());
             return SwarmsRead { all: vec![Ok(taken)], notices: Vec::new() };
         }
-        // A manager without a leader may still answer with an old list, in which no manager leads.
+        // A manager without a leader may still return a stale node list that shows no leader.
         let is_led = round.read.iter().all(|(store, ..)| store.leaderless().is_none());
         if !is_led {
             let (heard, _) = *first.get_or_insert((Instant::now(), now()));
@@ -307,7 +311,8 @@ async fn read_swarm(
             add_ends(&mut taken, &cluster, thresholds).await;
             looks.all.push(Ok(taken));
         }
-        // Where one Swarm answers, the others are its managers; where several do, nobody knows.
+        // If only one Swarm responded, assume that the failed endpoints are its managers. With
+        // several Swarms, a failed endpoint could belong to any of them or to yet another.
         if several {
             looks.all.extend(why.map(Err));
         } else if cluster.mixed {
@@ -317,7 +322,8 @@ async fn read_swarm(
     }
 }
 
-/// A Swarm without a leader: nothing is listed, and only the reports of the managers are judged.
+/// Builds the snapshot of a Swarm without a leader. It has no objects, so triage is based only on
+/// the managers' errors.
 fn without_leader(
     told: Leaderless,
     name: String,
@@ -331,16 +337,16 @@ fn without_leader(
     Taken::new(store, at, name, endpoint, age, thresholds)
 }
 
-/// Why none can be used: the first reason, and of how many.
+/// Combines the errors of all managers into one message.
 fn in_short(mut why: Vec<String>) -> String {
     match why.len() {
-        0 => "there is no manager to try".into(),
+        0 => "no managers to connect to".into(),
         1 => why.remove(0),
         n => format!("none of {n} managers can be used; {}", why.join("; ")),
     }
 }
 
-/// Now, by our clock.
+/// Returns the current time according to the local clock.
 pub(super) fn now() -> Timestamp {
     Timestamp::from(jiff::Timestamp::now())
 }

@@ -1,4 +1,5 @@
-//! `skep snapshot`: the whole state once. The JSON is a contract: fields may be added, never renamed.
+//! `skep snapshot`: prints the complete cluster state once. The JSON format is a stable interface.
+//! Fields may be added but never renamed.
 
 mod objects;
 
@@ -20,7 +21,7 @@ use crate::{
     triage::{Problem, Thresholds},
 };
 
-/// Prints every Swarm that can be read; the exit code tells whether all could.
+/// Prints every readable Swarm. Exits with [`UNKNOWN`] if any data is missing.
 pub(in crate::commands) async fn run(
     choice: Choice,
     thresholds: &Thresholds,
@@ -44,7 +45,6 @@ pub(in crate::commands) async fn run(
     }
     complain(&missing);
     print(&if json { snapshot_json(&taken) } else { snapshot_text(&taken) })?;
-    // Some of what was asked for is not in it.
     Ok(if missing.is_empty() { 0 } else { UNKNOWN })
 }
 
@@ -60,13 +60,13 @@ pub(in crate::commands) fn problems(taken: &Taken) -> Vec<Value> {
             "object": p.object,
             "message": p.message,
             "since": time(p.since.exactly()),
-            // Where the beginning is not known exactly: it began then or earlier.
+            // If the exact start time is unknown, this is an upper bound for it.
             "since_at_latest": time(p.since.at_latest().filter(|_| p.since.exactly().is_none())),
             "cause": p.cause,
             "why": p.why,
             "before": p.before.as_ref().map(|b| json!({ "at": time(b.at), "change": b.text })),
             "evidence": p.evidence.iter().map(|e| &e.text).collect::<Vec<_>>(),
-            // What explains it, if it is told with something else.
+            // The parent problem that explains this one, if it is grouped under another.
             "folded_into": head.map(|h| json!({ "rule": h.rule, "object": h.object })),
         })
     };
@@ -77,7 +77,7 @@ pub(in crate::commands) fn problems(taken: &Taken) -> Vec<Value> {
     taken.problems.iter().flat_map(each).collect()
 }
 
-/// The ports of a service, as the docker CLI prints them: `*:8080->80/tcp`.
+/// Returns a service's published ports in the docker CLI's format, such as `*:8080->80/tcp`.
 pub(super) fn ports(service: &Service) -> Vec<String> {
     let published = service.ports.iter().filter(|p| p.published > 0 && p.mode != PublishMode::Host);
     published.map(|p| format!("*:{}->{}/{}", p.published, p.target, p.protocol)).collect()
@@ -87,12 +87,12 @@ pub(super) fn ports(service: &Service) -> Vec<String> {
 pub(super) fn service_json(store: &Store, s: &Service) -> Value {
     let m = store.missing(s);
     let desired = match s.mode {
-        // The CLI tells a job's desired tasks from the engine's count.
+        // The docker CLI derives a job's desired tasks from the engine's counts.
         Mode::ReplicatedJob { .. } | Mode::GlobalJob => {
             s.counts.map_or(m.desired, |c| c.desired.saturating_sub(c.completed))
         }
-        // What is done is not desired any more, as the CLI counts.
-        // One for a node that never joined is.
+        // Match the docker CLI, which doesn't count finished tasks as desired but does count tasks
+        // for a node that never joined.
         Mode::Global => {
             let for_nobody = |t: &&Task| t.is_wanted() && store.is_for_nobody(t);
             let for_nobody = store.tasks_of(&s.id).filter(for_nobody).count() as u64;
@@ -124,9 +124,9 @@ pub(super) fn service_json(store: &Store, s: &Service) -> Value {
     out
 }
 
-/// A task. The contract: fields may be added, never renamed.
+/// Returns a task as JSON. Fields may be added but never renamed.
 pub(super) fn task_json(store: &Store, t: &Task) -> Value {
-    // Here the contract is the docker CLI's own name, also for a global service's task.
+    // Use the same name as the docker CLI, which includes the node ID for global services.
     let service = store.service(&t.service).map_or(t.service.as_str(), |s| &*s.name);
     let name = match (&t.node, t.slot) {
         (Some(node), 0) => format!("{service}.{node}"),
@@ -147,7 +147,7 @@ pub(super) fn task_json(store: &Store, t: &Task) -> Value {
     })
 }
 
-/// The whole state as JSON.
+/// Formats the snapshots as JSON.
 pub fn snapshot_json(all: &[Taken]) -> String {
     let at = all.iter().map(|t| t.at).max();
     json_text(
@@ -181,7 +181,7 @@ fn cluster(taken: &Taken) -> Value {
             })
         })
         .collect();
-    // Unknown is null, never empty; of what is partly unknown there is what can be read.
+    // An unavailable list is null, never empty. A partly readable list has its readable items.
     let told = |known: bool, value: Value| if known { value } else { Value::Null };
     let known = |part| store.unread().why(part).is_none() || store.unread().is_partly_read(part);
     let services = services.into_iter().map(|s| service_json(store, s)).collect::<Vec<_>>();
@@ -201,7 +201,7 @@ fn cluster(taken: &Taken) -> Value {
     if !unknown.is_empty() {
         out["unknown"] = unknown.into();
     }
-    // Nothing is listed then at all.
+    // Without a leader, none of the lists are available.
     if let Some(why) = taken.unlisted() {
         for list in ["id", "nodes", "services", "tasks"].into_iter().chain(objects::ARRAYS) {
             out[list] = Value::Null;
@@ -211,13 +211,13 @@ fn cluster(taken: &Taken) -> Value {
     out
 }
 
-/// Parts that the endpoint refuses to list, and the reasons.
+/// Returns the parts of the cluster state that couldn't be read, each with the reason.
 pub(in crate::commands) fn unknown(taken: &Taken) -> Vec<Value> {
     let of = |(part, why): (Part, &str)| json!({ "part": part.word(), "why": why });
     taken.store.unread().iter().map(of).collect()
 }
 
-/// The whole state as tables for a human.
+/// Formats the snapshots as human-readable tables.
 pub fn snapshot_text(all: &[Taken]) -> String {
     let mut out = String::new();
     for taken in all {
@@ -235,7 +235,7 @@ fn cluster_text(cluster: &Value) -> String {
         out += &format!("{title}\n");
         let list = cluster["unknown"].as_array().into_iter().flatten();
         let why = list.filter(|u| u["part"].as_str() == Some(&title.to_lowercase()));
-        // Without a leader nothing is listed, for one reason.
+        // Without a leader, every list is missing for the same reason.
         let error = Some(&cluster["error"]).filter(|_| rows.is_null());
         let why = why.map(|u| &u["why"]).chain(error);
         let why = why.filter_map(Value::as_str).map(clean).next();
@@ -292,7 +292,7 @@ fn cluster_text(cluster: &Value) -> String {
         let rows = &cluster[title.to_lowercase()];
         let mut unknown = cluster["unknown"].as_array().into_iter().flatten();
         let is_refused = unknown.any(|u| u["part"] == title.to_lowercase());
-        // Many a Swarm has none of some of them.
+        // Many Swarms don't use all of these object kinds, so omit empty tables.
         if is_refused || rows.as_array().is_some_and(|rows| !rows.is_empty()) {
             table(title, fields, rows);
         }

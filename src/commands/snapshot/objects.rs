@@ -1,4 +1,4 @@
-//! Stacks, networks, secrets, configs and volumes of a snapshot.
+//! The stacks, networks, secrets, configs and volumes in a snapshot.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::{Taken, time};
 use crate::cluster::{Config, Network, Part, Secret, ServiceId, Store, Timestamp, Volume};
 
-/// The arrays of a cluster.
+/// The JSON keys that this module adds to a cluster.
 pub(super) const ARRAYS: [&str; 5] = ["stacks", "networks", "secrets", "configs", "volumes"];
 
-/// The tables of the text form.
+/// The title and columns of each table in the text output.
 pub(super) const TABLES: [(&str, &[&str]); 5] = [
     ("STACKS", &["name", "services", "converged", "running", "desired"]),
     ("NETWORKS", &["name", "driver", "scope", "subnets", "services"]),
@@ -19,7 +19,8 @@ pub(super) const TABLES: [(&str, &[&str]); 5] = [
     ("VOLUMES", &["name", "driver", "services", "nodes"]),
 ];
 
-/// The array of a part; null where it is unknown, which is not empty.
+/// Returns `objects` as an array, or null if `part` is unavailable. An empty array always means
+/// that there are no objects.
 fn told(store: &Store, part: Part, objects: impl Iterator<Item = Value>) -> Value {
     let is_known = store.lists(part) || store.unread().is_partly_read(part);
     if is_known { objects.collect() } else { Value::Null }
@@ -29,7 +30,7 @@ fn names(store: &Store, services: &[ServiceId]) -> Vec<Value> {
     services.iter().filter_map(|id| store.service(id)).map(|s| (*s.name).into()).collect()
 }
 
-/// Adds the arrays to a cluster.
+/// Adds the arrays in [`ARRAYS`] to a cluster's JSON object.
 pub(super) fn add(taken: &Taken, out: &mut Value) {
     let store = &taken.store;
     let relations = store.relations();
@@ -83,7 +84,7 @@ fn network(store: &Store, n: &Network) -> Value {
     })
 }
 
-/// A secret or a config.
+/// Returns a secret or a config as JSON.
 fn object(
     id: &str,
     name: &str,
@@ -103,7 +104,7 @@ fn object(
 }
 
 fn volume(store: &Store, v: &Volume) -> Value {
-    // Without tasks nobody knows where its data lie.
+    // The nodes that hold a volume's data can only be determined from tasks.
     let nodes = (!store.tasks_refused()).then(|| {
         let nodes = store.nodes_with(v).into_iter();
         nodes.map(|id| store.hostname(id)).collect::<Vec<_>>()
