@@ -1,8 +1,8 @@
-//! The terminal: state and update ([`App`]), drawing ([`draw`]), and the loop that joins them to a
-//! session and a tty ([`run()`]).
+//! The terminal UI: state and updates ([`App`]), rendering ([`draw`]), and the event loop that
+//! connects them to a session and a TTY ([`run()`]).
 //!
-//! Invariants: `update` and `draw` do no I/O and read no clock; every text from the cluster goes
-//! through [`crate::text::clean`] on its way to the screen.
+//! `update` and `draw` never perform I/O or read the clock. All text from the cluster passes
+//! through [`crate::text::clean`] before it reaches the screen.
 
 mod app;
 mod chrome;

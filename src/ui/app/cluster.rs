@@ -1,5 +1,5 @@
-//! One open cluster: its model and problems, its link, the actions under way, and what it asks of its
-//! session and of the app.
+//! The state of one open cluster: its model, problems, connection, actions in progress, and
+//! pending requests to the session and the app.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -28,104 +28,101 @@ use crate::{
     },
 };
 
-/// The session is told at most so often that someone is at the keyboard.
+/// Minimum interval between user activity notifications to the session.
 const ATTENTION: Duration = Duration::from_secs(5);
 
-/// The connection of a cluster, and what the session is asked for.
+/// A cluster's connection state and its current subscriptions with the session.
 pub struct Connection {
-    /// Its state.
     pub state: LinkState,
     /// The configured managers.
     pub managers: Vec<ManagerLine>,
-    /// Its losses and returns, for the journal.
+    /// Disconnects and reconnects to record in the journal.
     pub(in crate::ui) news: LinkNews,
-    /// The endpoint that was live last.
+    /// The most recently connected endpoint.
     pub(in crate::ui) through: Option<String>,
     pub(in crate::ui) generation: Generation,
-    /// The manager's clock minus ours.
+    /// The manager's clock minus the local clock, in nanoseconds.
     pub skew: i64,
-    /// When the Swarm was last heard, by our clock.
+    /// The local time of the last update from the cluster.
     pub last_heard: Option<Timestamp>,
-    /// Services that the session was last asked to keep fresh.
+    /// The services that the session was last asked to poll more often.
     pub(in crate::ui) watched: Vec<ServiceId>,
-    /// Nodes that the session was last asked to keep within reach.
+    /// The nodes that the session was last asked to stay connected to.
     looked: Vec<NodeId>,
     /// The node whose containers the session was last asked to list.
     listed: Option<NodeId>,
-    /// Failed tasks whose nodes were asked how they ended.
+    /// The failed tasks whose container exit details have been requested.
     asked_ends: AskedEnds,
-    /// Problems or nodes changed since.
+    /// True if problems or nodes have changed since exit details were last requested.
     pub ends_wanted: bool,
-    /// When the session was last told that someone is here.
+    /// When the session was last notified of user activity.
     attended: Option<Timestamp>,
-    /// The cost of watching, as last reported.
+    /// The session's most recent report of its API and network usage.
     pub(in crate::ui) usage: Option<Box<Usage>>,
 }
 
-/// State that outlives the popup it belongs to.
+/// Popup state that is retained after the popup closes.
 #[derive(Default)]
 pub(in crate::ui) struct Remembered {
-    /// Commands of the palette, the latest first.
+    /// Palette history, most recent first.
     pub commands: Vec<String>,
-    /// When `y` was last pressed, for whatever it was.
+    /// When `y` was last pressed, in any context.
     pub last_y: Option<Timestamp>,
-    /// The files that stacks were deployed from last.
+    /// The files that each stack was last deployed from.
     pub files: Vec<DeployedFiles>,
-    /// When an open page was last read again.
+    /// When the open page was last reloaded.
     pub page_read: Option<Timestamp>,
 }
 
-/// The other clusters, as far as this one's screen shows them.
+/// What this cluster's screens need to know about the other clusters.
 #[derive(Default)]
 pub(in crate::ui) struct Others {
-    /// The worst of those in trouble.
+    /// The other cluster with the most urgent problem.
     pub worst: Option<Elsewhere>,
-    /// Those that are open.
     pub open: Vec<ClusterNo>,
-    /// The names of all, for the palette.
+    /// The names of all open clusters, for the palette.
     pub names: Vec<String>,
-    /// Those that could be opened, or were.
+    /// The clusters that can be opened from the UI, including any that already have been.
     pub openable: Vec<Openable>,
-    /// An action is in flight in one of them.
+    /// True if another cluster has an action in progress.
     pub busy: bool,
-    /// A stack of one of them whose deploy has failed and can be undone as a whole.
+    /// A stack in another cluster whose deploy failed and can be rolled back.
     pub failed_stack: Option<String>,
 }
 
-/// One open cluster.
+/// The UI state of one cluster.
 pub struct Cluster {
     pub(in crate::ui) no: ClusterNo,
     pub(in crate::ui) settings: Settings,
-    /// Whether it is open: it may not be yet, or have gone on as another.
+    /// False if the cluster has not been opened yet or was merged into another one.
     pub(in crate::ui) is_open: bool,
-    /// Our clock.
+    /// The current local time.
     pub now: Timestamp,
-    /// The model that is drawn.
+    /// The displayed cluster data.
     pub model: Model,
     pub(in crate::ui) triage: Triage,
-    /// The last hour.
+    /// Running task counts over the last hour.
     pub(in crate::ui) trend: Trend,
-    /// Something was heard since state was derived.
+    /// True if derived state needs to be recomputed.
     pub(in crate::ui) has_news: bool,
-    /// The model's revision when it last did, and whether it flowed.
+    /// The store revision and the value of `is_live` when state was last derived.
     pub(in crate::ui) derived: (u64, bool),
-    /// The connection.
     pub link: Connection,
     pub(in crate::ui) operations: Operations,
     pub(in crate::ui) remembered: Remembered,
     pub(in crate::ui) others: Others,
-    /// The performance of skep itself.
+    /// skep's own performance metrics.
     pub(in crate::ui) performance: Option<Performance>,
     pub(in crate::ui) toasts: Vec<Toast>,
     pub(in crate::ui) requests: Vec<Request>,
     pub(in crate::ui) effects: Vec<Effect>,
     next_token: u64,
-    /// Something that is drawn changed.
+    /// True if the screen needs to be redrawn.
     pub(in crate::ui) dirty: bool,
 }
 
 impl Cluster {
-    /// A cluster of which nothing was heard yet.
+    /// Creates a cluster in the connecting state, with no data.
     pub(in crate::ui) fn new(
         no: ClusterNo,
         settings: Settings,
@@ -171,7 +168,7 @@ impl Cluster {
         }
     }
 
-    /// Someone is there: whoever presses one key may press ten a second.
+    /// Notifies the session of user activity. Throttled, because keys can arrive in quick bursts.
     pub(in crate::ui) fn attend(&mut self, now: Timestamp) {
         if self.link.attended.is_none_or(|at| at.age(now) >= ATTENTION) {
             self.link.attended = Some(now);
@@ -179,52 +176,52 @@ impl Cluster {
         }
     }
 
-    /// Hands a command to the session.
+    /// Queues a command for the session.
     pub(in crate::ui) fn command(&mut self, command: Command) {
         self.effects.push(Effect::Session(self.no, command));
     }
 
-    /// A name for a request and its answer.
+    /// Returns a new token for matching a request to its response.
     pub(in crate::ui) fn token(&mut self) -> Token {
         self.next_token += 1;
         Token(self.next_token)
     }
 
-    /// Takes the effects to be carried out outside.
+    /// Drains the queued effects.
     pub(in crate::ui) fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
 
-    /// Whether something that is drawn changed since this was last asked.
+    /// Returns true if the screen needs to be redrawn, and clears the flag.
     pub(in crate::ui) fn take_dirty(&mut self) -> bool {
         std::mem::take(&mut self.dirty)
     }
 
-    /// Whether an action is in flight.
+    /// Returns true if an action is in progress.
     pub(in crate::ui) fn is_busy(&self) -> bool {
         let operations = &self.operations;
         operations.follows.iter().any(|f| !f.is_found && !f.is_over())
             || operations.stacks.iter().any(|one| !one.follow.is_over())
     }
 
-    /// All problems, the worst first.
+    /// Returns all problems, most severe first.
     pub fn problems(&self) -> &[Arc<Problem>] {
         self.triage.problems()
     }
 
-    /// Problems that ask for a human, the worst first.
+    /// Returns the problems that need attention, most severe first.
     pub(in crate::ui) fn loud(&self) -> impl Iterator<Item = &Problem> {
         self.problems().iter().map(|p| &**p).filter(|p| p.is_loud())
     }
 
-    /// Whether there are actions to dismiss.
+    /// Returns true if there are finished actions to dismiss.
     pub(in crate::ui) fn has_finished_actions(&self) -> bool {
         let operations = &self.operations;
         operations.follows.iter().any(Follow::is_over)
             || operations.stacks.iter().any(|one| one.follow.is_over())
     }
 
-    /// Why none of these can be written to: a deploy is still writing to one.
+    /// Returns an error message if a deploy in progress has yet to write to any of `targets`.
     pub(in crate::ui) fn is_deploying<'t>(
         &self,
         mut targets: impl Iterator<Item = &'t Target>,
@@ -232,10 +229,10 @@ impl Cluster {
         let stacks = &self.operations.stacks;
         let busy =
             targets.find_map(|target| stacks.iter().find(|one| one.follow.will_write(target)));
-        busy.map(|one| format!("nothing was sent: {} is still on its way", one.follow.title))
+        busy.map(|one| format!("Nothing was sent: {} is still in progress.", one.follow.title))
     }
 
-    /// Brings what is derived from what was heard up to date.
+    /// Recomputes action progress, problems and other state derived from the latest data.
     pub(in crate::ui) fn derive(&mut self, now: Timestamp) {
         self.has_news = false;
         let manager_now = now.shifted(self.link.skew);
@@ -277,7 +274,7 @@ impl Cluster {
         }
         self.operations.follows.retain(|follow| !follow.is_moot());
         if self.operations.all().any(|follow| follow.wants_attention(manager_now)) {
-            // As if someone looked: what the next tasks do is to be seen at once.
+            // Poll as if the user were active, so that new tasks show up immediately.
             self.attend(now);
         }
         if self.is_live() {
@@ -291,7 +288,7 @@ impl Cluster {
         self.dirty |= std::mem::replace(&mut self.derived, shown) != shown;
     }
 
-    /// Tells the session which services must be fresh, besides those of actions.
+    /// Asks the session to poll `wanted` more often, along with the services of running actions.
     pub(in crate::ui) fn watch(&mut self, mut wanted: Vec<ServiceId>) {
         let going_on = self.operations.all().filter(|f| !f.is_over());
         wanted.extend(going_on.flat_map(|follow| follow.services().cloned()));
@@ -303,7 +300,7 @@ impl Cluster {
         }
     }
 
-    /// Tells the session which nodes are looked at.
+    /// Tells the session which nodes are on screen.
     pub(in crate::ui) fn look_at(&mut self, mut wanted: Vec<NodeId>) {
         wanted.retain(|node| !node.as_str().is_empty());
         wanted.sort();
@@ -314,7 +311,7 @@ impl Cluster {
         }
     }
 
-    /// Tells the session whose containers are looked at.
+    /// Tells the session which node's containers to list.
     pub(in crate::ui) fn list_containers_of(&mut self, node: Option<NodeId>) {
         self.model.list_containers_of(node.as_ref());
         if node != self.link.listed {
@@ -323,7 +320,7 @@ impl Cluster {
         }
     }
 
-    /// Asks the nodes of failed tasks how their containers ended, of those that are within reach already.
+    /// Requests container exit details for failed tasks on nodes that are already reachable.
     fn ask_for_ends(&mut self) {
         if !self.is_live() || !std::mem::take(&mut self.link.ends_wanted) {
             return;
@@ -333,7 +330,7 @@ impl Cluster {
         let near = self.model.within_reach().filter(|node| **node != own);
         let tasks = std::iter::once(&own).chain(near).flat_map(|node| store.tasks_on(node));
         let failed = tasks.filter(|t| t.state.is_failure() && !link.asked_ends.contains(t));
-        // Problems have far more evidence than these nodes have failed tasks.
+        // Index the failed tasks, because there are far fewer of them than evidence entries.
         let failed: HashMap<&TaskId, &Task> = failed.map(|task| (&task.id, task)).collect();
         if failed.is_empty() {
             return;
@@ -354,15 +351,15 @@ impl Cluster {
         }
     }
 
-    /// Brings the problems up to date, as far as one turn goes. Returns whether they changed.
+    /// Runs one time slice of problem detection. Returns true if the problems changed.
     pub(in crate::ui) fn judge(&mut self) -> bool {
-        // Time goes on while nothing is heard; what is known then does not age into findings.
+        // Skip the rules while data is stale, or its growing age would produce false findings.
         let flows = !self.model.is_paused();
         let judged = if flows && self.is_live() {
             self.triage.update(&mut self.model.store, self.model.now)
         } else {
-            // That there is no leader is heard, and the only thing that is. If the last list had too few managers, lost
-            // quorum is why no other comes.
+            // Two things can still be diagnosed without updates: a missing leader, which the manager
+            // reports, and lost quorum, if the last node list had too few reachable managers.
             flows
                 && (self.leaderless().is_some() || self.falls_silent_without_quorum())
                 && self.triage.look_at_swarm(&self.model.store, self.model.now)
@@ -382,7 +379,7 @@ impl Cluster {
             && store.quorum().spare().is_none()
     }
 
-    /// Hands on what must outlive skep.
+    /// Sends new journal entries and problem start times to the session to be persisted.
     pub(in crate::ui) fn remember(&mut self) {
         let store = self.model.live_mut();
         if store.info().id.is_empty() {
@@ -411,7 +408,7 @@ impl Cluster {
         }
     }
 
-    /// The name of a target, or the number of several.
+    /// Returns the name of a single target, or a count such as "3 services" for several.
     pub(in crate::ui) fn names_of_targets(&self, targets: &[Target]) -> String {
         match targets {
             [Target::Service(id)] => self.service_name(id),
@@ -423,29 +420,30 @@ impl Cluster {
         }
     }
 
-    /// All their names.
+    /// Returns the names of all targets, separated by commas.
     pub(in crate::ui) fn each_name(&self, targets: &[Target]) -> String {
         let one = |target| self.names_of_targets(std::slice::from_ref(target));
         targets.iter().map(one).collect::<Vec<_>>().join(", ")
     }
 
-    /// The key to show for an action in a context, if it has one.
+    /// Returns the key to display for an action in `context`, if one is bound.
     pub(in crate::ui) fn key_of(&self, act: Act, context: KeyContext) -> Option<String> {
         self.settings.keymap.first(act, context)
     }
 
-    /// Style of a slot.
+    /// Returns the theme's style for `slot`.
     pub(in crate::ui) fn style(&self, slot: Slot) -> Style {
         self.settings.appearance.theme.style(slot)
     }
 
-    /// Whether what is drawn is old and must look so.
+    /// Returns true if the displayed data is out of date and should be marked as such.
     pub(in crate::ui) fn is_stale(&self) -> bool {
         !self.is_live() && self.link.last_heard.is_some()
     }
 }
 
-/// The services of problems that are not over, each with the worst, folded ones included.
+/// Returns the highest severity of each service with an unresolved problem, including problems
+/// that are folded into others.
 fn troubled(problems: &[Arc<Problem>]) -> HashMap<ServiceId, Severity> {
     let mut troubled = HashMap::new();
     for problem in problems.iter().filter(|p| p.resolved.is_none()) {

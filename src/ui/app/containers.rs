@@ -1,4 +1,4 @@
-//! The containers of the node that is looked at, as its engine listed them last, and those of failed tasks.
+//! The container list of the selected node, and exit detail requests for failed tasks.
 
 use std::{
     borrow::Cow,
@@ -15,16 +15,15 @@ use crate::{
     ui::app::model::Model,
 };
 
-/// Containers of a node.
+/// The containers on one node.
 #[derive(Debug)]
 pub struct NodeContainers {
-    /// The node.
     pub node: NodeId,
-    /// Those that were listed last; none before the first list.
+    /// The most recent list, or `None` until the first response arrives.
     pub all: Option<Vec<Container>>,
-    /// Number of those that can't be read.
+    /// The number of containers that could not be parsed.
     pub unread: u64,
-    /// Why they can't be listed now.
+    /// The reason that the containers cannot currently be listed.
     pub trouble: Option<NoReach>,
 }
 
@@ -35,18 +34,18 @@ impl NodeContainers {
 }
 
 impl Model {
-    /// Those of this node, once they were heard of.
+    /// Returns the containers of `node`, if it is the node being listed.
     pub fn containers_of(&self, node: &NodeId) -> Option<&NodeContainers> {
         self.containers.as_ref().filter(|containers| containers.node == *node)
     }
 
-    /// A container of this node, while it is listed.
+    /// Looks up a container in the most recent list for `node`.
     pub fn container(&self, node: &NodeId, id: &ContainerId) -> Option<&Container> {
         let mut all = self.containers_of(node)?.all.iter().flatten();
         all.find(|container| container.id == *id)
     }
 
-    /// The name of a container: that of its task, if it is one's.
+    /// Returns a container's display name, which is its task name if it belongs to a task.
     pub(in crate::ui) fn container_label<'c>(
         &self,
         container: &'c Container,
@@ -64,7 +63,7 @@ impl Model {
         }
     }
 
-    /// The same by its id; that in short once it is not listed any more.
+    /// Returns a container's display name, or its short ID if it is no longer listed.
     pub(in crate::ui) fn container_name(&self, node: &NodeId, id: &ContainerId) -> String {
         match self.container(node, id) {
             Some(container) => {
@@ -96,7 +95,7 @@ impl Model {
         }
     }
 
-    /// The name of any object.
+    /// Returns the display name of any object, including containers.
     pub(in crate::ui) fn name_of(&self, subject: &Subject) -> String {
         match subject {
             Subject::Container(node, id) => self.container_name(node, id),
@@ -104,8 +103,7 @@ impl Model {
         }
     }
 
-    /// Another node's containers are looked at, or none's. Those that are drawn stay while the screen is
-    /// paused.
+    /// Selects the node whose containers are listed. Does nothing while the display is paused.
     pub(in crate::ui) fn list_containers_of(&mut self, node: Option<&NodeId>) {
         if self.is_paused() || self.containers.as_ref().map(|of| &of.node) == node {
             return;
@@ -114,7 +112,7 @@ impl Model {
         self.judged += 1;
     }
 
-    /// Takes in a list of containers, or why there is none. One that comes late is of no use.
+    /// Stores a container list or error. Late responses for a previous node are ignored.
     pub(in crate::ui) fn heard_containers(
         &mut self,
         node: &NodeId,
@@ -136,27 +134,27 @@ impl Model {
     }
 }
 
-/// Tasks that were asked about, before those that are gone are forgotten.
+/// The number of tracked tasks above which deleted tasks are pruned.
 const ASKED: usize = 1_000;
-/// Limit of requests per service within [`A_WHILE`]: the tasks of a crash loop end alike.
+/// Maximum requests per service in [`A_WHILE`]. Tasks in a crash loop tend to exit the same way.
 const FEW: usize = 3;
 const A_WHILE: Duration = Duration::from_secs(120);
 
-/// The failed tasks whose nodes were asked how their containers ended.
+/// Deduplicates and rate-limits requests for the exit details of failed tasks.
 #[derive(Debug, Default)]
 pub(in crate::ui) struct AskedEnds {
     tasks: HashSet<TaskId>,
-    /// Since when they are counted for each service, and how many there were.
+    /// For each service, the start of the current window and the number of requests in it.
     counts: HashMap<ServiceId, (Timestamp, usize)>,
 }
 
 impl AskedEnds {
-    /// Whether its node was asked.
+    /// Returns true if exit details were already requested for `task`.
     pub fn contains(&self, task: &Task) -> bool {
         self.tasks.contains(&task.id)
     }
 
-    /// Whether to ask about this task now; notes it if so.
+    /// Returns true and records the request if `task` is new and its service is within the limit.
     pub fn may_ask(&mut self, task: &Task, now: Timestamp) -> bool {
         let (since, count) = self.counts.entry(task.service.clone()).or_insert((now, 0));
         if since.age(now) >= A_WHILE {
@@ -167,7 +165,7 @@ impl AskedEnds {
         may
     }
 
-    /// Forgets what is gone, once there is much.
+    /// Drops deleted tasks and services once too many tasks are tracked.
     pub fn forget(&mut self, store: &Store) {
         if self.tasks.len() > ASKED {
             self.tasks.retain(|task| store.task(task).is_some());
@@ -182,7 +180,7 @@ mod tests {
     use crate::engine::TaskReader;
 
     #[test]
-    fn few_of_many_failures_are_asked_about() {
+    fn exit_requests_are_rate_limited_per_service() {
         let mut asked = AskedEnds::default();
         let task = |n: u32| {
             let json =
@@ -195,6 +193,6 @@ mod tests {
         };
         assert_eq!(count(&mut asked, 0, 0), FEW);
         assert_eq!(count(&mut asked, 9, 100), 0);
-        assert_eq!(count(&mut asked, 0, 120), FEW, "others than before");
+        assert_eq!(count(&mut asked, 0, 120), FEW, "a new window should allow more requests");
     }
 }

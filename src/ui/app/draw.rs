@@ -1,4 +1,4 @@
-//! Draws the whole screen: header, strip, the screen that is shown, popups, footer.
+//! Draws a frame: the header, problem strip, active screen, popups and footer.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use crate::ui::{
     widget::text,
 };
 
-/// Draws the whole screen. Reads no clock and does no I/O.
+/// Draws one frame without reading the clock or performing I/O.
 pub fn draw(app: &App, frame: &mut Frame<'_>) {
     let appearance = &app.cluster().settings.appearance;
     let area = frame.area();
@@ -26,7 +26,7 @@ pub fn draw(app: &App, frame: &mut Frame<'_>) {
     }
 }
 
-/// The last door before the terminal: whatever a widget of others' making drew of a stranger's text.
+/// Sanitizes every cell, as a last defense against untrusted text drawn by third-party widgets.
 fn disarm(buffer: &mut Buffer) {
     for cell in &mut buffer.content {
         if let [b' '..=b'~'] = cell.symbol().as_bytes() {
@@ -38,18 +38,18 @@ fn disarm(buffer: &mut Buffer) {
     }
 }
 
-/// No room for panes.
+/// Returns true if the terminal is too small for the normal layout.
 pub(in crate::ui) fn is_tiny(area: Rect) -> bool {
     area.width < 60 || area.height < 9
 }
 
-/// The screen without the header, the strip below it, and the footer.
+/// Returns the area that remains after the header, problem strip and footer.
 pub(in crate::ui) fn body(cluster: &Cluster, area: Rect) -> Rect {
     let top = (1 + strip_rows(cluster, area)).min(area.height);
     Rect { y: area.y + top, height: area.height.saturating_sub(top + 1), ..area }
 }
 
-/// Rows of the strip; none where there is nothing to tell.
+/// Returns the height of the problem strip, or 0 if there is nothing to report.
 fn strip_rows(cluster: &Cluster, area: Rect) -> u16 {
     let has_strip = cluster.loud().next().is_some()
         || !matches!(cluster.link.state, LinkState::Live { .. })
@@ -65,7 +65,7 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
     if let Some(whole) = over.filter(|screen| screen.is_whole()) {
         whole.draw(cx, frame, area);
     } else if is_tiny(area) {
-        let question = "a question is open: make the terminal larger, or Esc";
+        let question = "Dialog open. Enlarge the terminal or press Esc.";
         return tiny(cluster, (!popups.is_empty()).then_some(question), frame, area);
     } else {
         header::draw(cluster, frame, Rect { height: 1, ..area });
@@ -77,7 +77,7 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
         match over {
             Some(screen) => screen.draw(cx, frame, body),
             None => {
-                // What goes on at the bottom of a screen is not covered by the actions under way.
+                // Reserve space so that the progress card does not hide the bottom of the screen.
                 let card = progress::height(cluster, body);
                 screens.draw(cx, frame, body, card);
                 progress::draw(below, frame, body);
@@ -87,7 +87,7 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
     }
     let mut below = below;
     for popup in popups {
-        // A page is read for minutes, in which something else may break.
+        // Pages can stay open for minutes, so keep the problem strip visible above them.
         let is_page = matches!(popup, Popup::Page(_));
         let strip = if is_page { strip_rows(cluster, area) } else { 0 };
         if strip > 0 {

@@ -1,4 +1,4 @@
-//! The connection and the age of the data, as the screen shows them.
+//! Connection state and data freshness, as presented in the UI.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -9,64 +9,60 @@ use crate::{
     ui::app::cluster::Cluster,
 };
 
-/// The connection, as the screen shows it.
+/// The connection state shown to the user.
 #[derive(Clone, Debug)]
 pub enum LinkState {
-    /// Trying for the first time, or again.
+    /// A connection attempt is in progress.
     Connecting {
-        /// The endpoint that is tried.
         endpoint: String,
     },
-    /// Live.
     Live {
-        /// The endpoint in use.
         endpoint: String,
     },
-    /// Gone.
+    /// The connection was lost or could not be established.
     Lost {
-        /// The endpoint that was tried last.
+        /// The most recently tried endpoint.
         endpoint: String,
-        /// The reason.
         why: String,
-        /// Time of the next try.
+        /// When the next attempt will be made.
         next: Timestamp,
     },
 }
 
-/// A link that lasts so long is told as restored; one that is lost before was never.
+/// How long a new connection must stay up before it is reported as restored.
 const HOLDS: Duration = Duration::from_secs(15);
 
-/// Reasons of losses that are remembered.
+/// Maximum number of distinct disconnect reasons to remember.
 const REASONS: usize = 8;
 
-/// Losses and returns of the link, for the journal: one that is lost again and again is told once.
+/// Tracks disconnects and reconnects so that a flapping connection is logged only once.
 #[derive(Default)]
 pub(in crate::ui) struct LinkNews {
-    /// Why it was lost, each reason once, until there is one that holds.
+    /// The distinct disconnect reasons since the last stable connection.
     lost: Vec<String>,
-    /// Time of its return, and the text that tells it.
+    /// The time of the latest reconnect and the message to log if it proves stable.
     restored: Option<(Timestamp, String)>,
 }
 
 impl LinkNews {
-    /// Notes a loss. Returns whether it is to be told.
+    /// Records a disconnect. Returns true if its reason is new and should be logged.
     pub fn lost(&mut self, why: &str) -> bool {
         self.restored = None;
         let is_new = self.lost.iter().all(|told| told != why);
         if is_new {
-            // Some reasons are never the same twice.
+            // Some errors contain unique details, so the list must be bounded.
             self.lost.truncate(REASONS - 1);
             self.lost.insert(0, why.to_owned());
         }
         is_new
     }
 
-    /// Notes that there is a link again since `at`.
+    /// Records a reconnect at time `at`.
     pub fn restored(&mut self, at: Timestamp, said: String) {
         self.restored = Some((at, said));
     }
 
-    /// The return of a link that holds by now, once, with its time.
+    /// Takes the time and message of the latest reconnect once the connection is stable.
     fn held(&mut self, now: Timestamp) -> Option<(Timestamp, String)> {
         let told = self.restored.take_if(|(at, _)| at.age(now) >= HOLDS)?;
         self.lost.clear();
@@ -74,16 +70,16 @@ impl LinkNews {
     }
 }
 
-/// Seconds after which data that does not come is called silent: nodes are asked every three.
+/// Seconds without updates after which the data is stale. Nodes are polled every three seconds.
 const SILENCE: u64 = 6;
 
-/// Health of a cluster, the worst first.
+/// The overall health of a cluster, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClusterHealth {
     Lost,
     Critical,
     Silent,
-    /// Nodes, services or tasks can't be read.
+    /// The node, service or task list is unavailable.
     Unknown,
     Connecting,
     Warning,
@@ -91,7 +87,7 @@ pub enum ClusterHealth {
 }
 
 impl Cluster {
-    /// Its link and its problems in one word.
+    /// Summarizes the cluster's connection state and problems.
     pub(in crate::ui) fn health(&self) -> ClusterHealth {
         match (&self.link.state, self.loud().map(|p| p.severity).max()) {
             (LinkState::Lost { .. }, _) => ClusterHealth::Lost,
@@ -105,19 +101,19 @@ impl Cluster {
         }
     }
 
-    /// State of the managers while the Swarm has no leader.
+    /// Returns the state of the managers if the Swarm has no leader.
     pub(in crate::ui) fn leaderless(&self) -> Option<&Leaderless> {
         self.model.live().leaderless().filter(|_| matches!(self.link.state, LinkState::Lost { .. }))
     }
 
-    /// Tells the journal of a link that was restored and holds.
+    /// Adds a journal entry once a restored connection has proved stable.
     pub(in crate::ui) fn tell_of_link(&mut self) {
         if let Some((at, said)) = self.link.news.held(self.now) {
             self.note(at.shifted(self.link.skew), said, Gravity::Good);
         }
     }
 
-    /// Why nothing is heard, if the link is lost: that quorum is lost, or else what the link says.
+    /// Returns the reason for a lost connection, preferring lost quorum over the connection error.
     pub(in crate::ui) fn why_lost(&self) -> Option<Cow<'_, str>> {
         let LinkState::Lost { why, .. } = &self.link.state else { return None };
         let Some(leaderless) = self.leaderless() else { return Some(why.into()) };
@@ -126,28 +122,27 @@ impl Cluster {
         }
         if leaderless.since.age(self.now.shifted(self.link.skew)) < ELECTION {
             let takes = exact(ELECTION);
-            return Some(format!("{why}; an election ends within {takes}").into());
+            return Some(format!("{why}; leader election can take up to {takes}").into());
         }
         Some(why.into())
     }
 
-    /// The list that is asked for in vain, and for how long.
+    /// Returns the name of a list that the manager is not responding to, and for how long.
     pub(in crate::ui) fn silent_list(&self) -> Option<(&'static str, Duration)> {
         let (part, since) = self.model.live().unread().silent()?;
         Some((part.word(), since.age(self.now.shifted(self.link.skew))))
     }
 
-    /// Whether this cluster can't be written to.
     pub fn is_read_only(&self) -> bool {
         self.settings.grant.is_none()
     }
 
-    /// Whether what is on the screen flows.
+    /// Returns true if the cluster is connected and has sent an update recently.
     pub fn is_live(&self) -> bool {
         matches!(self.link.state, LinkState::Live { .. }) && self.data_age().as_secs() < SILENCE
     }
 
-    /// Age of the data.
+    /// Returns the time since the last update from the cluster.
     pub fn data_age(&self) -> std::time::Duration {
         self.link.last_heard.map_or(std::time::Duration::ZERO, |at| at.age(self.now))
     }
@@ -158,21 +153,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_that_does_not_hold_is_lost_once() {
+    fn flapping_connection_is_logged_once() {
         let at = |secs: i64| Timestamp::from_secs(1_000 + secs);
         let mut news = LinkNews::default();
-        assert!(news.lost("it broke off"));
+        assert!(news.lost("connection reset"));
         for secs in 0..60 {
-            news.restored(at(secs), "connected again".into());
+            news.restored(at(secs), "reconnected".into());
             assert_eq!(news.held(at(secs + 1)), None);
-            assert!(!news.lost("it broke off"), "told already");
-            assert_eq!(news.held(at(secs + 60)), None, "there is none");
+            assert!(!news.lost("connection reset"), "the reason was already logged");
+            assert_eq!(news.held(at(secs + 60)), None, "the connection is still down");
         }
-        assert!(news.lost("connection refused"), "another reason");
-        assert!(!news.lost("it broke off"), "one manager after the other");
-        news.restored(at(100), "connected again".into());
-        assert_eq!(news.held(at(115)), Some((at(100), "connected again".into())));
-        assert_eq!(news.held(at(130)), None, "told once");
-        assert!(news.lost("connection refused"), "it had held");
+        assert!(news.lost("connection refused"), "a new reason should be logged");
+        assert!(!news.lost("connection reset"), "alternating reasons should not be logged again");
+        news.restored(at(100), "reconnected".into());
+        assert_eq!(news.held(at(115)), Some((at(100), "reconnected".into())));
+        assert_eq!(news.held(at(130)), None, "a reconnect should be logged only once");
+        assert!(news.lost("connection refused"), "a stable connection should reset the reasons");
     }
 }

@@ -1,4 +1,4 @@
-//! Input of the app, and its effects, which are carried out outside.
+//! The messages that drive the app and the side effects that it requests.
 
 use std::path::PathBuf;
 
@@ -12,73 +12,68 @@ use crate::{
     ui::terminal::user_files::FileNews,
 };
 
-/// Input of the app.
+/// An event for the app to handle.
 #[derive(Debug)]
 pub enum Msg {
-    /// A key.
     Key(KeyEvent),
-    /// Pasted text.
     Paste(String),
-    /// The mouse, on a screen of that size.
+    /// A mouse event and the screen area at the time of the event.
     Mouse(MouseEvent, Rect),
-    /// An event of a session.
     Session(SessionEvent),
-    /// A shell in one of the clusters is over.
+    /// A shell in the given cluster has exited.
     ShellOver(ClusterNo, ShellOver),
-    /// Something else of a shell.
+    /// A shell event other than its exit.
     ShellNews(ShellNews),
-    /// News of a file that the user asked for.
+    /// The status of a file write that the user requested.
     File(FileNews),
-    /// Time goes by.
+    /// The periodic timer fired.
     Tick,
 }
 
-/// A shell that is over.
+/// The result of a shell session that has ended.
 #[derive(Debug)]
 pub struct ShellOver {
-    /// Its task.
+    /// Name of the task that the shell ran in.
     pub name: String,
-    /// Its end.
+    /// How the shell ended.
     pub end: ShellEnd,
 }
 
-/// An effect to be carried out outside the app.
+/// A side effect for the event loop to perform.
 #[derive(Debug)]
 pub enum Effect {
-    /// Send a command to a cluster's session.
+    /// Sends a command to a cluster's session.
     Session(ClusterNo, Command),
-    /// Start the session of a cluster that is opened only now.
+    /// Starts the session of a cluster that was opened after startup.
     Open(ClusterNo),
-    /// Ask what is at the endpoint of a cluster that is not open.
+    /// Probes the endpoint of a cluster that is not open.
     Greet(ClusterNo),
-    /// Start a shell of the terminal's size.
+    /// Starts a shell sized to fit the terminal.
     Shell(ClusterNo, Token, Box<ApprovedShell>),
-    /// Hand the terminal over to a shell until it ends.
+    /// Hands the terminal over to a shell until the shell exits.
     HandOver(ClusterNo, Box<ShellLink>),
-    /// Copy to the terminal's clipboard.
+    /// Copies text to the terminal's clipboard.
     Copy(String),
-    /// Ring the terminal's bell.
+    /// Rings the terminal bell.
     Bell,
-    /// Draw the whole screen anew: something else wrote on it.
+    /// Repaints the whole screen, for example after another program has written to it.
     Redraw,
-    /// Run a program, and don't wait for it.
+    /// Runs a program without waiting for it to exit.
     Run {
         /// The program and its arguments.
         command: Vec<String>,
-        /// Variables it gets.
+        /// Additional environment variables.
         env: Vec<(&'static str, String)>,
     },
-    /// Write to a file.
+    /// Writes text to a file.
     Write {
-        /// The file.
         path: PathBuf,
-        /// The text.
         text: String,
-        /// It must not exist yet; else the text goes to its end.
+        /// If true, the file must not exist yet. Otherwise, the text is appended.
         fresh: bool,
-        /// Said once a new file is written; empty for nothing.
+        /// Message to show after a new file is written. If empty, nothing is shown.
         done: String,
     },
-    /// End the program.
+    /// Exits skep.
     Quit,
 }

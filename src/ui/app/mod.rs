@@ -1,5 +1,5 @@
-//! The whole state of the UI: the open clusters, beside them the screens and popups of each, and the screens
-//! of all together. [`App::update`] is the only way it changes.
+//! The UI state: the open clusters, their screens and popups, and the multi-cluster screens.
+//! All state changes go through [`App::update`].
 
 pub(in crate::ui) mod cluster;
 pub(in crate::ui) mod containers;
@@ -47,26 +47,26 @@ use crate::{
 pub use crate::ui::app::message::{Effect, Msg};
 pub use crate::ui::app::opening::{Appearance, OpenCluster, Openable, Opening};
 
-/// The state of the UI.
+/// The complete state of the UI.
 pub struct App {
-    /// By cluster number; those that are not open yet, or went on as another, stay as they were.
+    /// Indexed by cluster number. Clusters that are unopened or were merged keep their slots.
     pub(in crate::ui) clusters: Vec<Cluster>,
-    /// The screens and popups of each.
+    /// The screens and popups of each cluster, indexed like `clusters`.
     pub(in crate::ui) layers: Vec<Layers>,
-    /// The cluster that is shown.
+    /// Index of the selected cluster.
     pub(in crate::ui) current: usize,
-    /// The screens of all clusters.
+    /// The screens that span all clusters.
     pub(in crate::ui) together: Together,
     pub(in crate::ui) mouse: Mouse,
     pub(in crate::ui) now: Timestamp,
-    /// Something that is drawn changed.
+    /// True if the screen needs to be redrawn.
     pub(in crate::ui) dirty: bool,
-    /// Help is pointed to, and this is made when it is used.
+    /// Marker file to create when help is first opened. The footer shows a hint until then.
     hint: Option<PathBuf>,
 }
 
 impl App {
-    /// A UI that has heard nothing yet.
+    /// Creates the UI in its initial state, before any session events have arrived.
     pub fn new(opening: Opening, open_clusters: Vec<OpenCluster>, now: Timestamp) -> Self {
         let layers = open_clusters.iter().map(|_| Layers::new(opening.view)).collect();
         let clusters: Vec<Cluster> = open_clusters
@@ -122,30 +122,30 @@ impl App {
         app
     }
 
-    /// The cluster on the screen.
+    /// Returns the selected cluster.
     pub fn cluster(&self) -> &Cluster {
         &self.clusters[self.current]
     }
 
-    /// The same with its screens.
+    /// Returns a read-only view of the selected cluster and its screens.
     pub(in crate::ui) fn below(&self) -> Below<'_> {
         let screens = &self.layers[self.current].screens;
         Below { cluster: self.cluster(), screens, together: &self.together, beneath: None }
     }
 
-    /// A cluster with its screens and popups, to be changed.
+    /// Returns mutable access to a cluster and its screens and popups.
     pub(in crate::ui) fn workspace(&mut self, no: usize) -> Workspace<'_> {
         let Layers { screens, popups } = &mut self.layers[no];
         let (cluster, together) = (&mut self.clusters[no], &mut self.together);
         Workspace { cluster, screens, popups, together }
     }
 
-    /// The clusters that are open.
+    /// Returns the clusters that are currently open.
     pub(in crate::ui) fn open(&self) -> impl DoubleEndedIterator<Item = &Cluster> + Clone {
         self.clusters.iter().filter(|cluster| cluster.is_open)
     }
 
-    /// Takes in what happened; returns what is to be done outside.
+    /// Applies `msg` to the state and returns the effects for the event loop to perform.
     pub fn update(&mut self, msg: Msg, now: Timestamp) -> Vec<Effect> {
         self.now = now;
         self.dirty |= !matches!(msg, Msg::Session(_));
@@ -156,7 +156,7 @@ impl App {
             }
             Msg::Paste(text) => self.input(Input::Paste(text), now),
             Msg::Mouse(event, screen) => {
-                // Where there is no room for panes there is nothing to point at.
+                // The tiny layout has no panes to click on.
                 if !is_tiny(screen) {
                     let body = body(self.cluster(), screen);
                     let mut mouse = std::mem::take(&mut self.mouse);
@@ -181,7 +181,7 @@ impl App {
             Msg::File(FileNews::Written(done)) if done.is_empty() => {}
             Msg::File(FileNews::Written(done)) => self.clusters[self.current].say(done),
             Msg::File(FileNews::Late(path)) => {
-                let said = format!("{}: not written yet: the disk does not answer", path.display());
+                let said = format!("Still writing {}. The disk is not responding.", path.display());
                 self.clusters[self.current].say(said);
             }
             Msg::Tick => return self.tick(now),
@@ -189,7 +189,7 @@ impl App {
         self.derive(now)
     }
 
-    /// Notes, for the question before quitting, the actions of clusters that are not on the screen.
+    /// Records whether other clusters have unfinished actions, for the quit confirmation.
     fn note_others(&mut self) {
         let (busy, failed_stack) = {
             let mut others = self.open().filter(|cluster| cluster.no.0 != self.current);
@@ -201,13 +201,13 @@ impl App {
         (others.busy, others.failed_stack) = (busy, failed_stack);
     }
 
-    /// Takes in what someone did on the screen.
+    /// Passes user input to the selected cluster's workspace.
     fn input(&mut self, input: Input, now: Timestamp) {
         self.workspace(self.current).input(input, now);
         self.clusters[self.current].has_news = true;
     }
 
-    /// Time goes by.
+    /// Advances the clock of every cluster and runs periodic updates.
     fn tick(&mut self, now: Timestamp) -> Vec<Effect> {
         for (cluster, layers) in self.clusters.iter_mut().zip(&self.layers) {
             cluster.now = now;
@@ -224,7 +224,7 @@ impl App {
         effects
     }
 
-    /// Takes in an event of a session; more may follow before [`App::catch_up`].
+    /// Applies a session event. Several events may be applied before [`App::catch_up`] runs.
     pub(in crate::ui) fn hear(&mut self, told: SessionEvent, now: Timestamp) {
         match told {
             SessionEvent::Cluster(no, event) => {
@@ -251,7 +251,7 @@ impl App {
         }
     }
 
-    /// Goes on with work that was put off.
+    /// Continues work that was deferred to keep the UI responsive.
     pub(in crate::ui) fn work(&mut self, now: Timestamp) -> Vec<Effect> {
         let is_shown = self.shown();
         for (no, (cluster, layers)) in self.clusters.iter_mut().zip(&self.layers).enumerate() {
@@ -259,14 +259,14 @@ impl App {
             if has_work(cluster, layers) || is_behind {
                 cluster.now = now;
                 cluster.has_news = true;
-                // How far a filter is stands on the screen.
+                // The filter's progress is displayed, so each step needs a redraw.
                 cluster.dirty |= layers.is_filtering() || is_behind;
             }
         }
         self.catch_up(now)
     }
 
-    /// Works out what follows from what was heard.
+    /// Recomputes derived state after a batch of session events.
     pub(in crate::ui) fn catch_up(&mut self, now: Timestamp) -> Vec<Effect> {
         self.now = now;
         self.derive(now)
@@ -275,7 +275,7 @@ impl App {
     fn derive(&mut self, now: Timestamp) -> Vec<Effect> {
         self.derive_news(now);
         self.answer_requests();
-        // They may have led to another cluster.
+        // A request may have switched to another cluster.
         self.derive_news(now);
         self.look_elsewhere();
         if let Some(screen) = self.together.screen_mut() {
@@ -292,9 +292,9 @@ impl App {
         }
     }
 
-    /// Brings all that is derived from a cluster up to date: findings, rows, and the next requests.
+    /// Recomputes a cluster's derived state: findings, table rows and session requests.
     fn derive_cluster(&mut self, no: usize, now: Timestamp) {
-        // Rows nobody sees are not kept up.
+        // Rows are refreshed only for the visible cluster.
         let is_shown = self.shown() == Some(no);
         self.clusters[no].derive(now);
         if is_shown {
@@ -313,7 +313,7 @@ impl App {
         if is_shown {
             screens.interest(cx, &mut wanted);
         }
-        // A log is followed wherever its reader is.
+        // An open log keeps streaming even while another view is shown.
         screens.logs.interest(cx, &mut wanted);
         let looks = if is_shown { self.layers[no].looks(&self.clusters[no]) } else { Vec::new() };
         let listed = is_shown.then(|| self.layers[no].listed_node(&self.clusters[no])).flatten();
@@ -322,20 +322,20 @@ impl App {
         self.clusters[no].list_containers_of(listed);
     }
 
-    /// Whether there is work left that was put off to let keys through.
-    /// Rows wait until those before them are `drawn`.
+    /// Returns true if any deferred work remains. Pending table rows count only once the previous
+    /// batch has been drawn, as indicated by `drawn`.
     pub(in crate::ui) fn has_work(&self, drawn: bool) -> bool {
         let mut all = self.clusters.iter().zip(&self.layers);
         all.any(|(cluster, layers)| has_work(cluster, layers))
             || (drawn && self.shown().is_some_and(|no| self.layers[no].is_behind()))
     }
 
-    /// The cluster whose rows are on the screen.
+    /// Returns the index of the visible cluster, or `None` if a multi-cluster screen covers it.
     fn shown(&self) -> Option<usize> {
         self.together.over.is_none().then_some(self.current)
     }
 
-    /// A file that the user asked for could not be written: no log goes on into it.
+    /// Reports a failed file write and stops any log that was being saved to that file.
     pub(in crate::ui) fn not_written(&mut self, failed: &Failed) {
         for layers in &mut self.layers {
             let log = layers.screens.logs.log.as_mut();
@@ -348,17 +348,17 @@ impl App {
         self.dirty = true;
     }
 
-    /// Whether the performance of skep is on the screen.
+    /// Returns true if the stats page, which shows skep's own performance, is open.
     pub(in crate::ui) fn wants_performance(&self) -> bool {
         self.layers[self.current].shows_stats()
     }
 
-    /// Sets the performance of skep itself.
+    /// Stores skep's latest performance metrics for the stats page.
     pub(in crate::ui) fn set_performance(&mut self, performance: Performance) {
         self.clusters[self.current].performance = Some(performance);
     }
 
-    /// The screen was drawn: what it shows can be read from `now` on.
+    /// Records when the topmost confirmation popup was first drawn and became readable.
     pub fn drawn(&mut self, now: Timestamp) {
         let answer = match self.layers[self.current].popups.last_mut() {
             Some(Popup::Plan(plan)) => &mut plan.answer,
@@ -372,7 +372,7 @@ impl App {
         answer.drawn.get_or_insert(now);
     }
 
-    /// Whether something that is drawn changed since this was last asked.
+    /// Returns true if the screen needs to be redrawn, and clears the dirty flags.
     pub(in crate::ui) fn take_dirty(&mut self) -> bool {
         let mut dirty = std::mem::take(&mut self.dirty);
         for (at, cluster) in self.clusters.iter_mut().enumerate() {
@@ -384,19 +384,19 @@ impl App {
         dirty
     }
 
-    /// Whether the Swarm on the screen has not been read whole yet.
+    /// Returns true until the selected cluster has finished its initial load.
     pub(in crate::ui) fn is_loading(&self) -> bool {
         !self.cluster().model.live().is_loaded()
     }
 }
 
-/// Whether work on a cluster was put off to let keys through.
+/// Returns true if the cluster has work that was deferred to keep the UI responsive.
 fn has_work(cluster: &Cluster, layers: &Layers) -> bool {
     let may_judge = !cluster.model.is_paused() && cluster.is_live();
     layers.is_filtering() || (may_judge && cluster.triage.has_work())
 }
 
-/// An endpoint without what all of them have: `10.0.0.1`, `docker.sock`.
+/// Shortens an endpoint to its host or socket path, such as `10.0.0.1`, for use as a name.
 fn short(endpoint: &str) -> String {
     let rest = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
     if endpoint.starts_with("unix://") {

@@ -1,4 +1,4 @@
-//! The model of a cluster as it is drawn: live, or paused with the live one kept up behind it.
+//! The cluster data that is displayed. While the display is paused, a live copy keeps updating.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -12,44 +12,43 @@ use crate::{
     ui::{app::containers::NodeContainers, table::order::NameOrder},
 };
 
-/// The model, and the manager's time at this moment.
+/// The displayed state of a cluster and the data derived from it.
 #[derive(Debug)]
 pub struct Model {
-    /// The Swarm that is drawn: as last heard, or as it was when the screen was paused.
+    /// The displayed cluster state: the latest one, or a snapshot while the display is paused.
     pub store: Store,
-    /// Now, by the manager's clock: ages are told with it.
+    /// The current time on the manager's clock, used to compute ages.
     pub now: Timestamp,
-    /// The worst severity found for each service that needs a human.
+    /// The highest severity of each service that needs attention.
     pub troubled: HashMap<ServiceId, Severity>,
-    /// How nodes are reached, and what their machines say: of those that were looked at.
+    /// Reachability and host details of the nodes that have been probed.
     seen: HashMap<NodeId, NodeSeen>,
-    /// Containers of the node that is looked at.
+    /// Containers of the node that is shown in the containers view.
     pub(super) containers: Option<NodeContainers>,
-    /// Versions that more than half of the nodes have, and the state of things they are of.
+    /// The versions that more than half of the nodes share, in the order of [`Model::versions`].
     usual: [Option<Arc<str>>; 5],
     usual_of: u64,
-    /// Counts changes of `troubled`, `seen` and `containers`.
+    /// Incremented whenever `troubled`, `seen` or `containers` changes.
     pub(super) judged: u64,
-    /// Consequences of changes, by the number of the event.
+    /// The consequences of each change, keyed by the sequence number of its event.
     pub consequences: HashMap<u64, Consequence>,
     consequences_of: Option<(u64, usize)>,
-    /// Services and nodes by name.
+    /// Services and nodes sorted by name.
     pub(in crate::ui) order: NameOrder,
     shown: Shown,
 }
 
-/// Which moment is drawn.
+/// Whether the display is live or paused.
 #[derive(Debug, Default)]
 enum Shown {
-    /// This one.
     #[default]
     Live,
-    /// An earlier one, while the live Swarm is kept up unseen.
+    /// A snapshot is displayed while `live` continues to receive updates.
     Paused { at: Timestamp, live: Box<Store> },
 }
 
 impl Model {
-    /// A model of which nothing is known yet.
+    /// Creates an empty model.
     pub(in crate::ui) fn at(now: Timestamp) -> Self {
         Self {
             store: Store::default(),
@@ -67,12 +66,12 @@ impl Model {
         }
     }
 
-    /// Age of something in the fewest letters; `?` where nothing tells since when it is.
+    /// Formats the time since `at` compactly, or returns `?` if `at` is unknown.
     pub(in crate::ui) fn age(&self, at: Option<Timestamp>) -> String {
         at.map_or_else(|| "?".to_owned(), |at| age(at.age(self.now)))
     }
 
-    /// The Swarm as last heard, whatever is drawn.
+    /// Returns the latest cluster state, even while the display is paused.
     pub(in crate::ui) fn live(&self) -> &Store {
         match &self.shown {
             Shown::Live => &self.store,
@@ -80,7 +79,7 @@ impl Model {
         }
     }
 
-    /// As [`Model::live`], to be changed.
+    /// Mutable version of [`Model::live`].
     pub(in crate::ui) fn live_mut(&mut self) -> &mut Store {
         match &mut self.shown {
             Shown::Live => &mut self.store,
@@ -88,7 +87,7 @@ impl Model {
         }
     }
 
-    /// When the screen was paused, by our clock.
+    /// Returns the local time at which the display was paused.
     pub(in crate::ui) fn paused_at(&self) -> Option<Timestamp> {
         match self.shown {
             Shown::Live => None,
@@ -96,31 +95,30 @@ impl Model {
         }
     }
 
-    /// Whether an earlier moment is drawn.
     pub(in crate::ui) fn is_paused(&self) -> bool {
         self.paused_at().is_some()
     }
 
-    /// Keeps what is drawn as it is.
+    /// Freezes the display at the current state.
     pub(in crate::ui) fn pause(&mut self, at: Timestamp) {
         self.shown = Shown::Paused { at, live: Box::new(self.store.clone()) };
     }
 
-    /// Draws the live Swarm again.
+    /// Switches the display back to the live state.
     pub(in crate::ui) fn resume(&mut self) {
         if let Shown::Paused { live, .. } = std::mem::take(&mut self.shown) {
             self.store = *live;
         }
     }
 
-    /// Time goes on, unless an earlier moment is drawn.
+    /// Advances the clock unless the display is paused.
     pub(in crate::ui) fn set_now(&mut self, now: Timestamp) {
         if !self.is_paused() {
             self.now = now;
         }
     }
 
-    /// Sets the services that need a human.
+    /// Replaces the set of services that need attention.
     pub(in crate::ui) fn set_troubled(&mut self, troubled: HashMap<ServiceId, Severity>) {
         if self.troubled != troubled {
             self.troubled = troubled;
@@ -128,17 +126,17 @@ impl Model {
         }
     }
 
-    /// How a node is reached and what its machine says, if it was looked at.
+    /// Returns a node's reachability and host details, if the node has been probed.
     pub fn seen(&self, node: &NodeId) -> Option<&NodeSeen> {
         self.seen.get(node)
     }
 
-    /// Nodes whose engines can be used now, of those that were looked at.
+    /// Returns the probed nodes whose engines are currently reachable.
     pub(in crate::ui) fn within_reach(&self) -> impl Iterator<Item = &NodeId> {
         self.seen.iter().filter(|(_, seen)| seen.reach.is_within()).map(|(node, _)| node)
     }
 
-    /// Takes in what was heard of a node.
+    /// Stores the latest probe result for a node.
     pub(in crate::ui) fn heard_of(&mut self, node: NodeId, seen: NodeSeen) {
         if self.seen.get(&node) != Some(&seen) {
             self.seen.insert(node, seen);
@@ -146,8 +144,8 @@ impl Model {
         }
     }
 
-    /// The versions of a node: engine, kernel, system, storage driver, control groups. The Swarm itself
-    /// knows the engine's.
+    /// Returns a node's engine, kernel, OS, storage driver and cgroup versions. Only the engine
+    /// version is available without node access, because Swarm reports it.
     pub(in crate::ui) fn versions<'a>(&'a self, node: &'a Node) -> [Option<&'a str>; 5] {
         let machine = self.seen.get(&node.id).and_then(|seen| seen.machine.as_deref());
         let mut versions = machine.map_or([None; 5], |machine| machine.versions());
@@ -155,13 +153,13 @@ impl Model {
         versions
     }
 
-    /// The version that more than half of the nodes have, where this node has another one.
+    /// Returns the majority version at index `which` if `node` has a different one.
     pub(in crate::ui) fn odd(&self, node: &Node, which: usize) -> Option<&str> {
         let usual = self.usual[which].as_deref()?;
         self.versions(node)[which].filter(|version| *version != usual).map(|_| usual)
     }
 
-    /// Brings up to date which versions are usual.
+    /// Recomputes the majority versions if any node has changed.
     pub(in crate::ui) fn refresh_versions(&mut self) {
         let stamp = self.stamp(&[Kind::Nodes]);
         if self.usual_of == stamp {
@@ -172,24 +170,25 @@ impl Model {
         (self.usual, self.usual_of) = (usual, stamp);
     }
 
-    /// Stamp of some kinds, and of what was found of services and of nodes: another one with each change.
+    /// Returns a cache key that changes whenever objects of the given kinds, service severities or
+    /// node details change.
     pub(in crate::ui) fn stamp(&self, kinds: &[Kind]) -> u64 {
         (self.store.revision_of_all(kinds) << 16) ^ self.judged
     }
 
-    /// Stamp of the journal.
+    /// Returns a cache key that changes whenever the journal changes.
     pub(in crate::ui) fn journal_stamp(&self) -> u64 {
         let journal = self.store.journal();
-        // What is remembered later makes it longer at the other end.
+        // Loading stored history prepends entries, which changes only the length.
         (journal.next_seq() << 16) ^ journal.iter().len() as u64
     }
 
-    /// Brings the order of names up to date.
+    /// Updates the sort order of service and node names.
     pub(in crate::ui) fn refresh_order(&mut self) {
         self.order.refresh(&self.store);
     }
 
-    /// Brings the consequences of changes up to date.
+    /// Recomputes the consequences of changes if the journal has changed.
     pub(in crate::ui) fn refresh_consequences(&mut self) {
         let journal = self.store.journal();
         let stamp = Some((journal.next_seq(), journal.iter().len()));
@@ -205,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nothing_tells_has_no_age() {
+    fn age_of_unknown_time_is_question_mark() {
         let model = Model::at(Timestamp::from_secs(100));
         assert_eq!(model.age(Some(Timestamp::from_secs(58))), "42s");
         assert_eq!(model.age(None), "?");

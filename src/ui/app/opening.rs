@@ -1,4 +1,4 @@
-//! Settings that the UI opens with.
+//! Startup options for the UI.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -14,35 +14,32 @@ use crate::{
     },
 };
 
-/// Settings at the start of the UI.
+/// The options that the UI starts with.
 pub struct Opening {
-    /// Its appearance.
     pub appearance: Appearance,
-    /// The keymap.
     pub keymap: Arc<Keymap>,
-    /// The file that is made once help was used; until then the footer points to help.
+    /// Marker file to create when help is first opened. The footer shows a hint until then.
     pub hint: Option<PathBuf>,
-    /// Settings of the wall.
     pub wall: WallSettings,
-    /// The view to begin with.
+    /// The initial view.
     pub view: View,
-    /// Begin with the view of all clusters.
+    /// Whether to start in the Clusters view.
     pub clusters: bool,
-    /// The keys of JSON log lines to show; all if there are none.
+    /// The fields to show from JSON log lines. If empty, all fields are shown.
     pub log_keys: Vec<String>,
-    /// Thresholds of problems.
+    /// Thresholds for problem detection.
     pub thresholds: Thresholds,
-    /// Time for which a careful rollout watches each new task.
+    /// How long a canary rollout monitors each new task.
     pub watch: Duration,
-    /// The user who runs skep.
+    /// Name of the user running skep.
     pub who: String,
-    /// Where files go.
+    /// The working directory, where files are saved.
     pub folder: PathBuf,
-    /// The home of who runs skep.
+    /// The user's home directory.
     pub home: Option<PathBuf>,
-    /// Notices about the command line and the config file, to be shown.
+    /// Warnings about the command line and the config file, shown at startup.
     pub notices: Vec<String>,
-    /// Clusters that could be opened later.
+    /// Clusters that the user can open later.
     pub openable: Vec<Openable>,
 }
 
@@ -67,16 +64,16 @@ impl Default for Opening {
     }
 }
 
-/// Appearance of the UI.
+/// Theme and rendering options.
 #[derive(Clone)]
 pub struct Appearance {
-    /// Colours.
+    /// The active theme.
     pub theme: Theme,
-    /// The themes to choose from.
+    /// All available themes.
     pub themes: Arc<Themes>,
-    /// Draw nothing but ASCII.
+    /// Whether to restrict output to ASCII characters.
     pub ascii: bool,
-    /// The corners of the panes.
+    /// The border style of panes.
     pub borders: Borders,
 }
 
@@ -88,38 +85,37 @@ impl Default for Appearance {
     }
 }
 
-/// Something that could be opened beside the clusters that are open.
+/// A Docker context or configured cluster that the user can open alongside the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Openable {
-    /// The number it has once it is open; none if it can't be opened.
+    /// The cluster number reserved for this entry, or `None` if it cannot be opened.
     pub no: Option<ClusterNo>,
-    /// Its name.
     pub name: String,
-    /// Where the name comes from: `docker` or `config`.
+    /// Where the entry is defined: `docker` or `config`.
     pub source: &'static str,
-    /// Its address.
     pub endpoint: String,
-    /// The engine there, or why it can't be used; unknown until it was asked.
+    /// A description of the engine, or the reason it is unusable. `None` until it is probed.
     pub answer: Option<Result<String, String>>,
 }
 
-/// A cluster that is open, in the order of the sessions.
+/// The startup configuration of one cluster. Clusters are listed in session order.
 #[derive(Clone, Default)]
 pub struct OpenCluster {
-    /// The user's name for it, if any.
+    /// The name that the user gave the cluster, if any.
     pub name: Option<String>,
-    /// The first endpoint.
+    /// The first endpoint to try.
     pub endpoint: String,
-    /// Present if it may be written to.
+    /// Permission to modify the cluster. `None` in read-only mode.
     pub grant: Option<WriteGrant>,
-    /// Present if commands may be run in its containers.
+    /// Permission to run commands in the cluster's containers.
     pub shell: Option<ShellGrant>,
-    /// A banner, and every plan confirmed by typing.
+    /// If true, a banner is shown and every plan requires typed confirmation.
     pub production: bool,
-    /// Its colour.
+    /// The color that identifies the cluster.
     pub colour: Option<Style>,
-    /// The user said how its nodes are logged in to.
+    /// True if the user has configured how to log in to the cluster's nodes.
     pub logs_in_to_nodes: bool,
-    /// Not open yet: for endpoints that turn out to belong to another Swarm, or to be opened by hand.
+    /// True if the cluster is not opened at startup. Its slot is reserved for a cluster that the
+    /// user opens later, or for endpoints that turn out to belong to a different Swarm.
     pub spare: bool,
 }

@@ -1,4 +1,4 @@
-//! Changes that popups make to the workspace below them.
+//! Implements the operations that popups perform on the underlying workspace.
 
 use crate::{
     cluster::{ConfigId, ServiceId, Subject},
@@ -9,7 +9,7 @@ use crate::{
     },
 };
 
-/// Number of recent commands offered again.
+/// Maximum number of commands in the palette's history.
 const RECENT: usize = 8;
 
 impl Host for Workspace<'_> {
@@ -29,7 +29,7 @@ impl Host for Workspace<'_> {
         Self::act_on(self, act, id);
     }
 
-    /// Carries a command out. One that can't be leaves the palette open, with the reason.
+    /// Runs a palette command. On failure, the palette stays open and shows the error.
     fn enter_command(&mut self, command: String, key: &str) {
         if let Err(why) = self.run(&command) {
             if let Some(Popup::Palette(palette)) = self.popups.last_mut() {
@@ -40,13 +40,13 @@ impl Host for Workspace<'_> {
             self.cluster.remembered.commands.insert(0, command.clone());
             self.cluster.remembered.commands.truncate(RECENT);
             if !key.is_empty() && self.cluster.toast().is_none() {
-                self.cluster.say(format!("{command}: next time, {key} does that"));
+                self.cluster.say(format!("Tip: the shortcut for {command} is {key}"));
             }
         }
         self.preview();
     }
 
-    /// The theme under the palette's cursor is shown at once.
+    /// Previews the theme that is highlighted in the palette.
     fn preview(&mut self) {
         let known = KnownNames::of(self.below());
         let Some(Popup::Palette(palette)) = self.popups.last() else { return };

@@ -1,4 +1,4 @@
-//! Applies events of the session to the state.
+//! Applies session events to the UI state.
 
 use crate::{
     cluster::{Delta, Gravity, Leaderless, Store, Timestamp},
@@ -17,7 +17,7 @@ impl Cluster {
         self.link.generation = generation;
         let at = self.now.shifted(self.link.skew);
         self.link.state = match link {
-            // A lost link stays shown as lost, with its reason, while it is tried again.
+            // Keep showing the disconnect and its reason while reconnecting.
             Link::Connecting { .. } if matches!(self.link.state, LinkState::Lost { .. }) => {
                 return;
             }
@@ -26,16 +26,16 @@ impl Cluster {
                 let before = self.link.through.replace(endpoint.clone());
                 match before.filter(|before| *before != endpoint) {
                     Some(_) => {
-                        self.say(format!("now through {endpoint}"));
-                        self.link.news.restored(self.now, format!("now through {endpoint}"));
+                        self.say(format!("now connected via {endpoint}"));
+                        self.link.news.restored(self.now, format!("now connected via {endpoint}"));
                     }
                     None if matches!(self.link.state, LinkState::Lost { .. }) => {
-                        self.link.news.restored(self.now, "connected again".into());
+                        self.link.news.restored(self.now, "reconnected".into());
                     }
                     None => {}
                 }
                 self.link.skew = skew;
-                // What was asked over the old link is asked again.
+                // Reissue any read-back request that was pending on the old connection.
                 self.operations.reading_back = None;
                 self.operations.read_back_at = None;
                 self.read_back();
@@ -61,15 +61,15 @@ impl Cluster {
         store.note(at, "skep", text, gravity);
     }
 
-    /// Tells what was wrong with what was asked for.
+    /// Records a warning in the journal and shows it until a key is pressed.
     pub(in crate::ui) fn notice(&mut self, text: String) {
         self.note(self.now, text.clone(), Gravity::Bad);
         self.say_until_key(text);
     }
 
-    /// Another entry of the command line or the config file turned out to be this Swarm.
+    /// Merges the settings of another configured cluster that turned out to be the same Swarm.
     pub(in crate::ui) fn joined(&mut self, other: Settings) {
-        let said = format!("'{}' is the same Swarm: its managers are used here", other.name);
+        let said = format!("merged with '{}', which is the same Swarm", other.name);
         self.note(self.now, said, Gravity::Note);
         if !self.settings.named && other.named {
             self.settings.name = other.name;
@@ -77,7 +77,7 @@ impl Cluster {
             self.settings.colour = other.colour;
         }
         self.settings.production |= other.production;
-        // The stricter of the two holds.
+        // The stricter permissions win.
         self.settings.grant = match (self.settings.grant.take(), other.grant) {
             (Some(ours), Some(theirs)) => {
                 Some(if theirs.wants_typing() { ours.typed() } else { ours })
@@ -121,7 +121,7 @@ impl Workspace<'_> {
             }
             Event::LastLines(task, lines) => {
                 self.cluster.take_log_end(&task, &lines);
-                // One that comes late would stand under another problem.
+                // Ignore a late response, which would appear under the wrong problem.
                 if self.screens.problems.detail.asked.as_ref() == Some(&task) {
                     self.screens.problems.detail.last_lines = Some((task, lines));
                 }
@@ -192,15 +192,15 @@ impl Workspace<'_> {
         }
     }
 
-    /// Another Swarm answers: nothing that was planned, asked or marked was meant for it.
+    /// Discards plans, prompts and marks after the endpoint starts serving a different Swarm.
     fn forget_swarm(&mut self) {
         let planned = self.popups.iter().any(Popup::writes);
         self.popups.clear();
         self.screens.clear_marks();
         self.cluster.operations = Operations::default();
         let id: String = self.cluster.model.live().info().id.chars().take(12).collect();
-        let dropped = if planned { ": the plan is dropped, nothing was sent" } else { "" };
-        self.cluster.notice(format!("another Swarm answers here now ({id}){dropped}"));
+        let dropped = if planned { " The plan was discarded and nothing was sent." } else { "" };
+        self.cluster.notice(format!("Now connected to a different Swarm ({id}).{dropped}"));
     }
 
     fn raw_document(&mut self, token: Token, mut result: Result<Box<serde_json::Value>, String>) {

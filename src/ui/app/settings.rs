@@ -1,4 +1,4 @@
-//! Settings of a cluster, and what passes between its workspace and the app.
+//! Per-cluster settings and the types exchanged between a workspace and the app.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -15,113 +15,111 @@ use crate::{
     ui::{Appearance, Keymap, input::stack_line::Folders},
 };
 
-/// Settings of a cluster.
+/// The settings of one cluster.
 #[derive(Clone)]
 pub struct Settings {
-    /// The user's name for it.
+    /// The display name, which defaults to a short form of the endpoint.
     pub name: String,
-    /// Whether the name is worth a place on the screen.
+    /// True if the user chose the name, which makes it worth displaying.
     pub named: bool,
-    /// Its colour.
+    /// The color that identifies the cluster.
     pub colour: Option<Style>,
-    /// A banner, and every plan confirmed by typing.
+    /// If true, a banner is shown and every plan requires typed confirmation.
     pub production: bool,
-    /// Present if this cluster may be written to.
+    /// Permission to modify the cluster. `None` in read-only mode.
     pub grant: Option<WriteGrant>,
-    /// Present if commands may be run in its containers.
+    /// Permission to run commands in the cluster's containers.
     pub shell: Option<ShellGrant>,
-    /// Its appearance.
     pub appearance: Appearance,
-    /// The keymap.
     pub keymap: Arc<Keymap>,
-    /// The keys of JSON log lines to show; all if there are none.
+    /// The fields to show from JSON log lines. If empty, all fields are shown.
     pub log_keys: Vec<String>,
-    /// Help is pointed to, until it was used once.
+    /// Whether the footer shows the help hint. Cleared once help has been opened.
     pub hint: bool,
-    /// Thresholds of problems.
+    /// Thresholds for problem detection.
     pub thresholds: Thresholds,
-    /// Time for which a careful rollout watches each new task.
+    /// How long a canary rollout monitors each new task.
     pub watch: Duration,
-    /// The user who runs skep.
+    /// Name of the user running skep.
     pub who: String,
-    /// The user said how nodes are logged in to.
+    /// True if the user has configured how to log in to the cluster's nodes.
     pub logs_in_to_nodes: bool,
-    /// Where files go.
+    /// The working directory, where files are saved.
     pub folder: PathBuf,
-    /// The home of who runs skep.
+    /// The user's home directory.
     pub home: Option<PathBuf>,
 }
 
 impl Settings {
-    /// The folders that paths are typed against.
+    /// Returns the base directories for resolving paths that the user types.
     pub(in crate::ui) fn folders(&self) -> Folders<'_> {
         Folders { here: &self.folder, home: self.home.as_deref() }
     }
 }
 
-/// A plan of a stack that is asked for.
+/// A request for a stack plan, with options for how to present it.
 #[derive(Clone, Debug)]
 pub(in crate::ui) struct StackWish {
-    /// The deploy, removal or way back that is planned.
+    /// The deploy, removal or rollback to plan.
     pub request: StackRequest,
-    /// Whether it may be carried out, or is only looked at.
+    /// False if the plan is only a preview and cannot be applied.
     pub is_to_do: bool,
-    /// Why it comes unasked: a conflict.
+    /// Explains why the plan was reopened automatically after a conflict.
     pub notice: Option<String>,
-    /// Whether a deploy is planned as a careful rollout at once, as it was before a conflict.
+    /// Whether to preselect a canary rollout, for example to keep that choice after a conflict.
     pub is_careful: bool,
 }
 
 impl StackWish {
-    /// One that may be carried out.
+    /// Creates a request for a plan that can be applied.
     pub fn new(request: StackRequest) -> Self {
         Self { request, is_to_do: true, notice: None, is_careful: false }
     }
 }
 
-/// Input of the cluster that is shown.
+/// User input for the selected cluster.
 #[derive(Debug)]
 pub(in crate::ui) enum Input {
     Key(KeyEvent),
     Paste(String),
-    /// The mouse moved something; what follows from it is worked out.
+    /// A mouse event was already handled, and derived state needs to be refreshed.
     Pointed,
 }
 
-/// Requests to the app that owns all workspaces.
+/// A request from a workspace to the app.
 #[derive(Debug)]
 pub(in crate::ui) enum Request {
-    /// A cluster, and what is shown of this object there.
+    /// Switches to a cluster and optionally jumps to an object in it.
     Open(ClusterNo, Option<Subject>),
-    /// Asks what is there, of all that could be opened.
+    /// Probes the endpoints of all unopened clusters.
     Greet,
-    /// The cluster so many places on.
+    /// Moves forward or backward through the open clusters by the given offset.
     Turn(isize),
-    /// The cluster of this name.
+    /// Switches to the cluster with the given name.
     Named(String),
-    /// These colours, everywhere.
+    /// Applies a theme to all clusters.
     Theme(Theme),
-    /// Help was found: it need not be pointed to any more.
+    /// Hides the help hint, because the user has opened help.
     HelpUsed,
 }
 
-/// The other clusters that are in trouble, for the header.
+/// The header's summary of other clusters that have problems.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::ui) struct Elsewhere {
-    /// The worst of them.
+    /// Name of the cluster with the most urgent problem.
     pub name: String,
     pub critical: bool,
-    /// Number of others beside it.
+    /// The number of additional clusters with problems.
     pub more: usize,
 }
 
-/// Purpose of the documents being read.
+/// The operation to continue with once the requested documents arrive.
 #[derive(Clone, Debug)]
 pub(in crate::ui) enum Pending {
-    /// Plan this change.
+    /// Plans the given change.
     Plan(Change),
-    /// Edit the spec.
+    /// Opens the spec editor.
     Edit,
-    /// Offer the specs that a service can go back to.
+    /// Lists the specs that the service can be rolled back to.
     GoBack,
 }

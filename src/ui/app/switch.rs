@@ -1,4 +1,4 @@
-//! Going from cluster to cluster: requests to the app, and merged clusters.
+//! Handles app-level requests, such as opening, switching and merging clusters.
 
 use crate::{
     grant::ClusterNo,
@@ -45,8 +45,9 @@ impl App {
                         let next = (at as isize + by).rem_euclid(open.len() as isize) as usize;
                         self.switch(open[next]);
                     } else {
-                        self.clusters[self.current]
-                            .say("this is the only cluster; -H, -c and the config file open more");
+                        self.clusters[self.current].say(
+                            "Only one cluster is open. Add more with -H, -c or the config file.",
+                        );
                     }
                 }
                 Request::HelpUsed => {
@@ -68,7 +69,7 @@ impl App {
         }
     }
 
-    /// Opens a cluster that could be opened; it is nothing to one that is open.
+    /// Opens a cluster after startup. Does nothing if it is already open.
     fn open_later(&mut self, no: ClusterNo) {
         let Some(cluster) = self.clusters.get_mut(no.0).filter(|c| !c.is_open) else { return };
         cluster.is_open = true;
@@ -76,7 +77,7 @@ impl App {
         self.tell_siblings();
     }
 
-    /// Changes what is known of those that could be opened.
+    /// Applies `change` to every entry in each cluster's list of available clusters.
     pub(in crate::ui) fn change_openable(&mut self, change: impl Fn(&mut Openable)) {
         for cluster in &mut self.clusters {
             cluster.others.openable.iter_mut().for_each(&change);
@@ -84,7 +85,7 @@ impl App {
         self.dirty = true;
     }
 
-    /// Brings another cluster to the screen.
+    /// Selects and displays the cluster at index `to`.
     fn switch(&mut self, to: usize) {
         for no in [self.current, to] {
             self.clusters[no].now = self.now;
@@ -95,7 +96,7 @@ impl App {
         self.dirty = true;
     }
 
-    /// Two turned out to be one Swarm.
+    /// Merges `gone` into `into` after both turn out to be the same Swarm.
     pub(in crate::ui) fn merge(&mut self, gone: ClusterNo, into: ClusterNo, read_only: bool) {
         let known = self.clusters.len();
         if gone.0 >= known || into.0 >= known {
@@ -107,7 +108,7 @@ impl App {
             other.grant = None;
             other.shell = None;
         }
-        // A second way to an open cluster, opened by hand, does not rename it.
+        // Manually opening a second endpoint of an open cluster must not rename it.
         let openable = &self.clusters[into.0].others.openable;
         other.named &= openable.iter().all(|one| one.no != Some(gone));
         self.clusters[into.0].joined(other);
@@ -125,7 +126,7 @@ impl App {
         self.dirty = true;
     }
 
-    /// Tells every cluster what the clusters are called.
+    /// Gives every cluster the current list of open clusters and their names.
     pub(in crate::ui) fn tell_siblings(&mut self) {
         let names: Vec<String> = self.open().map(|b| b.settings.name.clone()).collect();
         let open: Vec<ClusterNo> = self.open().map(|b| b.no).collect();
@@ -135,7 +136,7 @@ impl App {
         }
     }
 
-    /// Keeps the header's word on the other clusters true.
+    /// Updates the header's summary of problems in other clusters.
     pub(in crate::ui) fn look_elsewhere(&mut self) {
         let is_in_trouble = |b: &&Cluster| {
             b.health() == ClusterHealth::Lost

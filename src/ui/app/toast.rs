@@ -1,4 +1,4 @@
-//! Messages in the footer: shown for a while, or until the next key.
+//! Footer messages, shown for a few seconds or until the next keypress.
 
 use crossterm::event::KeyEvent;
 
@@ -7,11 +7,12 @@ use crate::{
     ui::{app::cluster::Cluster, input::actions::KeyContext},
 };
 
-/// Time that a message stays if no key is pressed.
+/// How long a transient toast is shown, in nanoseconds.
 const STANDS: i64 = 6_000_000_000;
-/// A key that came before this was not pressed because of it.
+/// Minimum age, in nanoseconds, at which a keypress dismisses a toast. An earlier keypress cannot
+/// be a reaction to it.
 const READ: i64 = 400_000_000;
-/// Messages that wait for a key at most.
+/// Maximum number of sticky toasts in the queue.
 const MOST: usize = 4;
 
 /// A message in the footer.
@@ -19,18 +20,18 @@ const MOST: usize = 4;
 pub(in crate::ui) struct Toast {
     pub text: String,
     said: Timestamp,
-    /// It says what to do: however long that takes to read, it stays until a key is pressed.
+    /// If true, the toast stays until a key is pressed, so that there is time to read instructions.
     stays: bool,
 }
 
 impl Cluster {
-    /// Says something in the footer for some seconds.
+    /// Shows a message in the footer for a few seconds.
     pub(in crate::ui) fn say(&mut self, text: impl Into<String>) {
         self.toasts.retain(|toast| toast.stays);
         self.toasts.push(Toast { text: text.into(), said: self.now, stays: false });
     }
 
-    /// Says something in the footer until a key is pressed: what went wrong, and what to do.
+    /// Shows a message in the footer until a key is pressed. Use this for errors and instructions.
     pub(in crate::ui) fn say_until_key(&mut self, text: impl Into<String>) {
         let text = text.into();
         self.toasts.retain(|toast| toast.stays && toast.text != text);
@@ -38,7 +39,7 @@ impl Cluster {
         self.toasts.push(Toast { text, said: self.now, stays: true });
     }
 
-    /// Adds a message to the one that is shown, which nobody may have read yet.
+    /// Appends to the current toast instead of replacing it, since it may not have been read yet.
     pub(in crate::ui) fn say_too(&mut self, text: String) {
         match self.toasts.last_mut() {
             Some(toast) if !toast.text.contains(&text) => toast.text += &format!("; {text}"),
@@ -47,19 +48,19 @@ impl Cluster {
         }
     }
 
-    /// The message that is shown: the newest.
+    /// Returns the visible toast, which is the most recent one.
     pub(in crate::ui) fn toast(&self) -> Option<&Toast> {
         self.toasts.last()
     }
 
-    /// Whoever knows a key from another view learns why nothing happens.
+    /// Explains why a key that works in another view has no effect in this one.
     pub(in crate::ui) fn say_no_key(&mut self, key: &KeyEvent, context: KeyContext) {
         if let Some(action) = self.settings.keymap.elsewhere(key) {
-            self.say(format!("{} has no key {}", action.id, context.place()));
+            self.say(format!("{} is not bound to a key {}", action.id, context.place()));
         }
     }
 
-    /// A key was pressed: what it was pressed after has been read. Returns whether a message went.
+    /// Dismisses the visible toast in response to a keypress. Returns true if one was dismissed.
     pub(in crate::ui) fn pass_toast(&mut self) -> bool {
         let now = self.now;
         let is_read = self.toasts.pop_if(|toast| toast.said.until(now) >= READ).is_some();
@@ -69,7 +70,7 @@ impl Cluster {
         is_read
     }
 
-    /// Time goes on.
+    /// Removes transient toasts that have expired.
     pub(in crate::ui) fn age_toasts(&mut self) {
         let now = self.now;
         self.toasts.retain(|toast| toast.stays || toast.said.until(now) <= STANDS);

@@ -1,13 +1,13 @@
-//! The last hour by minutes: what ran, and what failed.
+//! Per-minute counts of running and failed tasks over the last hour.
 
 use std::collections::VecDeque;
 
 use crate::cluster::{self, Journal, Store, Timestamp};
 
-/// Minutes that are kept.
+/// Length of the history in minutes.
 pub const MINUTES: usize = 60;
 
-/// Number of running tasks, a value per minute, the newest last.
+/// The number of running tasks in each minute, oldest first.
 #[derive(Debug, Default)]
 pub struct Trend {
     running: VecDeque<(i64, u64)>,
@@ -18,7 +18,7 @@ fn minute(at: Timestamp) -> i64 {
 }
 
 impl Trend {
-    /// Notes what runs now; a minute keeps its lowest.
+    /// Samples the number of running tasks. Each minute retains its lowest sample.
     pub fn note(&mut self, store: &Store, now: Timestamp) {
         if !store.is_loaded() {
             return;
@@ -33,13 +33,13 @@ impl Trend {
         }
     }
 
-    /// Tasks that ran, a value a minute.
+    /// Returns the number of running tasks in each minute, oldest first.
     pub fn running(&self) -> Vec<u64> {
         self.running.iter().map(|(_, running)| *running).collect()
     }
 }
 
-/// Tasks that failed in each of the last minutes, the newest last.
+/// Returns the number of task failures in each of the last `minutes` minutes, oldest first.
 pub fn failures(journal: &Journal, now: Timestamp, minutes: usize) -> Vec<u64> {
     let since = now.shifted(-60_000_000_000 * i64::try_from(minutes).unwrap_or(0));
     cluster::failures(journal, since, now, minutes).into_iter().map(u64::from).collect()
@@ -51,7 +51,7 @@ mod tests {
     use crate::cluster::{Entry, Gravity, Meaning, Subject};
 
     #[test]
-    fn failures_are_counted_by_the_minute() {
+    fn failures_are_counted_per_minute() {
         let entry = |secs: i64| Entry {
             seq: 0,
             kept: true,

@@ -1,4 +1,4 @@
-//! One open cluster with its screens and popups, lent by the app for as long as something is done to them.
+//! Mutable access to one cluster and its screens and popups, borrowed from the app.
 
 use crate::{
     cluster::{Node, NodeId, Timestamp},
@@ -16,46 +16,48 @@ use crate::{
     },
 };
 
-/// Nodes that are logged in to at most to compare versions: each connection costs memory here and there.
+/// Maximum number of nodes to log in to when comparing versions. Each connection uses memory on
+/// both ends.
 const COMPARED: usize = 50;
 
-/// The screens of a cluster, and the popups above them.
+/// A cluster's screens and the popups on top of them.
 pub(in crate::ui) struct Layers {
     pub screens: Screens,
-    /// A stack: the top one has the keyboard.
+    /// The popup stack. The last popup has keyboard focus.
     pub popups: Vec<Popup>,
 }
 
 impl Layers {
-    /// The layers at the start.
+    /// Creates layers that show `view`, with no popups.
     pub fn new(view: View) -> Self {
         Self { screens: Screens::new(view), popups: Vec::new() }
     }
 
-    /// Whether a filter of a log is at work.
+    /// Returns true if a log filter is still being applied.
     pub fn is_filtering(&self) -> bool {
         self.screens.logs.log.as_ref().is_some_and(|log| log.buffer.is_filtering())
     }
 
-    /// Whether rows on the screen are left to be brought up to date.
+    /// Returns true if the visible task table has rows waiting to be updated.
     pub fn is_behind(&self) -> bool {
         let screens = &self.screens;
         screens.visible().contains(&View::Tasks) && screens.tasks.is_behind()
     }
 
-    /// Whether a page of this kind is open.
+    /// Returns true if any open page matches the predicate.
     fn shows(&self, is_so: impl Fn(&PageKind) -> bool) -> bool {
         self.popups.iter().any(|o| matches!(o, Popup::Page(page) if is_so(&page.kind)))
     }
 
-    /// Whether the page of what watching costs is open.
+    /// Returns true if the stats page is open.
     pub fn shows_stats(&self) -> bool {
         self.shows(|kind| matches!(kind, PageKind::Stats))
     }
 
-    /// Nodes whose engines and machines are on the screen: that of an open page, and if the user said how to
-    /// log in those in the window of the list of nodes, and those whose versions are compared. The manager in
-    /// use costs no login.
+    /// Returns the nodes whose engine and host details are needed on screen.
+    ///
+    /// This always includes the node of an open page. The node list and the versions page add the
+    /// connected manager, which needs no login, and their other nodes if node access is configured.
     pub fn looks(&self, cluster: &Cluster) -> Vec<NodeId> {
         let page = self.popups.iter().find_map(|popup| match popup {
             Popup::Page(page) => page.node(),
@@ -79,19 +81,19 @@ impl Layers {
         looks
     }
 
-    /// The node whose containers are on the screen, and go on.
+    /// Returns the node whose containers are on screen, unless the display is paused.
     pub fn listed_node(&self, cluster: &Cluster) -> Option<NodeId> {
         let is_shown = self.screens.view == View::Containers && !cluster.model.is_paused();
         is_shown.then(|| self.screens.containers.node(cluster)).flatten()
     }
 
-    /// Whether a popup tells what watching costs.
+    /// Returns true if an open popup displays API and network usage.
     pub fn shows_costs(&self) -> bool {
         self.shows_stats() || self.popups.iter().any(|o| matches!(o, Popup::Help(_)))
     }
 }
 
-/// One open cluster with its screens and popups.
+/// A mutable borrow of one cluster and its screens and popups.
 pub(in crate::ui) struct Workspace<'a> {
     pub cluster: &'a mut Cluster,
     pub screens: &'a mut Screens,
@@ -100,13 +102,13 @@ pub(in crate::ui) struct Workspace<'a> {
 }
 
 impl Workspace<'_> {
-    /// It, to be read.
+    /// Returns a read-only view of the workspace.
     pub(in crate::ui) fn below(&self) -> Below<'_> {
         let (screens, together) = (&*self.screens, &*self.together);
         Below { cluster: self.cluster, screens, together, beneath: None }
     }
 
-    /// The screen that has the keyboard, to be changed.
+    /// Returns the screen that has keyboard focus.
     pub(in crate::ui) fn screen_mut(&mut self) -> &mut dyn Screen {
         match self.together.screen_mut() {
             Some(over) => over,
@@ -114,26 +116,26 @@ impl Workspace<'_> {
         }
     }
 
-    /// Takes in what the session told. More may follow before state is derived.
+    /// Applies a session event. Several events may be applied before state is derived.
     pub(in crate::ui) fn hear(&mut self, event: Event, now: Timestamp) {
         self.cluster.now = now;
         self.cluster.has_news = true;
-        // Most of what is heard says that nothing changed: that is no reason to draw.
+        // Most polls report no changes, so they do not trigger a redraw by themselves.
         self.cluster.dirty |= !matches!(event, Event::Heard(..));
         self.session_event(event);
     }
 
-    /// Opens the help for the keys of a context.
+    /// Opens the key help for `context`.
     pub(in crate::ui) fn open_help(&mut self, context: KeyContext) {
         self.cluster.command(Command::Usage);
         self.cluster.requests.push(Request::HelpUsed);
         self.popups.push(Popup::Help(Help::new(context)));
     }
 
-    /// Opens the page of what watching costs.
+    /// Opens the stats page, which shows skep's resource usage.
     pub(in crate::ui) fn open_stats(&mut self) {
         self.cluster.command(Command::Usage);
-        self.popups.push(Popup::Page(Page::new("What it costs".into(), PageKind::Stats)));
+        self.popups.push(Popup::Page(Page::new("Resource usage".into(), PageKind::Stats)));
     }
 
     /// Opens the page that compares the versions of all nodes.
@@ -141,13 +143,13 @@ impl Workspace<'_> {
         self.popups.push(Popup::Page(Page::new("Versions".into(), PageKind::Versions)));
     }
 
-    /// Opens the list of what could be opened, and asks what is there.
+    /// Opens the list of available contexts and probes their endpoints.
     pub(in crate::ui) fn open_contexts(&mut self) {
         self.cluster.requests.push(Request::Greet);
         self.popups.push(Popup::Contexts(Contexts::default()));
     }
 
-    /// Stops what is drawn, or lets it go on.
+    /// Pauses or resumes the display.
     pub(in crate::ui) fn pause(&mut self) {
         let model = &mut self.cluster.model;
         let log = self.screens.logs.log.as_mut();
@@ -165,7 +167,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Asks for what the rows, pages and logs that are shown need.
+    /// Refreshes open pages, plans and logs, and requests any data that they need.
     pub(in crate::ui) fn refresh(&mut self, is_shown: bool) {
         self.refresh_page();
         self.refresh_plans();
@@ -173,7 +175,7 @@ impl Workspace<'_> {
         self.refresh_logs();
     }
 
-    /// Plans that are to be confirmed tell what they would do now.
+    /// Updates unconfirmed plans to reflect the current cluster state.
     fn refresh_plans(&mut self) {
         for popup in &mut *self.popups {
             match popup {
@@ -184,7 +186,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Asks for the last lines of the task that is evidence, once for each.
+    /// Requests the last log lines of the selected problem's evidence task when that task changes.
     fn refresh_evidence(&mut self, is_shown: bool) {
         let shown = is_shown && self.screens.view == View::Problems;
         let witness = if shown { self.screens.problems.witness(self.cluster) } else { None };

@@ -1,4 +1,4 @@
-//! The actions that mean something here and now: the footer and the help show these and no others.
+//! Decides which actions apply to the current selection. The footer and help show only those.
 
 use crate::{
     action::plan::{StackObject, Target},
@@ -9,7 +9,7 @@ use crate::{
     },
 };
 
-/// The target of a removal; stacks and nodes have plans of their own.
+/// Returns the removal target for `subject`. Stacks and nodes are planned separately.
 pub(in crate::ui) fn removable(subject: &Subject) -> Option<Target> {
     Some(match subject {
         Subject::Service(id) => id.clone().into(),
@@ -21,12 +21,12 @@ pub(in crate::ui) fn removable(subject: &Subject) -> Option<Target> {
 }
 
 impl Below<'_> {
-    /// Whether an action would do something; read-only hides what writes.
+    /// Returns true if `action` is currently available. Write actions never are in read-only mode.
     pub(in crate::ui) fn offers(&self, action: &Action) -> bool {
         self.offers_in(action, self.context())
     }
 
-    /// The same in a context.
+    /// Returns true if `action` is currently available in `context`.
     pub(in crate::ui) fn offers_in(&self, action: &Action, context: KeyContext) -> bool {
         if (action.writes && self.cluster.is_read_only()) || !action.contexts.contains(&context) {
             return false;
@@ -61,12 +61,12 @@ impl Below<'_> {
         fits && self.would(action.act)
     }
 
-    /// The task under the cursor, or the one whose container is there.
+    /// Returns the task that corresponds to the selected object.
     fn task(&self) -> Option<TaskId> {
         self.cluster.model.task_of(&self.subject()?)
     }
 
-    /// Further conditions of an action.
+    /// Checks the preconditions that are specific to `act`.
     fn would(&self, act: Act) -> bool {
         let (screens, cluster) = (self.screens, self.cluster);
         if let Some(would) = self.screen().offers(act, cluster) {

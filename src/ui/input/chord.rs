@@ -1,10 +1,10 @@
-//! Keys as they are written.
+//! Parses and formats key combinations.
 
 use std::fmt;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
-/// A key as it is written: `s`, `G`, `Ctrl-x`, `Alt-l`, `F5`, `Space`.
+/// A key with its modifiers, such as `s`, `G`, `Ctrl-x`, `Alt-l`, `F5` or `Space`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::ui) struct Chord {
     ctrl: bool,
@@ -12,7 +12,7 @@ pub(in crate::ui) struct Chord {
     code: KeyCode,
 }
 
-/// Keys that have names, the first of which is shown.
+/// Names of special keys. If a key has several names, the first is used for display.
 const NAMED: [(&str, KeyCode); 18] = [
     ("Space", KeyCode::Char(' ')),
     ("Enter", KeyCode::Enter),
@@ -35,7 +35,7 @@ const NAMED: [(&str, KeyCode); 18] = [
 ];
 
 impl Chord {
-    /// Reads one.
+    /// Parses a key combination such as `Ctrl-x`.
     pub fn parse(text: &str) -> Option<Self> {
         let mut chord = Self { ctrl: false, alt: false, code: KeyCode::Null };
         let mut rest = text;
@@ -60,19 +60,19 @@ impl Chord {
         Some(chord)
     }
 
-    /// Whether it is a letter of a text.
+    /// Returns true if this is a printable character without Ctrl or Alt.
     pub fn is_text(self) -> bool {
         !self.ctrl && !self.alt && matches!(self.code, KeyCode::Char(_))
     }
 
-    /// The event that a terminal sends for it.
+    /// Returns the event that a terminal sends for this key combination.
     pub fn event(self) -> KeyEvent {
         let held = |is, key| if is { key } else { KeyModifiers::NONE };
         let ctrl = held(self.ctrl, KeyModifiers::CONTROL);
         KeyEvent::new(self.code, ctrl | held(self.alt, KeyModifiers::ALT))
     }
 
-    /// The one a terminal sent.
+    /// Converts a terminal key event into a chord.
     pub fn of(key: &KeyEvent) -> Self {
         let has = |modifier| key.modifiers.contains(modifier);
         Self { ctrl: has(KeyModifiers::CONTROL), alt: has(KeyModifiers::ALT), code: key.code }

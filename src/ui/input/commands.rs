@@ -1,4 +1,4 @@
-//! Commands of the palette.
+//! Parses and runs palette commands.
 
 use crate::{
     action::plan::{Change, NodeChange, ScaleTo},
@@ -18,11 +18,11 @@ use crate::{
     },
 };
 
-/// Said of `reach` without two services.
-const REACH: &str = "reach whom? reach FROM TO";
+/// The error shown when `reach` is not given two services.
+const REACH: &str = "Usage: reach FROM TO";
 
 impl Workspace<'_> {
-    /// Carries a command of the palette out.
+    /// Runs a palette command.
     pub(in crate::ui) fn run(&mut self, command: &str) -> Result<(), String> {
         let command = synonyms::expand(command.trim());
         let (verb, name) = match command.split_once(' ') {
@@ -31,7 +31,10 @@ impl Workspace<'_> {
         };
         if verb == "theme" {
             let theme = self.cluster.settings.appearance.themes.get(name)?;
-            self.cluster.say(format!("theme = \"{}\" in the config file keeps it", theme.name()));
+            self.cluster.say(format!(
+                "To keep this theme, set theme = \"{}\" in the config file.",
+                theme.name()
+            ));
             self.cluster.requests.push(Request::Theme(theme));
             self.popups.pop();
             return Ok(());
@@ -40,7 +43,7 @@ impl Workspace<'_> {
             let name = name.unwrap_or("");
             if !self.cluster.others.names.iter().any(|n| n == name) {
                 return Err(format!(
-                    "no cluster '{name}'; there are: {}",
+                    "No such cluster: {name}. Open clusters: {}",
                     self.cluster.others.names.join(", ")
                 ));
             }
@@ -74,7 +77,7 @@ impl Workspace<'_> {
                 (None, None) => {
                     let unknown = || match verb.parse::<u16>() {
                         Ok(port) => format!("no service publishes port {port}"),
-                        Err(_) => format!("no command '{verb}'"),
+                        Err(_) => format!("Unknown command: {verb}"),
                     };
                     TogetherView::named(verb).ok_or_else(unknown)?.act()
                 }
@@ -101,14 +104,14 @@ impl Workspace<'_> {
         }
         let named = |name: &str| {
             let service = self.cluster.model.store.service_named(name).map(|s| s.id.clone());
-            service.ok_or_else(|| format!("no service '{name}'"))
+            service.ok_or_else(|| format!("No such service: {name}"))
         };
         if verb == "compare" {
             let configs: Result<Vec<ConfigId>, String> = name
                 .split_whitespace()
                 .map(|name| {
                     let named = config_named(&self.cluster.model.store, name);
-                    named.ok_or_else(|| format!("no config '{name}'"))
+                    named.ok_or_else(|| format!("No such config: {name}"))
                 })
                 .collect();
             let configs = configs?;
@@ -135,7 +138,7 @@ impl Workspace<'_> {
             "edit" => Act::Edit,
             "yaml" => Act::Yaml,
             "shell" => Act::Shell,
-            other => return Err(format!("no command '{other}'")),
+            other => return Err(format!("Unknown command: {other}")),
         };
         let id = named(name)?;
         self.popups.pop();
@@ -143,7 +146,7 @@ impl Workspace<'_> {
         Ok(())
     }
 
-    /// `scale web 5`, or `scale 5` for what is selected; `None` if there is no number.
+    /// Handles `scale web 5`, or `scale 5` for the selection. Returns `None` if no count is given.
     fn scale_command(&mut self, typed: &str) -> Option<Result<(), String>> {
         let (name, number) = match typed.rsplit_once(' ') {
             Some((name, number)) => (Some(name.trim()), number),
@@ -157,7 +160,7 @@ impl Workspace<'_> {
             None => self.targets(),
             Some(name) => match self.cluster.model.store.service_named(name) {
                 Some(service) => vec![service.id.clone()],
-                None => return Some(Err(format!("no service '{name}'"))),
+                None => return Some(Err(format!("No such service: {name}"))),
             },
         };
         self.popups.pop();
@@ -165,7 +168,7 @@ impl Workspace<'_> {
         Some(Ok(()))
     }
 
-    /// A command for a node by its name; `None` if it is for something else.
+    /// Runs a command that takes a node name. Returns `None` if `verb` is not a node command.
     fn node_command(&mut self, verb: &str, name: &str) -> Option<Result<(), String>> {
         let change = match verb {
             "drain" => Some(NodeChange::Availability(Availability::Drain)),
@@ -197,7 +200,7 @@ impl Workspace<'_> {
         Some(Ok(()))
     }
 
-    /// An action on a service that need not be under the cursor.
+    /// Performs an action on the given service, regardless of the selection.
     pub(in crate::ui) fn act_on(&mut self, act: Act, id: ServiceId) {
         if actions::action(act).writes && self.cluster.is_read_only() {
             return self.cluster.say("read-only: nothing can be changed from here");
@@ -223,12 +226,12 @@ impl Workspace<'_> {
     }
 }
 
-/// The config that is called so.
+/// Looks up a config by name.
 fn config_named(store: &Store, name: &str) -> Option<ConfigId> {
     store.configs().find(|config| &*config.name == name).map(|config| config.id.clone())
 }
 
-/// The node that is called so, by its id or by a host name that no other has.
+/// Looks up a node by ID or by unambiguous hostname.
 fn node_named(store: &Store, name: &str) -> Result<NodeId, String> {
     if let Some(node) = store.nodes().find(|n| n.id.as_str() == name) {
         return Ok(node.id.clone());
@@ -238,11 +241,11 @@ fn node_named(store: &Store, name: &str) -> Result<NodeId, String> {
     found.sort();
     match found.as_slice() {
         [one] => Ok(one.clone()),
-        [] => Err(format!("no node '{name}'")),
+        [] => Err(format!("No such node: {name}")),
         some => {
             let ids: Vec<&str> = some.iter().map(NodeId::as_str).collect();
             Err(format!(
-                "{} nodes are called {name}: give the id, {}",
+                "{} nodes are named {name}. Use an ID instead: {}",
                 some.len(),
                 ids.join(" or ")
             ))

@@ -1,5 +1,5 @@
-//! From a key to the popup on top, or else to an action and its place: the screen, if it is one of its own,
-//! else the workspace.
+//! Routes input. A key goes to the topmost popup if there is one. Otherwise it is mapped to an
+//! action, which is offered to the focused screen and then to the workspace.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
@@ -23,11 +23,11 @@ use crate::{
     },
 };
 
-/// Columns that an arrow moves a log with long lines.
+/// The number of columns that the left and right arrow keys scroll a log.
 const PAN: isize = 20;
 
 impl Workspace<'_> {
-    /// Takes in what someone did. What follows from it is derived later.
+    /// Handles user input. Derived state is recomputed afterward by the caller.
     pub(in crate::ui) fn input(&mut self, input: Input, now: Timestamp) {
         self.cluster.now = now;
         match input {
@@ -55,7 +55,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Hands a key to the top popup.
+    /// Passes a key to the topmost popup.
     pub(in crate::ui) fn popup_key(&mut self, key: &KeyEvent) {
         let Some(mut top) = self.popups.pop() else { return };
         let handled = if is_ctrl_c(key) && !top.behaviour().takes_ctrl_c() {
@@ -82,7 +82,7 @@ impl Workspace<'_> {
         let ctrl_c =
             key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
         match self.cluster.settings.keymap.of(self.below().context(), key) {
-            // That was for the message.
+            // Esc dismissed a toast, so it should not also navigate back.
             Some(action) if dismissed && action.act == Act::Back => {}
             Some(action) => self.act(action.act),
             None if ctrl_c => self.act(Act::Quit),
@@ -100,7 +100,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Carries an action out, wherever it came from.
+    /// Performs an action, whether it came from a key, the mouse or the palette.
     pub(in crate::ui) fn act(&mut self, act: Act) {
         let action = actions::action(act);
         let on_object = [
@@ -112,7 +112,7 @@ impl Workspace<'_> {
             Needs::Task,
         ];
         if self.below().context() != KeyContext::Log && on_object.contains(&action.needs) {
-            // What is acted on keeps the cursor, whatever comes above it.
+            // Pin the cursor to the selected object so that it stays there if rows are inserted above.
             if let Some(rows) = self.screen_mut().rows_mut() {
                 rows.step(0);
             }
@@ -139,14 +139,14 @@ impl Workspace<'_> {
         }
     }
 
-    /// Carries out what is no screen's own.
+    /// Performs an action that the focused screen did not handle.
     fn act_outside(&mut self, act: Act) {
         match act {
             Act::Go(view) => {
                 match view {
                     View::Tasks => self.screens.tasks.scope = TaskScope::All,
                     View::Services => self.screens.services.open_all(),
-                    // Without a log it shows that of what is selected.
+                    // If no log is open yet, open the log of the selected object.
                     View::Logs
                         if self.screens.logs.log.is_none() && self.below().single().is_ok() =>
                     {
@@ -164,7 +164,7 @@ impl Workspace<'_> {
             Act::NextPane => self.screens.turn(1, self.cluster),
             Act::PreviousPane => self.screens.turn(-1, self.cluster),
             Act::Zoom if !self.screens.can_zoom() => {
-                self.cluster.say("this screen is no pane of the Overview: it has all of the room");
+                self.cluster.say("Only Overview panes can be zoomed.");
             }
             Act::Zoom => self.screens.zoom(self.cluster),
             Act::Down
@@ -206,19 +206,18 @@ impl Workspace<'_> {
             Act::OpenMoreLogs => self.open_more_logs(),
             Act::Containers => match self.containers_there() {
                 Some((node, container)) => self.open_containers_of(node, container),
-                None => self.cluster.say("no node is selected: :containers NAME names one"),
+                None => self.cluster.say("Select a node first, or use :containers NAME."),
             },
             Act::Describe => self.describe(),
             Act::Yaml => self.yaml(),
             Act::Compare => self.compare(),
-            Act::Mark => {
-                match self.screen_mut().rows_mut() {
-                    Some(rows) if rows.can_be_marked() => rows.mark(),
-                    _ => {
-                        self.cluster.say("nothing can be marked here: services, nodes and the lists of objects can");
-                    }
+            Act::Mark => match self.screen_mut().rows_mut() {
+                Some(rows) if rows.can_be_marked() => rows.mark(),
+                _ => {
+                    self.cluster
+                        .say("Marking works only in object lists, such as services and nodes.");
                 }
-            }
+            },
             Act::Sort => self.sort(false),
             Act::Reverse => self.sort(true),
             Act::Copy => self.copy(),
@@ -227,7 +226,7 @@ impl Workspace<'_> {
             Act::PreviousCluster => self.cluster.requests.push(Request::Turn(-1)),
             Act::Pause => self.pause(),
             Act::History if !self.screens.visible().contains(&View::Tasks) => {
-                self.cluster.say("this shows the history of tasks: press 4");
+                self.cluster.say("Task history is available in the Tasks view. Press 4.");
             }
             Act::History => self.screens.tasks.turn_history(),
             Act::FailedLog => self.failed_log(),
@@ -243,12 +242,12 @@ impl Workspace<'_> {
             Act::Stats => self.open_stats(),
             Act::Contexts => self.open_contexts(),
             Act::Longer | Act::Shorter => {
-                self.cluster.say("this zooms the events in time: press 5");
+                self.cluster.say("The time range applies to the Events view. Press 5.");
             }
             Act::Acknowledge | Act::Mute => {
-                self.cluster.say("no problem is selected: 7 lists them");
+                self.cluster.say("No problem selected. Press 7 to list problems.");
             }
-            // Of a log: asked for by name, it is there or it is not.
+            // The palette can run these from any view. They apply to the open log, if any.
             Act::Highlight
             | Act::NextHit
             | Act::PreviousHit
@@ -262,7 +261,7 @@ impl Workspace<'_> {
             | Act::Times => self.act_in_log(act),
             Act::Redraw => self.cluster.effects.push(Effect::Redraw),
             Act::Quit => self.quit(),
-            // Of what lies over a view: its own keys.
+            // Popups handle these themselves.
             Act::Reveal
             | Act::ShowPlan
             | Act::TurnRollout
@@ -273,7 +272,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Carries out an action on the log that is open, wherever the keyboard is.
+    /// Performs an action on the open log, even if it does not have focus.
     fn act_in_log(&mut self, act: Act) {
         let handled = self.screens.logs.act(act, self.cluster);
         if let Handled::Then(Then::AskHighlight(text)) = handled {
@@ -281,19 +280,19 @@ impl Workspace<'_> {
         }
     }
 
-    /// Goes to a view.
+    /// Switches to `view`.
     pub(in crate::ui) fn go(&mut self, view: View) {
         self.together.over = None;
         self.screens.go(view, self.cluster);
     }
 
-    /// Goes to the tasks of something.
+    /// Opens the Tasks view, limited to `scope`.
     pub(in crate::ui) fn open_tasks(&mut self, scope: TaskScope) {
         self.go(View::Tasks);
         self.screens.tasks.open(scope);
     }
 
-    /// The node under the cursor, or that of the task there, and its container.
+    /// Returns the selected node, or the node and container of the selected task.
     fn containers_there(&self) -> Option<(NodeId, Option<ContainerId>)> {
         match self.below().subject()? {
             Subject::Node(id) => Some((id, None)),
@@ -305,7 +304,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Goes to the containers of a node.
+    /// Opens the Containers view for `node`.
     pub(in crate::ui) fn open_containers_of(
         &mut self,
         node: NodeId,
@@ -325,7 +324,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Goes to an object, in the list of its kind.
+    /// Opens the view that lists `subject` and selects it.
     pub(in crate::ui) fn show_object(&mut self, subject: &Subject) {
         let view = match subject {
             Subject::Service(_) => View::Services,
@@ -351,20 +350,20 @@ impl Workspace<'_> {
         self.screens.get_mut(view).select(subject, self.cluster);
     }
 
-    /// Goes to the services that use something.
+    /// Opens the Services view, limited to services that use the given object.
     pub(in crate::ui) fn open_services(&mut self, of: Subject) {
         self.go(View::Services);
         self.screens.services.open(Some(of));
     }
 
-    /// Says why something could not be done.
+    /// Shows a toast if the result is an error.
     pub(in crate::ui) fn say_if(&mut self, done: Result<(), String>) {
         if let Err(why) = done {
             self.cluster.say(why);
         }
     }
 
-    /// The text of the filter of the list that has the keyboard.
+    /// Returns the filter text of the focused list.
     pub(in crate::ui) fn filter_text(&self) -> &str {
         self.below().screen().rows().map_or("", |rows| rows.filter_text())
     }

@@ -1,5 +1,4 @@
-//! Finds objects by anything they carry: name, port, image, digest, label, address, ID; by their names also
-//! when letters are left out.
+//! Searches objects by name, port, image, digest, label, address or ID. Names also match fuzzily.
 
 use std::sync::Arc;
 
@@ -13,23 +12,21 @@ use crate::{
     ui::table::{filter::Needle, order::natural},
 };
 
-/// An object that was found.
+/// A search result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundObject {
-    /// The object.
     pub subject: Subject,
-    /// Its name.
     pub name: String,
-    /// By what it was found, if not by its name: `publishes 8080/tcp`.
+    /// The attribute that matched, such as `publishes 8080/tcp`. Empty if the name matched.
     pub by: String,
-    /// The nearer the text is to it, the smaller.
+    /// The kind of match. Lower is better.
     rank: u8,
-    /// The better it fits if letters were left out, the smaller.
+    /// The tiebreaker between fuzzy matches. Lower is better.
     spread: u16,
 }
 
 impl FoundObject {
-    /// Whether the text is its name or what it is found by, and no part of it.
+    /// Returns true if the query matched a whole name or attribute rather than part of one.
     pub fn is_exact(&self) -> bool {
         self.rank == EXACT
     }
@@ -38,23 +35,23 @@ impl FoundObject {
 const EXACT: u8 = 0;
 const BEGINS: u8 = 1;
 const CONTAINS: u8 = 2;
-/// In something else that it carries.
+/// Rank of a match in an attribute other than the name.
 const CARRIED: u8 = 3;
-/// Its letters stand in the name, with others between them.
+/// Rank of a fuzzy match on the name.
 const SPREAD: u8 = 4;
 
-/// From so many letters on they are searched with others between them.
+/// Minimum query length for fuzzy matching.
 const LEAST_OF_SPREAD: usize = 3;
-/// The least score of a letter on the average: those that stand alone here and there in a long name have
-/// less, those that begin words or follow each other more.
+/// Minimum average score per character for a fuzzy match. Characters scattered across a long name
+/// score lower, while consecutive characters and word starts score higher.
 const LEAST_SCORE: u16 = 22;
 
-/// Objects found at most: more are to be found by typing on.
+/// Maximum number of results. The user can narrow the query to find others.
 const MOST: usize = 50;
-/// An id or a container's id is searched from so many letters on.
+/// Minimum query length for matching an object or container ID by prefix.
 const LEAST_OF_ID: usize = 4;
 
-/// How near a text is to one that is searched.
+/// Ranks how well `text` matches the query, or returns `None` if it does not match.
 fn rank(text: &str, wanted: &Needle) -> Option<u8> {
     if text.eq_ignore_ascii_case(wanted.text()) {
         Some(EXACT)
@@ -67,12 +64,12 @@ fn rank(text: &str, wanted: &Needle) -> Option<u8> {
     }
 }
 
-/// Whether a text begins an id.
+/// Returns true if `wanted` is a sufficiently long prefix of `id`.
 fn is_id(id: &str, wanted: &str) -> bool {
     wanted.len() >= LEAST_OF_ID && id.starts_with(wanted)
 }
 
-/// Finds names in which letters are left out: `shpapi` is `shop_api`.
+/// A fuzzy name matcher. For example, `shpapi` matches `shop_api`.
 pub struct Fuzzy {
     matcher: Matcher,
     atom: Atom,
@@ -81,7 +78,7 @@ pub struct Fuzzy {
 }
 
 impl Fuzzy {
-    /// Looks for these letters; nothing is found of too few.
+    /// Creates a matcher for `text`. Returns `None` if `text` is too short or contains whitespace.
     pub fn new(text: &str) -> Option<Self> {
         let letters = text.chars().count();
         if letters < LEAST_OF_SPREAD || text.chars().any(char::is_whitespace) {
@@ -93,7 +90,7 @@ impl Fuzzy {
         Some(Self { matcher, atom, letters: u16::try_from(letters).ok()?, buffer: Vec::new() })
     }
 
-    /// How far its letters are spread in a name; `None` if they are not in it, or anywhere in it.
+    /// Scores `name`, where lower is better. Returns `None` for no match or a very scattered one.
     pub fn spread(&mut self, name: &str) -> Option<u16> {
         let name = Utf32Str::new(name, &mut self.buffer);
         let score = self.atom.score(name, &mut self.matcher)?;
@@ -102,7 +99,7 @@ impl Fuzzy {
     }
 }
 
-/// The objects that a text means, the nearest first.
+/// Returns the objects that match `text`, best match first.
 pub fn find(store: &Store, text: &str) -> Vec<FoundObject> {
     let wanted = &Needle::new(text.trim());
     if wanted.text().is_empty() {
@@ -122,7 +119,7 @@ pub fn find(store: &Store, text: &str) -> Vec<FoundObject> {
         found.push(FoundObject { subject, name: name.to_owned(), by, rank, spread });
     };
     let by_name = |name: &str| rank(name, wanted).map(|rank| (rank, String::new()));
-    // In a stack an object is known by its name in the stack's file.
+    // Also match the name used in the Compose file, without the stack prefix.
     let by_names = |name: &str, stack: Option<&Arc<str>>| {
         let own = stack.and_then(|stack| name.strip_prefix(&**stack)?.strip_prefix('_'));
         by_name(name).into_iter().chain(own.and_then(by_name)).min()
@@ -186,7 +183,7 @@ pub fn find(store: &Store, text: &str) -> Vec<FoundObject> {
     found
 }
 
-/// The place of a kind among objects that are as near: what is looked for most often comes first.
+/// Orders equally ranked results so that the most commonly searched kinds come first.
 fn place(subject: &Subject) -> u8 {
     match subject {
         Subject::Service(_) => 0,
@@ -197,11 +194,11 @@ fn place(subject: &Subject) -> u8 {
     }
 }
 
-/// The thing of a service in which a text is found.
+/// Matches the query against a service's ports, image, aliases, virtual IPs and labels.
 fn carried(service: &Service, wanted: &Needle) -> Option<(u8, String)> {
     if let Ok(number) = wanted.text().parse::<u32>() {
         let port = service.ports.iter().find(|port| port.published == number)?;
-        let host = if port.mode == PublishMode::Host { " on its nodes" } else { "" };
+        let host = if port.mode == PublishMode::Host { " (host mode)" } else { "" };
         let said = format!("publishes {number}/{}{host} → {}", port.protocol, port.target);
         return Some((EXACT, said));
     }
@@ -213,7 +210,7 @@ fn carried(service: &Service, wanted: &Needle) -> Option<(u8, String)> {
         return Some((if exact { BEGINS } else { CARRIED }, said));
     }
     let alias = service.aliases.iter().find(|(_, alias)| **alias == *wanted.text());
-    let alias = alias.map(|(_, alias)| (EXACT, format!("has the DNS name {alias}")));
+    let alias = alias.map(|(_, alias)| (EXACT, format!("DNS alias {alias}")));
     let address = || {
         let vip = |vip: &str| vip.split('/').next() == Some(wanted.text());
         let hit = service.vips.iter().find(|(_, address)| vip(address));
@@ -223,19 +220,19 @@ fn carried(service: &Service, wanted: &Needle) -> Option<(u8, String)> {
     alias.or_else(address).or_else(labels)
 }
 
-/// The label in which a text is found.
+/// Returns the first label that matches the query.
 fn label<'a>(
     mut labels: impl Iterator<Item = (&'a str, &'a str)>,
     wanted: &Needle,
 ) -> Option<(u8, String)> {
-    // What looks secret is not shown, and so not found either.
+    // Sensitive values are masked on screen, so they must not be searchable either.
     let hit = |(key, value): &(&str, &str)| {
         (wanted.is_in(key) || wanted.is_in(value)) && !crate::cluster::looks_secret(key, value)
     };
     labels.find(hit).map(|(key, value)| (CARRIED, format!("label {key}={value}")))
 }
 
-/// Tasks by their address, container or id: only those have nothing to do with their service's name.
+/// Finds tasks by address, container ID or task ID. A search by name finds their service instead.
 fn tasks(store: &Store, wanted: &str, found: &mut Vec<FoundObject>) {
     let address = wanted.parse::<std::net::IpAddr>().ok();
     let is_hex = wanted.len() >= LEAST_OF_ID && wanted.bytes().all(|b| b.is_ascii_alphanumeric());
@@ -244,7 +241,7 @@ fn tasks(store: &Store, wanted: &str, found: &mut Vec<FoundObject>) {
     }
     for task in store.tasks() {
         let by = if address.is_some_and(|at| task.attachments.iter().any(|a| a.address == at)) {
-            // An address is given to the next one once a task has ended.
+            // Addresses are reused after a task stops.
             if task.state != TaskState::Running {
                 continue;
             }
@@ -276,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_may_be_left_out_but_not_any() {
+    fn fuzzy_match_accepts_abbreviations_and_rejects_scattered_letters() {
         let found =
             |text: &str, name: &str| Fuzzy::new(text).is_some_and(|mut f| f.spread(name).is_some());
         for (text, name) in [
@@ -287,7 +284,7 @@ mod tests {
             ("mgr2", "mgr-2"),
             ("pgmain", "postgres-main"),
         ] {
-            assert!(found(text, name), "{text} is in {name}");
+            assert!(found(text, name), "{text} should match {name}");
         }
         for (text, name) in [
             ("sap", "observability-stack_exporter"),
@@ -296,12 +293,12 @@ mod tests {
             ("ap", "shop_api"),
             ("shpapix", "shop_api"),
         ] {
-            assert!(!found(text, name), "{text} is not in {name}");
+            assert!(!found(text, name), "{text} should not match {name}");
         }
     }
 
     #[test]
-    fn the_nearest_name_is_first() {
+    fn closer_fuzzy_match_ranks_first() {
         let mut fuzzy = Fuzzy::new("sweb").unwrap();
         let [near, far] = ["shop_web", "staging_shop-wide-ebay"].map(|name| fuzzy.spread(name));
         assert!(near.is_some() && far.is_none_or(|far| near.unwrap() < far), "{near:?} {far:?}");

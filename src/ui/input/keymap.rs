@@ -1,5 +1,4 @@
-//! The keymap: actions by context and key, as the table has them and the user's config changes
-//! them.
+//! Maps keys to actions in each context, combining the defaults with the user's overrides.
 
 use std::collections::HashMap;
 
@@ -10,55 +9,54 @@ use crate::ui::input::{
     chord::Chord,
 };
 
-/// Sets of keys to begin with.
+/// The names of the built-in keymaps.
 pub const PRESETS: [&str; 1] = ["default"];
 
-/// The name for all contexts of an action in the config file: `[keys.global]` is `[keys]`.
+/// The config section that applies to every context. `[keys.global]` is equivalent to `[keys]`.
 pub const GLOBAL: &str = "global";
 
-/// Other keys for an action, as the config file has it.
+/// A key binding override from the config file.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyChange<'a> {
-    /// Only in this context; in all that the action has if there is none.
+    /// The context to override, or `None` for all of the action's contexts.
     pub context: Option<&'a str>,
-    /// The action's id.
+    /// The action ID.
     pub action: &'a str,
-    /// Its keys from now on.
+    /// The keys that replace the action's defaults.
     pub keys: &'a [String],
 }
 
-/// Error in the changes of the keys.
+/// An error in the key binding configuration.
 #[derive(Debug, PartialEq, Eq)]
 pub struct KeyFault {
-    /// Index of the change; none if the preset is at fault.
+    /// Index of the invalid override, or `None` if the preset is invalid.
     pub change: Option<usize>,
-    /// Description.
     pub why: String,
 }
 
-/// Origin of a binding: the lower yields to the higher.
+/// The priority of a binding. When two bindings share a key, the higher priority wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// The table gives it since after 0.1.0: a config file that is older knows nothing of it.
+    /// A default added after 0.1.0, which must not break an older config file.
     Newer,
-    /// The table or the config gives it. Of two of these neither yields.
+    /// An original default or a user override. A conflict between two of these is an error.
     Given,
-    /// Can't be changed.
+    /// A binding that cannot be changed.
     Fixed,
 }
 
-/// The keys of an action in a context.
+/// The keys bound to one action in one context.
 #[derive(Clone, Debug)]
 struct Binding {
     act: Act,
     context: KeyContext,
     keys: Vec<(Chord, Rank)>,
-    /// The change that set them.
+    /// Index of the override that set these keys, if any.
     change: Option<usize>,
 }
 
 impl Binding {
-    /// The binding of an action in the table.
+    /// Returns the default binding of `action` in `context`.
     fn of(action: &Action, context: KeyContext) -> Self {
         let rank = |key: &str| match () {
             () if action.fixed.contains(&context) => Rank::Fixed,
@@ -75,7 +73,7 @@ impl Binding {
     }
 }
 
-/// Every key and what it does in each context.
+/// The resolved key bindings for all contexts.
 #[derive(Clone, Debug)]
 pub struct Keymap {
     bindings: Vec<Binding>,
@@ -92,18 +90,17 @@ impl Default for Keymap {
 }
 
 impl Keymap {
-    /// The preset, with these actions given other keys: all their old ones go.
+    /// Builds a keymap from a preset and overrides. An override replaces all of an action's keys.
     ///
     /// # Errors
-    /// The first that can't be: no such preset, action, context or key, or a key that means something
-    /// else there.
+    /// Fails on the first unknown preset, action, context or key, or on a conflicting binding.
     pub fn new(preset: Option<&str>, changes: &[KeyChange<'_>]) -> Result<Self, KeyFault> {
         if let Some(name) = preset.filter(|name| !PRESETS.contains(name)) {
-            let why = format!("no preset '{name}'; there is: {}", PRESETS.join(", "));
+            let why = format!("unknown preset '{name}' (available: {})", PRESETS.join(", "));
             return Err(KeyFault { change: None, why });
         }
         let mut map = Self::default();
-        // What is said of one context goes before what is said of all.
+        // Apply context-specific overrides last so that they take precedence over global ones.
         let is_narrow = |change: &KeyChange<'_>| change.context.is_some_and(|c| c != GLOBAL);
         for narrow in [false, true] {
             for (at, change) in changes.iter().enumerate() {
@@ -123,11 +120,11 @@ impl Keymap {
         let action = ACTIONS
             .iter()
             .find(|a| a.id == id)
-            .ok_or_else(|| format!("no action '{id}'; 'skep help keys' and : name them all"))?;
+            .ok_or_else(|| format!("unknown action '{id}' (run 'skep help keys' for a list)"))?;
         let mut chords = Vec::new();
         for key in change.keys {
             chords.push(Chord::parse(key).ok_or_else(|| {
-                format!("'{key}' is no key: write s, G, Ctrl-x, Alt-l, F5, Space, PgDn, …")
+                format!("invalid key '{key}' (examples: s, G, Ctrl-x, Alt-l, F5, Space, PgDn)")
             })?);
         }
         let only = match change.context.filter(|c| *c != GLOBAL) {
@@ -142,7 +139,7 @@ impl Keymap {
             let text = chords.iter().find(|key| context.is_typed() && key.is_text());
             if let Some(key) = text.filter(|_| only.is_some()) {
                 return Err(format!(
-                    "{key} is text {}: write Ctrl-x, Alt-x or F5",
+                    "{key} is used for typing {} (use a key such as Ctrl-x, Alt-x or F5)",
                     context.place()
                 ));
             }
@@ -150,7 +147,7 @@ impl Keymap {
             if let Some((key, other)) = taken.filter(|_| only.is_some()) {
                 let place = context.place();
                 return Err(format!(
-                    "{key} would do two things {place}, {id} and {}, which has no other",
+                    "cannot bind {key} to {id} {place}: the key is reserved for {}",
                     other.id
                 ));
             }
@@ -163,7 +160,7 @@ impl Keymap {
         Ok(())
     }
 
-    /// Drops the weaker one of two meanings of a key in a context; two equal ones are an error.
+    /// Resolves key conflicts in favor of the higher priority. Fails if the priorities are equal.
     fn yield_or_clash(&mut self) -> Result<(), KeyFault> {
         let mut ranks: HashMap<(KeyContext, Chord), Rank> = HashMap::new();
         for binding in &self.bindings {
@@ -181,15 +178,15 @@ impl Keymap {
             for other in self.bindings[..at].iter().filter(is_rival) {
                 let key = one.keys.iter().map(|(key, _)| *key).find(|key| other.has(*key));
                 let Some(key) = key else { continue };
-                // Named is what the user changed, not what was there.
+                // Report the error against the user's override rather than the existing binding.
                 let (mine, theirs) =
                     if one.change >= other.change { (one, other) } else { (other, one) };
                 let (id, place) = (action(theirs.act).id, mine.context.place());
                 return Err(KeyFault {
                     change: mine.change,
                     why: format!(
-                        "{key} would do two things {place}, {} and {id}: give {id} another key too, \
-                         as in {id} = []",
+                        "{key} is bound to both {} and {id} {place} (rebind {id}, or unbind it \
+                         with {id} = [])",
                         action(mine.act).id
                     ),
                 });
@@ -198,7 +195,7 @@ impl Keymap {
         Ok(())
     }
 
-    /// Nobody is to be caught.
+    /// Ensures that quit and back are always bound, so that the user cannot get stuck.
     fn check_ways_out(&self, changes: &[KeyChange<'_>]) -> Result<(), KeyFault> {
         for act in [Act::Quit, Act::Back] {
             let shut = self.bindings.iter().find(|b| b.act == act && b.keys.is_empty());
@@ -221,34 +218,34 @@ impl Keymap {
         self.acts = self.bindings.iter().flat_map(keys).collect();
     }
 
-    /// A key as it is written in the table or the config, as the terminal sends it.
+    /// Parses a key name such as `Ctrl-x` into the event that the terminal would send.
     pub fn press(written: &str) -> Option<KeyEvent> {
         Some(Chord::parse(written)?.event())
     }
 
-    /// The action of a key in a context.
+    /// Returns the action bound to `key` in `context`.
     pub fn of(&self, context: KeyContext, key: &KeyEvent) -> Option<&'static Action> {
-        // Shift is in the letter itself.
+        // Shift is ignored because the character's case already reflects it.
         self.acts.get(&(context, Chord::of(key))).map(|act| action(*act))
     }
 
-    /// The action of a key in other views, for a key without one in this view.
+    /// Returns the action bound to `key` in any view. Used to explain keys that are unbound here.
     pub(in crate::ui) fn elsewhere(&self, key: &KeyEvent) -> Option<&'static Action> {
         VIEWS.iter().find_map(|context| self.of(*context, key))
     }
 
-    /// The first key of an action in a context, as it is written.
+    /// Returns the name of the first key bound to `act` in `context`.
     pub fn first(&self, act: Act, context: KeyContext) -> Option<String> {
         self.chords(act, context).next().map(|key| key.to_string())
     }
 
-    /// The keys of an action in a context, or how else to get it.
+    /// Returns the keys bound to `action` in `context`, or its palette command if there are none.
     pub fn shown(&self, action: &Action, context: KeyContext) -> String {
         let keys = self.keys(action.act, context);
         if keys.is_empty() { format!(":{}", action.id) } else { keys }
     }
 
-    /// The same, or nothing.
+    /// Returns the keys bound to `act` in `context`, separated by spaces.
     pub fn keys(&self, act: Act, context: KeyContext) -> String {
         let keys: Vec<String> = self.chords(act, context).map(|key| key.to_string()).collect();
         keys.join(" ")
@@ -260,27 +257,31 @@ impl Keymap {
     }
 }
 
-/// The action that has this key for good in a context.
+/// Returns the action for which `key` is reserved in `context`, if any.
 fn fixed_in(context: KeyContext, key: Chord) -> Option<&'static Action> {
     let here = ACTIONS.iter().filter(|a| a.fixed.contains(&context));
     here.into_iter().find(|a| Binding::of(a, context).has(key))
 }
 
-/// The context of this name, if the action can be given keys in it.
+/// Looks up a context by name and checks that `action` can be rebound in it.
 fn context_of(name: &str, action: &Action) -> Result<KeyContext, String> {
     let ids = |contexts: &[KeyContext]| {
         let ids: Vec<&str> = contexts.iter().map(|c| c.id()).collect();
         ids.join(", ")
     };
     let found = KeyContext::ALL.into_iter().find(|c| c.id() == name).ok_or_else(|| {
-        format!("no context '{name}'; there are: {GLOBAL}, {}", ids(&KeyContext::ALL))
+        format!("unknown context '{name}' (available: {GLOBAL}, {})", ids(&KeyContext::ALL))
     })?;
     if !action.contexts.contains(&found) {
         let has = ids(action.contexts);
-        return Err(format!("{} does nothing {}; it has: {has}", action.id, found.place()));
+        return Err(format!(
+            "{} is not available {} (valid contexts: {has})",
+            action.id,
+            found.place()
+        ));
     }
     if action.fixed.contains(&found) {
-        return Err(format!("the key of {} can't be changed {}", action.id, found.place()));
+        return Err(format!("{} cannot be rebound {}", action.id, found.place()));
     }
     Ok(found)
 }
@@ -291,7 +292,7 @@ mod tests {
 
     use super::*;
 
-    /// `id` or `context.id`, and its keys.
+    /// Builds a keymap from pairs of an action (`id` or `context.id`) and its keys.
     fn with(changes: &[(&str, &[&str])]) -> Result<Keymap, KeyFault> {
         let keys: Vec<Vec<String>> = changes
             .iter()
@@ -316,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_told_apart() {
+    fn modifiers_distinguish_keys() {
         let map = Keymap::default();
         let of = |code, modifiers| {
             map.of(KeyContext::Table, &KeyEvent::new(code, modifiers)).map(|a| a.act)
@@ -331,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_means_what_its_context_says() {
+    fn same_key_maps_to_different_actions_by_context() {
         let map = Keymap::default();
         for (key, in_table, in_log) in [
             ("f", Act::Force, Some(Act::PageDown)),
@@ -352,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_of_the_table_is_one_and_is_written_as_it_is_read() {
+    fn default_keys_round_trip_through_parse_and_display() {
         let map = Keymap::default();
         for action in ACTIONS.iter() {
             for context in action.contexts {
@@ -366,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn the_user_may_give_any_action_any_keys() {
+    fn override_replaces_default_keys() {
         let map = with(&[("scale", &["F5", "Alt-s"]), ("dismiss", &["s"])]).unwrap();
         for context in [KeyContext::Table, KeyContext::Problems, KeyContext::Page] {
             assert_eq!(press(&map, context, "F5"), Some(Act::Scale));
@@ -380,13 +381,17 @@ mod tests {
     }
 
     #[test]
-    fn keys_may_be_given_in_one_context() {
+    fn context_override_affects_only_that_context() {
         let map =
             with(&[("log.wrap", &["F2"]), ("log.pause", &[]), ("log.times", &["p"])]).unwrap();
         assert_eq!(press(&map, KeyContext::Log, "F2"), Some(Act::Wrap));
         assert_eq!(press(&map, KeyContext::Log, "p"), Some(Act::Times));
-        assert_eq!(press(&map, KeyContext::Table, "p"), Some(Act::Pause), "as it was");
-        // What is said of one goes before what is said of all, whichever stands first.
+        assert_eq!(
+            press(&map, KeyContext::Table, "p"),
+            Some(Act::Pause),
+            "tables should be unaffected"
+        );
+        // A context-specific override beats a global one, regardless of their order.
         let map = with(&[("log.down", &["J"]), ("down", &["F3"]), ("global.up", &["F4"])]).unwrap();
         assert_eq!(press(&map, KeyContext::Log, "J"), Some(Act::Down));
         assert_eq!(press(&map, KeyContext::Log, "F3"), None);
@@ -394,9 +399,9 @@ mod tests {
         assert_eq!(press(&map, KeyContext::Plan, "F4"), Some(Act::Up));
     }
 
-    /// Keys that came after a config file was written take nothing from it.
+    /// Adding a default key must not break an existing config file.
     #[test]
-    fn newer_keys_yield_to_those_a_config_gives() {
+    fn user_bindings_override_newer_defaults() {
         let map = with(&[("pause", &["f"]), ("force", &[]), ("drain", &["t"]), ("times", &["F2"])]);
         let map = map.unwrap();
         assert_eq!(press(&map, KeyContext::Log, "f"), Some(Act::Pause));
@@ -408,9 +413,9 @@ mod tests {
         assert_eq!(press(&map, KeyContext::Log, "Ctrl-l"), Some(Act::Redraw));
     }
 
-    /// Only `y` carries a plan out, Esc leaves it, and what is typed is text.
+    /// In a plan, `y` always applies and Esc always cancels. In a prompt, letters are always text.
     #[test]
-    fn some_keys_can_not_be_changed() {
+    fn reserved_keys_cannot_be_rebound() {
         let map = with(&[("down", &["y", "Esc"]), ("yaml", &[]), ("back", &["F9"])]).unwrap();
         assert_eq!(press(&map, KeyContext::Plan, "y"), Some(Act::CarryOut));
         assert_eq!(press(&map, KeyContext::Plan, "Esc"), Some(Act::Back));
@@ -423,30 +428,29 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_is_said() {
+    fn invalid_overrides_report_descriptive_errors() {
         let fault = |changes: &[(&str, &[&str])]| with(changes).unwrap_err();
         let two = fault(&[("pause", &["F1"]), ("scale", &["u"])]);
         assert_eq!(two.change, Some(1));
-        assert!(
-            two.why.contains("u would do two things in a table, scale and update"),
-            "{}",
-            two.why
-        );
+        assert!(two.why.contains("u is bound to both scale and update in a table"), "{}", two.why);
         let two = fault(&[("quit", &["s"])]);
         assert!(two.why.contains("quit and scale"), "{}", two.why);
         let two = fault(&[("log.wrap", &["p"])]);
-        assert!(two.why.contains("two things in a log, wrap and pause"), "{}", two.why);
+        assert!(two.why.contains("both wrap and pause in a log"), "{}", two.why);
         let two = fault(&[("log.wrap", &["F6"]), ("log.times", &["F6"])]);
         assert!(two.why.contains("times and wrap") && two.change == Some(1), "{}", two.why);
         for (changes, says) in [
-            (("scael", "u"), "no action 'scael'; 'skep help keys'"),
-            (("scale", "Hyper-x"), "'Hyper-x' is no key"),
-            (("lgo.scale", "u"), "no context 'lgo'; there are: global, table, "),
-            (("log.scale", "F2"), "scale does nothing in a log; it has: table, "),
-            (("wall.drain", "F2"), "drain does nothing on the wall"),
-            (("plan.carry-out", "F2"), "the key of carry-out can't be changed in a plan"),
-            (("editor.show-plan", "s"), "s is text in the editor"),
-            (("plan.down", "y"), "y would do two things in a plan, down and carry-out"),
+            (("scael", "u"), "unknown action 'scael' (run 'skep help keys'"),
+            (("scale", "Hyper-x"), "invalid key 'Hyper-x'"),
+            (("lgo.scale", "u"), "unknown context 'lgo' (available: global, table, "),
+            (("log.scale", "F2"), "scale is not available in a log (valid contexts: table, "),
+            (("wall.drain", "F2"), "drain is not available on the wall"),
+            (("plan.carry-out", "F2"), "carry-out cannot be rebound in a plan"),
+            (("editor.show-plan", "s"), "s is used for typing in the editor"),
+            (
+                ("plan.down", "y"),
+                "cannot bind y to down in a plan: the key is reserved for carry-out",
+            ),
         ] {
             let fault = fault(&[(changes.0, &[changes.1])]);
             assert!(fault.why.contains(says) && fault.change == Some(0), "{}", fault.why);
@@ -455,6 +459,9 @@ mod tests {
         assert!(fault(&[("log.quit", &[])]).why.contains("quit needs a key in a log"));
         assert!(Keymap::new(Some("default"), &[]).is_ok());
         let fault = Keymap::new(Some("vim"), &[]).unwrap_err();
-        assert_eq!((fault.change, &*fault.why), (None, "no preset 'vim'; there is: default"));
+        assert_eq!(
+            (fault.change, &*fault.why),
+            (None, "unknown preset 'vim' (available: default)")
+        );
     }
 }

@@ -1,49 +1,48 @@
-//! A line of text being typed.
+//! A single-line text editor.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use unicode_segmentation::UnicodeSegmentation;
 
-/// Bytes of a line at most: each of them may cost a search, and the next key waits for it.
+/// Maximum line length in bytes. Each keystroke may trigger a search, which delays the next one.
 const LONGEST: usize = 1_024;
 
-/// One line with a cursor. Prefilled text is replaced by the first character typed.
+/// A line of text with a cursor. Prefilled text is replaced by the first character typed.
 #[derive(Clone, Debug, Default)]
 pub struct LineEditor {
     text: String,
     /// Byte offset, always on a grapheme boundary.
     cursor: usize,
-    /// Typing replaces what stands there.
+    /// True if the next insertion replaces the whole text.
     replace: bool,
 }
 
 impl LineEditor {
-    /// Prefilled with `text`.
+    /// Creates an editor whose initial `text` is replaced as soon as the user types.
     pub fn prefilled(text: &str) -> Self {
         Self { text: text.into(), cursor: text.len(), replace: !text.is_empty() }
     }
 
-    /// A line with this text and the cursor behind it.
+    /// Creates an editor that contains `text`, with the cursor at the end.
     pub fn with(text: &str) -> Self {
         Self { replace: false, ..Self::prefilled(text) }
     }
 
-    /// The text.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Before and after the cursor.
+    /// Returns the text before and after the cursor.
     pub fn parts(&self) -> (&str, &str) {
         self.text.split_at(self.cursor)
     }
 
-    /// Whether typing will replace it all.
+    /// Returns true if typing will replace the whole text.
     pub fn replaces(&self) -> bool {
         self.replace
     }
 
-    /// Inserts pasted or typed text; line ends become spaces. What does not fit is left out. Returns whether
-    /// anything did.
+    /// Inserts `text` at the cursor, replacing control characters with spaces and dropping
+    /// anything beyond the length limit. Returns true if anything was inserted.
     pub fn insert(&mut self, text: &str) -> bool {
         if std::mem::take(&mut self.replace) {
             self.text.clear();
@@ -62,7 +61,7 @@ impl LineEditor {
         !text.is_empty()
     }
 
-    /// Takes a key; false if it means nothing here.
+    /// Handles an editing key. Returns false if the key was not consumed.
     pub fn key(&mut self, key: &KeyEvent) -> bool {
         let ctrl = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
@@ -113,19 +112,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_line_takes_no_more() {
+    fn full_line_rejects_more_input() {
         let mut input = LineEditor::default();
         let key = KeyEvent::new(KeyCode::Char('x'), KeyModifiers::NONE);
         let taken = (0..100_000).filter(|_| input.key(&key)).count();
         assert_eq!((taken, input.text().len()), (LONGEST, LONGEST));
-        assert!(!input.insert("more"), "there is no room");
+        assert!(!input.insert("more"), "the line should be full");
         assert!(input.key(&KeyEvent::new(KeyCode::Backspace, KeyModifiers::NONE)));
-        assert!(!input.insert("é") && input.insert("yz"), "half a letter is none");
+        assert!(!input.insert("é") && input.insert("yz"), "a character must not be split");
         assert!(input.text().ends_with("xy") && input.text().len() == LONGEST);
     }
 
     #[test]
-    fn prefilled_text_is_replaced_or_kept() {
+    fn typing_replaces_prefilled_text_unless_cursor_moved() {
         let press =
             |input: &mut LineEditor, code| input.key(&KeyEvent::new(code, KeyModifiers::NONE));
         let mut input = LineEditor::prefilled("3");

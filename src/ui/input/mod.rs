@@ -1,4 +1,4 @@
-//! Input: keys, mouse and commands, and what they mean.
+//! Translates keys, mouse events and palette commands into actions.
 
 pub mod actions;
 pub(in crate::ui) mod availability;

@@ -1,4 +1,4 @@
-//! The mouse: click, wheel, double-click to drill down, and edges between panes that are dragged.
+//! Mouse handling: clicks, scrolling, double-click to drill down, and dragging pane borders.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use crate::{
     },
 };
 
-/// Rows a notch of the wheel moves.
+/// The number of rows to scroll per wheel step.
 const NOTCH: isize = 3;
-/// Two clicks within it are one that means more.
+/// Maximum interval between the clicks of a double-click.
 const DOUBLE: Duration = Duration::from_millis(400);
 
-/// Operation of the mouse under way.
+/// State for detecting double-clicks and tracking drags.
 #[derive(Debug, Default)]
 pub(in crate::ui) struct Mouse {
     clicked: Option<(u16, u16, Timestamp)>,
@@ -27,7 +27,7 @@ pub(in crate::ui) struct Mouse {
 }
 
 impl Mouse {
-    /// Takes in what the mouse did in the body of the screen.
+    /// Handles a mouse event. `area` is the body of the screen.
     pub(in crate::ui) fn take(
         &mut self,
         event: MouseEvent,
@@ -53,7 +53,7 @@ impl Mouse {
             }
             return;
         }
-        // A terminal may report any place.
+        // Terminals can report coordinates outside the screen.
         let (x, y) = (event.column.min(area.right()), event.row.min(area.bottom()));
         if wheel != 0 {
             if workspace.point(area, x, y) {
@@ -94,7 +94,7 @@ impl Mouse {
 }
 
 impl Workspace<'_> {
-    /// Gives the pane under the mouse the keyboard; false if there is none.
+    /// Focuses the pane under the pointer. Returns false if there is none.
     fn point(&mut self, area: Rect, x: u16, y: u16) -> bool {
         if self.screens.view == View::Overview {
             let panes = self.screens.panes(area);

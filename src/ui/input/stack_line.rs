@@ -1,4 +1,4 @@
-//! The line of a deploy as it is typed: compose files, options as docker has them, the name of the stack.
+//! Parses the input of the deploy prompt: Compose files, Docker-style options and the stack name.
 
 use std::path::{Path, PathBuf};
 
@@ -8,41 +8,41 @@ use crate::{
     text::{quote, words},
 };
 
-/// The lines of the hint that lists the options.
+/// The supported options, split into lines for the prompt's hint.
 pub const OPTIONS: [&str; 2] = [
     "--env-file FILE  --prune  --canary  --rotate  --rotate-secret NAME",
     "--with-registry-auth  --resolve-image WHEN",
 ];
 
-/// Folders that paths are written against.
+/// The base directories for resolving paths that the user types.
 #[derive(Clone, Copy, Debug)]
 pub struct Folders<'a> {
-    /// The one that skep was started in.
+    /// The directory that skep was started in.
     pub here: &'a Path,
-    /// The user's home.
+    /// The user's home directory.
     pub home: Option<&'a Path>,
 }
 
 impl Folders<'_> {
-    /// A typed path; `~` is the home.
+    /// Converts user input to a path, expanding a leading `~`.
     pub fn path(&self, typed: &str) -> PathBuf {
         let in_home = typed.strip_prefix("~/").or_else(|| (typed == "~").then_some(""));
         match (in_home, self.home) {
             (Some(rest), Some(home)) => home.join(rest),
-            // Docker reads its standard input for a dash.
+            // Docker would treat a bare dash as standard input.
             _ if typed == "-" => PathBuf::from("./-"),
             _ => PathBuf::from(typed),
         }
     }
 
-    /// A path as it would be typed.
+    /// Formats `path` as the user would type it: quoted, and relative where possible.
     pub fn typed(&self, path: &str) -> String {
         let inside = |dir: &Path| Path::new(path).strip_prefix(dir).ok()?.to_str().map(quote);
         let in_home = || self.home.and_then(inside).map(|rest| format!("~/{rest}"));
         inside(self.here).or_else(in_home).unwrap_or_else(|| quote(path))
     }
 
-    /// The folder whose names complete the last word of a line, and the beginning of the name.
+    /// Splits the last word of `line` into the directory to list and the prefix to complete.
     pub fn folder_of<'l>(&self, line: &'l str) -> (PathBuf, &'l str) {
         let word = &line[line.rfind(' ').map_or(0, |at| at + 1)..];
         let (folder, begun) = word.split_at(word.rfind('/').map_or(0, |at| at + 1));
@@ -50,16 +50,17 @@ impl Folders<'_> {
         (self.here.join(self.path(&folder)), begun)
     }
 
-    /// The name of the folder that a file is in, as it is written there.
+    /// Returns the name of the directory that contains `file`, without resolving symlinks.
     fn name_of(&self, file: &Path) -> Option<String> {
         let file = self.here.join(file);
         file.parent()?.file_name()?.to_str().map(str::to_owned)
     }
 }
 
-/// Names that go on like this: of folders and compose files, or of any files if there are none.
+/// Returns the directories and YAML files that start with `begun`. Falls back to any matching
+/// files if there are none.
 pub fn completions<'n>(begun: &str, names: &'n [String]) -> Vec<&'n str> {
-    // What is hidden is asked for.
+    // Hidden files are offered only if the prefix starts with a dot.
     let is_meant =
         |name: &&str| name.starts_with(begun) && (name.starts_with('.') <= begun.starts_with('.'));
     let all: Vec<&str> = names.iter().map(String::as_str).filter(is_meant).collect();
@@ -68,7 +69,7 @@ pub fn completions<'n>(begun: &str, names: &'n [String]) -> Vec<&'n str> {
     if likely.is_empty() { all } else { likely }
 }
 
-/// The beginning that all of these have.
+/// Returns the longest common prefix of `names`.
 pub fn common<'n>(names: &[&'n str]) -> &'n str {
     let Some((first, others)) = names.split_first() else { return "" };
     let same = |name: &&str| {
@@ -79,12 +80,12 @@ pub fn common<'n>(names: &[&'n str]) -> &'n str {
     &first[..end]
 }
 
-/// The line, taken apart.
+/// The parsed input of the deploy prompt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StackLine {
-    /// Compose files as typed.
+    /// Compose file paths, as typed.
     pub files: Vec<String>,
-    /// Name of the stack.
+    /// The stack name, if one was typed.
     pub name: Option<String>,
     /// Plan the deploy as a canary rollout.
     pub canary: bool,
@@ -96,13 +97,13 @@ pub struct StackLine {
 }
 
 impl StackLine {
-    /// Reads `FILE… [NAME] [--prune]`, also as docker has it: `-c FILE NAME`. A word without a dot or a slash
-    /// is the name, unless that is known already.
+    /// Parses `FILE… [NAME] [--prune]` or Docker's form, `-c FILE NAME`. A word without a dot or
+    /// slash is taken as the stack name unless `is_named` is true.
     ///
     /// # Errors
-    /// The part that can't be, for the user.
+    /// Returns a user-facing message if the line is invalid.
     pub fn parse(line: &str, is_named: bool) -> Result<Self, String> {
-        let mut all = words(line).ok_or("a quote has no end")?.into_iter();
+        let mut all = words(line).ok_or("Unterminated quote")?.into_iter();
         let mut read = Self::default();
         while let Some(word) = all.next() {
             let (option, value) = match word.split_once('=') {
@@ -118,7 +119,7 @@ impl StackLine {
                 value
                     .clone()
                     .or_else(|| all.next())
-                    .ok_or_else(|| format!("{option} lacks its value"))
+                    .ok_or_else(|| format!("{option} requires a value"))
             };
             match option {
                 "-c" | "--compose-file" => read.files.push(value()?),
@@ -129,7 +130,8 @@ impl StackLine {
                 "--rotate-secret" => read.rotation.secrets.push(value()?),
                 "--with-registry-auth" => read.registry_auth = flag?,
                 "--canary" => read.canary = flag?,
-                // Accepted so that a Docker command line can be pasted. The TUI always follows in the background.
+                // Accepted so that a Docker command line can be pasted. The TUI always follows the
+                // deploy in the background.
                 "-d" | "--detach" | "-q" | "--quiet" => _ = flag?,
                 "--rollback-on-failure" | "--go-back" => {
                     return Err(format!(
@@ -143,7 +145,9 @@ impl StackLine {
                 _ => match read.name.replace(word.clone()) {
                     None => {}
                     Some(one) => {
-                        return Err(format!("{one} or {word}? A file without a dot is ./{word}"));
+                        return Err(format!(
+                            "Two stack names given: {one} and {word}. For a file, use ./{word}"
+                        ));
                     }
                 },
             }
@@ -160,27 +164,27 @@ impl StackLine {
         files.chain(env_files).chain(options).collect::<Vec<_>>().join(" ")
     }
 
-    /// The name of the stack: as typed, or else after the folder of the first file.
+    /// Returns the stack name, which defaults to the name of the first file's directory.
     pub fn stack(&self, folders: Folders<'_>) -> Option<String> {
         let file = self.files.first().map(|file| folders.path(file));
         self.name.clone().or_else(|| folders.name_of(&file?))
     }
 
-    /// The deploy that is meant.
+    /// Builds the deploy request.
     ///
     /// # Errors
-    /// What is missing, for the user.
+    /// Returns a user-facing message if the files or the stack name are missing.
     pub fn request(
         &self,
         stack: Option<&str>,
         folders: Folders<'_>,
     ) -> Result<StackRequest, String> {
         if self.files.is_empty() {
-            return Err("type a compose file, as in compose.yml".into());
+            return Err("Enter a Compose file, such as compose.yml".into());
         }
         let stack = stack.map(str::to_owned).or_else(|| self.stack(folders));
         let deploy = Deploy {
-            stack: stack.ok_or("type the name of the stack after the files")?,
+            stack: stack.ok_or("Enter the stack name after the files")?,
             files: self.files.iter().map(|file| folders.path(file)).collect(),
             env_files: self.env_files.iter().map(|file| folders.path(file)).collect(),
             prune: self.prune,
@@ -201,7 +205,7 @@ mod tests {
         Folders { here: Path::new("/srv/infra"), home: Some(Path::new("/home/ann")) }
     }
 
-    /// The stack and the files that a line means, or what is wrong with it.
+    /// Summarizes the request that `line` produces, or returns the error message.
     fn meant(line: &str, stack: Option<&str>) -> String {
         let request =
             StackLine::parse(line, stack.is_some()).and_then(|read| read.request(stack, folders()));
@@ -210,7 +214,7 @@ mod tests {
                 let files: Vec<_> = deploy.files.iter().map(|f| f.display().to_string()).collect();
                 let prune = if deploy.prune { " pruned" } else { "" };
                 let rotates = if rotation.configs { " rotated" } else { "" };
-                let secrets = rotation.secrets.iter().map(|name| format!(" {name} anew"));
+                let secrets = rotation.secrets.iter().map(|name| format!(" {name} rotated"));
                 let secrets: String = secrets.collect();
                 format!("{}: {}{prune}{rotates}{secrets}", deploy.stack, files.join(" "))
             }
@@ -220,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn files_a_name_and_options_are_told_apart() {
+    fn parses_files_name_and_options() {
         for (line, stack, said) in [
             ("shop/compose.yml", None, "shop: shop/compose.yml"),
             ("compose.yml", None, "infra: compose.yml"),
@@ -229,17 +233,17 @@ mod tests {
             (
                 "a.yml --rotate-secret=pw --rotate-secret key",
                 Some("web"),
-                "web: a.yml pw anew key anew",
+                "web: a.yml pw rotated key rotated",
             ),
             ("'my files/a.yml' ~/b.yml", None, "my files: my files/a.yml /home/ann/b.yml"),
             ("../x/../web/a.yml", None, "web: ../x/../web/a.yml"),
             ("compose", Some("web"), "web: compose"),
             ("-", Some("web"), "web: ./-"),
-            ("web", None, "type a compose file, as in compose.yml"),
-            ("a.yml web api", None, "web or api? A file without a dot is ./api"),
+            ("web", None, "Enter a Compose file, such as compose.yml"),
+            ("a.yml web api", None, "Two stack names given: web and api. For a file, use ./api"),
             ("a.yml --prun", None, "Unknown option --prun."),
-            ("a.yml -c", None, "-c lacks its value"),
-            ("a.yml 'web", None, "a quote has no end"),
+            ("a.yml -c", None, "-c requires a value"),
+            ("a.yml 'web", None, "Unterminated quote"),
         ] {
             let got = meant(line, stack);
             assert!(got.starts_with(said), "{line}: {got}");
@@ -266,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_completed() {
+    fn completes_partial_paths() {
         for (line, folder, begun) in [
             ("a.yml sho", "/srv/infra/", "sho"),
             ("shop/com", "/srv/infra/shop/", "com"),
@@ -290,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_offered_as_it_would_be_typed() {
+    fn formatted_path_parses_back_to_the_same_file() {
         for (path, typed) in [
             ("/srv/infra/shop/a b.yml", "'shop/a b.yml'"),
             ("/home/ann/a.yml", "~/a.yml"),

@@ -1,7 +1,9 @@
-//! Bars of a few cells.
+//! Compact progress bars.
 
-/// `▰▰▱▱`: `part` of `whole` in `cells`. A cell is full from half of its share on, and the last one only
-/// where all is: a figure beside it tells a little from nothing.
+/// Renders `part / whole` as a bar such as `▰▰▱▱` that is `cells` wide.
+///
+/// The fill is rounded to the nearest cell, but the last cell is filled only at 100%. A small
+/// value can look like zero, so callers show a number next to the bar.
 pub fn bar(part: u64, whole: u64, cells: usize) -> String {
     let filled = filled(part, whole, cells);
     (0..cells).map(|i| if i < filled { '▰' } else { '▱' }).collect()
@@ -23,9 +25,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_never_lies_about_nothing_and_all() {
+    fn bar_rounds_but_is_full_only_when_complete() {
         assert_eq!(bar(0, 4, 4), "▱▱▱▱");
-        assert_eq!(bar(3, 1_000, 4), "▱▱▱▱", "0.3 % is not a quarter");
+        assert_eq!(bar(3, 1_000, 4), "▱▱▱▱", "0.3% should round down to empty");
         assert_eq!(bar(1, 100, 4), "▱▱▱▱");
         assert_eq!(bar(1, 8, 4), "▰▱▱▱");
         assert_eq!(bar(1, 2, 1), "▱");

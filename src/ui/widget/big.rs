@@ -1,9 +1,9 @@
-//! Figures that are read from across the room.
+//! Large numbers and names that are legible from across a room.
 
 use ratatui::{buffer::Buffer, layout::Rect, style::Style, widgets::Widget};
 use tui_big_text::{BigText, PixelSize};
 
-/// Three by five dots a character, a row in three bits.
+/// A 3x5 pixel font. Each row of a glyph is stored in three bits.
 const FONT: &[(char, [u8; 5])] = &[
     ('0', [0b111, 0b101, 0b101, 0b101, 0b111]),
     ('1', [0b010, 0b110, 0b010, 0b010, 0b111]),
@@ -25,12 +25,12 @@ const FONT: &[(char, [u8; 5])] = &[
     ('T', [0b111, 0b010, 0b010, 0b010, 0b010]),
 ];
 
-/// Dots of a character and the gap behind it.
+/// Width of a glyph in pixels, including the gap after it.
 const ADVANCE: u16 = 4;
 const HEIGHT: u16 = 5;
 
-/// The largest scale at which a text can be drawn: rows of a dot, which has twice as many columns; 0 if
-/// only as text.
+/// Returns the largest scale at which `text` fits, or 0 if it fits only as plain text. At scale
+/// `n`, each pixel is `n` rows high and `2n` columns wide.
 pub fn scale(text: &str, width: u16, height: u16) -> u16 {
     let dots = text.chars().count() as u16 * ADVANCE;
     if dots == 0 {
@@ -40,13 +40,13 @@ pub fn scale(text: &str, width: u16, height: u16) -> u16 {
     ((width + 2) / (dots * 2)).min(height / HEIGHT).min(4)
 }
 
-/// Columns and rows it takes at that scale.
+/// Returns the width and height of `text` at `scale`, in cells.
 pub fn size(text: &str, scale: u16) -> (u16, u16) {
     let chars = text.chars().count() as u16;
     if scale == 0 { (chars, 1) } else { (chars * ADVANCE * 2 * scale - 2 * scale, HEIGHT * scale) }
 }
 
-/// Draws a text, its dots as blocks.
+/// Draws `text` using block characters as pixels.
 pub fn draw(text: &str, scale: u16, area: Rect, buf: &mut Buffer, style: Style) {
     let area = area.intersection(buf.area);
     if scale == 0 {
@@ -75,23 +75,23 @@ pub fn draw(text: &str, scale: u16, area: Rect, buf: &mut Buffer, style: Style) 
     }
 }
 
-/// Rows of a name.
+/// Height of a large name, in rows.
 pub const NAME: u16 = 4;
-/// Columns of each of its characters: as wide as the font is, or half of that.
+/// Columns per character of a large name at full width. `NARROW` is half of this.
 const WIDE: u16 = 8;
 const NARROW: u16 = 4;
 
-/// Whether it can be drawn large.
+/// Returns true if the large font can render every character of `name`.
 pub fn is_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|b| b.is_ascii_graphic() || b == b' ')
 }
 
-/// Whether it has room when it is wide.
+/// Returns true if `name` fits in `columns` at full width.
 pub fn is_wide(name: &str, columns: u16) -> bool {
     name.len() as u16 * WIDE <= columns
 }
 
-/// Draws a name large, as much of it as there is room for.
+/// Draws `name` in the large font, truncated to fit `area`.
 pub fn name(name: &str, wide: bool, area: Rect, buf: &mut Buffer, style: Style) {
     let (size, each) =
         if wide { (PixelSize::HalfHeight, WIDE) } else { (PixelSize::Quadrant, NARROW) };
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_figure_is_as_large_as_fits() {
+    fn text_uses_largest_scale_that_fits() {
         assert_eq!(scale("6/6", 22, 5), 1);
         assert_eq!(scale("6/6", 21, 5), 0);
         assert_eq!(scale("6/6", 60, 10), 2);

@@ -1,4 +1,4 @@
-//! Lines of a diff in the room there is: of a line that is longer, where it differs.
+//! Renders a diff at a fixed width, shortening long lines to the part that changed.
 
 use ratatui::{style::Style, text::Line};
 
@@ -9,12 +9,12 @@ use crate::{
     ui::widget::text,
 };
 
-/// A long line takes at most so many lines of the screen.
+/// Maximum number of screen rows for one diff line.
 const LINES: usize = 3;
-/// Columns shown of what is equal on both sides of what differs.
+/// Columns of unchanged context to show on each side of a change.
 const AROUND: usize = 12;
 
-/// The lines, with their signs.
+/// Renders `diff` as styled lines with `+` and `-` prefixes.
 pub fn lines(style: impl Fn(Slot) -> Style, diff: &[DiffLine], width: usize) -> Vec<Line<'static>> {
     let room = width.saturating_sub(2).max(10);
     let mut lines = Vec::new();
@@ -35,7 +35,8 @@ pub fn lines(style: impl Fn(Slot) -> Style, diff: &[DiffLine], width: usize) -> 
     lines
 }
 
-/// The line it became, or was: the one at the same place in the lines that go with these.
+/// Returns the added line that corresponds to a removed line, or vice versa. Lines are paired by
+/// their position in adjacent blocks.
 fn partner(diff: &[DiffLine], at: usize) -> Option<&DiffLine> {
     let mark = diff[at].mark;
     let run = |from: usize, mark: Mark| diff[from..].iter().take_while(|l| l.mark == mark).count();
@@ -56,7 +57,7 @@ fn partner(diff: &[DiffLine], at: usize) -> Option<&DiffLine> {
     }
 }
 
-/// The text in lines of `room` columns; what is equal in the other is cut out where there is no room.
+/// Fits a line into rows of `room` columns. If it is too long, text shared with `other` is elided.
 fn fit(said: &str, other: Option<&str>, room: usize) -> Vec<String> {
     if text::width(said) <= room {
         return vec![said.to_owned()];
@@ -83,7 +84,7 @@ fn fit(said: &str, other: Option<&str>, room: usize) -> Vec<String> {
     lines
 }
 
-/// The key of a line, and from where to where it differs from the other.
+/// Returns the line's key prefix and the start and end of the range that differs from `other`.
 fn different<'s>(said: &'s str, other: &str) -> (&'s str, usize, usize) {
     let same = |(a, b): &(char, char)| a == b;
     let pairs = said.chars().zip(other.chars()).take_while(same);
@@ -110,13 +111,13 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_shows_where_it_differs() {
+    fn long_line_is_shortened_to_the_changed_part() {
         let long = "registry.example.org:5000/team/of/the/shop/some/service/api";
         let [old, new] =
             shown(&format!("  Image: {long}:1.8"), &format!("  Image: {long}:1.9"), 40);
         assert_eq!(old, ["  Image: …rvice/api:1.8"]);
         assert_eq!(new, ["  Image: …rvice/api:1.9"]);
-        // One changed letter in the middle of a long value, and one that only lost its end.
+        // Test a change in the middle of a long value, then a value that lost its suffix.
         let (a, b) = ("a".repeat(9_000), "b".repeat(9_000));
         let [old, new] = shown(&format!("- K={a}x{b}"), &format!("- K={a}y{b}"), 40);
         assert!(old.len() == 1 && old[0].contains("aaaxbbb"), "{old:?}");

@@ -4,7 +4,7 @@ use crate::ui::widget::text;
 
 /// Shortens `image`, which has no digest, to at most `max` columns.
 ///
-/// The registry and the leading path go first, then the end of the name, and the tag last.
+/// Drops the registry and leading path first, then truncates the name, and finally the tag.
 pub fn shorten(image: &str, max: usize) -> String {
     if text::width(image) <= max {
         return image.to_owned();

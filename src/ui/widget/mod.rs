@@ -1,4 +1,4 @@
-//! Shared parts of the screens.
+//! Widgets and text helpers shared by the screens.
 
 pub mod bar;
 pub mod big;

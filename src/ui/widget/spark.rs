@@ -1,11 +1,11 @@
-//! Small charts of a row of cells.
+//! Single-row sparkline charts.
 
 use ratatui::{style::Style, text::Span};
 
 const STEPS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// The values, newest last, as so many cells; each cell is the highest of those it stands for. Zero is
-/// the lowest step, and what is more than zero is never drawn as zero.
+/// Renders `values`, oldest first, as a sparkline of at most `cells` characters. Each cell shows
+/// the maximum of the values that it covers. Only zero is drawn at the lowest level.
 pub fn spark(values: &[u64], cells: usize) -> String {
     let cells = cells.min(values.len());
     if cells == 0 {
@@ -23,7 +23,7 @@ pub fn spark(values: &[u64], cells: usize) -> String {
         .collect()
 }
 
-/// The same, zeros in a style of their own: where nothing was draws no eye.
+/// Renders a sparkline with a separate style for zeros, so that they can be dimmed.
 pub fn spans(values: &[u64], cells: usize, some: Style, none: Style) -> Vec<Span<'static>> {
     let chart: Vec<char> = spark(values, cells).chars().collect();
     chart
@@ -40,10 +40,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spark_never_hides_what_is_more_than_nothing() {
+    fn nonzero_values_are_always_visible() {
         assert_eq!(spark(&[0, 0, 0], 3), "▁▁▁");
         assert_eq!(spark(&[0, 1, 1000], 3), "▁▂█");
-        assert_eq!(spark(&[0, 5, 0, 0], 2), "█▁", "the highest of two");
+        assert_eq!(spark(&[0, 5, 0, 0], 2), "█▁", "each cell should show its maximum");
         assert_eq!(spark(&[3], 10), "█");
         assert_eq!(spark(&[], 10), "");
     }

@@ -1,4 +1,4 @@
-//! Text from the cluster on its way to the screen: made harmless, cut to width, put in words.
+//! Sanitizes, truncates and wraps text for display.
 
 use std::{borrow::Cow, collections::HashMap};
 
@@ -7,11 +7,12 @@ use unicode_width::UnicodeWidthStr;
 
 pub use crate::text::{age, bytes, bytes_of, cpus};
 
-/// Bytes of one text that the screen looks at. A label or an error may be as long as a message of the
-/// engine, and a frame must cost what is seen of it.
+/// Maximum number of bytes of a string to render. A label or error can be as large as an entire
+/// engine response, and the cost of a frame should depend only on what is visible.
 pub const MOST: usize = 16 << 10;
 
-/// A text made harmless ([`crate::text::clean`]); of a huge one the beginning, and how much was left out.
+/// Sanitizes `text` with [`crate::text::clean`]. Very long text is truncated, with a note of how
+/// much was omitted.
 pub fn clean(text: &str) -> Cow<'_, str> {
     if text.len() <= MOST {
         return crate::text::clean(text);
@@ -21,22 +22,22 @@ pub fn clean(text: &str) -> Cow<'_, str> {
     Cow::Owned(format!("{}… and {left_out} more", crate::text::clean(begin)))
 }
 
-/// The first `most` bytes, whole characters only.
+/// Returns the longest prefix of at most `most` bytes that ends on a character boundary.
 pub fn begin(text: &str, most: usize) -> &str {
     let most = most.min(text.len());
     let whole = (0..=most).rev().find(|at| text.is_char_boundary(*at));
     &text[..whole.unwrap_or(0)]
 }
 
-/// Columns a clean text takes.
+/// Returns the display width of sanitized text, in columns.
 pub fn width(text: &str) -> usize {
     UnicodeWidthStr::width(text)
 }
 
-/// The first `max` columns, ending in `…` if something was cut. Never splits a character from its
-/// combining marks.
+/// Truncates `text` to `max` columns, ending with `…` if anything was removed. Never separates a
+/// character from its combining marks.
 pub fn cut(text: &str, max: usize) -> Cow<'_, str> {
-    // Bytes bound columns, except where a character is wider than it is long: there is none.
+    // No character has more columns than bytes, so the byte length is an upper bound.
     if text.len() <= max {
         return Cow::Borrowed(text);
     }
@@ -47,7 +48,7 @@ pub fn cut(text: &str, max: usize) -> Cow<'_, str> {
     Cow::Owned(format!("{}…", fitting(fits, max - 1)))
 }
 
-/// The longest beginning of at most `max` columns. Looks at no more of the text.
+/// Returns the longest prefix that fits in `max` columns, without scanning the rest.
 pub fn fitting(text: &str, max: usize) -> &str {
     let mut used = 0;
     for (at, cluster) in text.grapheme_indices(true) {
@@ -59,7 +60,7 @@ pub fn fitting(text: &str, max: usize) -> &str {
     text
 }
 
-/// The last `max` columns, beginning with `…` if something was cut.
+/// Truncates `text` to its last `max` columns, starting with `…` if anything was removed.
 pub fn end(text: &str, max: usize) -> Cow<'_, str> {
     let fits = fitting_end(text, max);
     if fits.len() == text.len() || max == 0 {
@@ -68,7 +69,7 @@ pub fn end(text: &str, max: usize) -> Cow<'_, str> {
     Cow::Owned(format!("…{}", fitting_end(fits, max - 1)))
 }
 
-/// The longest end of at most `max` columns. Looks at no more of the text.
+/// Returns the longest suffix that fits in `max` columns, without scanning the rest.
 fn fitting_end(text: &str, max: usize) -> &str {
     let mut used = 0;
     for (at, cluster) in text.grapheme_indices(true).rev() {
@@ -80,8 +81,8 @@ fn fitting_end(text: &str, max: usize) -> &str {
     text
 }
 
-/// At most `max` columns of a name: of its stack as much as there is room for, then begin and end of the
-/// rest, and more of the end, where names differ.
+/// Shortens an object name to `max` columns. The stack prefix is shortened first, then the middle
+/// of the name. More of the end is preserved, because that is where names usually differ.
 pub fn name(text: &str, max: usize) -> Cow<'_, str> {
     if width(text) <= max || max < 6 {
         return cut(text, max);
@@ -91,19 +92,19 @@ pub fn name(text: &str, max: usize) -> Cow<'_, str> {
     };
     let room = max.saturating_sub(width(own) + 1);
     Cow::Owned(match room {
-        // Less than two letters of a stack tell nothing.
+        // A stack prefix of fewer than two letters is not recognizable.
         0..=2 => format!("…{}", middle(own, max - 1)),
         _ => format!("{}_{own}", cut(stack, room)),
     })
 }
 
-/// A host name in at most `max` columns, without its domain where there is no room for that.
+/// Shortens a hostname to `max` columns, dropping the domain first.
 pub fn host(text: &str, max: usize) -> Cow<'_, str> {
     let own = text.split('.').next().filter(|own| own.contains(char::is_alphabetic));
     if width(text) <= max { Cow::Borrowed(text) } else { name(own.unwrap_or(text), max) }
 }
 
-/// As many words as there is room for, and how many more there are: `attachable +1`.
+/// Returns as many words as fit, followed by a count of the rest, such as `attachable +1`.
 pub fn some_words(words: &str, max: usize) -> String {
     let all = words.split(' ').count();
     let begun = words.match_indices(' ').enumerate();
@@ -112,7 +113,7 @@ pub fn some_words(words: &str, max: usize) -> String {
     fit.map_or_else(|| words.to_owned(), |(some, more)| format!("{some}{more}"))
 }
 
-/// Begin and end of a text, in at most `max` columns.
+/// Shortens `text` to `max` columns by replacing the middle with `…`.
 fn middle(text: &str, max: usize) -> String {
     if width(text) <= max {
         return text.to_owned();
@@ -122,7 +123,8 @@ fn middle(text: &str, max: usize) -> String {
     format!("{}{}", cut(text, front + 1), fitting_end(text, back))
 }
 
-/// Names in at most `max` columns each; those that would look the same, from where they differ on.
+/// Shortens each name to `max` columns. Names that would become identical are instead shown from
+/// the point where they differ.
 pub fn names(all: &[&str], max: usize) -> Vec<String> {
     let mut shown: Vec<String> = all.iter().map(|text| name(text, max).into_owned()).collect();
     let mut alike: HashMap<&str, Vec<usize>> = HashMap::new();
@@ -142,12 +144,12 @@ pub fn names(all: &[&str], max: usize) -> Vec<String> {
     shown
 }
 
-/// Characters with which both begin.
+/// Returns the length of the common prefix of `a` and `b`, in characters.
 fn common(a: &str, b: &str) -> usize {
     a.chars().zip(b.chars()).take_while(|(x, y)| x == y).count()
 }
 
-/// The text without its first `skip` columns.
+/// Returns `text` without its first `skip` columns.
 pub fn skip(text: &str, skip: usize) -> &str {
     let mut used = 0;
     for (at, cluster) in text.grapheme_indices(true) {
@@ -159,18 +161,18 @@ pub fn skip(text: &str, skip: usize) -> &str {
     ""
 }
 
-/// The text in lines of at most `columns` columns, cut between words where it can be. Each line is looked
-/// at once: who takes only the first pays for no more.
+/// Wraps `text` to `columns`, breaking between words where possible. The iterator is lazy, so
+/// taking only the first few lines is cheap.
 pub fn wrapped(text: &str, columns: usize) -> impl Iterator<Item = &str> {
     lines(text, columns, |line| line.rfind(' ').map_or(line.len(), |at| at + 1))
 }
 
-/// The text in lines of `columns` columns, wherever that cuts it.
+/// Wraps `text` at exactly `columns`, ignoring word boundaries.
 pub fn broken(text: &str, columns: usize) -> impl Iterator<Item = &str> {
     lines(text, columns, str::len)
 }
 
-/// Lines of at most `columns` columns, each as long as `end` makes of what fits.
+/// Splits `text` into lines of at most `columns`. `end` picks the break within the part that fits.
 fn lines(text: &str, columns: usize, end: fn(&str) -> usize) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
     std::iter::from_fn(move || {
@@ -178,7 +180,7 @@ fn lines(text: &str, columns: usize, end: fn(&str) -> usize) -> impl Iterator<It
         let fits = fitting(text, columns);
         let at = match end(fits) {
             _ if fits.len() == text.len() => text.len(),
-            // A character wider than the line has one of its own.
+            // A character that is too wide to fit gets its own line.
             0 => text.graphemes(true).next().map_or(text.len(), str::len),
             at => at,
         };
@@ -193,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_and_hosts_are_shortened_where_they_tell_least() {
+    fn word_lists_and_hostnames_drop_least_useful_parts() {
         let words = "attachable internal encrypted";
         for (max, said) in [(25, "attachable internal +1"), (14, "attachable +2"), (12, words)] {
             assert_eq!(some_words(words, max), said);
@@ -209,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn cutting_keeps_columns() {
+    fn truncation_respects_display_width() {
         assert_eq!(cut("shop_api", 8), "shop_api");
         assert_eq!(cut("shop_api_long", 8), "shop_ap…");
         assert_eq!(cut("名前名前", 5), "名前…");
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_keep_columns_and_lose_nothing() {
+    fn wrapping_respects_width_and_preserves_text() {
         let all = |text, columns| wrapped(text, columns).collect::<Vec<_>>();
         assert_eq!(all("one two three", 8), ["one two ", "three"]);
         assert_eq!(all("onetwothree", 4), ["onet", "woth", "ree"]);
@@ -235,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_text_costs_what_is_seen_of_it() {
+    fn huge_text_is_processed_only_up_to_the_visible_part() {
         for huge in ["x".repeat(3 << 20), "a b ".repeat(3 << 18), "前".repeat(1 << 20)] {
             let shown = clean(&huge);
             assert!(shown.len() <= MOST + 20, "{}", shown.len());
@@ -247,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_cut_where_they_do_not_differ() {
+    fn shortened_names_stay_distinguishable() {
         let full = "production_checkout-api";
         let shown = [23, 22, 16, 14, 13, 10, 5].map(|max| name(full, max).into_owned());
         assert_eq!(

@@ -1,9 +1,9 @@
-//! The actions.
+//! Identifiers for the actions in the action table.
 
 use crate::ui::screen::kinds::View;
 
-/// Actions that keys can be bound to.
-#[allow(missing_docs, reason = "the row of each says what it does")]
+/// An action that can be bound to a key.
+#[allow(missing_docs, reason = "the action table describes each variant")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Act {
     Go(View),

@@ -1,32 +1,26 @@
-//! Where a key is pressed, and what an action needs there.
+//! Key binding contexts and the selection that each action requires.
 
-/// Where the keyboard is. In each of these a key means one thing; in two it may mean two.
+/// The part of the UI that has keyboard focus. Each context has its own key bindings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum KeyContext {
-    /// The tables of services, nodes and tasks.
+    /// A table of objects, such as services, nodes or tasks.
     Table,
-    /// The events.
     Events,
-    /// The problems.
     Problems,
-    /// A log.
     Log,
-    /// The view of all clusters.
     Clusters,
-    /// The wall.
     Wall,
-    /// A page to read: describe, YAML, help, what watching costs.
+    /// A scrollable page, such as describe, YAML, help or stats.
     Page,
-    /// A plan to confirm.
+    /// A plan that is awaiting confirmation.
     Plan,
-    /// The editor of a spec.
+    /// The spec editor.
     Editor,
-    /// A line being typed.
+    /// A single-line text prompt.
     Prompt,
 }
 
 impl KeyContext {
-    /// All.
     pub const ALL: [Self; 10] = [
         Self::Table,
         Self::Events,
@@ -40,12 +34,12 @@ impl KeyContext {
         Self::Prompt,
     ];
 
-    /// Its name in the config file: `[keys.log]`.
+    /// Returns the context's name in the config file, such as `log` in `[keys.log]`.
     pub fn id(self) -> &'static str {
         self.words().0
     }
 
-    /// Where that is, in a sentence.
+    /// Returns a phrase such as "in a log" for use in messages.
     pub fn place(self) -> &'static str {
         self.words().1
     }
@@ -53,7 +47,7 @@ impl KeyContext {
     fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Table => ("table", "in a table"),
-            Self::Events => ("events", "in the events"),
+            Self::Events => ("events", "in Events"),
             Self::Problems => ("problems", "in Problems"),
             Self::Log => ("log", "in a log"),
             Self::Clusters => ("clusters", "in Clusters"),
@@ -65,31 +59,27 @@ impl KeyContext {
         }
     }
 
-    /// Whether letters are text there.
+    /// Returns true if printable keys enter text in this context.
     pub fn is_typed(self) -> bool {
         matches!(self, Self::Editor | Self::Prompt)
     }
 }
 
-/// Requirement of an action.
+/// What must be selected for an action to be available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
-    /// None.
     Nothing,
-    /// Rows, or lines of a log.
+    /// A table or an open log.
     Rows,
-    /// Anything under the cursor.
+    /// Any object.
     Object,
-    /// A service, its task, or its problem.
+    /// A service, or one of its tasks or problems.
     Service,
-    /// A node.
     Node,
     /// An object that can be removed from the Swarm.
     Removable,
-    /// A node, or a task of one.
+    /// A node, or a task that is assigned to one.
     Placed,
-    /// A task.
     Task,
-    /// A problem.
     Problem,
 }

@@ -1,5 +1,5 @@
-//! The one table of actions: it feeds the keymap, the footer, the help, the palette, the README and
-//! the read-only test, so that they can't drift.
+//! The action table. It is the single source for the keymap, footer, help, palette, README and
+//! read-only test, which keeps them in sync.
 
 pub(in crate::ui) mod act;
 pub(in crate::ui) mod context;
@@ -21,9 +21,9 @@ use crate::ui::{
 use KeyContext::{Clusters, Editor, Events, Log, Page, Plan, Problems, Prompt, Table, Wall};
 use Needs::{Node, Nothing, Object, Placed, Problem, Removable, Rows, Service, Task};
 
-/// A cluster's own views.
+/// The contexts of all single-cluster views.
 pub const VIEWS: &[KeyContext] = &[Table, Events, Problems, Log];
-/// Its views but the log, in which nothing writes and letters turn pages.
+/// All single-cluster views except the log, which is read-only and uses pager keys.
 pub const ROWS: &[KeyContext] = &[Table, Events, Problems];
 const SERVICES: &[KeyContext] = &[Table, Events, Problems, Page];
 const LINES: &[KeyContext] = &[Events, Log];
@@ -33,7 +33,7 @@ const SCREENS_AND_WALL: &[KeyContext] = &[Table, Events, Problems, Log, Clusters
 const MOVES: &[KeyContext] = &[Table, Events, Problems, Log, Clusters, Page, Plan];
 const STEPS: &[KeyContext] = &[Table, Events, Problems, Log, Clusters, Wall, Page, Plan];
 
-/// Every action, in the order of the help.
+/// All actions, in the order that the help lists them.
 pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
     let mut all = Vec::from([
         writing(shown(
@@ -52,7 +52,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 Act::Update,
                 "update",
                 &["u"],
-                "update the image (Ctrl-e: every field), or deploy the stack",
+                "update image (Ctrl-e: edit spec) or deploy stack",
                 SERVICES,
                 Service,
             ),
@@ -64,7 +64,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                     Act::Edit,
                     "edit",
                     &["e"],
-                    "edit the whole spec as YAML",
+                    "edit the spec as YAML",
                     &[Table, Events, Problems, Page, Prompt],
                     Service,
                 ),
@@ -77,11 +77,11 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 Act::Rollback,
                 "rollback",
                 &["r"],
-                "roll back to an earlier spec, or deploy of a stack",
+                "roll back a service or stack",
                 SERVICES,
                 Service,
             ),
-            "roll back",
+            "rollback",
         )),
         writing(shown(
             row(Act::Force, "force", &["f"], "force update: replace all tasks", SERVICES, Service),
@@ -92,43 +92,36 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 Act::Shell,
                 "shell",
                 &["!"],
-                "a shell in the task's container, on whatever node it is",
+                "open a shell in the task's container, on any node",
                 SERVICES,
                 Task,
             ),
             "shell",
         ))),
         writing(shown(
-            row(
-                Act::Drain,
-                "drain",
-                &["D"],
-                "drain the selected node: its tasks go elsewhere",
-                ROWS,
-                Node,
-            ),
+            row(Act::Drain, "drain", &["D"], "drain the node and reschedule its tasks", ROWS, Node),
             "drain",
         )),
         writing(shown(
-            row(Act::Activate, "activate", &["A"], "let the node take tasks again", ROWS, Node),
+            row(Act::Activate, "activate", &["A"], "activate the node for scheduling", ROWS, Node),
             "activate",
         )),
         writing(row(
             Act::PauseNode,
             "pause-node",
             &["P"],
-            "no new tasks for the node; those there stay",
+            "pause the node (existing tasks keep running)",
             ROWS,
             Node,
         )),
-        writing(row(Act::Promote, "promote", &["+"], "make the node a manager", ROWS, Node)),
-        writing(row(Act::Demote, "demote", &["-"], "make the manager a worker", ROWS, Node)),
+        writing(row(Act::Promote, "promote", &["+"], "promote the node to manager", ROWS, Node)),
+        writing(row(Act::Demote, "demote", &["-"], "demote the node to worker", ROWS, Node)),
         writing(newer(row(Act::Labels, "labels", &["t"], "edit the node's labels", ROWS, Node))),
         writing(row(
             Act::Remove,
             "remove",
             &["Delete"],
-            "remove it from the Swarm (a node once it is down)",
+            "remove from the Swarm (nodes must be down)",
             ROWS,
             Removable,
         )),
@@ -137,7 +130,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 Act::OpenLogs,
                 "logs-of",
                 &["l"],
-                "logs of the selection",
+                "view logs",
                 &[Table, Events, Problems, Log, Page],
                 Object,
             ),
@@ -147,19 +140,12 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::OpenMoreLogs,
             "logs-more",
             &["L"],
-            "logs of its stack; in Problems: of all with problems",
+            "view stack logs (Problems: all affected services)",
             VIEWS,
             Object,
         ),
         shown(
-            row(
-                Act::Describe,
-                "describe",
-                &["d"],
-                "everything about the selection on one page",
-                ROWS,
-                Object,
-            ),
+            row(Act::Describe, "describe", &["d"], "describe the selected object", ROWS, Object),
             "describe",
         ),
         shown(
@@ -167,7 +153,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 Act::Containers,
                 "containers-of",
                 &["i"],
-                "all containers of the node, those outside of the Swarm too",
+                "list all containers on the node, including non-Swarm",
                 ROWS,
                 Placed,
             )),
@@ -178,7 +164,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 Act::Acknowledge,
                 "acknowledge",
                 &["a"],
-                "acknowledge a problem until it changes, or take that back",
+                "acknowledge a problem until it changes (toggle)",
                 &[Problems],
                 Problem,
             ),
@@ -189,26 +175,19 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 Act::Mute,
                 "mute",
                 &["m"],
-                "mute a problem for an hour, for eight, or not",
+                "mute a problem (cycle: 1h, 8h, off)",
                 &[Problems],
                 Problem,
             ),
             "mute",
         ),
-        row(
-            Act::Yaml,
-            "yaml",
-            &["y"],
-            "the raw document as YAML",
-            &[Table, Events, Problems, Log, Page],
-            Object,
-        ),
+        row(Act::Yaml, "yaml", &["y"], "view YAML", &[Table, Events, Problems, Log, Page], Object),
         shown(
             newer(row(
                 Act::Compare,
                 "compare",
                 &["="],
-                "compare a config with the one before, or two that are marked",
+                "diff a config with its predecessor, or two marked configs",
                 &[Table, Page],
                 Object,
             )),
@@ -218,19 +197,12 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::Mark,
             "mark",
             &["Space"],
-            "mark (actions then apply to all marked; in a log: a range)",
+            "mark for bulk actions (logs: select a range)",
             &[Table, Events, Problems, Log, Wall],
             Rows,
         ),
         row(Act::Copy, "copy", &["c"], "copy the ID or name", VIEWS, Object),
-        row(
-            Act::Enter,
-            "open",
-            &["Enter"],
-            "drill down; in a log: the line in full",
-            SCREENS,
-            Object,
-        ),
+        row(Act::Enter, "open", &["Enter"], "drill down (logs: expand the line)", SCREENS, Object),
         fixed(
             with(
                 row(
@@ -250,34 +222,27 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             "filter",
         ),
         row(Act::Sort, "sort", &["o"], "next sort column", ROWS, Rows),
-        row(Act::Reverse, "reverse", &["O"], "reverse the order", ROWS, Rows),
-        row(Act::History, "history", &["h"], "show or fold the history of tasks", ROWS, Rows),
-        row(Act::Highlight, "highlight", &["&"], "make text stand out in a log", &[Log], Rows),
-        row(Act::NextHit, "next-hit", &["n"], "next hit", &[Log], Rows),
-        row(Act::PreviousHit, "previous-hit", &["N"], "previous hit", &[Log], Rows),
+        row(Act::Reverse, "reverse", &["O"], "reverse sort order", ROWS, Rows),
+        row(Act::History, "history", &["h"], "toggle task history", ROWS, Rows),
+        row(Act::Highlight, "highlight", &["&"], "highlight text", &[Log], Rows),
+        row(Act::NextHit, "next-hit", &["n"], "next match", &[Log], Rows),
+        row(Act::PreviousHit, "previous-hit", &["N"], "previous match", &[Log], Rows),
         row(Act::NextError, "next-error", &["e"], "next error", &[Log], Rows),
         row(Act::PreviousError, "previous-error", &["E"], "previous error", &[Log], Rows),
         row(
             Act::OnlyTask,
             "only-task",
             &["T"],
-            "only the lines of this task (in events: of this object), or all again",
+            "toggle filter by this task (events: this object)",
             LINES,
             Rows,
         ),
-        row(
-            Act::OnlyNode,
-            "only-node",
-            &["H"],
-            "only the lines from this node (host)",
-            &[Log],
-            Rows,
-        ),
+        row(Act::OnlyNode, "only-node", &["H"], "toggle filter by this node", &[Log], Rows),
         row(
             Act::OnlyStream,
             "only-stream",
             &["S"],
-            "stdout, stderr, both (in events: only this kind, or all)",
+            "cycle stdout, stderr, both (events: filter by kind)",
             LINES,
             Rows,
         ),
@@ -286,37 +251,37 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 Act::OnlySeverity,
                 "only-severity",
                 &["V"],
-                "only warnings and errors, only errors, all (in events: changes, failures, all)",
+                "cycle warnings and errors, errors, all (events: changes, failures, all)",
                 LINES,
                 Rows,
             ),
             "severity",
         ),
-        row(Act::Longer, "longer", &["<"], "show a longer period", &[Events], Rows),
-        row(Act::Shorter, "shorter", &[">"], "show a shorter period", &[Events], Rows),
-        row(Act::Wrap, "wrap", &["W"], "wrap long lines, or pan with ← →", &[Log], Rows),
-        row(Act::Times, "times", &["t"], "times in UTC, local, as ages, off", &[Log], Rows),
+        row(Act::Longer, "longer", &["<"], "widen the time range", &[Events], Rows),
+        row(Act::Shorter, "shorter", &[">"], "narrow the time range", &[Events], Rows),
+        row(Act::Wrap, "wrap", &["W"], "toggle line wrap (← → to scroll)", &[Log], Rows),
+        row(Act::Times, "times", &["t"], "cycle timestamps: UTC, local, age, off", &[Log], Rows),
         row(Act::Down, "down", &["j", "Down"], "move down", STEPS, Rows),
         row(Act::Up, "up", &["k", "Up"], "move up", STEPS, Rows),
-        row(Act::Top, "top", &["g", "Home"], "to the top", MOVES, Rows),
+        row(Act::Top, "top", &["g", "Home"], "go to top", MOVES, Rows),
         with(
-            row(Act::Bottom, "bottom", &["G", "End"], "to the bottom", MOVES, Rows),
+            row(Act::Bottom, "bottom", &["G", "End"], "go to bottom", MOVES, Rows),
             &[(Log, &["G", "End", "F"])],
         ),
         with(
-            row(Act::HalfDown, "half-down", &["Ctrl-d"], "half a page down", MOVES, Rows),
+            row(Act::HalfDown, "half-down", &["Ctrl-d"], "half page down", MOVES, Rows),
             &[(Log, &["Ctrl-d", "d"])],
         ),
         with(
-            row(Act::HalfUp, "half-up", &["Ctrl-u"], "half a page up", MOVES, Rows),
+            row(Act::HalfUp, "half-up", &["Ctrl-u"], "half page up", MOVES, Rows),
             &[(Log, &["Ctrl-u", "u"])],
         ),
         with(
-            row(Act::PageDown, "page-down", &["PgDn"], "a page down", STEPS, Rows),
+            row(Act::PageDown, "page-down", &["PgDn"], "page down", STEPS, Rows),
             &[(Log, &["PgDn", "f"])],
         ),
         with(
-            row(Act::PageUp, "page-up", &["PgUp"], "a page up", STEPS, Rows),
+            row(Act::PageUp, "page-up", &["PgUp"], "page up", STEPS, Rows),
             &[(Log, &["PgUp", "b"])],
         ),
         row(Act::NextPane, "next-pane", &["Tab"], "next pane", SCREENS_AND_WALL, Nothing),
@@ -336,7 +301,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::Clusters,
             "clusters",
             &["8"],
-            "Clusters: all that are open, their managers",
+            "Clusters: open clusters and their managers",
             SCREENS,
             Nothing,
         ),
@@ -349,19 +314,12 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Nothing,
         ),
         row(Act::NextCluster, "next-cluster", &["]"], "next cluster", SCREENS_AND_WALL, Nothing),
-        row(
-            Act::Pause,
-            "pause",
-            &["p"],
-            "pause the screen (data flows on)",
-            SCREENS_AND_WALL,
-            Nothing,
-        ),
+        row(Act::Pause, "pause", &["p"], "pause or resume the display", SCREENS_AND_WALL, Nothing),
         row(
             Act::FailedLog,
             "failed-log",
             &["Ctrl-x"],
-            "log of an action's failed task, or of the new one of a careful rollout",
+            "view logs of an action's failed task or canary task",
             VIEWS,
             Nothing,
         ),
@@ -369,7 +327,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::FailedRollback,
             "failed-rollback",
             &["Ctrl-r"],
-            "roll back a failed action or a careful rollout",
+            "roll back a failed action or canary rollout",
             ROWS,
             Nothing,
         )),
@@ -377,7 +335,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::RestorePolicy,
             "restore-policy",
             &["Ctrl-g"],
-            "restore the update policy: a careful rollout goes on at full speed",
+            "finish a canary rollout with the normal update policy",
             ROWS,
             Nothing,
         ))),
@@ -386,29 +344,29 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::Actions,
             "actions",
             &["X"],
-            "all that is said of the actions under way and finished",
+            "show details of running and finished actions",
             VIEWS,
             Nothing,
         )),
         shown(
-            row(Act::Blast, "blast", &["b"], "what dies if this node is lost", ROWS, Placed),
-            "what dies with it",
+            row(Act::Blast, "blast", &["b"], "show the impact of losing this node", ROWS, Placed),
+            "blast radius",
         ),
         row(
             Act::Report,
             "report",
             &["R"],
-            "write an incident report (Markdown) of the last hour",
+            "save a Markdown incident report for the last hour",
             SCREENS,
             Nothing,
         ),
-        newer(row(Act::Versions, "versions", &["V"], "versions of all nodes", &[Table], Nothing)),
-        row(Act::Retry, "reconnect", &["C"], "connect again now", SCREENS, Nothing),
+        newer(row(Act::Versions, "versions", &["V"], "compare node versions", &[Table], Nothing)),
+        row(Act::Retry, "reconnect", &["C"], "reconnect now", SCREENS, Nothing),
         row(
             Act::Wall,
             "wall",
             &["w"],
-            "the wall: pages that turn by themselves, and back",
+            "toggle the wall (auto-rotating dashboard)",
             &[Table, Events, Problems, Log, Wall],
             Nothing,
         ),
@@ -416,18 +374,11 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::Contexts,
             "contexts",
             &[],
-            "contexts that could be opened, and whether they answer",
+            "list available contexts and their status",
             SCREENS,
             Nothing,
         ),
-        row(
-            Act::Stats,
-            "stats",
-            &[],
-            "what watching costs the manager and the link",
-            VIEWS,
-            Nothing,
-        ),
+        row(Act::Stats, "stats", &[], "show skep's API and network usage", VIEWS, Nothing),
         shown(row(Act::Palette, "palette", &[":"], "command palette", SCREENS, Nothing), "command"),
         shown(
             row(
@@ -444,7 +395,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::Redraw,
             "redraw",
             &["Ctrl-l"],
-            "draw the screen anew",
+            "redraw the screen",
             &[Table, Events, Problems, Log, Clusters, Wall, Page, Plan],
             Nothing,
         )),
@@ -452,7 +403,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::Quit,
             "quit",
             &["q", "Ctrl-c"],
-            "quit (asks if an action is in flight, or a failed deploy to undo)",
+            "quit (confirms if an action is running or a deploy failed)",
             SCREENS_AND_WALL,
             Nothing,
         ),
@@ -460,7 +411,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Act::Reveal,
             "reveal",
             &["x"],
-            "show or hide what looks secret",
+            "show or hide sensitive values",
             &[Page],
             Nothing,
         )),
@@ -469,7 +420,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
     all
 });
 
-/// The table's line for an action.
+/// Returns the action table entry for `act`.
 pub fn action(act: Act) -> &'static Action {
     ACTIONS.iter().find(|a| a.act == act).unwrap_or(&ACTIONS[0])
 }

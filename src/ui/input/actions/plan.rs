@@ -1,4 +1,4 @@
-//! Actions that a plan has, and the one that leads to it from an editor.
+//! Actions for reviewing a plan, including the one that opens a plan from the editor.
 
 use super::{
     Act, Action, KeyContext, Needs,
@@ -8,25 +8,18 @@ use super::{
 use KeyContext::{Editor, Plan};
 use Needs::Nothing;
 
-/// In the order of the help.
+/// Returns the plan actions in the order that the help lists them.
 pub(super) fn actions() -> Vec<Action> {
     vec![
         fixed(
-            writing(row(
-                Act::CarryOut,
-                "carry-out",
-                &["y"],
-                "carry the plan out",
-                &[Plan],
-                Nothing,
-            )),
+            writing(row(Act::CarryOut, "carry-out", &["y"], "apply the plan", &[Plan], Nothing)),
             &[Plan],
         ),
         newer(row(
             Act::Unfold,
             "unfold",
             &["x", "Ctrl-x"],
-            "show or fold the whole differences of a stack's plan",
+            "expand or collapse the diffs in a stack plan",
             &[Plan],
             Nothing,
         )),
@@ -34,7 +27,7 @@ pub(super) fn actions() -> Vec<Action> {
             Act::TurnRollout,
             "careful",
             &["Tab"],
-            "roll out carefully (one task first, watched), or as the policy says",
+            "toggle canary rollout (update and monitor one task first)",
             &[Plan],
             Nothing,
         ))),
@@ -42,7 +35,7 @@ pub(super) fn actions() -> Vec<Action> {
             Act::RotateConfigs,
             "rotate",
             &["R"],
-            "make configs whose content changed anew, under names of their own",
+            "create new versions of changed configs",
             &[Plan],
             Nothing,
         ))),

@@ -1,46 +1,45 @@
-//! A line of the table of actions, and how it is written.
+//! The entry type of the action table and helpers for building entries.
 
 use crate::ui::{
     input::actions::{Act, KeyContext, Needs, SCREENS, SCREENS_AND_PAGES, VIEWS},
     screen::kinds::View,
 };
 
-/// One line of the table.
+/// An entry in the action table.
 pub struct Action {
-    /// The action.
     pub act: Act,
-    /// Its name in the palette and in the config file.
+    /// The name used in the palette and the config file.
     pub id: &'static str,
-    /// Its text in the footer.
+    /// The label shown in the footer.
     pub short: &'static str,
-    /// Its text in the help.
+    /// The description shown in the help.
     pub words: &'static str,
-    /// Where it has keys.
+    /// The contexts in which the action can be bound to keys.
     pub contexts: &'static [KeyContext],
-    /// Its requirement there.
+    /// What must be selected for the action to be available.
     pub needs: Needs,
-    /// Whether it can end in a write.
+    /// Whether the action can modify the cluster.
     pub writes: bool,
-    /// Its keys, unless the user's config gives it others.
+    /// The default keys.
     pub keys: &'static [&'static str],
-    /// Contexts in which it has these keys instead.
+    /// Per-context overrides of the default keys.
     pub keys_in: &'static [(KeyContext, &'static [&'static str])],
-    /// Its keys came after 0.1.0: they yield to those a config file gives to something else.
+    /// True if the default keys were added after 0.1.0. Conflicting user bindings override them.
     pub newer: bool,
-    /// Contexts in which its keys can't be changed.
+    /// The contexts in which the keys cannot be rebound.
     pub fixed: &'static [KeyContext],
-    /// Whether the footer shows it.
+    /// Whether the action appears in the footer.
     pub footer: bool,
 }
 
 impl Action {
-    /// Its keys in a context, unless the user's config gives it others.
+    /// Returns the action's default keys in `context`.
     pub fn keys_in(&self, context: KeyContext) -> &'static [&'static str] {
         let own = self.keys_in.iter().find(|(c, _)| *c == context).map(|(_, keys)| *keys);
         own.unwrap_or(self.keys)
     }
 
-    /// Whether it can be asked for by name, in the palette.
+    /// Returns true if the action can be run by name from the palette.
     pub fn has_name(&self) -> bool {
         self.contexts.iter().any(|c| VIEWS.contains(c))
     }
@@ -91,7 +90,7 @@ pub(in crate::ui) const fn fixed(mut action: Action, contexts: &'static [KeyCont
     action
 }
 
-/// Gives an action other keys in some contexts.
+/// Overrides an action's default keys in specific contexts.
 pub(in crate::ui) const fn with(
     mut action: Action,
     keys: &'static [(KeyContext, &'static [&'static str])],
@@ -100,10 +99,10 @@ pub(in crate::ui) const fn with(
     action
 }
 
-/// The line that leads to a screen.
+/// Returns the action that opens `view`.
 pub(in crate::ui) fn open(view: View) -> Action {
     let kind = view.kind();
-    // The strip over a page tells of problems, too.
+    // The problem strip stays visible above pages, so its key must work there too.
     let contexts = if view == View::Problems { SCREENS_AND_PAGES } else { SCREENS };
     Action {
         keys: kind.keys,
@@ -111,7 +110,7 @@ pub(in crate::ui) fn open(view: View) -> Action {
     }
 }
 
-/// The id of an action by one that it had in an earlier version.
+/// Maps an action ID from an earlier version to the current ID.
 pub fn today(id: &str) -> &str {
     if id == "remove-node" { "remove" } else { id }
 }

@@ -1,30 +1,29 @@
-//! Rules of the table of actions.
+//! Checks the invariants of the action table.
 
 use std::collections::{HashMap, HashSet};
 
 use super::*;
 
 #[test]
-fn a_key_means_one_thing_in_each_context() {
+fn keys_are_unique_within_each_context() {
     for context in KeyContext::ALL {
         let mut seen = HashMap::new();
         for action in ACTIONS.iter().filter(|a| a.contexts.contains(&context)) {
             for key in action.keys_in(context) {
                 let other = seen.insert(*key, action.id);
-                assert_eq!(other, None, "{key} {}, and {}", context.place(), action.id);
-                assert!(!context.is_typed() || key.len() > 1, "{key} is text");
+                assert_eq!(other, None, "{key} {} is also bound to {}", context.place(), action.id);
+                assert!(!context.is_typed() || key.len() > 1, "{key} conflicts with text input");
             }
         }
-        assert!(!seen.is_empty(), "{} has keys", context.id());
+        assert!(!seen.is_empty(), "{} has no key bindings", context.id());
     }
     let ids: HashSet<_> = ACTIONS.iter().map(|a| a.id).collect();
     assert_eq!(ids.len(), ACTIONS.len());
 }
 
-/// A log is read with a pager's keys: none of them, nor any other, leads to a write. Nor does one
-/// on the wall.
+/// Logs use pager keys, so no key there may trigger a write. The same applies to the wall.
 #[test]
-fn nothing_writes_in_a_log_or_on_the_wall() {
+fn log_wall_and_clusters_have_no_write_actions() {
     for action in ACTIONS.iter().filter(|a| a.writes) {
         for context in [KeyContext::Log, KeyContext::Wall, KeyContext::Clusters] {
             assert!(!action.contexts.contains(&context), "{} {}", action.id, context.place());
@@ -33,7 +32,7 @@ fn nothing_writes_in_a_log_or_on_the_wall() {
 }
 
 #[test]
-fn keys_of_a_context_are_for_one_the_action_has() {
+fn key_overrides_refer_to_contexts_of_the_action() {
     for action in ACTIONS.iter() {
         for context in action.keys_in.iter().map(|(c, _)| c).chain(action.fixed) {
             assert!(action.contexts.contains(context), "{} {}", action.id, context.place());
