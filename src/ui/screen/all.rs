@@ -1,4 +1,5 @@
-//! All kinds of objects, with their counts and keys: the way to those without a key of their own.
+//! The All kinds screen, which lists every screen with its object count and key. It also leads to
+//! the screens that have no key.
 
 use ratatui::{Frame, layout::Rect};
 
@@ -18,7 +19,6 @@ use crate::{
     },
 };
 
-/// One kind.
 #[derive(Clone, Debug)]
 pub(in crate::ui) struct KindRow {
     view: View,
@@ -57,7 +57,7 @@ const COLUMNS: &[Column<KindRow>] = &[
     ),
     column("KEY", (3, 8), 0, false, |r, _| Cell::new(&*r.key, Slot::Key), |_, _| Key::Place),
     column(
-        "IN THE PALETTE",
+        "COMMAND",
         (10, 40),
         0,
         false,
@@ -70,16 +70,16 @@ const COLUMNS: &[Column<KindRow>] = &[
     ),
 ];
 
-/// The kinds.
+/// The state of the All kinds screen.
 pub(in crate::ui) struct All {
     table: Table<KindRow>,
-    /// Counts of the kinds that are counted.
+    /// The object count of each listed view.
     pub counts: Vec<(View, Count)>,
 }
 
 impl Default for All {
     fn default() -> Self {
-        let table = Table::ordered(Sorting::Fixed("in the order of their keys"));
+        let table = Table::ordered(Sorting::Fixed("sorted by key"));
         Self { table, counts: Vec::new() }
     }
 }

@@ -1,4 +1,4 @@
-//! The cluster below the popups, and the screen that has the keyboard.
+//! Read-only access to the cluster and the focused screen underneath any popups.
 
 use crate::{
     cluster::{ServiceId, Subject},
@@ -12,45 +12,45 @@ use crate::{
     },
 };
 
-/// A cluster with its screens, and those of all clusters that may lie over them, to be read.
+/// A read-only view of a cluster, its screens, and the multi-cluster screens that may cover them.
 #[derive(Clone, Copy)]
 pub(in crate::ui) struct Below<'a> {
     pub cluster: &'a Cluster,
     pub screens: &'a Screens,
     pub together: &'a Together,
-    /// Where Esc leads from the popup that is drawn; none if that is the screen.
+    /// The name of the popup that Esc returns to, or `None` if Esc returns to the screen.
     pub beneath: Option<&'static str>,
 }
 
 impl<'a> Below<'a> {
-    /// The screen that has the keyboard.
+    /// Returns the focused screen.
     pub fn screen(&self) -> &'a dyn Screen {
         self.together.screen().unwrap_or_else(|| self.screens.focused())
     }
 
-    /// Its name; of a pane that of the Overview.
+    /// Returns the name of the current screen. For a pane, this is the name of the Overview.
     pub fn name(&self) -> &'static str {
         self.together.over.map_or_else(|| self.screens.view.name(), |over| over.name())
     }
 
-    /// Where the keyboard is.
+    /// Returns the key context of the focused screen.
     pub fn context(&self) -> KeyContext {
         self.screen().context()
     }
 
-    /// The object under the cursor.
+    /// Returns the object under the cursor.
     pub fn subject(&self) -> Option<Subject> {
         self.screen().subject(self.cluster).filter(|s| *s != Subject::Other)
     }
 
-    /// The objects an action is for: those marked in the list that has the keyboard, or the one under the
-    /// cursor.
+    /// Returns the objects that an action applies to: the marked rows of the focused list, or the
+    /// row under the cursor.
     pub fn chosen(&self) -> Vec<Subject> {
         let chosen = self.screen().chosen(self.cluster);
         chosen.into_iter().filter(|s| *s != Subject::Other).collect()
     }
 
-    /// The services among them, also those of tasks and stacks.
+    /// Returns the services that an action applies to, resolving tasks and stacks to services.
     pub fn targets(&self) -> Vec<ServiceId> {
         let services = |subject| match subject {
             Subject::Service(id) | Subject::Task(_, id) => vec![id],
@@ -60,18 +60,18 @@ impl<'a> Below<'a> {
         self.chosen().into_iter().flat_map(services).collect()
     }
 
-    /// The object to show: the one an action would be for; of several, the one under the cursor if
-    /// it is among them.
+    /// Returns the target of an action that takes one object. If several objects are marked, the
+    /// cursor must be on one of them.
     ///
     /// # Errors
-    /// Why there is none, for the user.
+    /// Returns a message for the user if there is no target or the target is ambiguous.
     pub fn single(&self) -> Result<Subject, String> {
         match (self.chosen().as_slice(), self.subject()) {
             ([one], _) => Ok(one.clone()),
             (many, Some(here)) if many.contains(&here) => Ok(here),
             ([], _) => Err("nothing is selected".into()),
             (many, _) => Err(format!(
-                "{} are marked and the cursor is on none of them: go to one, or Esc clears the marks",
+                "{} rows are marked; move the cursor to one of them, or press Esc to clear the marks",
                 many.len()
             )),
         }

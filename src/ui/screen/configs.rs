@@ -1,4 +1,4 @@
-//! Configs: their age, their labels and who is given them.
+//! The Configs screen, which shows each config's age, labels, and the services that use it.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,6 @@ use crate::{
     },
 };
 
-/// The configs.
 pub(in crate::ui) type Configs = List<ConfigKind>;
 
 pub(in crate::ui) struct ConfigKind;

@@ -1,4 +1,5 @@
-//! The containers of one node, running and not: those of tasks, and those that the Swarm knows nothing of.
+//! The Containers screen. It lists all containers on one node, including stopped containers and
+//! those that Swarm doesn't manage.
 
 use std::borrow::Cow;
 
@@ -31,7 +32,6 @@ use crate::{
     },
 };
 
-/// One line.
 #[derive(Clone, Debug)]
 pub(in crate::ui) struct ContainerRow {
     container: Container,
@@ -40,26 +40,28 @@ pub(in crate::ui) struct ContainerRow {
     look: Look,
 }
 
-/// The look of a container: what is not well comes first.
+/// The condition of a container, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::ui) enum Look {
-    /// It fails, or its health check does.
+    /// Dead, restarting, or failing its health check.
     Bad,
-    /// It ended with an error.
+    /// Exited with an error.
     Failed,
-    /// It is paused.
+    /// Paused or in an unrecognized state.
     Odd,
-    /// It comes or goes.
+    /// Starting or being removed.
     Passing,
-    /// It runs.
+    /// Running normally.
     Fine,
-    /// It is over, as it should be.
+    /// Exited as expected.
     Over,
 }
 
 impl Look {
-    /// The look of a container. Whether the end of a task's is a failure, its task says: a task that is
-    /// replaced may well be killed.
+    /// Classifies a container.
+    ///
+    /// For a task's container, the task state decides whether a nonzero exit code is a failure,
+    /// because a task that is being replaced is often killed.
     pub fn of(container: &Container, membership: &Membership, store: &Store) -> Self {
         let failed = || match membership {
             Membership::Task(id) => store.task(id).is_some_and(|task| task.state.is_failure()),
@@ -82,7 +84,6 @@ impl Look {
         }
     }
 
-    /// Its glyph.
     fn glyph(self) -> &'static str {
         match self {
             Self::Bad | Self::Failed => "✗",
@@ -93,7 +94,7 @@ impl Look {
         }
     }
 
-    /// Its colour.
+    /// Returns the color for this condition.
     pub fn slot(self) -> Slot {
         match self {
             Self::Bad => Slot::Critical,
@@ -124,14 +125,14 @@ impl Row for ContainerRow {
     }
 }
 
-/// Relation to the Swarm in words.
+/// Returns the label and color that describe how a container relates to the Swarm.
 pub(in crate::ui) fn relation(
     container: &Container,
     membership: &Membership,
 ) -> (Cow<'static, str>, Slot) {
     match membership {
         Membership::Task(_) => ("task".into(), Slot::Dim),
-        // A new one is listed in a moment.
+        // The task is probably new and will be listed shortly.
         Membership::Unlisted if container.is_alive() => ("task ?".into(), Slot::Dim),
         Membership::Unlisted => ("old task".into(), Slot::Dim),
         Membership::OtherSwarm => ("other Swarm".into(), Slot::Warn),
@@ -141,7 +142,7 @@ pub(in crate::ui) fn relation(
     }
 }
 
-/// The fields that a filter searches, in words.
+/// The searchable fields, as listed when a filter matches nothing.
 const SEARCHED: &str = "name, ID, task, image, status, ports, command, outside, Compose project";
 
 fn texts(row: &ContainerRow) -> Vec<Cow<'_, str>> {
@@ -160,14 +161,14 @@ fn texts(row: &ContainerRow) -> Vec<Cow<'_, str>> {
     texts
 }
 
-/// The IDs that a filter searches; a task's container has one in its name.
+/// Returns the IDs that a filter is matched against. A task container's name includes the task ID.
 fn ids(row: &ContainerRow) -> [&str; 3] {
     let container = &row.container;
     let task = container.task.as_ref().map_or("", |task| task.as_str());
     [container.id.as_str(), task, &container.name]
 }
 
-/// Docker's words and shorter ones, for where there is little room.
+/// Phrases in Docker's status text and their abbreviations for narrow columns.
 const SHORTER: [(&str, &str); 12] = [
     ("Less than a second", "0s"),
     ("About a minute", "1m"),
@@ -183,7 +184,7 @@ const SHORTER: [(&str, &str); 12] = [
     ("(health: starting)", "(starting)"),
 ];
 
-/// The status in short: `Exited (137) 14m ago`.
+/// Abbreviates a status, for example to `Exited (137) 14m ago`.
 fn brief_status(status: &str) -> String {
     SHORTER.iter().fold(status.to_owned(), |said, (long, short)| said.replace(long, short))
 }
@@ -268,15 +269,15 @@ const COLUMNS: &[Column<ContainerRow>] = &[
     ),
 ];
 
-/// The kinds of the model that rows are made from, besides the list itself.
+/// The object kinds that the rows depend on, in addition to the container list.
 const FROM: &[Kind] = &[Kind::Swarm, Kind::Services, Kind::Tasks, Kind::Nodes];
 
-/// The screen.
+/// The state of the Containers screen.
 pub struct Containers {
-    /// The node that was chosen; none is that of the manager in use.
+    /// The selected node, or `None` for the connected manager.
     node: Option<NodeId>,
-    /// The list, and the node that it is of.
     table: Table<ContainerRow>,
+    /// The node that `table` was built for.
     made_of: Option<NodeId>,
 }
 
@@ -291,7 +292,7 @@ fn titles() -> Vec<&'static str> {
 }
 
 impl Containers {
-    /// Shows those of a node, with the cursor on this one.
+    /// Shows the containers on `node`, optionally moving the cursor to one of them.
     pub fn open(&mut self, node: NodeId, container: Option<ContainerId>) {
         self.turn_to(&node);
         self.node = Some(node);
@@ -301,7 +302,7 @@ impl Containers {
         }
     }
 
-    /// The node whose containers are shown.
+    /// Returns the node whose containers are shown.
     pub fn node(&self, cluster: &Cluster) -> Option<NodeId> {
         let own = || NodeId::from(&*cluster.model.live().info().manager_id);
         let node = self.node.clone().unwrap_or_else(own);
@@ -315,24 +316,24 @@ impl Containers {
         }
     }
 
-    /// Said where there is no list.
+    /// Returns the message to show when there are no rows.
     fn why_none(&self, node: &NodeId, cluster: &Cluster) -> String {
         let model = &cluster.model;
         let listed = model.containers_of(node);
         if let Some(no) = listed.and_then(|listed| listed.trouble.as_ref()) {
             let host = model.store.hostname(node);
             let again = match cluster.key_of(Act::Retry, KeyContext::Table) {
-                Some(key) if no.answerable => format!("; then {key} tries again"),
+                Some(key) if no.answerable => format!("; then press {key} to retry"),
                 _ => String::new(),
             };
             let NoReach { why, hint, .. } = no;
-            return format!("the containers of {host} can't be listed: {why}\n{hint}{again}");
+            return format!("cannot list containers on {host}: {why}\n{hint}{again}");
         }
         match model.seen(node).map(|seen| &seen.reach) {
             _ if listed.is_some_and(|listed| listed.all.is_some()) => "no containers",
-            _ if listed.is_none() && model.is_paused() => "not read while the screen is paused",
-            Some(NodeReach::Reaching) => "connecting to the node …",
-            _ => "reading …",
+            _ if listed.is_none() && model.is_paused() => "not loaded while the screen is paused",
+            Some(NodeReach::Reaching) => "connecting to the node…",
+            _ => "loading…",
         }
         .to_owned()
     }
@@ -369,14 +370,14 @@ impl Screen for Containers {
         let listed = node.as_ref().and_then(|node| cluster.model.containers_of(node));
         let is_listed = listed.is_some_and(|listed| listed.all.is_some());
         let host = node.as_ref().map_or("?", |node| cluster.model.store.hostname(node));
-        let name = format!("Containers of {}", text::clean(host));
+        let name = format!("Containers on {}", text::clean(host));
         let head = match is_listed {
             true => title(cluster, &name, table.rows().len(), table.all, &table.filter),
             false => Line::styled(format!(" {name} ? "), cluster.style(Slot::Title)),
         };
         let inner = frame_of(cluster, frame, area, head, cx.focused);
         let Some(node) = node else {
-            return empty(cluster, frame, inner, None, "no manager told which node it is");
+            return empty(cluster, frame, inner, None, "the manager has not reported its node ID");
         };
         let Some(listed) = listed.filter(|_| is_listed && !table.rows().is_empty()) else {
             let hidden = if is_listed { table.hidden("containers", SEARCHED) } else { None };
@@ -402,7 +403,7 @@ impl Screen for Containers {
 
     fn subject(&self, cluster: &Cluster) -> Option<Subject> {
         let node = self.node(cluster)?;
-        // Before they are listed again, the rows of the last time are not shown.
+        // Rows from a previous visit are hidden until the containers are listed again.
         cluster.model.containers_of(&node)?.all.as_ref()?;
         Some(Subject::Container(node, self.table.current()?.id()))
     }
@@ -412,11 +413,11 @@ impl Screen for Containers {
     }
 }
 
-/// Said below the rows: why they are old, and that some are missing.
+/// Returns the warnings shown below the rows when the list is stale or incomplete.
 fn below(listed: &NodeContainers, room: usize) -> Vec<String> {
     let mut said = Vec::new();
     if let Some(no) = &listed.trouble {
-        said.push(format!(" not heard any more: {}", no.why));
+        said.push(format!(" no longer updating: {}", no.why));
     }
     if listed.unread > 0 {
         said.push(format!(" {} more can't be read", listed.unread));

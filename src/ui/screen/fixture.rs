@@ -1,4 +1,5 @@
-//! A throw-away kind: this file and its line in [`super::kinds`] are all that a new screen takes.
+//! A test-only screen. It verifies that adding a screen takes only one file and one line in
+//! [`super::kinds`].
 
 use ratatui::{Frame, layout::Rect, text::Line};
 
@@ -61,18 +62,18 @@ mod tests {
     }
 
     #[test]
-    fn a_new_kind_is_one_file_and_one_line() {
+    fn registered_screen_is_available_by_key_help_and_palette() {
         assert_eq!(View::named("fixture"), Some(View::Fixture));
         assert_eq!(View::named("FX"), Some(View::Fixture));
-        // By its key.
+        // The key opens the screen.
         let mut by_key = app();
         press(&mut by_key, KeyCode::F(12));
         assert!(screen(&by_key).contains("the fixture is drawn"));
-        // In the help, with its key.
+        // The help lists the screen and its key.
         let mut helped = app();
         press(&mut helped, KeyCode::Char('?'));
         assert!(screen(&helped).contains("F12  Fixture"), "{}", screen(&helped));
-        // By its name and its alias, from the palette.
+        // The palette accepts both the name and the alias.
         for command in [":fixture", ":fx"] {
             let mut by_name = app();
             command.chars().for_each(|c| press(&mut by_name, KeyCode::Char(c)));

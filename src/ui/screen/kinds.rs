@@ -1,10 +1,11 @@
-//! The kinds of screens: a line each. Their names, keys and aliases, the tabs, `--view`, the help and the
-//! README's table come from these lines; the screens themselves are made from them in
-//! [`super::registry`].
+//! The list of screens, one per line.
+//!
+//! Screen names, keys, aliases, tabs, `--view` values, the help, and the table in the README are
+//! all derived from this list. [`super::registry`] uses it to construct the screens.
 
 use crate::ui::input::actions::Act;
 
-/// Hands the list of all kinds to another macro.
+/// Invokes the given macro with the list of single-cluster screens.
 macro_rules! kinds {
     ($to:ident) => {
         $to! {
@@ -29,7 +30,7 @@ macro_rules! kinds {
 
 pub(in crate::ui) use kinds;
 
-/// Hands the list of the screens of all clusters together to another macro.
+/// Invokes the given macro with the list of multi-cluster screens.
 macro_rules! together {
     ($to:ident) => {
         $to! {
@@ -41,25 +42,25 @@ macro_rules! together {
 
 pub(in crate::ui) use together;
 
-/// Names and keys of a kind of screen.
+/// The names and key bindings of a screen.
 #[derive(Debug)]
 pub struct ScreenKind {
-    /// Its name in the palette, in `--view` and in the config file.
+    /// The name used in the palette, in `--view`, and in the config file.
     pub id: &'static str,
-    /// Its name on the screen.
+    /// The display name.
     pub name: &'static str,
-    /// Other names in the palette and in `--view`: k9s' where it has one.
+    /// Alternative names for the palette and `--view`. These match k9s where possible.
     pub aliases: &'static [&'static str],
-    /// The keys that open it.
+    /// The keys that open the screen.
     pub keys: &'static [&'static str],
 }
 
 macro_rules! views {
     ($($(#[$when:meta])* $view:ident: $id:ident, $name:literal, $aliases:tt, $keys:tt;)*) => {
-        /// A full-size screen, or the Overview of several.
+        /// A full-size screen, or the Overview.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum View {
-            /// Panes of everything.
+            /// Several screens shown as panes.
             Overview,
             $(
                 #[doc = concat!($name, ".")]
@@ -69,10 +70,10 @@ macro_rules! views {
         }
 
         impl View {
-            /// All, in the order of their keys.
+            /// All views, in the order of their keys.
             pub const ALL: &'static [Self] = &[Self::Overview, $($(#[$when])* Self::$view),*];
 
-            /// Its names and keys.
+            /// Returns the view's names and key bindings.
             pub const fn kind(self) -> &'static ScreenKind {
                 match self {
                     Self::Overview => {
@@ -94,7 +95,7 @@ kinds!(views);
 
 macro_rules! all_together {
     ($($over:ident: $id:ident, $name:literal, $aliases:tt;)*) => {
-        /// A screen of all clusters together, which lies over those of each.
+        /// A multi-cluster screen, shown on top of the current cluster's screens.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(in crate::ui) enum TogetherView {
             $(
@@ -104,28 +105,28 @@ macro_rules! all_together {
         }
 
         impl TogetherView {
-            /// Its name on the screen.
+            /// Returns the display name.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$over => $name,)*
                 }
             }
 
-            /// Other names in the palette: k9s' where it has one.
+            /// Returns alternative names for the palette. These match k9s where possible.
             pub fn aliases(self) -> &'static [&'static str] {
                 match self {
                     $(Self::$over => &$aliases,)*
                 }
             }
 
-            /// The action that opens it.
+            /// Returns the action that opens the screen.
             pub fn act(self) -> Act {
                 match self {
                     $(Self::$over => Act::$over,)*
                 }
             }
 
-            /// The screen of an alias.
+            /// Looks up a screen by alias.
             pub fn named(alias: &str) -> Option<Self> {
                 [$(Self::$over),*].into_iter().find(|over| over.aliases().contains(&alias))
             }
@@ -136,12 +137,12 @@ macro_rules! all_together {
 together!(all_together);
 
 impl View {
-    /// Its name on the screen.
+    /// Returns the display name.
     pub fn name(self) -> &'static str {
         self.kind().name
     }
 
-    /// The view of a name or an alias, in any case.
+    /// Looks up a view by name or alias, ignoring case.
     pub fn named(name: &str) -> Option<Self> {
         let is_so = |called: &str| called.eq_ignore_ascii_case(name);
         Self::ALL.iter().copied().find(|view| {

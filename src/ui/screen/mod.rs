@@ -1,5 +1,5 @@
-//! The screens: a file or a folder each, with their state, rows, keys and drawing. They are listed in
-//! [`kinds`], and nowhere else.
+//! The screens of the UI. Each module holds one screen's state, rows, key handling, and drawing.
+//! Screens are registered only in [`kinds`].
 
 pub(in crate::ui) mod all;
 pub(in crate::ui) mod below;
@@ -39,107 +39,107 @@ use crate::{
     },
 };
 
-/// The context of a screen: the clusters, and its own place.
+/// The context passed to a screen: the clusters, and the screen's position in the layout.
 #[derive(Clone, Copy)]
 pub(in crate::ui) struct Cx<'a> {
-    /// All clusters, also those that are not open.
+    /// All clusters, including those that are not open.
     pub all: &'a [Cluster],
-    /// The one that is shown.
+    /// The cluster being shown.
     pub cluster: &'a Cluster,
-    /// It has the keyboard.
+    /// Whether the screen has keyboard focus.
     pub focused: bool,
-    /// It has the whole body, not a pane of the Overview.
+    /// Whether the screen fills the body instead of being a pane of the Overview.
     pub full: bool,
-    /// The object that leads beside it on the Overview, whose tasks are shown.
+    /// The service or node selected on the Overview, whose tasks the Tasks pane shows.
     pub leader: Option<&'a Subject>,
-    /// The screen that shares its place on the Overview.
+    /// The name of the hidden screen that shares this pane of the Overview.
     pub behind: Option<&'static str>,
 }
 
 impl<'a> Cx<'a> {
-    /// The context of a screen that has all of the body.
+    /// Creates the context for a focused, full-size screen.
     pub fn new(all: &'a [Cluster], at: usize) -> Self {
         let cluster = &all[at];
         Self { all, cluster, focused: true, full: true, leader: None, behind: None }
     }
 
-    /// The clusters that are open.
+    /// Returns the open clusters.
     pub fn open(&self) -> impl DoubleEndedIterator<Item = &'a Cluster> + Clone + use<'a> {
         self.all.iter().filter(|cluster| cluster.is_open)
     }
 }
 
-/// Number of the objects of a kind.
+/// The number of objects on a screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::ui) enum Count {
-    /// It has none that are counted.
+    /// The screen has no countable objects.
     Uncounted,
-    /// They are not listed.
+    /// The objects have not been listed.
     Unknown,
-    /// So many.
     Of(usize),
 }
 
 impl Count {
-    /// The number, if it is known.
+    /// Returns `number` if `is_known` is true, and `Unknown` otherwise.
     pub fn known(is_known: bool, number: usize) -> Self {
         if is_known { Self::Of(number) } else { Self::Unknown }
     }
 }
 
-/// Result of an action on a screen.
+/// The result of passing an action to a screen.
 pub(in crate::ui) enum Handled {
-    /// It is none of its own.
+    /// The screen does not handle this action.
     No,
-    /// It is done.
+    /// The screen handled the action.
     Yes,
-    /// The rest is not the screen's own.
+    /// The caller must perform a follow-up action.
     Then(Then),
 }
 
-/// Consequence of an action outside of its screen.
+/// A follow-up action that a screen can't perform itself.
 pub(in crate::ui) enum Then {
-    /// The log of all services that have problems.
+    /// Opens the logs of all services that have problems.
     LogsOfProblems,
-    /// Another number of replicas for a service that is not under the cursor.
+    /// Scales a service other than the one under the cursor.
     Scale(ServiceId),
-    /// Another screen.
+    /// Switches to another screen.
     Go(View),
-    /// A text that stands out is typed, prefilled with this.
+    /// Prompts for text to highlight, starting with the given text.
     AskHighlight(String),
-    /// A cluster, and what is shown of this object there.
+    /// Switches to a cluster, and optionally jumps to an object in it.
     Open(ClusterNo, Option<Subject>),
 }
 
-/// A screen: of one cluster, or of all together.
+/// A screen that shows either one cluster or all clusters.
 pub(in crate::ui) trait Screen {
-    /// Where its keys are looked up.
+    /// Returns the context used to look up key bindings.
     fn context(&self) -> KeyContext {
         KeyContext::Table
     }
 
-    /// Builds its rows anew if what they are built from changed.
+    /// Rebuilds the rows if the underlying data has changed.
     fn refresh(&mut self, cx: Cx<'_>);
 
-    /// Time passes while it is shown. Returns what is to be done outside.
+    /// Advances timers while the screen is visible, and returns the effects to run.
     fn tick(&mut self, _cx: Cx<'_>) -> Vec<Effect> {
         Vec::new()
     }
 
-    /// Builds its rows anew with the next refresh, whatever changed.
+    /// Forces the next refresh to rebuild the rows.
     fn stale(&mut self) {}
 
-    /// Whether it has the whole terminal, without header and footer.
+    /// Returns true if the screen fills the terminal, hiding the header and footer.
     fn is_whole(&self) -> bool {
         false
     }
 
-    /// Whether it is drawn again for news of any cluster; else time draws it.
+    /// Returns true if cluster updates trigger a redraw. Otherwise, the screen is redrawn on a
+    /// timer.
     fn draws_news(&self) -> bool {
         true
     }
 
-    /// Its keys in the footer; `None` for those that the table of actions marks.
+    /// Returns the footer's key hints, or `None` to use the defaults from the action table.
     fn footer(&self) -> Option<&'static [(Act, &'static str)]> {
         None
     }
@@ -149,55 +149,54 @@ pub(in crate::ui) trait Screen {
         None
     }
 
-    /// Draws it.
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect);
 
-    /// Its list, if there is one.
+    /// Returns the screen's list, if it has one.
     fn rows(&self) -> Option<&dyn Rows>;
 
-    /// Its list, to be changed.
     fn rows_mut(&mut self) -> Option<&mut dyn Rows>;
 
-    /// The part that the keys of moving move.
+    /// Returns the widget that the navigation keys control.
     fn moved(&mut self) -> Option<&mut dyn Moving> {
         self.rows_mut().map(|rows| rows as &mut dyn Moving)
     }
 
-    /// The object under the cursor.
+    /// Returns the object under the cursor.
     fn subject(&self, cluster: &Cluster) -> Option<Subject>;
 
-    /// Puts the cursor on an object, which may be listed only with the next refresh.
+    /// Moves the cursor to an object, which may not be listed until the next refresh.
     fn select(&mut self, _subject: &Subject, _cluster: &Cluster) {}
 
-    /// The objects that an action is for: those marked, or the one under the cursor.
+    /// Returns the objects that an action applies to: the marked ones, or the one under the cursor.
     fn chosen(&self, cluster: &Cluster) -> Vec<Subject> {
         self.subject(cluster).into_iter().collect()
     }
 
-    /// Number of its objects.
+    /// Returns the number of objects on the screen.
     fn count(&self, _cluster: &Cluster) -> Count {
         Count::Uncounted
     }
 
-    /// Services that the session keeps fresh for it.
+    /// Appends the services that the session should keep up to date for this screen.
     fn interest(&self, _cx: Cx<'_>, _wanted: &mut Vec<ServiceId>) {}
 
-    /// Carries out an action of its own.
+    /// Handles a screen-specific action.
     fn act(&mut self, _act: Act, _cluster: &mut Cluster) -> Handled {
         Handled::No
     }
 
-    /// Whether an action of its own would do something; `None` if it is none of its own.
+    /// Returns whether an action would have any effect, or `None` if the screen doesn't handle it.
     fn offers(&self, _act: Act, _cluster: &Cluster) -> Option<bool> {
         None
     }
 
-    /// Whether it follows what comes, if anything comes.
+    /// Returns false if the user has stopped the screen from scrolling to new entries.
     fn follows(&self) -> bool {
         true
     }
 
-    /// Gives up the innermost thing that Esc gives up; false if there is none.
+    /// Handles Esc by clearing the innermost state, such as a filter. Returns false if there is
+    /// nothing to clear.
     fn leave(&mut self) -> bool {
         match self.rows_mut() {
             Some(rows) if !rows.filter_text().is_empty() => {
@@ -208,15 +207,15 @@ pub(in crate::ui) trait Screen {
         }
     }
 
-    /// Whether [`Screen::leave`] would give something up.
+    /// Returns true if [`Screen::leave`] has something to clear.
     fn can_leave(&self) -> bool {
         self.rows().is_some_and(|rows| !rows.filter_text().is_empty())
     }
 
-    /// It comes to the screen. `again`: Esc led back to it.
+    /// Called when the screen is shown. `_again` is true if the user returned to it with Esc.
     fn opened(&mut self, _again: bool, _cluster: &Cluster) {}
 
-    /// Puts the cursor on what is in that line of the screen; false if there is nothing.
+    /// Moves the cursor to the row at terminal line `line`. Returns false if there is no row there.
     fn click(&mut self, line: u16) -> bool {
         self.rows_mut().is_some_and(|rows| rows.click(line))
     }

@@ -1,4 +1,4 @@
-//! Which screens are shown, which has the keyboard, and going from one to another.
+//! Screen visibility, keyboard focus, and navigation between screens.
 
 use crate::{
     cluster::{ServiceId, Subject},
@@ -12,11 +12,11 @@ use crate::{
     },
 };
 
-/// Views that Esc leads back through.
+/// Maximum number of views in the navigation history.
 const BACK: usize = 50;
 
 impl Screens {
-    /// The screen that has the keyboard, also as a pane of the Overview.
+    /// Returns the focused view. On the Overview, this is the focused pane.
     pub fn focus(&self) -> View {
         match self.view {
             View::Overview => self.overview.pane(),
@@ -24,17 +24,16 @@ impl Screens {
         }
     }
 
-    /// The screen that has the keyboard.
+    /// Returns the focused screen.
     pub fn focused(&self) -> &dyn Screen {
         self.get(self.focus())
     }
 
-    /// The screen that has the keyboard, to be changed.
     pub fn focused_mut(&mut self) -> &mut dyn Screen {
         self.get_mut(self.focus())
     }
 
-    /// The screens that may be visible.
+    /// Returns the views that may be visible in the current layout.
     pub fn visible(&self) -> &'static [View] {
         const OVERVIEW: &[View] =
             &[View::Services, View::Nodes, View::Tasks, View::Events, View::Logs];
@@ -47,7 +46,7 @@ impl Screens {
         }
     }
 
-    /// The object whose tasks the Overview shows.
+    /// Returns the object whose tasks the Overview shows, or `None` on other screens.
     pub fn leader(&self, cluster: &Cluster) -> Option<Subject> {
         if self.view != View::Overview {
             return None;
@@ -56,13 +55,13 @@ impl Screens {
         Some(self.get(view).subject(cluster).unwrap_or(Subject::Other))
     }
 
-    /// The context of a screen, in that of all.
+    /// Derives the context for `view` from the shared context `cx`.
     pub fn cx<'a>(&self, view: View, cx: Cx<'a>, leader: Option<&'a Subject>) -> Cx<'a> {
         let full = self.view != View::Overview || self.overview.zoomed;
         Cx { focused: self.focus() == view, full, leader, ..cx }
     }
 
-    /// Brings the rows on the screen up to date.
+    /// Refreshes the rows of the visible screens.
     pub fn refresh(&mut self, cx: Cx<'_>) {
         if self.view == View::All {
             self.all.counts = self.counts(cx.cluster);
@@ -74,13 +73,13 @@ impl Screens {
         }
     }
 
-    /// The kinds that are counted, with their counts.
+    /// Returns the object count of each view on the All kinds screen.
     fn counts(&self, cluster: &Cluster) -> Vec<(View, Count)> {
         let others = View::ALL.iter().copied().filter(|v| !matches!(v, View::Overview | View::All));
         others.map(|view| (view, self.get(view).count(cluster))).collect()
     }
 
-    /// Services that the session keeps fresh for what is on the screen.
+    /// Appends the services that the session should keep up to date for the visible screens.
     pub fn interest(&self, cx: Cx<'_>, wanted: &mut Vec<ServiceId>) {
         let leader = self.leader(cx.cluster);
         for view in self.visible() {
@@ -88,19 +87,19 @@ impl Screens {
         }
     }
 
-    /// All rows are built anew with the next refresh.
+    /// Forces every screen to rebuild its rows on the next refresh.
     pub fn stale(&mut self) {
         for view in &View::ALL[1..] {
             self.get_mut(*view).stale();
         }
     }
 
-    /// Whether a list on the screen has marks, be they on rows that a filter hides.
+    /// Returns true if a visible list has marks, even on rows hidden by a filter.
     fn marks_shown(&self) -> bool {
         self.visible().iter().any(|view| self.has_marks(*view))
     }
 
-    /// Whether any list has marks.
+    /// Returns true if any list has marks, whether or not it is visible.
     fn any_marks(&self) -> bool {
         View::ALL[1..].iter().any(|view| self.has_marks(*view))
     }
@@ -109,7 +108,7 @@ impl Screens {
         self.get(view).rows().is_some_and(|rows| rows.has_marks())
     }
 
-    /// Takes all marks away.
+    /// Clears the marks on all screens.
     pub fn clear_marks(&mut self) {
         for view in &View::ALL[1..] {
             if let Some(rows) = self.get_mut(*view).rows_mut() {
@@ -118,7 +117,7 @@ impl Screens {
         }
     }
 
-    /// Goes to a view; where one is already, to its beginning if it has one.
+    /// Switches to a view. If the view is already shown, it may reset to its initial position.
     pub fn go(&mut self, view: View, cluster: &Cluster) {
         if view != self.view {
             self.back.push((self.view, self.tasks.scope.clone()));
@@ -133,14 +132,15 @@ impl Screens {
         self.tasks.stale();
     }
 
-    /// The Overview shows all services, whatever was drilled into elsewhere.
+    /// Clears the Services screen's scope on the Overview, which always shows all services.
     fn end_narrowing(&mut self) {
         if self.view == View::Overview {
             self.services.open_all();
         }
     }
 
-    /// Goes one step back: out of a mark, a filter, a detail, or to the view before.
+    /// Handles Esc by clearing marks or a filter, closing a detail pane, or returning to the
+    /// previous view.
     pub fn go_back(&mut self, cluster: &Cluster) {
         if self.marks_shown() {
             return self.clear_marks();
@@ -164,7 +164,7 @@ impl Screens {
         }
     }
 
-    /// Whether there is anything to go back from.
+    /// Returns true if Esc would have any effect.
     pub fn goes_back(&self) -> bool {
         self.view != View::Overview
             || self.overview.zoomed
@@ -173,7 +173,7 @@ impl Screens {
             || self.any_marks()
     }
 
-    /// Gives the next pane or view the keyboard.
+    /// Moves the focus by `by` panes on the Overview, or by `by` views elsewhere.
     pub fn turn(&mut self, by: isize, cluster: &Cluster) {
         if self.view == View::Overview {
             return self.enter_pane(self.overview.next(by));
@@ -183,23 +183,23 @@ impl Screens {
         self.go(View::ALL[next], cluster);
     }
 
-    /// Gives a pane of the Overview the keyboard.
+    /// Focuses a pane of the Overview.
     pub fn enter_pane(&mut self, pane: View) {
         self.overview.enter(pane);
         self.tasks.stale();
     }
 
-    /// Whether the view is a pane of the Overview, too.
+    /// Returns true if the current view is the Overview or has a pane on it.
     pub fn can_zoom(&self) -> bool {
         self.view == View::Overview || self.overview.has(self.view)
     }
 
-    /// Gives a pane of the Overview all of the screen, or a full-size view its place on the Overview.
+    /// Toggles between a pane of the Overview and its full-size view.
     pub fn zoom(&mut self, cluster: &Cluster) {
         if self.view == View::Overview {
             self.overview.zoomed = !self.overview.zoomed;
         } else if self.can_zoom() {
-            // A full-size view is zoomed already: z goes back to where its pane is.
+            // A full-size view is already zoomed, so return to its pane on the Overview.
             let focus = self.focus();
             self.go(View::Overview, cluster);
             self.overview.enter(focus);
@@ -208,7 +208,7 @@ impl Screens {
 }
 
 impl Together {
-    /// A screen comes to lie over those of the cluster, or goes.
+    /// Shows a multi-cluster screen, or hides it if it is already shown.
     pub fn turn(&mut self, over: TogetherView, cluster: &Cluster) {
         self.over = if self.over == Some(over) { None } else { Some(over) };
         if let Some(screen) = self.screen_mut() {

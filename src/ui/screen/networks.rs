@@ -1,4 +1,4 @@
-//! Networks: their subnets, their addresses and who joins them.
+//! The Networks screen, which shows subnets, address usage, and attached services.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -17,10 +17,8 @@ use crate::{
     },
 };
 
-/// The networks.
 pub(in crate::ui) type Networks = List<NetworkKind>;
 
-/// One line.
 #[derive(Clone, Debug)]
 pub(in crate::ui) struct NetworkRow {
     network: Network,
@@ -35,7 +33,7 @@ impl Row for NetworkRow {
     }
 }
 
-/// Properties in words: `attachable encrypted`.
+/// Lists a network's enabled properties, such as `attachable encrypted`.
 pub(in crate::ui) fn flags(network: &Network) -> String {
     let all = [
         (network.ingress, "routing-mesh"),
@@ -48,7 +46,7 @@ pub(in crate::ui) fn flags(network: &Network) -> String {
     said.join(" ")
 }
 
-/// Addresses in use and all there are: `12/253`.
+/// Formats the numbers of used and total addresses, such as `12/253`.
 pub(in crate::ui) fn addresses(of: &AddressUse) -> String {
     match of.capacity {
         Some(all) => format!("{}/{all}", of.used()),
@@ -56,7 +54,7 @@ pub(in crate::ui) fn addresses(of: &AddressUse) -> String {
     }
 }
 
-/// Percentage from which a network is told to be nearly full.
+/// The address usage, in percent, at which a network is flagged as nearly full.
 const NEARLY_FULL: u64 = 80;
 
 pub(in crate::ui) struct NetworkKind;
@@ -88,7 +86,7 @@ impl ListKind for NetworkKind {
         ),
         column(
             "SUBNET",
-            // A subnet is never cut: without its mask it tells nothing.
+            // Wide enough for a whole subnet, which is meaningless without its prefix length.
             (16, 23),
             1,
             false,
@@ -198,7 +196,7 @@ impl ListKind for NetworkKind {
     }
 }
 
-/// Labels or options as text: `key=value`.
+/// Formats labels or options as `key=value` strings.
 pub(in crate::ui) fn pairs(pairs: &[(Arc<str>, Arc<str>)]) -> impl Iterator<Item = Cow<'_, str>> {
     pairs.iter().map(|(key, value)| Cow::from(format!("{key}={value}")))
 }

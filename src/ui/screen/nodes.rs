@@ -1,4 +1,4 @@
-//! Nodes: columns, colours, order.
+//! The Nodes screen.
 
 use std::borrow::Cow;
 
@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// Colour of a node's state.
+/// Returns the color for a node's state.
 pub(in crate::ui) fn state(node: &Node) -> Slot {
     match node.state {
         NodeState::Ready => Slot::Text,
@@ -30,7 +30,7 @@ pub(in crate::ui) fn state(node: &Node) -> Slot {
     }
 }
 
-/// Its glyph.
+/// Returns the status glyph for a node.
 pub(in crate::ui) fn glyph(node: &Node) -> Cell<'static> {
     match (&node.state, &node.availability) {
         (NodeState::Down | NodeState::Disconnected, _) => Cell::new("✗", Slot::Critical),
@@ -44,11 +44,11 @@ fn role(node: &Node) -> &str {
     if node.is_leader() { "leader" } else { node.role.word() }
 }
 
-/// The fields that a filter searches, in words.
+/// The searchable fields, as listed when a filter matches nothing.
 const SEARCHED: &str =
     "name, ID, role, status, availability, address, engine, system, message, labels";
 
-/// Texts that a filter searches.
+/// Returns the strings that a filter is matched against.
 pub fn texts(node: &Node) -> Vec<Cow<'_, str>> {
     let mut texts: Vec<Cow<'_, str>> = [
         &node.hostname,
@@ -71,7 +71,7 @@ pub fn texts(node: &Node) -> Vec<Cow<'_, str>> {
     texts
 }
 
-/// `▰▰▱▱ 0.5/2`: what is reserved of what there is, without the bar where there is no room for it.
+/// Formats reserved and total resources, such as `▰▰▱▱ 0.5/2`. Narrow columns omit the bar.
 fn reserved(part: u64, whole: u64, write: fn(u64, u64) -> String) -> Cell<'static> {
     let said = format!("{} {}", bar(part, whole, 4), write(part, whole));
     Cell::new(said, load(part, whole)).or(move |_| write(part, whole))
@@ -81,7 +81,7 @@ fn cpus_of(part: u64, whole: u64) -> String {
     format!("{}/{}", text::cpus(part), text::cpus(whole))
 }
 
-/// Colour of a part of a whole: the fuller, the more it stands out.
+/// Returns the color for a usage ratio: a warning from 80%, and critical from 95%.
 pub(in crate::ui) fn load(part: u64, whole: u64) -> Slot {
     match part.saturating_mul(100).checked_div(whole).unwrap_or(0) {
         0..=79 => Slot::Dim,
@@ -101,7 +101,6 @@ fn labels(node: &Node) -> String {
 const LOAD: &str = "LOAD";
 const DISK_FREE: &str = "DISK FREE";
 
-/// The columns.
 pub const COLUMNS: &[Column<Node>] = &[
     Column {
         title: "",
@@ -302,23 +301,23 @@ fn columns(model: &Model) -> Vec<Column<Node>> {
     COLUMNS.iter().map(ranked).collect()
 }
 
-/// A figure counted from tasks, if they are listed.
+/// Returns `cell()` if the task list is available, and `?` otherwise.
 fn told<'a>(c: &Model, cell: impl FnOnce() -> Cell<'a>) -> Cell<'a> {
     if c.store.tasks_refused() || !c.store.tasks_known() { Cell::dim("?") } else { cell() }
 }
 
-/// A fact of its machine, if it is known.
+/// Returns a cell for one of the node's host metrics, or `?` if the metric is unavailable.
 fn machine<'a>(n: &Node, c: &'a Model, read: impl Fn(&'a Machine) -> Option<Cell<'a>>) -> Cell<'a> {
     let machine = c.seen(&n.id).and_then(|seen| seen.machine.as_deref());
     machine.and_then(read).unwrap_or_else(|| Cell::dim("?"))
 }
 
-/// Bytes that are left: the fewer of all, the more they stand out.
+/// Returns a cell for free bytes, colored by how full the resource is.
 fn left(free: u64, total: u64) -> Cell<'static> {
     Cell::new(text::bytes(free), load(total.saturating_sub(free), total))
 }
 
-/// A version, marked where most nodes have another one.
+/// Returns a cell for a version, flagged if most nodes run a different one.
 fn version<'a>(n: &'a Node, c: &'a Model, which: usize) -> Cell<'a> {
     match (c.versions(n)[which], c.odd(n, which)) {
         (None, _) => Cell::dim("?"),
@@ -327,12 +326,11 @@ fn version<'a>(n: &'a Node, c: &'a Model, which: usize) -> Cell<'a> {
     }
 }
 
-/// The kinds that are shown of a node.
+/// The object kinds that the rows depend on.
 const SHOWN: &[Kind] = &[Kind::Swarm, Kind::Nodes, Kind::Tasks];
 
-/// The nodes.
+/// The state of the Nodes screen.
 pub struct Nodes {
-    /// The list.
     pub table: Table<NodeId>,
 }
 

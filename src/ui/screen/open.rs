@@ -1,4 +1,4 @@
-//! Reading: logs, pages, documents, the clipboard, the pause.
+//! Read-only actions on an object: logs, describe, YAML, copy, and compare.
 
 use crate::{
     cluster::{ConfigId, NodeId, ServiceId, Subject},
@@ -20,10 +20,10 @@ use crate::{
     },
 };
 
-/// A page's document is read again at most so often.
+/// Minimum interval between reloads of an open describe page.
 const READ_AGAIN: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// The ID of an object; volumes and stacks have none.
+/// Returns the ID of an object. Volumes and stacks have no ID.
 fn id_of(subject: &Subject) -> Option<String> {
     Some(match subject {
         Subject::Service(id) => id.to_string(),
@@ -37,7 +37,7 @@ fn id_of(subject: &Subject) -> Option<String> {
     })
 }
 
-/// The command that reads an object's document, if it has one.
+/// Returns the command that inspects an object, or `None` if it can't be inspected.
 fn reading(subject: &Subject, token: Token) -> Option<Command> {
     let kind = match subject {
         Subject::Service(_) => RawKind::Service,
@@ -49,7 +49,7 @@ fn reading(subject: &Subject, token: Token) -> Option<Command> {
         Subject::Container(node, id) => {
             return Some(Command::ContainerDocument(token, node.clone(), id.clone()));
         }
-        // They are no objects of a manager: what is known of them follows from services.
+        // Managers don't store these objects. They are derived from service specs.
         Subject::Volume(_) | Subject::Stack(_) | Subject::Other => return None,
     };
     Some(Command::Raw(token, kind, id_of(subject)?))
@@ -74,7 +74,7 @@ impl Workspace<'_> {
                 users.sort();
                 users.dedup();
                 if users.is_empty() {
-                    return self.cluster.say("no service uses what is marked: there is no log");
+                    return self.cluster.say("no logs: no service uses the marked objects");
                 }
                 let title = format!("services of {} marked {}s", chosen.len(), chosen[0].kind());
                 Ok((LogSource::Services(users), title))
@@ -95,7 +95,7 @@ impl Workspace<'_> {
             Ok(found) => found,
             Err(why) => return self.cluster.say(why),
         };
-        // From an event: to the lines of that moment.
+        // When opened from an event, jump to the time of the event.
         let moment = self.screens.events.entry(self.cluster).map(|entry| entry.at);
         let moment = moment.filter(|_| self.screens.focus() == View::Events);
         let in_problems = self.screens.focus() == View::Problems;
@@ -104,14 +104,14 @@ impl Workspace<'_> {
         if let (Some(at), Some(log)) = (moment, &mut self.screens.logs.log) {
             log.seek_time(at);
         }
-        // From a problem: to the end of the task that is its evidence.
+        // When opened from a problem, jump to the end of the task cited as evidence.
         if let (Some(task), Some(log)) = (witness, &mut self.screens.logs.log)
             && self.cluster.model.store.task(&task).is_some_and(|t| t.state.is_terminal())
         {
             log.seek_end(task.into());
         }
         if self.screens.view == View::Overview && !self.screens.overview.zoomed {
-            // In the bottom pane first; a second l, or 6, makes it full size.
+            // Logs open in the bottom pane first. Pressing `l` again, or `6`, makes them full size.
             if self.screens.focus() == View::Logs {
                 self.go(View::Logs);
             }
@@ -121,7 +121,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Opens the log of an object that need not be under the cursor.
+    /// Opens the logs of `subject`, regardless of the cursor position.
     pub(in crate::ui) fn open_logs_of(&mut self, subject: Subject) {
         if let Subject::Stack(name) = &subject
             && !name.is_empty()
@@ -138,7 +138,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// The log of an object, and its title; or why there is none.
+    /// Returns the log source and title for an object, or a message explaining why it has no logs.
     fn log_of(&self, subject: Subject) -> Result<(LogSource, String), String> {
         let store = &self.cluster.model.store;
         Ok(match subject {
@@ -149,7 +149,8 @@ impl Workspace<'_> {
             Subject::Task(id, _) => {
                 let task = store.task(&id);
                 let name = task.map(|t| store.task_name(t)).unwrap_or_default();
-                // One that waits to start, or started again, has its cause in the log of the one before.
+                // Follow the whole slot of a live task. If the task is pending or has restarted,
+                // the cause is in its predecessor's log.
                 match task.filter(|task| task.is_live()) {
                     Some(task) => (LogSource::Place(LogPlace::of(task)), name),
                     None => (LogSource::Tasks(vec![id]), name),
@@ -162,21 +163,21 @@ impl Workspace<'_> {
             Subject::Container(node, id) => {
                 let model = &self.cluster.model;
                 let Some(container) = model.container(&node, &id) else {
-                    return Err("this container is gone, and its log with it".into());
+                    return Err("no logs: this container no longer exists".into());
                 };
                 let (name, alive) = (model.container_name(&node, &id), container.is_alive());
                 let title = name.clone();
                 (LogSource::Container(LoggedContainer { node, id, name, alive }), title)
             }
-            Subject::Other => return Err("nothing with a log is selected".into()),
+            Subject::Other => return Err("select an object that has logs".into()),
             other => {
                 let users = store.users_of(&other).to_vec();
                 if users.is_empty() {
                     let name = store.name_of(&other);
-                    return Err(format!("no service uses {name}: there is no log"));
+                    return Err(format!("no logs: no service uses {name}"));
                 }
                 let title = match &other {
-                    // Those of no stack.
+                    // The pseudo-stack of services that belong to no stack.
                     Subject::Stack(_) => store.name_of(&other),
                     _ => format!("services with {} {}", other.kind(), store.name_of(&other)),
                 };
@@ -193,8 +194,10 @@ impl Workspace<'_> {
         let mut log = LogPane::new(token, source, title);
         log.keys.clone_from(&self.cluster.settings.log_keys);
         if let Some(file) = self.screens.logs.log.replace(log).and_then(|before| before.tee) {
-            self.cluster
-                .say_until_key(format!(":tee to {} has ended: its log was closed", file.display()));
+            self.cluster.say_until_key(format!(
+                ":tee to {} stopped because the log was closed",
+                file.display()
+            ));
         }
     }
 
@@ -211,7 +214,7 @@ impl Workspace<'_> {
         let mut document = None;
         match reading(&subject, token) {
             Some(command) => self.cluster.command(command),
-            // Nothing more is to be read.
+            // There is nothing to fetch for this object.
             None => document = Some(Ok(Box::default())),
         }
         let kind = PageKind::Describe { subject, document, token };
@@ -247,7 +250,7 @@ impl Workspace<'_> {
     pub(in crate::ui) fn yaml_of(&mut self, subject: &Subject) {
         let token = self.cluster.token();
         let Some(command) = reading(subject, token) else {
-            let said = format!("a {} has no document of its own: d describes it", subject.kind());
+            let said = format!("a {} has no YAML; press d to describe it", subject.kind());
             return self.cluster.say(said);
         };
         let title = format!("{} · YAML", self.subject_title(subject));
@@ -256,7 +259,7 @@ impl Workspace<'_> {
         self.cluster.command(command);
     }
 
-    /// Reads the document of an open page again when the object changed since.
+    /// Reloads the open describe page if its object has changed.
     pub(in crate::ui) fn refresh_page(&mut self) {
         let Some(Popup::Page(page)) = self.popups.last() else { return };
         let PageKind::Describe { subject, document: Some(Ok(document)), .. } = &page.kind else {
@@ -269,11 +272,11 @@ impl Workspace<'_> {
             Subject::Task(id, _) => store.task(id).map(|t| t.version),
             Subject::Secret(id) => store.secret(id.as_str()).map(|s| s.version),
             Subject::Config(id) => store.config(id.as_str()).map(|c| c.version),
-            // A network can't be changed; the others have no document.
+            // Networks are immutable, and the remaining kinds have no version.
             _ => None,
         };
         let is_changed = match subject {
-            // Nothing counts its changes.
+            // Containers have no version, so they are polled.
             Subject::Container(..) => !self.cluster.model.is_paused(),
             _ => version > document["Version"]["Index"].as_u64(),
         };
@@ -293,7 +296,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Shows what belongs to a subject that need not be under the cursor.
+    /// Opens the list related to `subject`, such as a service's tasks or a secret's services.
     pub(in crate::ui) fn jump_to(&mut self, subject: &Subject) {
         match subject {
             Subject::Service(id) => self.open_tasks(TaskScope::Service(id.clone())),
@@ -324,12 +327,12 @@ impl Workspace<'_> {
             }
             Err(why) => return self.cluster.say(why),
         };
-        // What is pasted must do no more than what is shown.
+        // Strip control characters so that the pasted text matches what is displayed.
         let [id, name] = [id, name].map(|text| clean(&text).into_owned());
         self.popups.push(Popup::Copy(CopyChoice { id, name }));
     }
 
-    /// Opens the page of what dies with the node under the cursor.
+    /// Opens the blast radius page for the node under the cursor.
     pub(in crate::ui) fn blast(&mut self) {
         let node = match self.below().single() {
             Ok(Subject::Node(id)) => Some(id),
@@ -341,11 +344,11 @@ impl Workspace<'_> {
         };
         match node {
             Some(id) => self.open_blast(id),
-            None => self.cluster.say("no node is selected: 3 lists them"),
+            None => self.cluster.say("no node is selected; press 3 to list nodes"),
         }
     }
 
-    /// Compares what is marked or under the cursor.
+    /// Compares the marked configs, or the config under the cursor with its previous version.
     pub(in crate::ui) fn compare(&mut self) {
         let configs: Vec<ConfigId> = self
             .below()
@@ -359,23 +362,23 @@ impl Workspace<'_> {
         self.compare_configs(&configs);
     }
 
-    /// Opens the page that compares two configs, or one with the one of its family before it.
+    /// Opens a diff of two configs. A single config is compared with its previous version.
     pub(in crate::ui) fn compare_configs(&mut self, configs: &[ConfigId]) {
         let store = &self.cluster.model.store;
         let both = match configs {
             [old, new] => Ok(compare::by_age(store, [old.clone(), new.clone()])),
             [one] => store
                 .config(one.as_str())
-                .ok_or_else(|| "this config is gone".to_owned())
+                .ok_or_else(|| "this config no longer exists".to_owned())
                 .and_then(|config| match compare::predecessor(store, config) {
                     Some(before) => Ok([before.id.clone(), config.id.clone()]),
                     None => Err(format!(
-                        "no config of the family of {} came before it: mark two, or :compare A B",
+                        "{} has no earlier version; mark two configs or use :compare A B",
                         config.name
                     )),
                 }),
-            [] => Err("configs can be compared: :configs lists them".into()),
-            _ => Err(format!("{} are marked: two can be compared", configs.len())),
+            [] => Err("only configs can be compared; use :configs to list them".into()),
+            _ => Err(format!("{} configs are marked; mark two to compare", configs.len())),
         };
         let both = match both {
             Ok(both) => both,
@@ -391,7 +394,7 @@ impl Workspace<'_> {
         self.popups.push(Popup::Page(Page::new(title, kind)));
     }
 
-    /// Opens the page that says whether one service can reach another.
+    /// Opens the page that shows whether one service can reach another.
     pub(in crate::ui) fn open_reach(&mut self, from: ServiceId, to: ServiceId) {
         let name = |id| self.cluster.service_name(id);
         let title = format!("Can {} reach {}?", name(&from), name(&to));
@@ -399,7 +402,7 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn open_blast(&mut self, id: NodeId) {
-        let title = format!("What dies with {}?", self.cluster.model.store.node_label(&id));
+        let title = format!("What if {} fails?", self.cluster.model.store.node_label(&id));
         self.popups.push(Popup::Page(Page::new(title, PageKind::Blast(id))));
     }
 }

@@ -1,4 +1,5 @@
-//! The Overview: a layout over the panes of services, nodes, tasks of the selection, and events or logs.
+//! The Overview, which lays out panes for services, nodes, the selection's tasks, and events or
+//! logs.
 
 use ratatui::{
     Frame,
@@ -15,18 +16,18 @@ use crate::{
     },
 };
 
-/// Panes as the user wants them, where that is not as they are by themselves.
+/// Pane sizes set by the user. A size of `None` is chosen automatically.
 #[derive(Clone, Copy, Debug, Default)]
 struct Split {
-    /// Columns of the left pane on top.
+    /// Width of the top left pane.
     left: Option<u16>,
-    /// Rows of the panes on top.
+    /// Height of the top panes.
     top: Option<u16>,
-    /// Rows of the pane in the middle.
+    /// Height of the middle pane.
     middle: Option<u16>,
 }
 
-/// An edge between panes that can be moved.
+/// A draggable border between panes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Edge {
     Left,
@@ -34,10 +35,10 @@ pub enum Edge {
     Middle,
 }
 
-/// Its panes, in the order of Tab.
+/// The panes, in Tab order.
 const PANES: [View; 5] = [View::Services, View::Nodes, View::Tasks, View::Events, View::Logs];
 
-/// Screens that are no pane of it, with their keys: nothing else on a small screen leads to them.
+/// Returns key hints for screens that have no pane. A small terminal has no other hint for them.
 fn other_screens(cluster: &Cluster) -> Line<'static> {
     let mut spans = Vec::new();
     for view in [View::Stacks, View::All] {
@@ -49,18 +50,18 @@ fn other_screens(cluster: &Cluster) -> Line<'static> {
     Line::from(spans)
 }
 
-/// Number of columns from which events and logs stand beside each other.
+/// Minimum terminal width for showing events and logs side by side.
 const BESIDE: u16 = 180;
 
-/// Which pane of the Overview has the keyboard, and how they are laid out.
+/// The focus and layout of the Overview.
 #[derive(Debug)]
 pub struct Overview {
     pane: View,
-    /// The pane has all of the body.
+    /// Whether the focused pane fills the body.
     pub zoomed: bool,
-    /// The bottom pane shows logs instead of events.
+    /// Whether the bottom pane shows logs instead of events.
     pub bottom_logs: bool,
-    /// The tasks are those of the node, not of the service.
+    /// Whether the Tasks pane follows the selected node instead of the selected service.
     pub tasks_of_node: bool,
     split: Split,
 }
@@ -78,18 +79,18 @@ impl Default for Overview {
 }
 
 impl Overview {
-    /// The pane that has the keyboard.
+    /// Returns the focused pane.
     pub fn pane(&self) -> View {
         self.pane
     }
 
-    /// The pane that many after it.
+    /// Returns the pane `by` positions after the focused one, wrapping around.
     pub fn next(&self, by: isize) -> View {
         let at = PANES.iter().position(|p| *p == self.pane).unwrap_or(0);
         PANES[(at as isize + by).rem_euclid(PANES.len() as isize) as usize]
     }
 
-    /// Gives a pane the keyboard; what it shows decides what the others show.
+    /// Focuses a pane and updates what the dependent panes show.
     pub fn enter(&mut self, pane: View) {
         self.pane = pane;
         match self.pane {
@@ -101,13 +102,13 @@ impl Overview {
         }
     }
 
-    /// Whether a view is one of the panes.
+    /// Returns true if `view` has a pane on the Overview.
     pub fn has(&self, view: View) -> bool {
         PANES.contains(&view)
     }
 }
 
-/// Frame and names of columns.
+/// Rows taken by a pane's borders and column headings.
 const HEAD: u16 = 3;
 
 fn is_tabbed(area: Rect) -> bool {
@@ -115,12 +116,12 @@ fn is_tabbed(area: Rect) -> bool {
 }
 
 impl Screens {
-    /// Whether there is room for events and logs, and something in both.
+    /// Returns true if a log is open and fits next to the events.
     fn has_both(&self, columns: u16) -> bool {
         columns >= BESIDE && self.logs.log.is_some()
     }
 
-    /// Where the panes of the Overview are.
+    /// Returns the visible panes and their areas.
     pub fn panes(&self, area: Rect) -> Vec<(View, Rect)> {
         let pane = self.overview.pane;
         if self.overview.zoomed {
@@ -173,8 +174,8 @@ impl Screens {
         panes
     }
 
-    /// Rows of the panes on top and in the middle: what the events leave empty is theirs, if they have more
-    /// rows than they show.
+    /// Returns the heights of the top and middle panes after giving them any rows that they need
+    /// and the Events pane doesn't.
     fn grown(&self, all: u16, top: u16, middle: u16, wanted: (u16, u16)) -> (u16, u16) {
         if self.overview.bottom_logs {
             return (top, middle);
@@ -192,7 +193,7 @@ impl Screens {
         (top, grow(middle, wanted.1, split.middle))
     }
 
-    /// The tab at a place of a small screen.
+    /// Returns the tab at the given position. Only small terminals show tabs.
     pub fn tab(&self, area: Rect, x: u16, y: u16) -> Option<View> {
         let is_overview = self.view == View::Overview && !self.overview.zoomed;
         if !is_overview || !is_tabbed(area) || y != area.y {
@@ -205,7 +206,7 @@ impl Screens {
         })
     }
 
-    /// The edge at a place.
+    /// Returns the draggable border at the given position.
     pub fn edge(&self, area: Rect, x: u16, y: u16) -> Option<Edge> {
         if self.view != View::Overview {
             return None;
@@ -224,7 +225,7 @@ impl Screens {
         }
     }
 
-    /// Moves an edge to a place.
+    /// Moves a border to the given position.
     pub fn drag(&mut self, area: Rect, edge: Edge, x: u16, y: u16) {
         let rows = |from: u16| Some(y.saturating_sub(from));
         match edge {
@@ -237,7 +238,7 @@ impl Screens {
         }
     }
 
-    /// Draws the screen that is shown. The last `taken` rows are for something else.
+    /// Draws the current screen, leaving the bottom `taken` rows free.
     pub fn draw(&self, all: Cx<'_>, frame: &mut Frame<'_>, area: Rect, taken: u16) {
         let leader = self.leader(all.cluster);
         let cx = |view| self.cx(view, all, leader.as_ref());
@@ -254,7 +255,7 @@ impl Screens {
         let behind = (!self.has_both(frame.area().width)).then_some("Logs");
         let mut panes: Vec<_> =
             self.panes(area).into_iter().map(|(view, pane)| (view, above(pane))).collect();
-        // One without room for a row gives its own to the one above.
+        // If the lower pane is too short to show a row, give its space to the pane above.
         if is_tabbed(area)
             && let [(_, first), (_, second)] = panes.as_mut_slice()
             && second.height <= HEAD

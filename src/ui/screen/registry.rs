@@ -1,4 +1,4 @@
-//! The screens of a cluster, and those of all clusters together, made from the lists of kinds.
+//! Generates the structs that hold the screens, from the lists in [`super::kinds`].
 
 use crate::ui::screen::{
     Screen,
@@ -9,17 +9,17 @@ use crate::ui::screen::{
 
 macro_rules! screens {
     ($($(#[$when:meta])* $view:ident: $module:ident, $name:literal, $aliases:tt, $keys:tt;)*) => {
-        /// The screens of a cluster, and which of them is shown.
+        /// The screens of one cluster and the current view.
         pub(in crate::ui) struct Screens {
             pub view: View,
-            /// The views that Esc leads back through.
+            /// The navigation history that Esc goes back through.
             pub back: Vec<(View, TaskScope)>,
             pub overview: Overview,
             $($(#[$when])* pub $module: crate::ui::screen::$module::$view,)*
         }
 
         impl Screens {
-            /// The screens as they are at the start.
+            /// Creates the screens in their initial state, showing `view`.
             pub fn new(view: View) -> Self {
                 Self {
                     view,
@@ -29,7 +29,7 @@ macro_rules! screens {
                 }
             }
 
-            /// A screen, or of the Overview the pane that has the keyboard.
+            /// Returns the screen for a view. For the Overview, returns the focused pane.
             pub fn get(&self, view: View) -> &dyn Screen {
                 match view {
                     View::Overview => self.get(self.overview.pane()),
@@ -37,7 +37,7 @@ macro_rules! screens {
                 }
             }
 
-            /// As [`Screens::get`], to be changed.
+            /// The mutable version of [`Screens::get`].
             pub fn get_mut(&mut self, view: View) -> &mut dyn Screen {
                 match view {
                     View::Overview => self.get_mut(self.overview.pane()),
@@ -52,7 +52,7 @@ kinds!(screens);
 
 macro_rules! all_together {
     ($($over:ident: $module:ident, $name:literal, $aliases:tt;)*) => {
-        /// The screens of all clusters together, and which of them lies over those of the cluster.
+        /// The multi-cluster screens, at most one of which is active.
         #[derive(Default)]
         pub(in crate::ui) struct Together {
             pub over: Option<TogetherView>,
@@ -60,14 +60,14 @@ macro_rules! all_together {
         }
 
         impl Together {
-            /// The one that lies over the screens of the cluster.
+            /// Returns the active multi-cluster screen, which covers the cluster's own screens.
             pub fn screen(&self) -> Option<&dyn Screen> {
                 match self.over? {
                     $(TogetherView::$over => Some(&self.$module),)*
                 }
             }
 
-            /// As [`Together::screen`], to be changed.
+            /// The mutable version of [`Together::screen`].
             pub fn screen_mut(&mut self) -> Option<&mut dyn Screen> {
                 match self.over? {
                     $(TogetherView::$over => Some(&mut self.$module),)*

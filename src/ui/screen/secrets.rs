@@ -1,4 +1,4 @@
-//! Secrets: their age, their labels and who is given them.
+//! The Secrets screen, which shows each secret's age, labels, and the services that use it.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,6 @@ use crate::{
     },
 };
 
-/// The secrets.
 pub(in crate::ui) type Secrets = List<SecretKind>;
 
 pub(in crate::ui) struct SecretKind;

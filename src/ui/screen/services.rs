@@ -1,4 +1,4 @@
-//! Services: columns, colours, order.
+//! The Services screen.
 
 use std::{borrow::Cow, collections::HashSet};
 
@@ -25,18 +25,18 @@ use crate::{
     },
 };
 
-/// State of a service, the worst first.
+/// The health of a service, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     Down,
     Short,
-    /// The engine lists something of it that can't be read.
+    /// The engine lists the service, but its data can't be decoded.
     Unread,
     Busy,
     Well,
 }
 
-/// State of a service.
+/// Returns the health of a service.
 pub fn health(service: &Service, model: &Model) -> Health {
     if service.is_unread {
         return Health::Unread;
@@ -46,14 +46,14 @@ pub fn health(service: &Service, model: &Model) -> Health {
         .update
         .as_ref()
         .is_some_and(|u| matches!(u.state, UpdateState::Paused | UpdateState::RollbackPaused));
-    // What is wrong with it is told in one way everywhere; the figures alone go up and down.
+    // Use the triage findings so that all screens agree. Replica counts alone fluctuate.
     let found = model.troubled.get(&service.id);
     if stopped || found == Some(&Severity::Critical) {
         Health::Down
     } else if found == Some(&Severity::Warning) {
         Health::Short
     } else if service.is_updating() || !missing.none() {
-        // Short, and nothing is wrong with it: it is on its way.
+        // Replicas are missing but there is no finding, so the service is still converging.
         Health::Busy
     } else {
         Health::Well
@@ -66,7 +66,7 @@ impl Health {
         Cell::new(glyph, slot)
     }
 
-    /// Its glyph, and how that looks.
+    /// Returns the status glyph and its color.
     pub fn look(self) -> (&'static str, Slot) {
         match self {
             Self::Down => ("✗", Slot::Critical),
@@ -77,7 +77,7 @@ impl Health {
         }
     }
 
-    /// Colour of its name.
+    /// Returns the color for the service's name.
     pub fn slot(self) -> Slot {
         match self {
             Self::Down => Slot::Critical,
@@ -107,7 +107,7 @@ fn replicas(service: &Service, model: &Model) -> String {
     format!("{:<5} {}", format!("{part}/{whole}{word}"), bar(part, whole, cells))
 }
 
-/// Explains why a healthy service runs less than it is asked for: `1 done`, `0/1 next in 3h`.
+/// Explains why a healthy service runs fewer tasks than desired: `1 done`, `0/1 next in 3h`.
 pub fn resting(m: &Missing, now: Timestamp) -> Option<String> {
     let (part, whole) = (m.running, m.desired);
     if m.rests.waiting > 0 {
@@ -117,13 +117,15 @@ pub fn resting(m: &Missing, now: Timestamp) -> Option<String> {
     }
 }
 
-/// Number of tasks as they should be, and of all: one that is done or waits for its next run counts. From
-/// afar nothing else tells it from one that is down.
+/// Returns the numbers of healthy and desired tasks.
+///
+/// Tasks that have completed or are waiting for their next run count as healthy. Otherwise, the
+/// service would look down from a distance.
 pub fn well(m: &Missing) -> (u64, u64) {
     m.job.unwrap_or((m.running + m.rests.done + m.rests.waiting, m.desired))
 }
 
-/// Meaning of those figures where they are not of running tasks: `done`, `next in 3h`.
+/// Returns a label for counts that include idle tasks, such as `done` or `next in 3h`.
 pub fn meaning(m: &Missing, now: Timestamp) -> Option<String> {
     if let Some(next) = m.rests.next_run.filter(|_| m.rests.waiting > 0) {
         return Some(format!("next in {}", text::age(now.age(next))));
@@ -136,7 +138,7 @@ pub fn meaning(m: &Missing, now: Timestamp) -> Option<String> {
     }
 }
 
-/// Progress of its update.
+/// Returns a cell with the service's update status.
 pub(in crate::ui) fn update(service: &Service) -> Cell<'static> {
     let Some(update) = &service.update else { return Cell::dim("") };
     match &update.state {
@@ -150,11 +152,11 @@ pub(in crate::ui) fn update(service: &Service) -> Cell<'static> {
     }
 }
 
-/// The replicas that are left when the node with most of them is lost, where these are too few: none, or
-/// less than half.
+/// Returns a cell with the replicas that would survive the loss of the node that runs the most.
+/// The cell is empty unless fewer than half would survive.
 fn spare(service: &Service, model: &Model) -> Cell<'static> {
     match without_spare(&model.store, service) {
-        // One alone was asked for.
+        // A single replica is intentional, so it doesn't get a warning color.
         Some(loss) if loss.desired == 1 => Cell::dim("none"),
         Some(loss) if loss.is_whole() => Cell::new("none", Slot::Warn),
         Some(loss) => Cell::new(format!("{}/{}", loss.keeps, loss.desired), Slot::Warn),
@@ -162,13 +164,13 @@ fn spare(service: &Service, model: &Model) -> Cell<'static> {
     }
 }
 
-/// The ports of a service, as the docker CLI prints them.
+/// Formats the published ports like the Docker CLI.
 pub fn ports(service: &Service) -> String {
     let published = service.ports.iter().filter(|p| p.published > 0);
     published.map(port_in_words).collect::<Vec<_>>().join(" ")
 }
 
-/// As many published ports as there is room for, without what goes without saying.
+/// Formats the published ports to fit `room` columns, omitting defaults such as `/tcp`.
 fn ports_in_short(service: &Service, room: usize) -> String {
     let published = service.ports.iter().filter(|p| p.published > 0);
     let all = published.map(|p| match (p.published == p.target, &*p.protocol) {
@@ -195,11 +197,11 @@ fn port_in_words(port: &Port) -> String {
     }
 }
 
-/// The fields that a filter searches, in words.
-const SEARCHED: &str = "name, ID, stack, mode, replicas, severity, image with its digest, update, ports, \
+/// The searchable fields, as listed when a filter matches nothing.
+const SEARCHED: &str = "name, ID, stack, mode, replicas, severity, image and digest, update, ports, \
     labels, constraints, addresses, networks, secrets, configs, mounts";
 
-/// Texts that a filter searches.
+/// Returns the strings that a filter is matched against.
 pub fn texts<'a>(service: &'a Service, model: &'a Model) -> Vec<Cow<'a, str>> {
     let plain = |text: &'a str| Cow::Borrowed(text);
     let mut texts = vec![
@@ -214,12 +216,12 @@ pub fn texts<'a>(service: &'a Service, model: &'a Model) -> Vec<Cow<'a, str>> {
     texts.extend(model.troubled.get(&service.id).map(|severity| plain(severity.word())));
     for port in &service.ports {
         texts.push(Cow::Owned(port_in_words(port)));
-        // As the docker CLI prints and takes it.
+        // Also match the Docker CLI's output and `--publish` formats.
         let (from, to, protocol) = (port.published, port.target, &port.protocol);
         texts.push(Cow::Owned(format!("*:{from}->{to}/{protocol} {from}:{to}")));
         texts.push(plain(if port.mode == PublishMode::Host { "host" } else { "ingress" }));
     }
-    // The stack's own labels stand on every service of it.
+    // Skip the stack labels, which every service in a stack has.
     let labels = service.labels.iter().filter(|(key, _)| !key.starts_with("com.docker.stack."));
     texts.extend(labels.map(|(key, value)| Cow::Owned(format!("{key}={value}"))));
     texts.extend(service.constraints.iter().map(|constraint| plain(constraint)));
@@ -235,7 +237,6 @@ pub fn texts<'a>(service: &'a Service, model: &'a Model) -> Vec<Cow<'a, str>> {
     texts
 }
 
-/// The columns.
 pub const COLUMNS: &[Column<Service>] = &[
     Column {
         title: "",
@@ -308,7 +309,7 @@ pub const COLUMNS: &[Column<Service>] = &[
         right: false,
         cell: |s, _| {
             if s.is_unread {
-                Cell::new("can't be read", Slot::Warn)
+                Cell::new("unreadable", Slot::Warn)
             } else {
                 Cell::text(s.image_tag()).or(|room| image::shorten(s.image_tag(), room))
             }
@@ -356,26 +357,25 @@ pub const COLUMNS: &[Column<Service>] = &[
     },
 ];
 
-/// The kinds that are shown of a service: it is short or not by its tasks and their nodes.
+/// The object kinds that the rows depend on. A service's health depends on its tasks and nodes.
 const SHOWN: &[Kind] = &[Kind::Swarm, Kind::Services, Kind::Tasks, Kind::Nodes];
 
-/// The services.
+/// The state of the Services screen.
 pub struct Services {
-    /// The list.
     pub table: Table<ServiceId>,
-    /// Only those that use this, or belong to it.
+    /// If set, only services that use or belong to this object are listed.
     of: Option<Subject>,
 }
 
 impl Services {
-    /// Lists the services that use something.
+    /// Lists the services that use or belong to an object, or all services if `of` is `None`.
     pub fn open(&mut self, of: Option<Subject>) {
         self.of = of;
         self.table.set_filter("");
         self.table.reset();
     }
 
-    /// Lists all services again.
+    /// Clears the scope so that all services are listed.
     pub fn open_all(&mut self) {
         if self.of.take().is_some() {
             self.table.stale();
@@ -424,7 +424,9 @@ impl Screen for Services {
         let (cluster, table) = (cx.cluster, &self.table);
         let name = match &self.of {
             None => "Services".to_owned(),
-            Some(Subject::Stack(stack)) if stack.is_empty() => "Services of no stack".to_owned(),
+            Some(Subject::Stack(stack)) if stack.is_empty() => {
+                "Services without a stack".to_owned()
+            }
             Some(of) => {
                 let name = cluster.model.store.name_of(of);
                 format!("Services of {} {}", of.kind(), text::clean(&name))
@@ -440,8 +442,8 @@ impl Screen for Services {
         if table.rows().is_empty() {
             let nothing = match (&unknown, &self.of) {
                 (Some(unknown), _) => unknown,
-                (None, None) => "no services yet: docker service create …",
-                (None, Some(_)) => "no service uses it",
+                (None, None) => "no services yet; create one with docker service create",
+                (None, Some(_)) => "not used by any service",
             };
             let hidden = table.hidden("services", SEARCHED);
             return empty(cluster, frame, inner, hidden, nothing);

@@ -1,4 +1,4 @@
-//! Stacks: the health of what was deployed together; the services of no stack are one of them.
+//! The Stacks screen. Services that belong to no stack are grouped in one extra row.
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
@@ -20,21 +20,20 @@ use crate::{
     },
 };
 
-/// The stacks.
 pub(in crate::ui) type Stacks = List<StackKind>;
 
-/// One line.
 #[derive(Clone, Debug)]
 pub(in crate::ui) struct StackRow {
     name: Arc<str>,
     services: Vec<ServiceId>,
     progress: StackProgress,
-    /// The worst that was found of its services.
+    /// The severity and message of the worst problem among the stack's services.
     worst: Option<(Severity, String)>,
     images: String,
-    /// When the spec of one of its services was last changed.
+    /// The time of the latest change to any of the stack's service specs.
     changed: Option<Timestamp>,
-    /// Number of services that differ from the last deploy, those that are gone included; of how many; and how.
+    /// Drift since the last deploy: the number of changed or removed services, the total number of
+    /// services, and a summary.
     drift: Option<(usize, usize, String)>,
 }
 
@@ -45,7 +44,7 @@ impl Row for StackRow {
     }
 }
 
-/// The state of a stack, the worst first.
+/// Returns a stack's status glyph, color, and sort rank. The worst state has the lowest rank.
 fn health(row: &StackRow) -> (&'static str, Slot, i64) {
     let progress = &row.progress;
     match row.worst.as_ref().map(|(severity, _)| *severity) {
@@ -62,13 +61,13 @@ fn name(row: &StackRow) -> &str {
     if row.name.is_empty() { "(no stack)" } else { &row.name }
 }
 
-/// A part of a whole, in the colour of what is wrong with it.
+/// Returns a ratio cell, which takes the stack's health color if the count falls short.
 fn pair(row: &StackRow, part: u64, whole: u64) -> Cell<'static> {
     let slot = if part < whole { health(row).1 } else { Slot::Text };
     Cell::new(format!("{part}/{whole}"), slot)
 }
 
-/// Images by their last part, with the versions in use: `api:1.8 web:2.3,2.4`.
+/// Lists images by their last path component and the versions in use: `api:1.8 web:2.3,2.4`.
 fn images(stack: &crate::cluster::Stack) -> String {
     let mut said: Vec<(&str, Vec<&str>)> = Vec::new();
     for image in &stack.images {
@@ -86,7 +85,7 @@ fn images(stack: &crate::cluster::Stack) -> String {
     said.iter().map(one).collect::<Vec<_>>().join(" ")
 }
 
-/// The worst problem of the services of each stack, those folded into another included.
+/// Returns the worst problem of each stack, including problems folded into another problem.
 fn worst_by_stack(cluster: &Cluster) -> HashMap<&str, &Problem> {
     let store = &cluster.model.store;
     let mut worst = HashMap::new();
@@ -94,7 +93,7 @@ fn worst_by_stack(cluster: &Cluster) -> HashMap<&str, &Problem> {
         let folded = problem.folded.iter().map(|folded| &folded.subject);
         for subject in [&problem.subject].into_iter().chain(folded) {
             if let Some(service) = subject.service().and_then(|id| store.service(id)) {
-                // The worst come first.
+                // Problems are sorted worst first, so keep the first one.
                 worst.entry(service.stack.as_deref().unwrap_or_default()).or_insert(problem);
             }
         }
@@ -110,8 +109,7 @@ impl ListKind for StackKind {
     const TITLE: &'static str = "Stacks";
     const FROM: &'static [Kind] = &[Kind::Swarm, Kind::Services, Kind::Tasks, Kind::Nodes];
     const PART: Part = Part::Services;
-    const NOTHING: &'static str =
-        "no services yet, and so no stacks; to deploy one: :stack deploy FILE NAME";
+    const NOTHING: &'static str = "no stacks yet; deploy one with :stack deploy FILE NAME";
     const SEARCHED: &'static str = "name, images, problems, services";
     const COLUMNS: &'static [Column<StackRow>] = &[
         column(
@@ -146,7 +144,7 @@ impl ListKind for StackKind {
             0,
             true,
             |r, _| match &r.progress {
-                // Jobs that have ended.
+                // The stack has only completed jobs.
                 tasks if tasks.desired == 0 && tasks.done > 0 => {
                     Cell::dim(format!("{} done", tasks.done))
                 }
@@ -172,7 +170,7 @@ impl ListKind for StackKind {
                 Some((differ, all, said)) => {
                     let of_all = format!("{differ}/{all}");
                     let whole = format!("{of_all} {said}");
-                    // A beginning of the words says more than none of them.
+                    // A truncated summary is more useful than no summary.
                     Cell::dim(whole.clone())
                         .or(move |width| if width < 12 { &of_all } else { &whole }.clone())
                 }
@@ -216,8 +214,8 @@ impl ListKind for StackKind {
                 let services = stack.services.iter().filter_map(|id| store.service(id));
                 let drift = store.drift(&stack.name).map(|drift| {
                     let unfinished = drift.unfinished.as_ref().map(|one| match one.is_under_way {
-                        true => "deploy under way".to_owned(),
-                        false => "deploy unfinished".to_owned(),
+                        true => "deploy in progress".to_owned(),
+                        false => "deploy incomplete".to_owned(),
                     });
                     let newest = unfinished.or_else(|| Some(drift.newest()?.brief(&stack.name)));
                     let gone = drift.services.iter().filter(|one| one.is_gone).count();
@@ -235,7 +233,7 @@ impl ListKind for StackKind {
                 }
             })
             .collect();
-        // The services of none come last.
+        // Services without a stack come last.
         rows.sort_by(|a, b| {
             a.name.is_empty().cmp(&b.name.is_empty()).then_with(|| natural(&a.name, &b.name))
         });

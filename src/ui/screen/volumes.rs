@@ -1,4 +1,5 @@
-//! Volumes, as the mounts of services name them: who uses them, and which nodes hold their data.
+//! The Volumes screen. Volumes are derived from service mounts and shown with the services that
+//! use them and the nodes that hold their data.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -17,16 +18,14 @@ use crate::{
     },
 };
 
-/// The volumes.
 pub(in crate::ui) type Volumes = List<VolumeKind>;
 
-/// One line.
 #[derive(Clone, Debug)]
 pub(in crate::ui) struct VolumeRow {
     volume: Volume,
-    /// Host names of the nodes that hold data of it.
+    /// Hostnames of the nodes that hold the volume's data.
     nodes: Vec<String>,
-    /// Names of the services that mount it.
+    /// Names of the services that mount the volume.
     services: Vec<Arc<str>>,
 }
 
@@ -37,16 +36,16 @@ impl Row for VolumeRow {
     }
 }
 
-/// The place of its data: on each node its own, or wherever the driver keeps them.
+/// Describes where a volume's data is stored.
 pub(in crate::ui) fn place(volume: &Volume) -> &'static str {
     match (volume.is_cluster, volume.is_local()) {
-        (true, _) => "the Swarm's own (CSI)",
-        (_, true) => "each node has its own",
-        _ => "as its driver has it",
+        (true, _) => "cluster volume (CSI)",
+        (_, true) => "local to each node",
+        _ => "managed by the driver",
     }
 }
 
-/// Names, of which as many are shown as there is room for.
+/// Returns a cell that shows as many of the space-separated names as fit.
 fn some(names: String) -> Cell<'static> {
     Cell::text(names.clone()).or(move |room| text::some_words(&names, room))
 }
@@ -92,7 +91,7 @@ impl ListKind for VolumeKind {
             0,
             false,
             |r, _| match r.nodes.len() {
-                0 => Cell::dim("no node that is known"),
+                0 => Cell::dim("no known node"),
                 _ => some(r.nodes.join(" ")),
             },
             |r, _| Key::Number(-(r.nodes.len() as i64)),

@@ -1,4 +1,4 @@
-//! Clusters: all that are open, the managers of one, and the problems and events of all.
+//! Draws the Clusters screen.
 
 use ratatui::{
     Frame,
@@ -53,7 +53,7 @@ const fn column<R>(
     right: bool,
     cell: for<'a> fn(&'a R, &'a crate::ui::Model) -> Cell<'a>,
 ) -> Column<R> {
-    // These tables have one order.
+    // These tables can't be sorted, so the sort key is a constant.
     Column { title, min, max, shed, right, cell, key: |_, _| Key::Number(0) }
 }
 
@@ -98,12 +98,12 @@ const MANAGERS: &[Column<ManagerRow>] = &[
     column("NODE", (5, 16), 1, false, |r, _| Cell::text(&*r.node)),
     column("STATE", (6, 14), 0, false, |r, _| Cell::new(r.state, r.slot)),
     column("RTT", (3, 8), 2, true, |r, _| Cell::dim(&*r.round_trip)),
-    column("BY", (14, 40), 3, false, |r, _| {
+    column("TRANSPORT", (14, 40), 3, false, |r, _| {
         let is_safe = r.way.is_none_or(Way::is_safe);
         let said = r.way.map_or(String::new(), |way| way.to_string());
         Cell::new(said, if is_safe { Slot::Dim } else { Slot::Warn })
     }),
-    column("WHY", (30, 300), 0, false, |r, _| Cell::new(&*r.note, r.slot)),
+    column("REASON", (30, 300), 0, false, |r, _| Cell::new(&*r.note, r.slot)),
 ];
 
 const PROBLEMS: &[Column<ClusterProblem>] = &[
@@ -112,7 +112,7 @@ const PROBLEMS: &[Column<ClusterProblem>] = &[
     }),
     column("CLUSTER", (6, 20), 0, false, |r, _| Cell::new(&*r.name, Slot::Title)),
     column("SINCE", (4, 8), 1, true, |r, _| Cell::dim(r.since.clone())),
-    column("WHAT", (20, 300), 0, false, |r, _| {
+    column("PROBLEM", (20, 300), 0, false, |r, _| {
         Cell::text(&*r.message).or(|room| words::briefly(&r.object, &r.brief, &r.message, room))
     }),
 ];
@@ -121,7 +121,7 @@ const EVENTS: &[Column<ClusterEvent>] = &[
     column("TIME", (8, 8), 0, false, |r, _| Cell::dim(r.at.clock())),
     column("CLUSTER", (6, 20), 0, false, |r, _| Cell::new(&*r.name, Slot::Title)),
     column("NAME", (8, 28), 1, false, |r, _| Cell::text(&*r.object)),
-    column("WHAT", (10, 300), 0, false, |r, _| {
+    column("EVENT", (10, 300), 0, false, |r, _| {
         let slot = match r.gravity {
             Gravity::Quiet => Slot::Dim,
             Gravity::Note => Slot::Info,
@@ -132,7 +132,6 @@ const EVENTS: &[Column<ClusterEvent>] = &[
     }),
 ];
 
-/// Draws the view.
 pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let clusters = all.clusters.rows().len() as u16 + 3;
     let managers = all.managers.rows().len() as u16 + 3;
@@ -165,12 +164,12 @@ pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'
         (&all.managers, MANAGERS),
         (all.pane == ClustersPane::Managers, false),
         title,
-        "none is known yet",
+        "no known managers yet",
     );
-    // Problems and events side by side where there is room, else the one with the keyboard.
+    // Show problems and events side by side if they fit. Otherwise, show the focused one.
     let focus = all.pane;
-    let p_title = plain(cluster, "Problems of all", all.problems.rows().len());
-    let mut e_title = plain(cluster, "Events of all", all.events.rows().len());
+    let p_title = plain(cluster, "All problems", all.problems.rows().len());
+    let mut e_title = plain(cluster, "All events", all.events.rows().len());
     e_title.extend(missed(cluster, all.events.missed()));
     let are_well = all.clusters.rows().iter().all(|row| row.health == ClusterHealth::Ok);
     let draw_problems = |frame: &mut Frame<'_>, area, title| {
@@ -181,7 +180,11 @@ pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'
             (&all.problems, PROBLEMS),
             (focus == ClustersPane::Problems, false),
             title,
-            if are_well { "· no problems in any cluster" } else { "none in what can be seen" },
+            if are_well {
+                "· no problems in any cluster"
+            } else {
+                "no problems in the available data"
+            },
         );
     };
     let draw_events = |frame: &mut Frame<'_>, area, title| {
@@ -192,7 +195,7 @@ pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'
             (&all.events, EVENTS),
             (focus == ClustersPane::Events, false),
             title,
-            "nothing has happened since skep began to watch",
+            "no events since skep started",
         );
     };
     if area.width >= 140 {
@@ -224,7 +227,7 @@ fn pane<R: Row>(
     frame: &mut Frame<'_>,
     area: Rect,
     (table, columns): (&Table<R>, &[Column<R>]),
-    // Whether it has the keyboard, and whether its cursor shows without.
+    // `keeps_cursor` shows the cursor even when the pane is not focused.
     (focused, keeps_cursor): (bool, bool),
     title: Line<'_>,
     nothing: &'static str,

@@ -1,5 +1,5 @@
-//! The view of all clusters together: a line each, the managers of the one under the cursor, and the
-//! problems and events of all.
+//! The Clusters screen. It shows one row per cluster, the managers of the selected cluster, and the
+//! problems and events of all clusters.
 
 pub(in crate::ui) mod draw;
 pub(in crate::ui) mod rows;
@@ -22,18 +22,19 @@ use crate::{
     },
 };
 
-/// Between two looks at all clusters, while nobody presses a key: of fifty there is always news.
+/// The refresh interval when there is no user input. With fifty clusters, updates never stop.
 const REFRESH: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// A list of more problems than this shifts with every look: nobody can read along, and all its rows go over the link.
+/// A problem list longer than this is throttled. Otherwise, it would shift on every refresh, which
+/// makes it hard to read and resends every row to the terminal.
 const MANY: usize = 20;
-/// Time for which such a list stands still, unless something critical comes or goes.
+/// How long a throttled problem list stays frozen, unless its critical problems change.
 const STILL: std::time::Duration = std::time::Duration::from_secs(3);
 
-/// Number of clusters that fit a small screen and keep their order. With more, the worst come first.
+/// Up to this many clusters fit a small terminal and keep their order. More are sorted worst first.
 const FEW: usize = 6;
 
-/// Its panes.
+/// A pane of the Clusters screen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClustersPane {
     #[default]
@@ -48,7 +49,7 @@ impl ClustersPane {
         [Self::Clusters, Self::Managers, Self::Problems, Self::Events];
 }
 
-/// The state of the view.
+/// The state of the Clusters screen.
 pub(in crate::ui) struct Clusters {
     pub pane: ClustersPane,
     pub clusters: Table<ClusterRow>,
@@ -56,7 +57,7 @@ pub(in crate::ui) struct Clusters {
     pub problems: Table<ClusterProblem>,
     pub events: Table<ClusterEvent>,
     pub refreshed: Option<Timestamp>,
-    /// When the problems were last set.
+    /// When the problem list was last updated.
     listed: Option<Timestamp>,
 }
 
@@ -75,14 +76,14 @@ impl Default for Clusters {
 }
 
 impl Clusters {
-    /// Moves the keyboard to another part of the view.
+    /// Moves the focus by `by` panes, wrapping around.
     fn turn(&mut self, by: isize) {
         let all = ClustersPane::ALL;
         let at = all.iter().position(|p| *p == self.pane).unwrap_or(0);
         self.pane = all[(at as isize + by).rem_euclid(all.len() as isize) as usize];
     }
 
-    /// Lists the problems of all clusters, the most urgent first.
+    /// Updates the problem list, sorted by urgency.
     fn list(&mut self, mut problems: Vec<ClusterProblem>, now: Timestamp) {
         problems.sort_by(|a, b| {
             let first = (b.severity, b.in_front).cmp(&(a.severity, a.in_front));
@@ -101,7 +102,7 @@ impl Clusters {
         }
     }
 
-    /// Where Enter leads: to a cluster, and to an object there.
+    /// Returns the cluster, and optionally the object, that Enter opens.
     fn target(&self) -> Option<(ClusterNo, Option<Subject>)> {
         match self.pane {
             ClustersPane::Clusters | ClustersPane::Managers => {
@@ -117,7 +118,7 @@ impl Clusters {
     }
 }
 
-/// Its keys in the footer.
+/// The key hints shown in the footer.
 const FOOTER: &[(Act, &str)] = &[
     (Act::Enter, "open"),
     (Act::NextPane, "next pane"),
@@ -134,7 +135,7 @@ impl Screen for Clusters {
 
     fn refresh(&mut self, cx: Cx<'_>) {
         let (clusters, now) = (cx.open(), cx.cluster.now);
-        // It looks at every cluster: once a second is enough for what is only heard.
+        // A refresh visits every cluster, so limit background updates to one per second.
         if self.refreshed.is_some_and(|at| at.age(now) < REFRESH) {
             return;
         }
@@ -143,7 +144,7 @@ impl Screen for Clusters {
         let mut rows: Vec<_> = clusters.clone().map(|b| cluster_row(b, b.no == shown)).collect();
         let count = rows.len();
         if count > FEW {
-            // Warnings come and go: they move no row.
+            // Warnings are often transient, so they don't affect the order.
             rows.sort_by_key(|row| row.health.min(ClusterHealth::Connecting));
         }
         self.clusters.set(rows, count, 0, now);
@@ -194,7 +195,7 @@ impl Screen for Clusters {
     }
 
     fn rows_mut(&mut self) -> Option<&mut dyn Rows> {
-        // What the user does is done at once.
+        // User input must take effect immediately.
         self.stale();
         Some(match self.pane {
             ClustersPane::Clusters => &mut self.clusters,
@@ -204,7 +205,7 @@ impl Screen for Clusters {
         })
     }
 
-    /// No action here is for an object: Enter opens it in its cluster.
+    /// Always returns `None`. To act on an object, the user first opens its cluster with Enter.
     fn subject(&self, _: &Cluster) -> Option<Subject> {
         None
     }

@@ -1,4 +1,4 @@
-//! Rows of the view of all clusters: the clusters, the managers of one, the problems and events of all.
+//! Builds the cluster, manager, problem, and event rows of the Clusters screen.
 
 use crate::{
     cluster::{Entry, Gravity, NodeId, Subject, Timestamp},
@@ -18,10 +18,9 @@ use crate::{
     },
 };
 
-/// Events of all clusters that are kept in sight.
+/// Maximum number of events shown across all clusters.
 const EVENTS: usize = 500;
 
-/// A cluster's line.
 #[derive(Clone, Debug)]
 pub struct ClusterRow {
     pub no: ClusterNo,
@@ -32,17 +31,16 @@ pub struct ClusterRow {
     pub running: Option<u64>,
     pub critical: usize,
     pub warnings: usize,
-    /// Age of the data, if there is any.
+    /// The age of the data, or `None` if none has been received.
     pub age: Option<std::time::Duration>,
     pub manager: String,
     pub read_only: bool,
     pub production: bool,
     pub current: bool,
-    /// The worst problem, or why the link is lost.
+    /// The worst problem, or the reason the connection was lost.
     pub worst: String,
 }
 
-/// A manager's line.
 #[derive(Clone, Debug)]
 pub struct ManagerRow {
     pub endpoint: String,
@@ -54,7 +52,7 @@ pub struct ManagerRow {
     pub note: String,
 }
 
-/// A problem of some cluster.
+/// A row in the combined problem list.
 #[derive(Clone, Debug)]
 pub struct ClusterProblem {
     pub cluster: ClusterNo,
@@ -65,20 +63,21 @@ pub struct ClusterProblem {
     pub object: String,
     pub message: String,
     pub brief: String,
-    /// It is new, or nothing else can be seen.
+    /// Whether the problem sorts first within its severity, because it is new or blocks all other
+    /// data.
     pub in_front: bool,
     pub since: String,
     pub subject: Subject,
 }
 
 impl ClusterProblem {
-    /// Its urgency, the same as that of the problem itself.
+    /// Returns the same sort key as the underlying problem.
     pub(super) fn urgency(&self) -> (Urgency, &str, &'static str) {
         (self.urgency, &self.object, self.rule)
     }
 }
 
-/// An event of some cluster.
+/// A row in the combined event list.
 #[derive(Clone, Debug)]
 pub struct ClusterEvent {
     pub cluster: ClusterNo,
@@ -129,7 +128,7 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
         (_, ClusterHealth::Silent | ClusterHealth::Unknown) if cluster.is_live() => {
             cluster.model.live().unread().sentence()
         }
-        // The column is narrow, and the managers' pane names the endpoint.
+        // Strip the endpoint. The column is narrow, and the Managers pane already shows it.
         (LinkState::Lost { endpoint, .. }, _) => cluster
             .why_lost()
             .map(|why| why.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&why).to_owned()),
@@ -155,7 +154,7 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
     }
 }
 
-/// The managers skep was told of, then those the Swarm itself names.
+/// Returns rows for the configured managers, followed by the others that the Swarm reports.
 pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
     let store = &cluster.model.store;
     let mut rows: Vec<ManagerRow> = cluster
@@ -172,14 +171,14 @@ pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
                     ("ready", Slot::Text, took(*round_trip), String::new())
                 }
                 Reach::Out { why } | Reach::Worker { why } => {
-                    ("out", Slot::Critical, String::new(), why.clone())
+                    ("unavailable", Slot::Critical, String::new(), why.clone())
                 }
             };
             let hostname = |id: &std::sync::Arc<str>| {
                 let id = NodeId::from(&**id);
                 store.node(&id).map_or_else(String::new, |n| n.hostname.to_string())
             };
-            // The reason begins with the endpoint, which stands in its own column.
+            // The reason starts with the endpoint, which already has its own column.
             let own = format!("{}: ", line.endpoint);
             ManagerRow {
                 endpoint: line.endpoint.clone(),
@@ -198,7 +197,7 @@ pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
     rows.extend(unconfigured.map(|node| {
         let host = node.manager.as_ref().map_or("", |m| &*m.addr);
         let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
-        // An endpoint that has not answered yet may be this very manager.
+        // An endpoint that has not responded yet may refer to this same manager.
         let maybe = cluster
             .link
             .managers
@@ -207,15 +206,13 @@ pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
         ManagerRow {
             endpoint: host.to_owned(),
             node: node.hostname.to_string(),
-            state: if maybe.is_some() { "as above" } else { "not configured" },
+            state: if maybe.is_some() { "see above" } else { "not configured" },
             slot: Slot::Dim,
             round_trip: String::new(),
             way: None,
             note: match maybe {
                 Some(_) => String::new(),
-                None => {
-                    "a manager of this Swarm; -H or the config file would let skep use it".into()
-                }
+                None => "to use this manager, add it with -H or in the config file".into(),
             },
         }
     }));
@@ -236,7 +233,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
         since: words::since(p, cluster.model.now),
         subject: p.subject.clone(),
     };
-    // Lost quorum is a problem of its own: the lost link needs no second row.
+    // Quorum loss is already listed as a problem, so don't add a row for the lost connection.
     let told = cluster.leaderless().is_some() && cluster.loud().any(|p| p.rule == "quorum-lost");
     let lost = match &cluster.link.state {
         LinkState::Lost { why, .. } if !told => Some(ClusterProblem {
@@ -246,7 +243,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
             urgency: Urgency::MOST,
             rule: "link",
             object: String::new(),
-            message: format!("can't be seen: {why}"),
+            message: format!("unreachable: {why}"),
             brief: String::new(),
             in_front: true,
             since: cluster.link.last_heard.map_or(String::new(), |_| text::age(cluster.data_age())),
@@ -257,13 +254,13 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
     lost.into_iter().chain(cluster.loud().map(row)).collect()
 }
 
-/// The newest events of all, the newest last: of thousands only these become rows.
+/// Returns rows for the most recent events across all clusters, oldest first.
 pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> Vec<ClusterEvent> {
     let mut events: Vec<(Timestamp, &Cluster, &Entry)> = Vec::new();
     for cluster in clusters {
         let journal = cluster.model.store.journal().iter();
         let skip = journal.len().saturating_sub(EVENTS);
-        // By our clock, so that clusters with other clocks are in order.
+        // Convert to the local clock so that events from clusters with clock skew sort correctly.
         let at = |e: &Entry| e.at.shifted(-cluster.link.skew);
         events.extend(journal.skip(skip).map(|e| (at(e), cluster, e)));
     }
@@ -282,7 +279,7 @@ pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> 
     newest.map(row).collect()
 }
 
-/// An age, as the tables write it.
+/// Formats an age for a table cell. `None` becomes an empty string.
 pub(in crate::ui) fn age(age: Option<std::time::Duration>) -> String {
     age.map_or(String::new(), text::age)
 }

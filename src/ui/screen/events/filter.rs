@@ -1,4 +1,4 @@
-//! Filter of the events: object, kind, severity and period.
+//! Filters events by object, kind, severity, and time period.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,32 +7,28 @@ use crate::{
     text::age,
 };
 
-/// The least gravity of events to show.
+/// The minimum severity of the events to show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Least {
-    /// All.
     #[default]
     All,
-    /// Changes to services, nodes and other objects, without the states of tasks.
+    /// Changes to services, nodes, and other objects, excluding task state changes.
     Changes,
     /// Failures only.
     Bad,
 }
 
-/// Periods for which events are shown and counted, in seconds, the shortest first; after them comes all
-/// there is.
+/// The selectable time periods in seconds, shortest first. An index past the end means no limit.
 const PERIODS: [u64; 4] = [600, 3_600, 6 * 3_600, 24 * 3_600];
 
-/// A filter of the events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventFilter {
-    /// Only about this.
+    /// If set, only events about this object are shown. Also holds the object's name.
     pub object: Option<(Subject, Arc<str>)>,
-    /// Only of this kind.
+    /// If set, only events of this kind are shown.
     pub kind: Option<Arc<str>>,
-    /// Only if so bad.
     pub least: Least,
-    /// Index into the periods.
+    /// An index into `PERIODS`.
     period: usize,
 }
 
@@ -43,22 +39,22 @@ impl Default for EventFilter {
 }
 
 impl EventFilter {
-    /// Whether nothing is left out.
+    /// Returns true if the filter hides nothing.
     pub fn is_open(&self) -> bool {
         *self == Self::default()
     }
 
-    /// The period that is shown; `None` for all there is.
+    /// Returns the selected period, or `None` if there is no limit.
     pub fn period(&self) -> Option<Duration> {
         PERIODS.get(self.period).map(|secs| Duration::from_secs(*secs))
     }
 
-    /// The period, for the title.
+    /// Formats the period for the pane title.
     pub fn period_in_words(&self) -> String {
         self.period().map_or("any time".to_owned(), |period| format!("last {}", age(period)))
     }
 
-    /// Whether an entry is shown.
+    /// Returns true if the entry passes the filter.
     pub fn passes(&self, entry: &Entry, now: Timestamp) -> bool {
         let about = |subject: &Subject| match (subject, &entry.subject) {
             (Subject::Service(id), Subject::Task(_, of)) => id == of,
@@ -77,27 +73,27 @@ impl EventFilter {
             && self.is_in_period(entry, now)
     }
 
-    /// Whether an entry is of the period that is shown.
+    /// Returns true if the entry falls within the selected period.
     pub fn is_in_period(&self, entry: &Entry, now: Timestamp) -> bool {
         self.period().is_none_or(|period| entry.at.age(now) <= period)
     }
 
-    /// Whether a longer or a shorter time can be chosen.
+    /// Returns true if a longer period is available, or a shorter one if `longer` is false.
     pub fn can_zoom(&self, longer: bool) -> bool {
         if longer { self.period < PERIODS.len() } else { self.period > 0 }
     }
 
-    /// Only about this object, or about all again.
+    /// Restricts the filter to `object`, or clears the restriction if one is already set.
     pub fn turn_object(&mut self, object: Option<(Subject, Arc<str>)>) {
         self.object = object.filter(|_| self.object.is_none());
     }
 
-    /// Only of this kind, or of all again.
+    /// Restricts the filter to `kind`, or clears the restriction if one is already set.
     pub fn turn_kind(&mut self, kind: Option<Arc<str>>) {
         self.kind = kind.filter(|_| self.kind.is_none());
     }
 
-    /// Only changes, only failures, all again.
+    /// Cycles through all events, changes only, and failures only.
     pub fn turn_least(&mut self) {
         self.least = match self.least {
             Least::All => Least::Changes,
@@ -106,14 +102,14 @@ impl EventFilter {
         };
     }
 
-    /// A longer or a shorter period; they do not wrap.
+    /// Selects the next longer or shorter period, without wrapping around.
     pub fn zoom(&mut self, longer: bool) {
         if self.can_zoom(longer) {
             self.period = if longer { self.period + 1 } else { self.period - 1 };
         }
     }
 
-    /// Description for the title.
+    /// Describes the active filters for the pane title.
     pub fn words(&self) -> String {
         let mut words = Vec::new();
         words.extend(self.object.as_ref().map(|(_, name)| format!("only {name}")));

@@ -1,4 +1,4 @@
-//! Events: the engine's own, and the task transitions skep derived.
+//! The Events screen, which shows engine events and the task transitions that skep derives.
 
 pub(in crate::ui) mod filter;
 
@@ -39,7 +39,7 @@ fn slot(entry: &Entry) -> Slot {
     }
 }
 
-/// Texts that a filter searches.
+/// Returns the strings that a filter is matched against.
 pub fn texts(entry: &Entry) -> [&str; 4] {
     [&entry.kind, &entry.name, &entry.text, entry.who.as_deref().unwrap_or_default()]
 }
@@ -73,7 +73,7 @@ const COLUMNS: &[Column<Entry>] = &[
         key: |e, _| Key::text(&*e.name),
     },
     Column {
-        title: "WHAT",
+        title: "EVENT",
         min: 10,
         max: 300,
         shed: 0,
@@ -99,16 +99,17 @@ fn exit_code_first(text: &str) -> String {
     reordered.unwrap_or_else(|| text.to_owned())
 }
 
-/// `12 failures from 8s on`: what it led to, before what it was, for that may be long.
+/// Summarizes the failures that followed an event, such as `12 failures after 8s`. The summary is
+/// shown before the event text, which may be truncated.
 fn led_to(entry: &Entry, effect: &Consequence) -> String {
     let after = text::age(entry.at.age(effect.first));
     match effect.failures {
         1 => format!("1 failure after {after}"),
-        n => format!("{n} failures from {after} on"),
+        n => format!("{n} failures after {after}"),
     }
 }
 
-/// A journal entry by its time and number.
+/// Identifies a journal entry by timestamp and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventRow(pub (Timestamp, u64));
 
@@ -119,7 +120,7 @@ impl Row for EventRow {
     }
 }
 
-/// The events.
+/// The state of the Events screen.
 pub struct Events {
     pub(in crate::ui) table: Table<EventRow>,
     filter: EventFilter,
@@ -132,7 +133,7 @@ impl Default for Events {
 }
 
 impl Events {
-    /// The entry under the cursor.
+    /// Returns the entry under the cursor.
     pub fn entry<'c>(&self, cluster: &'c Cluster) -> Option<&'c Entry> {
         cluster.model.store.journal().get(self.table.current()?.0)
     }
@@ -146,7 +147,7 @@ impl Screen for Events {
     fn refresh(&mut self, cx: Cx<'_>) {
         let (model, now) = (&cx.cluster.model, cx.cluster.now);
         let (journal, text) = (model.store.journal(), &self.table.filter);
-        // As time passes the oldest leave the period.
+        // Rebuild when the oldest row ages out of the period, even if the journal is unchanged.
         let oldest = self.table.rows().first().and_then(|row| journal.get(row.0));
         let is_over = oldest.is_some_and(|entry| !self.filter.is_in_period(entry, model.now));
         if !is_over && self.table.is_fresh(model.journal_stamp(), now) {
@@ -175,7 +176,7 @@ impl Screen for Events {
         head.extend(missed(cluster, table.missed()));
         let filtered = self.filter.words();
         if !filtered.is_empty() {
-            let said = format!("{} · Esc all ", text::clean(&filtered));
+            let said = format!("{} · Esc clear ", text::clean(&filtered));
             head.push_span(Span::styled(said, cluster.style(Slot::Info)));
         }
         if cx.full && self.filter.period().is_none() {
@@ -196,8 +197,8 @@ impl Screen for Events {
             inner = Rect { y: inner.y + 2, height: inner.height - 2, ..inner };
         }
         if table.rows().is_empty() {
-            let nothing = "nothing has happened since skep began to watch";
-            let mut hidden = table.hidden("events", "kind, name, what happened, who did it");
+            let nothing = "no events since skep started";
+            let mut hidden = table.hidden("events", "kind, name, message, user");
             if let Some(hidden) = hidden.as_mut().filter(|_| !filtered.is_empty()) {
                 hidden.also(&filtered);
             }
@@ -228,7 +229,7 @@ impl Screen for Events {
         match act {
             Act::OnlyTask => {
                 let of = |subject: &_| match subject {
-                    // Of a task all that its service went through: that is the story.
+                    // For a task, show the events of its whole service, which provide the context.
                     Subject::Task(_, service) => {
                         let known = cluster.model.store.service(service).map(|s| s.name.clone());
                         (Subject::Service(service.clone()), known)
@@ -290,7 +291,7 @@ impl Screen for Events {
     }
 }
 
-/// Sparkline of the last minutes, where there is room in the title.
+/// Returns sparklines of recent failures and running tasks, if they fit in the title.
 fn trends(cluster: &Cluster, width: u16) -> Vec<Span<'static>> {
     let failed = trend::failures(cluster.model.store.journal(), cluster.model.now, RECENT);
     let running = cluster.trend.running();
@@ -311,15 +312,15 @@ fn trends(cluster: &Cluster, width: u16) -> Vec<Span<'static>> {
     spans
 }
 
-/// Minutes of the small charts.
+/// The number of minutes that the sparklines cover.
 const RECENT: usize = 30;
 
 const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
-/// Where all there is is shown, the chart is of no shorter period.
+/// The minimum period that the histogram covers when there is no time limit.
 const LEAST: Duration = Duration::from_secs(600);
 
 impl Events {
-    /// Failures over time: a line that says what it is, and the bars.
+    /// Draws a summary line and a histogram of failures over time.
     fn histogram(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let now = cluster.model.now;
         let journal = cluster.model.store.journal();
@@ -333,13 +334,14 @@ impl Events {
         let said = if total == 0 {
             format!(" no task failed in the last {words}")
         } else {
-            // One failure in the time of a narrow bar is not twelve a minute.
+            // Use buckets of at least a minute. Otherwise, one failure in a 5-second bar would be
+            // reported as 12 per minute.
             let minutes = period.as_secs_f64() / 60.0;
             let steps = (minutes as usize).clamp(1, parts.max(1));
             let most = failures(journal, now.shifted(-nanos), now, steps).into_iter().max();
             let rate = f64::from(most.unwrap_or(0)) * steps as f64 / minutes;
             let rate = if rate >= 10.0 { format!("{rate:.0}") } else { format!("{rate:.1}") };
-            format!(" {total} failures in the last {words}, at most {rate} a minute")
+            format!(" {total} failures in the last {words}, peak {rate}/min")
         };
         let slot = if total == 0 { Slot::Dim } else { Slot::Warn };
         let line = Line::from(vec![

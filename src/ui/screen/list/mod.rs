@@ -1,4 +1,4 @@
-//! A screen that is one list of objects of a kind: all that such screens share.
+//! A generic screen that lists the objects of one kind in a table.
 
 pub(in crate::ui) mod secrets_and_configs;
 
@@ -22,56 +22,54 @@ use crate::{
     },
 };
 
-/// Rows are made anew for a change of the model at most so often: some of their figures are sums over
-/// tasks, which change all the time.
+/// Minimum interval between rebuilds caused by model changes. Some columns are sums over tasks,
+/// which change constantly.
 const REST: Duration = Duration::from_millis(500);
 
-/// A kind of objects that are listed.
+/// Describes how to list one kind of object.
 pub(in crate::ui) trait ListKind {
-    /// One line of the list: the object, and the figures that are shown of it.
+    /// A table row: the object and the values computed for it.
     type Row: Row + 'static;
 
     /// The title of the pane.
     const TITLE: &'static str;
 
-    /// The kinds of the model that the rows are made from.
+    /// The object kinds that the rows depend on.
     const FROM: &'static [Kind];
 
-    /// The part of the API that they are read from.
+    /// The part of the API that provides the objects.
     const PART: Part;
 
-    /// Said where there are none.
+    /// The message shown when there are no objects.
     const NOTHING: &'static str;
 
-    /// The fields that a filter searches, in words.
+    /// The searchable fields, as listed when a filter matches nothing.
     const SEARCHED: &'static str;
 
-    /// The columns.
     const COLUMNS: &'static [Column<Self::Row>];
 
-    /// Titles of the columns.
+    /// Returns the column titles.
     fn titles() -> Vec<&'static str> {
         Self::COLUMNS.iter().map(|column| column.title).collect()
     }
 
-    /// All rows, by name.
+    /// Returns all rows, sorted by name.
     fn rows(cluster: &Cluster) -> Vec<Self::Row>;
 
-    /// Number of the objects, found without making rows.
+    /// Counts the objects without building rows.
     fn count(store: &Store) -> usize;
 
-    /// The object of a row.
+    /// Returns the object that a row represents.
     fn subject(row: &Self::Row) -> Subject;
 
-    /// Texts that a filter searches, shown or not.
+    /// Returns the strings that a filter is matched against, including those not displayed.
     fn texts<'r>(row: &'r Self::Row, model: &'r Model) -> Vec<Cow<'r, str>>;
 }
 
-/// The screen.
+/// A screen that lists the objects described by `K`.
 pub(in crate::ui) struct List<K: ListKind> {
-    /// The list.
     pub table: Table<K::Row>,
-    /// Stamp of the model that the rows were made from, and when.
+    /// The model version and the time of the last rebuild.
     made: Option<(u64, Timestamp)>,
 }
 
@@ -90,7 +88,7 @@ impl<K: ListKind> Screen for List<K> {
         if self.table.is_fresh(stamp, now) {
             return;
         }
-        // What the user does to the list is done at once.
+        // Throttle model changes only. User input invalidates the table and applies immediately.
         if let Some((made, at)) = self.made
             && self.table.is_made()
             && made != stamp
@@ -127,7 +125,7 @@ impl<K: ListKind> Screen for List<K> {
         if table.rows().is_empty() {
             let nothing = match unknown(cluster, K::PART) {
                 Some(unknown) => unknown,
-                None if !is_listed => format!("{} are being read…", K::TITLE.to_lowercase()),
+                None if !is_listed => format!("loading {}…", K::TITLE.to_lowercase()),
                 None => K::NOTHING.to_owned(),
             };
             return empty(
@@ -171,7 +169,7 @@ impl<K: ListKind> Screen for List<K> {
     }
 }
 
-/// A number of users, which is worth a look where there are none.
+/// Returns a cell with the number of services that use an object, highlighting unused objects.
 pub(in crate::ui) fn users(count: usize, store: &Store) -> Cell<'static> {
     match count {
         0 if store.services_known() => Cell::new("unused", Slot::Warn),
@@ -180,7 +178,7 @@ pub(in crate::ui) fn users(count: usize, store: &Store) -> Cell<'static> {
     }
 }
 
-/// A column in few words.
+/// A shorthand constructor for [`Column`].
 pub(in crate::ui) const fn column<R>(
     title: &'static str,
     (min, max): (usize, usize),

@@ -1,5 +1,5 @@
-//! Secrets and configs, as their two screens list them: what services are given, and never changes but for
-//! its name.
+//! Rows and columns shared by the Secrets and Configs screens. Both kinds of object are immutable,
+//! so a new version gets a new name.
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// One line.
+/// A row of the Secrets or Configs screen.
 #[derive(Clone, Debug)]
 pub(in crate::ui) struct SecretOrConfig {
     subject: Subject,
@@ -30,11 +30,12 @@ pub(in crate::ui) struct SecretOrConfig {
     labels: Vec<(Arc<str>, Arc<str>)>,
     stack: Option<Arc<str>>,
     created: Option<Timestamp>,
-    /// Size of its content, where that is told.
+    /// The content size in bytes. Always 0 for secrets, whose content is not exposed.
     size: u64,
-    /// Number of services that are given it.
+    /// The number of services that use the object.
     services: usize,
-    /// Others of its family, as `name-1` and `name-2` are.
+    /// The number of other versions of the object. For example, `name-1` and `name-2` are versions
+    /// of `name`.
     relatives: usize,
 }
 
@@ -77,7 +78,7 @@ impl From<&Config> for SecretOrConfig {
     }
 }
 
-/// The fields that a filter searches, in words.
+/// The searchable fields, as listed when a filter matches nothing.
 pub(in crate::ui) const SEARCHED: &str = "name, ID, labels, services, unused";
 
 pub(in crate::ui) const NAME: Column<SecretOrConfig> =
@@ -140,13 +141,13 @@ pub(in crate::ui) const LABELS: Column<SecretOrConfig> = column(
     |r, _| Key::text(own_labels(r)),
 );
 
-/// Labels without those of the stack: `key=value`.
+/// Formats the labels as `key=value`, omitting those added by `docker stack deploy`.
 fn own_labels(row: &SecretOrConfig) -> String {
     let own = row.labels.iter().filter(|(key, _)| !key.starts_with("com.docker.stack."));
     own.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
 }
 
-/// The lines, by name.
+/// Fills in the service and version counts, and returns the rows sorted by name.
 pub(in crate::ui) fn rows(
     store: &Store,
     all: impl Iterator<Item = SecretOrConfig>,
@@ -164,7 +165,7 @@ pub(in crate::ui) fn rows(
     rows
 }
 
-/// Texts that a filter searches.
+/// Returns the strings that a filter is matched against.
 pub(in crate::ui) fn texts<'r>(row: &'r SecretOrConfig, model: &'r Model) -> Vec<Cow<'r, str>> {
     let mut texts: Vec<Cow<'_, str>> = vec![(&*row.name).into(), (&*row.id).into()];
     if row.services == 0 && model.store.services_known() {
@@ -176,7 +177,7 @@ pub(in crate::ui) fn texts<'r>(row: &'r SecretOrConfig, model: &'r Model) -> Vec
     texts
 }
 
-/// The object of a line.
+/// Returns the object that a row represents.
 pub(in crate::ui) fn subject(row: &SecretOrConfig) -> Subject {
     row.subject.clone()
 }

@@ -1,4 +1,4 @@
-//! Commands of the palette on logs, and logs of more than the selection.
+//! Palette commands for logs, and actions that open the logs of several services.
 
 use crate::{
     cluster::{ServiceId, Subject, Timestamp},
@@ -14,14 +14,14 @@ use crate::{
 };
 
 impl Workspace<'_> {
-    /// Makes text stand out in the log.
+    /// Sets the text to highlight in the log.
     pub(in crate::ui) fn set_highlight(&mut self, text: &str) {
         if let Some(log) = &mut self.screens.logs.log {
             log.highlight = Filter::new(text);
         }
     }
 
-    /// Logs of more than what is under the cursor: its stack, or all that have problems.
+    /// Opens the logs of the whole stack that the object under the cursor belongs to.
     pub(in crate::ui) fn open_more_logs(&mut self) {
         if let Some(Subject::Stack(name)) = self.below().subject() {
             let done = self.logs_of_stack(&name);
@@ -35,7 +35,7 @@ impl Workspace<'_> {
         };
         match service.and_then(|s| s.stack.clone()) {
             Some(stack) => drop(self.logs_of_stack(&stack)),
-            None => self.cluster.say("this is not part of a stack; l shows its own log"),
+            None => self.cluster.say("not part of a stack; press l to show its own logs"),
         }
     }
 
@@ -54,7 +54,7 @@ impl Workspace<'_> {
         if ids.is_empty() {
             return self.cluster.say("no service has a problem");
         }
-        self.follow_log(LogSource::Services(ids), "all with problems".into());
+        self.follow_log(LogSource::Services(ids), "services with problems".into());
         self.screens.go(View::Logs, self.cluster);
     }
 
@@ -64,14 +64,15 @@ impl Workspace<'_> {
             services.filter(|s| s.stack.as_deref() == Some(stack)).map(|s| s.id.clone()).collect();
         ids.sort();
         if ids.is_empty() {
-            return Err(format!("no stack '{stack}'"));
+            return Err(format!("no such stack: {stack}"));
         }
         self.follow_log(LogSource::Services(ids), format!("stack {stack}"));
         self.screens.go(View::Logs, self.cluster);
         Ok(())
     }
 
-    /// `logs problems`, `stack NAME`, `goto TIME`, `keys a,b`, `save FILE`, `tee FILE`; `None` for other commands.
+    /// Runs `logs problems`, `stack NAME`, `goto TIME`, `keys a,b`, `save FILE`, or `tee FILE`.
+    /// Returns `None` for any other command.
     pub(in crate::ui) fn log_command(
         &mut self,
         verb: &str,
@@ -106,7 +107,7 @@ impl Workspace<'_> {
                 Ok(())
             }
             ("goto" | "save" | "stack", None) => {
-                Err(format!("{verb} what? goto 14:32 or -15m, save FILE, stack NAME"))
+                Err(format!("{verb} needs an argument: goto 14:32 or -15m, save FILE, stack NAME"))
             }
             _ => return None,
         })
@@ -117,7 +118,7 @@ impl Workspace<'_> {
         let log = self.screens.logs.log.as_mut().ok_or("no log is open")?;
         let local = log.times == Times::Local;
         let at = moment(when, now, local)
-            .ok_or_else(|| format!("'{when}' is no time: write 14:32, 14:32:05 or -15m"))?;
+            .ok_or_else(|| format!("invalid time '{when}'; use 14:32, 14:32:05, or -15m"))?;
         log.follow();
         let oldest = log.buffer.lines().front().map(|l| l.at);
         log.seek_time(at);
@@ -139,14 +140,14 @@ impl Workspace<'_> {
         if go_on {
             log.tee = Some(path.clone());
         }
-        let more = if go_on { ", and what comes, until :tee alone or another log" } else { "" };
-        let done = format!("{count} lines to {file}{more}");
+        let more = if go_on { "; appending until you run :tee or switch logs" } else { "" };
+        let done = format!("saved {count} lines to {file}{more}");
         self.cluster.effects.push(Effect::Write { path, text, fresh: true, done });
         Ok(())
     }
 }
 
-/// `14:32`, `14:32:05`, `-15m`, `-1h30m`, `90s`.
+/// Parses a time of day (`14:32`, `14:32:05`) or a relative time (`-15m`, `-1h30m`, `90s`).
 fn moment(text: &str, now: Timestamp, local: bool) -> Option<Timestamp> {
     if let Some(ago) = parse_ago(text) {
         return Some(now.shifted(-i64::try_from(ago.as_nanos()).ok()?));
@@ -165,11 +166,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_as_typed() {
+    fn parses_clock_times_and_relative_times() {
         let now = Timestamp::parse("2026-11-21T14:03:12Z").unwrap();
         let at = |text: &str| moment(text, now, false).map(|t| t.to_string());
         assert_eq!(at("13:32").as_deref(), Some("2026-11-21T13:32:00Z"));
-        assert_eq!(at("14:32:05").as_deref(), Some("2026-11-20T14:32:05Z"), "yesterday's");
+        assert_eq!(
+            at("14:32:05").as_deref(),
+            Some("2026-11-20T14:32:05Z"),
+            "a future time should mean yesterday"
+        );
         assert_eq!(at("-15m").as_deref(), Some("2026-11-21T13:48:12Z"));
         assert_eq!(at("-1h30m").as_deref(), Some("2026-11-21T12:33:12Z"));
         for wrong in ["25:00", "14", "-5", "-xm", "1:2:3:4", "-999999d", ""] {

@@ -1,4 +1,4 @@
-//! Moving about in a log: the cursor, what is looked for, and the window around it.
+//! Log navigation: cursor movement, searching, and the visible window.
 
 use std::collections::HashMap;
 
@@ -16,17 +16,18 @@ use crate::{
 };
 
 impl LogPane {
-    /// Whether it follows the newest line.
+    /// Returns true if the pane is following the newest line.
     pub fn follows(&self) -> bool {
         self.cursor.is_none()
     }
 
-    /// Lines that came since it stopped following; `None` while it follows.
+    /// Returns the number of lines received since the pane stopped following, or `None` if it is
+    /// still following.
     pub fn missed(&self) -> Option<u64> {
         (!self.follows()).then(|| self.buffer.total().saturating_sub(self.stopped_at))
     }
 
-    /// Follows again, or stops to read.
+    /// Stops or resumes following.
     pub fn toggle_hold(&mut self) {
         match self.cursor {
             Some(_) => self.follow(),
@@ -39,7 +40,7 @@ impl LogPane {
         }
     }
 
-    /// Goes to the newest line and stays there.
+    /// Jumps to the newest line and resumes following.
     pub fn follow(&mut self) {
         self.cursor = None;
         self.bottom.set(None);
@@ -53,17 +54,17 @@ impl LogPane {
         self.cursor = Some(seq);
     }
 
-    /// The nearest shown line before an index.
+    /// Returns the index of the closest line before `at` that passes the filter.
     fn before(&self, at: usize) -> Option<usize> {
         (0..at.min(self.buffer.lines().len())).rev().find(|i| self.buffer.shows(*i))
     }
 
-    /// The nearest shown line after an index.
+    /// Returns the index of the closest line after `at` that passes the filter.
     fn after(&self, at: usize) -> Option<usize> {
         (at + 1..self.buffer.lines().len()).find(|i| self.buffer.shows(*i))
     }
 
-    /// The index of the line under the cursor, or of the newest.
+    /// Returns the index of the line under the cursor, or of the newest line when following.
     pub fn here(&self) -> Option<usize> {
         let len = self.buffer.lines().len();
         match self.cursor {
@@ -71,13 +72,13 @@ impl LogPane {
             Some(seq) => match self.buffer.position(seq) {
                 Some(at) if self.buffer.shows(at) => Some(at),
                 Some(at) => self.before(at).or_else(|| self.after(at)),
-                // It was dropped: the oldest is the nearest.
+                // The line was evicted from the buffer, so the oldest line is the closest.
                 None => (0..len).find(|i| self.buffer.shows(*i)),
             },
         }
     }
 
-    /// Moves the cursor by lines. At the oldest line, older ones are wanted if there may be some.
+    /// Moves the cursor by `by` lines. Moving past the oldest line requests older lines, if any.
     fn step_lines(&mut self, by: isize) {
         let Some(mut at) = self.here() else { return };
         let mut left = by.unsigned_abs();
@@ -96,15 +97,15 @@ impl LogPane {
         self.wants_older |= by < 0 && left > 0 && !self.exhausted;
     }
 
-    /// Whether older lines were wanted since this was last asked.
+    /// Returns true if older lines were requested since the last call.
     pub fn take_wants_older(&mut self) -> bool {
         std::mem::take(&mut self.wants_older)
     }
 
-    /// Goes to the next wanted line in a direction. False if there is none.
+    /// Moves to the next or previous line that satisfies `wanted`. Returns false if there is none.
     pub fn find(&mut self, forward: bool, wanted: impl Fn(&Line<LogWriterId>) -> bool) -> bool {
         let Some(mut at) = self.here() else { return false };
-        // The newest line itself counts when nothing was looked for yet.
+        // When following, a backward search includes the newest line.
         if self.cursor.is_none() && !forward && wanted(&self.buffer.lines()[at]) {
             self.stop_at(self.buffer.lines()[at].seq);
             return true;
@@ -120,19 +121,19 @@ impl LogPane {
         }
     }
 
-    /// Goes to the first line from a time on, as soon as it is known.
+    /// Moves to the first line at or after `at`, once that line has loaded.
     pub fn seek_time(&mut self, at: Timestamp) {
         self.seek = Some(Seek::Time(at));
         self.work();
     }
 
-    /// Goes to a task's end, as soon as it is known.
+    /// Moves to the line that marks the end of a task, once that line has loaded.
     pub fn seek_end(&mut self, task: LogWriterId) {
         self.seek = Some(Seek::End(task));
         self.work();
     }
 
-    /// Request for older lines: for each task its oldest known line and the number known.
+    /// Builds a request for older lines, with each task's oldest timestamp and buffered line count.
     pub fn older(&mut self) -> Vec<(LogWriterId, Timestamp, usize)> {
         if !self.reading_older.is_empty() {
             return Vec::new();
@@ -148,20 +149,18 @@ impl LogPane {
             .map(|(task, (at, count))| (task.clone(), Timestamp::from_nanos(at), count))
             .collect();
         self.reading_older = ask.iter().map(|(task, _, _)| task.clone()).collect();
-        // Unless one of them brings something.
+        // This is reset if any of the responses contains lines.
         self.exhausted = true;
         ask
     }
 
-    /// Whether older lines are being read.
+    /// Returns true while older lines are loading.
     pub fn is_reading_older(&self) -> bool {
         !self.reading_older.is_empty()
     }
 
-    // === the window ===
-
-    /// The indices of the lines in a window of so many rows, each taking `rows_of` it. The cursor is
-    /// always among them.
+    /// Returns the indexes of the lines that fit in `height` rows, where `rows_of` gives the height
+    /// of each line. The result always includes the line under the cursor.
     pub fn visible(
         &self,
         height: usize,
@@ -193,7 +192,7 @@ impl LogPane {
         let mut found = fill(bottom);
         let within = found.first().is_some_and(|first| *first <= here) && here <= bottom;
         if !within {
-            // A step over an edge moves the window by as much; a leap puts the cursor in its middle.
+            // Scroll by one line if the cursor stepped past an edge. After a jump, center it.
             let first = found.first().copied().unwrap_or(here);
             let below = if here > bottom && self.after(bottom) == Some(here) {
                 0
@@ -217,7 +216,7 @@ impl LogPane {
         found
     }
 
-    /// The lines from the anchor to the cursor, or the one under the cursor.
+    /// Returns the indexes of the selected lines, or of the cursor line if there is no selection.
     pub fn range(&self) -> Vec<usize> {
         let Some(here) = self.here() else { return Vec::new() };
         let other = self.anchor.and_then(|seq| self.buffer.position(seq)).unwrap_or(here);

@@ -1,4 +1,4 @@
-//! Logs: the lines of a set of tasks, each in its task's colour, with rulers where an attempt ended.
+//! Draws the log pane. Each task has its own label color, and a ruler marks where a task ended.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -32,19 +32,18 @@ use crate::{
 };
 
 const LABELS: [Slot; 5] = [Slot::Info, Slot::Ok, Slot::Title, Slot::Busy, Slot::Marked];
-/// A task's name takes no more.
+/// Maximum width of a task label.
 const NAME: usize = 24;
-/// A line opened in full takes at most so many rows.
+/// Maximum number of rows for an expanded or wrapped line.
 const OPEN_ROWS: usize = 200;
 
-/// Draws the pane.
 pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
     let (cluster, focused) = (cx.cluster, cx.focused);
     let Some(log) = log else {
         let name = if cx.full { " Logs " } else { " Events │ Logs " };
         let head = Row::styled(name, cluster.style(Slot::Title));
         let inner = frame_of(cluster, frame, area, head, focused);
-        let said = "select a service, task or node and press l; L for a whole stack";
+        let said = "select a service, task or node and press l, or L for a whole stack";
         return say(cluster, frame, inner, said);
     };
     let inner = frame_of(cluster, frame, area, head(cluster, log), focused);
@@ -64,7 +63,7 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
     let visible = log.visible(height, |line| rows_of(log, line, room));
     if visible.is_empty() {
         let said = match (log.buffer.lines().is_empty(), log.tasks.is_empty()) {
-            (false, _) if log.buffer.is_filtering() => "looking…".into(),
+            (false, _) if log.buffer.is_filtering() => "searching…".into(),
             (false, _) => "nothing matches the filter; Esc clears it".into(),
             (true, true) => never_ran(cluster, log),
             (true, false) if log.tasks.iter().all(|task| discards_logs(cluster, &task.of)) => {
@@ -109,15 +108,17 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
         } else {
             String::new()
         };
-        let said = format!(" {task} can't be read: {}{more}", text::clean(why));
+        let said = format!(" cannot read {task}: {}{more}", text::clean(why));
         let place = Rect { y, height: 1, ..inner };
         let said = text::cut(&said, inner.width as usize).into_owned();
         frame.render_widget(Row::styled(said, cluster.style(Slot::Warn)), place);
     }
 }
 
-/// Logs that can't be read now, and why. An unreachable node does not report itself: its streams stay open
-/// and silent (measured).
+/// Returns the name of each task whose log can't be read, with the reason.
+///
+/// Node state is checked explicitly because, in testing, streams from an unreachable node stayed
+/// open and silent instead of failing.
 fn troubles(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
     let store = &cluster.model.store;
     let mut found: Vec<(String, String)> = Vec::new();
@@ -131,9 +132,9 @@ fn troubles(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
             found.push((name(log, &task.of), why));
         }
     }
-    // What the Swarm tells of the cause stands before what the stream came to.
+    // Stream errors are added last so that a cause reported by the Swarm takes precedence.
     let troubles = log.buffer.troubles().filter(|(task, why)| {
-        // The log of a task that the Swarm has forgotten is gone with it, as it has to be.
+        // "Not found" is expected for a task that the Swarm has removed.
         let is_gone = task.task().is_some_and(|id| store.task(id).is_none());
         !(is_gone && why.ends_with("not found"))
     });
@@ -156,7 +157,7 @@ fn say(cluster: &Cluster, frame: &mut Frame<'_>, inner: Rect, said: &str) {
     }
 }
 
-/// ` Logs of shop_api 3 tasks  PAUSED +12  /error 17 `
+/// Builds the pane title, such as ` Logs of shop_api 3 tasks  PAUSED +12  /error 17 `.
 fn head<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
     let mut head = vec![
         Span::styled(format!(" Logs of {}", text::clean(&log.title)), cluster.style(Slot::Title)),
@@ -185,7 +186,7 @@ fn head<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
         say(" local time ".into(), Slot::Dim);
     }
     if log.is_reading_older() {
-        say(" reading older lines… ".into(), Slot::Busy);
+        say(" loading older lines… ".into(), Slot::Busy);
     }
     if log.buffer.dropped() > 0 {
         say(format!(" {} old lines dropped ", log.buffer.dropped()), Slot::Warn);
@@ -199,7 +200,7 @@ fn head<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
     Row::from(head)
 }
 
-/// The number of tasks that are followed, or the container and its node.
+/// Describes what is being followed: the number of tasks, or the container's node.
 fn followed(cluster: &Cluster, log: &LogPane) -> String {
     match &log.source {
         LogSource::Container(container) => {
@@ -210,7 +211,7 @@ fn followed(cluster: &Cluster, log: &LogPane) -> String {
     }
 }
 
-/// Number of rows that a line takes in `room` columns.
+/// Returns the number of rows that a line needs at a width of `room` columns.
 fn rows_of(log: &LogPane, line: &Line<LogWriterId>, room: usize) -> usize {
     if log.open.contains(&line.seq) && line.kind != LineKind::Ruler {
         return body_rows(line, room).len().min(OPEN_ROWS);
@@ -222,16 +223,16 @@ fn rows_of(log: &LogPane, line: &Line<LogWriterId>, room: usize) -> usize {
     text::broken(&clean(&shown), room).take(OPEN_ROWS).count()
 }
 
-/// As much of a text as can be seen: a line of a megabyte must not cost more than one of a screen.
+/// Truncates `text` to about what fits in `columns`, so that huge lines stay cheap to draw.
 fn clip(text: &str, columns: usize) -> &str {
-    // A column may take a character with many marks, and colours take bytes and no column.
+    // Allow extra bytes for combining marks and color escapes, which have no width.
     let most = columns.saturating_mul(16).saturating_add(1_024);
     text::begin(text, most)
 }
 
-/// The text of a line as it is shown when it is not opened.
+/// Returns the text to show for a line that is not expanded.
 fn shown<'l>(line: &'l Line<LogWriterId>, keys: &[String], columns: usize) -> Cow<'l, str> {
-    // JSON is made short only where it is not huge: it is read anew with every frame.
+    // JSON is parsed again on every frame, so only compact lines of a moderate size.
     let json = line.text.starts_with('{') && line.text.len() < 16 << 10;
     match json.then(|| compact(&line.text, keys)).flatten() {
         Some(short) => short.into(),
@@ -239,7 +240,7 @@ fn shown<'l>(line: &'l Line<LogWriterId>, keys: &[String], columns: usize) -> Co
     }
 }
 
-/// The rows of a line opened in full: JSON a field a row, else wrapped.
+/// Returns the rows of an expanded line: one field per row for JSON, and wrapped text otherwise.
 fn body_rows(line: &Line<LogWriterId>, room: usize) -> Vec<String> {
     let full = expand(&line.text)
         .unwrap_or_else(|| vec![ansi::plain(clip(&line.text, room * OPEN_ROWS)).into_owned()]);
@@ -343,7 +344,7 @@ fn lines_of<'a>(
         .collect()
 }
 
-/// The columns from `skip` on, `room` of them.
+/// Returns the part of `spans` that starts at column `skip` and is `room` columns wide.
 fn slice<'a>(spans: &[Span<'a>], skip: usize, room: usize) -> Vec<Span<'a>> {
     let mut at = 0;
     let mut out = Vec::new();
@@ -361,14 +362,14 @@ fn slice<'a>(spans: &[Span<'a>], skip: usize, room: usize) -> Vec<Span<'a>> {
     out
 }
 
-/// The spans in rows of `room` columns.
+/// Wraps `spans` into rows of `room` columns.
 fn broken<'a>(spans: &[Span<'a>], room: usize) -> Vec<Vec<Span<'a>>> {
     let (mut rows, mut row, mut left) = (Vec::new(), Vec::new(), room);
     for span in spans {
         let mut rest = &*span.content;
         while !rest.is_empty() && rows.len() < OPEN_ROWS {
             let fits = text::fitting(rest, left);
-            // A character wider than the window is lost in it.
+            // Always make progress, even if a character is wider than the window.
             let fits = if fits.is_empty() && left == room { rest } else { fits };
             left -= text::width(fits).min(left);
             row.push(Span::styled(fits.to_owned(), span.style));
@@ -386,7 +387,7 @@ fn broken<'a>(spans: &[Span<'a>], room: usize) -> Vec<Vec<Span<'a>>> {
     rows
 }
 
-/// Pieces of text with the program's colours, and what is highlighted.
+/// Converts text segments to spans, applying their ANSI styles and highlighting matches.
 fn spans<'a>(
     cluster: &Cluster,
     log: &LogPane,
@@ -422,7 +423,7 @@ fn spans<'a>(
     out
 }
 
-/// A program's colours, as far as the terminal has them.
+/// Converts an ANSI style, limiting its colors to those that the terminal supports.
 fn painted(look: TextStyle, base: Style, depth: Depth) -> Style {
     let colour = |c: Option<Colour>| match (c?, depth) {
         (_, Depth::Mono) => None,
@@ -448,7 +449,7 @@ fn painted(look: TextStyle, base: Style, depth: Depth) -> Style {
     style.add_modifier(modifier)
 }
 
-/// Why there is nothing to read: a task that was rejected never wrote a line, but has its error.
+/// Explains why there is no log. For example, a rejected task has an error but no output.
 fn never_ran(cluster: &Cluster, log: &LogPane) -> String {
     let store = &cluster.model.store;
     let task = match &log.source {
@@ -462,7 +463,7 @@ fn never_ran(cluster: &Cluster, log: &LogPane) -> String {
         let name = store.task_name(task);
         return text::clean(&format!("{name} never had a container: {}", task.err)).into_owned();
     }
-    // One that is to run nothing has no log to wait for.
+    // A service with no desired tasks will never produce a log.
     if let LogSource::Services(ids) = &log.source
         && let [id] = ids.as_slice()
         && let Some(service) = store.service(id)
@@ -473,12 +474,12 @@ fn never_ran(cluster: &Cluster, log: &LogPane) -> String {
             Mode::Replicated(_) => "is scaled to 0",
             _ => "has no node to run on",
         };
-        return text::clean(&format!("{} {why}: there is no log", service.name)).into_owned();
+        return text::clean(&format!("no logs: {} {why}", service.name)).into_owned();
     }
     "no task has a container yet".into()
 }
 
-/// A task's name, also once the manager has forgotten it.
+/// Returns a task's name, even if the manager has removed the task.
 fn name(log: &LogPane, task: &LogWriterId) -> String {
     let name = log.writers.get(task).map_or(task.short(), |w| w.name.as_str());
     text::clean(name).into_owned()

@@ -1,4 +1,4 @@
-//! Logs: the lines of a set of tasks, merged by time; its keys are a pager's.
+//! The Logs screen, which merges the lines of several tasks by time and has pager-style keys.
 
 pub(in crate::ui) mod commands;
 pub(in crate::ui) mod cursor;
@@ -24,15 +24,15 @@ pub(in crate::ui) use pane::{
     LogFilter, LogPane, LogPlace, LogSource, LoggedContainer, Seek, Times,
 };
 
-/// The log that is open.
+/// The state of the Logs screen.
 #[derive(Default)]
 pub struct Logs {
-    /// It, if one is.
+    /// The open log, if any.
     pub log: Option<LogPane>,
 }
 
 impl Logs {
-    /// The log, if there is one; else says how to get one.
+    /// Returns the open log. If there is none, shows a hint on how to open one.
     fn here(&mut self, cluster: &mut Cluster) -> Option<&mut LogPane> {
         if self.log.is_none() {
             cluster.say("no log is open: select a service, task or node and press l");
@@ -40,7 +40,7 @@ impl Logs {
         self.log.as_mut()
     }
 
-    /// Asks for lines from before the oldest one known.
+    /// Requests the lines that precede the oldest buffered line.
     pub(in crate::ui) fn read_older(&mut self, cluster: &mut Cluster) {
         let Some(log) = self.log.as_mut() else { return };
         let ask = log.older();
@@ -49,14 +49,14 @@ impl Logs {
         }
     }
 
-    /// Asks for older lines if the cursor was moved up at the oldest.
+    /// Requests older lines if the user has tried to scroll past the oldest one.
     pub(in crate::ui) fn read_wanted(&mut self, cluster: &mut Cluster) {
         if self.log.as_mut().is_some_and(LogPane::take_wants_older) {
             self.read_older(cluster);
         }
     }
 
-    /// Columns to the left or to the right.
+    /// Scrolls horizontally by `by` columns.
     pub(in crate::ui) fn pan(&mut self, by: isize) {
         if let Some(log) = &mut self.log {
             log.pan = log.pan.saturating_add_signed(by);
@@ -64,7 +64,7 @@ impl Logs {
     }
 }
 
-/// Its keys in the footer.
+/// The key hints shown in the footer.
 const FOOTER: &[(Act, &str)] = &[
     (Act::Filter, "filter"),
     (Act::Highlight, "highlight"),
@@ -74,7 +74,7 @@ const FOOTER: &[(Act, &str)] = &[
     (Act::OnlySeverity, "severity"),
     (Act::Wrap, "wrap"),
     (Act::Copy, "copy"),
-    (Act::Enter, "in full"),
+    (Act::Enter, "expand"),
     (Act::Help, "help"),
 ];
 
@@ -126,7 +126,7 @@ impl Screen for Logs {
     fn act(&mut self, act: Act, cluster: &mut Cluster) -> Handled {
         match act {
             Act::Filter if self.log.is_none() => {
-                cluster.say("no log is open: l opens that of what is selected");
+                cluster.say("no log is open: select a service, task or node and press l");
             }
             Act::Enter => self.open_line(cluster),
             Act::Mark => self.mark_line(cluster),
@@ -151,13 +151,13 @@ impl Screen for Logs {
                 cluster.say(if log.wrap {
                     "long lines are wrapped"
                 } else {
-                    "long lines are cut: ← → pan"
+                    "long lines are truncated; scroll with ← →"
                 });
             }
             Act::Times => {
                 let Some(log) = self.here(cluster) else { return Handled::Yes };
                 log.times = log.times.next();
-                cluster.say(format!("times: {}", log.times.word()));
+                cluster.say(format!("timestamps: {}", log.times.word()));
             }
             _ => return Handled::No,
         }
@@ -185,7 +185,7 @@ impl Screen for Logs {
     fn leave(&mut self) -> bool {
         let filtered = self.can_leave();
         if let Some(log) = self.log.as_mut().filter(|_| filtered) {
-            // All of it: what the keys filter as well as what was typed.
+            // Clear the task, node, stream, and severity filters along with the text filter.
             log.change_filter(|filter| *filter = LogFilter::default());
         }
         filtered
@@ -196,7 +196,7 @@ impl Screen for Logs {
     }
 }
 
-/// Only lines of this task, node, output or severity, or all again.
+/// Toggles or cycles the task, node, stream, or severity filter, depending on `act`.
 fn only(log: &mut LogPane, act: Act) {
     let here = log.here().map(|at| log.buffer.lines()[at].source.clone());
     match act {
@@ -242,24 +242,25 @@ impl Logs {
         }
     }
 
-    /// Goes to the next hit of the highlight, or of the filter.
+    /// Moves to the next or previous match of the highlight, or of the filter if nothing is
+    /// highlighted.
     fn find(&mut self, forward: bool, cluster: &mut Cluster) {
         let Some(log) = self.here(cluster) else { return };
         let wanted =
             [&log.highlight, &log.filter.text].into_iter().find(|f| !f.is_empty()).cloned();
         let Some(wanted) = wanted else {
-            return cluster.say("nothing to look for: & makes text stand out, / filters");
+            return cluster.say("nothing to search for; press & to highlight or / to filter");
         };
         let hit = |line: &crate::logs::Line<_>| {
             line.kind != LineKind::Ruler && wanted.passes([&*ansi::plain(&line.text)].into_iter())
         };
         if !log.find(forward, hit) {
             let way = if forward { "after" } else { "before" };
-            cluster.say(format!("no hit {way} this line"));
+            cluster.say(format!("no match {way} this line"));
         }
     }
 
-    /// Opens the line under the cursor in full, or closes it.
+    /// Expands or collapses the line under the cursor.
     fn open_line(&mut self, cluster: &mut Cluster) {
         let Some(log) = self.here(cluster) else { return };
         let Some(at) = log.here() else { return };
@@ -272,7 +273,7 @@ impl Logs {
         }
     }
 
-    /// Begins a range at the line under the cursor, or gives it up.
+    /// Starts a selection at the line under the cursor, or cancels the current selection.
     fn mark_line(&mut self, cluster: &mut Cluster) {
         let Some(log) = self.here(cluster) else { return };
         if log.anchor.take().is_some() {
@@ -282,14 +283,14 @@ impl Logs {
             log.toggle_hold();
         }
         log.anchor = log.cursor;
-        cluster.say("a range begins here: move, then c copies it");
+        cluster.say("selection started; move the cursor, then press c to copy");
     }
 
     fn copy_lines(&mut self, cluster: &mut Cluster) {
         let Some(log) = self.here(cluster) else { return };
         let range = log.range();
         let lines = range.iter().map(|at| &log.buffer.lines()[*at]);
-        // A line end would run what is pasted: none but those between lines.
+        // Pasting a newline into a shell runs the text, so keep newlines only between lines.
         let text: String = match (log.anchor.is_some(), range.as_slice()) {
             (false, [one]) => {
                 let line = ansi::plain(&log.buffer.lines()[*one].text);
@@ -300,12 +301,12 @@ impl Logs {
         let text = text.trim_end_matches('\n').to_owned();
         log.anchor = None;
         match range.len() {
-            0 => cluster.say("there is no line to copy"),
+            0 => cluster.say("no line to copy"),
             n => {
                 cluster.effects.push(Effect::Copy(text));
                 cluster.say(match n {
-                    1 => "the line was copied".to_owned(),
-                    n => format!("{n} lines were copied with line ends: a shell may run them"),
+                    1 => "copied 1 line".to_owned(),
+                    n => format!("copied {n} lines; pasting them into a shell may run them"),
                 });
             }
         }

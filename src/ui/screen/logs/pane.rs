@@ -1,4 +1,4 @@
-//! The log view's state: whose, the lines, and where and how they are read.
+//! The state of the log pane: its source, buffered lines, position, and display options.
 
 use std::{
     cell::Cell,
@@ -14,58 +14,54 @@ use crate::{
     ui::table::filter::Filter,
 };
 
-/// Source of a log.
+/// The tasks or container that a log is read from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogSource {
-    /// All tasks of these services, as they come and go, with those that ended.
+    /// All tasks of these services, including finished tasks and tasks that start later.
     Services(Vec<ServiceId>),
-    /// These tasks.
+    /// A fixed set of tasks.
     Tasks(Vec<TaskId>),
-    /// All tasks in the place of this one, those before it and those to come.
+    /// All past, current, and future tasks in one slot.
     Place(LogPlace),
     /// All live tasks on a node.
     Node(NodeId),
-    /// A container, whoever made it.
+    /// A single container, which need not belong to a task.
     Container(LoggedContainer),
 }
 
-/// A container whose log is read of its node's own engine.
+/// A container whose log is read directly from its node's engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedContainer {
-    /// Its node.
     pub node: NodeId,
-    /// Its id.
     pub id: ContainerId,
-    /// Its name.
     pub name: String,
-    /// Whether it might still write when its log was opened.
+    /// Whether the container could still produce output when the log was opened.
     pub alive: bool,
 }
 
-/// A slot of a service, or a node that runs one of its tasks.
+/// A slot of a service. Tasks without a slot number are identified by their node instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogPlace {
-    /// The service.
     pub service: ServiceId,
     slot: u64,
     node: Option<NodeId>,
 }
 
 impl LogPlace {
-    /// The place of a task.
+    /// Returns the slot that a task occupies.
     pub fn of(task: &Task) -> Self {
         let node = task.node.clone().filter(|_| task.slot == 0);
         Self { service: task.service.clone(), slot: task.slot, node }
     }
 
-    /// Its tasks, in no order.
+    /// Returns the slot's tasks in arbitrary order.
     pub fn tasks<'s>(&self, store: &'s Store) -> impl Iterator<Item = &'s Task> {
         store.tasks_of(&self.service).filter(move |task| Self::of(task) == *self)
     }
 }
 
 impl LogSource {
-    /// Whether all its lines are of one service.
+    /// Returns true if all lines are known to come from a single service.
     fn is_of_one_service(&self) -> bool {
         match self {
             Self::Services(ids) => ids.len() == 1,
@@ -76,14 +72,14 @@ impl LogSource {
     }
 }
 
-/// More streams at once than this would weigh on the manager.
+/// Maximum number of concurrent log streams, to limit the load on the manager.
 pub const STREAMS: usize = 64;
-/// Tasks remembered before those without lines are forgotten.
+/// The number of tracked tasks above which those without buffered lines are dropped.
 const WRITERS: usize = 1_024;
-/// Lines the filter looks at in one turn of the loop.
+/// The number of lines to filter per iteration of the event loop.
 const TURN: usize = 100_000;
 
-/// The format of times.
+/// The display format of timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Times {
     #[default]
@@ -94,7 +90,7 @@ pub enum Times {
 }
 
 impl Times {
-    /// The next way.
+    /// Returns the next format in the cycle.
     pub fn next(self) -> Self {
         match self {
             Self::Utc => Self::Local,
@@ -104,29 +100,28 @@ impl Times {
         }
     }
 
-    /// Its name.
+    /// Returns the display name of the format.
     pub fn word(self) -> &'static str {
         match self {
             Self::Utc => "UTC",
             Self::Local => "local time",
-            Self::Ago => "ages",
-            Self::Off => "no times",
+            Self::Ago => "relative",
+            Self::Off => "off",
         }
     }
 }
 
-/// Filter of the lines.
+/// The criteria that a line must meet to be shown.
 #[derive(Clone, Debug, Default)]
 pub struct LogFilter {
-    /// By text.
     pub text: Filter,
-    /// Only this task's.
+    /// If set, only lines from this task are shown.
     pub task: Option<LogWriterId>,
-    /// Only those of tasks on this node.
+    /// If set, only lines from the tasks on this node are shown.
     pub host: Option<(NodeId, HashSet<LogWriterId>)>,
-    /// Only this output's.
+    /// If set, only lines from this stream (stdout or stderr) are shown.
     pub stream: Option<LineKind>,
-    /// Only at least so bad.
+    /// The minimum log level.
     pub severity: LogLevel,
 }
 
@@ -145,12 +140,12 @@ impl LogFilter {
             && (self.text.is_empty() || self.text.passes([&*ansi::plain(&line.text)].into_iter()))
     }
 
-    /// Whether everything is shown.
+    /// Returns true if the filter hides nothing.
     pub fn is_open(&self) -> bool {
         self.text.is_empty() && self.words().is_empty()
     }
 
-    /// Filters set by keys, in words.
+    /// Returns a label for each active filter other than the text filter.
     pub fn words(&self) -> Vec<String> {
         let mut words = Vec::new();
         if self.task.is_some() {
@@ -171,22 +166,22 @@ impl LogFilter {
     }
 }
 
-/// A task whose lines are in the buffer, also once the manager has forgotten it.
+/// A task or container with lines in the buffer. It outlives the manager's record of the task.
 #[derive(Clone, Debug)]
 pub struct LogWriter {
-    /// Its name.
     pub name: String,
-    /// Begins its lines: its name, or its slot and node where the title names the service.
+    /// The prefix for each line: the name, or just the slot and node if the title names the
+    /// service.
     pub label: String,
-    /// Where it runs or ran.
+    /// The node that runs or ran the task.
     pub node: Option<NodeId>,
-    /// Index of its colour.
+    /// An index into the label colors.
     pub colour: usize,
-    /// Its end stands in the buffer.
+    /// Whether the end-of-task marker has been added to the buffer.
     ended: bool,
 }
 
-/// Where the reader wants to be once the lines are there.
+/// A position to jump to once the relevant lines have loaded.
 #[derive(Clone, Debug)]
 pub(in crate::ui) enum Seek {
     Time(Timestamp),
@@ -196,59 +191,54 @@ pub(in crate::ui) enum Seek {
 /// A log being followed.
 #[derive(Debug)]
 pub struct LogPane {
-    /// Names the view to the session.
+    /// Identifies this pane in requests to the session.
     pub token: Token,
-    /// Its source.
     pub source: LogSource,
-    /// The title in the frame.
+    /// The title shown in the pane's border.
     pub title: String,
-    /// The lines.
     pub buffer: Buffer<LogWriterId>,
-    /// The filter of the lines.
     pub filter: LogFilter,
-    /// Highlighted text.
+    /// The text to highlight.
     pub highlight: Filter,
-    /// Tasks that wrote the lines.
+    /// The tasks or container that wrote the buffered lines.
     pub writers: HashMap<LogWriterId, LogWriter>,
-    /// The tasks that are followed now, or the container.
+    /// The tasks or container currently being followed.
     pub tasks: Vec<FollowedLog>,
-    /// Tasks left out because there are more than [`STREAMS`].
+    /// The number of tasks that are not followed because of the [`STREAMS`] limit.
     pub left_out: usize,
-    /// The line under the cursor; `None` follows the newest.
+    /// The sequence number of the line under the cursor, or `None` when following.
     pub cursor: Option<u64>,
-    /// The newest line in the window while the cursor is somewhere.
+    /// The sequence number of the last visible line when not following.
     pub(in crate::ui) bottom: Cell<Option<u64>>,
-    /// Lines that had come when the view was stopped.
+    /// The total line count at the time the pane stopped following.
     pub(in crate::ui) stopped_at: u64,
-    /// Long lines go on in the next row.
+    /// Whether long lines are wrapped.
     pub wrap: bool,
-    /// The format of times.
     pub times: Times,
-    /// Columns to the left of the window.
+    /// The horizontal scroll offset, in columns.
     pub pan: usize,
-    /// The keys of JSON lines to show; all if there are none.
+    /// The keys to show for JSON lines. If empty, all keys are shown.
     pub keys: Vec<String>,
-    /// Lines opened in full.
+    /// The sequence numbers of the expanded lines.
     pub open: HashSet<u64>,
-    /// Where a range to copy begins.
+    /// The sequence number of the line where the selection starts.
     pub anchor: Option<u64>,
-    /// The window as it was last drawn: rows, and columns for text.
+    /// The height and text width of the window when it was last drawn.
     pub window: Cell<(usize, usize)>,
-    /// Every line that is shown is written there as it comes.
+    /// A file to which new lines are appended if they pass the filter.
     pub tee: Option<PathBuf>,
-    /// Tasks whose older lines are being read.
+    /// The tasks whose older lines are loading.
     pub(in crate::ui) reading_older: HashSet<LogWriterId>,
-    /// The engine has no older lines.
+    /// Whether the engine has no older lines.
     pub(in crate::ui) exhausted: bool,
-    /// Older lines are wanted: the cursor was moved up at the oldest.
+    /// Whether the user has tried to scroll past the oldest line.
     pub(in crate::ui) wants_older: bool,
     pub(in crate::ui) seek: Option<Seek>,
-    /// The store's revision that the tasks were last taken from.
+    /// The store revision that `tasks` was computed from.
     looked_at: Option<u64>,
 }
 
 impl LogPane {
-    /// A pane for `source`.
     pub fn new(token: Token, source: LogSource, title: String) -> Self {
         Self {
             token,
@@ -279,10 +269,12 @@ impl LogPane {
         }
     }
 
-    /// The tasks to follow as the store stands: live ones first, then the newest of history, whose
-    /// last lines tell why they ended. True if that changed.
+    /// Updates the set of followed tasks from the store, and returns true if it changed.
+    ///
+    /// Live tasks take priority, followed by the newest finished tasks, whose last lines often
+    /// explain why they exited.
     pub fn update_tasks(&mut self, store: &Store) -> bool {
-        // Asked with every event, and most events are log lines.
+        // Return early because this runs on every event, and most events are log lines.
         if self.looked_at.replace(store.revision()) == Some(store.revision()) {
             return false;
         }
@@ -297,7 +289,7 @@ impl LogPane {
             LogSource::Place(place) => place.tasks(store).collect(),
             LogSource::Container(_) => Vec::new(),
         };
-        // A task that never got a container has nothing to say but its error.
+        // A task that never had a container has no log, so only its error is shown.
         for task in found.iter().filter(|t| t.container.is_none() && !t.err.is_empty()) {
             self.note_writer(task, store);
         }
@@ -320,7 +312,7 @@ impl LogPane {
         true
     }
 
-    /// Follows a container's log; true if it was not followed yet.
+    /// Starts following a container's log. Returns false if it was already being followed.
     fn follow_container(&mut self, container: LoggedContainer) -> bool {
         let LoggedContainer { node, id, name, alive } = container;
         let of = LogWriterId::Container(node.clone(), id);
@@ -334,7 +326,7 @@ impl LogPane {
         true
     }
 
-    /// Forgets tasks that left no line: a crash loop watched for weeks makes many.
+    /// Drops tasks that have no buffered lines. Weeks of crash looping would accumulate many.
     fn forget_writers(&mut self) {
         if self.writers.len() <= WRITERS {
             return;
@@ -344,14 +336,14 @@ impl LogPane {
         self.writers.retain(|task, _| wanted.contains(task));
     }
 
-    /// Remembers whose lines they are, and writes a task's end among them.
+    /// Registers a task as a writer, and adds an end marker to the buffer if the task has finished.
     fn note_writer(&mut self, task: &Task, store: &Store) {
         let id = LogWriterId::from(task.id.clone());
         let known = self.writers.get(&id);
         if known.is_some_and(|w| w.ended || !task.state.is_terminal()) {
             return;
         }
-        // The attempts of one slot have one colour.
+        // All tasks in a slot share a color.
         let name = store.task_name(task);
         let same = self.writers.values().find(|w| w.name == name).map(|w| w.colour);
         let next = self.writers.values().map(|w| w.colour + 1).max().unwrap_or(0);
@@ -387,7 +379,7 @@ impl LogPane {
         }
     }
 
-    /// Takes lines in; what is to be written to a file, if anything.
+    /// Adds new lines to the buffer. Returns the text to append to the `:tee` file, if any.
     pub fn take(&mut self, task: &LogWriterId, frames: Vec<LogFrame>) -> Option<String> {
         let before = self.buffer.total();
         let incoming = frames.into_iter().map(incoming);
@@ -401,35 +393,35 @@ impl LogPane {
         (!text.is_empty()).then_some(text)
     }
 
-    /// Takes older lines in.
+    /// Adds older lines to the buffer.
     pub fn take_older(&mut self, task: &LogWriterId, frames: Vec<LogFrame>) {
         self.reading_older.remove(task);
         self.exhausted &= frames.is_empty();
         let incoming = frames.into_iter().map(incoming).collect();
         let before = self.buffer.total();
         self.buffer.extend_older(task, incoming, |line| self.filter.passes(line));
-        // They are no news.
+        // Older lines don't count as having arrived since the pane stopped following.
         self.stopped_at += self.buffer.total().saturating_sub(before);
     }
 
-    /// A gap that can't be filled.
+    /// Adds a marker for a range of lines that can't be recovered.
     pub fn gap(&mut self, task: &LogWriterId, from: Timestamp, to: Timestamp) {
         let name = self.writers.get(task).map_or("", |w| w.name.as_str());
         let secs = from.until(to) as f64 / 1e9;
-        let said =
-            format!("{name}: a gap of {secs:.1} s: the engine does not have these lines any more");
+        let said = format!("{name}: {secs:.1}s gap (the engine no longer has these lines)");
         let (at, filter) = (from.nanos().saturating_add(1), &self.filter);
         self.buffer.rule(task, at, LogLevel::Error, &said, |line| filter.passes(line));
     }
 
-    /// A line as it is written to files and the clipboard.
+    /// Formats a line for a file or the clipboard.
     pub fn written(&self, line: &Line<LogWriterId>) -> String {
         let name = clean(self.writers.get(&line.source).map_or("", |w| w.name.as_str()));
         let at = time_of(line).map_or(String::new(), |at| format!("{at} "));
         format!("{at}{name} {}\n", clean_lines(&ansi::plain(&line.text)))
     }
 
-    /// Goes on with what takes longer than a turn of the loop. True if there is more to do.
+    /// Continues any incremental filtering and pending seek. Returns true if there is more to
+    /// filter.
     pub fn work(&mut self) -> bool {
         if self.buffer.is_filtering() {
             self.buffer.go_on(TURN, |line| self.filter.passes(line));
@@ -437,7 +429,7 @@ impl LogPane {
         let found = match &self.seek {
             None => None,
             Some(Seek::Time(at)) => {
-                // The first line from then on, once there are lines from before.
+                // Wait for an earlier line, which proves that this is the first line after `at`.
                 let lines = self.buffer.lines();
                 let place = self.buffer.first_from(at.nanos());
                 (place < lines.len() && (place > 0 || self.exhausted)).then(|| lines[place].seq)
@@ -458,7 +450,7 @@ impl LogPane {
         self.buffer.is_filtering()
     }
 
-    /// Shows other lines.
+    /// Modifies the filter and reapplies it to the buffer.
     pub fn change_filter(&mut self, change: impl FnOnce(&mut LogFilter)) {
         change(&mut self.filter);
         self.buffer.refilter();
@@ -466,7 +458,7 @@ impl LogPane {
     }
 }
 
-/// When a line was written; none where its engine did not say.
+/// Returns the timestamp of a line, or `None` if the engine didn't provide one.
 pub(super) fn time_of(line: &Line<LogWriterId>) -> Option<Timestamp> {
     (line.at != 0).then(|| Timestamp::from_nanos(line.at))
 }

@@ -1,4 +1,4 @@
-//! The detail below the problems: everything known of the one under the cursor.
+//! The detail pane, which shows everything known about the selected problem.
 
 use crate::{
     cluster::{TaskId, Timestamp},
@@ -21,49 +21,49 @@ use ratatui::{
     text::{Line, Span},
 };
 
-/// A task, and its last log lines.
+/// A task and the result of fetching its last log lines.
 pub(in crate::ui) type LastLines = (TaskId, Result<Vec<LogFrame>, String>);
 
-/// State of the detail below the list: Tab gives it the keyboard, z the whole screen.
+/// The state of the detail pane. Tab focuses the pane, and `z` zooms it.
 #[derive(Debug, Default)]
 pub(in crate::ui) struct Detail {
-    /// The last lines of the task that is evidence, once they were read.
+    /// The last log lines of the task cited as evidence, once they have loaded.
     pub last_lines: Option<LastLines>,
-    /// The task whose last lines were asked for.
+    /// The task whose last log lines were requested.
     pub asked: Option<TaskId>,
     pub focused: bool,
     pub zoomed: bool,
     pub scroll: Scroll,
-    /// Key of the problem it shows.
+    /// The key of the problem being shown.
     of: Option<String>,
 }
 
 impl Detail {
-    /// Whether j and k scroll it.
+    /// Returns true if the navigation keys scroll the detail pane instead of the list.
     pub(in crate::ui) fn is_read(&self) -> bool {
         self.focused || self.zoomed
     }
 
-    /// The keyboard goes to the detail, or back to the list.
+    /// Moves the focus between the detail pane and the list.
     pub(in crate::ui) fn turn(&mut self) {
         self.focused = !self.is_read();
         self.zoomed = false;
     }
 
-    /// The detail takes all of the screen, or gives it back.
+    /// Toggles whether the detail pane fills the screen.
     pub(in crate::ui) fn zoom(&mut self) {
         self.zoomed = !self.zoomed;
         self.focused = self.zoomed;
     }
 
-    /// The list again; false if it was that already.
+    /// Returns the focus to the list. Returns false if the list already had it.
     pub(in crate::ui) fn leave(&mut self) -> bool {
         let was = self.is_read();
         (self.focused, self.zoomed) = (false, false);
         was
     }
 
-    /// Shows the detail of a problem, from its first line if it is another one.
+    /// Switches to the problem with the given key, scrolling to the top if the problem changed.
     pub(in crate::ui) fn show(&mut self, key: Option<&str>) {
         if self.of.as_deref() != key {
             self.of = key.map(str::to_owned);
@@ -75,7 +75,7 @@ impl Detail {
     }
 }
 
-/// Number of lines below, and which keys lead there.
+/// Returns a hint with the number of hidden lines and the keys that reveal them.
 pub(in crate::ui) fn more(cluster: &Cluster, hidden: usize) -> String {
     let key = |act| cluster.settings.keymap.first(act, KeyContext::Problems);
     let lines = if hidden == 1 { "line" } else { "lines" };
@@ -89,7 +89,7 @@ pub(in crate::ui) fn more(cluster: &Cluster, hidden: usize) -> String {
     }
 }
 
-/// Columns for the names of what is told.
+/// The width of the label column.
 const NAMES: usize = 7;
 
 struct Details<'b> {
@@ -117,7 +117,7 @@ impl Details<'_> {
     }
 }
 
-/// Everything known of a problem, as a colleague would write it.
+/// Builds the lines of the detail pane for a problem.
 pub(in crate::ui) fn details(
     cluster: &Cluster,
     p: &Problem,
@@ -128,16 +128,16 @@ pub(in crate::ui) fn details(
     // With a log line to show, that line gets the accent. The list above already has the message.
     let has_log = matches!(last_lines, Some((_, Ok(lines))) if !lines.is_empty());
     let accent = if p.is_loud() { words::slot(p.severity) } else { Slot::Text };
-    d.tell("what", &p.message, if has_log { Slot::Text } else { accent });
+    d.tell("problem", &p.message, if has_log { Slot::Text } else { accent });
     log_lines(&mut d, accent);
     let since = match (p.since, p.times) {
         (Began::At(at), 1) => format!("{}, {}", at.clock(), d.ago(at)),
-        (Began::At(at), n) => format!("{}, {}; it came {n} times", at.clock(), d.ago(at)),
+        (Began::At(at), n) => format!("{}, {}; occurred {n} times", at.clock(), d.ago(at)),
         _ if p.severity == Severity::Advice => String::new(),
         _ => unknown_beginning(&cluster.model.store, p, cluster.model.now),
     };
     if let Some(over) = p.resolved {
-        d.tell("over", &format!("since {}, {}", over.clock(), d.ago(over)), Slot::Text);
+        d.tell("ended", &format!("{}, {}", over.clock(), d.ago(over)), Slot::Text);
     } else if !since.is_empty() {
         d.tell("since", &since, Slot::Text);
     }
@@ -146,14 +146,14 @@ pub(in crate::ui) fn details(
     }
     if !p.why.is_empty() {
         let cause = p.cause.map_or(String::new(), |c| format!(" ({c})"));
-        d.tell("why", &format!("{}{cause}", p.why), Slot::Text);
+        d.tell("cause", &format!("{}{cause}", p.why), Slot::Text);
     }
     if let Some(before) = &p.before {
         let second = std::time::Duration::from_secs(1);
         let gap = p.since.exactly().map(|since| before.at.age(since));
-        let gap = gap
-            .filter(|gap| *gap >= second)
-            .map_or(String::new(), |gap| format!(", {} before it began", text::age(gap)));
+        let gap = gap.filter(|gap| *gap >= second).map_or(String::new(), |gap| {
+            format!(", {} before the problem started", text::age(gap))
+        });
         d.tell("changed", &format!("{}: {}{gap}", d.ago(before.at), before.text), Slot::Info);
     }
     remedies(&mut d, p);
@@ -169,12 +169,12 @@ pub(in crate::ui) fn details(
         };
         d.tell(if i == 0 { "seen" } else { "" }, &said, Slot::Text);
     }
-    // Its own figures are in the sentence already.
+    // Skip the subject's own replica shortage, because the message already includes the counts.
     let own = |f: &&Problem| f.subject == p.subject && f.family() == Some(Family::Shortage);
     let folded: Vec<&Problem> = p.folded.iter().map(|f| &**f).filter(|f| !own(f)).collect();
     for (i, folded) in folded.iter().enumerate().take(30) {
         let said = format!("{} {}", words::glyph(folded.severity), folded.message);
-        d.tell(if i == 0 { "with it" } else { "" }, &said, words::slot(folded.severity));
+        d.tell(if i == 0 { "related" } else { "" }, &said, words::slot(folded.severity));
     }
     if folded.len() > 30 {
         d.tell("", &format!("and {} more", folded.len() - 30), Slot::Dim);
@@ -182,7 +182,7 @@ pub(in crate::ui) fn details(
     d.lines
 }
 
-/// Evidence that says the same again and again, together.
+/// Groups consecutive timestamped pieces of evidence that have the same text.
 fn alike(evidence: &[Evidence]) -> Vec<&[Evidence]> {
     evidence.chunk_by(|a, b| a.text == b.text && a.at.is_some() && b.at.is_some()).collect()
 }
@@ -195,8 +195,8 @@ fn remedies(d: &mut Details<'_>, p: &Problem) {
         if read_only && action(act).writes {
             continue;
         }
-        let label = if first { "do" } else { "" };
-        // Names of nodes are in it.
+        let label = if first { "actions" } else { "" };
+        // The text may contain node names, which are untrusted.
         let said = text::clean(&format!("{}: {words}", action(act).short)).into_owned();
         let Some(key) = d.cluster.settings.keymap.first(act, KeyContext::Problems) else {
             continue;
@@ -217,7 +217,7 @@ fn remedies(d: &mut Details<'_>, p: &Problem) {
     }
 }
 
-/// The action that is meant: its key leads there from here.
+/// Returns the action that applies a remedy from the Problems screen.
 fn act(remedy: Remedy) -> Act {
     match remedy {
         Remedy::Logs => Act::OpenLogs,
@@ -241,20 +241,20 @@ const LOG_LINES: usize = 3;
 /// Maximum number of rows for the log line that explains the failure.
 const CAUSE_ROWS: usize = 3;
 
-/// Adds the failed task's last log lines, and highlights the one most likely to explain the failure.
+/// Adds the failed task's last log lines, highlighting the most likely cause of the failure.
 fn log_lines(d: &mut Details<'_>, accent: Slot) {
     let frames = match d.last_lines {
         None => return,
-        // An engine says much, and there is more to read here.
+        // Truncate long engine errors to leave room for the other details.
         Some((_, Err(why))) => {
-            return d.tell("log", &format!("can't be read: {}", within(why, 160)), Slot::Dim);
+            return d.tell("log", &format!("unavailable: {}", within(why, 160)), Slot::Dim);
         }
         Some((_, Ok(frames))) => frames,
     };
     let lines = frames.iter().map(|frame| (frame.at, ansi::plain_text(&frame.text)));
     let lines: Vec<_> = lines.filter(|(_, line)| !line.is_empty()).collect();
     let Some(last) = lines.len().checked_sub(1) else {
-        return d.tell("log", "it wrote nothing", Slot::Dim);
+        return d.tell("log", "no output", Slot::Dim);
     };
     // A stack trace or a shutdown message often follows the error itself.
     let is_error = |(_, line): &(_, String)| LogLevel::of(line) == LogLevel::Error;

@@ -1,4 +1,4 @@
-//! Problems: what is wrong, the worst first, and below all that is known of the one under the cursor.
+//! The Problems screen, which lists problems worst first above a detail pane for the selected one.
 
 pub(in crate::ui) mod detail;
 pub(in crate::ui) mod words;
@@ -30,13 +30,14 @@ use crate::{
 
 const HOUR: i64 = 3_600 * 1_000_000_000;
 
-/// Glyph and word of a problem: its severity, or that it is resolved or acknowledged.
+/// Returns a cell with a problem's severity, or its status if it is resolved, acknowledged, or
+/// muted.
 fn state(p: &Problem) -> Cell<'static> {
     if p.resolved.is_some() {
         return Cell::new("✓ resolved", Slot::Ok);
     }
     match p.quiet {
-        Some(Quiet::Acknowledged) => Cell::dim("– known"),
+        Some(Quiet::Acknowledged) => Cell::dim("– acked"),
         Some(Quiet::Muted(_)) => Cell::dim("– muted"),
         None => Cell::new(
             format!("{} {}", words::glyph(p.severity), p.severity.word()),
@@ -69,7 +70,7 @@ const COLUMNS: &[Column<Problem>] = &[
         key: |p, _| Key::newest_first(p.since.at_latest()),
     },
     Column {
-        title: "WHAT",
+        title: "PROBLEM",
         min: 20,
         max: 300,
         shed: 0,
@@ -85,7 +86,7 @@ const COLUMNS: &[Column<Problem>] = &[
     },
 ];
 
-/// A problem by its rule and object.
+/// A problem's index in the cluster's list, and a key made from its rule and object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProblemRow(usize, String);
 
@@ -96,23 +97,23 @@ impl Row for ProblemRow {
     }
 }
 
-/// The problems.
+/// The state of the Problems screen.
 pub struct Problems {
     table: Table<ProblemRow>,
     pub(in crate::ui) detail: Detail,
-    /// The problem that was under the cursor last while it was not resolved.
+    /// The key of the last unresolved problem under the cursor.
     open: Option<String>,
 }
 
 impl Default for Problems {
     fn default() -> Self {
-        let table = Table::ordered(Sorting::Fixed("what hurts most is first"));
+        let table = Table::ordered(Sorting::Fixed("sorted by impact"));
         Self { table, detail: Detail::default(), open: None }
     }
 }
 
 impl Problems {
-    /// The problem under the cursor.
+    /// Returns the problem under the cursor.
     pub(in crate::ui) fn problem<'c>(&self, cluster: &'c Cluster) -> Option<&'c Problem> {
         cluster.problems().get(self.table.current()?.0).map(|p| &**p)
     }
@@ -134,8 +135,8 @@ impl Problems {
         self.detail.show(self.table.current().map(|row| row.1.as_str()));
     }
 
-    /// A problem that is resolved under the cursor goes to the end of the list, and takes the cursor along: it
-    /// goes back to the top as soon as something is wrong there.
+    /// Moves the cursor back to the top if the selected problem has resolved and another one needs
+    /// attention. Otherwise, the cursor would follow the resolved problem to the end of the list.
     fn leave_resolved(&mut self, cluster: &Cluster) {
         let Some(problem) = self.problem(cluster) else { return };
         let key = problem.key();
@@ -146,7 +147,7 @@ impl Problems {
         }
     }
 
-    /// The worst problem is under the cursor.
+    /// Moves the cursor to the worst problem.
     fn begin(&mut self) {
         if !self.is_at_beginning() {
             self.detail = Detail::default();
@@ -158,24 +159,24 @@ impl Problems {
         self.table.index() == 0 && !self.detail.is_read()
     }
 
-    /// The cursor stays on its problem, whatever comes up before it.
+    /// Pins the cursor to the selected problem, even if other problems are inserted above it.
     fn hold(&mut self) {
         self.table.to(self.table.index());
     }
 
-    /// The task whose last lines are the evidence of the problem under the cursor.
+    /// Returns the task whose last log lines are the evidence for the selected problem.
     pub(in crate::ui) fn witness(&self, cluster: &Cluster) -> Option<TaskId> {
         witness(&cluster.model.store, self.problem(cluster)?).cloned()
     }
 
     fn acknowledge(&mut self, cluster: &mut Cluster) {
         self.quiet(cluster, |problem, _| match problem.quiet {
-            None => (Some(Quiet::Acknowledged), "acknowledged, until it changes".into()),
+            None => (Some(Quiet::Acknowledged), "acknowledged until it changes".into()),
             Some(_) => (None, "no longer acknowledged or muted".into()),
         });
     }
 
-    /// For an hour, for eight, not at all.
+    /// Cycles the selected problem through muted for 1 hour, muted for 8 hours, and unmuted.
     fn mute(&mut self, cluster: &mut Cluster) {
         self.quiet(cluster, |problem, now| match problem.quiet {
             Some(Quiet::Muted(until)) if until > now.shifted(HOUR) => {
@@ -184,9 +185,10 @@ impl Problems {
             Some(Quiet::Muted(_)) => {
                 (Some(Quiet::Muted(now.shifted(8 * HOUR))), "muted for 8 hours".into())
             }
-            _ => {
-                (Some(Quiet::Muted(now.shifted(HOUR))), "muted for an hour; m again: for 8".into())
-            }
+            _ => (
+                Some(Quiet::Muted(now.shifted(HOUR))),
+                "muted for 1 hour; press m again for 8 hours".into(),
+            ),
         });
     }
 
@@ -196,10 +198,10 @@ impl Problems {
         how: impl Fn(&Problem, Timestamp) -> (Option<Quiet>, String),
     ) {
         let Some(problem) = self.problem(cluster).cloned() else {
-            return cluster.say("no problem is selected: 7 lists them");
+            return cluster.say("no problem is selected; press 7 to list problems");
         };
         if problem.resolved.is_some() {
-            return cluster.say("this is over already");
+            return cluster.say("this problem is already resolved");
         }
         let now = cluster.model.now;
         let (quiet, said) = how(&problem, now);
@@ -285,7 +287,7 @@ impl Screen for Problems {
         if again {
             self.list_problems(cluster);
         }
-        // To the same one again, unless it is over by now.
+        // When returning with Esc, keep the selection unless that problem has been resolved.
         if !again || self.problem(cluster).is_none_or(|problem| problem.resolved.is_some()) {
             self.begin();
         }
@@ -311,7 +313,8 @@ impl Problems {
             self.detail.last_lines.as_ref(),
             area.width.saturating_sub(2) as usize,
         );
-        // The list keeps its rows first, but never more than it needs or half of the room.
+        // The list gets the rows that the detail pane leaves free, or a third of the height if that
+        // is more, but never more rows than it needs.
         let wanted = table.rows().len() as u16 + 3;
         let least = area.height / 3;
         let top = wanted.min((area.height - (lines.len() as u16 + 2).min(area.height)).max(least));
@@ -328,7 +331,7 @@ impl Problems {
             Span::styled(format!(" {name} "), cluster.style(Slot::Title)),
             Span::styled(format!("{} ", problem.rule), cluster.style(Slot::Dim)),
         ]);
-        // The last line tells of more below it.
+        // If the text overflows, the last row shows a hint instead.
         let room = below.height.saturating_sub(2) as usize;
         let all = lines.len();
         let from = detail.scroll.fit(all, room);
@@ -357,18 +360,18 @@ impl Problems {
         let count = |is_so: fn(&Problem) -> bool| {
             cluster.problems().iter().map(|p| &**p).filter(|p| is_so(p)).count()
         };
-        // Each row is counted once.
+        // The counts don't overlap, except that new problems are also counted as active.
         let resolved = count(|p| p.resolved.is_some());
         let known = count(|p| p.resolved.is_none() && !p.is_loud() && p.quiet.is_some());
         let loud = cluster.loud().count();
         let advice = cluster.problems().len() - resolved - known - loud;
         let new = cluster.loud().filter(|p| p.is_new(cluster.model.now)).count();
-        let others = [(new, "new"), (known, "known"), (advice, "advice"), (resolved, "resolved")];
+        let others = [(new, "new"), (known, "acked"), (advice, "advice"), (resolved, "resolved")];
         let others = others.iter().filter(|(n, _)| *n > 0);
         let others: String = others.map(|(n, word)| format!(", {n} {word}")).collect();
         if table.filter.is_empty() && !others.is_empty() {
             head.push_span(Span::styled(
-                format!("({loud} to act on{others}) "),
+                format!("({loud} active{others}) "),
                 cluster.style(Slot::Dim),
             ));
         }
@@ -378,8 +381,10 @@ impl Problems {
         let inner = frame_of(cluster, frame, area, head, !self.detail.is_read());
         if table.rows().is_empty() {
             let nothing = match cluster.model.store.unread().unjudged() {
-                None => "· no problems: all services run, all nodes are ready".to_owned(),
-                Some(parts) => format!("· no problems in what is told; {parts} unknown"),
+                None => {
+                    "· no problems: all services are running and all nodes are ready".to_owned()
+                }
+                Some(parts) => format!("· no problems in the available data; {parts} unknown"),
             };
             let hidden = table.hidden("problems", words::SEARCHED);
             return empty(cluster, frame, inner, hidden, &nothing);

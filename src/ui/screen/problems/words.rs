@@ -1,4 +1,4 @@
-//! How problems are told on every screen: glyph, colour, and as much of the sentence as fits.
+//! Problem formatting shared by all screens: glyphs, colors, and messages shortened to fit.
 
 use crate::{
     cluster::{Subject, Timestamp},
@@ -23,8 +23,10 @@ pub(in crate::ui) fn slot(severity: Severity) -> Slot {
     }
 }
 
-/// Colour of a count that is not full: that of the worst problem of the objects it counts, or else
-/// `otherwise`, since an update also takes tasks down and is no alarm.
+/// Returns the color for a count that is below its target.
+///
+/// This is the color of the worst problem among the counted objects. If they have no problems,
+/// returns `otherwise`, because a normal update also stops tasks and shouldn't look like an alarm.
 pub(in crate::ui) fn concern(
     cluster: &Cluster,
     counts: fn(&Subject) -> bool,
@@ -36,32 +38,32 @@ pub(in crate::ui) fn concern(
     about.map(|problem| problem.severity).max().map_or(otherwise, slot)
 }
 
-/// Colour of a count of services that is not full.
+/// Returns the color for a service count that is below its target.
 pub(in crate::ui) fn of_services(cluster: &Cluster) -> Slot {
     concern(cluster, |s| matches!(s, Subject::Service(_) | Subject::Task(..)), Slot::Busy)
 }
 
-/// Colour of a count of nodes or managers that is not full.
+/// Returns the color for a node or manager count that is below its target.
 pub(in crate::ui) fn of_nodes(cluster: &Cluster) -> Slot {
     concern(cluster, |s| matches!(s, Subject::Node(_) | Subject::Other), Slot::Warn)
 }
 
-/// Since when, and whether that is news.
+/// Formats the age of a problem, prefixed with "new" if it is recent.
 pub(in crate::ui) fn since(p: &Problem, now: Timestamp) -> String {
     let since = p.since.short(now);
     if p.is_new(now) { format!("new {since}").trim_end().to_owned() } else { since }
 }
 
-/// Before the sentence about it, where no column tells.
+/// Returns the message prefix that marks a new problem in layouts that have no SINCE column.
 pub(in crate::ui) fn news(p: &Problem, now: Timestamp) -> &'static str {
     if p.is_new(now) { "new: " } else { "" }
 }
 
-/// The fields that a filter searches, in words.
+/// The searchable fields, as listed when a filter matches nothing.
 pub(in crate::ui) const SEARCHED: &str =
-    "state, severity, rule, cause, object, what and why, evidence, what changed, what to do";
+    "state, severity, rule, cause, object, message, evidence, recent change, actions";
 
-/// Texts that a filter searches.
+/// Returns the strings that a filter is matched against.
 pub fn texts(problem: &Problem, now: Timestamp) -> Vec<&str> {
     let mut texts = vec![
         problem.severity.word(),
@@ -73,7 +75,7 @@ pub fn texts(problem: &Problem, now: Timestamp) -> Vec<&str> {
     ];
     match problem.quiet {
         _ if problem.resolved.is_some() => texts.push("resolved"),
-        Some(Quiet::Acknowledged) => texts.push("known"),
+        Some(Quiet::Acknowledged) => texts.push("acked"),
         Some(Quiet::Muted(_)) => texts.push("muted"),
         None if problem.is_new(now) => texts.push("new"),
         None => {}
@@ -84,14 +86,15 @@ pub fn texts(problem: &Problem, now: Timestamp) -> Vec<&str> {
     texts
 }
 
-/// A problem where there is no room for its sentence: its name, cut if it must be, and why in few words.
+/// Returns the short form of a problem: its object name, truncated if necessary, and a summary.
 pub(in crate::ui) fn in_short(p: &Problem, room: usize) -> String {
     let times = if p.times > 1 { format!("({}×) ", p.times) } else { String::new() };
     let left = room.saturating_sub(text::width(&times));
     format!("{times}{}", briefly(&p.object, &p.brief, &p.message, left))
 }
 
-/// A name and what is said of it in few words, or its sentence where that is the shortest there is.
+/// Joins an object name and a summary to fit `room` columns. Returns `message` if there is no
+/// summary.
 pub(in crate::ui) fn briefly(object: &str, brief: &str, message: &str, room: usize) -> String {
     if brief.is_empty() {
         return message.to_owned();
@@ -100,10 +103,10 @@ pub(in crate::ui) fn briefly(object: &str, brief: &str, message: &str, room: usi
     format!("{}{brief}", text::name(object, left.max(NAME)))
 }
 
-/// Columns of a name that are not given up for what is said of it.
+/// The width below which an object name is not truncated to make room for the summary.
 const NAME: usize = 20;
 
-/// The sentence about a problem, or where it is too long for the room what is said in short.
+/// Returns a problem's full message if it fits in `room` columns, and its short form otherwise.
 pub(in crate::ui) fn fitting(p: &Problem, room: usize) -> String {
     let said = text::clean(&p.message).into_owned();
     if text::width(&said) <= room { said } else { text::clean(&in_short(p, room)).into_owned() }

@@ -1,4 +1,5 @@
-//! A filter over tasks: of 100,000 most say the same few things, and each is looked at once.
+//! Task filtering. Even 100,000 tasks share only a few distinct strings, so each string is matched
+//! once and the result is cached.
 
 use std::fmt::Write;
 
@@ -19,57 +20,59 @@ use crate::{
     },
 };
 
-/// State of a task whose node is down, in words.
+/// The state shown for a running task whose node is down.
 pub(in crate::ui) const LOST: &str = "running? node down";
 
-/// Whether its container's id begins so.
+/// Returns true if the task's container ID starts with `id`.
 fn is_of(task: &Task, id: &str) -> bool {
     task.container.as_ref().is_some_and(|container| container.starts_with(id))
 }
 
-/// Whether one of its addresses begins so.
+/// Returns true if one of the task's addresses starts with `begins`.
 fn is_at(task: &Task, begins: &str) -> bool {
     task.attachments.iter().any(|at| at.address.to_string().starts_with(begins))
 }
 
-/// Applies a filter to the tasks of one service after the other.
+/// Applies a filter to tasks, one service at a time.
 pub(super) struct TaskFilter<'s> {
     store: &'s Store,
     filter: &'s Filter,
-    /// Results for the nodes that have a rank.
+    /// Match results for known nodes, indexed by rank.
     nodes: Vec<bool>,
-    /// Results for the others, by the address of their ids: looking a name up costs more.
+    /// Match results for other nodes, keyed by the memory address of the ID. This is cheaper than
+    /// looking up the hostname.
     by_id: HashMap<(*const u8, usize), bool>,
-    /// Results by the address of the text.
+    /// Match results for strings, keyed by memory address.
     texts: HashMap<(*const u8, usize), bool>,
-    /// The beginning of a container's id that it may be.
+    /// The filter text, if it could be a container ID prefix.
     container: Option<&'s str>,
-    /// The beginning of an address that it may be.
+    /// The filter text, if it could be an IP address prefix.
     address: Option<&'s str>,
-    /// Words of severity that it finds.
+    /// Whether the filter matches the word "critical". The next two fields do the same for
+    /// [`LOST`] and "warning".
     critical: bool,
     lost: bool,
     warning: bool,
-    /// It may be the beginning of an id.
+    /// Whether the filter could match a task ID.
     finds_ids: bool,
-    /// A name need not be put together: no hit can lie across its parts.
+    /// Whether task names can be matched without building them, because no match can span the
+    /// service name and the suffix.
     parts_do: bool,
-    /// A task's name; its service's part stands there already.
+    /// A buffer for task names, which starts with the current service's name.
     name: String,
     service: usize,
-    /// The last slot of that service, and whether its name was found.
+    /// The last slot checked for the current service, and whether its name matched.
     named: Option<(u64, bool)>,
 }
 
 impl<'s> TaskFilter<'s> {
-    /// A filter that has met no task yet.
     pub fn new(store: &'s Store, order: &'s NameOrder, filter: &'s Filter) -> Self {
         let parts_do = filter
             .plain()
             .is_some_and(|t| !t.contains('.') && t.chars().any(|c| !c.is_ascii_digit()));
         let is_hex =
             |text: &&str| text.len() >= LEAST_OF_ID && text.bytes().all(|b| b.is_ascii_hexdigit());
-        // A letter or two stand in too many words to mean one of these.
+        // One or two letters occur in too many words to imply a severity.
         let means = |word: &str| match filter.plain() {
             Some(text) => text.len() >= LEAST_OF_ID && filter.hits(word),
             None => filter.hits(word),
@@ -94,7 +97,7 @@ impl<'s> TaskFilter<'s> {
         }
     }
 
-    /// Whether a service's name passes; its tasks are looked at next.
+    /// Selects the service whose tasks are checked next, and returns true if its name matches.
     pub fn passes_service(&mut self, id: &ServiceId) -> bool {
         let name = self.store.service(id).map_or(id.as_str(), |s| &*s.name);
         self.name.clear();
@@ -105,13 +108,13 @@ impl<'s> TaskFilter<'s> {
         self.filter.hits(name)
     }
 
-    /// Whether all tasks pass of a service whose name does or does not.
+    /// Returns true if all of a service's tasks pass, given whether the service name matched.
     pub fn passes_all(&self, name_hits: bool) -> bool {
         self.filter.is_empty()
             || (name_hits && self.filter.plain().is_some() && !self.filter.is_inverted())
     }
 
-    /// Whether a task passes.
+    /// Returns true if the task passes the filter.
     pub fn passes(&mut self, task: &Task, name_hits: bool) -> bool {
         if self.filter.is_empty() {
             return true;
@@ -123,7 +126,7 @@ impl<'s> TaskFilter<'s> {
         hit != self.filter.is_inverted()
     }
 
-    /// Whether each look is found; each is told by a task that has it.
+    /// Returns a match result for each [`TaskLook`], given one representative task for each.
     pub fn looks(&mut self, looks: &[TaskRef]) -> Vec<bool> {
         let store = self.store;
         let found = looks.iter().map(|place| match store.task_at(*place) {
@@ -133,8 +136,8 @@ impl<'s> TaskFilter<'s> {
         found.collect()
     }
 
-    /// The same as [`Self::passes`] for a task of the service that was named last, with what was found of
-    /// its looks.
+    /// Like [`Self::passes`], but for a task of the current service, using the results from
+    /// [`Self::looks`].
     pub fn passes_line(&mut self, line: &TaskLine, looks: &[bool], name_hits: bool) -> bool {
         let hit = (self.parts_do && name_hits)
             || looks.get(usize::from(line.look)).is_some_and(|found| *found)
@@ -143,7 +146,7 @@ impl<'s> TaskFilter<'s> {
         hit != self.filter.is_inverted()
     }
 
-    /// Whether it is found in what a task has in common with no other.
+    /// Returns true if the filter matches a field that the cached results don't cover.
     fn finds_alone(&mut self, line: &TaskLine) -> bool {
         let own_look = line.look == TaskLine::OWN_LOOK;
         let own_node = line.node == TaskLine::OWN_NODE;
@@ -151,7 +154,7 @@ impl<'s> TaskFilter<'s> {
         let own_name = !self.parts_do && line.slot == 0;
         let own = self.finds_ids || severity || self.address.is_some();
         if !(own || own_name || own_look || own_node) {
-            // Most of the time of a filter would go into fetching the task.
+            // Avoid fetching the task, which would dominate the time spent filtering.
             return !self.parts_do && self.finds_slot(line.slot.into());
         }
         let Some(task) = self.store.task_at(line.task) else { return false };
@@ -180,7 +183,7 @@ impl<'s> TaskFilter<'s> {
         *self.by_id.entry(place).or_insert_with(|| filter.hits(store.hostname(node)))
     }
 
-    /// Whether it is found in the task's name, its ids or its severity.
+    /// Returns true if the filter matches the task's name, IDs, addresses, or severity.
     fn finds_own(&mut self, task: &Task) -> bool {
         (self.finds_ids && self.filter.hits_id(task.id.as_str()))
             || self.container.is_some_and(|id| is_of(task, id))
@@ -200,7 +203,7 @@ impl<'s> TaskFilter<'s> {
         }
     }
 
-    /// Whether it is found in the name of a task, the same as [`Store::task_name`] has it.
+    /// Returns true if the filter matches the task's name, as built by [`Store::task_name`].
     fn finds_name(&mut self, task: &Task) -> bool {
         if task.slot > 0 {
             return self.finds_slot(task.slot);
@@ -210,7 +213,7 @@ impl<'s> TaskFilter<'s> {
         self.filter.hits(&self.name)
     }
 
-    /// Whether it is found in the name that the tasks of a slot have.
+    /// Returns true if the filter matches the name shared by the tasks in `slot`.
     fn finds_slot(&mut self, slot: u64) -> bool {
         if let Some((_, found)) = self.named.filter(|(last, _)| *last == slot) {
             return found;

@@ -1,4 +1,4 @@
-//! Tasks in their order, with what each has in common with others.
+//! Sorts tasks and indexes their shared fields for fast filtering.
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -9,62 +9,56 @@ use crate::{
     ui::table::order::NameOrder,
 };
 
-/// A task, and what it has in common with others.
+/// A sorted task with the indexes needed to filter it without fetching it.
 #[derive(Debug)]
 pub struct TaskLine {
-    /// The task.
     pub task: TaskRef,
-    /// The rank of its node, [`TaskLine::NO_NODE`] or [`TaskLine::OWN_NODE`].
+    /// The rank of the task's node, [`TaskLine::NO_NODE`], or [`TaskLine::OWN_NODE`].
     pub node: u32,
-    /// Its slot; 0 if only the task tells its name.
+    /// The task's slot, or 0 if its name can't be derived from a slot.
     pub slot: u32,
-    /// The number of its look, or [`TaskLine::OWN_LOOK`].
+    /// The index of the task's [`TaskLook`], or [`TaskLine::OWN_LOOK`].
     pub look: u16,
-    /// It counts; those that follow it and do not are older ones of its slot.
+    /// Whether this task starts a group. The following lines without this flag are its history.
     pub heads: bool,
 }
 
 impl TaskLine {
-    /// It has no node.
+    /// The task is not assigned to a node.
     pub const NO_NODE: u32 = u32::MAX;
-    /// Its node has no rank.
+    /// The task's node is unknown and has no rank.
     pub const OWN_NODE: u32 = u32::MAX - 1;
-    /// Its look has no number.
+    /// The task's shared fields have no index because the index space is exhausted.
     pub const OWN_LOOK: u16 = u16::MAX;
 }
 
-/// The texts that a task shares with others: a filter finds them in all of these or in none.
+/// Fields that many tasks have in common. A filter gives the same result for all of those tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TaskLook<'s> {
-    /// Its state.
     pub state: &'s TaskState,
-    /// Its desired state.
     pub desired: &'s TaskState,
-    /// Its image.
     pub image: &'s str,
-    /// Its error.
     pub err: &'s str,
-    /// Its exit code.
     pub exit: Option<i64>,
 }
 
 impl<'s> TaskLook<'s> {
-    /// The look of a task.
     pub fn of(task: &'s Task) -> Self {
         let (state, desired) = (&task.state, &task.desired);
         Self { state, desired, image: &task.spec.image, err: &task.err, exit: task.exit_code }
     }
 }
 
-/// Whether two tasks share all the texts of their look.
+/// Cheaply checks whether two tasks have the same [`TaskLook`], comparing strings by pointer.
 fn are_alike(a: &Task, b: &Task) -> bool {
     Arc::ptr_eq(&a.spec, &b.spec)
         && Arc::ptr_eq(&a.err, &b.err)
         && (&a.state, &a.desired, a.exit_code) == (&b.state, &b.desired, b.exit_code)
 }
 
-/// Orders tasks by service, slot and node, each slot from the live or newest one to the oldest; and a
-/// task of each of their looks.
+/// Sorts tasks by service, slot, and node, with the live or newest task of each slot first.
+///
+/// Also returns one representative task for each distinct [`TaskLook`].
 pub fn in_order<'s>(
     order: &NameOrder,
     tasks: impl Iterator<Item = (TaskRef, &'s Task)>,
@@ -72,7 +66,7 @@ pub fn in_order<'s>(
     let (mut looks, mut numbers) = (Vec::new(), HashMap::new());
     let mut last: Option<(&Task, u16)> = None;
     let mut number = |task: &'s Task, place: TaskRef| {
-        // Most often it is the one before it that looks the same, with the very same texts.
+        // Fast path: consecutive tasks usually share the same strings.
         if let Some((_, number)) = last.filter(|(before, _)| are_alike(before, task)) {
             return number;
         }
@@ -86,7 +80,7 @@ pub fn in_order<'s>(
         last = Some((task, number));
         number
     };
-    // A node that is not known any more is told from others by its id.
+    // Removed nodes have no rank, so distinguish them by a hash of their ID.
     let stranger = |id: &str| {
         use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(id);
@@ -107,8 +101,9 @@ pub fn in_order<'s>(
         };
         (service, task.slot, place)
     };
-    // What the orchestrator wants alive first, then what still runs, then the newest. A start-first update
-    // wants two: the old one, which serves, and the new one, which may find no node.
+    // Within a slot, sort desired tasks first, then running tasks, then the newest. A start-first
+    // update has two desired tasks: the old one that is serving, and a new one that may be
+    // unschedulable.
     let mut ranked: Vec<_> = tasks
         .map(|(place, t)| {
             let node = t.node.as_ref().map_or(TaskLine::NO_NODE, |node| {

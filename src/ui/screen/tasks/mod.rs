@@ -1,4 +1,4 @@
-//! Tasks: columns, colours, order; history folded under the live task.
+//! The Tasks screen. Each slot's history is folded under its current task.
 
 pub(in crate::ui) mod filter;
 mod line;
@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-/// Colour of a task's state.
+/// Returns the color for a task's state.
 pub fn slot(task: &Task, store: &Store) -> Slot {
     match &task.state {
         TaskState::Running if !store.is_running(task) => Slot::Critical,
@@ -49,28 +49,26 @@ fn glyph(task: &Task, store: &Store) -> &'static str {
     }
 }
 
-/// The fields that a filter searches, in words.
-const SEARCHED: &str = "name, ID, node, container ID, address, state, desired state, severity, exit code, error, image with its digest";
+/// The searchable fields, as listed when a filter matches nothing.
+const SEARCHED: &str = "name, ID, node, container ID, address, state, desired state, severity, exit code, error, image and digest";
 
-/// Scope of the task list.
+/// The set of tasks to list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskScope {
-    /// All tasks.
     All,
-    /// Those of a service.
+    /// The tasks of one service.
     Service(ServiceId),
-    /// Those on a node.
+    /// The tasks on one node.
     Node(NodeId),
 }
 
 /// A task with its history folded under it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TaskRow {
-    /// The task.
     pub task: TaskRef,
-    /// Older tasks of the same slot folded under this one.
+    /// The number of older tasks in the same slot that are folded under this row.
     pub older: u32,
-    /// Whether it is one of the older tasks itself.
+    /// Whether this is an older task, shown indented under the slot's current task.
     pub nested: bool,
 }
 
@@ -85,7 +83,7 @@ fn of<'a>(row: &TaskRow, model: &'a Model) -> Option<&'a Task> {
     model.store.task_at(row.task)
 }
 
-/// The engine's word, and in brackets what skep knows better.
+/// Returns a cell with the state reported by the engine, or a warning if the task's node is down.
 fn state<'a>(task: &'a Task, model: &'a Model) -> Cell<'a> {
     let slot = slot(task, &model.store);
     if task.state == TaskState::Running && !model.store.is_running(task) {
@@ -95,10 +93,9 @@ fn state<'a>(task: &'a Task, model: &'a Model) -> Cell<'a> {
     Cell::new(task.state.word(), slot)
 }
 
-/// The column that orders by name and slot, which is the order rows come in.
+/// The index of the column that sorts by name and slot, which is the order rows are built in.
 pub const BY_NAME: usize = 1;
 
-/// The columns.
 pub const COLUMNS: &[Column<TaskRow>] = &[
     Column {
         title: "",
@@ -229,19 +226,18 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
     },
 ];
 
-/// Tasks of services that changed and are not on the screen: so many are put in order within a frame.
+/// The approximate number of off-screen tasks to sort per frame after their services change.
 const AT_ONCE: usize = 16_384;
 
-/// The kinds that are shown of a task: it has the name of its service and of its node.
+/// The object kinds that the rows depend on. Each row shows a service name and a node name.
 const SHOWN: &[Kind] = &[Kind::Swarm, Kind::Tasks, Kind::Services, Kind::Nodes];
 
-/// The tasks.
+/// The state of the Tasks screen.
 pub struct Tasks {
-    /// The list.
     pub table: Table<TaskRow>,
     /// The scope of the full-size screen.
     pub scope: TaskScope,
-    /// Older tasks of each slot are shown.
+    /// Whether the older tasks of each slot are shown.
     pub unfolded: bool,
     /// The scope that the rows were built for.
     built: TaskScope,
@@ -250,7 +246,7 @@ pub struct Tasks {
 
 impl Default for Tasks {
     fn default() -> Self {
-        // By name and slot; the others begin with what is worst.
+        // Sort by name and slot. The other screens default to worst first.
         let mut table = Table::ordered(Sorting::By(titles));
         table.sort = BY_NAME;
         Self {
@@ -268,36 +264,36 @@ fn titles() -> Vec<&'static str> {
 }
 
 impl Tasks {
-    /// Lists the tasks of something.
+    /// Sets the scope, and resets the filter and the cursor.
     pub fn open(&mut self, scope: TaskScope) {
         self.scope = scope;
         self.table.set_filter("");
         self.table.reset();
     }
 
-    /// Shows or folds the older tasks of each slot.
+    /// Shows or hides the older tasks of each slot.
     pub fn turn_history(&mut self) {
         self.unfolded = !self.unfolded;
         self.table.stale();
     }
 
-    /// Whether rows are left to be brought up to date, to let keys through.
+    /// Returns true if some row updates were deferred to keep the UI responsive.
     pub fn is_behind(&self) -> bool {
         self.rows.is_behind()
     }
 
-    /// Services of the tasks on the screen.
+    /// Returns the services of the visible tasks.
     fn services_shown(&self, store: &Store) -> HashSet<ServiceId> {
         let (window, _) = self.table.window(self.table.window_size());
         window.iter().filter_map(|r| store.task_at(r.task)).map(|t| t.service.clone()).collect()
     }
 
-    /// Whether there is history to show or to fold.
+    /// Returns true if there is history to show or hide.
     pub fn has_history(&self) -> bool {
         self.unfolded || self.table.rows().iter().any(|row| row.older > 0)
     }
 
-    /// The scope of the list: on the Overview the object that leads.
+    /// Returns the effective scope. On the Overview, this is the selected service or node.
     fn scope(&self, cx: Cx<'_>) -> TaskScope {
         match cx.leader {
             None => self.scope.clone(),
@@ -317,7 +313,7 @@ impl Screen for Tasks {
             return;
         }
         let in_order = self.table.sort == BY_NAME && !self.table.reverse;
-        // While they are read, every piece has tasks of many services.
+        // During the initial load, each batch contains tasks from many services.
         self.table.dear = !in_order || !self.table.filter.is_empty() || !model.store.tasks_known();
         let extent = if self.table.dear || self.built != scope {
             Extent::All
@@ -355,7 +351,7 @@ impl Screen for Tasks {
             }
             TaskScope::Node(id) => format!("Tasks on {}", text::clean(store.hostname(&id))),
         };
-        // Older tasks of a slot are folded, but a filter looks at them as well.
+        // A filter also searches folded tasks, so include them in the total.
         let all = if table.filter.is_empty() { table.rows().len() } else { table.all };
         let mut head = title(cluster, &name, table.rows().len(), all, &table.filter);
         if store.tasks_refused() {
@@ -366,7 +362,7 @@ impl Screen for Tasks {
             let nothing = match unknown(cluster, Part::Tasks) {
                 Some(unknown) => unknown,
                 None if store.tasks_known() => "no tasks".to_owned(),
-                None => "tasks are being read…".to_owned(),
+                None => "loading tasks…".to_owned(),
             };
             let hidden = table.hidden("tasks", SEARCHED);
             return empty(cluster, frame, inner, hidden, &nothing);
@@ -385,7 +381,7 @@ impl Screen for Tasks {
     fn select(&mut self, subject: &Subject, cluster: &Cluster) {
         let Subject::Task(id, _) = subject else { return };
         let Some(place) = cluster.model.store.place_of(id) else { return };
-        // An older task of its slot stands below the one that counts.
+        // An older task is only visible when history is unfolded.
         let counts = cluster.model.store.task(id).is_some_and(|task| task.is_live());
         self.unfolded |= !counts;
         self.table.select(place);

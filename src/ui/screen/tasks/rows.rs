@@ -1,8 +1,8 @@
-//! The rows of tasks: by name and slot, older tasks of a slot folded under the one that counts.
+//! Builds task rows sorted by name and slot, with older tasks folded under the current one.
 //!
-//! A table of 100,000 tasks must be filtered and walked within a frame. So each service's tasks are kept
-//! in their order, with what they have in common, and what a filter found of them, until one changes.
-//! Where many services change at once, those that are not on the screen follow in the frames after it.
+//! A table of 100,000 tasks must be filtered and traversed within one frame. Each service's sorted
+//! tasks, shared fields, and filter results are therefore cached until one of its tasks changes.
+//! When many services change at once, the off-screen ones are updated over the following frames.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -19,44 +19,43 @@ use crate::{
     },
 };
 
-/// The rows of each service.
+/// A per-service cache of task rows.
 #[derive(Debug, Default)]
 pub struct RowsByService {
     roll: Option<u64>,
     blocks: HashMap<ServiceId, ServiceRows>,
-    /// Result of the last filter, with the filter.
+    /// The results of applying `filter`.
     found: HashMap<ServiceId, FilteredRows>,
     filter: Filter,
-    /// Tasks that may still be put in order now.
+    /// The number of tasks that may still be sorted in this frame.
     left: usize,
-    /// Services are left whose tasks changed since they were put in order.
+    /// Whether some services have changed but have not been sorted again yet.
     behind: bool,
 }
 
-/// How much of what changed is put in order at once.
+/// How many of the changed tasks to sort in one call.
 #[derive(Debug)]
 pub enum Extent {
-    /// All of it.
     All,
-    /// The tasks of these services, and about so many others.
+    /// The tasks of the visible services, plus a limited number of others.
     Some {
-        /// Services on the screen.
+        /// The visible services.
         shown: HashSet<ServiceId>,
-        /// Tasks of others.
+        /// The approximate limit for tasks of other services.
         others: usize,
     },
 }
 
-/// A service's tasks in their order, as of a revision.
+/// A service's sorted tasks at a given revision.
 #[derive(Debug)]
 struct ServiceRows {
     revision: u64,
     lines: Vec<TaskLine>,
-    /// A task of each look.
+    /// One representative task for each distinct set of shared fields.
     looks: Vec<TaskRef>,
 }
 
-/// Tasks of a service that a filter found, as of a revision.
+/// The tasks of a service that matched the filter at a given revision.
 #[derive(Debug)]
 enum FilteredRows {
     All(u64),
@@ -64,13 +63,13 @@ enum FilteredRows {
 }
 
 impl RowsByService {
-    /// Whether the rows of some services are not as their tasks are: the next call goes on with them.
+    /// Returns true if some services' rows are outdated. The next build continues with them.
     pub fn is_behind(&self) -> bool {
         self.behind
     }
 
-    /// The tasks of a scope that pass a filter, by name and slot, older ones of a slot folded under the
-    /// one that counts.
+    /// Returns the rows for the tasks in `scope` that pass `filter`, sorted by name and slot. Older
+    /// tasks are folded under the current task of their slot unless `unfolded` is true.
     pub fn tasks(
         &mut self,
         model: &Model,
@@ -119,7 +118,8 @@ impl RowsByService {
         rows
     }
 
-    /// Narrows the last result: where nothing matched, nothing matches when a letter is added.
+    /// Switches to a new filter. If it narrows the previous one, services that had no matches don't
+    /// need to be searched again.
     fn look_for(&mut self, filter: &Filter) {
         if filter.text == self.filter.text {
             return;
@@ -131,7 +131,8 @@ impl RowsByService {
         self.filter = filter.clone();
     }
 
-    /// The revision that a service's rows are of: the present one, or that of the rows there are.
+    /// Returns the revision to use for a service: `current`, or the cached revision if the update
+    /// is deferred.
     fn revision(&mut self, current: u64, id: &ServiceId, extent: &Extent) -> u64 {
         let Extent::Some { shown, .. } = extent else { return current };
         match self.blocks.get(id) {
@@ -192,7 +193,7 @@ impl RowsByService {
     }
 }
 
-/// Adds the rows of those tasks that pass: the first of a slot heads the others.
+/// Appends rows for the tasks that pass, grouping each slot under its first task.
 fn fold(
     lines: &[TaskLine],
     unfolded: bool,
@@ -241,11 +242,11 @@ mod tests {
     const STATES: &[&str] = &["running", "failed", "pending", "shutdown", "dreaming"];
     const ERRORS: &[&str] = &["", "task: non-zero exit (7)", "no suitable node", "API gone"];
 
-    /// Tasks as an engine lists them, of services and on nodes that may be unknown.
+    /// Generates random tasks, whose services and nodes may be unknown to the store.
     fn tasks(rng: &mut Rng, round: usize) -> Vec<Task> {
         let mut json = String::from("[");
         for i in 0..rng.usize(1..60) {
-            let mut one_of = |all: &[&str]| (*rng.choice(all).expect("some")).to_owned();
+            let mut one_of = |all: &[&str]| (*rng.choice(all).expect("non-empty list")).to_owned();
             let (service, node, image) = (one_of(WORDS), one_of(WORDS), one_of(WORDS));
             let (state, wanted, err) = (one_of(STATES), one_of(STATES), one_of(ERRORS));
             let container = one_of(&["", "cafe07", "7777"]);
@@ -260,7 +261,7 @@ mod tests {
         TaskReader::default().feed(format!("{json}]").as_bytes()).expect("tasks")
     }
 
-    /// Nodes and services of some of these names.
+    /// Fills the store with nodes and services named after a random subset of `WORDS`.
     fn known(rng: &mut Rng, store: &mut Store, at: Timestamp) {
         let named = |rng: &mut Rng, rest: fn(&mut Rng, &str) -> String| {
             let some: Vec<_> = WORDS.iter().filter(|_| rng.u8(..) < 190).collect();
@@ -269,7 +270,7 @@ mod tests {
             format!("[{}]", all.join(","))
         };
         let nodes = named(rng, |rng, name| {
-            let state = rng.choice(["ready", "down"]).expect("one");
+            let state = rng.choice(["ready", "down"]).expect("non-empty list");
             format!(r#""Description":{{"Hostname":"host-{name}"}},"Status":{{"State":"{state}"}}"#)
         });
         let services = named(rng, |_, name| format!(r#""Spec":{{"Name":"shop_{name}"}}"#));
@@ -278,7 +279,7 @@ mod tests {
         store.apply(Delta::Services(services.items), at);
     }
 
-    /// Whether a filter finds a task, in one text after the other.
+    /// A naive reference implementation that matches the filter against each field in turn.
     fn finds(store: &Store, filter: &Filter, task: &Task) -> bool {
         let plain = filter.plain();
         let exit = task.exit_code.map_or(String::new(), |code| format!("exit {code}"));
@@ -300,9 +301,9 @@ mod tests {
         filter.is_empty() || hit != filter.is_inverted()
     }
 
-    /// Whatever is typed, in whatever order, and whatever changes in between.
+    /// Applies random filters in random order while the cluster changes.
     #[test]
-    fn a_filter_finds_the_same_as_looking_at_every_task() {
+    fn cached_filter_matches_naive_filter() {
         const TYPED: &[&str] = &[
             "",
             "7",
@@ -366,7 +367,8 @@ mod tests {
                 }
                 model.refresh_order();
                 let not = if rng.u8(..) < 80 { "!" } else { "" };
-                let filter = Filter::new(&format!("{not}{}", rng.choice(TYPED).expect("one")));
+                let filter =
+                    Filter::new(&format!("{not}{}", rng.choice(TYPED).expect("non-empty list")));
                 let scope = match rng.u8(..6) {
                     0 => TaskScope::Node(NodeId::from("id-web")),
                     1 => TaskScope::Service(ServiceId::from("id-web")),

@@ -1,4 +1,4 @@
-//! Tells of critical findings outside of the screen: by the bell, and by a command.
+//! Alerts for critical findings, sent by ringing the terminal bell and running a hook command.
 
 use std::{
     cmp::Reverse,
@@ -17,44 +17,46 @@ use crate::{
     },
 };
 
-/// Between two calls of the hook, and two bells, unless something worse is found.
+/// Minimum interval between alerts, unless the new finding is worse than the previous one.
 const QUIET: Duration = Duration::from_secs(60);
-/// A finding is told once it has lasted for so long.
+/// How long a finding must persist before it triggers an alert.
 const LASTS: Duration = Duration::from_secs(5);
-/// A lost link is told after this time: when a leader is gone, another manager mostly takes over before.
+/// How long a connection must be down before it triggers an alert. After losing a leader, another
+/// manager usually takes over within this time.
 const LINK_LASTS: Duration = Duration::from_secs(15);
 
-/// A finding by its cluster, rule and object.
+/// Identifies a finding by cluster, rule, and object.
 type FindingKey = (ClusterNo, &'static str, String);
 
-/// A finding a human must be told of.
+/// A critical finding that needs an alert.
 #[derive(Debug)]
 struct Finding {
     cluster: String,
     message: String,
-    /// As of a [`Problem`].
+    /// The impact score, on the same scale as that of a [`Problem`].
     harm: u8,
-    /// It is known to be so now, not only to have been so when the Swarm was last heard.
+    /// Whether live data confirms the finding, as opposed to data from before a disconnect.
     is_current: bool,
-    /// It is told once it has lasted for so long.
+    /// How long the finding must persist before it triggers an alert.
     lasts: Duration,
-    /// When it came, if it has been current ever since.
+    /// The start of the period during which the finding has been continuously current.
     since: Timestamp,
     is_told: bool,
 }
 
-/// The critical findings there are, and which of them were told.
+/// Tracks the critical findings and which of them have triggered an alert.
 #[derive(Debug, Default)]
 pub(super) struct Alarms {
-    /// Clusters that had a first look. No page is turned for what was there then.
+    /// The clusters that have been checked at least once. Findings from the first check don't cause
+    /// a page switch.
     known: HashSet<ClusterNo>,
     findings: HashMap<FindingKey, Finding>,
-    /// When it told of a finding last, and its harm.
+    /// The time and impact score of the last alert.
     told: Option<(Timestamp, u8)>,
 }
 
 impl Alarms {
-    /// Takes in what is found now. Returns the page of what is new.
+    /// Updates the tracked findings. Returns the page to show if there is a new one.
     pub fn look<'b>(
         &mut self,
         clusters: impl Iterator<Item = &'b Cluster>,
@@ -65,7 +67,7 @@ impl Alarms {
         let (mut lost, mut fresh) = (None, None);
         for cluster in clusters {
             let no = cluster.no;
-            // Before the first list nothing can be said to be new.
+            // A finding can't be considered new until the initial load has finished.
             let is_loaded = cluster.model.live().is_loaded();
             let is_known = !is_loaded || self.known.insert(no);
             if let Some(mut link) = link(cluster, now) {
@@ -90,12 +92,13 @@ impl Alarms {
         lost.or(fresh)
     }
 
-    /// Marks everything that is found now as told.
+    /// Marks all current findings as reported.
     pub fn dismiss(&mut self) {
         self.findings.values_mut().for_each(|finding| finding.is_told = true);
     }
 
-    /// Rings and runs what is to be run for the worst finding that was not told, not too often.
+    /// Returns the bell and hook effects for the worst unreported finding, subject to rate
+    /// limiting.
     pub fn tell(&mut self, settings: &WallSettings, now: Timestamp) -> Vec<Effect> {
         let is_due = |f: &Finding| f.is_current && !f.is_told && f.since.age(now) >= f.lasts;
         let due = || self.findings.iter().filter(|(_, finding)| is_due(finding));
@@ -137,13 +140,14 @@ impl Finding {
     }
 }
 
-/// Nothing from a cluster may do harm where it is read next.
+/// Strips control characters so that text from a cluster is safe to pass to the hook.
 fn plain(said: &str) -> String {
     text::clean(said).into_owned()
 }
 
 fn finding(cluster: &Cluster, problem: &Problem, now: Timestamp) -> Finding {
-    // Half a picture proves nothing. Lost quorum is found while nothing else is heard.
+    // Incomplete data can't confirm a finding. Quorum loss is the exception, because no other data
+    // arrives while it lasts.
     let is_heard = cluster.is_live() && cluster.model.live().is_loaded();
     let is_heard = is_heard || problem.rule == "quorum-lost";
     Finding {
@@ -157,7 +161,10 @@ fn finding(cluster: &Cluster, problem: &Problem, now: Timestamp) -> Finding {
     }
 }
 
-/// The link, if it is lost. While the managers have no leader their own findings tell of it, once it is no election.
+/// Returns a finding if the connection is lost.
+///
+/// The finding triggers no alert while the managers have no leader. If that outlasts an election,
+/// the quorum finding reports it.
 fn link(cluster: &Cluster, now: Timestamp) -> Option<Finding> {
     let is_lost = matches!(cluster.link.state, LinkState::Lost { .. });
     let is_explained = || {
@@ -167,7 +174,7 @@ fn link(cluster: &Cluster, now: Timestamp) -> Option<Finding> {
     is_lost.then(|| Finding {
         cluster: cluster.settings.name.clone(),
         message: format!("lost: {}", cluster.why_lost().unwrap_or_default()),
-        // Lost quorum is worse.
+        // Rank just below quorum loss.
         harm: 99,
         is_current: !is_explained(),
         lasts: LINK_LASTS,

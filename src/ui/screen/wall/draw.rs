@@ -1,4 +1,4 @@
-//! The wall: pages for a screen that hangs there, readable from some metres.
+//! Draws the wall's header, footer, and current page, to be readable from several meters away.
 
 use std::cmp::Reverse;
 
@@ -25,10 +25,10 @@ use crate::{
     },
 };
 
-/// More pages are counted: their dots would fill the line.
+/// Maximum number of pages shown as dots. Beyond this, the footer shows a page number instead.
 const DOTS: usize = 11;
 
-/// Its place on the screen: it moves a little, so that nothing burns in. `None` where there is no room.
+/// Returns the wall's area, shifted slightly to prevent burn-in, or `None` if it is too small.
 fn place(wall: &Wall, now: Timestamp, area: Rect) -> Option<Rect> {
     let (dx, dy) = wall.shift(now);
     let area = Rect {
@@ -40,7 +40,7 @@ fn place(wall: &Wall, now: Timestamp, area: Rect) -> Option<Rect> {
     (area.width >= 20 && area.height >= 6).then_some(area)
 }
 
-/// Draws the page that is shown.
+/// Draws the current page.
 pub(in crate::ui) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
     let Some(area) = place(wall, cx.cluster.now, area) else {
         return tiny(cx.cluster, None, frame, area);
@@ -73,7 +73,7 @@ pub(in crate::ui) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: 
     }
 }
 
-/// Name, heartbeat, age of the data, and the clock.
+/// Draws the header: the heartbeat, data status, cluster name, page title, and clock.
 fn head(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let several = cx.open().count() > 1;
     let name = match wall.page {
@@ -98,7 +98,7 @@ fn head(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area:
         (false, _) => ("◍", Slot::Warn),
     };
     let state = match (cluster.is_live(), silent) {
-        (true, None) if has_gaps => " partly read".to_owned(),
+        (true, None) if has_gaps => " partial data".to_owned(),
         (true, None) => " live".to_owned(),
         (true, Some((list, age))) => format!(" {list} silent for {}", text::age(age)),
         (false, _) => format!(" silent for {}", text::age(cluster.data_age())),
@@ -111,7 +111,7 @@ fn head(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area:
         Span::styled(format!("   {title}"), cluster.style(Slot::Text)),
     ];
     if wall.held {
-        spans.push(Span::styled("   held", cluster.style(Slot::Info)));
+        spans.push(Span::styled("   paused", cluster.style(Slot::Info)));
     }
     frame.render_widget(Line::from(spans), area);
     let clock = format!(" {}", clock(cluster));
@@ -126,7 +126,7 @@ fn clock(cluster: &Cluster) -> String {
     cluster.now.shifted(cluster.link.skew).clock()
 }
 
-/// Number of the page, and the worst of all clusters: that is never a page away.
+/// Draws the footer: the page indicator, and the worst problem so that it is always visible.
 fn dots(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let pages = Wall::pages(cx.open());
     let dot = |page: &WallPage| match *page == wall.page {
@@ -147,23 +147,23 @@ fn dots(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area:
     frame.render_widget(line, area);
 }
 
-/// The lost clusters, but for the one whose page this is.
+/// Returns a message about disconnected clusters, excluding the one on the current page.
 fn lost_elsewhere(wall: &Wall, cx: Cx<'_>) -> Option<(Severity, String)> {
     let others = cx.open().filter(|of| wall.page != WallPage::Lost(of.no));
     let lost: Vec<_> = others.filter_map(|of| Some((&*of.settings.name, of.why_lost()?))).collect();
     let said = match lost.as_slice() {
         [] => return None,
-        [(name, why)] => format!("{name} is lost: {why}"),
+        [(name, why)] => format!("{name} is offline: {why}"),
         all => {
             let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
             let more = if matches!(wall.page, WallPage::Lost(_)) { " more" } else { "" };
-            format!("{}{more} clusters are lost: {}", all.len(), names.join(", "))
+            format!("{}{more} clusters are offline: {}", all.len(), names.join(", "))
         }
     };
     Some((Severity::Critical, said))
 }
 
-/// The worst problem of all, unless the page has it.
+/// Returns the worst problem across all clusters, unless the current page already shows it.
 fn worst(wall: &Wall, cx: Cx<'_>, room: usize) -> Option<(Severity, String)> {
     let (of, problem) = cx
         .open()
@@ -178,14 +178,13 @@ fn worst(wall: &Wall, cx: Cx<'_>, room: usize) -> Option<(Severity, String)> {
     Some((problem.severity, said))
 }
 
-/// A whole screen that can't be overlooked.
+/// Draws a prominent full-screen notice for a cluster that is not connected.
 fn lost(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let (style, why, again) = match &cluster.link.state {
         LinkState::Lost { why, next, .. } => {
             let why = cluster.why_lost().unwrap_or(why.into());
             let wait = cluster.now.until(*next).max(0) as u64 / 1_000_000_000;
-            let again =
-                if wait == 0 { "trying now".into() } else { format!("next try in {wait}s") };
+            let again = if wait == 0 { "retrying".into() } else { format!("retry in {wait}s") };
             (cluster.style(Slot::Banner), text::clean(&why).into_owned(), again)
         }
         LinkState::Connecting { endpoint } | LinkState::Live { endpoint } => {
@@ -239,7 +238,7 @@ fn lost(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area:
     }
 }
 
-/// One sentence in the middle: there is nothing else to tell.
+/// Draws a centered message for a page that has nothing to report.
 pub(in crate::ui) fn all_well(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, said: &str) {
     let x = area.x + area.width.saturating_sub(text::width(said) as u16) / 2;
     let place = Rect { x, y: area.y + area.height / 2, width: area.right() - x, height: 1 };

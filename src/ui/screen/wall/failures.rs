@@ -1,4 +1,4 @@
-//! The failures of the last hour.
+//! The wall's failures page, which shows task failures in the last hour.
 
 use ratatui::{
     Frame,
@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// A column a minute, and who failed most.
+/// Draws a chart with one bar per minute, and the services with the most failures.
 pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let store = &cluster.model.store;
     let counts = trend::failures(store.journal(), cluster.model.now, trend::MINUTES);
@@ -59,7 +59,7 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     rows(frame, list, lines.collect());
 }
 
-/// Columns from the bottom up, the highest as high as there is room.
+/// Draws a bar chart, scaled so that the tallest bar fills the area.
 fn columns(frame: &mut Frame<'_>, area: Rect, values: &[u64], [some, none]: [Style; 2]) {
     let most = values.iter().copied().max().unwrap_or(1).max(1);
     let each = (area.width / values.len() as u16).max(1);

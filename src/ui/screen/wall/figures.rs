@@ -1,4 +1,4 @@
-//! Figures as large as fits, each with its name below, and how they went.
+//! The wall's metrics page: large labeled numbers and their trends.
 
 use ratatui::{
     Frame,
@@ -17,14 +17,15 @@ use crate::{
     },
 };
 
-/// A figure and what stands below it.
+/// A large number and the caption lines below it.
 pub(in crate::ui) struct Tile {
     pub figure: String,
     pub slot: Slot,
     pub lines: Vec<Line<'static>>,
 }
 
-/// In how many columns tiles are the largest, and how large that is: 0 if they are no larger than text.
+/// Returns the column count that makes the tiles largest, and the resulting scale. A scale of 0
+/// means normal text size.
 fn arrangement(tiles: &[Tile], area: Rect) -> (u16, u16) {
     let widest = tiles.iter().map(|t| &*t.figure).max_by_key(|f| f.chars().count()).unwrap_or("");
     let lines = most_lines(tiles);
@@ -37,7 +38,7 @@ fn arrangement(tiles: &[Tile], area: Rect) -> (u16, u16) {
         }
         big::scale(widest, width.saturating_sub(2), height.saturating_sub(lines + 1))
     };
-    // Of those equally large the one that leaves the least empty.
+    // Among layouts with the same scale, prefer the one with the fewest empty cells.
     let empty = |columns: u16| count.div_ceil(columns) * columns - count;
     let columns = (1..=count.min(area.width))
         .max_by_key(|columns| (scale(*columns), std::cmp::Reverse(empty(*columns)), *columns))
@@ -49,12 +50,12 @@ fn most_lines(tiles: &[Tile]) -> u16 {
     tiles.iter().map(|tile| tile.lines.len() as u16).max().unwrap_or(0)
 }
 
-/// Whether their figures can be read from afar.
+/// Returns true if the tiles fit in `area` at larger than normal text size.
 pub(in crate::ui) fn fit(tiles: &[Tile], area: Rect) -> bool {
     arrangement(tiles, area).1 > 0
 }
 
-/// Draws them all, evenly.
+/// Draws the tiles in an evenly spaced grid.
 pub(in crate::ui) fn tiles(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, tiles: &[Tile]) {
     let (columns, scale) = arrangement(tiles, area);
     let rows = (tiles.len() as u16).div_ceil(columns).max(1);
@@ -66,7 +67,7 @@ pub(in crate::ui) fn tiles(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect,
     }
 }
 
-/// One of them, with room for as many lines as any has: figures of a row stand in line.
+/// Draws one tile. Every tile reserves `lines` caption rows so that the numbers line up.
 fn draw_tile(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
@@ -93,7 +94,7 @@ fn draw_tile(
     }
 }
 
-/// Four figures, and how they went.
+/// Draws the node, service, task, and problem counts, and the trend charts if they fit.
 pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let store = &cluster.model.store;
     let all = store.health();
@@ -145,7 +146,7 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     }
 }
 
-/// Three digits, or thousands.
+/// Formats a count, abbreviating values of 10,000 or more as thousands.
 fn short(n: usize) -> String {
     if n < 10_000 { n.to_string() } else { format!("{}k", n / 1_000) }
 }
@@ -171,7 +172,7 @@ fn trends(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     }
 }
 
-/// Each value in as many cells as there is room for.
+/// Repeats each value so that the series fills up to `cells` cells.
 fn stretched(values: &[u64], cells: usize) -> Vec<u64> {
     let each = (cells / values.len().max(1)).max(1);
     values.iter().flat_map(|value| std::iter::repeat_n(*value, each)).collect()

@@ -1,4 +1,4 @@
-//! Problems, readable from afar as far as there is room.
+//! The wall's problems page, which uses large text where it fits.
 
 use ratatui::{Frame, layout::Rect, text::Line};
 
@@ -12,13 +12,13 @@ use crate::{
     },
 };
 
-/// Above so many rows there is room for the cause, too.
+/// A page taller than this also shows the cause of each problem.
 const TALL: u16 = 20;
 
-/// One of them.
+/// The rendered lines of one problem.
 struct ProblemBlock {
     name: String,
-    /// The name is drawn large.
+    /// Whether the name is drawn in large letters.
     large: bool,
     lines: Vec<Line<'static>>,
 }
@@ -33,7 +33,7 @@ impl ProblemBlock {
             "    ".into()
         };
         let news = words::news(problem, cluster.model.now);
-        // A name takes one line at most, and all of it half the screen: the others are to be seen, too.
+        // Limit the name to one line and the message to half the page, to leave room for others.
         let room = width.saturating_sub(9);
         let name = text::clean(&problem.object).into_owned();
         let message = if text::width(&name) > room {
@@ -63,21 +63,21 @@ impl ProblemBlock {
         Self { name, large: false, lines }
     }
 
-    /// Rows it takes with the empty one below it.
+    /// Returns the block's height, including the blank row below it.
     fn height(&self) -> u16 {
         self.lines.len() as u16 + 1 + if self.large { big::NAME } else { 0 }
     }
 }
 
-/// Problems, the worst first and largest, with their time and cause.
+/// Draws the problems with their age and cause. The worst come first and get large names.
 pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let loud: Vec<_> = cluster.loud().take(area.height as usize).collect();
     if loud.is_empty() {
         let store = cluster.model.live();
         let said = match (store.is_loaded(), store.unread().unjudged()) {
-            (false, _) => "reading the tasks…".to_owned(),
-            (true, None) => "✓ nothing is wrong".to_owned(),
-            (true, Some(parts)) => format!("✓ nothing is wrong in what is told; {parts} unknown"),
+            (false, _) => "loading tasks…".to_owned(),
+            (true, None) => "✓ no problems".to_owned(),
+            (true, Some(parts)) => format!("✓ no problems in the available data; {parts} unknown"),
         };
         return all_well(cluster, frame, area, &said);
     }
@@ -86,11 +86,11 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     let all = cluster.loud().count();
     let (mut shown, mut free) = fitting(&blocks, area.height + 1);
     if shown < all {
-        // The empty row below the last one tells how many more there are.
+        // Reserve the blank row after the last block for the number of omitted problems.
         (shown, free) = fitting(&blocks, area.height);
     }
     blocks.truncate(shown);
-    // The first may be large if that costs none of the others its place.
+    // Enlarge the first names only if that doesn't push another problem off the page.
     for block in blocks.iter_mut().take_while(|_| shown == all) {
         block.large = !cluster.settings.appearance.ascii && big::is_name(&block.name);
         let Some(left) = free.checked_sub(if block.large { big::NAME } else { 0 }) else {
@@ -122,7 +122,7 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     }
 }
 
-/// Number of problems that fit, and the rows that are left.
+/// Returns the number of blocks that fit in `free` rows, and the number of rows left over.
 fn fitting(blocks: &[ProblemBlock], mut free: u16) -> (usize, u16) {
     let has_room = |block: &&ProblemBlock| {
         let left = free.checked_sub(block.height());

@@ -1,4 +1,5 @@
-//! Services, nodes and clusters: as tiles while they can be large, the rest as lines.
+//! The wall's services, nodes, and clusters pages. Items are drawn as large tiles where they fit,
+//! and as plain lines otherwise.
 
 use std::collections::HashMap;
 
@@ -28,12 +29,12 @@ use crate::{
     },
 };
 
-/// No more tiles than that are ever large.
+/// Maximum number of large tiles on a page.
 const MOST: usize = 40;
-/// Maximum width of a name below a figure.
+/// Maximum width of the name below a tile's number.
 const TILE: usize = 22;
 
-/// As many columns as there is room for; the last cell says what is left out.
+/// Draws `cells` in as many columns as fit. On overflow, the last cell shows how many are omitted.
 fn grid(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
@@ -43,7 +44,7 @@ fn grid(
     rest: &str,
 ) {
     let columns = (area.width / width).max(1);
-    // A few are given air.
+    // Double-space short lists.
     let step = if cells.len() * 2 <= area.height as usize { 2 } else { 1 };
     let room = (columns * area.height / step) as usize;
     let all = cells.len();
@@ -63,8 +64,9 @@ fn grid(
     }
 }
 
-/// Draws all as tiles if they fit, else the first `sick` of them, as far as they do. Returns how many
-/// were drawn, and what room is left for lines.
+/// Draws all tiles if they fit, and otherwise as many of the first `sick` tiles as fit.
+///
+/// Returns the number of tiles drawn and the area that remains for plain lines.
 fn large(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
@@ -76,7 +78,7 @@ fn large(
         figures::tiles(cluster, frame, area, tiles);
         return (tiles.len(), Rect { height: 0, ..area });
     }
-    // Only what needs a human is worth the room.
+    // When space is short, only unhealthy items get a tile.
     let upper = Rect { height: area.height / 2, ..area };
     let large = (1..=sick.min(tiles.len())).rev().find(|n| figures::fit(&tiles[..*n], upper));
     let Some(large) = large else { return (0, area) };
@@ -84,14 +86,14 @@ fn large(
     (large, Rect { y: upper.bottom() + 1, height: area.height - upper.height - 1, ..area })
 }
 
-/// Why there is nothing to show, in the middle.
+/// Draws a centered message that explains why the page is empty.
 fn nothing(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, why: String) {
     let line = Line::styled(why, cluster.style(Slot::Warn)).centered();
     let place = Rect { y: area.y + area.height / 2, height: area.height.min(1), ..area };
     frame.render_widget(line, place);
 }
 
-/// All services, the worst first.
+/// Draws the services page, worst first.
 pub(in crate::ui) fn services(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let model = &cluster.model;
     let unknown = unknown(cluster, Part::Services).filter(|_| model.store.services().len() == 0);
@@ -108,7 +110,7 @@ pub(in crate::ui) fn services(cluster: &Cluster, frame: &mut Frame<'_>, area: Re
         let (part, whole) = services::well(&missing);
         (part, whole, services::meaning(&missing, model.now))
     };
-    // No wider than they are, and cut where they do not differ.
+    // Shorten long names by removing the parts that they have in common.
     let named = |room: usize| -> HashMap<ServiceId, String> {
         let ids = all.iter().map(|(_, service)| service.id.clone());
         let clean: Vec<_> = all.iter().map(|(_, service)| text::clean(&service.name)).collect();
@@ -134,7 +136,7 @@ pub(in crate::ui) fn services(cluster: &Cluster, frame: &mut Frame<'_>, area: Re
     let (large, area) = large(cluster, frame, area, &tiles, (sick, all.len()));
     let most = large + (area.width / 40).max(1) as usize * area.height as usize + 1;
     let well = all.iter().skip(most).all(|(health, _)| *health == services::Health::Well);
-    let rest = if all.len() > most && well { ", all of them well" } else { "" };
+    let rest = if all.len() > most && well { ", all healthy" } else { "" };
     let room = name_room(area, all.len() - large);
     let names = named(room);
     let cells = all.into_iter().skip(large).map(|(health, service)| {
@@ -158,14 +160,14 @@ pub(in crate::ui) fn services(cluster: &Cluster, frame: &mut Frame<'_>, area: Re
     grid(cluster, frame, area, room as u16 + 16, cells.collect(), rest);
 }
 
-/// Columns for the names of so many services in lines: all there is room for.
+/// Returns the width available for each name when `count` services are drawn as lines.
 fn name_room(area: Rect, count: usize) -> usize {
     let columns = count.div_ceil(area.height.max(1).into()).max(1);
     let each = area.width as usize / columns.min((area.width / 40).max(1).into());
     each.saturating_sub(16).clamp(24, 64)
 }
 
-/// All nodes, those that are not well first.
+/// Draws the nodes page, unhealthy nodes first.
 pub(in crate::ui) fn nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let store = &cluster.model.store;
     if let Some(unknown) = unknown(cluster, Part::Nodes) {
@@ -230,7 +232,7 @@ pub(in crate::ui) fn nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect)
     grid(cluster, frame, area, 54, cells.collect(), "");
 }
 
-/// A block a cluster, the worst first.
+/// Draws one block per cluster, worst first.
 pub(in crate::ui) fn clusters(mut open: Vec<&Cluster>, frame: &mut Frame<'_>, area: Rect) {
     open.sort_by_cached_key(|cluster| cluster.health());
     let height = (area.height / open.len().max(1) as u16).clamp(1, 9);
@@ -259,7 +261,7 @@ fn block(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         (_, Some(p)) => (words::glyph(p.severity), words::slot(p.severity), p.message.clone()),
         _ => match store.unread().missing() {
             Some(unknown) => ("?", Slot::Warn, unknown),
-            None => ("●", Slot::Ok, "well".to_owned()),
+            None => ("●", Slot::Ok, "healthy".to_owned()),
         },
     };
     let name = text::clean(&cluster.settings.name).into_owned();

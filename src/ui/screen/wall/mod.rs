@@ -1,5 +1,4 @@
-//! The wall: pages that turn by themselves, for a screen nobody sits at. It offers nothing that
-//! changes anything, and it needs no key.
+//! The wall: a read-only dashboard for an unattended display. Its pages rotate automatically.
 
 mod alarm;
 pub(in crate::ui) mod draw;
@@ -24,24 +23,24 @@ use crate::{
     },
 };
 
-/// A new critical finding stays for so many turns.
+/// The number of page intervals for which a new critical finding stays on screen.
 const STAYS: i32 = 3;
-/// Interval for moving the picture a little, so that nothing burns in.
+/// The number of seconds between the small position shifts that prevent screen burn-in.
 const SHIFT: u64 = 120;
 
-/// A page of it.
+/// A page of the wall.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::ui) enum WallPage {
-    /// All clusters, a line each.
+    /// A summary of every cluster.
     Clusters,
-    /// The link is lost: only the reason is shown.
+    /// The connection error of a disconnected cluster.
     Lost(ClusterNo),
-    /// Figures.
+    /// Node, service, task, and problem counts.
     Figures(ClusterNo),
     Problems(ClusterNo),
     Services(ClusterNo),
     Nodes(ClusterNo),
-    /// Failures of the last hour.
+    /// Task failures in the last hour.
     Failures(ClusterNo),
 }
 
@@ -50,14 +49,14 @@ pub(in crate::ui) enum WallPage {
 pub(in crate::ui) struct Wall {
     pub settings: WallSettings,
     pub page: WallPage,
-    /// The pages there were when it last looked.
+    /// The available pages as of the last refresh.
     pages: Vec<WallPage>,
-    /// Someone holds the page.
+    /// Whether the user has paused the page rotation.
     pub held: bool,
-    /// It has just come to the screen: nothing that is there is new.
+    /// Whether the wall has just been opened, in which case existing findings don't trigger alerts.
     is_opening: bool,
     turned: Option<Timestamp>,
-    /// Goes to and fro with the data, and stops with it.
+    /// The heartbeat indicator. It toggles when data arrives, so it stops when the data does.
     pub beat: bool,
     heard: Option<Timestamp>,
     alarms: Alarms,
@@ -80,13 +79,13 @@ impl Default for Wall {
 }
 
 impl Wall {
-    /// Where on the screen it is drawn now: columns and rows from the corner.
+    /// Returns the current burn-in offset as columns and rows from the top left corner.
     pub fn shift(&self, now: Timestamp) -> (u16, u16) {
         let step = (now.nanos().max(0) as u64 / 1_000_000_000 / SHIFT) % 6;
         [(0, 0), (1, 0), (2, 0), (2, 1), (1, 1), (0, 1)][step as usize]
     }
 
-    /// The pages there are.
+    /// Returns the available pages in rotation order.
     pub fn pages<'b>(clusters: impl Iterator<Item = &'b Cluster> + Clone) -> Vec<WallPage> {
         let mut pages = Vec::new();
         if clusters.clone().count() > 1 {
@@ -113,14 +112,14 @@ impl Wall {
         }
     }
 
-    /// To the next page or the one before.
+    /// Moves forward or backward by `by` pages, wrapping around.
     fn step(&mut self, by: isize, now: Timestamp) {
         let at = self.pages.iter().position(|page| *page == self.page).unwrap_or(0);
         let next = (at as isize + by).rem_euclid(self.pages.len().max(1) as isize) as usize;
         self.to(self.pages.get(next).copied(), now);
     }
 
-    /// Brings new critical findings to the front.
+    /// Switches to the page of a new critical finding, unless the rotation is paused.
     fn look<'b>(&mut self, clusters: impl Iterator<Item = &'b Cluster>, now: Timestamp) {
         let fresh = self.alarms.look(clusters, now);
         if let Some(page) = fresh.filter(|_| !self.held) {
@@ -138,7 +137,7 @@ impl Screen for Wall {
     fn refresh(&mut self, cx: Cx<'_>) {
         self.pages = Self::pages(cx.open());
         if std::mem::take(&mut self.is_opening) {
-            // No bell rings and no command runs.
+            // Findings that already exist must not ring the bell or run the hook.
             self.look(cx.open(), cx.cluster.now);
             self.alarms.dismiss();
         }
@@ -156,7 +155,7 @@ impl Screen for Wall {
         let turn = i64::try_from(self.settings.turn.as_nanos()).unwrap_or(i64::MAX);
         let shown = self.turned.get_or_insert(now).until(now);
         match at {
-            // It went with what it showed, or came to be lost.
+            // The current page no longer exists, for example because its cluster disconnected.
             None => self.to(self.pages.first().copied(), now),
             Some(_) if !self.held && shown >= turn => self.step(1, now),
             Some(_) => {}
@@ -188,7 +187,7 @@ impl Screen for Wall {
         None
     }
 
-    /// None of its keys changes anything.
+    /// Handles paging and pausing. No key on the wall modifies the cluster.
     fn act(&mut self, act: Act, cluster: &mut Cluster) -> Handled {
         match act {
             Act::Pause | Act::Mark => self.held = !self.held,

@@ -1,17 +1,16 @@
-//! Settings of the wall.
+//! Settings for the wall.
 
 use std::time::Duration;
 
-/// Settings of a wall.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WallSettings {
-    /// Begin with it.
+    /// Whether to show the wall at startup.
     pub open: bool,
-    /// A page stays for so long.
+    /// How long each page is shown.
     pub turn: Duration,
-    /// Ring the terminal's bell at a new critical finding.
+    /// Whether to ring the terminal bell for a new critical finding.
     pub bell: bool,
-    /// Run this then.
+    /// The command and arguments to run for a new critical finding.
     pub on_critical: Vec<String>,
 }
 
