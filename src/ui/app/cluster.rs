@@ -358,8 +358,8 @@ impl Cluster {
         let judged = if flows && self.is_live() {
             self.triage.update(&mut self.model.store, self.model.now)
         } else {
-            // Two things can still be diagnosed without updates: a missing leader, which the manager
-            // reports, and lost quorum, if the last node list had too few reachable managers.
+            // Two things can still be diagnosed without updates: a missing leader, which the
+            // manager reports, and lost quorum, if the last node list had too few managers.
             flows
                 && (self.leaderless().is_some() || self.falls_silent_without_quorum())
                 && self.triage.look_at_swarm(&self.model.store, self.model.now)

@@ -112,7 +112,7 @@ impl Workspace<'_> {
             Needs::Task,
         ];
         if self.below().context() != KeyContext::Log && on_object.contains(&action.needs) {
-            // Pin the cursor to the selected object so that it stays there if rows are inserted above.
+            // Pin the cursor to the selected object in case rows are inserted above it.
             if let Some(rows) = self.screen_mut().rows_mut() {
                 rows.step(0);
             }

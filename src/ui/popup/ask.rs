@@ -1,4 +1,4 @@
-//! The value of an action being typed: replicas, an image, labels.
+//! Prompts for the argument of an action: a replica count, an image or node labels.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -30,46 +30,43 @@ use crate::{
     },
 };
 
-/// Purpose of a typed value.
+/// The kind of value that a prompt asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asking {
-    /// Replicas.
+    /// A service's replica count.
     Scale,
-    /// An image.
+    /// A service's image.
     Image,
-    /// Labels of a node.
+    /// A node's labels.
     Labels,
 }
 
-/// A value being typed.
+/// A prompt for the argument of an action.
 #[derive(Debug)]
 pub struct Ask {
-    /// Its purpose.
     pub asking: Asking,
-    /// The objects that it is for.
+    /// The objects that the action applies to.
     pub targets: Vec<Target>,
-    /// Description.
     pub title: String,
-    /// The value of the objects that it was filled with.
+    /// The value that the prompt was prefilled with.
     pub shown: String,
-    /// The line.
     pub input: LineEditor,
-    /// Its error, or the reason why reading failed.
+    /// The error from parsing the input or fetching the targets.
     pub error: Option<String>,
-    /// The documents are being read.
+    /// Identifies the pending request for the targets' specs.
     pub waiting: Option<Token>,
 }
 
-/// Rows that may be said about what was typed.
+/// Maximum number of rows for an error message.
 const WRONG: usize = 4;
 
 impl Ask {
-    /// The change that is typed.
+    /// Parses the input into a change.
     fn change(&self) -> Result<Change, String> {
         let text = self.input.text().trim();
         match self.asking {
             Asking::Scale => ScaleTo::parse(text).map(Change::Scale),
-            Asking::Image if text.is_empty() => Err("type an image, as in api:1.9".into()),
+            Asking::Image if text.is_empty() => Err("Enter an image, such as api:1.9".into()),
             Asking::Image => Ok(Change::Image(text.to_owned())),
             Asking::Labels => {
                 let shown = parse_labels(&self.shown)?;
@@ -79,7 +76,8 @@ impl Ask {
         }
     }
 
-    /// Whether the value still stands there as it was filled in, and is another one by now: nobody has typed it.
+    /// Returns true if the input is still the prefilled value but the service has since changed.
+    /// Submitting it would revert that change by accident. Updates `shown`, so it warns only once.
     fn is_overtaken(&mut self, store: &Store) -> bool {
         if self.asking == Asking::Labels || self.input.text() != self.shown {
             return false;
@@ -90,7 +88,7 @@ impl Ask {
     }
 }
 
-/// The value that a prompt is filled with; empty if the services differ in it.
+/// Returns the value to prefill a prompt with, or an empty string if the services disagree.
 pub(in crate::ui) fn value_of<'s>(
     asking: Asking,
     services: impl Iterator<Item = &'s Service>,
@@ -118,14 +116,14 @@ impl Behaviour for Ask {
                     let one = one.clone();
                     return Reaction::stays_then(move |host| host.edit(one));
                 }
-                self.error = Some("the editor takes one service at a time".into());
+                self.error = Some("You can edit only one service at a time.".into());
             }
             KeyCode::Enter if self.waiting.is_none() && self.is_overtaken(cluster.model.live()) => {
                 let now = match self.shown.as_str() {
-                    "" => "they differ now".to_owned(),
-                    now => format!("it is {now} now"),
+                    "" => "The values now differ".to_owned(),
+                    now => format!("The value is now {now}"),
                 };
-                self.error = Some(format!("changed by someone else in the meantime: {now}"));
+                self.error = Some(format!("Changed by someone else. {now}."));
             }
             KeyCode::Enter if self.waiting.is_none() => match self.change() {
                 Err(why) => self.error = Some(why),
@@ -185,27 +183,29 @@ impl Behaviour for Ask {
         let room = inner.width.saturating_sub(word.len() as u16);
         line.extend(input_spans(cluster, &self.input, room));
         let below = match (self.waiting, self.asking) {
-            (Some(_), _) => Line::styled(" reading the service …", cluster.style(Slot::Busy)),
+            (Some(_), _) => Line::styled(" loading…", cluster.style(Slot::Busy)),
             (_, Asking::Labels) => {
-                let said = " key=value, apart by spaces; what is taken away is removed";
+                let said = " space-separated key=value pairs; omitted labels are removed";
                 Line::styled(said, cluster.style(Slot::Dim))
             }
-            (_, Asking::Scale) => Line::styled(" a number, or +2, -1", cluster.style(Slot::Dim)),
+            (_, Asking::Scale) => {
+                Line::styled(" a count, or a change such as +2 or -1", cluster.style(Slot::Dim))
+            }
             (_, Asking::Image) if leaves_digest_out(cluster, self) => {
-                let said = " its digest is that of the old tag, and is left out";
+                let said = " the digest belongs to the old tag and will be dropped";
                 Line::styled(said, cluster.style(Slot::Warn))
             }
             (_, Asking::Image) => match cluster.key_of(Act::Edit, KeyContext::Prompt) {
                 Some(key) => Line::from(vec![
                     Span::styled(format!(" {key} "), cluster.style(Slot::Key)),
-                    Span::styled("edit every field as YAML", cluster.style(Slot::Dim)),
+                    Span::styled("edit the full spec as YAML", cluster.style(Slot::Dim)),
                 ]),
                 None => Line::default(),
             },
         };
         let keys = Line::from(vec![
             Span::styled(" Enter ", cluster.style(Slot::Key)),
-            Span::styled("show the plan  ", cluster.style(Slot::Dim)),
+            Span::styled("show plan  ", cluster.style(Slot::Dim)),
             Span::styled("Esc ", cluster.style(Slot::Key)),
             Span::styled("back", cluster.style(Slot::Dim)),
         ]);
@@ -215,7 +215,7 @@ impl Behaviour for Ask {
     }
 }
 
-/// Whether what is typed names another tag with the digest of the one that runs.
+/// Returns true if the input combines a new tag with the digest of the current image.
 fn leaves_digest_out(cluster: &Cluster, ask: &Ask) -> bool {
     let mut now = ask.targets.iter().filter_map(|target| {
         cluster.model.live().service(target.service()?).map(|service| &*service.image)

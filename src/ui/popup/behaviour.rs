@@ -1,4 +1,4 @@
-//! The behaviour of a popup, and the changes it makes to the workspace below it.
+//! The traits that connect popups to the workspace, and helpers shared by all popups.
 
 use std::path::PathBuf;
 
@@ -25,93 +25,93 @@ use crate::{
     },
 };
 
-/// Changes that a popup makes to the workspace below it.
+/// The operations that a popup can perform on the underlying workspace.
 pub(in crate::ui) trait Host: Operate {
-    /// The cluster, to be changed.
+    /// Returns the workspace's cluster.
     fn cluster_mut(&mut self) -> &mut Cluster;
 
-    /// Carries out an action on the selection.
+    /// Performs an action on the selection.
     fn act(&mut self, act: Act);
 
-    /// Carries out an action on a service.
+    /// Performs an action on the given service.
     fn act_on(&mut self, act: Act, id: ServiceId);
 
-    /// Carries out a command of the palette.
+    /// Runs a palette command. `key` is its shortcut, if any, which is shown as a tip.
     fn enter_command(&mut self, command: String, key: &str);
 
-    /// Shows what the command under the palette's cursor would look like.
+    /// Previews the effect of the highlighted palette command.
     fn preview(&mut self);
 
-    /// Filters the list that has the keyboard.
+    /// Sets the filter of the focused list.
     fn set_filter(&mut self, text: &str);
 
-    /// Makes text stand out in the log.
+    /// Sets the text to highlight in the log.
     fn set_highlight(&mut self, text: &str);
 
-    /// Opens the log of an object.
+    /// Opens the logs of an object.
     fn logs_of(&mut self, subject: Subject);
 
     /// Opens the help for a context.
     fn help(&mut self, context: KeyContext);
 
-    /// Opens the raw document of an object.
+    /// Opens an object's API representation as YAML.
     fn yaml_of(&mut self, subject: &Subject);
 
-    /// Compares two configs, or one with the one before it.
+    /// Compares two configs, or a single config with its predecessor.
     fn compare(&mut self, configs: &[ConfigId]);
 
-    /// Goes to an object, in the list of its kind.
+    /// Opens the view that lists `subject` and selects it.
     fn show(&mut self, subject: &Subject);
 }
 
-/// The steps of [`crate::ui::operate`] that popups lead to.
+/// The steps of the [`crate::ui::operate`] workflows that popups can trigger.
 pub(in crate::ui) trait Operate {
     /// Opens the editor on a service's spec.
     fn edit(&mut self, target: ServiceId);
 
-    /// Reads the documents of the targets and then shows the plan.
+    /// Fetches the current specs of `targets`, then shows the plan for `change`.
     fn read_and_plan(&mut self, targets: Vec<Target>, names: &str, change: Change);
 
-    /// Shows a plan.
+    /// Shows a plan for confirmation.
     fn open_plan(&mut self, plan: Plan, notice: Option<String>);
 
-    /// Sends an approved plan.
+    /// Applies an approved plan.
     fn carry_out(&mut self, approved: Approved);
 
-    /// Asks for the compose files of a stack, or of a new one.
+    /// Prompts for the Compose files of `stack`, or of a new stack if it is `None`.
     fn ask_files(&mut self, stack: Option<&str>);
 
-    /// Records what a stack's plan is made from, and then shows the plan.
+    /// Records the inputs of a stack plan, then shows the plan.
     fn plan_stack(&mut self, wish: StackWish);
 
-    /// Lists a folder to complete a path with.
+    /// Requests a directory listing for path completion.
     fn list_folder(&mut self, folder: PathBuf);
 
-    /// Ends the recording that is waited for.
+    /// Cancels the recording for a pending stack plan.
     fn stop_recording(&mut self);
 
-    /// Sends the approved plan of a stack.
+    /// Applies an approved stack plan.
     fn carry_out_stack(&mut self, approved: ApprovedStack, request: StackRequest);
 
-    /// Asks whether a shell is to be started in a task's container.
+    /// Asks for confirmation before opening a shell in a task's container.
     fn ask_shell(&mut self, task: &TaskId);
 
     /// Starts an approved shell.
     fn start_shell(&mut self, approved: ApprovedShell);
 }
 
-/// Something to be done by the workspace.
+/// A callback that runs on the workspace after a popup has handled input.
 pub(in crate::ui) type After = Box<dyn FnOnce(&mut dyn Host)>;
 
-/// Result of a key in a popup.
+/// What happens to a popup after it handles input.
 pub(in crate::ui) enum Reaction {
-    /// It stays.
+    /// The popup stays open.
     Stays,
-    /// It is given up, as with Esc.
+    /// The popup is canceled, as if by Esc.
     GivenUp,
-    /// It stays, and this is done.
+    /// The popup stays open, and the callback runs.
     StaysThen(After),
-    /// It has done its work and goes; then this is done.
+    /// The popup closes normally, and then the callback runs.
     DoneThen(After),
 }
 
@@ -129,42 +129,42 @@ impl Reaction {
     }
 }
 
-/// Behaviour of a popup.
+/// The input handling and rendering of a popup.
 pub(in crate::ui) trait Behaviour {
-    /// Takes a key.
+    /// Handles a keypress.
     fn key(&mut self, key: &KeyEvent, below: Below<'_>) -> Reaction;
 
-    /// Takes text that was pasted.
+    /// Handles pasted text.
     fn paste(&mut self, _text: &str) -> Reaction {
         Reaction::Stays
     }
 
-    /// Whether Ctrl-c is a key of its own; elsewhere it leads out without a trace.
+    /// Returns true if the popup handles Ctrl-c itself. By default, Ctrl-c cancels the popup.
     fn takes_ctrl_c(&self) -> bool {
         false
     }
 
-    /// Undoes what it has begun, when it is given up.
+    /// Cleans up when the popup is canceled.
     fn give_up(&mut self, _host: &mut dyn Host) {}
 
-    /// Draws it.
+    /// Draws the popup within `area`.
     fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect);
 }
 
-/// Draws the whole screen anew, below the popup.
+/// Returns a reaction that repaints the whole screen and leaves the popup open.
 pub(in crate::ui) fn redraw() -> Reaction {
     Reaction::stays_then(|host| host.cluster_mut().effects.push(Effect::Redraw))
 }
 
-/// Whether it is the key alone: `Ctrl-y` is no yes.
+/// Returns true if `key` has no modifiers. For example, `Ctrl-y` must not confirm a prompt.
 pub(in crate::ui) fn is_plain(key: &KeyEvent) -> bool {
     key.modifiers.is_empty()
 }
 
-/// Lines of a page in a list.
+/// The number of rows that PgUp and PgDn move in a list.
 const PAGE: usize = 10;
 
-/// The line that a key moves the cursor to, in a list of so many lines; none if the key moves no cursor.
+/// Returns the new cursor position in a list of `lines` rows, or `None` if `key` does not move it.
 pub(in crate::ui) fn moved(key: &KeyEvent, at: usize, lines: usize) -> Option<usize> {
     let last = lines.saturating_sub(1);
     match key.code {
@@ -200,12 +200,12 @@ pub(in crate::ui) fn input_spans(
     ]
 }
 
-/// The text before and behind the cursor, as far as there is room for it and the cursor.
+/// Returns the text before and after the cursor, truncated to fit in `room` with the cursor.
 pub(in crate::ui) fn typed(input: &LineEditor, room: usize) -> (String, String) {
     let (before, after) = input.parts();
     let (before, after) = (text::clean(before), text::clean(after));
     let room = room.saturating_sub(1);
-    // Where more is on both sides, a quarter is for what comes.
+    // If both sides overflow, reserve a quarter of the width for the text after the cursor.
     let behind = text::width(&after).min(room / 4);
     let shown = text::end(&before, room.saturating_sub(behind));
     let left = room.saturating_sub(text::width(&shown));
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_is_paged_to_its_ends() {
+    fn paging_stops_at_list_boundaries() {
         let to = |code, at| moved(&KeyEvent::from(code), at, 15);
         assert_eq!([to(KeyCode::PageDown, 1), to(KeyCode::PageDown, 11)], [Some(11), Some(14)]);
         assert_eq!([to(KeyCode::PageUp, 14), to(KeyCode::PageUp, 4)], [Some(4), Some(0)]);

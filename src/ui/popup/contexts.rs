@@ -1,5 +1,4 @@
-//! Docker's contexts and the clusters of the config file that are not open. Enter opens one beside the
-//! others.
+//! Lists the Docker contexts and configured clusters that can be opened alongside the current ones.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -19,13 +18,13 @@ use crate::{
     },
 };
 
-/// Lines for all that the one under the cursor answered.
+/// Rows reserved for the full status of the selected entry.
 const DETAIL: u16 = 2;
 
-/// The list.
+/// The state of the context list.
 #[derive(Debug, Default)]
 pub struct Contexts {
-    /// The line under the cursor.
+    /// Index of the selected row.
     at: usize,
 }
 
@@ -38,7 +37,7 @@ impl Behaviour for Contexts {
         match key.code {
             KeyCode::Esc | KeyCode::Char('q') => return Reaction::GivenUp,
             KeyCode::Enter => {
-                // One that does not answer could not be closed again.
+                // Refuse to open an unreachable cluster, because it could not be closed again.
                 let one = all.get(self.at);
                 let one = one.filter(|one| {
                     is_open(below.cluster, one) || !matches!(one.answer, Some(Err(_)))
@@ -58,7 +57,7 @@ impl Behaviour for Contexts {
         let cluster = below.cluster;
         clear(cluster, frame, area);
         let inner = frame_of(cluster, frame, area, title(cluster, "Contexts"), true);
-        let keys = [("j k", "move"), ("Enter", "open beside the others"), ("Esc", "back")];
+        let keys = [("j k", "move"), ("Enter", "open"), ("Esc", "back")];
         let keys: Vec<Span<'_>> = keys
             .into_iter()
             .flat_map(|(key, words)| {
@@ -71,7 +70,8 @@ impl Behaviour for Contexts {
         let body = Rect { height: inner.height.saturating_sub(1 + DETAIL), ..inner };
         let all = &cluster.others.openable;
         if all.is_empty() {
-            let said = "nothing else: 'docker context create' and the config file make more";
+            let said =
+                "No other contexts. Add one with 'docker context create' or in the config file.";
             return frame.render_widget(Line::styled(said, cluster.style(Slot::Dim)), body);
         }
         let wide = |of: fn(&Openable) -> &str, most: usize| {
@@ -112,17 +112,17 @@ impl Behaviour for Contexts {
     }
 }
 
-/// Its state in words, and how that looks.
+/// Returns an entry's status text and its style slot.
 fn state<'o>(cluster: &Cluster, one: &'o Openable) -> (&'o str, Slot) {
     match &one.answer {
-        _ if is_open(cluster, one) => ("open: Enter goes there", Slot::Ok),
-        None => ("is asked…", Slot::Dim),
+        _ if is_open(cluster, one) => ("open (Enter to switch)", Slot::Ok),
+        None => ("checking…", Slot::Dim),
         Some(Ok(said)) => (said, Slot::Text),
         Some(Err(why)) => (why, Slot::Critical),
     }
 }
 
-/// Whether it is open already.
+/// Returns true if the entry's cluster is already open.
 fn is_open(cluster: &Cluster, one: &Openable) -> bool {
     one.no.is_some_and(|no| cluster.no == no || cluster.others.open.contains(&no))
 }

@@ -1,4 +1,4 @@
-//! Choice of what to copy.
+//! A menu for copying an object's name or ID to the clipboard.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -18,12 +18,10 @@ use crate::{
     },
 };
 
-/// Texts of an object that can be copied.
+/// The values that the copy menu offers.
 #[derive(Debug)]
 pub struct CopyChoice {
-    /// Its id.
     pub id: String,
-    /// Its name.
     pub name: String,
 }
 

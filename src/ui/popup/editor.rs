@@ -1,4 +1,4 @@
-//! The editor of a service's spec, as YAML.
+//! A YAML editor for service specs.
 
 use std::cell::RefCell;
 
@@ -23,20 +23,20 @@ use crate::{
     },
 };
 
-/// A spec in the editor.
+/// The state of the spec editor.
 #[derive(Debug)]
 pub struct Editor {
-    /// The document as it was read.
+    /// The service as it was fetched.
     pub document: Document,
-    /// The spec that hidden values are put back from.
+    /// The unmasked spec from which hidden values are restored.
     secrets_of: Value,
-    /// The text as it was at first.
+    /// The initial text, used to detect changes.
     pub original: String,
-    /// The text. Drawing notes how much of it is shown, which a page is measured by.
+    /// The text area. Drawing mutates it to record the viewport size, which paging depends on.
     pub area: RefCell<TextArea<'static>>,
-    /// Its error.
+    /// The parse or validation error to display.
     pub error: Option<EditError>,
-    /// Esc was pressed with changes unsaved.
+    /// True while the user is being asked whether to discard unsaved changes.
     pub discarding: bool,
 }
 
@@ -52,18 +52,18 @@ impl Editor {
         Self { document, secrets_of, original, area, error: None, discarding: false }
     }
 
-    /// Goes on with an edit on a document that somebody else has changed since.
+    /// Reopens an edit on top of a newer `document` after someone else changed the service.
     pub(in crate::ui) fn resume(document: Document, edited: Value) -> Self {
         let typed = Self::new(Document { spec: edited, ..document.clone() });
         Self { area: typed.area, secrets_of: typed.secrets_of, ..Self::new(document) }
     }
 
-    /// Shows why there is no plan, at the first line.
+    /// Shows the reason that no plan could be created as an error on line 1.
     pub(in crate::ui) fn refuse(&mut self, message: String) {
         self.error = Some(EditError { line: 1, message });
     }
 
-    /// Goes on in the next line at the indent of this one: in YAML it is a part of the text.
+    /// Inserts a newline and carries over the indentation, which is significant in YAML.
     fn break_line(&mut self) {
         let area = self.area.get_mut();
         let DataCursor(row, column) = area.cursor();
@@ -76,12 +76,12 @@ impl Editor {
         area.insert_str(indent);
     }
 
-    /// Whether something was typed.
+    /// Returns true if the text differs from the original.
     pub(in crate::ui) fn is_changed(&self) -> bool {
         !self.original.lines().eq(self.area.borrow().lines().iter().map(String::as_str))
     }
 
-    /// Reads what is typed, and shows its plan.
+    /// Parses the text and opens the resulting plan, or jumps to the first error.
     fn show_plan(&mut self) -> Reaction {
         let text = self.area.get_mut().lines().join("\n") + "\n";
         match from_yaml(&text, &self.secrets_of) {
@@ -105,8 +105,8 @@ impl Editor {
     }
 }
 
-/// The move to an end of the text that a key means, where the text area has another meaning or none for it. `top` is
-/// the first line shown.
+/// Maps keys that jump to the start or end of the text, which the text area does not handle as
+/// expected. `top` is the first visible line.
 fn far(key: &KeyEvent, top: u16) -> Option<CursorMove> {
     let ctrl = key.modifiers.contains(KeyModifiers::CONTROL);
     match key.code {
@@ -117,7 +117,7 @@ fn far(key: &KeyEvent, top: u16) -> Option<CursorMove> {
     }
 }
 
-/// Takes back what a page down led beyond the last full page. The cursor stays.
+/// Scrolls back if paging down went past the last full page, without moving the cursor.
 fn end_with_text(area: &mut TextArea<'_>, height: u16) {
     let last = area.lines().len().saturating_sub(height.into());
     let beyond = usize::from(area.scroll_offset().0).saturating_sub(last);
@@ -172,7 +172,7 @@ impl Behaviour for Editor {
     fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
         clear(cluster, frame, area);
-        let name = format!("Spec of {} · version {}", self.document.name, self.document.version);
+        let name = format!("Edit {} · version {}", self.document.name, self.document.version);
         let inner = frame_of(cluster, frame, area, title(cluster, &name), true);
         let body = Rect { height: inner.height.saturating_sub(1), ..inner };
         let mut shown = self.area.borrow_mut();
@@ -184,7 +184,7 @@ impl Behaviour for Editor {
         let place = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
         let line = if self.discarding {
             Line::styled(
-                " discard the changes? y, or any other key to go on",
+                " Discard changes? y to discard, any other key to keep editing",
                 cluster.style(Slot::Banner),
             )
         } else if let Some(error) = &self.error {
@@ -194,12 +194,12 @@ impl Behaviour for Editor {
             let plan = cluster.key_of(Act::ShowPlan, KeyContext::Editor).unwrap_or_default();
             let mut line = Line::from(vec![
                 Span::styled(format!(" {plan} "), cluster.style(Slot::Key)),
-                Span::styled("show the plan  ", cluster.style(Slot::Dim)),
+                Span::styled("show plan  ", cluster.style(Slot::Dim)),
                 Span::styled("Ctrl-u ", cluster.style(Slot::Key)),
                 Span::styled("undo  ", cluster.style(Slot::Dim)),
                 Span::styled("Esc ", cluster.style(Slot::Key)),
-                Span::styled("leave  ", cluster.style(Slot::Dim)),
-                Span::styled("<hidden N> stays as it is", cluster.style(Slot::Dim)),
+                Span::styled("close  ", cluster.style(Slot::Dim)),
+                Span::styled("<hidden N> keeps its value", cluster.style(Slot::Dim)),
             ]);
             let page = [("  PgUp PgDn ", Slot::Key), ("page", Slot::Dim)];
             let page = page.map(|(said, slot)| Span::styled(said, cluster.style(slot)));

@@ -1,4 +1,4 @@
-//! Help: every key that means something here, from the one table of actions.
+//! The help popup, which lists the currently available keys from the action table.
 
 use crossterm::event::KeyEvent;
 use ratatui::{
@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-/// The keys of a context, to be read.
+/// A scrollable list of the key bindings in one context.
 #[derive(Debug)]
 pub struct Help {
     context: KeyContext,
@@ -32,7 +32,6 @@ pub struct Help {
 }
 
 impl Help {
-    /// That of a context.
     pub fn new(context: KeyContext) -> Self {
         Self { context, scroll: Scroll::default() }
     }
@@ -53,7 +52,7 @@ impl Behaviour for Help {
         let lines = lines(below, self.context, area.width.into());
         let height = (lines.len() as u16 + 2).min(area.height);
         let width = lines.iter().map(Line::width).max().unwrap_or(0) as u16 + 3;
-        // A page that goes on below says so.
+        // Mention the scroll keys only if the content overflows.
         let said = match lines.len() + 2 > usize::from(area.height) {
             true => {
                 format!(
@@ -69,18 +68,18 @@ impl Behaviour for Help {
     }
 }
 
-/// The help's lines.
+/// Builds the content of the help popup.
 fn lines(below: Below<'_>, context: KeyContext, width: usize) -> Vec<Line<'static>> {
     let cluster = below.cluster;
     let mut lines = vec![Line::styled(
         format!(
             "{} · {}",
             below.name(),
-            if cluster.is_read_only() { "read-only" } else { "read and write" }
+            if cluster.is_read_only() { "read-only" } else { "read-write" }
         ),
         cluster.style(Slot::Dim),
     )];
-    // What is special here first, then what goes everywhere; nothing that does not work now.
+    // List view-specific actions before global ones, and omit those that are unavailable.
     let everywhere = |a: &&Action| {
         ROWS.iter().all(|view| a.contexts.contains(view))
             && matches!(a.needs, Needs::Nothing | Needs::Rows)
@@ -88,7 +87,7 @@ fn lines(below: Below<'_>, context: KeyContext, width: usize) -> Vec<Line<'stati
     let offered = || ACTIONS.iter().filter(|a| below.offers_in(a, context));
     let here: Vec<_> = offered().filter(|a| !everywhere(a)).collect();
     let all: Vec<_> = offered().filter(everywhere).collect();
-    for (title, actions) in [("Here", here), ("Everywhere", all)] {
+    for (title, actions) in [("This view", here), ("Global", all)] {
         if actions.is_empty() {
             continue;
         }
@@ -110,7 +109,7 @@ fn lines(below: Below<'_>, context: KeyContext, width: usize) -> Vec<Line<'stati
         lines.push(Line::styled(stats::budget(usage), cluster.style(Slot::Dim)));
     }
     lines.push(Line::styled(
-        "Glyphs: · well   ◐ on its way   ! look at it   ✗ act   ★ leader   – ended",
+        "Symbols: · OK   ◐ in progress   ! warning   ✗ critical   ★ leader   – ended",
         cluster.style(Slot::Dim),
     ));
     lines

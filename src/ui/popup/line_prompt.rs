@@ -1,4 +1,4 @@
-//! A line typed at the bottom: the filter of a table, the highlight of a log.
+//! The prompt at the bottom of the screen for table filters and log highlights.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// A line being typed, at work while it is typed.
+/// A single-line prompt whose value takes effect as the user types.
 #[derive(Debug)]
 pub struct LinePrompt {
     purpose: Purpose,
@@ -36,7 +36,7 @@ impl LinePrompt {
         Self { purpose: Purpose::Filter, input: LineEditor::prefilled(now) }
     }
 
-    /// A highlight, to be changed from what it is.
+    /// Opens the highlight prompt with the current pattern ready for editing.
     pub fn highlight(now: &str) -> Self {
         Self { purpose: Purpose::Highlight, input: LineEditor::with(now) }
     }
@@ -84,7 +84,7 @@ impl Behaviour for LinePrompt {
         let mut line = vec![Span::styled(sign, cluster.style(Slot::Key))];
         line.extend(input_spans(cluster, &self.input, place.width.saturating_sub(3)));
         line.push(Span::styled(
-            "   ! inverts  /regex/  ~fuzzy   Enter keep  Esc clear",
+            "   ! inverts  /regex/  ~fuzzy   Enter apply  Esc clear",
             cluster.style(Slot::Dim),
         ));
         frame.render_widget(Line::from(line), place);

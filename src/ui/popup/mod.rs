@@ -1,5 +1,5 @@
-//! Popups above a view: a stack, whose top one gets the keys. Each is a file with its state, its keys and
-//! its drawing.
+//! Popups shown on top of a view. They form a stack, and the topmost popup receives input. Each
+//! submodule contains the state, key handling and rendering of one popup.
 
 pub(in crate::ui) mod ask;
 pub(in crate::ui) mod behaviour;
@@ -40,51 +40,50 @@ pub(in crate::ui) use crate::ui::popup::shell::ShellBox;
 pub(in crate::ui) use crate::ui::popup::stack::{StackBox, StackPrompt};
 pub(in crate::ui) use crate::ui::popup::waiting::Waiting;
 
-/// A popup.
+/// An entry in the popup stack.
 #[derive(Debug)]
 pub enum Popup {
-    /// A filter or a highlight being typed.
+    /// A prompt for a filter or highlight pattern.
     Line(LinePrompt),
-    /// A value for an action being typed.
+    /// A prompt for an action's argument, such as a replica count.
     Ask(Ask),
-    /// An answer that is awaited.
+    /// A loading indicator for a pending request.
     Waiting(Waiting),
-    /// A plan to confirm.
+    /// A plan that is awaiting confirmation.
     Plan(PlanBox),
-    /// Specs that a service can go back to.
+    /// A list of specs that a service can be rolled back to.
     Versions(Box<VersionsBox>),
-    /// Compose files being typed.
+    /// A prompt for the Compose files to deploy.
     StackFiles(StackPrompt),
-    /// The plan of a stack.
+    /// A stack plan that is awaiting confirmation.
     StackPlan(Box<StackBox>),
-    /// A shell to confirm.
+    /// A confirmation prompt for opening a shell.
     Shell(Box<ShellBox>),
-    /// A spec being edited.
+    /// The service spec editor.
     Editor(Box<Editor>),
-    /// A page to read.
+    /// A scrollable, read-only page.
     Page(Page),
-    /// The keys of a context.
+    /// The list of key bindings.
     Help(Help),
-    /// The command palette.
     Palette(Palette),
-    /// Choice of what to copy.
+    /// A menu for copying an object's name or ID.
     Copy(CopyChoice),
-    /// Clusters that could be opened.
+    /// The list of contexts and clusters that can be opened.
     Contexts(Contexts),
-    /// Quit while something would be lost?
+    /// A confirmation prompt for quitting with unfinished work.
     Quit(Quit),
 }
 
 impl Popup {
-    /// Whether it leads to a write.
+    /// Returns true if the popup is preparing a change to the cluster.
     pub(in crate::ui) fn writes(&self) -> bool {
         matches!(self, Self::Ask(_) | Self::Plan(_) | Self::StackPlan(_) | Self::Editor(_))
     }
 
-    /// The input that a plan above it is made from, and that Esc leads back to.
+    /// Names this popup in the Esc hint of a plan that was opened from it.
     pub(in crate::ui) fn input(&self) -> Option<&'static str> {
         match self {
-            Self::Ask(_) => Some("the input"),
+            Self::Ask(_) => Some("the prompt"),
             Self::StackFiles(_) => Some("the files"),
             Self::Editor(_) => Some("the editor"),
             Self::Versions(_) => Some("the list"),
@@ -132,7 +131,6 @@ impl Popup {
         }
     }
 
-    /// Draws it.
     pub(in crate::ui) fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
         self.behaviour().draw(below, frame, area);
     }

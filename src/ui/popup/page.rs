@@ -1,4 +1,4 @@
-//! Pages: an object described, its document, a node's blast radius, what skep costs.
+//! Full-screen, read-only pages such as describe, YAML, blast radius and stats.
 
 use crossterm::event::KeyEvent;
 use ratatui::{
@@ -31,50 +31,47 @@ use crate::{
     },
 };
 
-/// A document as it was read, or why not.
+/// An object's API representation, or the error from fetching it.
 pub type DocumentResult = Result<Box<serde_json::Value>, String>;
 
-/// Content of a page.
+/// The content of a page.
 #[derive(Debug)]
 pub enum PageKind {
-    /// Drawn from the model, so it stays live; its document has the rest.
+    /// Details of an object. Most come from the live model, and the rest from `document`.
     Describe { subject: Subject, document: Option<DocumentResult>, token: Token },
-    /// Blast radius of a node, from the current model.
+    /// The impact of losing a node, computed from the live model.
     Blast(NodeId),
     /// Whether one service can reach another.
     Reach(ServiceId, ServiceId),
-    /// Two configs compared.
+    /// A diff of two configs.
     Compare(Box<Comparison>),
-    /// Lines drawn from the model, so that they stay live.
+    /// Content that is regenerated from the cluster on every frame.
     Live(fn(&Cluster, usize) -> Vec<Line<'static>>),
-    /// The versions of all nodes, compared.
+    /// A comparison of software versions across nodes.
     Versions,
-    /// The cost of watching, and skep's own performance.
+    /// skep's API usage and performance.
     Stats,
-    /// A document as it was read.
+    /// An object's API representation, shown as YAML.
     Yaml { value: Option<DocumentResult>, token: Token },
 }
 
-/// A page.
+/// A scrollable, read-only popup that fills the screen.
 #[derive(Debug)]
 pub struct Page {
-    /// The title in the frame.
     pub title: String,
-    /// Its content.
     pub kind: PageKind,
-    /// First line shown.
     pub scroll: Scroll,
-    /// Show secrets.
+    /// Whether sensitive values are shown unmasked.
     pub reveal: bool,
 }
 
 impl Page {
-    /// A page at its beginning.
+    /// Creates a page that is scrolled to the top, with sensitive values masked.
     pub fn new(title: String, kind: PageKind) -> Self {
         Self { title, kind, scroll: Scroll::default(), reveal: false }
     }
 
-    /// The node that it describes.
+    /// Returns the node's ID if this page describes a node.
     pub fn node(&self) -> Option<NodeId> {
         match &self.kind {
             PageKind::Describe { subject: Subject::Node(id), .. } => Some(id.clone()),
@@ -82,7 +79,7 @@ impl Page {
         }
     }
 
-    /// The object that it describes.
+    /// Returns the object that this page is about, if any.
     fn subject(&self) -> Option<Subject> {
         match &self.kind {
             PageKind::Describe { subject, .. } => Some(subject.clone()),
@@ -127,10 +124,12 @@ impl Behaviour for Page {
                 if let Some(id) = subject.and_then(|subject| cluster.model.task_of(&subject)) {
                     return Reaction::stays_then(move |host| host.ask_shell(&id));
                 }
-                return say("this page is of no task: a shell runs in a task's container");
+                return say("A shell requires a task. Select one first.");
             }
             Act::OpenLogs => {
-                let Some(subject) = self.subject() else { return say("this page has no log") };
+                let Some(subject) = self.subject() else {
+                    return say("No logs are available for this page.");
+                };
                 return Reaction::done_then(move |host| host.logs_of(subject));
             }
             Act::Help => return Reaction::stays_then(|host| host.help(KeyContext::Page)),
@@ -145,14 +144,14 @@ impl Behaviour for Page {
                 }
             }
             act if self.scroll.moves(act) => {}
-            // Actions work from a page on what it describes.
+            // Service actions apply to the service that the page describes.
             act => {
                 if let Some(Subject::Service(id)) = self.subject()
                     && action.needs == Needs::Service
                 {
                     return Reaction::done_then(move |host| host.act_on(act, id));
                 }
-                return say("this page is of no service");
+                return say("This action is available only for services.");
             }
         }
         Reaction::Stays
@@ -200,7 +199,7 @@ impl Behaviour for Page {
                     && compare::predecessor(&cluster.model.store, config).is_some()
                 {
                     let key = cluster.key_of(Act::Compare, KeyContext::Page);
-                    keys.push((key, "compare with the one before"));
+                    keys.push((key, "diff with previous"));
                 }
                 let width = body.width as usize;
                 describe::lines(cluster, subject, document.as_ref(), self.reveal, width)
@@ -217,7 +216,7 @@ impl Behaviour for Page {
             PageKind::Live(lines) => lines(cluster, body.width as usize),
             PageKind::Stats => stats::lines(below),
             PageKind::Yaml { value: None, .. } => {
-                vec![Line::styled("reading…", cluster.style(Slot::Dim))]
+                vec![Line::styled("loading…", cluster.style(Slot::Dim))]
             }
             PageKind::Yaml { value: Some(Err(why)), .. } => {
                 vec![Line::styled(text::clean(why).into_owned(), cluster.style(Slot::Critical))]
@@ -263,7 +262,7 @@ fn say(why: &'static str) -> Reaction {
     Reaction::stays_then(move |host| host.cluster_mut().say(why))
 }
 
-/// Key and value of a line of YAML told apart.
+/// Styles a line of YAML, using different colors for the key and the value.
 fn yaml_line(cluster: &Cluster, line: &str) -> Line<'static> {
     let clean = text::clean(line).into_owned();
     match clean.split_once(": ") {

@@ -1,4 +1,4 @@
-//! The command palette: actions, views and objects by name.
+//! The command palette, which finds actions, views and objects by name.
 
 use std::{cell::RefCell, time::Duration};
 
@@ -28,38 +28,37 @@ use crate::{
     },
 };
 
-/// Columns of the text of an error.
+/// Width of the palette's content in columns.
 const WIDTH: u16 = 68;
-/// Rows that an error may take.
+/// Maximum number of rows for an error message.
 const WRONG: usize = 3;
 
-/// A command being typed.
+/// The state of the command palette.
 #[derive(Debug, Default)]
 pub struct Palette {
-    /// The line.
     pub input: LineEditor,
-    /// Index of the chosen suggestion.
+    /// Index of the highlighted suggestion.
     pub chosen: usize,
-    /// Error of the entered command.
+    /// The error from the last command that was entered.
     pub error: Option<String>,
-    /// The theme there was, while others are tried on.
+    /// The theme to restore when a theme preview ends.
     pub before: Option<Theme>,
-    /// The objects found last.
+    /// The cached results of the last object search.
     objects: RefCell<Objects>,
 }
 
-/// Objects that a text was found to mean, kept for the next frame.
+/// Object search results, cached between frames.
 #[derive(Debug, Default)]
 struct Objects {
     text: String,
-    /// Revision of the store that they were found in, and when.
+    /// The store revision at the time of the search.
     revision: u64,
     at: Option<Timestamp>,
     hits: Vec<FoundObject>,
 }
 
 impl Objects {
-    /// Those that a text means now.
+    /// Returns the objects that match `text`, searching again if the cache is out of date.
     fn of(&mut self, text: &str, known: &KnownNames<'_>) -> &[FoundObject] {
         let (store, now) = (known.store, known.now);
         let moved =
@@ -76,10 +75,10 @@ impl Objects {
     }
 }
 
-/// Least time between two searches for one text while the Swarm moves.
+/// Minimum interval before the same query is repeated because the cluster changed.
 const REST: Duration = Duration::from_millis(500);
 
-/// Names to complete from.
+/// The sources that the palette draws its suggestions from.
 pub struct KnownNames<'a> {
     store: &'a Store,
     now: Timestamp,
@@ -91,7 +90,7 @@ pub struct KnownNames<'a> {
 }
 
 impl<'a> KnownNames<'a> {
-    /// The names that a workspace knows.
+    /// Collects the suggestion sources for the current view.
     pub fn of(below: Below<'a>) -> Self {
         let cluster = below.cluster;
         let settings = &cluster.settings;
@@ -107,63 +106,62 @@ impl<'a> KnownNames<'a> {
     }
 }
 
-/// A suggestion.
+/// A row in the palette's list of suggestions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Suggestion {
-    /// The whole command.
+    /// The complete command text.
     pub command: String,
-    /// Its description.
     pub words: String,
-    /// Its key, to remember for next time.
+    /// The keyboard shortcut for the command, or an empty string.
     pub key: String,
-    /// The object that it leads to, if it is one and no command.
+    /// The object to navigate to, if this is a search result rather than a command.
     pub to: Option<Subject>,
 }
 
-/// Commands that take the name of a service.
+/// Commands that take a service name, with their descriptions.
 const OF_SERVICE: [(&str, &str); 12] = [
-    ("tasks", "tasks of a service"),
-    ("logs", "logs of a service"),
+    ("tasks", "list a service's tasks"),
+    ("logs", "view a service's logs"),
     ("describe", "describe a service"),
     ("scale", "scale a service"),
     ("update", "update a service"),
     ("edit", "edit a service's spec"),
-    ("rollback", "roll a service back"),
+    ("rollback", "roll back a service"),
     ("force", "replace a service's tasks"),
     ("remove", "remove a service"),
     ("shell", "open a shell in a service's only task"),
-    ("yaml", "a service's document"),
-    ("reach", "can a service reach another"),
+    ("yaml", "view a service as YAML"),
+    ("reach", "check service connectivity"),
 ];
 
-/// Commands that take the name of a node.
+/// Commands that take a node name, with their descriptions.
 const OF_NODE: [(&str, &str); 9] = [
     ("drain", "drain a node"),
-    ("activate", "let a node take tasks again"),
-    ("pause-node", "no new tasks for a node"),
-    ("promote", "make a node a manager"),
-    ("demote", "make a manager a worker"),
+    ("activate", "activate a node"),
+    ("pause-node", "pause scheduling on a node"),
+    ("promote", "promote a node to manager"),
+    ("demote", "demote a node to worker"),
     ("labels", "edit a node's labels"),
-    ("blast", "what dies if a node is lost"),
+    ("blast", "show a node's blast radius"),
     ("node", "describe a node"),
-    ("containers", "containers of a node"),
+    ("containers", "list a node's containers"),
 ];
 
-/// Commands of a stack.
+/// Stack subcommands, with their descriptions.
 const OF_STACK: [(&str, &str); 3] = [
-    ("stack deploy ", "deploy compose files: FILE… [NAME]"),
-    ("stack plan ", "what a deploy would change"),
+    ("stack deploy ", "deploy Compose files: FILE… [NAME]"),
+    ("stack plan ", "preview a deploy"),
     ("stack rm ", "remove a stack"),
 ];
 
 impl Palette {
-    /// Puts a command there to be gone on with.
+    /// Replaces the input with `command` so that the user can continue typing.
     pub fn fill(&mut self, command: &str) {
         self.input = LineEditor::with(command);
         self.chosen = 0;
     }
 
-    /// Suggestions for the typed text, the best first.
+    /// Returns the suggestions for the current input, best match first.
     pub fn suggestions(&self, known: &KnownNames<'_>) -> Vec<Suggestion> {
         let &KnownNames { store, clusters, themes, keymap, recent, context, .. } = known;
         let literal = self.input.text().trim_start();
@@ -192,11 +190,11 @@ impl Palette {
                     first(a).cmp(&first(b)).then_with(names).then_with(|| a.id.cmp(&b.id))
                 });
                 if nodes.iter().filter(|n| *n.hostname == *rest).count() > 1 {
-                    let said = "more than one is called so: choose an id";
+                    let said = "ambiguous name, choose an ID";
                     found.push(suggestion(format!("{verb} {rest}"), said, ""));
                 }
                 for node in nodes.into_iter().take(50) {
-                    // One that shares its name is offered by its id.
+                    // Suggest the ID if the hostname is ambiguous.
                     let shared = store.shares_name(node);
                     let name = if shared { node.id.as_str() } else { &*node.hostname };
                     let said = if shared {
@@ -223,7 +221,7 @@ impl Palette {
                     .extend(meant.map(|(command, words)| suggestion((*command).into(), words, "")));
             } else if verb == "compare" {
                 let names = store.configs().map(|config| &*config.name);
-                let words = "compare two configs, or one with the one before it";
+                let words = "diff two configs, or one with its predecessor";
                 found.extend(completed((verb, words), typed, names, Takes::OneOrTwo));
             }
             return found;
@@ -243,7 +241,7 @@ impl Palette {
             .chain(&OF_NODE)
             .filter(|(v, _)| !verb.is_empty() && v.starts_with(verb))
         {
-            found.push(suggestion(format!("{name} "), &format!("{words}: type its name"), ""));
+            found.push(suggestion(format!("{name} "), &format!("{words} (by name)"), ""));
         }
         if !verb.is_empty() && "stack".starts_with(verb) {
             found
@@ -253,10 +251,10 @@ impl Palette {
             found.push(suggestion("cluster ".into(), "switch to another cluster", "[ ]"));
         }
         if "theme".starts_with(verb) {
-            found.push(suggestion("theme ".into(), "change the colors", ""));
+            found.push(suggestion("theme ".into(), "change the color theme", ""));
         }
         if verb.is_empty() {
-            let again = recent.iter().map(|c| suggestion(c.clone(), "again", ""));
+            let again = recent.iter().map(|c| suggestion(c.clone(), "recent", ""));
             found.splice(0..0, again);
             return found;
         }
@@ -264,7 +262,7 @@ impl Palette {
         let mut objects = self.objects.borrow_mut();
         let hits = objects.of(literal, known).iter().cloned();
         let (near, far): (Vec<FoundObject>, _) = hits.partition(FoundObject::is_exact);
-        // A command that only has the text in it is not what was meant by the name of an object.
+        // Exact object matches rank above commands that merely contain the text.
         let commands = found.iter().take_while(|s| s.command.starts_with(verb)).count();
         found.splice(commands..commands, near.into_iter().map(to_object));
         for (synonym, command) in synonyms::completions(literal) {
@@ -286,7 +284,7 @@ impl Palette {
 }
 
 impl Palette {
-    /// The command that Enter carries out, and its key.
+    /// Returns the command that Enter would run, and its keyboard shortcut.
     fn entered(&self, found: &[Suggestion]) -> (String, String) {
         let typed = self.input.text().trim().to_owned();
         let exact = found.iter().any(|s| s.command.trim() == typed);
@@ -304,7 +302,7 @@ impl Palette {
 
 impl Behaviour for Palette {
     fn key(&mut self, key: &KeyEvent, below: Below<'_>) -> Reaction {
-        // Only what chooses among them needs them now.
+        // Computed lazily, because only some keys need the suggestions.
         let found = || self.suggestions(&KnownNames::of(below));
         match key.code {
             KeyCode::Esc => return Reaction::GivenUp,
@@ -367,7 +365,7 @@ impl Behaviour for Palette {
         let mut line = vec![Span::styled(" : ", cluster.style(Slot::Key))];
         line.extend(input_spans(cluster, &self.input, inner.width.saturating_sub(3)));
         let typed = self.input.text();
-        // After a command its names are typed, which may be new.
+        // Text after a space is an argument, which can be valid without matching a suggestion.
         let is_none = found.is_empty() && above == 1 && !typed.is_empty() && !typed.contains(' ');
         let none = Line::styled(" no such command", cluster.style(Slot::Dim));
         let lines = [Line::from(line)].into_iter().chain(error).chain(is_none.then_some(none));
@@ -377,7 +375,7 @@ impl Behaviour for Palette {
         let seen = &found[from.min(found.len())..found.len().min(from + rows)];
         let commands: Vec<_> = seen.iter().map(|found| text::clean(&found.command)).collect();
         let commands: Vec<&str> = commands.iter().map(|command| &**command).collect();
-        // A command is of use only if it can be told from the others: what it does gives it room.
+        // Commands must stay distinguishable, so they get width before descriptions do.
         let keys = seen.iter().map(|found| text::width(&found.key)).max().unwrap_or(0);
         let room = (inner.width as usize).saturating_sub(4 + keys);
         let wide = commands.iter().map(|command| text::width(command)).max().unwrap_or(0);
@@ -409,7 +407,7 @@ impl Behaviour for Palette {
     }
 }
 
-/// Number of names that a command takes.
+/// The number of names that a command accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Takes {
     One,
@@ -417,7 +415,7 @@ enum Takes {
     Two,
 }
 
-/// The command with each name that what was typed of it may mean.
+/// Returns a suggestion for each name that completes the command's last argument.
 fn completed<'n>(
     (verb, words): (&str, &str),
     typed: &str,
@@ -425,7 +423,7 @@ fn completed<'n>(
     takes: Takes,
 ) -> Vec<Suggestion> {
     let rest = typed.split_once(' ').map_or("", |(_, rest)| rest.trim());
-    // Of two the first stands there already.
+    // When completing the second of two names, preserve the first.
     let (before, rest) = match rest.rsplit_once(' ') {
         Some((first, rest)) if takes != Takes::One => (format!("{first} "), rest),
         _ if takes != Takes::One && typed.ends_with(' ') && !rest.is_empty() => {
@@ -434,16 +432,16 @@ fn completed<'n>(
         _ => (String::new(), rest),
     };
     let mut names: Vec<&str> = names.filter(|name| name.contains(rest)).collect();
-    // `web` is `shop_web` before `blog_webhook`.
+    // For `web`, rank `shop_web` above `blog_webhook`.
     let is_own = |name: &str| name.strip_suffix(rest).is_some_and(|stack| stack.ends_with('_'));
     names.sort_by_key(|name| (*name != rest && !is_own(name), !name.starts_with(rest), *name));
-    // A space after the first of two: the other is typed next.
+    // Add a space after the first of two names so that the user can type the second.
     let after = if takes == Takes::Two && before.is_empty() { " " } else { "" };
     let command = |name: &str| suggestion(format!("{verb} {before}{name}{after}"), words, "");
     names.into_iter().take(50).map(command).collect()
 }
 
-/// A suggestion that leads to an object.
+/// Converts a search result into a suggestion that navigates to the object.
 fn to_object(found: FoundObject) -> Suggestion {
     let kind = found.subject.kind();
     let words = if found.by.is_empty() { kind.to_owned() } else { format!("{kind}, {}", found.by) };

@@ -1,4 +1,4 @@
-//! Quit while an action is in flight, or a failed deploy can be undone?
+//! Confirms quitting while an action is in progress or a failed deploy can still be rolled back.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -21,16 +21,16 @@ use crate::{
     },
 };
 
-/// The question.
+/// The quit confirmation popup.
 #[derive(Debug)]
 pub struct Quit {
-    /// An action is in flight.
+    /// True if an action is in progress.
     pub busy: bool,
-    /// The stack whose deploy has failed and can be undone.
+    /// A stack whose deploy failed and can be rolled back.
     pub failed: Option<String>,
 }
 
-/// Columns of the box.
+/// Width of the popup in columns.
 const WIDTH: u16 = 68;
 
 impl Behaviour for Quit {
@@ -48,10 +48,10 @@ impl Behaviour for Quit {
 
     fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = below.cluster;
-        let busy = "An action is in flight. The Swarm goes on with it, unwatched.";
+        let busy = "An action is in progress. Swarm will continue it unmonitored.";
         let failed = self.failed.as_ref().map(|stack| {
             let stack = text::clean(stack);
-            format!("The failed deploy of {stack} can be undone as a whole only until then.")
+            format!("If you quit, the failed deploy of {stack} can no longer be rolled back in one step.")
         });
         let said = self.busy.then(|| busy.to_owned()).into_iter().chain(failed);
         let said = said.flat_map(|said| wrap(&said, usize::from(WIDTH) - 4));
@@ -60,7 +60,7 @@ impl Behaviour for Quit {
             Span::styled(" y ", cluster.style(Slot::Key)),
             Span::raw("quit   "),
             Span::styled("Esc ", cluster.style(Slot::Key)),
-            Span::raw("stay"),
+            Span::raw("cancel"),
         ]));
         let height = lines.len() as u16 + 2;
         let inner = popup(cluster, frame, WIDTH, height, title(cluster, "Quit?"));

@@ -1,4 +1,4 @@
-//! `:stats`: what watching costs the manager and the link, and how skep itself is doing.
+//! The `:stats` page: skep's load on the manager and the network, and its own performance.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use crate::{
     },
 };
 
-/// The page's lines.
+/// Builds the content of the stats page.
 pub(in crate::ui) fn lines(below: Below<'_>) -> Vec<Line<'static>> {
     let cluster = below.cluster;
     let mut lines = Vec::new();
     match &cluster.link.usage {
-        None => lines.push(Line::styled(" asking…", cluster.style(Slot::Dim))),
+        None => lines.push(Line::styled(" loading…", cluster.style(Slot::Dim))),
         Some(usage) => costs(cluster, usage, &mut lines),
     }
     lines.push(Line::default());
@@ -34,16 +34,16 @@ pub(in crate::ui) fn lines(below: Below<'_>) -> Vec<Line<'static>> {
     lines
 }
 
-/// `uses 0.4 % of the manager's time, may use 5 %`: one line, also for the help.
+/// Summarizes the load on the manager and its limit in one line. Also shown in the help.
 pub(in crate::ui) fn budget(usage: &Usage) -> String {
     let link = usage.rate.map_or(String::new(), |r| format!(" and {}/s", text::bytes(r as u64)));
     let (used, share) = (percent(usage.used()), percent(usage.share));
-    format!("uses {used} of the manager's time, may use {share}{link} (--budget)")
+    format!("using {used} of manager time, limit {share}{link} (--budget)")
 }
 
 fn percent(share: f64) -> String {
     let percent = share * 100.0;
-    if percent >= 10.0 { format!("{percent:.0} %") } else { format!("{percent:.1} %") }
+    if percent >= 10.0 { format!("{percent:.0}%") } else { format!("{percent:.1}%") }
 }
 
 fn costs(cluster: &Cluster, usage: &Usage, lines: &mut Vec<Line<'static>>) {
@@ -54,7 +54,7 @@ fn costs(cluster: &Cluster, usage: &Usage, lines: &mut Vec<Line<'static>>) {
     lines.push(Line::styled(
         format!(
             " {} · in {}: {} requests, {}, {} events, {} failures",
-            if usage.calm { "calm" } else { "busy" },
+            if usage.calm { "idle" } else { "busy" },
             text::age(usage.over),
             usage.requests,
             text::bytes(usage.bytes),
@@ -67,7 +67,7 @@ fn costs(cluster: &Cluster, usage: &Usage, lines: &mut Vec<Line<'static>>) {
     lines.push(Line::styled(
         format!(
             " {:<18}{:>9}{:>11}{:>12}{:>11}{:>10}",
-            "REQUESTS FOR", "COUNT", "BYTES", "MANAGER", "DECODING", "EVERY"
+            "RESOURCE", "REQUESTS", "BYTES", "MANAGER", "DECODING", "INTERVAL"
         ),
         dim,
     ));
@@ -95,7 +95,7 @@ fn model(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'static>>) {
         lines,
         "model",
         format!(
-            "{} nodes, {} services, {} tasks ({} alive)",
+            "{} nodes, {} services, {} tasks ({} active)",
             if store.nodes_known() { store.nodes().len().to_string() } else { "?".into() },
             if store.services_known() { store.services().len().to_string() } else { "?".into() },
             if store.tasks_refused() { "?".into() } else { store.task_count().to_string() },
@@ -103,7 +103,7 @@ fn model(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'static>>) {
         ),
     );
     for (part, why) in store.unread().iter() {
-        pair(cluster, lines, "", format!("{} unknown: {}", part.word(), text::clean(why)));
+        pair(cluster, lines, "", format!("{} unavailable: {}", part.word(), text::clean(why)));
     }
     let (events, problems) = (store.journal().iter().len(), cluster.problems().len());
     pair(cluster, lines, "", format!("{events} events, {problems} problems"));
@@ -112,20 +112,20 @@ fn model(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'static>>) {
         cluster,
         lines,
         "queues",
-        format!("{queued} queued; {dropped} log lines dropped from the full buffer"),
+        format!("{queued} queued, {dropped} log lines dropped (buffer full)"),
     );
 }
 
 fn own(cluster: &Cluster, performance: &Performance, lines: &mut Vec<Line<'static>>) {
     let figures = |[p50, p99, worst]: [Duration; 3]| {
-        format!("median {}, 99 % {}, worst {}", took(p50), took(p99), took(worst))
+        format!("p50 {}, p99 {}, max {}", took(p50), took(p99), took(worst))
     };
     pair(
         cluster,
         lines,
         "frames",
         format!(
-            "{} drawn, {} to the terminal, {} held back; at most one every {}",
+            "{} drawn, {} written, {} delayed, min interval {}",
             performance.frames,
             text::bytes(performance.bytes),
             performance.held,
@@ -137,8 +137,8 @@ fn own(cluster: &Cluster, performance: &Performance, lines: &mut Vec<Line<'stati
     pair(
         cluster,
         lines,
-        "turns",
-        format!("{}; {} told", figures(performance.turns.figures()), performance.told),
+        "loop",
+        format!("{}, {} events", figures(performance.turns.figures()), performance.told),
     );
     pair(cluster, lines, "memory", format!("{} resident", text::bytes(performance.memory)));
 }

@@ -1,4 +1,4 @@
-//! Something that is being read before it can be shown.
+//! A loading indicator shown while a request is pending.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect, text::Line};
@@ -14,14 +14,14 @@ use crate::{
     },
 };
 
-/// Something that is being read.
+/// A popup that waits for a response and can be canceled with Esc.
 #[derive(Debug)]
 pub struct Waiting {
-    /// Of the request.
+    /// Identifies the pending request.
     pub token: Token,
-    /// Description.
+    /// A description of what is being loaded.
     pub what: String,
-    /// The work that is waited for: `Reading`.
+    /// The popup's title, such as `Reading`.
     pub verb: &'static str,
 }
 
@@ -42,7 +42,7 @@ impl Behaviour for Waiting {
     fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = below.cluster;
         let inner = popup(cluster, frame, 60, 3, title(cluster, self.verb));
-        let said = format!(" {} …   Esc gives up", text::clean(&self.what));
+        let said = format!(" {} …   Esc cancel", text::clean(&self.what));
         frame.render_widget(Line::styled(said, cluster.style(Slot::Dim)), inner);
     }
 }

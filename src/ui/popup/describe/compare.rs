@@ -1,4 +1,4 @@
-//! Two configs compared: name, size, age and users of each, and their contents line by line.
+//! Compares two configs: the name, size, age and users of each, and a line diff of their contents.
 
 use std::{cmp::Ordering, time::Duration};
 
@@ -20,31 +20,31 @@ use crate::{
     },
 };
 
-/// Time limit for the least difference: a greater one that is found sooner will do.
+/// Time limit for finding a minimal diff. After that, a larger diff is accepted.
 const PATIENCE: Duration = Duration::from_millis(100);
-/// Lines of the difference that are shown.
+/// Maximum number of diff lines to show.
 const LINES: usize = 2_000;
-/// Lines that went, or came, at one place: of more the rest is counted, so that both are seen.
+/// Maximum consecutive added or removed lines to show, so that one side cannot hide the other.
 const RUN: usize = 200;
-/// A longer line is cut: it is looked through for each frame.
+/// Maximum line width. Lines are scanned on every frame, so longer ones are truncated.
 const LONG: usize = 4_000;
 
-/// One of the two.
+/// One of the two configs being compared.
 #[derive(Debug)]
 struct Side {
     id: ConfigId,
-    /// The request for its document.
+    /// Identifies the request for the config's content.
     token: Token,
     read: Option<DocumentResult>,
 }
 
-/// How the contents differ.
+/// The result of comparing the contents of two configs.
 #[derive(Debug, PartialEq, Eq)]
 enum Difference {
     None,
-    /// One of them is no text.
+    /// The contents differ, and at least one of them is not text.
     Binary,
-    /// Numbers of lines that went and came, and as much of them as is shown.
+    /// The numbers of removed and added lines, and the abbreviated diff.
     Lines {
         gone: usize,
         come: usize,
@@ -52,22 +52,22 @@ enum Difference {
     },
 }
 
-/// The two, the older one first.
+/// A comparison of two configs, with the older one first.
 #[derive(Debug)]
 pub struct Comparison {
     sides: [Side; 2],
-    /// Found once, when both were read.
+    /// Computed once, when both configs have been fetched.
     difference: Option<Difference>,
 }
 
 impl Comparison {
-    /// Both are yet to be read, each by its request.
+    /// Creates a comparison that waits for the responses to the given requests.
     pub fn new(sides: [(ConfigId, Token); 2]) -> Self {
         let sides = sides.map(|(id, token)| Side { id, token, read: None });
         Self { sides, difference: None }
     }
 
-    /// Takes a document that was read; gives it back if it is for somebody else.
+    /// Stores a fetched config. Returns it to the caller if `token` belongs to another request.
     pub fn take(&mut self, token: Token, read: DocumentResult) -> Option<DocumentResult> {
         let Some(side) = self.sides.iter_mut().find(|side| side.token == token) else {
             return Some(read);
@@ -102,12 +102,12 @@ fn difference(old: &Value, new: &Value) -> Difference {
     }
 }
 
-/// By age, of one age by name.
+/// Orders configs by creation time, then by name.
 fn order(a: &Config, b: &Config) -> Ordering {
     a.created.cmp(&b.created).then_with(|| natural(&a.name, &b.name))
 }
 
-/// The lines without most of long runs, and without most of long lines.
+/// Abbreviates a diff by truncating long runs of lines and long lines.
 fn shortened(all: &[DiffLine]) -> Vec<DiffLine> {
     let mut lines = Vec::new();
     for run in all.chunk_by(|a, b| a.mark == b.mark) {
@@ -121,14 +121,14 @@ fn shortened(all: &[DiffLine]) -> Vec<DiffLine> {
                 Mark::New => "added",
                 Mark::Same | Mark::Gap => "not shown",
             };
-            let text = format!("{} {said} as well", count(more, "line", "lines"));
+            let text = format!("{} {said}", count(more, "more line", "more lines"));
             lines.push(DiffLine { mark: Mark::Gap, text });
         }
     }
     lines
 }
 
-/// The two in the order of their age: what came is then new.
+/// Sorts two configs oldest first, so that added lines come from the newer one.
 pub(in crate::ui) fn by_age(store: &Store, mut both: [ConfigId; 2]) -> [ConfigId; 2] {
     if let [Some(first), Some(second)] = both.each_ref().map(|id| store.config(id.as_str()))
         && order(first, second).is_gt()
@@ -138,7 +138,7 @@ pub(in crate::ui) fn by_age(store: &Store, mut both: [ConfigId; 2]) -> [ConfigId
     both
 }
 
-/// The config of its family that was made last before it.
+/// Returns the previous version of a rotated config.
 pub(in crate::ui) fn predecessor<'s>(store: &'s Store, of: &Config) -> Option<&'s Config> {
     let earlier = store.configs().filter(|one| {
         one.id != of.id && family(&one.name) == family(&of.name) && order(one, of).is_lt()
@@ -146,7 +146,7 @@ pub(in crate::ui) fn predecessor<'s>(store: &'s Store, of: &Config) -> Option<&'
     earlier.max_by(|a, b| order(a, b))
 }
 
-/// The page's lines. The contents may hold passwords and are shown only if `reveal`.
+/// Builds the comparison page. Contents may include passwords, so they require `reveal`.
 pub(in crate::ui) fn lines(
     cluster: &Cluster,
     comparison: &Comparison,
@@ -165,11 +165,11 @@ pub(in crate::ui) fn lines(
     {
         match store.config(side.id.as_str()) {
             Some(config) => say(&format!("{sign} {}", facts(cluster, config)), slot),
-            None => say(&format!("{sign} {}: this config is gone", side.id), slot),
+            None => say(&format!("{sign} {}: this config no longer exists", side.id), slot),
         }
         match &side.read {
-            None => say("  is being read…", Slot::Dim),
-            Some(Err(why)) => say(&format!("  can't be read: {why}"), Slot::Critical),
+            None => say("  loading…", Slot::Dim),
+            Some(Err(why)) => say(&format!("  cannot load config: {why}"), Slot::Critical),
             Some(Ok(_)) => {}
         }
     }
@@ -179,8 +179,8 @@ pub(in crate::ui) fn lines(
     };
     match &comparison.difference {
         None => {}
-        Some(Difference::None) => say("the contents are the same"),
-        Some(Difference::Binary) => say("the contents differ, and are no text"),
+        Some(Difference::None) => say("The contents are identical."),
+        Some(Difference::Binary) => say("Binary contents differ."),
         Some(Difference::Lines { gone, come, lines: all }) => {
             say(&format!("{} removed, {come} added", count(*gone, "line", "lines")));
             if reveal {
@@ -191,14 +191,14 @@ pub(in crate::ui) fn lines(
                     lines.push(Line::styled(more, cluster.style(Slot::Dim)));
                 }
             } else {
-                say("hidden: they may hold passwords");
+                say("The diff is hidden because it may contain passwords.");
             }
         }
     }
     lines
 }
 
-/// Name, size, age and users of one, in a line.
+/// Summarizes a config's name, size, age and users in one line.
 fn facts(cluster: &Cluster, config: &Config) -> String {
     let store = &cluster.model.store;
     let age = cluster.model.age(config.created);
@@ -206,7 +206,7 @@ fn facts(cluster: &Cluster, config: &Config) -> String {
     let users: Vec<String> = users.iter().map(|id| cluster.service_name(id)).collect();
     let used = match users.as_slice() {
         [] if store.services_known() => "unused".into(),
-        [] => "users unknown".into(),
+        [] => "usage unknown".into(),
         users => format!("used by {}", users.join(", ")),
     };
     format!("{}  {}, created {age} ago, {used}", config.name, bytes(config.size))
@@ -223,52 +223,60 @@ mod tests {
     }
 
     #[test]
-    fn contents_are_compared_whatever_they_are() {
+    fn compares_text_binary_and_large_contents() {
         let of = |a: &[u8], b: &[u8]| difference(&document(a), &document(b));
         assert_eq!(of(b"a\nb\n", b"a\nb\n"), Difference::None);
         assert_eq!(of(b"\xff\xfe", b"a"), Difference::Binary);
-        assert_eq!(of(b"\xff\xfe", b"\xff\xfe"), Difference::None, "the same, if no text");
+        assert_eq!(
+            of(b"\xff\xfe", b"\xff\xfe"),
+            Difference::None,
+            "identical binary data has no diff"
+        );
         let Difference::Lines { lines, .. } = of(b"a\nb\nc\n", b"a\nB\nc\n") else {
-            panic!("they differ")
+            panic!("expected a line diff")
         };
         let marks: Vec<(Mark, &str)> = lines.iter().map(|l| (l.mark, &*l.text)).collect();
         assert_eq!(
             marks,
             [(Mark::Same, "a"), (Mark::Old, "b"), (Mark::New, "B"), (Mark::Same, "c")]
         );
-        // What is far from the beginning says where it is, and a last line without an end is a line.
+        // A change far from the start gets a line number, and an unterminated last line counts.
         let long = |last: &str| format!("{}{last}", "x\n".repeat(9));
         let Difference::Lines { lines, .. } = of(long("y").as_bytes(), long("z").as_bytes()) else {
-            panic!("they differ")
+            panic!("expected a line diff")
         };
         assert_eq!((lines[0].mark, &*lines[0].text), (Mark::Gap, "line 8"));
         assert_eq!(
             lines.last().map(|l| (l.mark, &*l.text)),
             Some((Mark::New, "z (no newline at the end)"))
         );
-        // Ends of lines are told, and of two long ones both sides are seen.
-        let Difference::Lines { lines, .. } = of(b"a\nb", b"a\nb\n") else { panic!("they differ") };
+        // Line ending changes are visible, and a long diff shows both sides.
+        let Difference::Lines { lines, .. } = of(b"a\nb", b"a\nb\n") else {
+            panic!("expected a line diff")
+        };
         assert_eq!(&*lines[1].text, "b (no newline at the end)");
-        let Difference::Lines { lines, .. } = of(b"a\r\n", b"a\n") else { panic!("they differ") };
+        let Difference::Lines { lines, .. } = of(b"a\r\n", b"a\n") else {
+            panic!("expected a line diff")
+        };
         assert_eq!([&*lines[0].text, &*lines[1].text], ["a\r", "a"]);
         let many = |word: &str| (0..5_000).map(|n| format!("{word}{n}\n")).collect::<String>();
         let Difference::Lines { gone, come, lines } =
             of(many("x").as_bytes(), many("y").as_bytes())
         else {
-            panic!("they differ")
+            panic!("expected a line diff")
         };
         assert_eq!((gone, come), (5_000, 5_000));
         assert_eq!(lines.len(), 2 * RUN + 2);
-        assert_eq!(lines.last().map(|l| &*l.text), Some("4800 lines added as well"));
+        assert_eq!(lines.last().map(|l| &*l.text), Some("4800 more lines added"));
     }
 
     #[test]
-    fn a_document_of_another_request_is_given_back() {
+    fn response_with_unknown_token_is_returned() {
         let id = |name: &str| ConfigId::from(name);
         let mut both = Comparison::new([(id("a"), Token(1)), (id("b"), Token(2))]);
         assert!(both.take(Token(3), Err("x".into())).is_some());
         assert!(both.take(Token(2), Ok(Box::new(document(b"b")))).is_none());
-        assert_eq!(both.difference, None, "one is missing");
+        assert_eq!(both.difference, None, "one config is still loading");
         assert!(both.take(Token(1), Ok(Box::new(document(b"a")))).is_none());
         assert!(matches!(both.difference, Some(Difference::Lines { .. })));
     }

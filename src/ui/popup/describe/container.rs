@@ -1,4 +1,4 @@
-//! A container: what its node's engine lists of it now, and what its document says.
+//! Describes a container using its node's container list and its inspect output.
 
 use serde_json::Value;
 
@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// Results of the health check that are shown.
+/// Maximum number of health check results to show.
 const CHECKS: usize = 3;
 
 impl Sheet<'_> {
@@ -25,7 +25,7 @@ impl Sheet<'_> {
         self.field("node", model.store.node_label(node));
         match &listed {
             Some(container) => self.listed(node, container),
-            None if is_known => self.styled("status", "it is gone", Slot::Critical),
+            None if is_known => self.styled("status", "removed", Slot::Critical),
             None => {}
         }
         if self.document.is_object() {
@@ -39,7 +39,7 @@ impl Sheet<'_> {
         self.by_hand_on(node, id, is_alive);
     }
 
-    /// As its engine lists it now.
+    /// Adds the fields that come from the node's container list.
     fn listed(&mut self, node: &NodeId, container: &Container) {
         let store = &self.cluster.model.store;
         let membership = store.membership(container, node);
@@ -48,28 +48,30 @@ impl Sheet<'_> {
         let (said, slot) = match &membership {
             Membership::Task(id) => {
                 let name = store.task(id).map_or_else(String::new, |task| store.task_name(task));
-                (format!("the container of task {name}"), Slot::Text)
+                (format!("belongs to task {name}"), Slot::Text)
             }
             Membership::Unlisted => {
                 let why = match container.is_alive() {
-                    true => "it is new, or about to end",
-                    false => "it keeps the last few of a slot",
+                    true => "the task is new or about to stop",
+                    false => "only recent tasks are retained",
                 };
                 let task = &container.task_name;
-                let said = format!("of task {task}, which the manager does not list: {why}");
+                let said =
+                    format!("belongs to task {task}, which the manager does not list ({why})");
                 (said, Slot::Text)
             }
             Membership::OtherSwarm => {
-                ("of a task of another Swarm, or of an earlier one".to_owned(), Slot::Warn)
+                ("belongs to a task from a different or previous Swarm".to_owned(), Slot::Warn)
             }
             Membership::Outside if container.project.is_empty() => {
-                ("outside: no task's, and no manager knows of it".to_owned(), Slot::Info)
+                ("standalone container, not managed by Swarm".to_owned(), Slot::Info)
             }
-            Membership::Outside => {
-                (format!("outside: of Compose project {}", container.project), Slot::Info)
-            }
+            Membership::Outside => (
+                format!("not managed by Swarm (Compose project {})", container.project),
+                Slot::Info,
+            ),
             Membership::Unknown => {
-                ("of a task; tasks can't be read, so whose is unknown".to_owned(), Slot::Dim)
+                ("belongs to an unknown task (the task list is unavailable)".to_owned(), Slot::Dim)
             }
         };
         self.styled("Swarm", said, slot);
@@ -84,23 +86,23 @@ impl Sheet<'_> {
         self.field("ports", container.ports_said());
     }
 
-    /// Its command, its state and its exit code.
+    /// Adds the container's state, exit code, command and limits.
     fn run(&mut self) {
         let (document, state) = (self.document, &self.document["State"]);
         let at = |value: &Value| {
-            // Go's zero time is none.
+            // Docker uses Go's zero time to mean "not set".
             Timestamp::parse(text_of(value)).filter(|at| at.nanos() > 0)
         };
         let alive = state["Running"] == true;
         self.field("started", self.when(at(&state["StartedAt"])));
         if !alive && let Some(finished) = at(&state["FinishedAt"]) {
-            self.field("ended", self.when(finished));
+            self.field("finished", self.when(finished));
             let code = state["ExitCode"].as_i64().unwrap_or(0);
             let slot = if code == 0 { Slot::Text } else { Slot::Warn };
             self.styled("exit code", code.to_string(), slot);
         }
         if state["OOMKilled"] == true {
-            self.styled("killed", "by the kernel: out of memory", Slot::Critical);
+            self.styled("killed", "out of memory (OOM killer)", Slot::Critical);
         }
         self.styled("error", text_of(&state["Error"]), Slot::Critical);
         let restarts = document["RestartCount"].as_u64().unwrap_or(0);
@@ -114,7 +116,7 @@ impl Sheet<'_> {
         self.field("user", text_of(&document["Config"]["User"]));
         let host = &document["HostConfig"];
         if host["Privileged"] == true {
-            self.styled("privileged", "yes: it may do what root may on the node", Slot::Warn);
+            self.styled("privileged", "yes (full root access to the node)", Slot::Warn);
         }
         let limit = |n: &Value| n.as_u64().filter(|n| *n > 0);
         let limits = [
@@ -127,7 +129,7 @@ impl Sheet<'_> {
         self.field("log driver", text_of(&host["LogConfig"]["Type"]));
     }
 
-    /// Its health check, and what that wrote last.
+    /// Adds the health check configuration and its latest results.
     fn checks(&mut self) {
         let test = words(&self.document["Config"]["Healthcheck"]["Test"]);
         let health = &self.document["State"]["Health"];
@@ -138,7 +140,7 @@ impl Sheet<'_> {
         self.field("test", self.masked(&test));
         let every = &self.document["Config"]["Healthcheck"]["Interval"];
         if every.as_u64().is_some_and(|n| n > 0) {
-            self.field("every", span(every));
+            self.field("interval", span(every));
         }
         let failing = health["FailingStreak"].as_u64().unwrap_or(0);
         if failing > 0 {
@@ -157,7 +159,7 @@ impl Sheet<'_> {
         }
     }
 
-    /// Its networks and addresses.
+    /// Adds the container's networks and IP addresses.
     fn addresses(&mut self) {
         let networks = &self.document["NetworkSettings"]["Networks"];
         let Some(networks) = networks.as_object().filter(|all| !all.is_empty()) else { return };
@@ -187,7 +189,7 @@ impl Sheet<'_> {
         }
     }
 
-    /// Its environment and labels; what looks secret is masked.
+    /// Adds the environment variables and labels, masking sensitive values.
     fn given(&mut self) {
         let config = &self.document["Config"];
         let env: Vec<&str> =
@@ -210,11 +212,11 @@ impl Sheet<'_> {
         }
     }
 
-    /// The commands to go on with.
+    /// Adds Docker commands for investigating the container further.
     fn by_hand_on(&mut self, node: &NodeId, id: &ContainerId, is_alive: bool) {
         let short = quote(id.short());
         let host = text::clean(self.cluster.model.store.hostname(node)).into_owned();
-        self.head("By hand");
+        self.head("Useful commands");
         self.field(&format!("on {host}"), format!("docker inspect {short}"));
         self.field("", format!("docker logs --tail 100 {short}"));
         if is_alive {

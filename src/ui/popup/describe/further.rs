@@ -1,5 +1,5 @@
-//! The rest of a service's container, beside the fields with a line of their own: capabilities, limits, DNS
-//! servers, and whatever a newer engine knows; and what a service had before it was scaled to 0.
+//! Describes the container spec fields that have no dedicated line, such as capabilities, ulimits,
+//! DNS servers and fields from newer engines. Also reports when a service was scaled to zero.
 
 use serde_json::{Map, Value};
 
@@ -8,7 +8,7 @@ use crate::{
     ui::popup::describe::{Sheet, text_of},
 };
 
-/// Fields that are told elsewhere on the page, or say nothing to anyone.
+/// Fields that are shown elsewhere on the page or are not useful.
 const TOLD: [&str; 14] = [
     "Image",
     "Command",
@@ -27,13 +27,13 @@ const TOLD: [&str; 14] = [
 ];
 
 impl Sheet<'_> {
-    /// `, scaled 1 → 0 at …` of a service that has no replicas, if that is known.
+    /// Returns a suffix such as `, scaled 1 → 0 …` if the service is known to have been stopped.
     pub(super) fn stopped(&self, service: &Service) -> String {
         let stopped = self.cluster.model.store.stopped(service);
         stopped.map_or(String::new(), |(at, from)| format!(", scaled {from} → 0 {}", self.when(at)))
     }
 
-    /// The fields of a container that are not told elsewhere, those left out that have their defaults.
+    /// Adds the container spec fields that are not shown elsewhere, skipping default values.
     pub(super) fn further(&mut self, container: &Value) {
         let Some(fields) = container.as_object() else { return };
         for (name, value) in fields.iter().filter(|(name, _)| !TOLD.contains(&name.as_str())) {
@@ -71,7 +71,7 @@ impl Sheet<'_> {
     }
 }
 
-/// One of a list: `nofile`, `Soft=1024`.
+/// Formats an array element. Objects become a list of fields, such as `nofile soft=1024`.
 fn item(value: &Value) -> String {
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     match value {

@@ -1,4 +1,4 @@
-//! A node's machine: how it is reached, and what it says of itself.
+//! Describes a node's host: how skep connects to it, and its versions and metrics.
 
 use crate::{
     cluster::{Machine, Node},
@@ -11,41 +11,41 @@ use crate::{
     },
 };
 
-/// Fields that have a usual version, in the order of [`Machine::versions`].
-const VERSIONS: [&str; 4] = ["kernel", "system", "storage", "cgroup"];
+/// Labels for the entries of [`Machine::versions`] that follow the engine version.
+const VERSIONS: [&str; 4] = ["kernel", "OS", "storage", "cgroup"];
 
 impl Sheet<'_> {
-    /// The engine as the Swarm lists it; marked where most nodes have another version.
+    /// Adds the engine version reported by Swarm, highlighted if it differs from the majority.
     pub(super) fn engine_version(&mut self, n: &Node) {
         let said = format!("{} on {} {}", n.engine, n.os, n.arch);
         self.version(n, 0, "engine", said);
     }
 
-    /// The facts of its machine.
+    /// Adds the section about the node's host.
     pub(super) fn machine(&mut self, n: &Node) {
         let seen = self.cluster.model.seen(&n.id).cloned().unwrap_or_default();
         self.head("Machine");
         match &seen.reach {
             NodeReach::Untried | NodeReach::Reaching => {
-                self.styled("reach", "connecting …", Slot::Dim)
+                self.styled("access", "connecting…", Slot::Dim)
             }
-            NodeReach::Local => self.field("reach", "local socket"),
+            NodeReach::Local => self.field("access", "local socket"),
             NodeReach::Ssh { way, jump } => {
-                let through = if *jump { ", through the manager" } else { "" };
-                self.field("reach", format!("{way}{through}"));
+                let through = if *jump { ", via the manager" } else { "" };
+                self.field("access", format!("{way}{through}"));
             }
             NodeReach::Tcp { way } => {
                 let slot = if way.is_safe() { Slot::Text } else { Slot::Warn };
-                self.styled("reach", way.to_string(), slot);
+                self.styled("access", way.to_string(), slot);
             }
             NodeReach::None { why, hint } => {
-                self.styled("reach", format!("none: {why}"), Slot::Warn);
+                self.styled("access", format!("none: {why}"), Slot::Warn);
                 self.styled("", hint, Slot::Dim);
             }
         }
         let Some(machine) = &seen.machine else {
             if seen.reach.is_within() {
-                self.say("reading …");
+                self.say("loading…");
             }
             return;
         };
@@ -58,10 +58,10 @@ impl Sheet<'_> {
             self.version(n, at + 1, name, version);
         }
         if machine.is_windows {
-            self.field("", "a Windows node");
+            self.field("", "Windows node");
         }
         let unknown = || "?".to_owned();
-        self.field("up", machine.uptime.map_or_else(unknown, crate::text::span));
+        self.field("uptime", machine.uptime.map_or_else(unknown, crate::text::span));
         let cpus = machine.cpus.map_or(String::new(), |n| format!(" on {n} CPUs"));
         let load_said = machine.load.map_or_else(unknown, |[one, five, fifteen]| {
             format!("{one:.2}, {five:.2}, {fifteen:.2} (1, 5, 15 min){cpus}")
@@ -69,7 +69,7 @@ impl Sheet<'_> {
         self.field("load", load_said);
         self.free("memory used", machine.available, machine.memory);
         let percent =
-            |share: Option<f64>| share.map_or_else(unknown, |share| format!("{share:.1} %"));
+            |share: Option<f64>| share.map_or_else(unknown, |share| format!("{share:.1}%"));
         let pressure = machine.pressure;
         let said = [("cpu", pressure.cpu), ("memory", pressure.memory), ("io", pressure.io)]
             .map(|(name, share)| format!("{name} {}", percent(share)));
@@ -77,11 +77,11 @@ impl Sheet<'_> {
         let disk = machine.disk;
         self.free("disk used", disk.map(|d| d.free), disk.map(|d| d.total));
         if let Some(why) = &machine.unread {
-            self.styled("? because", why, Slot::Dim);
+            self.styled("unavailable", why, Slot::Dim);
         }
     }
 
-    /// How much is left of something.
+    /// Adds a usage bar for a resource such as memory or disk space.
     fn free(&mut self, name: &str, free: Option<u64>, total: Option<u64>) {
         match (free, total) {
             (Some(free), Some(total)) => {

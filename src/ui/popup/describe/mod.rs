@@ -1,5 +1,5 @@
-//! Describe: everything about the selection on one page. What the model has is told at once and stays
-//! live; what only the object's document says joins it when that was read.
+//! The describe page, which shows all details of an object. Fields from the model appear at once
+//! and stay up to date. The remaining fields appear once the full object has been fetched.
 
 pub(in crate::ui) mod compare;
 mod container;
@@ -26,8 +26,8 @@ use crate::{
     ui::{app::cluster::Cluster, chrome::unknown, popup, screen::tasks, widget::text},
 };
 
-/// The page's lines. `read` is the object's document, once it was read; secrets in it are shown only if
-/// `reveal`.
+/// Builds the describe page for `subject`. `read` is the fetched object, or `None` while it is
+/// loading. Sensitive values are masked unless `reveal` is true.
 pub(in crate::ui) fn lines(
     cluster: &Cluster,
     subject: &Subject,
@@ -44,18 +44,22 @@ pub(in crate::ui) fn lines(
             Some(service) if service.is_unread => {
                 page.field("name", &service.name);
                 page.field("id", id.as_str());
-                page.say("its spec can't be read; y shows it as the engine has it");
+                page.say("The spec could not be parsed. Press y to view the raw YAML.");
             }
             Some(service) => page.service(id, service),
-            None => page.say("this service is gone"),
+            None => page.say("This service no longer exists."),
         },
         Subject::Node(id) => match store.node(id) {
             Some(node) => page.node(id, node),
-            None => page.say(&unknown(cluster, Part::Nodes).unwrap_or("this node is gone".into())),
+            None => page.say(
+                &unknown(cluster, Part::Nodes).unwrap_or("This node no longer exists.".into()),
+            ),
         },
         Subject::Task(id, _) => match store.task(id) {
             Some(task) => page.task(id, task),
-            None => page.say("this task is gone: the manager keeps only the last few of a slot"),
+            None => {
+                page.say("This task no longer exists. Swarm retains only a few tasks per slot.")
+            }
         },
         Subject::Network(id) => match store.network(id.as_str()) {
             Some(network) => page.network(network),
@@ -71,27 +75,27 @@ pub(in crate::ui) fn lines(
         },
         Subject::Volume(name) => match store.relations().volume(name) {
             Some(volume) => page.volume(volume),
-            None => page.say("no service mounts this volume any more"),
+            None => page.say("This volume is no longer mounted by any service."),
         },
         Subject::Stack(name) => match store.relations().stack(name) {
             Some(stack) => page.stack(stack),
-            None => page.say("this stack has no services any more"),
+            None => page.say("This stack no longer has any services."),
         },
         Subject::Container(node, id) => page.container(node, id),
         Subject::Other => {}
     }
     match read {
-        None => page.say("reading its document for the rest …"),
+        None => page.say("loading details…"),
         Some(Err(why)) => {
             let why = text::clean(why).into_owned();
-            page.say(&format!("its document can't be read: {why}"));
+            page.say(&format!("Cannot load details: {why}"));
         }
         Some(Ok(_)) => {}
     }
     page.lines
 }
 
-/// Blast radius of a node: in sentences first, then service by service.
+/// Builds the blast radius page for a node: a summary, then the impact on each service.
 pub(in crate::ui) fn blast_lines(
     cluster: &Cluster,
     id: &NodeId,
@@ -101,7 +105,7 @@ pub(in crate::ui) fn blast_lines(
     let document = &Value::Null;
     let mut page = Sheet { cluster, document, reveal: false, lines: Vec::new(), width };
     let Some(node) = store.node(id) else {
-        page.say("this node is gone");
+        page.say("This node no longer exists.");
         return page.lines;
     };
     let blast = crate::triage::blast(store, node);
@@ -109,40 +113,41 @@ pub(in crate::ui) fn blast_lines(
         page.field("", said);
     }
     if !blast.hits.is_empty() {
-        page.head("Services with tasks there");
+        page.head("Affected services");
     }
     for hit in &blast.hits {
         let (slot, said) = if hit.nowhere && hit.ends() {
-            (Slot::Critical, "it goes down, no other node may run it")
+            (Slot::Critical, "goes down because no other node is eligible")
         } else if hit.nowhere {
-            (Slot::Critical, "no other node may run what is there")
+            (Slot::Critical, "no other node is eligible for these tasks")
         } else if hit.is_lost() {
-            (Slot::Critical, "what starts elsewhere fails, as its last task did")
+            (Slot::Critical, "replacements would fail like its latest task")
         } else if hit.global {
-            (Slot::Dim, "one a node: it ends with it, and is not missed")
+            (Slot::Dim, "global service, no replacement needed")
         } else if hit.ends() {
-            (Slot::Critical, "nothing is left until it is started elsewhere")
+            (Slot::Critical, "down until it is rescheduled")
         } else if hit.loses == 0 {
-            (Slot::Dim, "another node may start them")
+            (Slot::Dim, "can be rescheduled on another node")
         } else {
-            (Slot::Warn, "the rest carries the load")
+            (Slot::Warn, "the remaining tasks take the load")
         };
         page.styled(&hit.name, format!("{}: {said}", hit.figures()), slot);
     }
     page.lines
 }
 
-/// Columns for the names of fields.
+/// Width of the label column.
 const NAMES: usize = 16;
 
+/// Builds a page of headings and labeled fields.
 struct Sheet<'a> {
     cluster: &'a Cluster,
-    /// The document as it was read, or null.
+    /// The object's API representation, or null if it is not available.
     document: &'a Value,
-    /// Values that look secret are shown.
+    /// Whether sensitive values are shown unmasked.
     reveal: bool,
     lines: Vec<Line<'static>>,
-    /// Columns there are: what is longer goes on in the next line, never lost.
+    /// The page width. Longer values wrap instead of being truncated.
     width: usize,
 }
 
@@ -168,7 +173,7 @@ impl Sheet<'_> {
             return;
         }
         let name = text::clean(name);
-        // A name that does not fit beside its value stands above it, whole.
+        // A label that is too wide for its column gets a line of its own.
         let name = if text::width(&name) > NAMES {
             let whole = text::cut(&name, self.width.max(NAMES));
             self.lines.push(Line::styled(whole.into_owned(), self.cluster.style(Slot::Dim)));
@@ -187,18 +192,18 @@ impl Sheet<'_> {
         }
     }
 
-    /// A value of an environment or a label, masked unless it is asked for.
+    /// Formats an environment variable or label as `key=value`, masking sensitive values.
     fn pair(&self, key: &str, value: &str) -> String {
         let secret = !self.reveal && crate::cluster::looks_secret(key, value);
         format!("{key}={}", if secret { crate::cluster::HIDDEN } else { value })
     }
 
-    /// A command, its secrets masked unless they are asked for.
+    /// Masks sensitive values in a command line unless they have been revealed.
     fn masked(&self, command: &str) -> String {
         if self.reveal { command.to_owned() } else { mask_text(command) }
     }
 
-    /// A problem it has, in the words of the Problems view.
+    /// Adds the unresolved problems of `subject`, worded as in the Problems view.
     fn problems(&mut self, subject: &Subject) {
         for problem in self.cluster.problems().to_vec() {
             if problem.subject == *subject && problem.resolved.is_none() {
@@ -228,7 +233,7 @@ impl Sheet<'_> {
         self.styled(&store.task_name(task), said, tasks::slot(task, store));
     }
 
-    /// Journal entries about it, newest first.
+    /// Adds the latest journal entries for `subject`, newest first.
     fn history(&mut self, subject: &Subject) {
         let about = |s: &Subject| match (s, subject) {
             (Subject::Task(_, of), Subject::Service(id)) => of == id,
@@ -246,7 +251,7 @@ impl Sheet<'_> {
             .map(|e| (e.at.clock(), format!("{} {}", e.name, e.said())))
             .collect();
         if !found.is_empty() {
-            self.head("Seen by skep");
+            self.head("Recent events");
             for (at, what) in found {
                 self.field(&at, what);
             }
@@ -254,17 +259,17 @@ impl Sheet<'_> {
     }
 }
 
-/// A text of a document.
+/// Returns a JSON string value, or an empty string for any other type.
 fn text_of(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Nanoseconds in words: `5s`, `1m30s`.
+/// Formats a JSON number of nanoseconds as a duration, such as `5s` or `1m30s`.
 fn span(value: &Value) -> String {
     exact(Duration::from_nanos(value.as_u64().unwrap_or(0)))
 }
 
-/// The words of a list, apart by spaces.
+/// Joins a JSON array of strings with spaces.
 fn words(value: &Value) -> String {
     let words = value.as_array().into_iter().flatten().filter_map(Value::as_str);
     words.collect::<Vec<_>>().join(" ")

@@ -1,4 +1,4 @@
-//! A node: what it is, what it has to give, what runs there, what dies with it.
+//! Describes a node: its status, capacity, tasks and the impact of losing it.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ impl Sheet<'_> {
         let store = &self.cluster.model.store;
         self.field("hostname", &n.hostname);
         self.field("id", id.as_str());
-        let role = if n.is_leader() { "manager, leads" } else { n.role.word() };
+        let role = if n.is_leader() { "manager (leader)" } else { n.role.word() };
         self.field("role", role);
         let slot = if n.is_up() { Slot::Ok } else { Slot::Critical };
         self.styled("status", format!("{} {}", n.state, n.message), slot);
@@ -36,7 +36,7 @@ impl Sheet<'_> {
         self.head("Capacity");
         let unknown = unknown(self.cluster, Part::Tasks);
         let reserved = |said: String, all: String| match &unknown {
-            Some(unknown) => format!("{all}; what is reserved is {unknown}"),
+            Some(unknown) => format!("{all}, reservations {unknown}"),
             None => said,
         };
         self.field(
@@ -79,27 +79,27 @@ impl Sheet<'_> {
         }
         self.engine();
         if let Some(unknown) = unknown {
-            self.head("Tasks here");
+            self.head("Tasks");
             self.say(&unknown);
             return self.history(&Subject::Node(id.clone()));
         }
-        // Of one that is down, its findings tell what went with it.
+        // If the node is already down, its findings describe the impact.
         if n.is_up() {
-            self.head("If it dies");
+            self.head("If this node fails");
             for said in crate::triage::blast(store, n).sentences() {
                 self.field("", said);
             }
         }
         let mut live: Vec<&Task> = store.tasks_on(id).filter(|t| t.is_live()).collect();
         live.sort_by_key(|t| store.task_name(t));
-        self.head(&format!("Tasks here ({})", live.len()));
+        self.head(&format!("Tasks ({})", live.len()));
         for task in live.iter().take(100) {
             self.task_line(task);
         }
         self.history(&Subject::Node(id.clone()));
     }
 
-    /// Plugins of its engine, and the issuer of its certificate.
+    /// Adds the engine's plugins and the issuer of the node's certificate.
     fn engine(&mut self) {
         let description = &self.document["Description"];
         let mut plugins: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -115,16 +115,16 @@ impl Sheet<'_> {
             self.field(&format!("{} plugins", kind.to_lowercase()), names.join(", "));
         }
         if let Some(issuer) = issuer {
-            self.field("certificate by", issuer);
+            self.field("cert issuer", issuer);
         }
     }
 }
 
-/// The common name in a DER subject, which comes as base64.
+/// Extracts the common name from a base64-encoded DER subject.
 fn issuer(subject: &str) -> Option<String> {
     use base64::Engine as _;
     let der = base64::engine::general_purpose::STANDARD.decode(subject).ok()?;
-    // 2.5.4.3, commonName, then a string of some type and its length.
+    // Find OID 2.5.4.3 (commonName). It is followed by a string tag, a length and the value.
     let at = der.windows(5).position(|w| w == [0x06, 0x03, 0x55, 0x04, 0x03])? + 5;
     let length = usize::from(*der.get(at + 1)?);
     let name = der.get(at + 2..at + 2 + length)?;
@@ -134,11 +134,11 @@ fn issuer(subject: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_issuer_is_read_from_what_an_engine_sends() {
+    fn issuer_is_parsed_from_der_subject() {
         let issuer = super::issuer("MBMxETAPBgNVBAMTCHN3YXJtLWNh");
         assert_eq!(issuer.as_deref(), Some("swarm-ca"));
         assert_eq!(super::issuer("not base64"), None);
         assert_eq!(super::issuer("AAAA"), None);
-        assert_eq!(super::issuer("BgNVBAMT/w=="), None, "a length beyond the end");
+        assert_eq!(super::issuer("BgNVBAMT/w=="), None, "the length exceeds the input");
     }
 }

@@ -1,4 +1,4 @@
-//! Networks, secrets, configs, volumes and stacks: what they are, and who uses them.
+//! Describes networks, secrets, configs, volumes and stacks, and the services that use them.
 
 use std::sync::Arc;
 
@@ -23,20 +23,20 @@ use crate::{
     },
 };
 
-/// Tasks of a service whose addresses are listed.
+/// Maximum number of task addresses to list per service.
 const TASKS: usize = 12;
-/// Lines of a config that are shown.
+/// Maximum number of lines of config content to show.
 const LINES: usize = 500;
 
 impl Sheet<'_> {
-    /// An object that is not known, or not any more.
+    /// Explains why an object is missing: it is unavailable, still loading, or deleted.
     pub(in crate::ui) fn gone(&mut self, part: Part, kind: &str) {
         let why = unknown(self.cluster, part);
         let reading = !self.cluster.model.store.lists(part);
         let said = match why {
             Some(why) => why,
-            None if reading => format!("the {kind} is being read…"),
-            None => format!("this {kind} is gone"),
+            None if reading => format!("loading {kind}…"),
+            None => format!("This {kind} no longer exists."),
         };
         self.say(&said);
     }
@@ -52,7 +52,7 @@ impl Sheet<'_> {
         self.field("properties", flags(network));
         let of = store.address_use(network);
         let parts = format!(
-            "{} in use at least: {} of tasks, {} of services, {} of nodes; containers that somebody attached are not told",
+            "at least {} in use: {} by tasks, {} by services, {} by nodes (standalone containers are not counted)",
             addresses(&of),
             of.tasks,
             of.vips,
@@ -70,7 +70,7 @@ impl Sheet<'_> {
                 said += &format!(", gateway {}", subnet.gateway);
             }
             if !subnet.range.is_empty() {
-                said += &format!(", addresses from {}", subnet.range);
+                said += &format!(", IP range {}", subnet.range);
             }
             self.field("", said);
         }
@@ -80,9 +80,11 @@ impl Sheet<'_> {
         self.head(if network.ingress { "Services that publish ports" } else { "Services" });
         match (services.is_empty(), network.attachable) {
             (false, _) => {}
-            (true, false) => self.say("none: it is unused"),
+            (true, false) => self.say("none (unused)"),
             (true, true) => {
-                self.say("no service joins it; whether containers are attached, no manager tells");
+                self.say(
+                    "None. Standalone containers may be attached, but managers do not report them.",
+                );
             }
         }
         for service in services.iter().filter_map(|id| store.service(id)) {
@@ -90,7 +92,7 @@ impl Sheet<'_> {
         }
     }
 
-    /// A service on a network: its own address and names, and the addresses of its tasks.
+    /// Adds a service's virtual IP, DNS names and task addresses on `network`.
     fn on_network(&mut self, network: &Network, service: &Service) {
         let store = &self.cluster.model.store;
         let vips = service.vips.iter().filter(|(of, _)| *of == network.id);
@@ -100,7 +102,7 @@ impl Sheet<'_> {
         names.extend(aliases.map(|(_, alias)| alias.to_string()));
         let own = match (vips.is_empty(), &service.endpoint_mode) {
             (false, _) => format!("virtual IP {}", vips.join(", ")),
-            (true, EndpointMode::RoundRobin) => "no address of its own: DNS round robin".into(),
+            (true, EndpointMode::RoundRobin) => "no virtual IP (DNS round robin)".into(),
             (true, _) => "no address yet".into(),
         };
         let slot = services::health(service, &self.cluster.model).look().1;
@@ -133,15 +135,15 @@ impl Sheet<'_> {
         self.field("name", &secret.name);
         self.field("id", secret.id.as_str());
         self.field("stack", secret.stack().map_or("", |s| s));
-        self.field("kept by", secret.driver.as_deref().unwrap_or("the Swarm itself"));
-        self.styled("content", "can't be read: no engine tells it to anybody", Slot::Dim);
+        self.field("stored in", secret.driver.as_deref().unwrap_or("Swarm"));
+        self.styled("content", "unavailable (Docker never returns secret data)", Slot::Dim);
         self.problems(&subject);
         self.times(secret.created, secret.updated);
         let others = store.secrets().filter(|s| s.id != secret.id);
         self.relatives(&secret.name, others.map(|s| &s.name));
         self.labels(&secret.labels);
         let users = store.relations().with_secret(&secret.id).to_vec();
-        self.users("Services that are given it", &users);
+        self.users("Used by", &users);
     }
 
     pub(in crate::ui) fn config(&mut self, config: &Config) {
@@ -157,24 +159,26 @@ impl Sheet<'_> {
         self.relatives(&config.name, others.map(|c| &c.name));
         self.labels(&config.labels);
         let users = store.relations().with_config(&config.id).to_vec();
-        self.users("Services that are given it", &users);
+        self.users("Used by", &users);
         self.content();
     }
 
-    /// The content of a config, which may hold passwords: shown when it is asked for.
+    /// Adds a config's content. It is hidden until revealed because it may contain passwords.
     fn content(&mut self) {
         if self.document.is_null() {
             return;
         }
         self.head("Content");
         if !self.reveal {
-            return self.say("hidden: it may hold passwords");
+            return self.say("Hidden because it may contain passwords.");
         }
         let data = text_of(&self.document["Spec"]["Data"]);
         let Ok(data) = base64::engine::general_purpose::STANDARD.decode(data) else {
-            return self.say("it can't be decoded");
+            return self.say("Cannot decode the content.");
         };
-        let Ok(content) = String::from_utf8(data) else { return self.say("it is no text") };
+        let Ok(content) = String::from_utf8(data) else {
+            return self.say("Binary content is not shown.");
+        };
         let lines = content.lines().count();
         for line in content.lines().take(LINES) {
             let line = text::clean(line).into_owned();
@@ -182,7 +186,7 @@ impl Sheet<'_> {
             self.lines.push(ratatui::text::Line::styled(format!("  {line}"), style));
         }
         if lines > LINES {
-            self.say(&format!("and {} more lines: y has them all", lines - LINES));
+            self.say(&format!("and {} more lines (press y to view all)", lines - LINES));
         }
     }
 
@@ -193,15 +197,15 @@ impl Sheet<'_> {
         self.field("data", place(volume));
         self.problems(&Subject::Volume(volume.name.clone()));
         let nodes = store.nodes_with(volume);
-        self.head("Nodes that hold data of it");
+        self.head("Nodes with data");
         if nodes.is_empty() {
-            self.say("none that is known: no task that mounts it had a container yet");
+            self.say("None known. No task that mounts this volume has created a container yet.");
         }
         for node in nodes {
             let tasks = volume.services.iter().flat_map(|id| store.tasks_of(id));
             let here = tasks.filter(|t| t.node.as_ref() == Some(node) && store.is_running(t));
             let here: Vec<&crate::cluster::Task> = here.collect();
-            // A task of a global service goes nowhere else.
+            // Tasks of a global service are never rescheduled onto another node.
             let elsewhere = |service: &Service| {
                 let mut others = store.nodes().filter(|other| other.id != *node);
                 !service.mode.is_global() && others.any(|other| eligible(service, other))
@@ -209,28 +213,28 @@ impl Sheet<'_> {
             let moves = here.iter().any(|t| store.service(&t.service).is_some_and(elsewhere));
             let up = store.node(node).is_some_and(crate::cluster::Node::is_up);
             let mut said = match here.len() {
-                0 => "no task runs there now".to_owned(),
-                n => format!("{} there", count(n, "task runs", "tasks run")),
+                0 => "No running tasks.".to_owned(),
+                n => format!("{} running.", count(n, "task", "tasks")),
             };
             if !up {
-                said += "; the node is not ready";
+                said += " The node is not ready.";
             }
             if volume.is_local() {
                 said += match (here.is_empty(), moves) {
-                    (true, _) => "; its data are still there, unless somebody removed them",
+                    (true, _) => " The data remains on the node unless it was removed.",
                     (false, true) => {
-                        "; a drain leaves its data behind, and starts with an empty volume elsewhere"
+                        " Draining leaves the data behind, and replacement tasks start with an empty volume."
                     }
-                    (false, false) => "; a drain ends it and leaves its data behind",
+                    (false, false) => {
+                        " Draining stops the service here and leaves the data behind."
+                    }
                 };
             }
             self.field(store.hostname(node), said);
         }
-        self.say(
-            "a manager tells no volumes: this follows from mounts and tasks that it still knows",
-        );
+        self.say("Managers do not list volumes, so this is inferred from mounts and task history.");
         let users = volume.services.clone();
-        self.users("Services that mount it", &users);
+        self.users("Mounted by", &users);
     }
 
     pub(in crate::ui) fn stack(&mut self, stack: &Stack) {
@@ -275,10 +279,10 @@ impl Sheet<'_> {
         self.field("volumes", volumes);
     }
 
-    /// Differences from the last deploy, with whoever made them.
+    /// Adds the changes made since the stack's last deploy and who made them.
     fn drift(&mut self, stack: &Stack) {
         let Some(drift) = self.cluster.model.store.drift(&stack.name).cloned() else { return };
-        self.head("Differs from its last deploy");
+        self.head("Drift since last deploy");
         if let Some(deploy) = &drift.deploy {
             let by = deploy.who.as_deref().unwrap_or("an unknown user");
             self.field("deployed", format!("{} by {by}", self.when(Some(deploy.at))));
@@ -298,19 +302,19 @@ impl Sheet<'_> {
         }
     }
 
-    /// The service whose record the engine changed last: older than what skep has seen.
+    /// Adds the most recently updated service. Used when skep has not observed any change itself.
     fn last_update(&mut self, stack: &Stack) {
         let services = stack.services.iter().filter_map(|id| self.cluster.model.store.service(id));
         let Some(last) = services.max_by_key(|service| service.updated) else { return };
         let said = format!(
-            "{}: {}; what changed and by whom, no engine tells",
+            "{}: {} (Docker does not record what changed or who changed it)",
             self.when(last.updated),
             last.name
         );
         self.field("last change", said);
     }
 
-    /// The newest change of a spec that skep has seen, with who made it.
+    /// Returns the time and description of the latest spec change that skep has observed.
     fn last_change(&self, stack: &Stack) -> Option<(Timestamp, String)> {
         let store = &self.cluster.model.store;
         let changes = store.journal().iter().rev();
@@ -328,12 +332,12 @@ impl Sheet<'_> {
         }
     }
 
-    /// Others of its family: a rotated object gets a new name.
+    /// Adds the other versions of a secret or config. Rotation gives each version a new name.
     fn relatives<'n>(&mut self, name: &str, others: impl Iterator<Item = &'n Arc<str>>) {
         let mut names: Vec<&str> =
             others.map(|other| &**other).filter(|other| family(other) == family(name)).collect();
         names.sort_by(|a, b| crate::ui::table::order::natural(a, b));
-        self.field("family", names.join(", "));
+        self.field("other versions", names.join(", "));
     }
 
     fn labels(&mut self, labels: &[(Arc<str>, Arc<str>)]) {
@@ -350,14 +354,14 @@ impl Sheet<'_> {
         }
     }
 
-    /// The services that use it, with how they are.
+    /// Adds a section that lists the given services and their health.
     fn users(&mut self, head: &str, users: &[ServiceId]) {
         let store = &self.cluster.model.store;
         self.head(head);
         if !store.services_known() {
-            self.say("some may be missing here: not every service can be read");
+            self.say("This list may be incomplete because some services are unavailable.");
         } else if users.is_empty() {
-            self.say("none: it is unused");
+            self.say("none (unused)");
         }
         for service in users.iter().filter_map(|id| store.service(id)) {
             let missing = store.missing(service);

@@ -1,4 +1,4 @@
-//! "Can A reach B?": what a manager knows of the way from one service to another, and what it can't know.
+//! Checks whether one service can reach another, as far as the manager's data can show.
 
 use std::collections::HashSet;
 
@@ -12,7 +12,7 @@ use crate::{
     ui::{app::cluster::Cluster, popup::describe::Sheet},
 };
 
-/// The page's lines.
+/// Builds the connectivity page for two services.
 pub(in crate::ui) fn lines(
     cluster: &Cluster,
     (from, to): (&ServiceId, &ServiceId),
@@ -22,7 +22,7 @@ pub(in crate::ui) fn lines(
     let document = &Value::Null;
     let mut page = Sheet { cluster, document, reveal: false, lines: Vec::new(), width };
     let (Some(from), Some(to)) = (store.service(from), store.service(to)) else {
-        page.say("one of the two services is gone");
+        page.say("One of the services no longer exists.");
         return page.lines;
     };
     page.reach(from, to);
@@ -33,7 +33,7 @@ impl Sheet<'_> {
     fn reach(&mut self, from: &Service, to: &Service) {
         let store = &self.cluster.model.store;
         let here: HashSet<&NetworkId> = from.networks.iter().collect();
-        // What every node has of its own (host, bridge) joins nothing over nodes.
+        // Node-local networks, such as host and bridge, do not connect tasks across nodes.
         let joins = |id: &&NetworkId| {
             here.contains(id)
                 && store.network(id.as_str()).is_none_or(|n| &*n.scope == "swarm" && !n.ingress)
@@ -43,20 +43,18 @@ impl Sheet<'_> {
         let (ours, theirs) = (running(from), running(to));
         let (said, slot) = match (common.is_empty(), ours, theirs) {
             (true, ..) if self.is_on_host(to) => {
-                ("at its nodes' own addresses, on whatever port it listens; by no name", Slot::Text)
+                ("by node address on any port it listens on, but not by name", Slot::Text)
             }
-            (true, ..) => {
-                ("no network in common: not by name, at most by a published port", Slot::Warn)
-            }
-            (_, 0, _) => ("nothing of it runs that could reach the other", Slot::Warn),
-            (.., 0) => ("nothing of the other runs that could be reached", Slot::Critical),
-            _ => ("as far as a manager knows, yes", Slot::Ok),
+            (true, ..) => ("only through a published port, if any (no shared network)", Slot::Warn),
+            (_, 0, _) => ("no, the source has no running tasks", Slot::Warn),
+            (.., 0) => ("no, the destination has no running tasks", Slot::Critical),
+            _ => ("yes, according to the manager", Slot::Ok),
         };
-        self.styled("can it?", said, slot);
+        self.styled("reachable", said, slot);
         self.field(&from.name, format!("{} running", count(ours as usize, "task", "tasks")));
         self.field(&to.name, format!("{} running", count(theirs as usize, "task", "tasks")));
         self.problems(&Subject::Service(to.id.clone()));
-        self.head("Networks in common");
+        self.head("Shared networks");
         if common.is_empty() {
             self.say("none");
         }
@@ -66,45 +64,45 @@ impl Sheet<'_> {
             let vip = to.vips.iter().find(|(of, _)| of == id).map(|(_, address)| address);
             let way = match (&to.endpoint_mode, vip) {
                 (EndpointMode::RoundRobin, _) => {
-                    format!("{} resolves to the addresses of its tasks (DNS round robin)", to.name)
+                    format!("{} resolves to its task IPs (DNS round robin)", to.name)
                 }
                 (_, Some(vip)) => format!("{} resolves to its virtual IP {vip}", to.name),
-                (_, None) => "it has no address there yet".to_owned(),
+                (_, None) => "no address assigned yet".to_owned(),
             };
             self.field(&name, way);
             let aliases = to.aliases.iter().filter(|(of, _)| of == id);
             let aliases: Vec<&str> = aliases.map(|(_, alias)| &**alias).collect();
             if !aliases.is_empty() {
-                self.field("", format!("also as {}", aliases.join(", ")));
+                self.field("", format!("aliases: {}", aliases.join(", ")));
             }
             if network.is_some_and(crate::cluster::Network::is_encrypted) {
-                self.field("", "encrypted between nodes: they need ESP (IP protocol 50) to pass");
+                self.field("", "encrypted, so nodes must allow ESP (IP protocol 50)");
             }
         }
         self.published(to);
-        self.head("A manager can't know");
+        self.head("Not checked");
         self.say(
-            "whether it listens, on which port and address inside; what its image lets in; whether \
-             nodes reach each other on 4789/udp, 7946/tcp and 7946/udp",
+            "The manager cannot tell which port and address the service listens on, which connections \
+             it accepts, or whether nodes can reach each other on 4789/udp, 7946/tcp and 7946/udp.",
         );
     }
 
-    /// Whether its tasks have the network of their nodes.
+    /// Returns true if the service uses host networking.
     pub(in crate::ui) fn is_on_host(&self, service: &Service) -> bool {
         let store = &self.cluster.model.store;
         let mut networks = service.networks.iter().filter_map(|id| store.network(id.as_str()));
         networks.any(|network| &*network.driver == "host")
     }
 
-    /// Published ports, where they answer, and who else wants them.
+    /// Adds the published ports, the nodes that serve them, and other services that publish them.
     fn published(&mut self, to: &Service) {
         let store = &self.cluster.model.store;
         self.head("Published ports");
         let ports: Vec<_> = to.ports.iter().filter(|port| port.published > 0).collect();
         if ports.is_empty() && self.is_on_host(to) {
-            self.say("none: it listens on its nodes' own network");
+            self.say("none (uses the host network)");
         } else if ports.is_empty() {
-            self.say("none: from outside of its networks it can't be reached");
+            self.say("none (unreachable from outside its networks)");
         }
         for port in ports {
             let name = format!("{}/{}", port.published, port.protocol);
@@ -118,13 +116,13 @@ impl Sheet<'_> {
                     nodes.sort_unstable();
                     nodes.dedup();
                     match nodes.is_empty() {
-                        true => "on the nodes of its tasks: none runs".to_owned(),
-                        false => format!("on the nodes of its tasks only: {}", nodes.join(", ")),
+                        true => "host mode, no running tasks".to_owned(),
+                        false => format!("host mode, only on {}", nodes.join(", ")),
                     }
                 }
                 _ => "on every node (routing mesh)".to_owned(),
             };
-            self.field(&name, format!("→ {} inside, {on}", port.target));
+            self.field(&name, format!("→ container port {}, {on}", port.target));
             let others = store.relations().publishers(port.published);
             let others: Vec<String> = others
                 .filter(|other| other.service != to.id)

@@ -1,5 +1,5 @@
-//! A service: what it is in words, where it is reached, what it runs, what pins it where, how it is
-//! updated, what changed.
+//! Describes a service: a summary, its endpoints, container, mounts, placement, update policy and
+//! recent changes.
 
 use std::collections::{HashMap, HashSet};
 
@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// Lines of a difference that are shown.
+/// Maximum number of spec diff lines to show.
 const DIFF: usize = 60;
 
 impl Sheet<'_> {
@@ -32,7 +32,7 @@ impl Sheet<'_> {
         self.field("name", &s.name);
         self.field("id", id.as_str());
         self.field("stack", s.stack.as_deref().unwrap_or(""));
-        self.field("in words", self.in_words(s));
+        self.field("summary", self.in_words(s));
         let slot = services::health(s, &self.cluster.model).look().1;
         let slot = if missing.none() { Slot::Ok } else { slot };
         let mut state = match missing.job {
@@ -44,7 +44,7 @@ impl Sheet<'_> {
             state += &format!(", {} done", rests.done);
         }
         if rests.waiting > 0 {
-            state += &format!(", the next run is {}", self.when(rests.next_run));
+            state += &format!(", next run {}", self.when(rests.next_run));
         }
         let starting = store.tasks_of(id).filter(|t| t.state == TaskState::Starting);
         let (checked, started): (Vec<_>, Vec<_>) =
@@ -59,15 +59,15 @@ impl Sheet<'_> {
         self.problems(&subject);
         self.field("created", self.when(s.created));
         let changed = store.changed(s);
-        let never = "unknown: it was written again without a change".to_owned();
+        let never = "unknown (the last update changed nothing)".to_owned();
         self.field("changed", changed.map_or(never, |at| self.when(at)));
         self.field("version", s.version.to_string());
         if let Some(loss) = without_spare(store, s) {
             let node = store.hostname(&loss.node);
             self.field(
-                "spare",
+                "redundancy",
                 format!(
-                    "{node} runs {} of {}: without it {} left until others start",
+                    "{node} runs {} of {} tasks. If it fails, {} left until they are rescheduled.",
                     loss.loses,
                     loss.loses + loss.keeps,
                     if loss.keeps == 1 { "1 is".into() } else { format!("{} are", loss.keeps) }
@@ -93,21 +93,24 @@ impl Sheet<'_> {
             self.say(&unknown);
         } else if live.is_empty() {
             self.say(match (missing.desired, store.tasks_of(id).next()) {
-                (0, _) => "none: it is to run none",
+                (0, _) => "none (no tasks desired)",
                 (_, None) => "none yet",
-                (_, Some(_)) => "none runs or is about to",
+                (_, Some(_)) => "none running or starting",
             });
         }
         for task in live.iter().take(50) {
             self.task_line(task);
         }
         if live.len() > 50 {
-            self.say(&format!("and {} more; Enter lists them all", live.len() - 50));
+            self.say(&format!(
+                "and {} more (press Enter on the service to list all)",
+                live.len() - 50
+            ));
         }
         let mut failed: Vec<&Task> = store.tasks_of(id).filter(|t| t.state.is_failure()).collect();
         if !failed.is_empty() {
             failed.sort_by_key(|t| std::cmp::Reverse(t.since));
-            self.head("Last failures");
+            self.head("Recent failures");
             for task in failed.iter().take(10) {
                 self.task_line(task);
             }
@@ -115,7 +118,7 @@ impl Sheet<'_> {
         self.history(&subject);
     }
 
-    /// One sentence an operator would say.
+    /// Summarizes the service's mode, image, placement and restart policy in one sentence.
     fn in_words(&self, s: &Service) -> String {
         let what = match s.mode {
             Mode::Replicated(1) => "one replica".to_owned(),
@@ -130,7 +133,7 @@ impl Sheet<'_> {
         let image = s.image.split_once('@').map_or(&*s.image, |(tag, _)| tag);
         let mut said = format!("{what} of {image}");
         if s.max_per_node > 0 {
-            said += &format!(", at most {} a node", s.max_per_node);
+            said += &format!(", at most {} per node", s.max_per_node);
         }
         if !s.constraints.is_empty() {
             said += &format!(", only where {}", s.constraints.join(" and "));
@@ -139,7 +142,7 @@ impl Sheet<'_> {
         if self.document.is_object() {
             let often = match policy["MaxAttempts"].as_u64() {
                 None | Some(0) => String::new(),
-                Some(n) => format!(", {} at most", count(n, "time", "times")),
+                Some(n) => format!(", up to {}", count(n, "time", "times")),
             };
             let pause = match policy["Delay"].as_u64() {
                 None => "5s".to_owned(),
@@ -147,19 +150,19 @@ impl Sheet<'_> {
             };
             said += &match text_of(&policy["Condition"]) {
                 "none" => "; never restarted".to_owned(),
-                // What a job has done is not done again.
+                // Swarm never restarts a job task that completed successfully.
                 condition if condition == "on-failure" || s.mode.is_job() => {
                     format!("; restarted after {pause} when it fails{often}")
                 }
-                _ => format!("; restarted after {pause} when it ends{often}"),
+                _ => format!("; restarted after {pause} when it exits{often}"),
             };
         }
         said
     }
 
-    /// Names, addresses and ports, and where they answer.
+    /// Adds the service's networks, DNS names, virtual IPs and published ports.
     fn reached(&mut self, s: &Service) {
-        self.head("Reached at");
+        self.head("Networking");
         let vips = self.document["Endpoint"]["VirtualIPs"].as_array();
         let ingress = |id: &str| self.network_name(id) == "ingress";
         let addresses: Vec<String> = vips
@@ -189,18 +192,18 @@ impl Sheet<'_> {
             aliases.dedup();
             self.field("aliases", aliases.join(", "));
             if let Some(unknown) = unknown(self.cluster, Part::Networks) {
-                self.styled("", format!("their names are {unknown}"), Slot::Dim);
+                self.styled("", format!("network names are {unknown}"), Slot::Dim);
             }
             let name = if self.is_on_host(s) {
-                "none: it listens at its nodes' own addresses".to_owned()
+                "none (uses the host network)".to_owned()
             } else if mode == "dnsrr" {
-                format!("{} (DNS round robin: the addresses of all its tasks)", s.name)
+                format!("{} (DNS round robin across task IPs)", s.name)
             } else {
-                format!("{} (one address, spread over its tasks)", s.name)
+                format!("{} (load-balanced virtual IP)", s.name)
             };
             self.field("dns", name);
             if !self.is_on_host(s) {
-                self.field("", format!("tasks.{} (the addresses of all its tasks)", s.name));
+                self.field("", format!("tasks.{} (all task IPs)", s.name));
             }
         }
         self.field("virtual ip", addresses.join(", "));
@@ -221,10 +224,10 @@ impl Sheet<'_> {
                     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
                     let on = match on.is_empty() {
                         true if store.tasks_refused() => "nodes unknown".into(),
-                        true => "none runs".into(),
+                        true => "no running tasks".into(),
                         false => on.join(", "),
                     };
-                    format!("on the nodes of its tasks: {on}{more}")
+                    format!("in host mode: {on}{more}")
                 }
                 _ => "on every node (ingress)".to_owned(),
             };
@@ -232,13 +235,13 @@ impl Sheet<'_> {
             self.field("port", format!("{from} → {to}/{} {where_it}", port.protocol));
         }
         if s.networks.is_empty() && s.ports.iter().all(|p| p.published == 0) {
-            self.field("", "nowhere: no network of its own and no published port");
+            self.field("", "no networks or published ports");
         }
     }
 
-    /// The container.
+    /// Adds the container spec: image, command, health check and environment.
     fn runs(&mut self, s: &Service) {
-        self.head("Runs");
+        self.head("Container");
         self.field("image", &s.image);
         let document = self.document;
         let c = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
@@ -266,20 +269,20 @@ impl Sheet<'_> {
             self.field(
                 "",
                 format!(
-                    "every {}, {} to answer, {retries} misses and the task is replaced; starts within {}",
+                    "interval {}, timeout {}, {retries} retries, start period {}",
                     or("Interval", "30s"),
                     or("Timeout", "30s"),
                     or("StartPeriod", "0s"),
                 ),
             );
         } else if document.is_object() {
-            self.field("health check", "none of its own (the image may have one)");
+            self.field("health check", "not set (the image may define one)");
         }
         self.field("log driver", text_of(&document["Spec"]["TaskTemplate"]["LogDriver"]["Name"]));
         let env: Vec<&str> =
             c["Env"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         for (at, line) in env.iter().enumerate() {
-            // Without a sign the variable is taken away from the image's.
+            // An entry without `=` unsets the variable that the image defines.
             let pair = match line.split_once('=') {
                 Some((key, value)) => self.pair(key, value),
                 None => format!("{line} (removed)"),
@@ -289,7 +292,7 @@ impl Sheet<'_> {
         self.further(c);
     }
 
-    /// Mounts, secrets and configs, and what they pin.
+    /// Adds the mounts, secrets and configs, noting how each mount affects placement.
     fn holds(&mut self) {
         let document = self.document;
         let c = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
@@ -298,7 +301,7 @@ impl Sheet<'_> {
         if mounts.is_empty() && secrets.is_empty() && configs.is_empty() {
             return;
         }
-        self.head("Holds");
+        self.head("Mounts, secrets and configs");
         for mount in &mounts {
             let kind = match text_of(&mount["Type"]) {
                 "" => "volume",
@@ -306,18 +309,18 @@ impl Sheet<'_> {
             };
             let driver = text_of(&mount["VolumeOptions"]["DriverConfig"]["Name"]);
             let pins = match (kind, driver) {
-                ("bind", _) => "every node it may run on must have that path",
+                ("bind", _) => "the path must exist on every eligible node",
                 ("volume", "" | "local") => {
-                    "each node has its own: what it writes stays on that node"
+                    "local to each node, so data does not move with the task"
                 }
-                ("volume", _) => "the driver decides where it can be",
-                ("cluster", _) => "a CSI volume: the scheduler goes where it is",
-                ("tmpfs", _) => "in memory, gone with the task",
+                ("volume", _) => "availability depends on the volume driver",
+                ("cluster", _) => "CSI volume; tasks are scheduled where it is available",
+                ("tmpfs", _) => "in memory, lost when the task stops",
                 _ => "",
             };
-            let only = if mount["ReadOnly"] == true { ", read only" } else { "" };
+            let only = if mount["ReadOnly"] == true { ", read-only" } else { "" };
             let source = match (kind, text_of(&mount["Source"])) {
-                // It has none.
+                // A tmpfs mount has no source.
                 ("tmpfs", _) => String::new(),
                 (_, "") => "(anonymous) ".into(),
                 (_, source) => format!("{source} "),
@@ -341,7 +344,7 @@ impl Sheet<'_> {
                     _ => store.config(text_of(&one[id])).and_then(|c| c.created),
                 };
                 let age = made.map_or(String::new(), |at| {
-                    format!(", made {} ago", text::age(at.age(self.cluster.model.now)))
+                    format!(", created {} ago", text::age(at.age(self.cluster.model.now)))
                 });
                 let rights = rights(&one["File"]);
                 self.field(kind, format!("{}{file}{rights}{age}", text_of(&one[name])));
@@ -350,7 +353,7 @@ impl Sheet<'_> {
             if !all.is_empty()
                 && let Some(unknown) = unknown(self.cluster, part)
             {
-                self.styled("", format!("when they were made is {unknown}"), Slot::Dim);
+                self.styled("", format!("creation times are {unknown}"), Slot::Dim);
             }
         }
     }
@@ -374,13 +377,13 @@ impl Sheet<'_> {
         let slot = if eligible == 0 && store.nodes_known() { Slot::Critical } else { Slot::Text };
         let on = unknown(self.cluster, Part::Nodes)
             .unwrap_or_else(|| format!("{eligible} of {} nodes", store.nodes().len()));
-        self.styled("may run on", on, slot);
+        self.styled("can run on", on, slot);
         self.field("reserved", resources(&s.reserved));
         self.field("limits", resources(&s.limits));
     }
 
     fn updated(&mut self, s: &Service) {
-        // A change of a job starts it anew: nothing is rolled out.
+        // Updating a job reruns it, so there is no rollout to describe.
         if s.mode.is_job() && s.update.is_none() {
             return;
         }
@@ -409,7 +412,7 @@ impl Sheet<'_> {
         self.field(
             "policy",
             format!(
-                "{at_once}{apart}, {}, watched {}, on failure {}",
+                "{at_once}{apart}, {}, monitor {}, on failure {}",
                 c.order,
                 exact(c.monitor),
                 c.on_failure
@@ -417,7 +420,7 @@ impl Sheet<'_> {
         );
     }
 
-    /// Changes that a rollback would undo.
+    /// Adds the changes that a rollback would undo.
     fn previous(&mut self, s: &Service) {
         let (before, after) = (&self.document["PreviousSpec"], &self.document["Spec"]);
         if !before.is_object() {
@@ -427,9 +430,9 @@ impl Sheet<'_> {
             return;
         }
         let said = changes(&before.to_string(), &after.to_string());
-        self.head("Since the previous spec (r goes back to it)");
+        self.head("Changes since the previous spec (r to roll back)");
         if said.is_empty() {
-            self.field("", "nothing differs");
+            self.field("", "no changes");
         }
         self.field("", said.join(", "));
         let lines = diff_specs(before, after);
@@ -443,7 +446,7 @@ impl Sheet<'_> {
             self.styled("", format!("{sign}{}", line.text), slot);
         }
         if lines.len() > DIFF {
-            self.say(&format!("and {} more lines; y shows all of it", lines.len() - DIFF));
+            self.say(&format!("and {} more lines (press y to view all)", lines.len() - DIFF));
         }
     }
 
@@ -465,7 +468,7 @@ fn resources(r: &crate::cluster::Resources) -> String {
     if parts.is_empty() { "none".into() } else { parts.join(", ") }
 }
 
-/// Live tasks, and where there is none the last one that ended well: runs of a job, finished work.
+/// Returns the live tasks, plus the latest completed task of each slot that has no live one.
 fn last_tasks<'s>(store: &'s Store, s: &Service) -> Vec<&'s Task> {
     let all = || store.tasks_of(&s.id).filter(|t| s.is_of_this_run(t));
     let mut shown: Vec<&Task> = all().filter(|t| t.is_live()).collect();
@@ -481,7 +484,7 @@ fn last_tasks<'s>(store: &'s Store, s: &Service) -> Vec<&'s Task> {
     shown
 }
 
-/// Mode and owner of a secret's or config's file, unless everyone may read it and it is root's.
+/// Formats the mode and owner of a secret or config file, omitting the defaults (0444, root).
 fn rights(file: &Value) -> String {
     let (user, group) = (text_of(&file["UID"]), text_of(&file["GID"]));
     let mode = file["Mode"].as_u64().filter(|mode| *mode != 0o444);

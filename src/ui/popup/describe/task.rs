@@ -1,4 +1,4 @@
-//! A task: its whole life with times, where it is, and how to go on by hand.
+//! Describes a task: its timeline, its placement, and Docker commands for inspecting it.
 
 use serde_json::Value;
 
@@ -19,7 +19,7 @@ impl Sheet<'_> {
         self.field("name", store.task_name(t));
         self.field("id", id.as_str());
         self.field("service", store.service(&t.service).map_or("", |s| &*s.name));
-        let node = t.node.as_ref().map_or("not placed yet", |n| store.hostname(n));
+        let node = t.node.as_ref().map_or("not scheduled yet", |n| store.hostname(n));
         self.field("node", node);
         self.styled("state", t.state.word(), tasks::slot(t, store));
         self.field("desired", t.desired.word());
@@ -36,10 +36,10 @@ impl Sheet<'_> {
         self.by_hand(id, t, node);
     }
 
-    /// History of a task, as far as it was observed or is remembered.
+    /// Adds the task's state changes, as far as skep has observed or stored them.
     fn life(&mut self, id: &TaskId, t: &Task) {
         let store = &self.cluster.model.store;
-        self.head("Life");
+        self.head("Timeline");
         let mut steps: Vec<(Timestamp, String)> = store
             .journal()
             .iter()
@@ -66,7 +66,7 @@ impl Sheet<'_> {
         }
     }
 
-    /// Where others find it.
+    /// Adds the task's networks and IP addresses.
     fn attached(&mut self) {
         let attachments = self.document["NetworksAttachments"].as_array();
         let found: Vec<(String, String)> = attachments
@@ -88,7 +88,7 @@ impl Sheet<'_> {
         }
     }
 
-    /// The tasks that had its place before, or have it now.
+    /// Adds the earlier and later tasks in the same slot.
     fn attempts(&mut self, id: &TaskId, t: &Task) {
         let store = &self.cluster.model.store;
         let is_job = store.service(&t.service).is_some_and(|s| s.mode.counts_from_0());
@@ -102,19 +102,19 @@ impl Sheet<'_> {
             return;
         }
         others.sort_by_key(|o| std::cmp::Reverse(o.since));
-        self.head("Others in its slot");
+        self.head("Other tasks in this slot");
         for task in others.iter().take(10) {
             self.task_line(task);
         }
     }
 
-    /// The commands to go on with.
+    /// Adds Docker commands for investigating the task further.
     fn by_hand(&mut self, id: &TaskId, t: &Task, node: &str) {
         let store = &self.cluster.model.store;
-        // Whoever named the service must not write the command.
+        // Quote the name so that a malicious service name cannot inject shell commands.
         let service = quote(store.service(&t.service).map_or(t.service.as_str(), |s| &*s.name));
         let id = quote(id.as_str());
-        self.head("By hand");
+        self.head("Useful commands");
         self.field("on a manager", format!("docker inspect --type task {id}"));
         self.field("", format!("docker service ps --no-trunc {service}"));
         self.field("", format!("docker service logs --raw {id}"));

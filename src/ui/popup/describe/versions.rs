@@ -1,4 +1,4 @@
-//! The versions of all nodes compared: engine, kernel, system, and what most nodes do not have.
+//! Compares engine, kernel and OS versions across nodes and highlights the outliers.
 
 use ratatui::text::{Line, Span};
 use serde_json::Value;
@@ -13,12 +13,12 @@ use crate::{
     },
 };
 
-/// From so many columns on no version is cut.
+/// The page width from which versions are shown in full.
 const WIDE: usize = 120;
-/// Columns before the names of nodes.
+/// Indentation of the node names under each row.
 const INDENT: usize = 3;
 
-/// The page's lines.
+/// Builds the version comparison page.
 pub(in crate::ui) fn lines(cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
     let document = &Value::Null;
     let mut page = Sheet { cluster, document, reveal: false, lines: Vec::new(), width };
@@ -31,7 +31,7 @@ impl Sheet<'_> {
         let model = &self.cluster.model;
         if !model.store.nodes_known() {
             let why = unknown(self.cluster, Part::Nodes);
-            return self.say(&why.unwrap_or_else(|| "nodes are being read…".into()));
+            return self.say(&why.unwrap_or_else(|| "loading nodes…".into()));
         }
         let mut nodes: Vec<_> = model.store.nodes().collect();
         nodes.sort_by(|a, b| natural(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
@@ -70,7 +70,7 @@ impl Sheet<'_> {
             }
         }
         if rows.iter().any(|row| row.cells.iter().any(|cell| cell.is_odd)) {
-            let said = " ! most nodes have another one";
+            let said = " ! differs from most nodes";
             lines.extend([Line::default(), Line::styled(said, self.cluster.style(Slot::Warn))]);
         }
         self.lines.append(&mut lines);
@@ -79,15 +79,15 @@ impl Sheet<'_> {
             self.lines.push(Line::default());
             let told = match self.cluster.settings.logs_in_to_nodes {
                 true => {
-                    "those of the first 50 nodes are read now, as far as they are within reach: d on a node says why not"
+                    "skep is querying up to 50 reachable nodes. Press d on a node to see why it is unreachable."
                 }
                 false => {
-                    "d on a node reaches it, and this page all of them if [nodes] in the config file says how: \
-                     'skep help nodes'"
+                    "Press d on a node to connect to it, or configure [nodes] in the config file to query \
+                     all nodes. See 'skep help nodes'."
                 }
             };
             self.say(&format!(
-                "? of {}: a Swarm knows the engine's version, and only a node's own engine the rest; {told}",
+                "Versions marked ? are unknown for {}. Swarm reports only the engine version, and the rest requires node access. {told}",
                 count(unread, "node", "nodes")
             ));
         }
