@@ -5,39 +5,38 @@ use std::path::PathBuf;
 use super::{Endpoint, EndpointError, NodeSettings, context::DockerDir, tls::TlsFiles};
 use crate::config::{ClusterConfig, ConfigFile, NodesConfig};
 
-/// A cluster to open: its managers, and how it is to be treated.
+/// A cluster to open, with its manager endpoints and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// The user's name for it, if any.
+    /// The name from the config file or Docker context, if any.
     pub name: Option<String>,
-    /// Its managers, as far as they are known.
+    /// The known manager endpoints.
     pub endpoints: Vec<Endpoint>,
-    /// Whether they were only given together, by `-H` or `hosts`: they count as managers of one Swarm until
-    /// some of them say otherwise.
+    /// Whether the endpoints were merely listed together, with `-H` or `hosts`. They are treated as
+    /// managers of one Swarm until they report different cluster IDs.
     pub mixed: bool,
-    /// Never write to it.
+    /// Disables all changes to the cluster.
     pub read_only: bool,
-    /// A banner, and every plan confirmed by typing.
+    /// Shows a banner and requires typed confirmation for every plan.
     pub production: bool,
-    /// Its colour.
+    /// The color of the cluster's badge.
     pub colour: Option<String>,
-    /// Settings for reaching its nodes.
+    /// Node access settings.
     pub nodes: NodeSettings,
 }
 
 impl Wanted {
-    /// Takes from the settings for all clusters what its own do not say.
+    /// Fills in unset node access settings from the global `[nodes]` table.
     fn with_nodes_of(&mut self, general: &NodesConfig) {
         self.nodes.config = std::mem::take(&mut self.nodes.config).or(general);
     }
 }
 
-/// The choice, and what was left out.
+/// The clusters selected for opening, with notices about anything that was skipped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Choice {
-    /// The clusters.
     pub clusters: Vec<Wanted>,
-    /// Errors of the rest, a line each.
+    /// A one-line message for each skipped endpoint or cluster.
     pub notices: Vec<String>,
 }
 
@@ -48,7 +47,7 @@ impl Choice {
             let twice = kept.contains(&endpoint)
                 || self.clusters.iter().any(|c| c.endpoints.contains(&endpoint));
             if twice {
-                self.notices.push(format!("{endpoint} is given twice; it is used once"));
+                self.notices.push(format!("ignoring duplicate endpoint {endpoint}"));
             } else {
                 kept.push(endpoint);
             }
@@ -59,15 +58,15 @@ impl Choice {
     }
 }
 
-/// The clusters to open: `-H` endpoints and `-c` names, else the config file, else `DOCKER_HOST`, else
-/// `DOCKER_CONTEXT`, else Docker's current context, else the default socket.
+/// Selects the clusters to open from the first of these sources that is set: `-H` and `-c` flags,
+/// the config file, `DOCKER_HOST`, `DOCKER_CONTEXT`, Docker's current context, the default socket.
 ///
-/// Endpoints given by `-H` are managers of one Swarm until it shows that some belong to another: so one
-/// that is dead does not stand in the way of those that are not.
+/// Endpoints given with `-H` are treated as managers of one Swarm until they prove to belong to
+/// different ones, so a dead endpoint doesn't block the live ones.
 ///
 /// # Errors
-/// An endpoint of the command line that is none: that is a mistake of the moment, better mended than
-/// worked around.
+/// Fails if an endpoint in `-H` or `DOCKER_HOST` is invalid. That is usually a typo, which the user
+/// would rather fix than have skipped.
 pub fn choose(
     hosts: &[String],
     contexts: &[String],
@@ -117,7 +116,7 @@ fn chosen(
     for (at, cluster) in config.clusters.iter().enumerate() {
         if config.clusters[..at].iter().any(|c| c.name == cluster.name) {
             choice.notices.push(format!(
-                "config: there are two clusters '{}'; the second is left out, give it another name",
+                "config: ignoring duplicate cluster '{}'. Give each cluster a unique name",
                 cluster.name
             ));
         } else {
@@ -138,25 +137,24 @@ fn chosen(
     Ok(choice)
 }
 
-/// Something that could be opened beside a choice.
+/// A configured cluster or Docker context that is not open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unopened {
-    /// Its name.
     pub name: String,
-    /// Where the name comes from: `docker` or `config`.
+    /// Where the entry is defined: `docker` or `config`.
     pub source: &'static str,
-    /// The cluster, or why there is none.
+    /// The cluster, or the reason it can't be opened.
     pub wanted: Result<Wanted, String>,
 }
 
-/// Docker's contexts and the clusters of the config file that a choice does not have.
+/// Returns the Docker contexts and configured clusters that are not part of `choice`.
 pub fn unopened(choice: &Choice, config: &ConfigFile, docker: &DockerDir) -> Vec<Unopened> {
     let mut all = Vec::new();
     let mut add = |name: &str, source, mut wanted: Result<Wanted, String>| {
         if let Ok(wanted) = &mut wanted {
             wanted.with_nodes_of(&config.nodes);
         }
-        // It may be open under another name.
+        // Compare endpoints, because the cluster may be open under another name.
         let is_open = |endpoint: &Endpoint| {
             choice.clusters.iter().any(|open| open.endpoints.contains(endpoint))
         };
@@ -184,7 +182,7 @@ pub fn unopened(choice: &Choice, config: &ConfigFile, docker: &DockerDir) -> Vec
     all
 }
 
-/// A cluster of the config file, or a Docker context.
+/// Adds the configured cluster called `name` to `choice`, falling back to a Docker context.
 fn named(name: &str, config: &ConfigFile, docker: &DockerDir, choice: &mut Choice) {
     if let Some(cluster) = config.clusters.iter().find(|c| c.name == name) {
         return configured(cluster, docker, choice);
@@ -222,7 +220,7 @@ fn configured(cluster: &ClusterConfig, docker: &DockerDir, choice: &mut Choice) 
         }
     }
     if cluster.endpoints.is_empty() && cluster.contexts.is_empty() {
-        wrong("it has no endpoints".into());
+        wrong("no endpoints configured".into());
     }
     choice.add(Wanted {
         name: Some(cluster.name.clone()),
@@ -235,7 +233,8 @@ fn configured(cluster: &ClusterConfig, docker: &DockerDir, choice: &mut Choice) 
     });
 }
 
-/// As the docker CLI: `DOCKER_TLS_VERIFY` checks the engine, `DOCKER_TLS` only encrypts.
+/// Reads TLS settings from the environment like the Docker CLI. `DOCKER_TLS_VERIFY` verifies the
+/// engine's certificate, while `DOCKER_TLS` only encrypts.
 fn tls_of_env(docker: &DockerDir, env: impl Fn(&str) -> Option<String>) -> Option<TlsFiles> {
     let verify = env("DOCKER_TLS_VERIFY").is_some();
     if !verify && env("DOCKER_TLS").is_none() {
@@ -264,20 +263,20 @@ mod tests {
     }
 
     #[test]
-    fn flags_go_before_config_before_environment() {
+    fn flags_override_config_and_config_overrides_environment() {
         let config = "hosts = [\"tcp://conf:1\"]";
         let env = [("DOCKER_HOST", "tcp://env:1")];
         assert_eq!(shown(&pick(&["tcp://flag:1"], config, &env)), ["tcp://flag:1"]);
         assert_eq!(shown(&pick(&[], config, &env)), ["tcp://conf:1"]);
         assert_eq!(shown(&pick(&[], "", &env)), ["tcp://env:1"]);
         assert_eq!(shown(&pick(&[], "", &[])), ["unix:///var/run/docker.sock"]);
-        // As the docker CLI has it (measured): TLS does not move the port.
+        // Enabling TLS doesn't change the default port (verified against the Docker CLI).
         let tls = [("DOCKER_HOST", "tcp://env"), ("DOCKER_TLS_VERIFY", "1")];
         assert_eq!(shown(&pick(&[], "", &tls)), ["tcp://env:2375"]);
     }
 
     #[test]
-    fn every_cluster_has_the_settings_of_nodes_that_are_for_all() {
+    fn clusters_inherit_global_node_settings() {
         let config = r#"
             nodes.ssh = "ops@{hostname}"
             [[cluster]]
@@ -293,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_open_could_be() {
+    fn unopened_lists_clusters_and_contexts_that_are_not_open() {
         let config = r#"
             [[cluster]]
             name = "prod"
@@ -311,15 +310,19 @@ mod tests {
         let could = |name: &str| (name.to_owned(), true);
         let broken = ("test".to_owned(), false);
         let local = pick(&[], "", &[]);
-        assert_eq!(names(&local), [could("prod"), broken.clone()], "the default one is open");
+        assert_eq!(names(&local), [could("prod"), broken.clone()], "the default context is open");
         let prod = pick(&["ssh://b"], "", &[]);
-        assert_eq!(names(&prod), [broken, could("default")], "by one of its managers");
+        assert_eq!(
+            names(&prod),
+            [broken, could("default")],
+            "prod is open through one of its managers"
+        );
         let all = unopened(&local, &toml::from_str(config).unwrap(), &DockerDir::at("/nowhere"));
-        assert!(all[0].wanted.as_ref().unwrap().production, "as the config file has it");
+        assert!(all[0].wanted.as_ref().unwrap().production, "settings come from the config file");
     }
 
     #[test]
-    fn what_is_wrong_is_told_and_the_rest_goes_on() {
+    fn invalid_entries_are_reported_and_skipped() {
         let config = r#"
             [[cluster]]
             name = "prod"
@@ -335,7 +338,9 @@ mod tests {
         let choice = pick(&[], config, &[]);
         assert_eq!(shown(&choice), ["ssh://a"]);
         let all = choice.notices.join("\n");
-        for said in ["port must be", "given twice", "two clusters 'prod'", "context 'gone'"] {
+        for said in
+            ["port must be", "duplicate endpoint", "duplicate cluster 'prod'", "context 'gone'"]
+        {
             assert!(all.contains(said), "{said}: {all}");
         }
     }

@@ -1,4 +1,4 @@
-//! A byte stream to an engine.
+//! Opens byte streams to an engine over any transport.
 
 use std::{
     future::Future,
@@ -28,14 +28,13 @@ use super::{
     tls::{Judged, Objection},
 };
 
-/// Time limit for connecting to an endpoint.
+/// Timeout for connecting to an endpoint.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Idle time before the system probes a connection.
+/// Idle time before the first TCP keepalive probe.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// Dials one endpoint, as often as asked. Clones share what is shared: one ssh login, one reading of
-/// the certificates.
+/// Opens connections to one endpoint. Clones share the SSH login and the loaded TLS certificates.
 #[derive(Clone, Debug)]
 pub struct Connector(Arc<Inner>);
 
@@ -47,19 +46,21 @@ struct Inner {
     ssh: Option<Ssh>,
 }
 
-/// TLS's own words, told apart from the network's.
+/// A TLS configuration error. It has its own type so that it isn't mistaken for a network error.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct TlsError(pub String);
 
 impl Connector {
-    /// A connector to `endpoint`; nothing is dialled yet.
+    /// Creates a connector for `endpoint` without connecting.
     pub fn new(endpoint: Endpoint) -> Self {
         Self::over(endpoint, None)
     }
 
-    /// A connector to a node's engine, by ssh through the connection that `manager` has: without another
-    /// login there. It logs in once: who answers there is checked after that.
+    /// Creates a connector for a node's engine. If `manager` is set, SSH tunnels through the
+    /// manager's existing connection.
+    ///
+    /// The connector logs in only once, because the node's identity is verified after that login.
     pub fn to_node(endpoint: Endpoint, manager: Option<Self>) -> Self {
         Self::over(endpoint, Some(NodeLogin { manager }))
     }
@@ -72,12 +73,11 @@ impl Connector {
         Self(Arc::new(Inner { endpoint, tls: OnceLock::new(), verdict: Objection::default(), ssh }))
     }
 
-    /// Where it dials.
     pub fn endpoint(&self) -> &Endpoint {
         &self.0.endpoint
     }
 
-    /// How: as far as it is known.
+    /// Returns the transport in use.
     pub fn way(&self) -> Way {
         match (&self.0.endpoint, &self.0.ssh) {
             (_, Some(ssh)) => ssh.way(),
@@ -89,15 +89,15 @@ impl Connector {
         }
     }
 
-    /// The engine's objection to the TLS connection that broke last; taken once.
+    /// Takes the TLS error that broke the most recent connection, if any.
     pub fn verdict(&self) -> Option<String> {
         self.0.verdict.take()
     }
 
-    /// Logs in where that takes an answer at the terminal. For all but ssh there is nothing to do.
+    /// Logs in over SSH, prompting if `ask` allows it. Does nothing for other transports.
     ///
     /// # Errors
-    /// What ssh said.
+    /// Fails if the SSH login fails or the engine doesn't respond.
     pub async fn log_in(&self, ask: SshPrompts) -> Result<(), SshError> {
         match &self.0.ssh {
             Some(ssh) => ssh.log_in(ask).await,
@@ -105,7 +105,7 @@ impl Connector {
         }
     }
 
-    /// Whether its ssh connection, if it has one, still stands; `false` also before the first login.
+    /// Returns true if the SSH connection is up, or if the endpoint doesn't use SSH.
     pub async fn is_logged_in(&self) -> bool {
         match &self.0.ssh {
             Some(ssh) => ssh.is_logged_in().await,
@@ -113,23 +113,25 @@ impl Connector {
         }
     }
 
-    /// Runs a command over there, with the ssh connection that is logged in; `None` if it is no ssh. The
-    /// shell over there reads it: it must not hold anything that a stranger wrote unchecked.
+    /// Runs a command on the remote host over the existing SSH connection. Returns `None` if the
+    /// endpoint doesn't use SSH.
+    ///
+    /// The remote shell interprets `command`, so it must not contain unvalidated input.
     ///
     /// # Errors
-    /// What ssh said.
+    /// Fails if ssh fails, or if the command times out or prints nothing.
     pub async fn run(&self, command: &str) -> Option<Result<String, SshError>> {
         Some(self.0.ssh.as_ref()?.run(command).await)
     }
 
-    /// The ssh behind it, if it is one.
+    /// Returns the SSH connection if the endpoint uses SSH.
     pub(super) fn ssh(&self) -> Option<&Ssh> {
         self.0.ssh.as_ref()
     }
 
     async fn dial(self) -> io::Result<TokioIo<Stream>> {
         if let Some(ssh) = &self.0.ssh {
-            // ssh has its own patience.
+            // SSH applies its own timeouts.
             return Ok(TokioIo::new(match ssh.dial().await? {
                 Channel::Socket(stream) => Stream::Unix(stream),
                 Channel::Process(pipes) => Stream::Process(pipes),
@@ -139,7 +141,7 @@ impl Connector {
             Ok(stream) => stream.map(TokioIo::new),
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("no connection after {}", crate::text::exact(CONNECT_TIMEOUT)),
+                format!("timed out after {}", crate::text::exact(CONNECT_TIMEOUT)),
             )),
         }
     }
@@ -149,7 +151,7 @@ impl Connector {
             Endpoint::Unix(path) => match UnixStream::connect(path).await {
                 Ok(stream) => Ok(Stream::Unix(stream)),
                 Err(_) if path.metadata().is_ok_and(|m| !m.file_type().is_socket()) => {
-                    Err(io::Error::new(io::ErrorKind::InvalidInput, "this path is no socket"))
+                    Err(io::Error::new(io::ErrorKind::InvalidInput, "the path is not a socket"))
                 }
                 Err(error) => Err(error),
             },
@@ -164,7 +166,7 @@ impl Connector {
                 let stream = TlsConnector::from(config).connect(name, stream).await?;
                 Ok(Stream::Tls(Box::new(Judged::new(stream, self.0.verdict.clone()))))
             }
-            Endpoint::Ssh(_) => Err(io::Error::other("ssh is dialled another way")),
+            Endpoint::Ssh(_) => Err(io::Error::other("SSH endpoints cannot be opened directly")),
         }
     }
 }
@@ -172,7 +174,7 @@ impl Connector {
 async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true)?;
-    // A calm Swarm is asked little: the system notices a cut cable without asking anyone.
+    // An idle Swarm gets few requests, so rely on TCP keepalive to detect a dead connection.
     sockopt::set_socket_keepalive(&stream, true)?;
     sockopt::set_tcp_keepidle(&stream, QUIET)?;
     sockopt::set_tcp_keepintvl(&stream, Duration::from_secs(1))?;
@@ -194,7 +196,7 @@ impl tower_service::Service<hyper::Uri> for Connector {
     }
 }
 
-/// An open connection of any kind.
+/// An open connection over any transport.
 #[derive(Debug)]
 pub enum Stream {
     /// A local socket.
@@ -203,7 +205,7 @@ pub enum Stream {
     Tcp(TcpStream),
     /// TCP with TLS.
     Tls(Box<Judged>),
-    /// The pipes of an ssh.
+    /// The stdin and stdout of an ssh process.
     Process(Box<Pipes>),
 }
 

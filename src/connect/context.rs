@@ -1,4 +1,4 @@
-//! Docker contexts, as the docker CLI keeps them on disk.
+//! Reads Docker contexts from the Docker CLI's config directory.
 
 use std::path::{Path, PathBuf};
 
@@ -6,16 +6,16 @@ use serde::Deserialize;
 
 use super::{Endpoint, tls::TlsFiles};
 
-/// A context, or what is wrong with it.
+/// A Docker context, which may be invalid.
 #[derive(Clone, Debug)]
 pub struct DockerContext {
-    /// Its name; of a broken one, its directory.
+    /// The context's name, or a prefix of its directory name if the metadata is unreadable.
     pub name: String,
-    /// Where it leads, or why that can't be told.
+    /// The context's endpoint, or the reason it is invalid.
     pub endpoint: Result<Endpoint, String>,
 }
 
-/// Docker's own directory of settings, if there is one.
+/// The Docker CLI's config directory, if one could be determined.
 #[derive(Clone, Debug)]
 pub struct DockerDir(Option<PathBuf>);
 
@@ -42,7 +42,7 @@ struct MetaEndpoint {
 }
 
 impl DockerDir {
-    /// `DOCKER_CONFIG`, or `~/.docker`.
+    /// Uses `DOCKER_CONFIG` if it is set, and `~/.docker` otherwise.
     pub fn find(env: impl Fn(&str) -> Option<String>) -> Self {
         let named = env("DOCKER_CONFIG").filter(|v| !v.is_empty()).map(PathBuf::from);
         Self(
@@ -52,17 +52,17 @@ impl DockerDir {
         )
     }
 
-    /// The same, at a place of one's own.
+    /// Uses `path` as the config directory.
     pub fn at(path: impl Into<PathBuf>) -> Self {
         Self(Some(path.into()))
     }
 
-    /// Where certificates lie when nothing else is said.
+    /// Returns the directory, which is also the default location of TLS certificates.
     pub fn path(&self) -> Option<&Path> {
         self.0.as_deref()
     }
 
-    /// The context the docker CLI uses; none if it is the default one.
+    /// Returns the name of the Docker CLI's current context, or `None` for the default context.
     pub fn current(&self) -> Option<String> {
         #[derive(Deserialize)]
         struct CliConfig {
@@ -74,7 +74,7 @@ impl DockerDir {
         Some(config.current).filter(|name| !name.is_empty() && name != "default")
     }
 
-    /// All contexts on disk, by name; broken ones too, with what is wrong.
+    /// Returns all contexts sorted by name, including invalid ones.
     pub fn contexts(&self) -> Vec<DockerContext> {
         let Some(dir) = &self.0 else { return Vec::new() };
         let Ok(entries) = std::fs::read_dir(dir.join("contexts/meta")) else { return Vec::new() };
@@ -87,10 +87,10 @@ impl DockerDir {
         found
     }
 
-    /// One context.
+    /// Returns the endpoint of the context called `name`.
     ///
     /// # Errors
-    /// There is none, or it is broken: one line.
+    /// Returns a one-line message if the context doesn't exist or is invalid.
     pub fn context(&self, name: &str) -> Result<Endpoint, String> {
         let all = self.contexts();
         if let Some(context) = all.iter().find(|c| c.name == name) {
@@ -101,11 +101,11 @@ impl DockerDir {
         let names: Vec<_> =
             all.iter().filter(|c| c.endpoint.is_ok()).map(|c| c.name.as_str()).collect();
         let there = match (names.is_empty(), broken.is_empty()) {
-            (false, _) => format!("there are: {}", names.join(", ")),
-            (true, true) => "make one with 'docker context create'".into(),
+            (false, _) => format!("Available contexts: {}", names.join(", ")),
+            (true, true) => "Create it with 'docker context create'".into(),
             (true, false) => broken.join("; "),
         };
-        Err(format!("context '{name}': there is none; {there}"))
+        Err(format!("context '{name}' not found. {there}"))
     }
 }
 
@@ -124,17 +124,17 @@ fn read(docker: &Path, dir: &Path) -> DockerContext {
         Ok(meta) => meta,
         Err(error) => {
             return broken(format!(
-                "can't be understood ({error}); remove it, or make it again with 'docker context create'"
+                "invalid context file ({error}). Remove it, or recreate it with 'docker context create'"
             ));
         }
     };
-    // The directory of the certificates has the same digest of the name.
+    // The metadata and TLS directories are both named after the digest of the context's name.
     let tls_dir = docker.join("contexts/tls").join(digest).join("docker");
     DockerContext { name: meta.name, endpoint: endpoint(meta.endpoints.docker, &tls_dir) }
 }
 
 fn endpoint(meta: Option<MetaEndpoint>, tls_dir: &Path) -> Result<Endpoint, String> {
-    let meta = meta.ok_or("it has no docker endpoint")?;
+    let meta = meta.ok_or("no Docker endpoint configured")?;
     if meta.host.is_empty() {
         return Ok(Endpoint::default_socket());
     }

@@ -1,17 +1,18 @@
-//! Where an engine listens.
+//! Parses and formats engine addresses.
 
 use std::{fmt, path::PathBuf, str::FromStr};
 
 use super::tls::TlsFiles;
 use crate::text::{is_host, is_user};
 
-/// The socket dockerd listens on when nothing else is said.
+/// The socket that dockerd listens on by default.
 pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
-/// The host when none is given, as in the docker CLI.
+/// The default host, matching the Docker CLI.
 const DEFAULT_HOST: &str = "localhost";
-/// The port when none is given, as in the docker CLI: with TLS as well.
+/// The default port. The Docker CLI uses it even when TLS is enabled.
 const PORT: u16 = 2375;
-/// The port of `https://`, which the docker CLI does not have, and of an empty host with TLS.
+/// The default port for `https://`, which the Docker CLI doesn't support, and for an empty endpoint
+/// with TLS.
 const TLS_PORT: u16 = 2376;
 
 /// An engine's address.
@@ -21,71 +22,68 @@ pub enum Endpoint {
     Unix(PathBuf),
     /// Plain TCP: no encryption, no authentication.
     Tcp {
-        /// Name or address.
+        /// Hostname or IP address.
         host: String,
-        /// Port.
         port: u16,
     },
     /// TCP with TLS.
     Tls {
-        /// Name or address.
+        /// Hostname or IP address.
         host: String,
-        /// Port.
         port: u16,
-        /// Certificates and key.
         files: TlsFiles,
     },
-    /// Through the system's ssh.
+    /// SSH, using the system's `ssh` program.
     Ssh(SshTarget),
 }
 
-/// The part after `ssh://`.
+/// The destination of an `ssh://` endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SshTarget {
-    /// Whom to log in as; ssh's own choice if absent.
+    /// The login user. If `None`, ssh uses its own default.
     pub user: Option<String>,
-    /// A host, or a `Host` of ssh's config.
+    /// A hostname, an IP address or a `Host` alias from the SSH config.
     pub host: String,
-    /// ssh's own choice if absent.
+    /// The SSH port. If `None`, ssh uses its own default.
     pub port: Option<u16>,
-    /// The engine's socket over there, if it is not the usual one.
+    /// The path of the engine's socket on the remote host, if it isn't the default.
     pub socket: Option<String>,
 }
 
-/// Why a string is no endpoint skep can use.
+/// An error from parsing an endpoint.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum EndpointError {
-    /// Another form than the docker CLI takes.
+    /// The text is not in a format that the Docker CLI accepts.
     #[error(
-        "'{0}' is not an endpoint: write unix:///path/to/docker.sock, tcp://host:port, host:port or ssh://user@host"
+        "'{0}' is not a valid endpoint. Use unix:///path/to/docker.sock, tcp://host:port, host:port or ssh://user@host"
     )]
     Form(String),
-    /// A socket that systemd hands to dockerd.
-    #[error("'{0}': fd:// is for dockerd alone; use the socket it listens on, unix:///path")]
+    /// An `fd://` address, which refers to a socket that systemd passes to dockerd.
+    #[error("'{0}': only dockerd can use fd://. Use the socket it listens on, as unix:///path")]
     Descriptor(String),
-    /// An API below a path.
-    #[error("'{0}': a path after the port is not supported; write tcp://host:port")]
+    /// A TCP address with a path prefix.
+    #[error("'{0}': a path after the port is not supported. Use tcp://host:port")]
     Prefix(String),
-    /// Windows.
+    /// A Windows named pipe.
     #[error("'{0}': named pipes are not supported; use unix://, tcp:// or ssh://")]
     Pipe(String),
-    /// The port is no number from 1 to 65535.
+    /// The port is not a number from 1 to 65535.
     #[error(
-        "'{0}': the port must be a number from 1 to 65535; an IPv6 address goes in brackets: tcp://[::1]:2375"
+        "'{0}': the port must be a number from 1 to 65535. Put IPv6 addresses in brackets, as in tcp://[::1]:2375"
     )]
     Port(String),
-    /// A password in the address.
+    /// The address contains a password.
     #[error(
-        "'{0}': a password can't be part of an endpoint; use ssh:// with a key, or let ssh ask"
+        "'{0}': an endpoint cannot contain a password. Use ssh:// with a key, or let ssh prompt for it"
     )]
     Password(String),
-    /// A user or host that would mean something else to a shell.
+    /// The SSH user or host contains characters that a shell could interpret.
     #[error(
-        "'{0}': an ssh user or host may hold only letters, digits and . _ - + @ : %; name it otherwise in ~/.ssh/config"
+        "'{0}': an ssh user or host may contain only letters, digits and . _ - + @ : % (for other names, add an alias to ~/.ssh/config)"
     )]
     Login(String),
-    /// A path that would mean something else to ssh or to the shell over there.
-    #[error("'{0}': the socket's path may hold only letters, digits and . _ - + @ /")]
+    /// The socket path contains characters that ssh or the remote shell could interpret.
+    #[error("'{0}': the socket path may contain only letters, digits and . _ - + @ /")]
     Path(String),
 }
 
@@ -98,12 +96,13 @@ impl FromStr for Endpoint {
 }
 
 impl Endpoint {
-    /// Reads an endpoint in any of the docker CLI's ways of writing one (docker/cli `opts/hosts.go`):
-    /// empty is the default socket, a bare path a socket, anything else without a scheme is TCP.
-    /// TCP means TLS if there are `files` for it.
+    /// Parses an endpoint in any format that the Docker CLI accepts (docker/cli `opts/hosts.go`).
+    ///
+    /// An empty string means the default socket, a bare path is a Unix socket, and anything else
+    /// without a scheme is TCP. TCP endpoints use TLS if `tls` is set.
     ///
     /// # Errors
-    /// What is wrong with it, in one line.
+    /// Fails if the endpoint is malformed or unsupported.
     pub fn parse(text: &str, tls: Option<&TlsFiles>) -> Result<Self, EndpointError> {
         let text = text.trim();
         if let Some(shown) = without_password(text) {
@@ -138,17 +137,17 @@ impl Endpoint {
         }
     }
 
-    /// The local engine's socket.
+    /// Returns the endpoint of the local engine's default socket.
     pub fn default_socket() -> Self {
         Self::Unix(DEFAULT_SOCKET.into())
     }
 
-    /// Whether anyone on the way may read and change what is said.
+    /// Returns true if the endpoint uses unencrypted TCP to another host.
     pub fn is_plain(&self) -> bool {
         matches!(self, Self::Tcp { host, .. } if !is_loopback(host))
     }
 
-    /// The same way to reach the engine of another host, as an offer; none if it is no host.
+    /// Returns a similar endpoint on `host` to suggest to the user, or `None` if `host` is invalid.
     pub fn on_host(&self, host: &str) -> Option<Self> {
         let host = Some(host).filter(|h| is_host(h))?.to_owned();
         Some(match self {
@@ -160,8 +159,8 @@ impl Endpoint {
     }
 }
 
-/// An endpoint as it may be shown, if there is a password in it. That may hold any character, so that all before the last
-/// `@` goes.
+/// Returns `text` with its credentials redacted, or `None` if it has no password. A password can
+/// contain any character, so everything between the scheme and the last `@` is removed.
 fn without_password(text: &str) -> Option<String> {
     let is_scheme = |at: &usize| text[..*at].chars().all(|c| c.is_ascii_alphanumeric());
     let (scheme, rest) = text.split_at(text.find("://").filter(is_scheme).map_or(0, |at| at + 3));
@@ -169,7 +168,7 @@ fn without_password(text: &str) -> Option<String> {
     let authority = rest.split('/').next().unwrap_or(rest);
     let has_password = match authority.rsplit_once('@') {
         Some((user, _)) => user.contains(':'),
-        // The path of a socket may have an `@` as well, behind a host or none.
+        // The `@` may be part of a socket path, which follows either a valid host or no host.
         None => authority.contains(':') && host_and_port(authority, "").is_err(),
     };
     has_password.then(|| format!("{scheme}…@{host}"))
@@ -179,7 +178,7 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// `[host][:port][/]`: the docker CLI fills in what is not given.
+/// Parses `[host][:port][/]`. As in the Docker CLI, both the host and the port are optional.
 fn tcp_address(rest: &str, text: &str) -> Result<(String, Option<u16>), EndpointError> {
     let address = rest.trim_end_matches('/');
     if address.contains('/') {
@@ -193,7 +192,7 @@ fn tcp_address(rest: &str, text: &str) -> Result<(String, Option<u16>), Endpoint
     }
 }
 
-/// `[user@]host[:port][/path]`. What could be taken for an option of ssh is refused.
+/// Parses `[user@]host[:port][/path]`, rejecting anything that ssh could mistake for an option.
 fn ssh_target(rest: &str, text: &str) -> Result<SshTarget, EndpointError> {
     let (authority, socket) = match rest.find('/') {
         Some(at) => (&rest[..at], Some(&rest[at..]).filter(|p| *p != "/")),
@@ -214,7 +213,7 @@ fn ssh_target(rest: &str, text: &str) -> Result<SshTarget, EndpointError> {
     Ok(SshTarget { user: user.map(str::to_owned), host, port, socket: socket.map(str::to_owned) })
 }
 
-/// `host`, `host:port`, `[::1]`, `[::1]:port`; `::1:2375` could mean two things and is refused.
+/// Parses `host`, `host:port`, `[::1]` or `[::1]:port`. Rejects the ambiguous `::1:2375`.
 fn host_and_port(part: &str, text: &str) -> Result<(String, Option<u16>), EndpointError> {
     let (host, port) = match part.strip_prefix('[') {
         Some(inner) => {
@@ -233,7 +232,7 @@ fn host_and_port(part: &str, text: &str) -> Result<(String, Option<u16>), Endpoi
         },
     };
     let odd = |c: char| c.is_whitespace() || c.is_control() || "[]@/?#\\".contains(c);
-    // The zone of a link-local address is written in a URL's way.
+    // The `%` before the zone of a link-local address is URL-encoded.
     let host = host.replace("%25", "%");
     if host.is_empty() || host.contains(odd) {
         return Err(EndpointError::Form(text.into()));
@@ -281,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_docker_host_may_hold() {
+    fn parses_docker_host_formats_and_rejects_invalid_ones() {
         for (text, shown) in [
             ("unix:///var/run/docker.sock", "unix:///var/run/docker.sock"),
             ("", "unix:///var/run/docker.sock"),
@@ -359,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_named_and_not_shown() {
+    fn password_is_rejected_and_redacted() {
         for (text, shown) in [
             ("ssh://u:secret@h", "ssh://…@h"),
             ("ssh://u:secret/secret@h:22/run/docker.sock", "ssh://…@h:22/run/docker.sock"),
@@ -382,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn offers_the_same_way_to_another_host() {
+    fn on_host_suggests_similar_endpoint_for_valid_hosts_only() {
         let offer = |text: &str| {
             let endpoint = text.parse::<Endpoint>().unwrap();
             assert_eq!(endpoint.on_host("m;reboot"), None);

@@ -1,8 +1,8 @@
-//! Connections to engines: the endpoints there are ([`choose()`]), the address of one ([`Endpoint`]), and
-//! a byte stream to it ([`Connector`]), over a local socket, TCP, TLS or the system's ssh.
+//! Connects to Docker Engines over a local socket, TCP, TLS or the system's `ssh`.
 //!
-//! One connector serves both our own HTTP client and bollard; nothing above this module knows which
-//! kind it talks over.
+//! [`choose()`] selects the clusters to open, an [`Endpoint`] is the address of one engine, and a
+//! [`Connector`] opens byte streams to it. skep's own HTTP client and bollard share the same
+//! connector, so the layers above this module don't depend on the transport.
 
 mod choose;
 mod connector;

@@ -1,4 +1,4 @@
-//! The endpoint of a node's engine: by the config's template, or as the manager itself is reached.
+//! Derives the endpoint of a node's engine from the config file or from the manager's endpoint.
 
 use super::{Endpoint, SshTarget, tls::TlsFiles};
 use crate::{
@@ -6,28 +6,27 @@ use crate::{
     text::is_host,
 };
 
-/// How the nodes of a cluster are reached.
+/// The node access settings of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeSettings {
-    /// The user's settings.
     pub config: NodesConfig,
     /// Certificates for `tcp://` endpoints of nodes.
     pub tls: Option<TlsFiles>,
 }
 
-/// A node as its managers know it. Written by the node: untrusted.
+/// A node's identity and address as listed by the managers. The node supplies these values, so they
+/// are untrusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeAddress {
-    /// Its ID.
     pub id: String,
-    /// Its host name.
     pub hostname: String,
-    /// Its address; empty if no manager knows one.
+    /// The node's IP address, or an empty string if it is unknown.
     pub addr: String,
 }
 
 impl NodeAddress {
-    /// A node with the raft address of a manager, which others use, and the address that it joined from.
+    /// Creates a node address. Prefers the host in `raft`, the address at which other nodes reach a
+    /// manager, and falls back to `joined`, the address that the node joined from.
     pub fn new(id: &str, hostname: &str, raft: Option<&str>, joined: &str) -> Self {
         let host = raft.and_then(|raft| raft.rsplit_once(':')).map(|(host, _)| host);
         let host = host.map(|host| host.trim_matches(['[', ']'])).filter(|host| is_host(host));
@@ -36,19 +35,18 @@ impl NodeAddress {
     }
 }
 
-/// The way to a node's engine.
+/// How to reach a node's engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRoute {
-    /// Its endpoint.
     pub endpoint: Endpoint,
-    /// Through the manager's own ssh connection.
+    /// Whether to tunnel through the manager's SSH connection.
     pub jump: bool,
 }
 
-/// The way to a node's engine, seen from the manager in use.
+/// Returns the route to a node's engine, given the endpoint of the current manager.
 ///
 /// # Errors
-/// Why there is none.
+/// Fails if the settings and the node's details don't produce a valid endpoint.
 pub fn node_route(
     settings: &NodeSettings,
     node: &NodeAddress,
@@ -78,7 +76,7 @@ fn is_ssh(endpoint: &Endpoint) -> bool {
     matches!(endpoint, Endpoint::Ssh(_))
 }
 
-/// The template for a node that is reached as its manager is.
+/// Returns an SSH template that reuses the manager's user and port.
 fn as_manager(manager: &SshTarget, node: &NodeAddress) -> String {
     let user = manager.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
     let port = manager.port.map(|port| format!(":{port}")).unwrap_or_default();
@@ -89,10 +87,11 @@ fn address_field(node: &NodeAddress) -> &'static str {
     if node.addr.is_empty() { "{hostname}" } else { "{addr}" }
 }
 
-/// The template with what the node says of itself: a host's name or address and nothing else.
+/// Fills in the placeholders of `template`. The node supplies the values, so each must be a valid
+/// hostname or IP address.
 fn fill(template: &str, node: &NodeAddress) -> Result<String, String> {
     let mut text = template.to_owned();
-    let named = ["host name", "address", "ID"];
+    let named = ["hostname", "address", "ID"];
     for ((field, value), name) in
         NODE_FIELDS.iter().zip([&node.hostname, &node.addr, &node.id]).zip(named)
     {
@@ -100,8 +99,8 @@ fn fill(template: &str, node: &NodeAddress) -> Result<String, String> {
             continue;
         }
         if !is_host(value) {
-            let said = if value.is_empty() { "is not known" } else { "is no host's" };
-            return Err(format!("the node's {name} {said}, and its ssh address is made of it"));
+            let said = if value.is_empty() { "is unknown" } else { "is not a valid host" };
+            return Err(format!("cannot build an ssh address: the node's {name} {said}"));
         }
         let bare = text.replace(&format!("[{field}]"), field);
         let value = if value.contains(':') { format!("[{value}]") } else { value.clone() };
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_config_goes_before_the_managers_own_way() {
+    fn config_overrides_route_derived_from_manager() {
         let ssh = "ssh://root@m1:2222/x.sock";
         for (config, manager, endpoint, jump) in [
             ("", ssh, "ssh://root@10.0.0.3:2222", true),
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_address_is_what_managers_use() {
+    fn node_address_prefers_valid_raft_address() {
         let addr = |raft, joined| NodeAddress::new("i", "h", raft, joined).addr;
         assert_eq!(addr(Some("10.0.0.3:2377"), "1.2.3.4"), "10.0.0.3");
         assert_eq!(addr(Some("[fe80::1]:2377"), ""), "fe80::1");
@@ -167,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_says_of_itself_never_reaches_a_shell() {
+    fn unsafe_node_names_and_addresses_are_rejected() {
         let settings = |config: &str| NodeSettings {
             config: toml::from_str(config).unwrap(),
             ..NodeSettings::default()

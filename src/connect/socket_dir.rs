@@ -1,4 +1,4 @@
-//! Directories for sockets of our own, and the program that holds an ssh master.
+//! Creates private directories for skep's sockets and locates skep's executable.
 
 use std::{
     fs::Metadata,
@@ -7,28 +7,30 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// This very program, also when its file was replaced by a newer one since it began.
+/// Returns a path to the running executable. On Linux, it stays valid if an upgrade replaces the
+/// file.
 pub(super) fn own_program() -> io::Result<PathBuf> {
     let running = Path::new("/proc/self/exe");
     if running.exists() { Ok(running.to_owned()) } else { std::env::current_exe() }
 }
 
-/// The longest name of a socket in it: ssh makes one with a suffix first, and renames it.
+/// The longest socket path below a base directory. ssh creates its control socket with a random
+/// suffix and then renames it.
 const LONGEST: &str = "/skep-12345678/ctl.1234567890123456";
-/// The beginning of a directory's name.
+/// The name prefix of every private directory.
 const PREFIX: &str = "skep-";
-/// Maximum length of a socket's path; some systems allow 108.
+/// Maximum length of a Unix socket path. Some systems allow 108 bytes.
 const SOCKET_PATH: usize = 103;
 
-/// A new directory that only we can enter, with a path short enough for a socket's name.
+/// Creates a directory that only the current user can access, with a path short enough for sockets.
 ///
 /// # Errors
-/// That there is no place for one.
+/// Fails if no suitable base directory is writable.
 pub fn private_dir() -> io::Result<PathBuf> {
     private_dir_in(bases())
 }
 
-/// Folders that [`private_dir`] has made for this user, by any skep.
+/// Returns the directories that any skep process has created for this user with [`private_dir`].
 pub fn private_dirs() -> Vec<PathBuf> {
     let mut bases: Vec<PathBuf> = bases().collect();
     bases.sort();
@@ -42,22 +44,24 @@ pub fn private_dirs() -> Vec<PathBuf> {
     ours.map(|entry| entry.path()).collect()
 }
 
-/// Places for them, the best first.
+/// Returns the candidate base directories in order of preference.
 fn bases() -> impl Iterator<Item = PathBuf> {
     let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
     runtime.into_iter().chain([std::env::temp_dir(), "/tmp".into()])
 }
 
-/// Whether a socket below it has a short enough path, which ssh neither expands nor splits.
+/// Returns true if socket paths below `base` are short enough and contain no characters that ssh
+/// would expand or split on.
 fn is_fit(base: &Path) -> bool {
     let path = base.as_os_str().as_encoded_bytes();
     path.len() + LONGEST.len() <= SOCKET_PATH && !path.iter().any(|byte| b"%$:".contains(byte))
 }
 
-/// Creates the folder in the first of these places where that is possible.
+/// Creates a private directory in the first usable base directory.
 fn private_dir_in(bases: impl Iterator<Item = PathBuf>) -> io::Result<PathBuf> {
     use std::os::unix::fs::DirBuilderExt;
-    let mut failed = io::Error::other("no place with a path short enough for a socket");
+    let mut failed =
+        io::Error::other("no temporary directory has a path short enough for a socket");
     for base in bases.filter(|base| is_fit(base)) {
         for _ in 0..10 {
             let name = std::iter::repeat_with(fastrand::alphanumeric).take(8).collect::<String>();
@@ -80,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_temporary_folder_too_long_for_a_socket_is_passed_over() {
+    fn private_dir_skips_unusable_base_directories() {
         let home = tempfile::tempdir().unwrap();
         let long = home.path().join("x".repeat(90));
         std::fs::create_dir(&long).unwrap();

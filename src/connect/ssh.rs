@@ -1,8 +1,8 @@
-//! SSH through the system's `ssh`: one master connection an endpoint, its channels shared by all
-//! that dial it.
+//! Connects through the system's `ssh`. Each endpoint has one ControlMaster, and all channels to
+//! that endpoint are multiplexed over it.
 //!
-//! The master is held by a small process of our own ([`super::ssh_holder`]), which ends it and removes its
-//! directory when skep is gone, however that went.
+//! A small helper process ([`super::ssh_holder`]) supervises the master. It stops the master and
+//! removes its directory when skep exits, even if skep crashes or is killed.
 
 use std::{
     io::{self, Write as _},
@@ -28,16 +28,17 @@ use super::{
 };
 use crate::text::{clean, quote};
 
-/// Time limit for a login without questions.
+/// Timeout for a non-interactive login.
 const LOGIN: Duration = Duration::from_secs(12);
-/// Time limit for an engine's first answer over a new channel.
+/// Timeout for the engine's first response on a new channel.
 const FIRST_WORD: Duration = Duration::from_secs(5);
-/// Time limit for a command over there, and the bytes of its output that are read.
+/// Timeout for a remote command.
 const COMMAND: Duration = Duration::from_secs(6);
+/// Maximum number of bytes read from each output stream of a remote command.
 const OUTPUT: u64 = 64 << 10;
-/// Commands under way at the same time in this process: each is a process here, and some over there.
+/// Limits concurrent remote commands. Each costs one local process and several remote ones.
 static COMMANDS: Semaphore = Semaphore::const_new(8);
-/// Lines of ssh's own words that are kept.
+/// Maximum number of lines captured from ssh's stderr.
 const WORDS: usize = 30;
 
 /// Options for a session that uses the ControlMaster and fails if the master is gone. Without
@@ -55,35 +56,35 @@ const THROUGH: [&str; 10] = [
     "RemoteCommand=none",
 ];
 
-/// Whether ssh may ask questions: it does so on the terminal, which the screen must not own then.
+/// Whether ssh may prompt the user. Prompts use the terminal, so the UI must release it first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SshPrompts {
-    /// Passphrases, passwords, unknown host keys.
+    /// Prompt for passphrases, passwords and unknown host keys.
     Terminal,
-    /// Nothing: what would need an answer fails.
+    /// Fail instead of prompting.
     Never,
 }
 
-/// Route of a channel to the engine.
+/// How a channel reaches the engine on the remote host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Route {
-    /// sshd connects to the socket itself.
+    /// sshd forwards the engine's Unix socket.
     Forward,
-    /// `docker system dial-stdio` over there, where sshd forwards no sockets.
+    /// Runs `docker system dial-stdio` on the remote host, for when sshd won't forward sockets.
     Stdio,
 }
 
-/// Why ssh got nowhere; one line.
+/// An SSH failure with a one-line message.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{said}")]
 pub struct SshError {
     said: String,
-    /// An answer at the terminal might help.
+    /// Whether an interactive login might succeed.
     pub answerable: bool,
 }
 
 impl SshError {
-    /// Whether sshd hung up on it for too many logins at once.
+    /// Returns true if sshd dropped the connection because of too many concurrent logins.
     pub fn is_busy(&self) -> bool {
         self.said.contains("kex_exchange_identification")
     }
@@ -95,21 +96,22 @@ impl From<SshError> for io::Error {
     }
 }
 
-/// One endpoint's ssh.
+/// The SSH connection to one endpoint.
 #[derive(Debug)]
 pub(super) struct Ssh {
     target: SshTarget,
-    /// Where it is a node's: who answers there was checked after the login, so there is one login only.
+    /// Set if the endpoint is a node. A node's identity is verified after login, so the connection
+    /// is never re-established automatically.
     node: Option<NodeLogin>,
     master: Mutex<Option<Master>>,
-    /// Decided with the first channel, and again only if it does not work any more.
+    /// Detected when the first channel opens, and detected again only if it stops working.
     route: watch::Sender<Option<Route>>,
 }
 
-/// The login at a node.
+/// Options for logging in to a node.
 #[derive(Clone, Debug)]
 pub(super) struct NodeLogin {
-    /// The manager through whose connection it goes; directly without one.
+    /// The manager to use as a jump host, or `None` to connect directly.
     pub manager: Option<Connector>,
 }
 
@@ -117,7 +119,7 @@ pub(super) struct NodeLogin {
 struct Master {
     dir: PathBuf,
     holder: Child,
-    /// Held open as long as the master is wanted.
+    /// The holder process stops the master when this pipe closes.
     _leash: Option<ChildStdin>,
 }
 
@@ -127,43 +129,43 @@ impl Master {
     }
 }
 
-/// A channel that is a process: `ssh … docker system dial-stdio`.
+/// A channel backed by an `ssh … docker system dial-stdio` process.
 #[derive(Debug)]
 pub struct Pipes {
-    /// Ended when this is dropped.
+    /// Killed on drop.
     child: Child,
     pub(super) stdin: ChildStdin,
     pub(super) stdout: ChildStdout,
 }
 
-/// A new channel.
+/// A byte stream to the engine over SSH.
 pub(super) enum Channel {
     Socket(UnixStream),
     Process(Box<Pipes>),
 }
 
 impl Ssh {
-    /// A connector that has not connected yet.
+    /// Creates the connection state without connecting.
     pub fn new(target: SshTarget, node: Option<NodeLogin>) -> Self {
         Self { target, node, master: Mutex::default(), route: watch::Sender::new(None) }
     }
 
-    /// Whether the master stands.
+    /// Returns true if the SSH ControlMaster is running.
     pub async fn is_logged_in(&self) -> bool {
         self.master.lock().await.as_mut().is_some_and(Master::is_alive)
     }
 
-    /// Runs a command over there; its output, also where it failed.
+    /// Runs a command on the remote host and returns its stdout, regardless of its exit status.
     pub async fn run(&self, command: &str) -> Result<String, SshError> {
         let (dir, _) = self.ready(SshPrompts::Never).await?;
         let _turn = COMMANDS.acquire().await;
         let mut ssh = self.through(&dir);
-        // Whatever the login shell is, it reads what stands between these quotes as one word.
+        // Quote the command so that any login shell passes it to `sh` as a single argument.
         ssh.arg("-T").args(self.address()).arg(format!("exec sh -c {}", quote(command)));
         ssh.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-        let mut child = ssh.spawn().map_err(|e| plain(format!("ssh can't be started: {e}")))?;
+        let mut child = ssh.spawn().map_err(|e| plain(format!("cannot start ssh: {e}")))?;
         let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
-            return Err(plain("ssh has no pipes".into()));
+            return Err(plain("cannot open pipes to ssh".into()));
         };
         let (mut stdout, mut stderr) = (stdout.take(OUTPUT), stderr.take(OUTPUT));
         let (mut said, mut words) = (Vec::new(), Vec::new());
@@ -173,21 +175,18 @@ impl Ssh {
             Ok(Ok(_)) if !said.is_empty() => Ok(String::from_utf8_lossy(&said).into_owned()),
             Ok(_) => {
                 let words = String::from_utf8_lossy(&words);
-                // What follows is the vain try to go there without the master.
+                // Use the first line. Later lines come from ssh's failed attempt to connect without
+                // the master.
                 let why = words.lines().map(str::trim).find(|line| !line.is_empty());
-                Err(plain(format!(
-                    "ssh runs no command there: {}",
-                    why.unwrap_or("it says nothing")
-                )))
+                Err(plain(format!("cannot run a command over ssh: {}", why.unwrap_or("no output"))))
             }
-            Err(_) => Err(plain(format!(
-                "the command did not end within {}",
-                crate::text::exact(COMMAND)
-            ))),
+            Err(_) => {
+                Err(plain(format!("the command timed out after {}", crate::text::exact(COMMAND))))
+            }
         }
     }
 
-    /// The way to the engine, once it is decided.
+    /// Returns the transport, or the generic [`Way::Ssh`] if the route hasn't been detected yet.
     pub fn way(&self) -> Way {
         match *self.route.borrow() {
             None => Way::Ssh,
@@ -196,18 +195,20 @@ impl Ssh {
         }
     }
 
-    /// Logs in if that is needed, and finds out how the engine is reached.
+    /// Logs in if necessary and detects the route to the engine.
     pub async fn log_in(&self, ask: SshPrompts) -> Result<(), SshError> {
         self.ready(ask).await.map(drop)
     }
 
-    /// A channel to the engine; logs in first if that is needed.
+    /// Opens a channel to the engine, logging in first if necessary.
     pub async fn dial(&self) -> Result<Channel, SshError> {
         let (dir, way) = self.ready(SshPrompts::Never).await?;
         match way {
             Route::Forward => {
                 let stream = UnixStream::connect(dir.join("engine")).await;
-                stream.map(Channel::Socket).map_err(|e| plain(format!("the forwarded socket: {e}")))
+                stream
+                    .map(Channel::Socket)
+                    .map_err(|e| plain(format!("cannot connect to the forwarded socket: {e}")))
             }
             Route::Stdio => {
                 self.spawn_stdio(&dir, Stdio::null()).map(|c| Channel::Process(Box::new(c)))
@@ -215,7 +216,7 @@ impl Ssh {
         }
     }
 
-    /// A master that is logged in: its directory, and how channels reach the engine.
+    /// Starts the master if necessary. Returns its socket directory and the route to the engine.
     async fn ready(&self, ask: SshPrompts) -> Result<(PathBuf, Route), SshError> {
         let mut held = self.master.lock().await;
         let alive = held.as_mut().is_some_and(Master::is_alive);
@@ -223,12 +224,12 @@ impl Ssh {
             return Err(plain("the ssh connection to the node was lost".into()));
         }
         if !alive {
-            // The old one's directory goes with its holder.
+            // Dropping the old master makes its holder process remove the directory.
             *held = None;
             let master = self.start(ask).await?;
             let dir = master.dir.clone();
             *held = Some(master);
-            // A new master forwards nothing yet.
+            // A new master has no forwards, so set up the socket forward again.
             let known = *self.route.borrow();
             if known == Some(Route::Forward) && !self.forward(&dir).await {
                 self.route.send_replace(None);
@@ -252,8 +253,8 @@ impl Ssh {
             SshPrompts::Terminal => "ask",
             SshPrompts::Never => "yes",
         };
-        let dir =
-            private_dir().map_err(|e| plain(format!("no directory for ssh's socket: {e}")))?;
+        let dir = private_dir()
+            .map_err(|e| plain(format!("cannot create a directory for the ssh socket: {e}")))?;
         let mut command = Command::new(own_program().map_err(|e| plain(e.to_string()))?);
         command.arg0("skep").arg(HOLD).arg(&dir);
         if ask == SshPrompts::Terminal {
@@ -261,7 +262,7 @@ impl Ssh {
         }
         command.arg("--").args(self.options(&dir));
         command.args(["-M", "-N", "-o", "ControlMaster=yes", "-o", "ControlPersist=no"]);
-        // A dead link is found after 4 + 4 + 4 seconds of silence.
+        // These settings detect a dead connection after 4 + 4 + 4 seconds of silence.
         command.args(["-o", "ServerAliveInterval=4", "-o", "ServerAliveCountMax=2"]);
         command.args(["-o", "ConnectTimeout=10", "-o", "ClearAllForwardings=yes"]);
         command.args(["-o", "RemoteCommand=none", "-o", "PermitLocalCommand=no"]);
@@ -277,7 +278,7 @@ impl Ssh {
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut holder = command.spawn().map_err(|e| {
             let _ = std::fs::remove_dir_all(&dir);
-            plain(format!("ssh can't be started: {e}"))
+            plain(format!("cannot start ssh: {e}"))
         })?;
         let leash = holder.stdin.take();
         let words = holder.stderr.take().map(|pipe| listen(pipe, ask));
@@ -285,7 +286,7 @@ impl Ssh {
         let socket = master.dir.join("ctl");
         let patience = if ask == SshPrompts::Terminal { Duration::from_secs(600) } else { LOGIN };
         let logged_in = async {
-            // ssh makes its control socket once it is logged in, and has no other way to say so.
+            // The control socket appearing is the only sign that ssh has logged in.
             while !socket.exists() {
                 tokio::time::sleep(Duration::from_millis(15)).await;
             }
@@ -301,13 +302,13 @@ impl Ssh {
             }
             () = logged_in => Ok(master),
             () = tokio::time::sleep(patience) => {
-                Err(plain(format!("no login within {}", crate::text::exact(patience))))
+                Err(plain(format!("login timed out after {}", crate::text::exact(patience))))
             }
         }
     }
 
-    /// Has ssh go through the manager's connection, if it is to. ssh writes an `exec` before it, so that no
-    /// shell stays beside it.
+    /// Returns the `ProxyCommand` option that tunnels through the manager's connection, if the
+    /// manager is the jump host. ssh prefixes the command with `exec`, so no shell stays running.
     async fn proxy(&self) -> Result<Option<String>, SshError> {
         let manager = self.node.as_ref().and_then(|node| node.manager.as_ref());
         let Some(manager) = manager.and_then(Connector::ssh) else { return Ok(None) };
@@ -317,14 +318,14 @@ impl Ssh {
         words.extend(THROUGH.map(str::to_owned));
         words.extend(manager.address());
         let line: Vec<String> = words.iter().map(|w| quote(w).replace('%', "%%")).collect();
-        // It comes before the host, as an option must.
+        // `-W` is an option, so it must come before the host.
         let (options, host) = line.split_at(line.len() - 2);
         let line = format!("{} -W '[%h]:%p' {}", options.join(" "), host.join(" "));
         Ok(Some(format!("ProxyCommand={line}")))
     }
 
-    /// Finds out what the other side allows: a forwarded socket is cheaper, `dial-stdio` needs only a
-    /// docker CLI over there.
+    /// Detects which route the remote host allows. A forwarded socket is cheaper, but `dial-stdio`
+    /// only needs the Docker CLI on the remote host.
     async fn decide(&self, dir: &Path) -> Result<Route, SshError> {
         if self.forward(dir).await
             && let Ok(stream) = UnixStream::connect(dir.join("engine")).await
@@ -349,9 +350,9 @@ impl Ssh {
         let said =
             said.lines().map(str::trim).filter(|l| !l.is_empty()).collect::<Vec<_>>().join("; ");
         Err(plain(format!(
-            "logged in, but no engine answers: {}; check the socket's path, and that {} may use docker there",
+            "logged in, but the engine did not respond: {}. Check the socket path and that {} can access Docker on that host",
             if said.is_empty() {
-                "not over the forwarded socket, nor over 'docker system dial-stdio'"
+                "tried socket forwarding and 'docker system dial-stdio'"
             } else {
                 &said
             },
@@ -359,7 +360,7 @@ impl Ssh {
         )))
     }
 
-    /// Has the master listen at a socket of ours for the one over there.
+    /// Asks the master to forward a local socket to the engine's socket. Returns true on success.
     async fn forward(&self, dir: &Path) -> bool {
         let remote = self.target.socket.as_deref().unwrap_or(DEFAULT_SOCKET);
         let forward = format!("{}:{remote}", dir.join("engine").display());
@@ -376,19 +377,19 @@ impl Ssh {
         let mut command = self.through(dir);
         command.arg("-T").args(self.address()).arg("docker");
         if let Some(socket) = &self.target.socket {
-            // Its characters were checked when it was read: the shell over there sees this.
+            // The remote shell interprets this path. Its characters were validated during parsing.
             command.arg("-H").arg(format!("unix://{socket}"));
         }
         command.args(["system", "dial-stdio"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr).kill_on_drop(true);
-        let mut child = command.spawn().map_err(|e| plain(format!("ssh can't be started: {e}")))?;
+        let mut child = command.spawn().map_err(|e| plain(format!("cannot start ssh: {e}")))?;
         match (child.stdin.take(), child.stdout.take()) {
             (Some(stdin), Some(stdout)) => Ok(Pipes { child, stdin, stdout }),
-            _ => Err(plain("ssh has no pipes".into())),
+            _ => Err(plain("cannot open pipes to ssh".into())),
         }
     }
 
-    /// An ssh that goes through the master, and nowhere at all if it is gone.
+    /// Builds an ssh command that uses the master and fails if the master is gone.
     fn through(&self, dir: &Path) -> Command {
         let mut command = Command::new("ssh");
         command.args(self.options(dir)).args(THROUGH);
@@ -416,7 +417,7 @@ fn plain(said: String) -> SshError {
     SshError { said, answerable: false }
 }
 
-/// Keeps what ssh says; while it may ask, the user sees it as well.
+/// Captures ssh's stderr. During an interactive login, also echoes it to the user.
 fn listen(pipe: tokio::process::ChildStderr, ask: SshPrompts) -> JoinHandle<Vec<String>> {
     tokio::spawn(async move {
         let mut lines = BufReader::new(pipe).lines();
@@ -434,7 +435,7 @@ fn listen(pipe: tokio::process::ChildStderr, ask: SshPrompts) -> JoinHandle<Vec<
     })
 }
 
-/// ssh's words as one line that says what to do.
+/// Turns ssh's stderr into a one-line error with a hint.
 fn explain(words: &[String], target: &SshTarget) -> SshError {
     let has = |needle: &str| words.iter().any(|w| w.contains(needle));
     let find =
@@ -449,7 +450,7 @@ fn explain(words: &[String], target: &SshTarget) -> SshError {
         let fix =
             find("ssh-keygen -f").unwrap_or_else(|| format!("ssh-keygen -R '{}'", target.host));
         return plain(format!(
-            "the host key HAS CHANGED: someone may be listening in. If you know why it changed: {fix}, then {login}"
+            "the host key HAS CHANGED. Someone may be intercepting the connection. If you expected this, run {fix}, then {login}"
         ));
     }
     if has("Host key verification failed") || has("host key is known for") {
@@ -458,9 +459,7 @@ fn explain(words: &[String], target: &SshTarget) -> SshError {
         let which = which.and_then(|w| Some(format!(" ({})", w.split(" and you have ").next()?)));
         let which = which.unwrap_or_default();
         return SshError {
-            said: format!(
-                "the host key is not known{which}: run '{login}' once and compare its fingerprint"
-            ),
+            said: format!("unknown host key{which}. Run '{login}' once and verify the fingerprint"),
             answerable: true,
         };
     }
@@ -470,12 +469,12 @@ fn explain(words: &[String], target: &SshTarget) -> SshError {
             answerable: true,
         };
     }
-    // The last line is the reason, those before it tell of the way there.
+    // The last line holds the error. Earlier lines only report progress.
     let said = words.iter().rev().map(|w| w.trim()).find(|w| !w.is_empty());
-    plain(said.map_or_else(|| format!("ssh ended without a word; try '{login}'"), str::to_owned))
+    plain(said.map_or_else(|| format!("ssh exited without output. Try '{login}'"), str::to_owned))
 }
 
-/// Whether an engine answers over this stream.
+/// Returns true if a ping sent over `stream` gets an HTTP response.
 async fn answers(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite) -> bool {
     tokio::pin!(stream);
     let ping = async {

@@ -1,5 +1,5 @@
-//! The process that holds an ssh master for skep: it ends the master and removes its directory when
-//! skep lets go of the pipe between them, which happens also when skep is killed.
+//! The helper process that supervises an SSH ControlMaster. It stops the master and removes its
+//! directory when the pipe from skep closes, which also happens if skep is killed.
 
 use std::{ffi::OsString, io, os::fd::AsFd, path::Path, process::Stdio, time::Duration};
 
@@ -10,14 +10,16 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
-/// The word after which these arguments stand: a directory, perhaps `--terminal`, `--`, and ssh's own.
+/// The hidden subcommand that starts the helper: `hold-ssh DIR [--terminal] -- SSH_ARGS...`.
 pub(super) const HOLD: &str = "hold-ssh";
 
-/// Time limit for ssh to end by itself.
+/// How long ssh has to exit after SIGTERM before it is killed.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// Does this process's work, if it was started to hold a master; returns its exit code. One runs for each
-/// connection, so it is done before anything that costs memory, as reading a command line does.
+/// Runs the helper and returns its exit code, or returns `None` if `args` don't select the helper.
+///
+/// There is one helper per connection, so call this before anything that uses much memory, such as
+/// parsing the command line.
 pub fn hold_ssh(args: impl Iterator<Item = OsString>) -> Option<u8> {
     let mut args = args.skip(1);
     args.next().filter(|word| word == HOLD)?;
@@ -28,12 +30,12 @@ pub fn hold_ssh(args: impl Iterator<Item = OsString>) -> Option<u8> {
     Some(runtime.block_on(hold(Path::new(&dir), is_asking, &args)))
 }
 
-/// Runs `ssh` with these arguments until it ends or skep is gone. Returns ssh's exit code.
+/// Runs `ssh` with `args` until either ssh or skep exits. Returns ssh's exit code.
 async fn hold(dir: &Path, terminal: bool, args: &[OsString]) -> u8 {
     let mut command = Command::new("ssh");
     command.args(args).stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true);
     if !terminal {
-        // Without a terminal of its own neither ssh nor a jump host's ssh can ask on the screen.
+        // Detach from the terminal so that ssh and its jump hosts can't prompt over the UI.
         let _ = rustix::process::setsid();
         command.env("SSH_ASKPASS_REQUIRE", "never");
     }
@@ -41,7 +43,7 @@ async fn hold(dir: &Path, terminal: bool, args: &[OsString]) -> u8 {
         Ok(child) => held(child).await,
         Err(error) => {
             use std::io::Write;
-            let _ = writeln!(std::io::stderr(), "ssh can't be started: {error}");
+            let _ = writeln!(std::io::stderr(), "cannot start ssh: {error}");
             127
         }
     };
@@ -49,7 +51,7 @@ async fn hold(dir: &Path, terminal: bool, args: &[OsString]) -> u8 {
     code
 }
 
-/// The pipe from skep. Read by no thread of its own.
+/// Opens stdin, the pipe from skep, for async reads that don't need a dedicated thread.
 fn leash() -> io::Result<pipe::Receiver> {
     pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)
 }

@@ -1,4 +1,5 @@
-//! TLS as the docker CLI does it: `ca.pem`, `cert.pem` and `key.pem` in one directory.
+//! TLS support. Like the Docker CLI, it reads `ca.pem`, `cert.pem` and `key.pem` from one
+//! directory.
 
 use std::{
     io,
@@ -20,30 +21,30 @@ use tokio::{
 };
 use tokio_rustls::client::TlsStream;
 
-/// Where the material for an endpoint lies, and whether the engine must prove who it is.
+/// The TLS settings of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TlsFiles {
-    /// The directory; without one, the system's authorities and no certificate of ours.
+    /// The certificate directory. If `None`, skep uses the system's CAs and no client certificate.
     pub dir: Option<PathBuf>,
-    /// Check the engine's certificate.
+    /// Whether to verify the engine's certificate.
     pub verify: bool,
 }
 
 impl TlsFiles {
-    /// The system's authorities, and no certificate of ours.
+    /// Uses the system's CAs and no client certificate.
     pub fn system() -> Self {
         Self { dir: None, verify: true }
     }
 
-    /// The three files in `dir`, each of which may be absent.
+    /// Uses `ca.pem`, `cert.pem` and `key.pem` in `dir`. The files are optional.
     pub fn in_dir(dir: impl Into<PathBuf>, verify: bool) -> Self {
         Self { dir: Some(dir.into()), verify }
     }
 
-    /// Reads the files.
+    /// Builds a client configuration from the certificate files.
     ///
     /// # Errors
-    /// Which file is wrong, and how.
+    /// Returns a message that names the missing or invalid file.
     pub(super) fn load(&self) -> Result<Arc<ClientConfig>, String> {
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -58,7 +59,7 @@ impl TlsFiles {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => builder
                 .with_client_auth_cert(chain, key)
-                .map_err(|e| format!("cert.pem and key.pem can't be used: {e}"))?,
+                .map_err(|e| format!("cannot use cert.pem and key.pem: {e}"))?,
         };
         Ok(Arc::new(config))
     }
@@ -71,14 +72,17 @@ impl TlsFiles {
         let mut roots = RootCertStore::empty();
         let Some(path) = self.file("ca.pem") else {
             if let Some(dir) = self.dir.as_deref().filter(|dir| !dir.is_dir()) {
-                return Err(format!("there is no folder {} with ca.pem", dir.display()));
+                return Err(format!(
+                    "cannot read ca.pem: directory {} does not exist",
+                    dir.display()
+                ));
             }
             let system = rustls_native_certs::load_native_certs();
             roots.add_parsable_certificates(system.certs);
             if roots.is_empty() {
                 let dir = self.dir.as_deref().unwrap_or(Path::new("."));
                 return Err(format!(
-                    "there is no {} and the system has no authorities either",
+                    "{} is missing and the system has no CA certificates",
                     dir.join("ca.pem").display()
                 ));
             }
@@ -113,25 +117,25 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let certs: Result<Vec<_>, _> =
         CertificateDer::pem_file_iter(path).map_err(|e| wrong(&e))?.collect();
     let certs = certs.map_err(|e| wrong(&e))?;
-    if certs.is_empty() { Err(wrong(&"no certificate in it")) } else { Ok(certs) }
+    if certs.is_empty() { Err(wrong(&"no certificates found")) } else { Ok(certs) }
 }
 
-/// The TLS error of a connection in words, if there is one.
+/// Returns a user-facing message if `error` wraps a TLS error.
 pub fn trouble(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
         rustls::Error::InvalidCertificate(why) => match why {
             CertificateError::UnknownIssuer => {
-                "the engine's certificate is signed by none of our authorities; is ca.pem there, and the one of this engine?".into()
+                "the engine's certificate is signed by an unknown CA. Check that ca.pem exists and matches this engine".into()
             }
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
                 "the engine's certificate has expired; renew it on that node".into()
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-                "the engine's certificate is not valid yet; is a clock wrong?".into()
+                "the engine's certificate is not valid yet. Check the clocks on both hosts".into()
             }
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-                "the engine's certificate is for another name; use the name it was made for".into()
+                "the engine's certificate does not match this hostname. Use the name it was issued for".into()
             }
             why => format!("the engine's certificate can't be trusted: {why:?}"),
         },
@@ -139,26 +143,26 @@ pub fn trouble(error: &io::Error) -> Option<String> {
             use rustls::AlertDescription as Alert;
             match alert {
                 Alert::CertificateRequired => {
-                    "the engine requires a client certificate; put cert.pem and key.pem beside ca.pem".into()
+                    "the engine requires a client certificate. Put cert.pem and key.pem next to ca.pem".into()
                 }
-                Alert::CertificateExpired => "the engine says that our certificate has expired; renew cert.pem".into(),
+                Alert::CertificateExpired => "the client certificate has expired. Renew cert.pem".into(),
                 Alert::BadCertificate | Alert::UnknownCA | Alert::CertificateUnknown | Alert::DecryptError => {
-                    "the engine does not accept our certificate; is cert.pem signed by its authority, and not expired?".into()
+                    "the engine rejected the client certificate. Check that cert.pem is signed by the engine's CA and has not expired".into()
                 }
-                alert => format!("the engine ended the handshake: {alert:?}"),
+                alert => format!("the engine aborted the handshake: {alert:?}"),
             }
         }
-        rustls::Error::InvalidMessage(_) => "this port does not speak TLS; is it the plain one?".into(),
+        rustls::Error::InvalidMessage(_) => "this port does not use TLS. It may be the plain TCP port".into(),
         other => other.to_string(),
     })
 }
 
-/// The engine's objection to our connection.
+/// The most recent TLS error, shared between a connector and its streams.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Objection(Arc<Mutex<Option<String>>>);
 
 impl Objection {
-    /// The message; taken once.
+    /// Takes the error message, leaving `None` in its place.
     pub fn take(&self) -> Option<String> {
         self.0.lock().ok()?.take()
     }
@@ -170,9 +174,11 @@ impl Objection {
     }
 }
 
-/// A TLS connection that keeps what the engine had against it. With TLS 1.3 an engine judges our
-/// certificate when the handshake is over for us; if that is heard before the first request is sent,
-/// HTTP knows only that the connection is gone.
+/// A TLS stream that records TLS errors from reads.
+///
+/// With TLS 1.3, the engine checks the client certificate after the client has finished its
+/// handshake. If the rejection arrives before the first request is sent, the HTTP client only
+/// reports a closed connection.
 #[derive(Debug)]
 pub struct Judged {
     pub(super) stream: TlsStream<TcpStream>,
@@ -199,7 +205,7 @@ impl Judged {
     }
 }
 
-/// For contexts made with `skip-tls-verify`: encrypts, and asks nobody's name.
+/// A verifier that accepts any server certificate, for contexts with `skip-tls-verify`.
 #[derive(Debug)]
 struct Unverified(Arc<CryptoProvider>);
 

@@ -1,30 +1,30 @@
-//! Ways to an engine.
+//! The transports that carry requests to an engine.
 
 use std::fmt;
 
-/// The way to an engine, as far as it is known.
+/// The transport used to reach an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// A socket of this machine.
+    /// A Unix socket on this machine.
     Local,
-    /// Over ssh; how on the other side is not decided yet.
+    /// SSH, before the route to the remote socket has been detected.
     Ssh,
-    /// sshd connects to the socket itself.
+    /// SSH with the engine's socket forwarded by sshd.
     SshSocket,
-    /// `docker system dial-stdio` over there.
+    /// SSH running `docker system dial-stdio` on the remote host.
     SshStdio,
     /// TCP with TLS.
     Tls,
-    /// Encrypted, but nobody checks who answers.
+    /// TLS without verification of the server's certificate.
     TlsUnverified,
-    /// TCP that does not leave this machine.
+    /// Unencrypted TCP to a loopback address.
     TcpLocal,
-    /// TCP that anyone on the way may read and change.
+    /// Unencrypted TCP to another host. Anyone on the network path can read or modify the traffic.
     TcpPlain,
 }
 
 impl Way {
-    /// Whether nobody on the way can read what is said, or answer in the engine's place.
+    /// Returns true if the transport protects against eavesdropping and impersonation.
     pub fn is_safe(self) -> bool {
         !matches!(self, Self::TlsUnverified | Self::TcpPlain)
     }
@@ -38,7 +38,7 @@ impl Way {
             Self::Tls => "TLS",
             Self::TlsUnverified => "TLS, not verified",
             Self::TcpLocal => "plain tcp",
-            Self::TcpPlain => "plain tcp, readable by anyone on the way",
+            Self::TcpPlain => "plain tcp, readable by anyone in transit",
         }
     }
 }
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_warning_is_in_the_words_of_what_is_not_safe() {
+    fn insecure_transport_labels_include_a_warning() {
         for (way, warning) in [
             (Way::TlsUnverified, Some("not verified")),
             (Way::TcpPlain, Some("readable by anyone")),
