@@ -1,24 +1,24 @@
-//! Colours: how many a terminal has, how they are written, how far apart they are.
+//! Detects the terminal's color depth, and parses and converts colors.
 
 use ratatui::style::{Color, Modifier, Style};
 use serde::Deserialize;
 
-/// Number of colours of the terminal.
+/// The range of colors that a terminal supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Depth {
-    /// None, or NO_COLOR.
+    /// No color support, or `NO_COLOR` is set.
     #[default]
     Mono,
-    /// The terminal's own palette.
+    /// The terminal's 16-color palette.
     Ansi16,
-    /// The xterm cube.
+    /// The xterm 256-color palette.
     Ansi256,
-    /// 24 bits.
+    /// 24-bit color.
     True,
 }
 
 impl Depth {
-    /// Detects the depth of stdout's terminal; NO_COLOR is obeyed.
+    /// Detects the color depth of the terminal on stdout. Respects `NO_COLOR`.
     pub fn detect() -> Self {
         if std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty()) {
             return Self::Mono;
@@ -32,23 +32,22 @@ impl Depth {
     }
 }
 
-/// Colours of the terminal.
+/// The terminal's color depth and background brightness.
 #[derive(Clone, Copy, Debug)]
 pub struct TerminalColours {
-    /// Number of colours.
     pub depth: Depth,
-    /// Whether its background is dark, if it told.
+    /// Whether the background is dark, or `None` if the terminal didn't report it.
     pub dark: Option<bool>,
 }
 
 impl TerminalColours {
-    /// The theme that suits it.
+    /// Returns the name of the default theme for the terminal's background.
     pub fn theme(self) -> &'static str {
         if self.dark == Some(false) { "light" } else { "dark" }
     }
 }
 
-/// `#rrggbb`.
+/// An RGB color, written as `#rrggbb`.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct Hex(pub u8, pub u8, pub u8);
@@ -56,7 +55,7 @@ pub(super) struct Hex(pub u8, pub u8, pub u8);
 impl TryFrom<String> for Hex {
     type Error = String;
     fn try_from(text: String) -> Result<Self, String> {
-        let wrong = || format!("'{text}' is no colour: write #rrggbb");
+        let wrong = || format!("invalid color '{text}'. Use #rrggbb");
         let hex =
             text.strip_prefix('#').filter(|h| h.len() == 6 && h.is_ascii()).ok_or_else(wrong)?;
         let part = |i: usize| u8::from_str_radix(&hex[i..i + 2], 16).map_err(|_| wrong());
@@ -64,7 +63,7 @@ impl TryFrom<String> for Hex {
     }
 }
 
-/// One of the terminal's sixteen.
+/// One of the 16 ANSI colors, written by name.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct Name(pub Color);
@@ -90,19 +89,19 @@ impl TryFrom<String> for Name {
             "bright-magenta" => Color::LightMagenta,
             "bright-cyan" => Color::LightCyan,
             "bright-white" => Color::White,
-            other => return Err(format!("'{other}' is none of the 16 colours")),
+            other => return Err(format!("'{other}' is not one of the 16 ANSI color names")),
         };
         Ok(Self(color))
     }
 }
 
-/// The colour of a terminal of 256 that comes nearest.
+/// Returns the index of the closest color in the xterm 256-color palette.
 pub fn nearest(r: u8, g: u8, b: u8) -> u8 {
     anstyle_lossy::rgb_to_xterm(anstyle::RgbColor(r, g, b)).0
 }
 
 impl Hex {
-    /// The colour on a terminal of a depth, if it can show it.
+    /// Converts the color for a terminal with `depth`. Returns `None` below 256 colors.
     pub(super) fn at(self, depth: Depth) -> Option<Color> {
         let Self(r, g, b) = self;
         match depth {
@@ -112,17 +111,17 @@ impl Hex {
         }
     }
 
-    /// Whether light letters are read on it rather than dark ones.
+    /// Returns true if light text is more readable on this color than dark text.
     pub(super) fn is_dark(self) -> bool {
         let Self(r, g, b) = self;
         u32::from(r) * 299 + u32::from(g) * 587 + u32::from(b) * 114 <= 140_000
     }
 }
 
-/// Style of a cluster's name in its colour: one of the sixteen by name, or `#rrggbb`.
+/// Returns the style of a cluster's name badge.
 ///
 /// # Errors
-/// It is neither.
+/// Fails if `colour` is neither an ANSI color name nor `#rrggbb`.
 pub fn badge(colour: &str, depth: Depth) -> Result<Style, String> {
     let mut style = Style::new().add_modifier(Modifier::BOLD);
     if colour.starts_with('#') {

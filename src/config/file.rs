@@ -1,5 +1,7 @@
-//! The config file: TOML in the platform's config directory. A key skep does not know is an error,
-//! named with its line: a mistyped `read_only` must not silently give write access.
+//! Loads the TOML config file from the platform's config directory.
+//!
+//! Unknown keys are errors, reported with their line number, so that a misspelled `read_only` can't
+//! silently leave write access enabled.
 
 use std::{
     io::Read,
@@ -12,63 +14,57 @@ use serde::Deserialize;
 use super::{keys::KeyConfig, nodes::NodesConfig, triage::TriageConfig};
 use crate::text::quote;
 
-/// The settings of the file. Flags override them.
+/// The contents of the config file. Command-line flags override these settings.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConfigFile {
     /// Endpoints, as with `-H`.
     pub hosts: Vec<String>,
-    /// Clusters by name.
+    /// Named clusters.
     #[serde(rename = "cluster")]
     pub clusters: Vec<ClusterConfig>,
-    /// Never write.
+    /// Disables all changes.
     pub read_only: bool,
-    /// The share of a manager's time that watching may use, in percent.
+    /// The maximum percentage of a manager's time that polling may use.
     pub budget: Option<f64>,
-    /// Ask for less and draw less often, for the slowest links.
+    /// Requests less data and redraws less often, for very slow connections.
     pub low_bandwidth: bool,
-    /// Theme name.
     pub theme: Option<String>,
-    /// View to begin with: `services`, `nodes`, …
+    /// The initial view, such as `services` or `nodes`.
     pub view: Option<String>,
-    /// Thresholds of problems.
+    /// Thresholds for reporting problems.
     pub triage: TriageConfig,
-    /// Keys of actions, instead of their own.
+    /// Custom key bindings.
     pub keys: KeyConfig,
-    /// Settings for reaching nodes, for all clusters.
+    /// Node access settings for all clusters.
     pub nodes: NodesConfig,
-    /// Careful rollouts.
     pub rollout: RolloutConfig,
-    /// The wall.
     pub wall: WallConfig,
-    /// Things that are remembered.
     pub history: HistoryConfig,
-    /// Draw nothing but ASCII.
+    /// Draws only ASCII characters.
     pub ascii: bool,
-    /// The corners of the panes.
     pub borders: Borders,
-    /// Leave the mouse to the terminal.
+    /// Disables mouse capture.
     pub no_mouse: bool,
-    /// The keys of JSON log lines to show beside level and message; all if empty.
+    /// The keys of JSON log lines to show in addition to the level and message. Empty means all.
     pub log_keys: Vec<String>,
 }
 
-/// The corners of the panes.
+/// The corner style of pane borders.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum Borders {
-    /// Round.
     #[default]
     Rounded,
-    /// Square, as every font has them.
+    /// Square corners, which every font supports.
     Plain,
 }
 
-/// Settings of careful rollouts.
+/// Settings for canary rollouts.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(default, deny_unknown_fields)]
 pub struct RolloutConfig {
-    /// Time for which each new task is watched before the next is replaced.
+    /// How long each new task is monitored before the next task is replaced.
     #[serde(deserialize_with = "super::triage::duration")]
     pub watch: std::time::Duration,
 }
@@ -79,16 +75,16 @@ impl Default for RolloutConfig {
     }
 }
 
-/// Settings of the wall.
+/// Settings for the wall display.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 #[serde(default, deny_unknown_fields)]
 pub struct WallConfig {
-    /// A page stays for so long.
+    /// How long each page is shown.
     #[serde(deserialize_with = "super::triage::duration")]
     pub turn: std::time::Duration,
-    /// Ring the terminal's bell at a new critical finding.
+    /// Rings the terminal bell on a new critical finding.
     pub bell: bool,
-    /// Run this then: a program and its arguments.
+    /// A program and its arguments to run on a new critical finding.
     pub on_critical: Vec<String>,
 }
 
@@ -99,11 +95,11 @@ impl Default for WallConfig {
     }
 }
 
-/// Settings of what is remembered.
+/// Settings for stored history.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 #[serde(default, deny_unknown_fields)]
 pub struct HistoryConfig {
-    /// Keep the specs of services, to go back to.
+    /// Stores previous service specs for rollbacks.
     pub specs: bool,
 }
 
@@ -113,51 +109,50 @@ impl Default for HistoryConfig {
     }
 }
 
-/// A cluster the user gave a name.
+/// A named cluster in the config file.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterConfig {
-    /// Its name.
     pub name: String,
-    /// Its managers, as with `-H`.
+    /// Manager endpoints, in the same format as `-H`.
     #[serde(default)]
     pub endpoints: Vec<String>,
-    /// Its managers, as Docker contexts.
+    /// Docker contexts that point to the cluster's managers.
     #[serde(default)]
     pub contexts: Vec<String>,
-    /// Never write to it.
+    /// Disables all changes to the cluster.
     #[serde(default)]
     pub read_only: bool,
-    /// A banner, and every plan confirmed by typing.
+    /// Shows a banner and requires typed confirmation for every plan.
     #[serde(default)]
     pub production: bool,
-    /// Its colour: one of the terminal's sixteen by name, or `#rrggbb`.
+    /// The badge color, as one of the 16 ANSI color names or `#rrggbb`.
     #[serde(default, alias = "color")]
     pub colour: Option<String>,
-    /// Where `ca.pem`, `cert.pem` and `key.pem` for its `tcp://` endpoints lie.
+    /// The directory with `ca.pem`, `cert.pem` and `key.pem` for `tcp://` endpoints.
     #[serde(default)]
     pub tls_dir: Option<PathBuf>,
-    /// Encrypt, but do not check who answers.
+    /// Encrypts the connection without verifying the engine's certificate.
     #[serde(default)]
     pub tls_skip_verify: bool,
-    /// Settings for reaching its nodes.
+    /// Node access settings for this cluster.
     #[serde(default)]
     pub nodes: NodesConfig,
 }
 
-/// A config file to begin with, every line of it explained.
+/// An annotated example config file.
 pub const EXAMPLE: &str = include_str!("example.toml");
 
-/// Why a config file can't be used; one line.
-#[allow(missing_docs, reason = "the text of each says what its fields are")]
+/// An error from loading the config file, with a one-line message.
+#[allow(missing_docs, reason = "the error messages explain the fields")]
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The named file can't be read.
+    /// The file can't be read.
     #[error("config {path}: {why}")]
     Read { path: String, why: std::io::Error },
-    /// Others may write what it has run, or where it has skep log in.
+    /// The file configures a command or node logins, and other users can modify it.
     #[error(
-        "config {path}: it has {does}, and others may write {what}: chmod go-w {what}, which must be yours or root's"
+        "config {path}: {does} is not allowed while other users can write to {what}. Run chmod go-w {what} and make sure you or root own it"
     )]
     Open { path: String, does: &'static str, what: String },
     /// The file can't be parsed.
@@ -166,10 +161,12 @@ pub enum ConfigError {
 }
 
 impl ConfigFile {
-    /// Reads `path`, or the default one, which need not exist.
+    /// Loads the config from `path`, or from the default location if `path` is `None`. The default
+    /// file doesn't have to exist.
     ///
     /// # Errors
-    /// One line, with the file's own line.
+    /// Fails if the file is unreadable or invalid, or if it has sensitive settings and other users
+    /// can modify it.
     pub fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
         let Some(file) = path.map(Path::to_owned).or_else(default_path) else {
             return Ok(Self::default());
@@ -192,21 +189,21 @@ impl ConfigFile {
         }
     }
 
-    /// A setting by which it does more than choose and show, in words.
+    /// Returns the name of a configured setting that runs commands or logs in to hosts, if any.
     fn reaches_out(&self) -> Option<&'static str> {
         if !self.wall.on_critical.is_empty() {
-            Some("on_critical run a command")
+            Some("on_critical")
         } else if self.nodes.is_set() || self.clusters.iter().any(|one| one.nodes.is_set()) {
-            Some("settings of how nodes are logged in to")
+            Some("configuring node access")
         } else {
             None
         }
     }
 
-    /// Reads its text.
+    /// Parses the text of a config file.
     ///
     /// # Errors
-    /// What is wrong in one line, and in which line of the text.
+    /// Returns the line number and a one-line message.
     pub fn parse(text: &str) -> Result<Self, (usize, String)> {
         let mut file: Self = toml::from_str(text).map_err(|e| line_of(text, &e))?;
         file.keys.count_lines(|at| line_at(text, at));
@@ -214,23 +211,27 @@ impl ConfigFile {
     }
 }
 
-/// A config has some hundred lines.
+/// Maximum config file size. A typical file has only a few hundred lines.
 const LARGEST: u64 = 1 << 20;
 
-/// A file's text, and what others may write of it: the file, or the folder, where they may put another
-/// one in its place. A file that somebody named may be a pipe, one in the usual place would be waited for.
+/// Reads a config file. Also returns the path of the file or its directory if other users can write
+/// to it, since a writable directory lets them replace the file.
+///
+/// An explicitly named file may be a pipe. A pipe at the default location is rejected, because
+/// opening it would block.
 fn read(file: &Path, is_named: bool) -> std::io::Result<(String, Option<PathBuf>)> {
     if !is_named && file.metadata()?.file_type().is_fifo() {
-        return Err(std::io::Error::other("it is a pipe, not a file"));
+        return Err(std::io::Error::other("expected a file, found a pipe"));
     }
     let mut opened = std::fs::File::open(file)?;
     let us = rustix::process::geteuid().as_raw();
     let is_strange = |about: &std::fs::Metadata| ![0, us].contains(&about.uid());
     let about = opened.metadata()?;
-    // A pipe from another program is ours as well.
+    // Only check the owner of regular files. A pipe from another program counts as the user's own.
     let is_open = about.mode() & 0o022 != 0 || (about.is_file() && is_strange(&about));
     let mut open = is_open.then(|| file.to_owned());
-    // A pipe is in no folder. Where everyone may write and the sticky bit is set, what is ours stays ours.
+    // An anonymous pipe has no directory. In a world-writable directory with the sticky bit set,
+    // other users can't replace the file.
     if let Some(dir) = file.canonicalize().ok().as_deref().and_then(Path::parent) {
         let about = dir.metadata()?;
         let is_open =
@@ -240,7 +241,7 @@ fn read(file: &Path, is_named: bool) -> std::io::Result<(String, Option<PathBuf>
     let mut text = String::new();
     opened.by_ref().take(LARGEST + 1).read_to_string(&mut text)?;
     if text.len() as u64 > LARGEST {
-        return Err(std::io::Error::other("it is larger than 1 MiB"));
+        return Err(std::io::Error::other("the file is larger than 1 MiB"));
     }
     Ok((text, open))
 }
@@ -249,7 +250,7 @@ fn line_at(text: &str, at: usize) -> usize {
     text.bytes().take(at).filter(|b| *b == b'\n').count() + 1
 }
 
-/// The line of an error, and its message as one line.
+/// Returns the line number of a TOML error and its message on a single line.
 pub(super) fn line_of(text: &str, error: &toml::de::Error) -> (usize, String) {
     let line = line_at(text, error.span().map_or(0, |s| s.start));
     (line, error.message().replace('\n', " "))
@@ -259,17 +260,17 @@ fn dirs() -> Option<directories::ProjectDirs> {
     directories::ProjectDirs::from("", "", "skep")
 }
 
-/// `~/.config/skep/config.toml` or the platform's like.
+/// Returns `~/.config/skep/config.toml` or the platform's equivalent.
 pub fn default_path() -> Option<PathBuf> {
     Some(dirs()?.config_dir().join("config.toml"))
 }
 
-/// Where the user's own themes are: beside the config file.
+/// Returns the directory for user themes, which is next to the default config file.
 pub fn themes_dir() -> Option<PathBuf> {
     Some(dirs()?.config_dir().join("themes"))
 }
 
-/// Where the log and the audit file are kept.
+/// Returns the directory that holds the log and the audit file.
 pub fn state_dir() -> PathBuf {
     dirs()
         .and_then(|d| {
@@ -285,20 +286,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_key_is_named_with_its_line() {
+    fn parse_errors_include_line_number() {
         let (line, why) = ConfigFile::parse("theme = \"dark\"\n\nread_onli = true\n").unwrap_err();
         assert_eq!(line, 3);
         assert!(why.contains("read_onli") && why.contains("read_only"), "{why}");
         for (text, says) in [
             ("[triage]\nignore = [\"no-such-rule\"]", "no-such-rule"),
-            ("[triage]\ngrace = \"soon\"", "no duration"),
+            ("[triage]\ngrace = \"soon\"", "invalid duration"),
         ] {
             let (line, why) = ConfigFile::parse(text).unwrap_err();
             assert!(line == 2 && why.contains(says), "{line} {why}");
         }
         for text in ["full_percent = 9223372036854775807", "flaps = 0", "loop_failures = 2000"] {
             let (line, why) = ConfigFile::parse(&format!("[triage]\n{text}")).unwrap_err();
-            assert!(line == 2 && why.contains("write 1 to 1"), "{line:?} {why}");
+            assert!(line == 2 && why.contains("from 1 to 1"), "{line:?} {why}");
         }
         let (line, _) = ConfigFile::parse("hosts = 3").unwrap_err();
         assert_eq!(line, 1);
@@ -311,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pipe_in_the_usual_place_is_not_waited_for() {
+    fn pipe_at_default_path_is_rejected_without_blocking() {
         let dir = tempfile::tempdir().unwrap();
         let pipe = dir.path().join("config.toml");
         let kind = rustix::fs::FileType::Fifo;
@@ -320,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_others_may_write_is_not_run() {
+    fn sensitive_settings_are_rejected_if_other_users_can_write_them() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("config.toml");
         let load = |text: &str, dir_mode: u32, file_mode: u32| {
@@ -338,22 +339,25 @@ mod tests {
             let said = load(runs, dir, file).unwrap_err();
             assert!(said.contains("chmod go-w /"), "{dir:o} {file:o}: {said}");
             let said = load("[nodes]\nssh = \"ops@{addr}\"", dir, file).unwrap_err();
-            assert!(said.contains("logged in to, and others"), "{dir:o} {file:o}: {said}");
-            assert!(load("theme = \"dark\"", dir, file).is_ok(), "it runs nothing");
+            assert!(said.contains("node access is not allowed"), "{dir:o} {file:o}: {said}");
+            assert!(
+                load("theme = \"dark\"", dir, file).is_ok(),
+                "a theme is not a sensitive setting"
+            );
         }
-        // Only root can give a file away.
+        // Only root can change a file's owner.
         if rustix::process::geteuid().is_root() {
             assert!(load(runs, 0o755, 0o644).is_ok());
             std::os::unix::fs::chown(&file, Some(1_000), None).unwrap();
             assert!(
                 ConfigFile::load(Some(&file)).is_err(),
-                "another's file is the other's to write"
+                "another user can modify a file that they own"
             );
         }
     }
 
     #[test]
-    fn the_example_is_a_config_file_also_with_all_its_lines_in_force() {
+    fn example_config_parses_with_all_settings_uncommented() {
         ConfigFile::parse(EXAMPLE).unwrap();
         let all: String = EXAMPLE
             .lines()

@@ -1,4 +1,4 @@
-//! Keys in the config file: for an action in all its contexts, or in one.
+//! Key bindings in the config file. A binding applies to an action in every context, or in one.
 //!
 //! ```toml
 //! [keys]
@@ -13,30 +13,30 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Deserializer, de};
 use toml::Spanned;
 
-/// Changed keys.
+/// The contents of the `[keys]` table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyConfig {
-    /// The set of keys to begin with, and its line.
+    /// The name of the base keymap and the line that sets it.
     pub preset: Option<(String, usize)>,
-    /// Other keys for actions.
+    /// Bindings that override the preset.
     pub changes: Vec<Keys>,
 }
 
-/// Other keys for an action.
+/// A custom key binding for one action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys {
-    /// Only in this context.
+    /// The context that the binding is limited to, if any.
     pub context: Option<String>,
-    /// The action's id.
+    /// The action ID.
     pub action: String,
-    /// Its keys as they are written: `s`, `Ctrl-x`, `F5`.
+    /// The keys as written in the file, such as `s`, `Ctrl-x` or `F5`.
     pub keys: Vec<String>,
-    /// Its place in the text, later its line.
+    /// The line number. Holds a byte offset until `count_lines` converts it.
     pub line: usize,
 }
 
 impl KeyConfig {
-    /// Places in the text become lines.
+    /// Converts the stored byte offsets to line numbers.
     pub(super) fn count_lines(&mut self, line: impl Fn(usize) -> usize) {
         for keys in &mut self.changes {
             keys.line = line(keys.line);
@@ -56,7 +56,7 @@ impl<'de> Deserialize<'de> for KeyConfig {
                 KeysValue::One(preset) if name == "preset" => config.preset = Some((preset, line)),
                 _ if name == "preset" => {
                     return Err(de::Error::custom(
-                        "preset: write one name, as in preset = \"default\"",
+                        "preset must be a single name, such as preset = \"default\"",
                     ));
                 }
                 KeysValue::One(key) => config.add(None, name, vec![key], line),
@@ -83,7 +83,7 @@ impl KeyConfig {
     }
 }
 
-/// Value of a name in `[keys]`.
+/// The value of an entry in `[keys]`.
 enum KeysValue {
     One(String),
     Many(Vec<String>),
@@ -91,7 +91,7 @@ enum KeysValue {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "a key, as in \"F5\", or a list of keys")]
+#[serde(untagged, expecting = "a key such as \"F5\", or a list of keys")]
 enum OneOrMore {
     One(String),
     Many(Vec<String>),
@@ -103,14 +103,14 @@ impl<'de> Deserialize<'de> for KeysValue {
     }
 }
 
-/// By hand: serde's untagged enums forget where in the text something is.
+/// Written by hand because serde's untagged enums lose span information.
 struct EntryVisitor;
 
 impl<'de> de::Visitor<'de> for EntryVisitor {
     type Value = KeysValue;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a key, as in \"F5\", a list of keys, or a context with actions")
+        f.write_str("a key such as \"F5\", a list of keys, or a table of actions for one context")
     }
 
     fn visit_str<E: de::Error>(self, key: &str) -> Result<KeysValue, E> {
@@ -132,7 +132,7 @@ mod tests {
     use super::super::ConfigFile;
 
     #[test]
-    fn keys_of_a_context_have_their_lines() {
+    fn bindings_and_errors_have_line_numbers() {
         let text =
             "[keys]\npreset = \"default\"\nscale = \"F5\"\n\n[keys.log]\nwrap = [\"F2\", \"w\"]\n";
         let keys = ConfigFile::parse(text).unwrap().keys;

@@ -1,4 +1,4 @@
-//! Settings of the user: the config file and themes.
+//! User settings: the config file and themes.
 
 mod colours;
 mod file;

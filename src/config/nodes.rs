@@ -1,4 +1,4 @@
-//! The settings of how nodes are reached: `[nodes]` for all clusters, `[cluster.nodes]` for one.
+//! Node access settings. `[nodes]` applies to all clusters and `[cluster.nodes]` to one.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -7,42 +7,42 @@ use serde::{
     de::{Error, MapAccess, Visitor},
 };
 
-/// Fields of a node that a template may name.
+/// The placeholders allowed in node templates.
 pub const NODE_FIELDS: [&str; 3] = ["{hostname}", "{addr}", "{id}"];
 
 /// Settings for reaching the engines of a cluster's nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodesConfig {
-    /// The setting for all nodes, beside what one of them has of its own.
+    /// Defaults for every node.
     pub all: NodeConfig,
-    /// The image of a debug container.
+    /// The image used for debug containers.
     pub debug_image: Option<String>,
-    /// The settings of single nodes, by host name or ID.
+    /// Per-node overrides, keyed by hostname or node ID.
     pub own: BTreeMap<String, NodeConfig>,
 }
 
-/// How an engine is reached.
+/// Settings for reaching one node's engine.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(
     default,
     deny_unknown_fields,
-    expecting = "one of the settings ssh, jump, socket and debug_image, or a table of one node's settings"
+    expecting = "one of the settings ssh, jump, socket or debug_image, or a table of per-node settings"
 )]
 pub struct NodeConfig {
-    /// `[user@]host[:port]`, with [`NODE_FIELDS`] for what differs.
+    /// The SSH destination, `[user@]host[:port]`. May contain [`NODE_FIELDS`] placeholders.
     #[serde(deserialize_with = "template")]
     pub ssh: Option<String>,
-    /// Through the manager's own ssh connection, without a second login there.
+    /// Whether to tunnel through the manager's existing SSH connection.
     pub jump: Option<bool>,
-    /// The engine's socket over there.
+    /// The path of the engine's socket on the node.
     #[serde(deserialize_with = "socket")]
     pub socket: Option<String>,
-    /// `tcp://host:port` or any other endpoint, instead of ssh.
+    /// An explicit endpoint such as `tcp://host:port`. Takes precedence over `ssh`.
     pub endpoint: Option<String>,
 }
 
 impl NodeConfig {
-    /// The setting with what it does not say taken from another.
+    /// Fills in unset fields from `other`.
     fn or(self, other: &Self) -> Self {
         Self {
             ssh: self.ssh.or_else(|| other.ssh.clone()),
@@ -54,7 +54,7 @@ impl NodeConfig {
 }
 
 impl NodesConfig {
-    /// The settings of a cluster with what they do not say taken from those for all clusters.
+    /// Fills in a cluster's unset settings from the global ones.
     #[must_use]
     pub fn or(self, general: &Self) -> Self {
         let mut own = self.own;
@@ -69,10 +69,10 @@ impl NodesConfig {
         }
     }
 
-    /// The settings of one node.
+    /// Returns the effective settings for one node.
     pub fn of(&self, hostname: &str, id: &str) -> NodeConfig {
         let own = self.own.get(id).or_else(|| self.own.get(hostname)).cloned().unwrap_or_default();
-        // A node with a way of its own leaves the way of the others.
+        // A node that sets either `ssh` or `endpoint` inherits neither of them.
         let all = match own.ssh.is_some() || own.endpoint.is_some() {
             true => NodeConfig { ssh: None, endpoint: None, ..self.all.clone() },
             false => self.all.clone(),
@@ -80,7 +80,7 @@ impl NodesConfig {
         own.or(&all)
     }
 
-    /// Whether the user said anything of how nodes are reached.
+    /// Returns true if any node access setting is configured.
     pub fn is_set(&self) -> bool {
         self.all != NodeConfig::default() || !self.own.is_empty()
     }
@@ -114,7 +114,7 @@ impl<'de> Deserialize<'de> for NodesConfig {
     }
 }
 
-/// A text that a shell over there and ssh itself take as they find it.
+/// A template that contains no characters special to ssh or the remote shell.
 #[derive(Deserialize)]
 struct Template(#[serde(deserialize_with = "template")] Option<String>);
 
@@ -123,25 +123,27 @@ fn template<'de, D: Deserializer<'de>>(d: D) -> Result<Option<String>, D::Error>
     let rest = NODE_FIELDS.iter().fold(text.clone(), |rest, field| rest.replace(field, ""));
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-+@:/%[]".contains(c);
     match rest.chars().find(|c| !plain(*c)) {
-        Some('{' | '}') => {
-            Err(D::Error::custom(format!("'{text}': there are only {}", NODE_FIELDS.join(", "))))
-        }
-        Some(c) => Err(D::Error::custom(format!("'{text}' must not hold {c:?}"))),
+        Some('{' | '}') => Err(D::Error::custom(format!(
+            "unknown placeholder in '{text}'. Use one of {}",
+            NODE_FIELDS.join(", ")
+        ))),
+        Some(c) => Err(D::Error::custom(format!("'{text}' must not contain {c:?}"))),
         None => Ok(Some(text)),
     }
 }
 
-/// The path of a socket over there.
+/// The path of a socket on a node.
 #[derive(Deserialize)]
 struct Socket(#[serde(deserialize_with = "socket")] Option<String>);
 
-/// Reads a path: one that does not begin at the root would become a part of the host's name.
+/// Deserializes an absolute socket path. A relative path would merge with the hostname when it is
+/// appended to the SSH destination.
 fn socket<'de, D: Deserializer<'de>>(d: D) -> Result<Option<String>, D::Error> {
     let path = template(d)?;
     match path.as_deref().filter(|path| !path.starts_with('/')) {
         None => Ok(path),
         Some(path) => Err(D::Error::custom(format!(
-            "'{path}' is no path of a socket: it begins with /, as /var/run/docker.sock does"
+            "socket path '{path}' must be absolute, such as /var/run/docker.sock"
         ))),
     }
 }
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_goes_before_all_and_a_node_before_both() {
+    fn node_settings_override_cluster_settings_which_override_global_ones() {
         let general = read("ssh = \"a@{hostname}\"\njump = true\n[n1]\nsocket = \"/x.sock\"");
         let cluster = read("ssh = \"b@{addr}\"\n[n2]\nendpoint = \"tcp://n2:2376\"");
         let both = cluster.or(&general);
@@ -165,23 +167,26 @@ mod tests {
         assert_eq!(of("n1").ssh.as_deref(), Some("b@{addr}"));
         assert_eq!((of("n2").ssh, of("n2").endpoint.as_deref()), (None, Some("tcp://n2:2376")));
         assert!(both.is_set() && !NodesConfig::default().is_set());
-        assert!(!read("debug_image = \"busybox\"").is_set(), "that reaches nothing");
+        assert!(
+            !read("debug_image = \"busybox\"").is_set(),
+            "debug_image does not configure node access"
+        );
     }
 
     #[test]
-    fn a_mistake_is_named() {
+    fn invalid_settings_produce_specific_errors() {
         for (text, says) in [
             ("shh = \"x\"", "one of the settings ssh, jump"),
             ("[n1]\nsocet = \"x\"", "socet"),
             ("jump = \"yes\"", "boolean"),
             ("ssh = \"ops@{host}\"", "{hostname}, {addr}, {id}"),
-            ("ssh = \"ops@{hostname}; reboot\"", "must not hold ';'"),
-            ("socket = \"/run/$(id)\"", "must not hold '$'"),
-            ("socket = \"docker.sock\"", "'docker.sock' is no path of a socket"),
-            ("[n1]\nsocket = \"run/docker.sock\"", "it begins with /"),
-            ("socket = \"{id}/docker.sock\"", "it begins with /"),
-            ("socket = \"\"", "it begins with /"),
-            ("[n1]\nssh = \"a b\"", "must not hold ' '"),
+            ("ssh = \"ops@{hostname}; reboot\"", "must not contain ';'"),
+            ("socket = \"/run/$(id)\"", "must not contain '$'"),
+            ("socket = \"docker.sock\"", "socket path 'docker.sock' must be absolute"),
+            ("[n1]\nsocket = \"run/docker.sock\"", "must be absolute"),
+            ("socket = \"{id}/docker.sock\"", "must be absolute"),
+            ("socket = \"\"", "must be absolute"),
+            ("[n1]\nssh = \"a b\"", "must not contain ' '"),
         ] {
             let error = toml::from_str::<NodesConfig>(text).unwrap_err().to_string();
             assert!(error.contains(says), "{text}: {error}");

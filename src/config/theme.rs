@@ -1,4 +1,5 @@
-//! Themes: data in `themes/*.toml`, embedded, one style a slot; the user's own go before them.
+//! Themes, which assign a style to each slot. The built-in themes are embedded from
+//! `themes/*.toml`. A user theme with the same name replaces the built-in one.
 
 use std::{collections::BTreeMap, path::Path, sync::LazyLock};
 
@@ -10,43 +11,43 @@ use super::{
     file::line_of,
 };
 
-/// Meaning of a piece of the screen; the theme gives its style.
+/// The semantic role of a UI element. The theme maps each slot to a style.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Slot {
-    /// Plain.
+    /// Normal text.
     Text,
-    /// Healthy, or beside the point.
+    /// Healthy or secondary information.
     Dim,
-    /// Names of panes.
+    /// Pane titles.
     Title,
-    /// Frames.
+    /// Pane borders.
     Border,
-    /// The frame with the keyboard.
+    /// The border of the focused pane.
     Focus,
     /// The row under the cursor.
     Selected,
-    /// The row under the cursor of a pane without the keyboard.
+    /// The row under the cursor in an unfocused pane.
     Unfocused,
     /// Rows marked for an action.
     Marked,
-    /// Came good.
+    /// A success or recovery.
     Ok,
-    /// On its way.
+    /// An operation in progress.
     Busy,
-    /// Look at it.
+    /// A warning that deserves attention.
     Warn,
-    /// Act.
+    /// A problem that requires action.
     Critical,
     /// Neutral emphasis.
     Info,
-    /// Comes with a plan.
+    /// Something that a plan adds.
     Added,
-    /// Goes with a plan.
+    /// Something that a plan removes.
     Removed,
-    /// A key to press.
+    /// A key hint.
     Key,
-    /// The top line.
+    /// The header line at the top of the screen.
     Header,
     /// Warnings that must not be missed.
     Banner,
@@ -80,12 +81,12 @@ impl Slot {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ThemeFile {
-    /// Terminals it is made for.
+    /// The background color that the theme is designed for.
     background: Hex,
-    /// Keep the terminal's own background if that is as bright as this one.
+    /// Whether to keep the terminal's background, unless one is dark and the other light.
     #[serde(default)]
     keeps_background: bool,
-    /// The most colours that it uses.
+    /// The maximum color depth that the theme uses.
     #[serde(default, alias = "colors")]
     colours: Option<Colours>,
     paint: BTreeMap<Slot, Paint>,
@@ -102,7 +103,7 @@ impl TryFrom<u16> for Colours {
             0 => Ok(Self(Depth::Mono)),
             16 => Ok(Self(Depth::Ansi16)),
             256 => Ok(Self(Depth::Ansi256)),
-            other => Err(format!("colors = {other}: write 0, 16 or 256, or leave it out")),
+            other => Err(format!("invalid value colors = {other}. Use 0, 16 or 256, or omit it")),
         }
     }
 }
@@ -116,9 +117,9 @@ struct Paint {
     ansi_bg: Option<Name>,
     bold: bool,
     dim: bool,
-    /// Without colours: reversed.
+    /// Uses reverse video in monochrome mode.
     reverse_mono: bool,
-    /// Without colours: underlined.
+    /// Underlines the text in monochrome mode.
     underline_mono: bool,
 }
 
@@ -135,10 +136,10 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("mono", include_str!("../../themes/mono.toml")),
 ];
 
-/// A theme, or what is wrong in which line of its file.
+/// A parsed theme file, or the line number and message of its parse error.
 type ReadTheme = Result<ThemeFile, (usize, String)>;
 
-/// The themes that come with skep, read once.
+/// The built-in themes, parsed on first use.
 static SHEETS: LazyLock<Vec<(&str, ReadTheme)>> =
     LazyLock::new(|| EMBEDDED.iter().map(|(name, text)| (*name, read(text))).collect());
 
@@ -152,22 +153,20 @@ pub struct Theme {
 }
 
 impl Theme {
-    /// Its name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Style of a slot.
     pub fn style(&self, slot: Slot) -> Style {
         self.styles.get(&slot).copied().unwrap_or_default()
     }
 
-    /// Style of the background; empty where the terminal's own is kept.
+    /// Returns the base style of the screen. It is empty if the terminal's background is kept.
     pub fn screen(&self) -> Style {
         self.screen
     }
 
-    /// Number of colours it uses.
+    /// Returns the color depth that the theme uses on this terminal.
     pub fn depth(&self) -> Depth {
         self.depth
     }
@@ -189,7 +188,7 @@ impl Theme {
                 if dark { (Color::Black, Color::Gray) } else { (Color::White, Color::Black) };
             let coloured = depth > Depth::Mono;
             screen.bg = sheet.background.at(depth).or(coloured.then_some(named.0));
-            // In 16 colours the default is whatever suits the terminal's own background.
+            // The default foreground only suits the terminal's own background, so override it.
             screen.fg = match styles.get(&Slot::Text).and_then(|s| s.fg) {
                 None | Some(Color::Reset) => coloured.then_some(named.1),
                 fg => fg,
@@ -204,16 +203,16 @@ impl Theme {
     }
 }
 
-/// All themes there are, as this terminal shows them.
+/// All available themes, adapted to the current terminal.
 #[derive(Clone, Debug)]
 pub struct Themes {
-    /// Errors of the themes that can't be used.
+    /// Each theme by name, or the error that prevented it from loading.
     found: BTreeMap<String, Result<Theme, String>>,
     look: TerminalColours,
 }
 
 impl Themes {
-    /// The themes that come with skep.
+    /// Returns only the built-in themes.
     pub fn embedded(look: TerminalColours) -> Self {
         let found = SHEETS.iter().map(|(name, sheet)| {
             let theme = sheet.as_ref().map(|sheet| Theme::new(name, sheet, look));
@@ -223,7 +222,7 @@ impl Themes {
         Self { found: found.collect(), look }
     }
 
-    /// Those, and the user's own before them.
+    /// Loads the built-in themes and the user themes in `dir`. User themes win name conflicts.
     pub fn load(dir: Option<&Path>, look: TerminalColours) -> Self {
         let mut themes = Self::embedded(look);
         let files = dir.and_then(|dir| std::fs::read_dir(dir).ok()).into_iter().flatten().flatten();
@@ -244,7 +243,6 @@ impl Themes {
         themes
     }
 
-    /// The names of all themes.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.found.keys().map(String::as_str)
     }
@@ -263,7 +261,7 @@ impl Themes {
     /// An exact match wins. Otherwise, case and the spelling of "color" are ignored.
     ///
     /// # Errors
-    /// One line: no such theme, or what is wrong with it.
+    /// Returns a one-line message if the theme doesn't exist or is invalid.
     pub fn get(&self, name: Option<&str>) -> Result<Theme, String> {
         let name = name.unwrap_or(self.look.theme());
         let similar = || {
@@ -272,7 +270,7 @@ impl Themes {
         };
         self.found.get(name).or_else(similar).cloned().unwrap_or_else(|| {
             let all: Vec<&str> = self.names().collect();
-            Err(format!("no theme '{name}'; there are: {}", all.join(", ")))
+            Err(format!("unknown theme '{name}'. Available themes: {}", all.join(", ")))
         })
     }
 }
@@ -281,13 +279,12 @@ fn normalize(name: &str) -> String {
     name.to_lowercase().replace("colour", "color")
 }
 
-/// The theme that gives what others leave out.
+/// Returns the built-in theme that supplies the styles for slots that another theme omits.
 fn base(dark: bool) -> Option<&'static ThemeFile> {
     let name = if dark { "dark" } else { "light" };
     SHEETS.iter().find(|(n, _)| *n == name)?.1.as_ref().ok()
 }
 
-/// Reads a theme file; what is wrong is told with its line.
 fn read(text: &str) -> ReadTheme {
     toml::from_str(text).map_err(|e| line_of(text, &e))
 }
@@ -302,7 +299,7 @@ fn style(paint: &Paint, depth: Depth) -> Style {
     style.bg = color(paint.bg, paint.ansi_bg);
     let mut modifier = Modifier::empty();
     modifier.set(Modifier::BOLD, paint.bold);
-    // With real colours a dimmed colour would be dimmed twice.
+    // In color modes the theme already picks a dim color, so `DIM` would dim the text twice.
     modifier.set(Modifier::DIM, paint.dim && depth == Depth::Mono);
     let reversed = depth == Depth::Mono || depth == Depth::Ansi16 && style.bg.is_none();
     modifier.set(Modifier::REVERSED, paint.reverse_mono && reversed);
@@ -320,7 +317,7 @@ mod tests {
         EMBEDDED.iter().map(|(name, text)| (*name, read(text).unwrap()))
     }
 
-    /// Themes with colours of their own.
+    /// Returns the themes that define their own RGB colors.
     fn painted() -> impl Iterator<Item = (&'static str, ThemeFile)> {
         sheets().filter(|(_, sheet)| sheet.colours.is_none())
     }
@@ -347,7 +344,7 @@ mod tests {
         })
     }
 
-    /// Contrast as WCAG 2 defines it: 1 to 21.
+    /// Returns the WCAG 2 contrast ratio, from 1 to 21.
     fn contrast(a: Hex, b: Hex) -> f64 {
         let luminance = |hex| {
             let [r, g, b] = linear(hex);
@@ -358,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn every_theme_paints_every_slot_at_every_depth() {
+    fn every_theme_styles_every_slot_at_every_depth() {
         for depth in [Depth::Mono, Depth::Ansi16, Depth::Ansi256, Depth::True] {
             let themes = Themes::embedded(TerminalColours { depth, dark: None });
             assert!(themes.names().count() >= 8);
@@ -380,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn every_text_can_be_read() {
+    fn text_meets_minimum_contrast() {
         for (name, sheet) in painted() {
             let selected = sheet.paint[&Slot::Selected].bg.unwrap();
             let (plain, lifted) = if name == "high-contrast" { (7.0, 4.5) } else { (4.5, 3.0) };
@@ -399,7 +396,8 @@ mod tests {
         }
     }
 
-    /// Distance of two colours (CIE76) for a kind of colour blindness: Machado et al. 2009.
+    /// Returns the CIE76 distance between two colors under simulated color blindness (Machado et
+    /// al. 2009).
     fn apart(a: Hex, b: Hex, sees: [[f64; 3]; 3]) -> f64 {
         let lab = |hex| {
             let c = linear(hex);
@@ -415,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn states_are_told_apart_also_without_red_or_green() {
+    fn status_colors_are_distinct_with_red_green_color_blindness() {
         let plain = [[1.0, 0.0, 0.0], [0.0, 1.0, 0.0], [0.0, 0.0, 1.0]];
         let protanopia = [
             [0.152_286, 1.052_583, -0.204_868],
@@ -428,7 +426,7 @@ mod tests {
             [-0.011_82, 0.042_94, 0.968_881],
         ];
         for (name, sheet) in painted() {
-            // Glyph and word say the same; still no theme may draw two states alike.
+            // Icons and labels also convey the state, but no two states may look the same.
             let lacking = if name == "color-blind" { 25.0 } else { 4.0 };
             for (sees, least) in [(plain, 20.0), (protanopia, lacking), (deuteranopia, lacking)] {
                 for (i, a) in STATES.iter().enumerate() {
@@ -443,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn the_users_own_go_first_and_what_is_wrong_is_named_with_its_line() {
+    fn user_themes_override_built_in_ones_and_errors_have_line_numbers() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         write("dark.toml", "background = \"#000000\"\n[paint]\ntext = { fg = \"#010203\" }\n");
@@ -453,16 +451,16 @@ mod tests {
         let themes = Themes::load(Some(dir.path()), look);
         let own = themes.get(None).unwrap();
         assert_eq!(own.style(Slot::Text).fg, Some(Color::Rgb(1, 2, 3)));
-        assert!(own.style(Slot::Critical).fg.is_some(), "what it leaves out");
+        assert!(own.style(Slot::Critical).fg.is_some(), "omitted slots come from the base theme");
         assert_eq!(own.screen().bg, Some(Color::Rgb(0, 0, 0)));
         let why = themes.get(Some("bad")).unwrap_err();
-        assert!(why.contains("bad.toml, line 3") && why.contains("'red' is no colour"), "{why}");
+        assert!(why.contains("bad.toml, line 3") && why.contains("invalid color 'red'"), "{why}");
         let why = themes.get(Some("odd")).unwrap_err();
         assert!(why.contains("line 4") && why.contains("texd"), "{why}");
     }
 
     #[test]
-    fn a_theme_made_for_another_background_brings_its_own() {
+    fn theme_sets_background_when_terminal_brightness_differs() {
         let screen = |name, dark| {
             let look = TerminalColours { depth: Depth::True, dark };
             Themes::embedded(look).get(name).unwrap().screen().bg
@@ -470,7 +468,7 @@ mod tests {
         assert_eq!(screen(Some("light"), Some(true)), Some(Color::Rgb(255, 255, 255)));
         assert_eq!(screen(Some("light"), Some(false)), None);
         assert_eq!(screen(None, None), None);
-        assert_eq!(screen(None, Some(false)), None, "the one that suits");
+        assert_eq!(screen(None, Some(false)), None, "the default theme matches the terminal");
         assert!(screen(Some("nord"), Some(true)).is_some());
     }
 }

@@ -1,4 +1,4 @@
-//! `[triage]`: from when on something is a problem.
+//! The `[triage]` table, which sets the thresholds for reporting problems.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -9,11 +9,11 @@ use crate::{
     triage::{Thresholds, rule},
 };
 
-/// Settings of the file; the others are as in [`Thresholds::default`].
+/// Threshold overrides. Unset values come from [`Thresholds::default`].
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(default, deny_unknown_fields)]
 pub struct TriageConfig {
-    /// Rules not to look at.
+    /// The IDs of rules to disable.
     #[serde(deserialize_with = "rules")]
     pub ignore: Vec<String>,
     grace: Option<ConfigDuration>,
@@ -39,7 +39,7 @@ pub struct TriageConfig {
     latest: Option<ConfigDuration>,
 }
 
-/// `15s`, `2m`, `30d`.
+/// A duration written like `15s`, `2m` or `30d`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ConfigDuration(Duration);
 
@@ -47,12 +47,14 @@ impl<'de> Deserialize<'de> for ConfigDuration {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         let text = String::deserialize(d)?;
         parse_duration(&text).map(Self).ok_or_else(|| {
-            D::Error::custom(format!("'{text}' is no duration: write 15s, 2m, 1h or 30d"))
+            D::Error::custom(format!(
+                "invalid duration '{text}'. Use a value such as 15s, 2m, 1h or 30d"
+            ))
         })
     }
 }
 
-/// A duration of another table.
+/// Deserializes a duration. Used by other tables of the config file.
 pub(super) fn duration<'de, D: Deserializer<'de>>(d: D) -> Result<Duration, D::Error> {
     ConfigDuration::deserialize(d).map(|ConfigDuration(duration)| duration)
 }
@@ -60,27 +62,27 @@ pub(super) fn duration<'de, D: Deserializer<'de>>(d: D) -> Result<Duration, D::E
 fn percent<'de, D: Deserializer<'de>>(d: D) -> Result<Option<u64>, D::Error> {
     match u64::deserialize(d)? {
         n @ 1..=100 => Ok(Some(n)),
-        n => Err(D::Error::custom(format!("{n} is no percentage: write 1 to 100"))),
+        n => Err(D::Error::custom(format!("invalid percentage {n}. Use a number from 1 to 100"))),
     }
 }
 
 fn times<'de, D: Deserializer<'de>>(d: D) -> Result<Option<usize>, D::Error> {
     match usize::deserialize(d)? {
         n @ 1..=1_000 => Ok(Some(n)),
-        n => Err(D::Error::custom(format!("{n} is no number of times: write 1 to 1000"))),
+        n => Err(D::Error::custom(format!("invalid count {n}. Use a number from 1 to 1000"))),
     }
 }
 
 fn rules<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<String>, D::Error> {
     let ids = Vec::<String>::deserialize(d)?;
     match ids.iter().find(|id| rule(id).is_none()) {
-        Some(unknown) => Err(D::Error::custom(format!("there is no rule '{unknown}'"))),
+        Some(unknown) => Err(D::Error::custom(format!("unknown rule '{unknown}'"))),
         None => Ok(ids),
     }
 }
 
 impl TriageConfig {
-    /// The limits that hold.
+    /// Returns the default thresholds with these overrides applied.
     pub fn thresholds(&self) -> Thresholds {
         let mut thresholds = Thresholds::default();
         macro_rules! set {
