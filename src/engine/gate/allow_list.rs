@@ -1,32 +1,34 @@
-//! The requests that the gate lets out.
+//! The allowlist of Engine API requests for each access level.
 
 use hyper::Method;
 
-/// Whether the gate lets writes out.
+/// Which requests the gate allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
-    /// Only reads.
+    /// Allows only reads.
     ReadOnly,
-    /// Updates of services and nodes, the parts of a deploy, and removing a node, as well.
+    /// Also allows the requests in [`WRITES`], which update, deploy and remove Swarm objects.
     ReadWrite,
-    /// Commands in containers, and a container beside one, as well; no other write.
+    /// Also allows exec sessions and debug containers, but no other writes.
     Shell,
 }
 
-/// A path without its API version.
+/// Strips the API version prefix from a path.
 pub(in crate::engine) fn versionless(path: &str) -> &str {
     let version = path.strip_prefix("/v").filter(|p| p.starts_with(|c: char| c.is_ascii_digit()));
     version.and_then(|p| p.find('/').map(|at| &p[at..])).unwrap_or(path)
 }
 
-/// A path without its API version, its query and its first slash.
+/// Strips the API version, the query string and the leading slash from a path.
 pub(in crate::engine) fn bare(path: &str) -> &str {
     let path = versionless(path.split('?').next().unwrap_or(path));
     path.strip_prefix('/').unwrap_or(path)
 }
 
-/// Paths that may be read: written without their API version. GETs that change nothing; never a secret's
-/// data (the engine gives none), never exec, never attach. A `{name}` may hold slashes.
+/// The paths that any client may GET, without the API version. None of them has side effects or
+/// exposes exec, attach or secret data (which the engine never returns).
+///
+/// `{id}` matches one path segment, while `{name}` may contain slashes.
 pub const READS: &[&str] = &[
     "/_ping",
     "/version",
@@ -54,7 +56,7 @@ pub const READS: &[&str] = &[
     "/distribution/{name}/json",
 ];
 
-/// Requests that a grant adds.
+/// The additional requests that a write grant allows.
 pub const WRITES: &[(Method, &str)] = &[
     (Method::POST, "/services/{id}/update"),
     (Method::POST, "/nodes/{id}/update"),
@@ -71,7 +73,7 @@ pub const WRITES: &[(Method, &str)] = &[
     (Method::DELETE, "/networks/{id}"),
 ];
 
-/// Requests that a shell's grant adds.
+/// The additional requests that a shell grant allows.
 pub const SHELL: &[(Method, &str)] = &[
     (Method::POST, "/containers/{id}/exec"),
     (Method::POST, "/exec/{id}/start"),
@@ -85,7 +87,7 @@ pub const SHELL: &[(Method, &str)] = &[
     (Method::DELETE, "/containers/{id}"),
 ];
 
-/// Whether a request may leave.
+/// Returns true if `access` permits the request.
 pub(super) fn allowed(access: Access, method: &Method, path: &str) -> bool {
     let path = bare(path);
     if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
@@ -115,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn read_only_lets_out_nothing_that_writes() {
+    fn each_access_level_allows_only_its_listed_requests() {
         let get = ["/_ping", "/v1.41/info", "/v1.41/tasks?filters=x", "/v1.41/services/a/logs?f=1"];
         for path in get.into_iter().chain(["/v1.41/distribution/registry:5000/team/app:1.0/json"]) {
             assert!(allowed(Access::ReadOnly, &Method::GET, path), "{path}");

@@ -1,8 +1,8 @@
-//! The gate in front of every request of every client: what may leave at all, under which API version,
-//! and how long and how large its answer may be.
+//! The gate that every Engine API request passes through. It enforces the allowlist, adds the API
+//! version, and limits the size and duration of each response.
 //!
-//! The HTTP client is private to it, so nothing goes around it; bollard's requests come here too
-//! (`lookups.rs`).
+//! The HTTP client is private to this module, so nothing can bypass the gate. bollard's requests go
+//! through it too (see `lookups.rs`).
 
 mod allow_list;
 mod values;
@@ -34,7 +34,7 @@ use crate::{
     text::brief,
 };
 
-/// Requests to an engine so far.
+/// Cumulative traffic to one engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
     /// Requests sent.
@@ -43,44 +43,45 @@ pub struct Cost {
     pub bytes: u64,
 }
 
-/// Whether a request asks for a connection that carries bytes both ways.
+/// Whether a request asks to upgrade the connection to a bidirectional stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum IsUpgrade {
     Yes,
     No,
 }
 
-/// Limits on the size of a body and on the time to wait for it.
+/// Size and time limits for a response body.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// Bytes at most.
+    /// Maximum body size in bytes.
     size: u64,
-    /// The longest wait for its next byte.
+    /// Maximum wait for the next chunk.
     silence: Duration,
-    /// The longest wait for its bytes in all: a body that trickles ends, too. Our own time to read it is
-    /// not counted.
+    /// Maximum total wait for the body, which ensures that a slow response ends. Time that skep
+    /// spends processing the data doesn't count.
     time: Duration,
-    /// After this long a body that came more slowly than [`TRICKLE`] is not waited for.
+    /// After this much waiting, a body that averages less than [`TRICKLE`] is abandoned.
     trickles: Duration,
-    /// Whether it is given up when all that are under way are too large together.
+    /// Whether the body may be abandoned when all buffered bodies together use too much memory.
     is_optional: bool,
 }
 
-/// The header with the credentials for a registry.
+/// The header that carries registry credentials.
 pub(super) const REGISTRY_AUTH: &str = "X-Registry-Auth";
 
-/// Bytes of all bodies that are held at the same time; above that no optional one is read on that has more
-/// than a little.
+/// Maximum total size of the bodies being buffered at once. Above this limit, optional bodies
+/// larger than [`LITTLE`] are abandoned.
 const MOST_HELD: u64 = 64 << 20;
 const LITTLE: usize = 1 << 20;
 
-/// A body that comes more slowly than so many bytes a second trickles: it may never end.
+/// Minimum transfer rate in bytes per second. A slower body may never finish.
 const TRICKLE: u64 = 512;
 
-/// The least that a body may fall silent for: packets are lost on a bad link.
+/// Lower bound for the idle timeout, which leaves time to recover from packet loss.
 const LEAST_SILENCE: Duration = Duration::from_secs(5);
 
-/// Limits for an answer within what is left of a look's time, in whole seconds. A body that goes on coming may take longer.
+/// Shortens the header timeout and body limits to fit the time `left`, rounded down to whole
+/// seconds. A body that keeps arriving may still take longer.
 fn within(left: Duration, deadline: Duration, limits: Limits) -> (Duration, Limits) {
     let left = Duration::from_secs(left.as_secs().max(1));
     let silence = left.max(LEAST_SILENCE);
@@ -89,16 +90,16 @@ fn within(left: Duration, deadline: Duration, limits: Limits) -> (Duration, Limi
 }
 
 impl Limits {
-    /// An answer that is taken whole.
+    /// Limits for a response that is buffered in memory.
     pub const WHOLE: Self = Self::new(64 << 20, 20, 60);
-    /// A list of tasks, read as it comes: a million of 2 KiB each.
+    /// Limits for a streamed task list, sized for a million tasks of 2 KiB each.
     pub const TASKS: Self = Self::new(2 << 30, 20, 300);
     /// Limits for optional lists.
     pub const OPTIONAL: Self = Self { is_optional: true, ..Self::new(64 << 20, 5, 5) };
-    /// Why a request was refused.
+    /// Limits for the body of an error response.
     const REFUSAL: Self = Self::new(1 << 20, 5, 10);
-    /// Events and logs: they go on for as long as they are wanted, and may be silent. Their readers limit
-    /// how long one line may be.
+    /// Limits for event and log streams, which may run or stay idle indefinitely. Their readers
+    /// limit the length of each line.
     pub const STREAM: Self = Self {
         size: u64::MAX,
         silence: Duration::MAX,
@@ -117,15 +118,15 @@ impl Limits {
 struct Counters {
     requests: AtomicU64,
     bytes: AtomicU64,
-    /// Bytes of bodies that are being read whole.
+    /// Total size of the bodies that are currently being buffered.
     held: AtomicU64,
 }
 
-/// The part of [`Counters::held`] that one body has.
+/// One body's share of [`Counters::held`], released on drop.
 struct Held(Arc<Counters>, u64);
 
 impl Held {
-    /// Adds bytes; how many all have now.
+    /// Adds `bytes` and returns the new shared total.
     fn add(&mut self, bytes: usize) -> u64 {
         let bytes = bytes as u64;
         self.1 += bytes;
@@ -139,23 +140,23 @@ impl Drop for Held {
     }
 }
 
-/// The only way to an engine. Cheap to clone; clones share connections and counters.
+/// The HTTP client for one engine. Clones are cheap and share connections and counters.
 #[derive(Clone, Debug)]
 pub(super) struct Gate {
     http: Client<Connector, Full<Bytes>>,
     connector: Connector,
     access: Access,
     api: Arc<str>,
-    /// When a look that must end stops waiting.
+    /// The overall deadline for requests, set by commands that must finish in bounded time.
     until: Option<Instant>,
     counters: Arc<Counters>,
 }
 
 impl Gate {
-    /// A gate that lets only reads out, under API version `api`; nothing is sent yet.
+    /// Creates a read-only gate that uses API version `api`. Doesn't connect yet.
     pub fn new(connector: Connector, api: &str) -> Self {
         let http = Client::builder(TokioExecutor::new())
-            // Before a proxy hangs up on it (haproxy's usual keep-alive is 10 s).
+            // Close idle connections before a proxy does. HAProxy's keep-alive is typically 10s.
             .pool_idle_timeout(Duration::from_secs(8))
             .pool_max_idle_per_host(4)
             .build(connector.clone());
@@ -163,17 +164,16 @@ impl Gate {
         Self { http, connector, access: Access::ReadOnly, api: api.into(), until: None, counters }
     }
 
-    /// The same, open for what a grant allows.
+    /// Returns a clone that also allows writes.
     pub fn for_writing(&self, _grant: &WriteGrant) -> Self {
         Self { access: Access::ReadWrite, ..self.clone() }
     }
 
-    /// The same, open for a shell.
+    /// Returns a clone that also allows shell requests.
     pub fn for_shell(&self, _grant: &ShellGrant) -> Self {
         Self { access: Access::Shell, ..self.clone() }
     }
 
-    /// The connector that it uses.
     pub fn connector(&self) -> &Connector {
         &self.connector
     }
@@ -182,22 +182,22 @@ impl Gate {
         self.connector.endpoint()
     }
 
-    /// The API version in the paths of requests.
+    /// Returns the API version used in request paths.
     pub fn api(&self) -> &str {
         &self.api
     }
 
-    /// Lets all requests together wait so long from now.
+    /// Sets an overall deadline for subsequent requests, `patience` from now.
     pub fn wait_at_most(&mut self, patience: Duration) {
         self.until = Instant::now().checked_add(patience);
     }
 
-    /// Sets the API version, once the engine has told which ones it speaks.
+    /// Sets the API version after negotiation.
     pub fn set_api(&mut self, api: &str) {
         self.api = api.into();
     }
 
-    /// Requests so far.
+    /// Returns the number of requests sent and bytes received so far.
     pub fn cost(&self) -> Cost {
         Cost {
             requests: self.counters.requests.load(Ordering::Relaxed),
@@ -205,13 +205,14 @@ impl Gate {
         }
     }
 
-    /// Asks before an API version is agreed on, headers within `deadline`.
+    /// Sends an unversioned GET request, for use before the API version is negotiated. The response
+    /// headers must arrive within `deadline`.
     pub async fn greet(&self, path: &str, deadline: Duration) -> Result<Answer> {
         self.pass(Method::GET, path, None, deadline, Limits::WHOLE).await
     }
 
-    /// Sends a request under the agreed API version. `path` begins with `/` and names none; the answer's
-    /// headers come within `deadline`, its body within `limits`.
+    /// Sends a request using the negotiated API version. `path` must start with `/` and have no
+    /// version prefix. `deadline` applies to the response headers and `limits` to the body.
     pub async fn send(
         &self,
         method: Method,
@@ -223,7 +224,7 @@ impl Gate {
         self.pass(method, &format!("/v{}{path}", self.api), body, deadline, limits).await
     }
 
-    /// POST under the agreed API version, with credentials for a registry.
+    /// Sends a POST request using the negotiated API version, with optional registry credentials.
     pub async fn post_with(
         &self,
         path: &str,
@@ -237,8 +238,8 @@ impl Gate {
         self.answer(response, what, Limits::WHOLE).checked().await
     }
 
-    /// Asks under the API version that `path` itself begins with, and takes any status as an answer. The
-    /// credentials are for a registry.
+    /// Sends a GET request for a `path` that already includes an API version, with optional
+    /// registry credentials. Returns the response whatever its status.
     pub async fn relay(
         &self,
         path: &str,
@@ -251,7 +252,8 @@ impl Gate {
         Ok(self.answer(response, what, limits))
     }
 
-    /// Asks for a connection that carries bytes both ways, and takes it out of the pool.
+    /// Sends a POST request that upgrades the connection to a bidirectional stream, which removes
+    /// the connection from the pool.
     pub async fn upgrade(&self, path: &str, body: Bytes, deadline: Duration) -> Result<Upgraded> {
         let path = format!("/v{}{path}", self.api);
         let (response, what) =
@@ -263,7 +265,7 @@ impl Gate {
             });
         }
         let answer = self.answer(response, what, Limits::REFUSAL).checked().await?;
-        let said = "it lets no connection through that carries bytes both ways".into();
+        let said = "connection upgrades are not supported".into();
         Err(EngineError::Elsewhere { endpoint: answer.endpoint, what: answer.what, said })
     }
 
@@ -309,7 +311,7 @@ impl Gate {
             request = request.header(REGISTRY_AUTH, credentials);
         }
         let request = request.body(Full::new(body.unwrap_or_default())).map_err(|e| {
-            let said = format!("can't ask for {path}: {e}");
+            let said = format!("cannot build a request for {path}: {e}");
             EngineError::Refusal { what: what.clone(), status: 0, said }
         })?;
         let begun = Instant::now();
@@ -323,12 +325,12 @@ impl Gate {
                 });
             }
         };
-        tracing::trace!(%what, status = %response.status(), ms = begun.elapsed().as_millis(), "answer");
+        tracing::trace!(%what, status = %response.status(), ms = begun.elapsed().as_millis(), "response");
         Ok((response, what))
     }
 
-    /// Sends a request. A proxy may close an idle connection just as one goes out on it: a GET is then sent once more,
-    /// a write never.
+    /// Sends a request, retrying a GET once if the connection breaks. A proxy may close an idle
+    /// connection just as a request is sent on it. Writes are never retried.
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
         let again = (request.method() == Method::GET).then(|| request.clone());
         let send = |request| async {
@@ -357,10 +359,10 @@ impl Gate {
     }
 }
 
-/// A response whose body is still to come, within its limits.
+/// A response whose body is read on demand, subject to its [`Limits`].
 pub(super) struct Answer {
     response: Response<Incoming>,
-    /// The request that it answers: `GET /nodes`.
+    /// A description of the request, such as `GET /nodes`.
     what: String,
     endpoint: String,
     limits: Limits,
@@ -370,10 +372,10 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// An error status as the error it stands for.
+    /// Converts an unsuccessful status into the corresponding error.
     async fn checked(mut self) -> Result<Self> {
         let status = self.response.status();
-        // A part is no answer: nobody asks for one.
+        // skep never requests a range, so partial content is an error.
         if status.is_success() && status != StatusCode::PARTIAL_CONTENT {
             return Ok(self);
         }
@@ -383,7 +385,7 @@ impl Answer {
         Err(refused(&endpoint, what, status.as_u16(), &body))
     }
 
-    /// The next piece of the body; `None` at its end. Safe to drop while waiting.
+    /// Returns the next chunk of the body, or `None` at the end. This method is cancel safe.
     pub async fn piece(&mut self) -> Result<Option<Bytes>> {
         loop {
             let left = self.limits.time.saturating_sub(self.waited);
@@ -393,7 +395,7 @@ impl Answer {
             let patience = left.min(self.limits.silence);
             let begun = Instant::now();
             let next = tokio::time::timeout(patience, self.response.body_mut().frame()).await;
-            // Not more than it was given: the process may have been stopped meanwhile.
+            // Cap the measured wait, because the process may have been suspended in the meantime.
             self.waited = self.waited.saturating_add(begun.elapsed().min(patience));
             let Ok(frame) = next else {
                 let is_over = left < self.limits.silence;
@@ -405,7 +407,7 @@ impl Answer {
                 Some(Err(error)) => {
                     return Err(EngineError::Broken {
                         endpoint: self.endpoint.clone(),
-                        why: format!("the answer broke off ({error})"),
+                        why: format!("the response was cut off ({error})"),
                     });
                 }
                 Some(Ok(frame)) => {
@@ -422,7 +424,7 @@ impl Answer {
         }
     }
 
-    /// Whether it comes too slowly ever to end. A stream may.
+    /// Returns true if the body is arriving too slowly to ever finish. Always false for streams.
     fn trickles(&self) -> bool {
         self.waited >= self.limits.trickles && self.read < TRICKLE * self.waited.as_secs()
     }
@@ -432,7 +434,7 @@ impl Answer {
         EngineError::Timeout { endpoint: self.endpoint.clone(), what, after }
     }
 
-    /// The whole body.
+    /// Reads the entire body into memory.
     pub async fn whole(mut self) -> Result<Bytes> {
         let mut whole = bytes::BytesMut::new();
         let mut held = Held(Arc::clone(&self.counters), 0);
@@ -441,29 +443,31 @@ impl Answer {
             let is_too_much = held.add(piece.len()) > MOST_HELD && whole.len() > LITTLE;
             if self.limits.is_optional && is_too_much {
                 let most = MOST_HELD >> 20;
-                return Err(self.too_large(format!("more than {most} MiB together with others")));
+                return Err(
+                    self.too_large(format!("more than {most} MiB combined with other responses"))
+                );
             }
         }
         too_many_values(&whole).map_or_else(|| Ok(whole.freeze()), |has| Err(self.too_large(has)))
     }
 
-    /// The status of the response.
     pub fn status(&self) -> u16 {
         self.response.status().as_u16()
     }
 
-    /// A response header, empty when absent.
+    /// Returns the value of a response header, or an empty string if it is missing.
     pub fn header(&self, name: &str) -> &str {
         self.response.headers().get(name).and_then(|v| v.to_str().ok()).unwrap_or("")
     }
 
-    /// Says that it is no engine's.
+    /// Builds the error for a response that can't have come from a Docker Engine.
     pub fn garbage(&self, why: String) -> EngineError {
         let why = format!("{}: {}", self.what, brief(&why));
         EngineError::Garbage { endpoint: self.endpoint.clone(), why }
     }
 
-    /// Says that it has more of something than skep reads.
+    /// Builds the error for a response that exceeds a limit. `has` describes the excess, such as
+    /// "more than 64 MiB".
     pub fn too_large(&self, has: String) -> EngineError {
         EngineError::TooLarge { endpoint: self.endpoint.clone(), what: self.what.clone(), has }
     }

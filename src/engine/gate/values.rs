@@ -1,13 +1,13 @@
-//! The limit on the number of values in JSON. Its size is no limit of memory: the three bytes `{},` become hundreds
-//! when they are read as a mount.
+//! Limits the number of values in a JSON document. A size limit alone doesn't bound memory use,
+//! because the three bytes `{},` take hundreds of bytes once they are deserialized as a mount.
 
-/// Enough for 10,000 services with 400 values and 50 mounts, ports and the like each.
+/// Enough for 10,000 services, each with 400 values and 50 listed objects such as mounts and ports.
 const VALUES: usize = 4_000_000;
 const LISTED_OBJECTS: usize = 500_000;
 
-/// The limit that this JSON exceeds, if any, in words.
+/// Returns a description of the limit that `json` exceeds, if any.
 pub(in crate::engine) fn too_many_values(json: &[u8]) -> Option<String> {
-    // Nearly always there are too few commas and brackets for it, which are counted much faster.
+    // Fast path: almost every document has too few commas and brackets to reach either limit.
     let count = |byte| memchr::memchr_iter(byte, json).count();
     if count(b',') + count(b'[') <= LISTED_OBJECTS && count(b'{') <= VALUES - LISTED_OBJECTS {
         return None;
@@ -21,7 +21,7 @@ pub(in crate::engine) fn too_many_values(json: &[u8]) -> Option<String> {
             }
         }
         values += usize::from(matches!(byte, b',' | b'[' | b'{'));
-        // serde reads an array as a struct, too.
+        // Count nested arrays as objects, because serde can deserialize a struct from an array.
         objects += usize::from(matches!((last, byte), (b',' | b'[', b'{' | b'[')));
         if values > VALUES {
             return Some(format!("more than {VALUES} values"));
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_counted_but_not_what_looks_like_one_in_a_text() {
+    fn values_are_counted_outside_strings_only() {
         let refused = |json: String| too_many_values(json.as_bytes()).is_some();
         let objects = "{} , ".repeat(LISTED_OBJECTS);
         assert!(refused(format!("[{objects}{{}}]")));

@@ -1,4 +1,4 @@
-//! Containers of one node.
+//! Decodes the container list of a node.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use crate::{
     text::within,
 };
 
-/// Bytes of a name, an image, a status or a command that are kept.
+/// Maximum number of bytes stored for a container's name, image, status or command.
 const TEXT: usize = 400;
 
-/// Labels of a task's container.
+/// Labels that Swarm sets on a task's container.
 const TASK: &str = "com.docker.swarm.task.id";
 const TASK_NAME: &str = "com.docker.swarm.task.name";
 const NODE: &str = "com.docker.swarm.node.id";
-/// The label of a container that Docker Compose made.
+/// The label that Docker Compose sets on its containers.
 const PROJECT: &str = "com.docker.compose.project";
 
 #[derive(Deserialize, Default)]
@@ -71,7 +71,7 @@ impl WireBinding<'_> {
 impl WireListed<'_> {
     fn model(&self) -> Container {
         let label = |key: &str| self.labels.get(key).map_or("", |value| value);
-        // Links give a container more names: `/other/alias`.
+        // Legacy links add names such as `/other/alias`, so pick the name with the fewest slashes.
         let name = self.names.iter().min_by_key(|name| name.matches('/').count());
         let name = name.map_or("", |name| name.strip_prefix('/').unwrap_or(name));
         let task = Some(label(TASK)).filter(|id| check_id(id).is_ok());
@@ -103,14 +103,16 @@ fn kept(text: &str) -> Arc<str> {
     within(text, TEXT).into()
 }
 
-/// The exit code in `Exited (137) 2 hours ago`: a list has it nowhere else.
+/// Parses the exit code from a status such as `Exited (137) 2 hours ago`. The container list has no
+/// separate field for it.
 fn exit_code(status: &str) -> Option<i64> {
     let (word, rest) = status.split_once(" (")?;
     let code = rest.split_once(')')?.0;
     matches!(word, "Exited" | "Restarting").then(|| code.parse().ok())?
 }
 
-/// The health in `Up 3 minutes (healthy)`: no list has it elsewhere before API 1.52.
+/// Parses the health from a status such as `Up 3 minutes (healthy)`. The container list has no
+/// separate field for it before API 1.52.
 fn health(status: &str) -> ContainerHealth {
     match status.rsplit_once(" (").map(|(_, end)| end) {
         Some("healthy)") => ContainerHealth::Healthy,
@@ -120,10 +122,10 @@ fn health(status: &str) -> ContainerHealth {
     }
 }
 
-/// Reads a list of containers.
+/// Decodes a list of containers.
 ///
 /// # Errors
-/// Returns a description of the fault if the answer is no list.
+/// Fails if the response is not a JSON array.
 pub fn decode_containers(json: &[u8]) -> Result<Listed<Container>, String> {
     let read = |text: &str| {
         let (container, length) = element::<WireListed<'_>>(text)?;
@@ -142,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tasks_container_names_its_task() {
+    fn task_container_is_linked_to_its_task_and_node() {
         let container =
             one(r#"{"Id":"c1","Names":["/other/alias","/web.2.t1"],"Created":1700000000,
             "Image":"shop/web:1","State":"running","Status":"Up 3 minutes (unhealthy)",
@@ -162,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_container_is_read_from_its_status() {
+    fn exit_code_and_health_are_parsed_from_status() {
         for (status, code, health) in [
             ("Exited (137) 2 hours ago", Some(137), ContainerHealth::None),
             ("Exited (-1) 2 hours ago", Some(-1), ContainerHealth::None),
@@ -182,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_container_costs_only_itself_and_long_texts_are_cut() {
+    fn invalid_elements_are_skipped_and_long_fields_are_truncated() {
         let long = "x".repeat(9_000);
         let json = format!(
             r#"[{{"Id":"c1","Image":"{long}","Command":"{long}","Labels":null,"Ports":null}},

@@ -1,12 +1,12 @@
-//! `/info`, and events.
+//! Decodes the `/info` response and engine events.
 
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 
 use super::{Labels, Text, labels, or_default};
 use crate::cluster::{Answering, ClusterInfo, EngineEvent, Timestamp};
 
-/// A field of a type that skep does not know is as one that is not there: an engine that is newer, or patched,
-/// is still read.
+/// Deserializes a field, falling back to its default if it has an unexpected type. This keeps skep
+/// working with newer or patched engines.
 fn known_or_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -16,7 +16,7 @@ where
     Ok(T::deserialize(value).unwrap_or_default())
 }
 
-/// `GET /info`, as far as the Swarm goes.
+/// The Swarm-related fields of `GET /info`.
 #[derive(Deserialize, Default, Debug, Clone)]
 #[serde(rename_all = "PascalCase", default)]
 pub(in crate::engine) struct WireInfo {
@@ -89,7 +89,7 @@ pub(in crate::engine) struct WireOrchestration {
 }
 
 impl WireInfo {
-    /// A manager's view of itself and the others while there is no leader.
+    /// Returns the manager's view of itself and its peers, for use while the Swarm has no leader.
     pub(in crate::engine) fn answering(&self) -> Answering {
         let peers = self.swarm.remote_managers.iter();
         Answering {
@@ -138,7 +138,7 @@ struct WireActor<'a> {
     attributes: Labels<'a>,
 }
 
-/// Reads one event.
+/// Decodes one event from the event stream.
 pub(in crate::engine) fn decode_event(json: &[u8]) -> Result<EngineEvent, String> {
     let w: WireEvent<'_> = serde_json::from_slice(json).map_err(|e| e.to_string())?;
     let at = match w.time_nano {
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_of_another_type_costs_only_itself() {
+    fn field_with_unexpected_type_does_not_affect_other_fields() {
         let told = r#"{"Name": {"odd": 1}, "ServerVersion": null, "SystemTime": "2026-12-23T07:00:00Z",
             "Swarm": {"NodeID": "n", "LocalNodeState": "active", "ControlAvailable": true, "RemoteManagers": "none",
                 "Cluster": {"ID": "c", "Spec": {"Orchestration": [], "CAConfig": {"NodeCertExpiry": 5}}}}}"#;

@@ -1,5 +1,7 @@
-//! An object's members, one after the other. Some are not read as the library does: half of a task is a
-//! spec that many others have, and one that was met before is passed over by its looks.
+//! A JSON object deserializer that lets the caller handle selected members itself.
+//!
+//! About half of a task's JSON is a spec that many other tasks share. With this deserializer, the
+//! caller can recognize a cached spec by its raw text and skip it without parsing.
 
 use std::{borrow::Cow, str};
 
@@ -14,7 +16,7 @@ use serde_json::Error;
 
 use super::element;
 
-/// A member that is not read yet.
+/// The raw JSON of a member that hasn't been parsed.
 #[derive(Default, Debug, PartialEq)]
 pub(super) struct UnreadMember<'a>(pub &'a str);
 
@@ -34,7 +36,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for UnreadMember<'a> {
     }
 }
 
-/// The members of the object that a text begins with.
+/// Provides serde access to the members of the JSON object at the start of a string.
 pub(super) struct Members<'de, F> {
     text: &'de str,
     at: usize,
@@ -43,32 +45,35 @@ pub(super) struct Members<'de, F> {
     pass: F,
 }
 
-/// Length of the value that a text begins with, which is read past.
+/// Returns the length of the JSON value at the start of `text` without decoding it.
 pub(super) fn skip(text: &str) -> Result<usize, Error> {
     element::<IgnoredAny>(text).map(|(_, length)| length)
 }
 
 impl<'de, F: FnMut(&str, &'de str) -> Result<Option<usize>, Error>> Members<'de, F> {
-    /// `pass` is given each member's name, and the text that its value begins; it says how long the value
-    /// is if it has dealt with it: then it is given as [`UnreadMember`].
+    /// Starts reading the object at the start of `text`.
+    ///
+    /// `pass` receives each member's name and the input starting at its value. To handle the value
+    /// itself, it returns the value's length. The member is then deserialized as an
+    /// [`UnreadMember`].
     pub fn of(text: &'de str, pass: F) -> Result<Self, Error> {
         let mut members = Self { text, at: 0, is_first: true, key: Cow::Borrowed(""), pass };
         members.expect(b'{')?;
         Ok(members)
     }
 
-    /// Length of the object, once all its members are read.
+    /// Returns the object's length in bytes. Only valid after all members have been read.
     pub fn length(&self) -> usize {
         self.at
     }
 
-    /// The next byte that is no space.
+    /// Skips whitespace and returns the next byte without consuming it.
     fn peek(&mut self) -> Result<u8, Error> {
         loop {
             match self.text.as_bytes().get(self.at) {
                 Some(b' ' | b'\n' | b'\r' | b'\t') => self.at += 1,
                 Some(byte) => return Ok(*byte),
-                // The library's own word for bytes that end too early.
+                // Parse an empty string to obtain serde_json's own EOF error.
                 None => return serde_json::from_str(""),
             }
         }
@@ -135,7 +140,7 @@ impl<'de, F: FnMut(&str, &'de str) -> Result<Option<usize>, Error>> MapAccess<'d
 }
 
 fn wrong(byte: u8) -> Error {
-    Error::custom(format!("{:?} where none may be", byte as char))
+    Error::custom(format!("unexpected character {:?}", byte as char))
 }
 
 #[cfg(test)]
@@ -166,19 +171,19 @@ mod tests {
     }
 
     #[test]
-    fn members_are_read_as_the_library_reads_them() {
+    fn members_are_parsed_like_serde_json() {
         let long = r#"{"a":"}\"{","b":[1,{"c":2}]}"#;
         let json = format!(
             "{{ \"n\\u0061me\" : \"x\\ny\" ,\n\"else\":[{{}}],\"long\": {long} ,\"count\":12}},{{"
         );
         let expected = Thing { name: "x\ny".into(), count: 12, long: UnreadMember(long) };
         let length = json.len() - 2;
-        assert_eq!(thing(&json, |_| None).expect("whole"), (expected, length));
+        assert_eq!(thing(&json, |_| None).expect("complete object"), (expected, length));
         let met = thing(&json, |text| text.starts_with(long).then_some(long.len()));
-        assert_eq!(met.expect("whole").1, length);
-        assert_eq!(thing("{}", |_| None).expect("empty").1, 2);
+        assert_eq!(met.expect("complete object").1, length);
+        assert_eq!(thing("{}", |_| None).expect("empty object").1, 2);
         for end in 0..length {
-            let error = thing(&json[..end], |_| None).expect_err("it is cut");
+            let error = thing(&json[..end], |_| None).expect_err("truncated object");
             assert!(error.is_eof(), "{}: {error}", &json[..end]);
         }
         let wrong = ["[]", "{,}", r#"{"a" 1}"#, r#"{"a":1,}"#, r#"{"a":1 "b":2}"#, "{a:1}"];

@@ -1,7 +1,8 @@
-//! The engine's JSON, read into the model's types.
+//! Decodes the engine's JSON into model types.
 //!
-//! Only what skep shows is read; what is missing or new is never an error. Strings are borrowed
-//! where they can be (`Cow`: an escape forces a copy) and shared once they repeat ([`Interner`]).
+//! Only the fields that skep uses are decoded, and missing or unknown fields are not errors.
+//! Strings are borrowed from the input unless they contain escapes. Repeated strings are shared
+//! through an [`Interner`].
 
 mod container;
 mod info;
@@ -32,34 +33,36 @@ use super::{
 };
 use crate::cluster::{NetworkId, Resources, TaskSpec, Timestamp};
 
-/// Specs remembered, and the bytes of their texts: more are not alike, and remembering them would
-/// take memory for nothing.
+/// Limits on the number of cached specs and the total size of their JSON. Beyond these limits the
+/// specs are mostly unique, so caching them would waste memory.
 const SPECS: usize = 8_192;
 const SPEC_BYTES: usize = 32 << 20;
 
-/// Length of the prefix that a spec is looked up by, and number of lengths tried for it.
+/// Length of the JSON prefix used to look up a cached spec.
 const LOOKS: usize = 128;
+/// Maximum number of spec lengths tried for one prefix.
 const LENGTHS: usize = 8;
-/// Length of the prefix that a network is looked up by: its id lies in it.
+/// Length of the JSON prefix used to look up a cached network. It includes the network ID.
 const NETWORK_LOOKS: usize = 36;
-/// Networks remembered.
+/// Maximum number of cached networks.
 const NETWORKS: usize = 8_192;
 
-/// Shares what is equal: the specs, images, errors and node ids of 100,000 tasks are few.
+/// Deduplicates values across tasks. Even 100,000 tasks have few distinct specs, images, errors and
+/// node IDs.
 #[derive(Debug, Default)]
 pub struct Interner {
     texts: HashSet<Arc<str>>,
-    /// Bytes of the texts, and of the lists that specs and tasks keep.
+    /// Approximate memory used by interned strings and by the lists in specs and tasks.
     text_bytes: usize,
-    /// By their JSON: most of a task is its spec, and read once for all tasks made from it.
+    /// Specs keyed by their JSON. The spec is most of a task's JSON, so each is parsed only once.
     specs: HashMap<Box<str>, Arc<TaskSpec>>,
-    /// Total length of the JSON of the specs.
+    /// Total length of the keys in `specs`.
     spec_bytes: usize,
-    /// Lengths of the known specs with this prefix.
+    /// The JSON lengths of the cached specs that start with each prefix.
     lengths: HashMap<[u8; LOOKS], Vec<usize>>,
-    /// The spec found last.
+    /// The spec matched by the last call to `meet`.
     met: Option<Arc<TaskSpec>>,
-    /// Networks that tasks are attached to, by how their JSON begins: with their ids.
+    /// The JSON and ID of each attached network, keyed by the JSON prefix that contains the ID.
     networks: HashMap<[u8; NETWORK_LOOKS], (Box<str>, NetworkId)>,
 }
 
@@ -71,8 +74,8 @@ impl Interner {
         }))
     }
 
-    /// Length of the known spec that this text begins with, if any: the complete text of an object is
-    /// that object, whatever follows it.
+    /// Returns the length of the cached spec that `text` starts with, if any. A prefix match is
+    /// enough, because a complete JSON object doesn't depend on what follows it.
     fn meet(&mut self, text: &str) -> Option<usize> {
         self.met = None;
         let lengths = self.lengths.get(text.as_bytes().first_chunk::<LOOKS>()?)?;
@@ -82,7 +85,7 @@ impl Interner {
         })
     }
 
-    /// The id of the network that this text begins with, and how long that is.
+    /// Returns the ID and JSON length of the network at the start of `text`.
     fn network(&mut self, text: &str) -> Result<(NetworkId, usize), serde_json::Error> {
         let looks = text.as_bytes().first_chunk::<NETWORK_LOOKS>();
         if let Some((json, id)) = looks.and_then(|looks| self.networks.get(looks))
@@ -92,7 +95,7 @@ impl Interner {
         }
         let (network, length) = element::<Option<WireAttachedTo<'_>>>(text)?;
         let id = NetworkId::from(self.share(&network.unwrap_or_default().id));
-        // One that is shorter than what it is looked up by can't be told from others.
+        // If the JSON is shorter than the prefix, the prefix doesn't identify the network.
         if let Some(looks) = looks.filter(|_| length >= NETWORK_LOOKS) {
             if self.networks.len() >= NETWORKS {
                 self.networks.clear();
@@ -102,13 +105,13 @@ impl Interner {
         Ok((id, length))
     }
 
-    /// The spec of this text, or the one just met.
+    /// Returns the spec just matched by `meet`, or else looks up or parses `text`.
     fn spec(&mut self, text: &str) -> Result<Arc<TaskSpec>, serde_json::Error> {
         if let Some(known) = self.met.take().or_else(|| self.specs.get(text).cloned()) {
             return Ok(known);
         }
         if let Some(has) = too_many_values(text.as_bytes()) {
-            return Err(serde::de::Error::custom(format_args!("its spec has {has}")));
+            return Err(serde::de::Error::custom(format_args!("the task spec has {has}")));
         }
         let read: WireTemplate<'_> = serde_json::from_str(text)?;
         let mut spec = read.model();
@@ -132,14 +135,14 @@ impl Interner {
     }
 }
 
-/// Anything the engine writes as `null` is as if it were absent.
+/// Deserializes `null` as the default value, as if the field were missing.
 fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     d: D,
 ) -> Result<T, D::Error> {
     Option::<T>::deserialize(d).map(Option::unwrap_or_default)
 }
 
-/// Memory that the lists and texts of a spec take, roughly.
+/// Estimates the heap memory used by a spec's lists and strings.
 fn bytes_kept(spec: &TaskSpec) -> usize {
     let mounts =
         spec.mounts.iter().flat_map(|m| [&m.kind, &m.source, &m.target, &m.driver, &m.filesystem]);
@@ -151,7 +154,7 @@ fn bytes_kept(spec: &TaskSpec) -> usize {
     texts.map(|text| text.len() + 2 * size_of::<Arc<str>>()).sum()
 }
 
-/// A string that borrows when it can.
+/// A string that borrows from the input unless it contains escapes.
 #[derive(Deserialize, Default)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
@@ -188,7 +191,7 @@ struct WireAttachedTo<'a> {
     id: Text<'a>,
 }
 
-/// A driver of an object, or of a service's logs.
+/// A secret driver or a service's log driver.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct WireDriver<'a> {
@@ -206,7 +209,8 @@ struct Res {
     generic_resources: Vec<WireGeneric>,
 }
 
-/// `{"DiscreteResourceSpec":{"Kind":"SSD","Value":3}}`, or one by its name:
+/// A generic resource, which is either counted or named:
+/// `{"DiscreteResourceSpec":{"Kind":"SSD","Value":3}}` or
 /// `{"NamedResourceSpec":{"Kind":"NVIDIA-GPU","Value":"gpu0"}}`.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
@@ -228,7 +232,7 @@ struct WireNamed {
     kind: String,
 }
 
-/// Kinds of generic resources that are read of one object: each is compared with all others.
+/// Maximum number of generic resource kinds decoded per object. Merging kinds takes quadratic time.
 const GENERIC_KINDS: usize = 256;
 
 impl Res {
@@ -253,22 +257,21 @@ impl Res {
     }
 }
 
-/// No duration is read as a longer one, and no count of tasks as a larger one: what is reckoned from them
-/// never overflows. No Swarm comes near them.
+/// Durations and task counts are clamped to these limits so that arithmetic on them can't overflow.
+/// No real Swarm comes close to either.
 const LONGEST: Duration = Duration::from_secs(10 * 365 * 86_400);
 const MOST_TASKS: u64 = u32::MAX as u64;
 
-/// A duration as Go writes it; a negative one is none.
+/// Converts a Go duration in nanoseconds. Negative values become zero.
 fn nanos(n: i64) -> Duration {
     Duration::from_nanos(u64::try_from(n).unwrap_or(0)).min(LONGEST)
 }
 
-/// A list, with the elements that could not be read.
+/// A decoded list, with a record of the elements that failed to decode.
 #[derive(Clone, Debug)]
 pub struct Listed<T> {
-    /// The elements that were read.
     pub items: Vec<T>,
-    /// Elements that could not be read.
+    /// The elements that failed to decode.
     pub gaps: Gaps,
 }
 
@@ -279,14 +282,14 @@ impl<T> std::ops::Deref for Listed<T> {
     }
 }
 
-/// More elements than any Swarm has nodes or services: a list of them does not end.
+/// Maximum list length. No Swarm has this many nodes or services, so a longer list is an error.
 const MOST_ELEMENTS: usize = 250_000;
 
-/// Names of elements that can't be read are told, the first of them.
+/// Maximum number of unreadable elements that are reported by name.
 const NAMED: usize = 3;
 
-/// Reads a list element by element; one that can't be read costs only itself, and is counted. `name`
-/// says what one is called that can't be read otherwise.
+/// Decodes a JSON array one element at a time. An element that fails to decode is counted and
+/// skipped without failing the list, and `name` is called to extract its name for the report.
 fn list<T>(
     json: &[u8],
     mut read: impl FnMut(&str) -> Result<(T, usize), serde_json::Error>,
@@ -312,23 +315,23 @@ fn list<T>(
     Ok(Listed { items, gaps: Gaps { names, ..pieces.gaps().clone() } })
 }
 
-/// The longest id taken for one; the engine's have 25 characters.
+/// Maximum accepted ID length. Swarm object IDs have 25 characters.
 const LONGEST_ID: usize = 128;
 
 /// An object without a usable ID is rejected: it could not be distinguished from others.
 fn check_id(id: &str) -> Result<(), serde_json::Error> {
     match id.len() {
-        0 => Err(serde::de::Error::custom("it has no ID")),
+        0 => Err(serde::de::Error::custom("missing ID")),
         1..=LONGEST_ID => Ok(()),
-        _ => Err(serde::de::Error::custom("its ID is too long to be one")),
+        _ => Err(serde::de::Error::custom("the ID is too long")),
     }
 }
 
-/// Reads the element that `text` begins with, and how long it is.
+/// Parses the JSON value at the start of `text`. Returns the value and its length in bytes.
 fn element<'a, T: Deserialize<'a>>(text: &'a str) -> Result<(T, usize), serde_json::Error> {
     let mut stream = serde_json::Deserializer::from_str(text).into_iter();
     match stream.next() {
         Some(read) => Ok((read?, stream.byte_offset())),
-        None => Err(serde::de::Error::custom("nothing")),
+        None => Err(serde::de::Error::custom("expected a JSON value")),
     }
 }

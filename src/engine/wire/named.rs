@@ -1,4 +1,4 @@
-//! Names of objects that can't be read otherwise.
+//! Extracts identifying fields from objects that fail to decode.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -9,15 +9,15 @@ use crate::{cluster::STACK_LABEL, text::brief};
 
 type RawFields<'a> = HashMap<String, &'a RawValue>;
 
-/// Its ID and its name, whatever the rest of it is.
+/// The ID and name of an object whose other fields may be invalid.
 pub(super) struct Named {
     pub id: Arc<str>,
     pub name: Arc<str>,
 }
 
 impl Named {
-    /// Reads them of the object that `text` begins with; the name is a field of it, or of a part of it:
-    /// `Spec.Name`.
+    /// Extracts the ID and name of the object at the start of `text`. `field` is the path to the
+    /// name, such as `Name` or `Spec.Name`.
     pub fn read(text: &str, field: &str) -> Option<Self> {
         let (object, _) = element::<RawFields<'_>>(text).ok()?;
         let string = |raw: &RawValue| serde_json::from_str::<String>(raw.get()).ok();
@@ -35,7 +35,7 @@ impl Named {
     }
 }
 
-/// The stack of the service that `text` begins with, whatever the rest of it is.
+/// Returns the stack name of the service at the start of `text`, even if other fields are invalid.
 pub(super) fn stack_of(text: &str) -> Option<Arc<str>> {
     let label = ["Spec", "Labels", STACK_LABEL].into_iter().try_fold(text, |text, field| {
         let (mut fields, _) = element::<RawFields<'_>>(text).ok()?;
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_read_where_nothing_else_can_be() {
+    fn name_is_extracted_when_other_fields_are_invalid() {
         let odd = r#"{"Version":-1,"ID":"s1","Endpoint":[1],"Spec":{"Mode":7,"Name":"web"}},{"#;
         assert_eq!(name(odd).as_deref(), Some("s1: web"));
         for none in [

@@ -1,4 +1,4 @@
-//! Nodes.
+//! Decodes nodes.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -109,7 +109,7 @@ impl From<WireNode<'_>> for Node {
             }
             (addr, _) => addr.into(),
         };
-        // An entry that never joined, as after `--force-new-cluster`, has an ID and nothing else.
+        // A node that never joined, such as one left by `--force-new-cluster`, has only an ID.
         let hostname = match &*w.description.hostname {
             "" => w.id.get(..12).unwrap_or(&w.id),
             name => name,
@@ -139,7 +139,7 @@ impl From<WireNode<'_>> for Node {
     }
 }
 
-/// Fingerprint of a root certificate; 0 for none.
+/// Returns a hash of a root certificate, or 0 if `pem` is empty.
 fn fingerprint(pem: &str) -> u64 {
     if pem.is_empty() {
         return 0;
@@ -149,7 +149,7 @@ fn fingerprint(pem: &str) -> u64 {
     hasher.finish().max(1)
 }
 
-/// Reads a node list.
+/// Decodes a list of nodes.
 pub fn decode_nodes(json: &[u8]) -> Result<Listed<Node>, String> {
     let read = |text: &str| {
         let (node, length) = element::<WireNode<'_>>(text)?;

@@ -1,4 +1,4 @@
-//! Networks, secrets and configs.
+//! Decodes networks, secrets and configs.
 
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
@@ -117,7 +117,7 @@ struct WireObjectSpec<'a> {
     data: Base64Size,
 }
 
-/// Size of what is written in base64; the content itself is passed over.
+/// The decoded size of a base64 string. The content itself is discarded.
 #[derive(Default)]
 struct Base64Size(u64);
 
@@ -127,7 +127,7 @@ impl<'de> Deserialize<'de> for Base64Size {
         impl Visitor<'_> for Base64 {
             type Value = Base64Size;
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("text in base64")
+                f.write_str("a base64 string")
             }
             fn visit_str<E>(self, text: &str) -> Result<Base64Size, E> {
                 let digits = text.bytes().filter(u8::is_ascii_graphic).filter(|b| *b != b'=');
@@ -138,19 +138,19 @@ impl<'de> Deserialize<'de> for Base64Size {
     }
 }
 
-/// An object has a name, by which it is used.
+/// Checks that an object has a valid ID and a name, since services refer to it by name.
 fn check(id: &str, name: &str) -> Result<(), serde_json::Error> {
     check_id(id)?;
     if name.is_empty() {
-        return Err(serde::de::Error::custom("it has no name"));
+        return Err(serde::de::Error::custom("missing name"));
     }
     Ok(())
 }
 
-/// Reads a list of networks: those of the Swarm, and not those of one node.
+/// Decodes a list of networks, keeping only those with Swarm scope.
 ///
 /// # Errors
-/// Returns a description of the fault if the answer is no list.
+/// Fails if the response is not a JSON array.
 pub fn decode_networks(json: &[u8]) -> Result<Listed<Network>, String> {
     let read = |text: &str| {
         let (network, length) = element::<WireNetwork<'_>>(text)?;
@@ -162,10 +162,10 @@ pub fn decode_networks(json: &[u8]) -> Result<Listed<Network>, String> {
     Ok(all)
 }
 
-/// Reads a list of secrets.
+/// Decodes a list of secrets.
 ///
 /// # Errors
-/// Returns a description of the fault if the answer is no list.
+/// Fails if the response is not a JSON array.
 pub fn decode_secrets(json: &[u8]) -> Result<Listed<Secret>, String> {
     let read = |text: &str| {
         let (w, length) = element::<WireObject<'_>>(text)?;
@@ -184,10 +184,10 @@ pub fn decode_secrets(json: &[u8]) -> Result<Listed<Secret>, String> {
     list(json, read, |text| Named::read(text, "Spec.Name").map(|named| named.name))
 }
 
-/// Reads a list of configs; their contents are not kept.
+/// Decodes a list of configs, discarding their contents.
 ///
 /// # Errors
-/// Returns a description of the fault if the answer is no list.
+/// Fails if the response is not a JSON array.
 pub fn decode_configs(json: &[u8]) -> Result<Listed<Config>, String> {
     let read = |text: &str| {
         let (w, length) = element::<WireObject<'_>>(text)?;

@@ -1,4 +1,4 @@
-//! Services.
+//! Decodes services.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -68,19 +68,19 @@ struct WireServiceSpec<'a> {
     update_config: Option<WireUpdateConfig<'a>>,
     #[serde(borrow, deserialize_with = "or_default")]
     endpoint_spec: WireEndpoint<'a>,
-    /// Where old clients wrote what belongs into the template.
+    /// The deprecated location of `TaskTemplate.Networks`, which old clients still use.
     #[serde(borrow)]
     networks: Option<&'a RawValue>,
 }
 
 impl<'a> WireServiceSpec<'a> {
-    /// The networks it joins.
+    /// Returns the service's network attachments.
     fn joins(&self) -> Vec<WireAttachment<'a>> {
         let joins: Vec<WireAttachment<'_>> = read_part(self.task_template.networks);
         if joins.is_empty() { read_part(self.networks) } else { joins }
     }
 
-    /// Ids of the networks, secrets and configs that it names.
+    /// Returns the IDs of the networks, secrets and configs that the spec references.
     fn names(&self) -> Vec<Arc<str>> {
         let refers: WireReferences<'_> = read_part(self.task_template.container_spec);
         let networks = self.joins();
@@ -165,7 +165,7 @@ impl WireCounts {
     }
 }
 
-/// `{"Replicated":{"Replicas":3}}`: one key names the mode.
+/// Parses a service mode such as `{"Replicated":{"Replicas":3}}`. The only key is the mode's name.
 fn mode(raw: Option<&RawValue>) -> Result<Mode, serde_json::Error> {
     #[derive(Deserialize, Default)]
     #[serde(rename_all = "PascalCase", default)]
@@ -214,9 +214,9 @@ impl TryFrom<WireService<'_>> for Service {
         check_id(&w.id)?;
         let spec: WireServiceSpec<'_> =
             w.spec.map(|raw| serde_json::from_str(raw.get())).transpose()?.unwrap_or_default();
-        // An engine makes no service without one.
+        // The engine never creates a service without a name.
         if spec.name.is_empty() {
-            return Err(serde::de::Error::custom("it has no name"));
+            return Err(serde::de::Error::custom("missing name"));
         }
         let template = &spec.task_template;
         let refers: WireReferences<'_> = read_part(template.container_spec);
@@ -225,7 +225,8 @@ impl TryFrom<WireService<'_>> for Service {
         let alias =
             |join: &WireAttachment<'_>, alias: &str| (NetworkId::from(&*join.target), alias.into());
         let before = w.previous_spec.map(|raw| read_part::<WireServiceSpec<'_>>(Some(raw)));
-        // The endpoint holds the ports given out; the spec those asked for. Host ports are in both.
+        // The endpoint lists the allocated ports and the spec lists the requested ones. Host-mode
+        // ports appear in both.
         let ports =
             if w.endpoint.ports.is_empty() { &spec.endpoint_spec.ports } else { &w.endpoint.ports };
         Ok(Self {
@@ -293,21 +294,21 @@ impl TryFrom<WireService<'_>> for Service {
     }
 }
 
-/// Reads service lists, one after the other; what did not change since the last is handed on as it
-/// was, without reading its spec again.
+/// Decodes successive service lists. Services that haven't changed since the previous list are
+/// reused without parsing their specs again.
 #[derive(Debug, Default)]
 pub struct ServiceReader {
     known: HashMap<ServiceId, Arc<Service>>,
 }
 
 impl ServiceReader {
-    /// Reads a list. Where it has no counts, those of the last one hold.
+    /// Decodes a full list. Services without task counts keep the counts from the previous list.
     ///
     /// # Errors
-    /// Returns a description of the fault if the answer is no list.
+    /// Fails if the response is not a JSON array.
     pub fn read(&mut self, json: &[u8]) -> Result<Listed<Arc<Service>>, String> {
         let services = self.decode(json)?;
-        // The counts of one that can't be read hold, too: its version is that of no list.
+        // Cache unreadable services too, to preserve their counts. They are always decoded again.
         self.known = services.iter().map(|s| (s.id.clone(), Arc::clone(s))).collect();
         Ok(services)
     }
@@ -323,7 +324,7 @@ impl ServiceReader {
                 .map(WireCounts::model)
                 .or(known.and_then(|k| k.counts));
             let service = match known {
-                // The raft index of its last change covers all but the counts.
+                // An unchanged version (the Raft index) means that only the counts can differ.
                 Some(known) if known.version == head.version.index && !known.is_unread => {
                     if known.counts == counts {
                         Arc::clone(known)
@@ -352,23 +353,23 @@ impl ServiceReader {
         Ok(services)
     }
 
-    /// Whether it read a list.
+    /// Returns true if any services have been decoded and cached.
     pub fn has_read(&self) -> bool {
         !self.known.is_empty()
     }
 
-    /// Reads a list of some services, and returns all: the others are as they were in the last list.
+    /// Merges a partial list into the cached services and returns all of them.
     ///
     /// # Errors
-    /// As [`ServiceReader::read`].
+    /// See [`ServiceReader::read`].
     pub fn read_some(&mut self, json: &[u8]) -> Result<Listed<Arc<Service>>, String> {
         let some = self.decode(json)?;
         self.known.extend(some.iter().map(|s| (s.id.clone(), Arc::clone(s))));
         Ok(Listed { items: self.all(), ..some })
     }
 
-    /// Forgets services that were removed, and returns the others; nothing before it has read a list, as after an
-    /// answer that broke off.
+    /// Drops the `removed` services and returns the rest. Returns `None` if no list has been read
+    /// yet, for example after a truncated response.
     pub fn without(&mut self, removed: &HashSet<ServiceId>) -> Option<Vec<Arc<Service>>> {
         let has_read = self.has_read();
         self.known.retain(|id, _| !removed.contains(id));
@@ -380,7 +381,7 @@ impl ServiceReader {
     }
 }
 
-/// The fields that decide whether the rest must be read.
+/// The fields needed to decide whether a service must be decoded again.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct WireHead<'a> {
@@ -390,7 +391,7 @@ struct WireHead<'a> {
     service_status: Option<WireCounts>,
 }
 
-/// Reads one service.
+/// Decodes a single service.
 pub fn decode_service(json: &[u8]) -> Result<Service, String> {
     serde_json::from_slice::<WireService<'_>>(json)
         .and_then(Service::try_from)

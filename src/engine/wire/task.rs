@@ -1,4 +1,4 @@
-//! Tasks.
+//! Decodes tasks.
 
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
@@ -47,15 +47,16 @@ struct WireAttached<'a> {
     addresses: Vec<Cow<'a, str>>,
 }
 
-/// Reads the attachments that a text begins with, and how long that is. The network of each is told at
-/// length, and is the same for many tasks.
+/// Parses the network attachments at the start of `text` into `attached` and returns their JSON
+/// length. Each attachment embeds a large network object that many tasks share, so networks are
+/// cached in `interner`.
 fn attachments(
     text: &str,
     interner: &mut Interner,
     attached: &mut Vec<Attachment>,
 ) -> Result<usize, serde_json::Error> {
     if !text.starts_with('[') {
-        // None, or what is no list.
+        // The value is `null` or otherwise not an array.
         return skip(text);
     }
     let bytes = text.as_bytes();
@@ -76,7 +77,7 @@ fn attachments(
                 let one = WireAttached::deserialize(MapAccessDeserializer::new(&mut members))?;
                 at += members.length();
                 let network = network.unwrap_or_else(|| interner.share("").into());
-                // One that is no address is left out.
+                // Skip invalid addresses.
                 let addresses = one.addresses.iter().filter_map(|text| {
                     text.split('/').next().unwrap_or(text).parse::<IpAddr>().ok()
                 });
@@ -113,7 +114,8 @@ struct WireContainerStatus<'a> {
     exit_code: i64,
 }
 
-/// Commands are made with it, and requests.
+/// Returns true if `text` is a valid container ID. IDs are inserted into commands and request
+/// paths, so only hex digits are allowed.
 fn is_container_id(text: &str) -> bool {
     (1..=LONGEST_ID).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
@@ -127,7 +129,7 @@ fn task(
     let state = TaskState::from_word(&w.status.state);
     let container = w.status.container_status.as_ref();
     let exit_code = container.filter(|_| state.is_terminal()).map(|c| c.exit_code);
-    // What is over has given its addresses back, though the engine still lists them.
+    // A finished task has released its addresses, although the engine still lists them.
     if state.is_terminal() {
         attached.clear();
     }
@@ -148,7 +150,7 @@ fn task(
         container: container
             .filter(|c| is_container_id(&c.container_id))
             .map(|c| (*c.container_id).into()),
-        // A container that never was has no exit code, though the engine writes 0.
+        // The engine reports exit code 0 even if the container was never created.
         exit_code: exit_code
             .filter(|code| *code != 0 || container.is_some_and(|c| !c.container_id.is_empty())),
         state,
@@ -160,7 +162,7 @@ fn task(
     })
 }
 
-/// Reads a task list as its bytes come, in little memory.
+/// Decodes a task list incrementally to keep memory use low.
 #[derive(Debug, Default)]
 pub struct TaskReader {
     pieces: Pieces,
@@ -168,10 +170,10 @@ pub struct TaskReader {
 }
 
 impl TaskReader {
-    /// Takes bytes in; the tasks that are complete with them.
+    /// Consumes the next chunk of the response and returns the tasks that it completes.
     ///
     /// # Errors
-    /// Returns a description of the fault if the answer is no list.
+    /// Fails if the response is not a JSON array.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<Vec<Task>, String> {
         let mut tasks = Vec::new();
         let Self { pieces, interner } = self;
@@ -191,33 +193,35 @@ impl TaskReader {
         Ok(tasks)
     }
 
-    /// Elements that could not be read so far.
+    /// Returns the elements that have failed to decode so far.
     pub fn gaps(&self) -> &Gaps {
         self.pieces.gaps()
     }
 
-    /// Bytes of texts that are kept for what was read.
+    /// Returns the approximate memory used by the strings and lists of the decoded tasks.
     pub(in crate::engine) fn text_bytes(&self) -> usize {
         self.interner.text_bytes
     }
 
-    /// Goes on from the middle of a list, where an element begins.
+    /// Resets the reader to start at an element boundary in the middle of a list.
     pub(in crate::engine) fn begin_inside(&mut self) {
         self.pieces = Pieces::inside();
     }
 
-    /// Whether an element may begin next.
+    /// Returns true if the reader is between two elements.
     pub(in crate::engine) fn is_between(&self) -> bool {
         self.pieces.is_between()
     }
 
-    /// Goes on from where another reader of the same list is.
+    /// Takes over the parsing position of another reader of the same list.
     pub(in crate::engine) fn go_on_as(&mut self, other: &mut Self) {
         self.pieces.go_on_as(std::mem::take(&mut other.pieces));
     }
 
+    /// Checks that the whole list has been read.
+    ///
     /// # Errors
-    /// When the list is not complete.
+    /// Fails if the list is incomplete.
     pub fn finish(&self) -> Result<(), String> {
         self.pieces.finish()
     }
@@ -227,7 +231,7 @@ impl TaskReader {
 mod tests {
     use super::*;
 
-    /// The attachments of each task of a list, as `network address`.
+    /// Decodes one task per attachment list. Formats each attachment as `network address`.
     fn attached(of: &[&str]) -> Vec<Vec<String>> {
         let task = |(i, attached): (usize, &&str)| {
             format!(
@@ -243,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn attachments_are_read_whether_their_network_was_met_before_or_not() {
+    fn attachments_decode_with_cached_and_uncached_networks() {
         let network = |version: u8| {
             format!(
                 r#"{{"ID":"hjad8vt902lujal23rr4ml0cy","Version":{{"Index":{version}}},"Spec":{{}}}}"#
@@ -272,9 +276,9 @@ mod tests {
         assert_eq!(read, expected);
     }
 
-    /// The list is given up when they are too many together.
+    /// The memory limit for task lists relies on this count.
     #[test]
-    fn all_that_a_task_keeps_is_counted() {
+    fn memory_estimate_includes_mounts_constraints_and_addresses() {
         let many = |one: &str| [one; 1_000].join(",");
         for rest in [
             format!(r#""Spec":{{"ContainerSpec":{{"Mounts":[{}]}}}}"#, many("{}")),

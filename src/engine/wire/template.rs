@@ -1,4 +1,4 @@
-//! The task template, the same in a service and in its tasks.
+//! Decodes the task template, which has the same format in services and tasks.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ pub(super) struct WireResources {
     pub reservations: Res,
 }
 
-/// The same in a service (`TaskTemplate`) and in its tasks (`Spec`).
+/// A service's `TaskTemplate` or a task's `Spec`.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct WireTemplate<'a> {
@@ -40,7 +40,7 @@ pub(super) struct WireTemplate<'a> {
 }
 
 impl WireTemplate<'_> {
-    /// Tells whether a task was made from its service's template as it is now.
+    /// Returns a hash used to check whether a task matches its service's current template.
     pub fn fingerprint(&self) -> u64 {
         let parts = TemplateParts {
             container_spec: self.container_spec,
@@ -53,23 +53,21 @@ impl WireTemplate<'_> {
         parts.fingerprint()
     }
 
-    /// The part about the container.
     pub fn container(&self) -> WireContainer<'_> {
         read_part(self.container_spec)
     }
 
-    /// The log driver's name, if there is one.
+    /// Returns the name of the log driver, if one is set.
     pub fn driver(&self) -> Option<Arc<str>> {
         let driver: WireDriver<'_> = read_part(self.log_driver);
         (!driver.name.is_empty()).then(|| (*driver.name).into())
     }
 
-    /// Reservations and limits.
     pub fn resources(&self) -> WireResources {
         read_part(self.resources)
     }
 
-    /// The fields that skep uses.
+    /// Converts the template to a [`TaskSpec`].
     pub fn model(&self) -> TaskSpec {
         let resources = self.resources();
         let restart: WireRestart<'_> = read_part(self.restart_policy);
@@ -94,7 +92,7 @@ impl WireTemplate<'_> {
     }
 }
 
-/// A part of a document; what can't be read is as if it were empty.
+/// Parses a raw JSON value, falling back to the default if it is missing or invalid.
 pub(super) fn read_part<'a, T: Default + Deserialize<'a>>(part: Option<&'a RawValue>) -> T {
     part.and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default()
 }
@@ -110,7 +108,7 @@ pub(super) struct WireContainer<'a> {
 }
 
 impl WireContainer<'_> {
-    /// Grace period for stopping; the engine's default is 10 s (swarmkit
+    /// Returns the stop grace period. The engine's default is 10s (swarmkit
     /// `api/defaults/service.go`).
     pub fn stop_grace(&self) -> Duration {
         self.stop_grace_period.map_or(Duration::from_secs(10), nanos)
@@ -134,12 +132,11 @@ pub(super) struct WireReferences<'a> {
 }
 
 impl WireReferences<'_> {
-    /// The secrets it is given.
     pub fn secrets(&self) -> Vec<Reference<SecretId>> {
         self.secrets.iter().filter_map(WireReference::model).collect()
     }
 
-    /// The configs it is given; one of them may hold its credentials.
+    /// Returns the referenced configs, including the one that holds the credential spec, if any.
     pub fn configs(&self) -> Vec<Reference<ConfigId>> {
         let credentials = &*self.privileges.credential_spec.config;
         let credentials = (!credentials.is_empty()).then(|| {
@@ -178,12 +175,13 @@ pub(super) struct WireHealth<'a> {
 }
 
 impl WireHealth<'_> {
-    /// Whether it checks: `["NONE"]` turns the image's own check off.
+    /// Returns true if a health check command is set. `["NONE"]` disables the image's check.
     pub fn is_set(&self) -> bool {
         self.test.first().is_some_and(|kind| kind != "NONE")
     }
 
-    /// Its figures, 0 being the default; also those set for a check of the image's.
+    /// Converts the health check settings, treating 0 as the default. Timing overrides for the
+    /// image's check count as a custom check.
     pub fn model(&self) -> TaskCheck {
         let has_figures = self.interval != 0 || self.retries != 0 || self.start_period != 0;
         let default = HealthCheck::DEFAULT;
@@ -255,7 +253,6 @@ struct WireVolumeOptions<'a> {
 }
 
 impl WireMount<'_> {
-    /// The model of it.
     pub fn model(&self) -> Mount {
         let driver = &self.volume_options.driver_config;
         Mount {
@@ -288,7 +285,6 @@ pub(super) struct WirePlatform<'a> {
 }
 
 impl WirePlatform<'_> {
-    /// The model of it.
     pub fn model(&self) -> Platform {
         Platform { os: (*self.os).into(), arch: (*self.architecture).into() }
     }
@@ -305,7 +301,6 @@ pub(super) struct WireRestart<'a> {
 }
 
 impl WireRestart<'_> {
-    /// The model of it.
     pub fn model(&self) -> RestartPolicy {
         let default = RestartPolicy::default();
         RestartPolicy {
