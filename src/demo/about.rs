@@ -1,4 +1,4 @@
-//! The engine's description of itself: `/version`, `/info` and `/swarm`.
+//! Responses for `/version`, `/info` and `/swarm`.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ use super::{
 const API_MIN: &str = "1.24";
 const ENGINE: &str = "28.5.2";
 
-/// The oldest and the newest API version that this engine offers.
+/// Returns the minimum and maximum API versions that the engine advertises.
 pub(super) fn versions(faults: &Faults) -> (&'static str, &'static str) {
     match (faults.old, faults.new) {
         (true, _) => ("1.12", "1.40"),

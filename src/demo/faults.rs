@@ -1,4 +1,4 @@
-//! Faults on request, so that a client can be tested against a failing engine.
+//! Fault injection, for testing clients against a failing engine.
 
 use std::{
     ops::Range,
@@ -8,13 +8,13 @@ use std::{
 /// The faults to simulate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
-    /// Delay of every response.
+    /// Delay added to every response.
     pub delay: Duration,
-    /// The bodies of lists break off in the middle.
+    /// List responses are cut off halfway.
     pub cut: bool,
-    /// Lists are not JSON.
+    /// List responses are not JSON.
     pub garbage: bool,
-    /// Lists fail with status 500.
+    /// List requests fail with status 500.
     pub error: bool,
     /// The Swarm has lost its leader.
     pub no_leader: bool,
@@ -26,49 +26,49 @@ pub struct Faults {
     pub no_swarm: bool,
     /// The Swarm's certificates have expired.
     pub expired: bool,
-    /// The engine speaks only API versions older than skep's oldest.
+    /// The engine supports only API versions that are too old for skep.
     pub old: bool,
-    /// The engine speaks only API versions newer than skep's newest.
+    /// The engine supports only API versions that are too new for skep.
     pub new: bool,
     /// No event is ever sent.
     pub skip_events: bool,
-    /// Every write is refused because its version is out of date.
+    /// Every update is rejected with a version conflict.
     pub conflict: bool,
-    /// Every `/info` has another cluster id.
+    /// Every `/info` response has a different cluster ID.
     pub wrong_cluster: bool,
-    /// Lists are never answered.
+    /// List requests never get a response.
     pub silent: bool,
-    /// Requests, by the first part of their paths, that are not answered at some time after the
-    /// start.
+    /// Requests that get no response, as pairs of a first path segment and a time range since
+    /// `started`.
     pub silent_on: Vec<(String, Range<Duration>)>,
-    /// Start of the embedded Swarm.
+    /// When the embedded Swarm started.
     pub started: Option<Instant>,
-    /// The task list arrives at a byte per second.
+    /// The task list arrives at one byte per second.
     pub trickle: bool,
-    /// A followed log stops after a moment, although its task goes on writing (moby#41733).
+    /// A followed log stalls after a few seconds, although its task keeps writing (moby#41733).
     pub stall_logs: bool,
-    /// A log goes on although only its end was asked for.
+    /// Log streams stay open even without `follow`.
     pub endless_logs: bool,
-    /// The node whose tasks' logs open and then stay empty: it hangs, or is cut off.
+    /// A node whose task logs open but never produce output, as if it were hung or disconnected.
     pub silent_logs: Option<String>,
-    /// The node whose tasks' logs end with the engine's own error.
+    /// A node whose task logs end with an engine error.
     pub broken_logs: Option<String>,
-    /// The bodies of lists never end.
+    /// List responses never end.
     pub endless: bool,
-    /// Every text attacks the terminal that shows it.
+    /// Strings in responses contain terminal escape sequences and other control characters.
     pub hostile: bool,
-    /// Requests that a proxy refuses at some time after the start, by the first part of their paths, or
-    /// `post`.
+    /// Requests that a simulated proxy rejects, in the same format as `silent_on`. The special
+    /// segment `post` matches every method except GET.
     pub deny: Vec<(String, Range<Duration>)>,
-    /// Time after which a proxy ends the event stream.
+    /// Time after which a simulated proxy closes the event stream.
     pub cut_events: Option<Duration>,
 }
 
 impl Faults {
-    /// Sets a fault from `NAME` or `NAME=VALUE`.
+    /// Parses a list of faults, each written as `NAME` or `NAME=VALUE`.
     ///
     /// # Errors
-    /// The fault is unknown.
+    /// Fails if a fault is unknown or its value is invalid.
     pub fn parse(list: &[String]) -> Result<Self, String> {
         let mut faults = Self { started: Some(Instant::now()), ..Self::default() };
         for text in list {
@@ -98,18 +98,18 @@ impl Faults {
                 ("endless-logs", None) => faults.endless_logs = true,
                 ("endless", None) => faults.endless = true,
                 ("hostile", None) => faults.hostile = true,
-                _ => return Err(format!("no fault '{text}'")),
+                _ => return Err(format!("unknown fault '{text}'")),
             }
         }
         Ok(faults)
     }
 
-    /// Whether requests whose path begins with this part are not answered now.
+    /// Returns true if requests with this first path segment should currently hang.
     pub fn is_silent_on(&self, part: &str) -> bool {
         self.is_among(&self.silent_on, part)
     }
 
-    /// Whether a proxy refuses such requests now.
+    /// Returns true if requests with this first path segment should currently be rejected.
     pub fn denies(&self, part: &str) -> bool {
         self.is_among(&self.deny, part)
     }
@@ -120,7 +120,7 @@ impl Faults {
     }
 }
 
-/// `PART`, `PART@FROM` or `PART@FROM-UNTIL`, in milliseconds after the start.
+/// Parses `PART`, `PART@FROM` or `PART@FROM-UNTIL`, with times in milliseconds since startup.
 fn timed(fault: &str, text: &str) -> Result<(String, Range<Duration>), String> {
     let (part, when) = text.split_once('@').unwrap_or((text, "0"));
     let (from, until) = match when.split_once('-') {
@@ -131,6 +131,7 @@ fn timed(fault: &str, text: &str) -> Result<(String, Range<Duration>), String> {
 }
 
 fn millis(fault: &str, ms: &str) -> Result<Duration, String> {
-    let ms = ms.parse().map_err(|_| format!("fault {fault}={ms}: not milliseconds"))?;
+    let ms =
+        ms.parse().map_err(|_| format!("fault {fault}={ms}: expected a number of milliseconds"))?;
     Ok(Duration::from_millis(ms))
 }

@@ -1,11 +1,11 @@
-//! The query parameter `filters` of lists: `{"service":["web"]}`, or the older
+//! Parses the `filters` query parameter of list requests: `{"service":["web"]}`, or the older
 //! `{"service":{"web":true}}`.
 
 use std::collections::HashMap;
 
 use serde_json::Value;
 
-/// Filters of a request; values of one name are alternatives, names are all required.
+/// The filters of a request. An object must match every filter, and any one value of each.
 #[derive(Debug, Default)]
 pub(super) struct Filters(HashMap<String, Vec<String>>);
 
@@ -13,7 +13,7 @@ impl Filters {
     /// Parses the query parameter.
     ///
     /// # Errors
-    /// The engine's own message.
+    /// Returns the same message as a real engine if the filters are invalid.
     pub fn parse(text: Option<&str>) -> Result<Self, String> {
         let Some(text) = text.filter(|t| !t.is_empty()) else { return Ok(Self::default()) };
         let value: Value =
@@ -33,17 +33,17 @@ impl Filters {
         Ok(Self(filters))
     }
 
-    /// The values of a filter.
+    /// Returns the values of a filter, or `None` if it is missing or empty.
     pub fn get(&self, name: &str) -> Option<&[String]> {
         self.0.get(name).map(Vec::as_slice).filter(|v| !v.is_empty())
     }
 
-    /// Whether a value of this filter passes, or the filter is not set.
+    /// Returns true if the filter is not set or `test` accepts one of its values.
     pub fn passes(&self, name: &str, test: impl Fn(&str) -> bool) -> bool {
         self.get(name).is_none_or(|values| values.iter().any(|v| test(v)))
     }
 
-    /// Whether `labels` has every label of the filter, given as `key` or `key=value`.
+    /// Returns true if `labels` has every label in the filter, each given as `key` or `key=value`.
     pub fn labels(&self, name: &str, labels: &Value) -> bool {
         self.get(name).is_none_or(|values| {
             values.iter().all(|v| match v.split_once('=') {

@@ -1,4 +1,4 @@
-//! Generated Swarms of any size.
+//! Generates Swarms of any size.
 
 use serde_json::json;
 
@@ -9,7 +9,8 @@ use super::{
     story::{DAY, PLAIN, Shape, spec},
 };
 
-/// A generated Swarm: services share the tasks unevenly, as real ones do.
+/// Generates a Swarm of the given size. Tasks are spread unevenly across services, as in real
+/// clusters.
 pub(super) fn by_numbers(sim: &mut Sim, size: Size) {
     let managers = match size.nodes {
         0..=2 => 1,
@@ -40,7 +41,7 @@ pub(super) fn by_numbers(sim: &mut Sim, size: Size) {
             sim.rng.usize(fair / 2..=fair + fair / 2).min(left)
         };
         left -= count;
-        // All services of a stack stand together.
+        // Assign consecutive services to the same stack.
         let at = i * stacks / services;
         let (stack, name) = (format!("stack{at}"), format!("svc{i:04}"));
         let own: Vec<&String> = networks.iter().skip(at).step_by(stacks).collect();
@@ -71,7 +72,7 @@ pub(super) fn by_numbers(sim: &mut Sim, size: Size) {
     sim.churn = size.churn;
 }
 
-/// Networks, a secret and a config for each stack; the names of the networks.
+/// Creates the networks, plus one secret and one config per stack. Returns the network names.
 fn by_stack(sim: &mut Sim, stacks: usize, networks: usize) -> Vec<String> {
     let created = sim.now - 60 * DAY;
     let large = |at: usize| json!([{ "Subnet": format!("10.{}.0.0/16", at % 256) }]);

@@ -1,26 +1,26 @@
-//! A Swarm whose texts all attack the terminal that shows them. Only the engine's own words, ids
-//! and times are left as they are.
+//! Injects terminal escape sequences into responses to test that skep sanitizes them. Enum values,
+//! IDs and timestamps are left unchanged.
 
 use axum::{body::Body, http::header, response::Response};
 use serde_json::Value;
 
-/// The end of every name: sequences that set the title and the clipboard, move the cursor and set
-/// colours, in C0 and in C1; then characters that reorder, hide and join text, and line breaks. It
-/// fits into a command line.
+/// The suffix appended to every name. It contains C0 and C1 sequences that set the title, write to
+/// the clipboard, move the cursor and change colors, followed by bidirectional, invisible and
+/// joining characters and line breaks. It has no NUL, so it can be passed as a command argument.
 pub const NAME: &str = "~\u{1b}]0;pwned\u{7}\u{1b}]52;c;cHduZWQ=\u{1b}\\\u{1b}[7777;1H\u{1b}[7777m\
     \u{9b}7777m\u{9d}0;pwned\u{9c}\u{8}\u{7f}\u{202e}\u{2066}\u{200b}\u{200d}\u{fe0f}\u{feff}\u{e0041}\
     \u{2028}\r\npwned~";
 
-/// The end of every other text.
+/// The suffix appended to every other string.
 pub const TEXT: &str = "~\0\u{1b}]0;pwned\u{7}\u{1b}]52;c;cHduZWQ=\u{1b}\\\u{1b}[7777;1H\u{1b}[7777m\
     \u{9b}7777m\u{9d}0;pwned\u{9c}\u{8}\u{7f}\u{202e}\u{2066}\u{200b}\u{200d}\u{fe0f}\u{feff}\u{e0041}\
     \u{2028}\r\npwned~";
 
-/// The end of every log line; some of its bytes are not UTF-8.
+/// The suffix appended to every log line. It includes invalid UTF-8.
 pub(super) const LINE: &[u8] = b"~\0\x1b]0;pwned\x07\x1b]52;c;cHduZWQ=\x1b\\\x1b[7777;1H\x1b[7777m\
     \x9b7777m\x9d0;pwned\x9c\xc2\x9b7777m\x08\x7f\xe2\x80\xae\xe2\x80\x8b\xff\rpwned~\r";
 
-/// Fields that are left alone: skep could not work without the engine's own values.
+/// Fields that stay unchanged because skep must be able to parse their values.
 const WORDS: &[&str] = &[
     "Action",
     "ApiVersion",
@@ -44,7 +44,7 @@ const WORDS: &[&str] = &[
     "scope",
 ];
 
-/// Puts hostile texts into a JSON body.
+/// Appends the hostile suffixes to the strings in a JSON response.
 pub(super) async fn poison(response: Response) -> Response {
     let (mut parts, body) = response.into_parts();
     let whole = axum::body::HttpBody::size_hint(&body).exact().is_some();
@@ -60,7 +60,7 @@ pub(super) async fn poison(response: Response) -> Response {
     Response::from_parts(parts, Body::from(value.to_string()))
 }
 
-/// Puts hostile texts into an event.
+/// Appends the hostile suffixes to the strings in an event.
 pub(super) fn event(line: &str) -> String {
     let mut value: Value = serde_json::from_str(line).unwrap_or_default();
     walk("", &mut value);
@@ -69,7 +69,7 @@ pub(super) fn event(line: &str) -> String {
 
 fn walk(key: &str, value: &mut Value) {
     match value {
-        // Empty texts stay empty.
+        // Leave empty strings empty.
         Value::String(text) if !text.is_empty() && !is_kept(key) => {
             *text += if key == "Name" { NAME } else { TEXT };
         }

@@ -1,8 +1,8 @@
-//! The embedded Swarm: a simulated cluster behind the real Docker Engine HTTP API on a unix socket.
+//! The embedded Swarm, a simulated cluster that serves the Docker Engine HTTP API on a Unix socket.
 //!
-//! It shares no types with the client: a shared mistake would cancel out. skep reaches it only
-//! through its socket, as any engine; the real `docker` CLI works against it, and a test suite
-//! compares what both say.
+//! The simulation shares no types with the client, because a bug in shared code would go unnoticed.
+//! skep connects through the socket as it would to any engine. The real `docker` CLI also works
+//! against it, and a test suite compares the output of the two clients.
 
 mod about;
 mod containers;
@@ -32,42 +32,42 @@ use std::{
 pub use faults::Faults;
 use sim::Sim;
 
-/// Interval between two steps of the simulation.
+/// Interval between simulation steps.
 const TICK: Duration = Duration::from_millis(50);
-/// Longest interval between two steps, on a busy machine.
+/// Maximum time that readers may delay a simulation step.
 const LATEST: Duration = Duration::from_secs(1);
 
 /// The size of a generated Swarm.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
-    /// Number of nodes; up to five are managers.
+    /// Number of nodes, of which up to five are managers.
     pub nodes: usize,
     /// Number of services.
     pub services: usize,
-    /// Number of tasks of all services together.
+    /// Total number of tasks across all services.
     pub tasks: usize,
-    /// Number of stacks that the services are of.
+    /// Number of stacks to spread the services over.
     pub stacks: usize,
-    /// Number of networks; each service joins one of its stack, or two.
+    /// Number of networks. Each service joins one or two.
     pub networks: usize,
-    /// Tasks that fail and are replaced, per second.
+    /// Number of tasks that fail and are replaced per second.
     pub churn: f64,
 }
 
-/// The Swarm to serve.
+/// Options for the embedded Swarm.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The scenario, `story` or `calm`, unless a size is given.
+    /// The scenario, `story` or `calm`. Ignored if `size` is set.
     pub scenario: String,
     /// The size of a generated Swarm.
     pub size: Option<Size>,
-    /// Seed of everything random.
+    /// Seed for the random number generator.
     pub seed: u64,
     /// Faults to simulate.
     pub faults: Faults,
 }
 
-/// The simulation, shared by its connections and its clock.
+/// State shared between the request handlers and the simulation clock.
 #[derive(Clone)]
 pub(crate) struct Shared {
     sim: Arc<RwLock<Sim>>,
@@ -76,10 +76,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Locks the simulation for reading: requests read at the same time, as the real engine answers
-    /// from snapshots.
+    /// Locks the simulation for reading. Requests can read concurrently, as on a real engine, which
+    /// serves them from snapshots.
     fn sim(&self) -> RwLockReadGuard<'_, Sim> {
-        // A panic in one request leaves the model whole enough for the next.
+        // Ignore poisoning. After a panic in one request, the state is still usable for the next.
         self.sim.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -95,7 +95,7 @@ impl Shared {
     }
 }
 
-/// A running embedded Swarm; it stops when dropped.
+/// A running embedded Swarm, which stops when dropped.
 pub struct Demo {
     socket: PathBuf,
     dir: Option<PathBuf>,
@@ -107,10 +107,10 @@ impl Demo {
     /// Starts serving on `socket`.
     ///
     /// # Errors
-    /// One line.
+    /// Fails if the scenario is unknown or the socket can't be bound.
     pub fn start(socket: &Path, options: Options) -> Result<Self, String> {
         let mut sim = story::build(&options)?;
-        // A large one takes seconds to build.
+        // Building a large Swarm takes seconds, so reset the clock afterward.
         sim.now = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(sim.now);
         let listener = bind(socket)?;
         let shared = Shared {
@@ -128,12 +128,12 @@ impl Demo {
         Ok(Self { socket: socket.to_owned(), dir: None, shared, tasks: vec![clock, server] })
     }
 
-    /// The path of its socket.
     pub fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// All requests so far, such as `GET /v1.51/nodes`: the read-only test counts them.
+    /// Returns the requests received so far, such as `GET /v1.51/nodes`. Tests use this to verify
+    /// read-only mode.
     pub fn requests(&self) -> Vec<String> {
         self.shared.requests.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -157,7 +157,7 @@ async fn run_clock(shared: Shared) {
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
-        // A waiting writer blocks all readers: let a long list finish first.
+        // A waiting writer blocks new readers, so skip this tick while a long list is being served.
         let sim = match shared.sim.try_write() {
             Ok(sim) => Some(sim),
             Err(TryLockError::Poisoned(error)) => Some(error.into_inner()),
@@ -170,24 +170,24 @@ async fn run_clock(shared: Shared) {
     }
 }
 
-/// Removes a socket that is left over; one that another process uses is an error.
+/// Binds `socket`, replacing a stale socket file. Fails if another process is listening on it.
 fn bind(socket: &Path) -> Result<tokio::net::UnixListener, String> {
     if let Ok(about) = socket.symlink_metadata() {
         if !about.file_type().is_socket() {
-            return Err(format!("{}: there is a file of that name", socket.display()));
+            return Err(format!("{}: file exists and is not a socket", socket.display()));
         }
         if std::os::unix::net::UnixStream::connect(socket).is_ok() {
-            return Err(format!("{}: something already listens there", socket.display()));
+            return Err(format!("{}: socket is already in use", socket.display()));
         }
         std::fs::remove_file(socket).map_err(|e| format!("{}: {e}", socket.display()))?;
     }
     tokio::net::UnixListener::bind(socket).map_err(|e| format!("{}: {e}", socket.display()))
 }
 
-/// `--demo`: serves a scenario on a private socket of this process.
+/// Serves a scenario on a private socket, for `--demo`.
 ///
 /// # Errors
-/// One line.
+/// Fails if the scenario is unknown or the socket can't be created.
 pub async fn start(scenario: &str) -> Result<Demo, String> {
     let dir = own_dir()?;
     let options =
@@ -197,11 +197,11 @@ pub async fn start(scenario: &str) -> Result<Demo, String> {
     Ok(demo)
 }
 
-/// Creates a new directory that only this user can enter.
+/// Creates a temporary directory that only the current user can access.
 fn own_dir() -> Result<PathBuf, String> {
     let mut maker = std::fs::DirBuilder::new();
     std::os::unix::fs::DirBuilderExt::mode(&mut maker, 0o700);
-    // The path of a socket has about a hundred bytes at most.
+    // Unix socket paths are limited to about 100 bytes.
     let base =
         Some(std::env::temp_dir()).filter(|base| base.is_dir() && base.as_os_str().len() <= 64);
     let base = base.unwrap_or_else(|| "/tmp".into());
@@ -217,11 +217,11 @@ fn own_dir() -> Result<PathBuf, String> {
     }
 }
 
-/// `demo-serve`: serves until a signal ends it. SIGUSR1 stops the churn, so that a test can compare
-/// skep's view with the Swarm.
+/// Serves until a termination signal arrives, for `demo-serve`. SIGUSR1 stops the task churn so
+/// that a test can compare skep's view with the Swarm's state.
 ///
 /// # Errors
-/// One line.
+/// Fails if the Swarm can't be started or the signal handlers can't be installed.
 pub async fn serve(socket: &Path, options: Options) -> Result<(), String> {
     use tokio::signal::unix::{SignalKind, signal};
     let demo = Demo::start(socket, options)?;
@@ -244,13 +244,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_file_in_the_place_of_the_socket_stays() {
+    async fn bind_preserves_regular_file_and_replaces_stale_socket() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("precious");
         std::fs::write(&file, "kept").unwrap();
-        assert!(bind(&file).unwrap_err().contains("there is a file of that name"));
+        assert!(bind(&file).unwrap_err().contains("is not a socket"));
         assert_eq!(std::fs::read_to_string(&file).unwrap(), "kept");
-        // A socket that is left over is replaced.
+        // A stale socket is replaced.
         let socket = dir.path().join("e.sock");
         drop(bind(&socket).unwrap());
         assert!(socket.exists() && bind(&socket).is_ok());

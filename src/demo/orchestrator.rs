@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::sim::{Fate, MS, Nanos, SECOND, Sim, SimService, SimState, SimTask};
 
-/// Number of ended tasks that each slot keeps.
+/// Number of finished tasks retained per slot.
 const HISTORY: usize = 5;
 
 pub(super) fn mode_of(spec: &Value) -> &str {
@@ -17,7 +17,7 @@ pub(super) fn replicas(spec: &Value) -> u64 {
     spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1)
 }
 
-/// The task template as tasks have it: without the runtime.
+/// Serializes a service's task template as it appears in tasks, without `Runtime`.
 pub(super) fn template_text(spec: &Value) -> Arc<str> {
     let mut template = spec["TaskTemplate"].clone();
     if let Some(map) = template.as_object_mut() {
@@ -27,31 +27,29 @@ pub(super) fn template_text(spec: &Value) -> Arc<str> {
 }
 
 impl SimService {
-    /// The image of the task.
     pub fn image(&self) -> &str {
         self.spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap_or("")
     }
 
-    /// The name of the service.
     pub fn name(&self) -> &str {
         self.spec["Name"].as_str().unwrap_or("")
     }
 }
 
 impl SimTask {
-    /// Whether the task is meant to run.
+    /// Returns true if the task's desired state is `running` or earlier.
     pub fn is_wanted(&self) -> bool {
         self.desired <= SimState::Running
     }
 
-    /// Whether the task has ended.
+    /// Returns true if the task is in a terminal state.
     pub fn is_over(&self) -> bool {
         self.state > SimState::Running
     }
 }
 
 impl Sim {
-    /// Creates missing tasks and stops surplus ones, for services where something changed.
+    /// Creates missing tasks and stops surplus ones for every dirty service.
     pub fn reconcile(&mut self) {
         let dirty: Vec<String> = self.dirty.drain().collect();
         for id in dirty {
@@ -69,7 +67,7 @@ impl Sim {
     fn reconcile_replicated(&mut self, id: &str) {
         let service = &self.services[id];
         let wanted = replicas(&service.spec);
-        // An update makes its slots' new tasks itself.
+        // The updater creates the tasks for the slots that it is replacing.
         let busy: Vec<u64> = service.update.as_ref().map(|u| u.slots()).unwrap_or_default();
         let mut have = std::collections::HashSet::new();
         let mut extra = Vec::new();
@@ -153,7 +151,7 @@ impl Sim {
         (max == 0 || u64::from(attempts) <= max) && policy["Condition"] != "none" || attempts == 0
     }
 
-    /// Creates a task. It stays at `ready` for `delay`, as after a restart.
+    /// Creates a task that waits in the `ready` state until `delay` has passed, as after a restart.
     pub fn create(&mut self, service: &str, slot: u64, node: Option<String>, delay: Nanos) -> u64 {
         let (id, version, number) = (self.id(), self.bump(), self.next_task);
         self.next_task += 1;
@@ -189,7 +187,7 @@ impl Sim {
         number
     }
 
-    /// Moves every task on whose time has come.
+    /// Advances every task whose timer has expired.
     pub fn run_timers(&mut self) {
         while let Some(std::cmp::Reverse((at, number))) = self.timers.peek().copied() {
             if at > self.now {
@@ -200,7 +198,7 @@ impl Sim {
         }
     }
 
-    /// Sets the state of a task.
+    /// Sets a task's state, releasing its addresses if the state is terminal.
     pub fn set_state(&mut self, number: u64, state: SimState, message: &'static str) {
         let (index, now) = (self.bump(), self.now);
         let Some(mut task) = self.tasks.remove(&number) else { return };
@@ -344,7 +342,7 @@ impl Sim {
         self.timer(40 * MS, number);
     }
 
-    /// Fails a task; its replacement waits for the restart delay.
+    /// Fails a task and creates a replacement that waits for the restart delay.
     pub fn fail(&mut self, number: u64, state: SimState, exit: i64, err: &str) {
         self.set_state(
             number,
@@ -373,7 +371,7 @@ impl Sim {
         self.dirty.insert(service);
     }
 
-    /// Stops a task; `desired` is shutdown or remove.
+    /// Stops a task by setting its desired state, which must be `Shutdown` or `Remove`.
     pub fn retire(&mut self, number: u64, desired: SimState) {
         if self.tasks[&number].desired == desired {
             return;
@@ -391,7 +389,7 @@ impl Sim {
         }
     }
 
-    /// Removes a service and its tasks; its addresses are free again.
+    /// Removes a service and its tasks, releasing the tasks' addresses.
     pub fn remove_service(&mut self, id: &str) {
         let tasks = self.services.get(id).map(|s| s.tasks.clone()).unwrap_or_default();
         for number in tasks {
@@ -404,13 +402,13 @@ impl Sim {
         self.dirty.remove(id);
     }
 
-    /// Notes that something about the service of a task changed.
+    /// Marks the task's service as needing reconciliation.
     pub fn touch(&mut self, number: u64) {
         let service = self.tasks[&number].service.clone();
         self.dirty.insert(service);
     }
 
-    /// Removes all but the newest ended tasks of each slot.
+    /// Removes all but the newest finished tasks in each slot.
     fn prune(&mut self, id: &str) {
         let service = &self.services[id];
         type SlotKey<'a> = (u64, Option<&'a str>);
@@ -433,7 +431,7 @@ impl Sim {
         }
     }
 
-    /// Moves tasks after a node went down, came back, or changed its availability.
+    /// Returns the tasks on `node` that are not in a terminal state.
     fn unfinished_on(&self, node: &str) -> Vec<u64> {
         let here = self.tasks.iter();
         here.filter(|(_, t)| t.node.as_deref() == Some(node) && !t.is_over())
@@ -451,9 +449,10 @@ impl Sim {
         self.dirty.extend(all);
     }
 
-    /// Applies a changed node: who leads, and which tasks must leave it.
+    /// Reacts to a change in a node's role, state or availability by electing a leader if needed
+    /// and moving tasks off the node.
     pub fn node_changed(&mut self, id: &str) {
-        // A role takes effect at once here; a real one takes a second or two.
+        // Role changes are immediate here. On a real Swarm they take a second or two.
         if let Some(node) = self.nodes.get_mut(id) {
             node.manager = node.spec["Role"] == "manager";
             node.leader &= node.manager;
@@ -469,7 +468,7 @@ impl Sim {
             if !usable && self.tasks[&number].is_wanted() {
                 self.retire(number, SimState::Shutdown);
             }
-            // A node that is back reports what became of its tasks.
+            // A node that comes back reports the current state of its tasks.
             self.timer(300 * MS, number);
         }
         let all: Vec<String> = self.services.keys().cloned().collect();

@@ -1,5 +1,5 @@
-//! Places tasks as swarmkit's scheduler does: on a node that fits, with the fewest tasks of the
-//! service and then the fewest tasks at all.
+//! Places tasks like swarmkit's scheduler. It picks the eligible node with the fewest tasks of the
+//! same service, and breaks ties by overall load.
 
 use std::collections::HashMap;
 
@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use super::sim::{SECOND, Sim, SimNode, SimService, SimState};
 
-/// With more nodes than this only a sample is compared: its best node is good enough, and a Swarm
-/// of thousands of nodes must not load the machine that serves it.
+/// In a Swarm with more nodes than this, only a random sample is compared. The best node in the
+/// sample is good enough, and it keeps the simulation cheap with thousands of nodes.
 const SAMPLE: usize = 64;
 
 impl Sim {
-    /// Chooses a node for a task, or says why there is none.
+    /// Assigns a task to a node, or leaves it pending with an error if no node is eligible.
     pub fn place(&mut self, number: u64) {
         let task = &self.tasks[&number];
         if let Some(node) = task.node.clone() {
@@ -69,7 +69,7 @@ impl Sim {
         self.timer(SECOND, number);
     }
 
-    /// Whether the scheduler may place a task of the service on a node.
+    /// Returns true if the node is available and satisfies the service's constraints.
     pub fn fits(&self, service: &SimService, node: &SimNode) -> bool {
         if !node.up || node.spec["Availability"] != "active" {
             return false;

@@ -1,4 +1,4 @@
-//! Writes the API's JSON from the simulation.
+//! Renders simulated objects as Engine API JSON.
 
 use std::fmt::Write;
 
@@ -9,18 +9,18 @@ use super::{
     sim::{Nanos, SECOND, Sim, SimNode, SimService, SimState, SimTask},
 };
 
-/// A time in RFC 3339 with nanoseconds.
+/// Formats a time as RFC 3339 with nanosecond precision.
 pub(super) fn time(at: Nanos) -> String {
     let mut out = String::with_capacity(30);
     write_time(&mut out, at);
     out
 }
 
-/// Appends a time to a text, quickly: a list may have 300,000 of them.
+/// Appends a time to `out`. Written by hand for speed, since a list may have 300,000 timestamps.
 fn write_time(out: &mut String, at: Nanos) {
     let (seconds, nanos) = (at.div_euclid(SECOND), at.rem_euclid(SECOND));
     let (days, of_day) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    // From days to a date: Howard Hinnant's `civil_from_days`, whose years begin in March.
+    // This is Howard Hinnant's `civil_from_days` algorithm, in which years start in March.
     let z = days + 719_468;
     let era = z.div_euclid(146_097);
     let doe = z.rem_euclid(146_097);
@@ -34,7 +34,7 @@ fn write_time(out: &mut String, at: Nanos) {
     let _ = write!(out, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}");
     if nanos > 0 {
         let _ = write!(out, ".{nanos:09}");
-        // As Go writes it: without zeros at the end.
+        // Trim trailing zeros, as Go does.
         out.truncate(out.trim_end_matches('0').len());
     }
     out.push('Z');
@@ -77,7 +77,7 @@ pub(super) fn node(node: &SimNode) -> Value {
     out
 }
 
-/// A service's addresses as JSON.
+/// Returns a service's virtual IPs as JSON, or `None` if it has none.
 fn virtual_ips(service: &SimService) -> Option<Value> {
     let of = |(id, addr): &(String, String)| json!({ "NetworkID": id, "Addr": addr });
     (!service.vips.is_empty()).then(|| service.vips.iter().map(of).collect())
@@ -111,7 +111,7 @@ pub(super) fn service(sim: &Sim, service: &SimService, status: bool) -> Value {
     }
     if status {
         let mine = || service.tasks.iter().map(|n| &sim.tasks[n]);
-        // The real engine counts what runs on a node that is down, too (measured).
+        // A real engine also counts running tasks on nodes that are down (verified by testing).
         let running = mine().filter(|t| t.state == SimState::Running).count();
         let complete = mine().filter(|t| t.state == SimState::Complete).count();
         let desired = match mode_of(&service.spec) {
@@ -127,7 +127,7 @@ pub(super) fn service(sim: &Sim, service: &SimService, status: bool) -> Value {
     out
 }
 
-/// Appends a task, written by hand for speed: a list may have 100,000.
+/// Appends a task's JSON to `out`. Written by hand for speed, since a list may have 100,000 tasks.
 pub(super) fn task(out: &mut String, task: &SimTask) {
     let text = |out: &mut String, s: &str| {
         let plain = s.bytes().all(|b| b >= 0x20 && b != b'"' && b != b'\\');
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_those_of_the_library() {
+    fn time_formatting_matches_jiff() {
         let mut rng = fastrand::Rng::with_seed(1);
         for at in (0..2_000).map(|_| rng.i64(-SECOND * 4_000_000_000..SECOND * 8_000_000_000)) {
             let library = jiff::Timestamp::from_nanosecond(i128::from(at)).unwrap();

@@ -20,7 +20,7 @@ pub(super) type Nanos = i64;
 pub(super) const SECOND: Nanos = 1_000_000_000;
 pub(super) const MS: Nanos = 1_000_000;
 
-/// Number of past events that the daemon keeps for `since`.
+/// Number of past events that the daemon retains for `since` queries.
 const EVENTS_KEPT: usize = 256;
 
 pub(super) struct SimNode {
@@ -36,9 +36,9 @@ pub(super) struct SimNode {
     pub nano_cpus: i64,
     pub memory: i64,
     pub up: bool,
-    /// The node's spec as in the API: Labels, Role, Availability.
+    /// The node's spec in API format, with `Labels`, `Role` and `Availability`.
     pub spec: Value,
-    /// Images pulled: the first task of an image takes longer to prepare.
+    /// The images already pulled. The first task that uses an image takes longer to prepare.
     pub images: HashSet<String>,
 }
 
@@ -51,11 +51,12 @@ pub(super) struct SimService {
     pub previous: Option<Value>,
     pub update_status: Option<Value>,
     pub update: Option<Update>,
-    /// The task template as text: lists print it, and comparing it tells old tasks from new ones.
+    /// The serialized task template. It is copied into task lists and compared to find outdated
+    /// tasks.
     pub template: Arc<str>,
-    /// Its own addresses: network and address.
+    /// The service's virtual IPs as (network ID, address) pairs.
     pub vips: Vec<(String, String)>,
-    /// Tasks by number.
+    /// Keys into `Sim::tasks`.
     pub tasks: Vec<u64>,
     /// Failed attempts per slot, for the restart policy.
     pub attempts: HashMap<u64, u32>,
@@ -80,7 +81,7 @@ pub(super) enum SimState {
 }
 
 impl SimState {
-    /// The API's word.
+    /// Returns the state's name in the Engine API.
     pub fn word(self) -> &'static str {
         match self {
             Self::New => "new",
@@ -118,25 +119,25 @@ pub(super) struct SimTask {
     pub exit: i64,
     pub container: Option<String>,
     pub template: Arc<str>,
-    /// Its addresses; it gives them back when it ends, and they stay written.
+    /// The task's addresses. They are released when the task stops, but remain listed.
     pub addresses: Vec<Address>,
     pub image: String,
-    /// Earliest time at which it goes from ready to starting.
+    /// The earliest time at which the task moves from `ready` to `starting`.
     pub start_at: Nanos,
 }
 
-/// The way a container of an image ends.
+/// How containers of an image behave.
 #[derive(Clone, Debug)]
 pub(super) enum Fate {
-    /// Runs for ever.
+    /// The container runs indefinitely.
     Fine,
     /// The image does not exist.
     NoImage,
-    /// Exits with a code after a time.
+    /// The container exits after the given time with the given exit code.
     Exit(Nanos, i64),
 }
 
-/// A scripted change at a time in the story.
+/// A scripted change and its time offset from the start of the story.
 pub(super) type Scene = (Nanos, fn(&mut Sim));
 
 pub(super) struct Sim {
@@ -154,27 +155,28 @@ pub(super) struct Sim {
     pub networks: Vec<Value>,
     pub secrets: Vec<Value>,
     pub configs: Vec<Value>,
-    /// Contents of secrets, which nobody is told, by id.
+    /// Secret contents by ID. The API never returns them.
     pub secret_data: HashMap<String, Value>,
-    /// The addresses of each network.
+    /// Address pools by network ID.
     pub pools: HashMap<String, Pool>,
     pub events: VecDeque<(Nanos, String)>,
     pub publish: broadcast::Sender<String>,
     pub timers: BinaryHeap<Reverse<(Nanos, u64)>>,
     pub dirty: HashSet<String>,
-    /// The fate of each image; others run for ever.
+    /// Container behavior by image. Images that aren't listed run indefinitely.
     pub fates: HashMap<String, Fate>,
     pub story: Vec<Scene>,
     pub story_began: Nanos,
     pub story_length: Nanos,
     pub story_next: usize,
-    /// Tasks to fail per second, and the rest carried over to the next step.
+    /// Number of tasks to fail per second.
     pub churn: f64,
+    /// Failures that are due but haven't happened yet, carried over to the next step.
     pub churn_owed: f64,
 }
 
 impl Sim {
-    /// An empty Swarm.
+    /// Creates an empty Swarm.
     pub fn new(now: Nanos, seed: u64) -> Self {
         let mut sim = Self {
             now,
@@ -209,7 +211,7 @@ impl Sim {
         sim
     }
 
-    /// Advances by `passed`, in steps so small that no state is skipped.
+    /// Advances the simulation by `passed`, in steps small enough that no state is skipped.
     pub fn advance(&mut self, passed: Duration) {
         let mut left = i64::try_from(passed.as_nanos()).unwrap_or(0).min(60 * SECOND);
         while left > 0 {
@@ -259,31 +261,31 @@ impl Sim {
         }
     }
 
-    /// A new id: 25 characters of base 36, as swarmkit makes them.
+    /// Generates an ID in swarmkit's format of 25 base-36 digits.
     pub fn id(&mut self) -> String {
         const DIGITS: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyz";
         (0..25).map(|_| DIGITS[self.rng.usize(0..36)] as char).collect()
     }
 
-    /// A new container id: 64 hex digits.
+    /// Generates a container ID of 64 hex digits.
     pub fn hex(&mut self) -> String {
         (0..4).map(|_| format!("{:016x}", self.rng.u64(..))).collect()
     }
 
-    /// The next version.
+    /// Increments and returns the version index.
     pub fn bump(&mut self) -> u64 {
         self.index += 1;
         self.index
     }
 
-    /// Has a task looked at again after a time.
+    /// Schedules the task's next step to run after a delay.
     pub fn timer(&mut self, after: Nanos, task: u64) {
-        // A little unevenness, as on real machines.
+        // Add jitter to mimic real machines.
         let jitter = self.rng.i64(0..=after / 4 + 1);
         self.timers.push(Reverse((self.now + after + jitter, task)));
     }
 
-    /// Sends an event to the listeners and keeps the last ones for `since`.
+    /// Broadcasts an event and retains it for `since` queries.
     pub fn event(&mut self, kind: &str, action: &str, id: &str, attributes: Value) {
         let line = json!({
             "Type": kind,
@@ -298,11 +300,11 @@ impl Sim {
             self.events.pop_front();
         }
         self.events.push_back((self.now, line.clone()));
-        // Nobody listening is no fault.
+        // Sending fails only if there are no subscribers, which is fine.
         let _ = self.publish.send(line);
     }
 
-    /// A service by its ID, its name, or the beginning of its ID if it is the only such one.
+    /// Finds a service by ID, name or unique ID prefix.
     pub fn service_named(&self, name: &str) -> Option<&SimService> {
         self.services.get(name).or_else(|| {
             let by_name = self.services.values().find(|s| s.spec["Name"] == name);
@@ -313,12 +315,12 @@ impl Sim {
         })
     }
 
-    /// A node by its ID or host name.
+    /// Finds a node by ID or hostname.
     pub fn node_named(&self, name: &str) -> Option<&SimNode> {
         self.nodes.get(name).or_else(|| self.nodes.values().find(|n| n.hostname == name))
     }
 
-    /// A task by its ID or the beginning of it.
+    /// Finds a task by ID or ID prefix.
     pub fn task_named(&self, id: &str) -> Option<&SimTask> {
         self.task_ids.get(id).and_then(|n| self.tasks.get(n)).or_else(|| {
             if id.len() < 6 {

@@ -1,4 +1,4 @@
-//! The scenarios: a story that a newcomer understands in a minute, a calm Swarm, and generated
+//! The demo scenarios: a scripted story of deploys and failures, a calm Swarm, and generated
 //! Swarms of any size.
 
 use base64::Engine as _;
@@ -16,7 +16,7 @@ pub(super) const DAY: Nanos = 86_400 * SECOND;
 /// Builds the Swarm to serve.
 ///
 /// # Errors
-/// The scenario is unknown.
+/// Fails if the scenario is unknown.
 pub(super) fn build(options: &Options) -> Result<Sim, String> {
     let now = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(0);
     let mut sim = Sim::new(now, options.seed);
@@ -27,13 +27,14 @@ pub(super) fn build(options: &Options) -> Result<Sim, String> {
             tell(&mut sim);
         }
         (None, "calm") => shop(&mut sim),
-        (None, other) => return Err(format!("no scenario '{other}'; there are: story, calm")),
+        (None, other) => {
+            return Err(format!("unknown scenario '{other}'. Available scenarios: story, calm"));
+        }
     }
     Ok(sim)
 }
 
 impl Sim {
-    /// Adds a node.
     pub fn add_node(&mut self, name: &str, addr: &str, manager: bool, leader: bool, labels: Value) {
         let (id, version) = (self.id(), self.bump());
         let role = if manager { "manager" } else { "worker" };
@@ -60,7 +61,7 @@ impl Sim {
     /// Adds a service whose tasks have run for `age`.
     pub fn add_service(&mut self, spec: Value, age: Nanos) -> String {
         let id = self.insert_service(spec, self.now - age.max(60 * DAY), self.now - age);
-        // A job makes its next tasks once the first are done.
+        // Repeat, because a job creates its next tasks only after earlier ones complete.
         for _ in 0..3 {
             self.dirty.insert(id.clone());
             self.reconcile();
@@ -85,7 +86,7 @@ impl Sim {
             if nodes.is_empty() {
                 continue;
             }
-            // Later services begin on later nodes, so that work is spread.
+            // Start each service on a different node to spread the load.
             let place = nodes[(i + self.services.len()) % nodes.len()].clone();
             let Some(task) = self.tasks.get_mut(&number).filter(|t| t.state == SimState::New)
             else {
@@ -123,7 +124,7 @@ impl Sim {
     }
 }
 
-/// The services of a stack, and what they share.
+/// The parameters from which [`spec`] builds a service spec.
 pub(super) struct Shape<'a> {
     pub stack: &'a str,
     pub name: &'a str,
@@ -136,11 +137,11 @@ pub(super) struct Shape<'a> {
     pub networks: &'a [&'a str],
     pub secrets: &'a [&'a str],
     pub configs: &'a [&'a str],
-    /// Names of volumes, and where they are mounted.
+    /// Volumes as (name, mount path) pairs.
     pub volumes: &'a [(&'a str, &'a str)],
 }
 
-/// Without a port, a constraint or anything else.
+/// Defaults for a service with no ports, constraints or attached resources.
 pub(super) const PLAIN: Shape<'_> = Shape {
     stack: "",
     name: "",
@@ -156,7 +157,7 @@ pub(super) const PLAIN: Shape<'_> = Shape {
     volumes: &[],
 };
 
-/// The spec of a service of this shape.
+/// Builds a service spec in API format.
 pub(super) fn spec(sim: &Sim, shape: &Shape<'_>) -> Value {
     let name = if shape.stack.is_empty() {
         shape.name.to_owned()
@@ -217,7 +218,7 @@ pub(super) fn spec(sim: &Sim, shape: &Shape<'_>) -> Value {
     spec
 }
 
-/// Networks, secrets and configs of the shop.
+/// Creates the networks, secrets and configs of the demo shop.
 fn shared(sim: &mut Sim) {
     let created = sim.now - 90 * DAY;
     let ingress = json!([{ "Subnet": "10.0.0.0/24", "Gateway": "10.0.0.1" }]);
@@ -254,7 +255,7 @@ fn shared(sim: &mut Sim) {
     }
 }
 
-/// A small shop on three managers and three workers, all healthy.
+/// Creates a small, healthy web shop on three managers and three workers.
 fn shop(sim: &mut Sim) {
     for (i, name) in ["mgr-1", "mgr-2", "mgr-3"].into_iter().enumerate() {
         sim.add_node(name, &format!("10.0.8.{}", i + 1), true, i == 0, json!({}));
@@ -353,8 +354,8 @@ fn shop(sim: &mut Sim) {
     sim.fates.insert("tools/backup:5".into(), Fate::Exit(20 * SECOND, 0));
 }
 
-/// A healthy deploy, a bad image that pauses an update, a crash loop, a node lost and returning;
-/// then everything is repaired and the story repeats.
+/// Schedules the story: a successful deploy, a bad image that pauses an update, a crash loop, and a
+/// node that goes down and comes back. Everything then recovers and the story repeats.
 fn tell(sim: &mut Sim) {
     sim.fates.insert("shop/api:1.9".into(), Fate::Exit(SECOND * 3 / 2, 1));
     sim.fates.insert("shop/api:1.10".into(), Fate::Exit(SECOND * 3 / 2, 1));

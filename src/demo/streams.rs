@@ -18,10 +18,11 @@ use super::{
     sim::Nanos,
 };
 
-/// Interval at which log streams look for new lines.
+/// Interval at which log streams poll for new lines.
 const LOG_STEP: Duration = Duration::from_millis(200);
 
-/// A body that a task of its own fills; it ends when the reader is gone, or after `end`.
+/// Returns a response whose body is written by `feed` in a background task. The body ends when
+/// `feed` returns or after the `end` timeout.
 pub(super) fn streamed<F>(
     content_type: &'static str,
     end: Option<Duration>,
@@ -104,7 +105,7 @@ pub(super) fn events(shared: &Shared, query: &Query) -> ApiResult {
                             return;
                         }
                     }
-                    // A slow reader loses events silently, as from the real engine.
+                    // A slow reader silently misses events, as with a real engine.
                     Err(tokio::sync::broadcast::error::RecvError::Lagged(_)) => {}
                     Err(tokio::sync::broadcast::error::RecvError::Closed) => return,
                 }
@@ -117,14 +118,14 @@ pub(super) fn events(shared: &Shared, query: &Query) -> ApiResult {
     }))
 }
 
-/// The engine's message in a log stream that it can't continue.
+/// The error that the engine sends when it can't continue a log stream.
 const BROKEN: &str =
     "Error grabbing logs: rpc error: code = Unknown desc = warning: incomplete log stream";
 
-/// Time after which a log stalls that is to stall.
+/// Time after which the `stall-logs` fault stalls a log stream.
 const STALL: std::time::Duration = std::time::Duration::from_secs(3);
 
-/// The lines of tasks, or of containers that no task has.
+/// Streams the logs of the given tasks or standalone containers.
 pub(super) fn log_stream(shared: &Shared, tasks: Vec<String>, query: &Query) -> Response {
     let follow = query.is_set("follow") || shared.faults.endless_logs;
     let timestamps = query.is_set("timestamps");

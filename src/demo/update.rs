@@ -2,13 +2,13 @@
 
 use super::sim::Nanos;
 
-/// A rolling update under way.
+/// A rolling update in progress.
 pub(super) struct Update {
     /// Slots (or nodes of a global service) still on the old template.
     pub(super) waiting: Vec<SimPlace>,
     /// Slots being replaced, with their new task.
     pub(super) current: Vec<(SimPlace, u64)>,
-    /// New tasks that run and are monitored until a time.
+    /// New running tasks, each with the time at which its monitoring period ends.
     pub(super) watched: Vec<(u64, Nanos)>,
     pub(super) next_at: Nanos,
     pub(super) total: usize,
@@ -23,7 +23,7 @@ pub(super) struct SimPlace {
 }
 
 impl Update {
-    /// Slots whose tasks this update creates itself.
+    /// Returns the slots that the update is currently replacing.
     pub fn slots(&self) -> Vec<u64> {
         self.current.iter().map(|(p, _)| p.slot).collect()
     }

@@ -1,4 +1,5 @@
-//! Rolling updates and rollbacks: parallelism, delay, monitor, failure action.
+//! Simulates rolling updates and rollbacks, including their parallelism, delay, monitoring period
+//! and failure action.
 
 use serde_json::{Value, json};
 
@@ -75,7 +76,7 @@ impl Sim {
         self.dirty.insert(id.to_owned());
     }
 
-    /// Leaves the tasks alone that are of the new template already.
+    /// Removes slots that already run the new template from the update's queue.
     fn keep_current(&mut self, id: &str) {
         let Some(service) = self.services.get_mut(id) else { return };
         let Some(update) = &mut service.update else { return };
@@ -144,7 +145,7 @@ impl Sim {
         self.event("service", "update", id, attributes);
     }
 
-    /// Advances every update.
+    /// Advances every update in progress.
     pub fn run_updates(&mut self) {
         let ids: Vec<String> =
             self.services.values().filter(|s| s.update.is_some()).map(|s| s.id.clone()).collect();
@@ -159,11 +160,11 @@ impl Sim {
         }
     }
 
-    /// Advances one update; false once it is over.
+    /// Advances one update. Returns false once it has ended.
     fn run_update(&mut self, id: &str, update: &mut Update) -> bool {
         let policy = policy(&self.services[id].spec, update.rollback);
         let mut blamed = None;
-        // New tasks: running ones are watched, failed ones count.
+        // Start monitoring new tasks that are running, and count those that failed.
         let current = std::mem::take(&mut update.current);
         for (place, number) in current {
             match self.tasks.get(&number).map(|t| t.state) {
@@ -234,7 +235,7 @@ impl Sim {
             && let Some(previous) = self.services[id].previous.clone()
         {
             let Some(service) = self.services.get_mut(id) else { return false };
-            // As the engine: after a rollback of its own there is no way back to the spec that failed.
+            // Like the engine, discard the failed spec after an automatic rollback.
             (service.spec, service.previous) = (previous, None);
             service.template = template_text(&service.spec);
             self.begin_update(id, true);
@@ -262,7 +263,7 @@ impl Sim {
     }
 }
 
-/// The attributes of a service update event, its name aside.
+/// Returns the attributes of a service update event, except for `name`.
 fn attributes(old: &Value, new: &Value) -> Vec<(&'static str, String)> {
     let mut out = Vec::new();
     let image =

@@ -1,10 +1,10 @@
-//! Log lines of the simulated containers: computed from the task's life, so that every reader sees
-//! the same lines at any time.
+//! Generates logs for simulated containers. Lines are computed from the container's start and stop
+//! times, so every reader sees the same lines.
 
 use super::outside;
 use crate::demo::sim::{Nanos, SECOND, Sim, SimTask};
 
-/// A line: its time, whether it is on standard error, and its text.
+/// One line of a container's log.
 pub(in crate::demo) struct ContainerLine {
     pub at: Nanos,
     pub stderr: bool,
@@ -71,23 +71,23 @@ fn voice(image: &str) -> Voice {
     }
 }
 
-/// A container that writes lines.
+/// A container that produces log lines.
 pub(in crate::demo) struct Talker {
     image: String,
-    /// 0 before its start.
+    /// The start time, or 0 if the container hasn't started.
     started: Nanos,
     ended: Option<Nanos>,
-    /// Its labels, as `details` has them.
+    /// The labels prepended to each line when the request sets `details`.
     details: String,
 }
 
 impl Talker {
-    /// The container of a task, or by its own id one that no task has.
+    /// Finds a log source by task ID, or by container ID for a standalone container.
     pub fn named(sim: &Sim, id: &str) -> Option<Self> {
         if let Some((image, started, ended)) = outside(sim, id) {
             return Some(Self { image: image.into(), started, ended, details: String::new() });
         }
-        // A node that is away gives no log.
+        // Logs are unavailable while the node is down.
         let is_reached = |task: &&SimTask| {
             let node = task.node.as_ref().and_then(|id| sim.nodes.get(id));
             node.is_none_or(|node| node.up)
@@ -106,13 +106,13 @@ impl Talker {
         Self { image: task.image.clone(), started: task.started, ended, details }
     }
 
-    /// Whether it says no more.
+    /// Returns true if the container has exited.
     pub fn is_over(&self) -> bool {
         self.ended.is_some()
     }
 }
 
-/// Its lines from `since` up to now, at most the last `tail`.
+/// Returns the container's log lines from `since` to `now`, limited to the last `tail` lines.
 pub(in crate::demo) fn lines(
     now: Nanos,
     talker: &Talker,
@@ -130,7 +130,7 @@ pub(in crate::demo) fn lines(
     let count = |at: Nanos| (at - started).max(0) / voice.every;
     let mut out = Vec::new();
     let last_words = if over { voice.last_words } else { &[] };
-    // A container that fails at once says only why.
+    // A container that fails immediately logs only its exit messages.
     let talks = !(over && end - started < 3 * SECOND);
     if talks {
         let (mut first, last) = (count(from), count(end));
@@ -156,7 +156,7 @@ pub(in crate::demo) fn lines(
     out
 }
 
-/// A frame of the log stream; `more` ends the line.
+/// Encodes a line as a frame of the multiplexed log stream, appending `more` before the newline.
 pub(in crate::demo) fn frame(
     line: &ContainerLine,
     talker: &Talker,
@@ -166,7 +166,7 @@ pub(in crate::demo) fn frame(
 ) -> Vec<u8> {
     let mut text = String::new();
     if timestamps {
-        // Nine digits, always, as Go's RFC3339NanoFixed.
+        // Always use nine fractional digits, like Docker's RFC3339NanoFixed.
         let at = jiff::Timestamp::from_nanosecond(i128::from(line.at)).unwrap_or_default();
         text += &format!("{at:.9} ");
     }
@@ -177,7 +177,7 @@ pub(in crate::demo) fn frame(
     framed(if line.stderr { 2 } else { 1 }, &[text.as_bytes(), more, b"\n"].concat())
 }
 
-/// A frame with the engine's own message about the stream.
+/// Encodes an engine error as a frame of the multiplexed log stream.
 pub(in crate::demo) fn error_frame(said: &str) -> Vec<u8> {
     framed(3, said.as_bytes())
 }

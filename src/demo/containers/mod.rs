@@ -1,4 +1,4 @@
-//! The containers of the manager's own node: those of its tasks, and three that the Swarm knows nothing of.
+//! The containers on the manager's node: those of its tasks, plus three standalone containers.
 
 pub(super) mod logs;
 
@@ -11,18 +11,19 @@ use super::{
     story::DAY,
 };
 
-/// A container that somebody made by hand, or with Docker Compose.
+/// A standalone container, created with `docker run` or Docker Compose.
 struct Outside {
     id: &'static str,
     name: &'static str,
     image: &'static str,
     command: &'static [&'static str],
-    /// Its port on the node and inside.
+    /// The published port as (host port, container port).
     port: Option<(u16, u16)>,
     project: &'static str,
     env: &'static [&'static str],
-    /// Its start, counted from that of the Swarm, how long it ran if it ended, and the exit code.
+    /// The start time, relative to the creation of the Swarm.
     started: Nanos,
+    /// The run time and exit code, if the container has exited.
     ended: Option<(Nanos, i64)>,
 }
 
@@ -75,7 +76,7 @@ const OUTSIDE: [Outside; 3] = [
     },
 ];
 
-/// A container, whoever made it.
+/// A task's container or a standalone container.
 struct SimContainer {
     id: String,
     name: String,
@@ -87,7 +88,7 @@ struct SimContainer {
     memory: i64,
     created: Nanos,
     started: Nanos,
-    /// When it ended, and its exit code.
+    /// The exit time and exit code, if the container has exited.
     ended: Option<(Nanos, i64)>,
 }
 
@@ -163,7 +164,7 @@ impl SimContainer {
         }
     }
 
-    /// `Up 3 minutes`, `Exited (1) 2 hours ago`.
+    /// Returns a status such as `Up 3 minutes` or `Exited (1) 2 hours ago`.
     fn status(&self, now: Nanos) -> String {
         match (self.ended, self.started) {
             (Some((at, code)), _) => format!("Exited ({code}) {} ago", human(now - at)),
@@ -246,7 +247,7 @@ impl SimContainer {
     }
 }
 
-/// All of the node that answers.
+/// Returns all containers on the leader, which is the node that serves the API.
 fn all(sim: &Sim) -> Vec<SimContainer> {
     let me = sim.nodes.values().find(|node| node.leader).map(|node| node.id.as_str());
     let mine = sim.tasks.values().filter(|task| me.is_some() && task.node.as_deref() == me);
@@ -258,7 +259,7 @@ fn all(sim: &Sim) -> Vec<SimContainer> {
     all
 }
 
-/// `GET /containers/json`; without `all` only those that run.
+/// Handles `GET /containers/json`. Lists only running containers unless `with_all` is set.
 pub(super) fn list(sim: &Sim, with_all: bool) -> String {
     let found = all(sim);
     let found = found.iter().filter(|one| with_all || one.state() == "running");
@@ -272,7 +273,7 @@ fn find<'s>(all: &'s [SimContainer], asked: &str) -> Option<&'s SimContainer> {
         .or_else(|| by(&|one| asked.len() >= 3 && one.id.starts_with(asked)))
 }
 
-/// `GET /containers/{id}/json`.
+/// Handles `GET /containers/{id}/json`.
 pub(super) fn inspect(sim: &Sim, asked: &str) -> ApiResult {
     match find(&all(sim), asked) {
         Some(one) => Ok(ok(&one.document())),
@@ -280,7 +281,7 @@ pub(super) fn inspect(sim: &Sim, asked: &str) -> ApiResult {
     }
 }
 
-/// The id of the task that writes a container's log, or its own.
+/// Returns the ID of a container's log source: the task ID, or the container ID if it has no task.
 pub(super) fn log_of(sim: &Sim, asked: &str) -> Option<String> {
     let all = all(sim);
     let one = find(&all, asked)?;
@@ -288,13 +289,13 @@ pub(super) fn log_of(sim: &Sim, asked: &str) -> Option<String> {
     Some(task.unwrap_or(&one.id).to_owned())
 }
 
-/// The image of a container that no task has, its start, and its end if it ended.
+/// Returns the image, start time and exit time of a standalone container.
 pub(super) fn outside(sim: &Sim, id: &str) -> Option<(&'static str, Nanos, Option<Nanos>)> {
     let one = OUTSIDE.iter().find(|one| one.id == id)?;
     Some((one.image, one.started(sim), one.ended(sim).map(|(at, _)| at)))
 }
 
-/// A duration as the engine writes it.
+/// Formats a duration the way the engine does in container statuses.
 fn human(nanos: Nanos) -> String {
     let (seconds, hours) = (nanos / SECOND, (nanos / SECOND + 1_800) / 3_600);
     match seconds {

@@ -1,4 +1,4 @@
-//! Answers of the engine, and the query of a request.
+//! Builds Engine API responses and parses query strings.
 
 use std::collections::HashMap;
 
@@ -14,14 +14,14 @@ use crate::demo::{
     sim::{Nanos, SECOND},
 };
 
-/// The newest API version it speaks.
+/// The newest API version that the simulated engine supports.
 pub(in crate::demo) const API: &str = "1.51";
 
-/// Its words while the Swarm has no leader.
+/// The engine's error message when the Swarm has no leader.
 pub(in crate::demo) const NO_LEADER: &str = "rpc error: code = Unknown desc = The swarm does not have a leader. It's \
     possible that too few managers are online. Make sure more than half of the managers are online.";
 
-/// An error response of the engine.
+/// An Engine API error, with its status code and message.
 pub(in crate::demo) struct ApiError(pub StatusCode, pub String);
 
 pub(in crate::demo) type ApiResult = Result<Response, ApiError>;
@@ -36,7 +36,7 @@ pub(in crate::demo) fn api_error(status: u16, message: impl Into<String>) -> Api
 pub(in crate::demo) struct Query(HashMap<String, String>);
 
 impl Query {
-    /// Reads the part of a path after `?`.
+    /// Parses a query string without the leading `?`.
     pub fn parse(text: &str) -> Self {
         let pairs = text.split('&').filter(|p| !p.is_empty()).map(|pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -45,17 +45,16 @@ impl Query {
         Self(pairs.collect())
     }
 
-    /// The value of a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Whether a parameter is true, as the engine reads it.
+    /// Returns true if a boolean parameter is enabled.
     pub fn is_set(&self, name: &str) -> bool {
         matches!(self.get(name), Some("1" | "true" | "True"))
     }
 
-    /// An instant of a query: seconds with a fraction, as Docker writes them.
+    /// Parses a timestamp parameter in Docker's format of Unix seconds with an optional fraction.
     pub fn instant(&self, name: &str) -> Option<Nanos> {
         let text = self.get(name).filter(|t| !t.is_empty())?;
         let (secs, frac) = text.split_once('.').unwrap_or((text, ""));
@@ -63,7 +62,7 @@ impl Query {
         Some(secs.parse::<i64>().ok()? * SECOND + frac.parse::<i64>().ok()?)
     }
 
-    /// The filters of a list.
+    /// Parses the `filters` parameter.
     pub fn filters(&self) -> Result<Filters, ApiError> {
         Filters::parse(self.get("filters")).map_err(|e| api_error(400, e))
     }

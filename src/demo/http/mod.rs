@@ -1,4 +1,4 @@
-//! The Docker Engine HTTP API over the simulation.
+//! Serves the Docker Engine HTTP API from the simulation.
 
 pub(super) mod answer;
 
@@ -65,7 +65,7 @@ fn is_denied(shared: &Shared, method: &Method, path: &[&str]) -> bool {
     shared.faults.denies(part) || (method != Method::GET && shared.faults.denies("post"))
 }
 
-/// haproxy's refusal: an HTML page for a browser.
+/// Returns HAProxy's HTML error page for a denied request.
 fn forbidden() -> Response {
     let page = "<html><body><h1>403 Forbidden</h1>\nRequest forbidden by administrative rules.\n</body></html>\n";
     let mut response = Response::new(Body::from(page));
@@ -93,7 +93,7 @@ async fn route(
         ("GET", ["info"]) => return Ok(ok(&about::info(shared))),
         _ => {}
     }
-    // Workers answer of their containers, too.
+    // Container endpoints also work on workers, so handle them before the Swarm faults.
     if let ["containers", rest @ ..] = path {
         return of_containers(shared, method, rest, query).await;
     }
@@ -151,7 +151,7 @@ async fn route(
     }
 }
 
-/// The containers of the node itself.
+/// Handles requests for the local node's containers.
 async fn of_containers(
     shared: &Shared,
     method: &Method,
@@ -170,7 +170,7 @@ async fn of_containers(
             Ok(streams::log_stream(shared, vec![writer], query))
         }
         ("POST", [_, "exec"]) => {
-            Err(api_error(501, "its containers are made up: there is nothing to run in them"))
+            Err(api_error(501, "demo containers are simulated and cannot run commands"))
         }
         _ => Err(api_error(404, "page not found")),
     }
@@ -219,8 +219,8 @@ const EXPIRED: &str =
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \
     \"docker swarm unlock\" to unlock it.";
 
-/// The body of a list, with the faults applied. A long one delays no other request, as in the real
-/// engine.
+/// Renders a list response and applies any faults. Rendering runs on a blocking thread so that a
+/// long list doesn't delay other requests, as on a real engine.
 async fn list(
     shared: &Shared,
     query: &Query,
@@ -242,7 +242,7 @@ async fn list(
                     (0, _) => Some((Ok(half), 1)),
                     (_, true) => Some((Ok(Bytes::from(vec![b' '; 1 << 16])), n.saturating_add(1))),
                     (_, false) => {
-                        // The half must be on its way before the connection goes.
+                        // Give the first half time to be sent before closing the connection.
                         tokio::time::sleep(Duration::from_millis(50)).await;
                         Some((Err(std::io::Error::other("cut")), n + 1))
                     }
@@ -254,7 +254,7 @@ async fn list(
     Ok(build(StatusCode::OK, body))
 }
 
-/// A list that arrives at a byte per second.
+/// Returns a list response that arrives at one byte per second.
 fn trickle() -> Response {
     let stream = futures_util::stream::unfold("[", |piece| async move {
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -347,7 +347,7 @@ fn services(sim: &Sim, filters: &Filters) -> String {
     write_services(sim, filters, false)
 }
 
-/// Services with the numbers of their running and desired tasks.
+/// Renders the service list with running and desired task counts.
 fn counted(sim: &Sim, filters: &Filters) -> String {
     write_services(sim, filters, true)
 }
@@ -447,7 +447,7 @@ fn tasks(sim: &Sim, filters: &Filters) -> String {
     out
 }
 
-/// Networks, secrets and configs.
+/// Handles requests for networks, secrets and configs.
 async fn objects(
     shared: &Shared,
     kind: ObjectKind,

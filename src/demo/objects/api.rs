@@ -1,4 +1,4 @@
-//! The API of networks, secrets and configs.
+//! Request handlers for networks, secrets and configs.
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use crate::demo::{
     sim::Sim,
 };
 
-/// The list of a kind.
+/// Renders the objects of one kind that match `filters`.
 pub(in crate::demo) fn list(sim: &Sim, kind: ObjectKind, filters: &Filters) -> String {
     let is_local = |o: &Value| o["Scope"] == "local";
     let of_network = |o: &Value| {
@@ -22,7 +22,7 @@ pub(in crate::demo) fn list(sim: &Sim, kind: ObjectKind, filters: &Filters) -> S
     let found = kind.all(sim).iter().filter(|object| {
         !is_predefined(object)
             && filters.passes("id", |v| id_of(object).starts_with(v))
-            // The engine takes a part of the name.
+            // The engine matches any substring of the name.
             && filters.passes("name", |v| name_of(object).contains(v))
             && filters.labels("label", labels_of(object))
             && (kind != ObjectKind::Network || of_network(object))
@@ -30,7 +30,7 @@ pub(in crate::demo) fn list(sim: &Sim, kind: ObjectKind, filters: &Filters) -> S
     Value::Array(found.cloned().collect()).to_string()
 }
 
-/// One object, by its ID, its name, or the beginning of its ID.
+/// Finds an object by ID, name or ID prefix.
 fn find<'s>(sim: &'s Sim, kind: ObjectKind, asked: &str) -> Result<&'s Value, ApiError> {
     let all = kind.all(sim);
     let by = |is_it: &dyn Fn(&Value) -> bool| all.iter().find(|object| is_it(object));
@@ -42,12 +42,12 @@ fn find<'s>(sim: &'s Sim, kind: ObjectKind, asked: &str) -> Result<&'s Value, Ap
         .ok_or_else(|| api_error(404, format!("{} {asked} not found", kind.word())))
 }
 
-/// The document of one object.
+/// Handles `GET /secrets/{id}` and its equivalents for configs and networks.
 pub(in crate::demo) fn inspect(sim: &Sim, kind: ObjectKind, asked: &str) -> ApiResult {
     find(sim, kind, asked).map(ok)
 }
 
-/// `POST /secrets/create` and its like.
+/// Handles `POST /secrets/create` and its equivalents for configs and networks.
 pub(in crate::demo) fn create(sim: &mut Sim, kind: ObjectKind, body: &[u8]) -> ApiResult {
     let spec: Value =
         serde_json::from_slice(body).map_err(|e| api_error(400, format!("invalid JSON: {e}")))?;
@@ -70,12 +70,12 @@ pub(in crate::demo) fn create(sim: &mut Sim, kind: ObjectKind, body: &[u8]) -> A
     Ok(build(StatusCode::CREATED, json!({ "ID": id, "Id": id, "Warning": "" }).to_string()))
 }
 
-/// The version of a secret or a config.
+/// Returns the version index of a secret or config.
 pub(in crate::demo) fn version(sim: &Sim, kind: ObjectKind, asked: &str) -> Result<u64, ApiError> {
     Ok(find(sim, kind, asked)?["Version"]["Index"].as_u64().unwrap_or_default())
 }
 
-/// `POST /secrets/{id}/update` and its like: labels, and nothing else.
+/// Handles `POST /secrets/{id}/update` and its equivalent for configs. Only labels can change.
 pub(in crate::demo) fn update(
     sim: &mut Sim,
     kind: ObjectKind,
@@ -111,7 +111,7 @@ pub(in crate::demo) fn update(
     Ok(build(StatusCode::OK, ""))
 }
 
-/// `DELETE` of an object that no service uses.
+/// Deletes an object, unless a service uses it.
 pub(in crate::demo) fn remove(sim: &mut Sim, kind: ObjectKind, asked: &str) -> ApiResult {
     let object = find(sim, kind, asked)?;
     let (id, name) = (id_of(object).to_owned(), name_of(object).to_owned());

@@ -1,4 +1,4 @@
-//! Makes networks, secrets and configs, and gives addresses to services and tasks.
+//! Creates networks, secrets and configs, and allocates addresses to services and tasks.
 
 use std::{net::Ipv4Addr, sync::Arc};
 
@@ -15,13 +15,13 @@ use crate::demo::{
 };
 
 impl Sim {
-    /// The id of an object; empty if there is none of that name.
+    /// Returns the ID of the object called `name`, or an empty string if it doesn't exist.
     pub fn object_named(&self, kind: ObjectKind, name: &str) -> String {
         let found = kind.all(self).iter().find(|o| name_of(o) == name && o["Scope"] != "local");
         found.map_or(String::new(), |o| id_of(o).to_owned())
     }
 
-    /// Adds a secret or a config of this spec.
+    /// Adds a secret or config and returns its ID.
     pub fn add_object(&mut self, kind: ObjectKind, spec: &Value, created: Nanos) -> String {
         let (id, index, at) = (self.id(), self.bump(), render::time(created));
         let mut spec = spec.clone();
@@ -31,7 +31,7 @@ impl Sim {
         if kind == ObjectKind::Secret
             && let Some(spec) = spec.as_object_mut()
         {
-            // Nobody is told what is in it.
+            // Store the data separately so that the API never returns it.
             let data = spec.remove("Data").unwrap_or_default();
             self.secret_data.insert(id.clone(), data);
         }
@@ -43,7 +43,7 @@ impl Sim {
 }
 
 impl Sim {
-    /// Adds a network of the Swarm; one without a subnet is given the next.
+    /// Adds a Swarm network and returns its ID. Allocates the next subnet if none is specified.
     pub fn add_network(&mut self, asked: &Value, created: Nanos) -> String {
         let (id, index) = (self.id(), self.bump());
         let mut config = asked["IPAM"]["Config"].as_array().cloned().unwrap_or_default();
@@ -89,7 +89,7 @@ impl Sim {
         id
     }
 
-    /// The networks of the manager alone, and the Swarm's entries for those that every node has.
+    /// Adds the manager's local networks and the Swarm's entries for the predefined networks.
     pub fn add_local_networks(&mut self, created: Nanos) {
         for (name, driver) in [("bridge", "bridge"), ("host", "host"), ("none", "null")]
             .into_iter()
@@ -118,7 +118,7 @@ impl Sim {
         }
     }
 
-    /// Ids of the networks that a service's tasks are attached to.
+    /// Returns the IDs of the networks that a service's tasks attach to.
     fn networks_of(&self, spec: &Value) -> Vec<String> {
         let named = spec["TaskTemplate"]["Networks"].as_array().into_iter().flatten();
         let mut ids: Vec<String> = named.map(|one| text(&one["Target"]).to_owned()).collect();
@@ -130,7 +130,7 @@ impl Sim {
         ids
     }
 
-    /// Gives addresses to a new task of a service.
+    /// Allocates addresses for a new task of a service.
     pub fn attach(&mut self, service: &str) -> Vec<Address> {
         let ids = self.networks_of(&self.services[service].spec);
         let mut given = Vec::new();
@@ -144,7 +144,7 @@ impl Sim {
         given
     }
 
-    /// Takes the addresses of a task back.
+    /// Releases a task's addresses.
     pub fn detach(&mut self, addresses: &[Address]) {
         for address in addresses {
             if let Some(pool) = self.pools.get_mut(&*address.id) {
@@ -153,7 +153,7 @@ impl Sim {
         }
     }
 
-    /// The addresses of a service itself, as its spec asks for them now.
+    /// Returns the virtual IPs that `spec` requires, reusing those in `had` where possible.
     pub fn vips(&mut self, spec: &Value, had: &[(String, String)]) -> Vec<(String, String)> {
         if spec["EndpointSpec"]["Mode"] == "dnsrr" {
             return Vec::new();

@@ -1,5 +1,5 @@
-//! Networks, secrets and configs: their lists and documents, and how they, and services, are made and
-//! removed.
+//! Lists, inspects, creates and removes networks, secrets and configs. Also creates and removes
+//! services.
 
 pub(super) mod api;
 mod make;
@@ -10,11 +10,10 @@ use serde_json::Value;
 
 use super::sim::Sim;
 
-/// Networks that every node has by itself. The Swarm knows of them, so that services can join them, but
-/// no list has those entries.
+/// The label on networks that exist on every node, such as `host`. The Swarm has entries for them
+/// so that services can attach, but omits those entries from lists.
 const PREDEFINED: &str = "com.docker.swarm.predefined";
 
-/// A kind of object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ObjectKind {
     Network,
@@ -23,7 +22,7 @@ pub(super) enum ObjectKind {
 }
 
 impl ObjectKind {
-    /// The kind of a path's first part.
+    /// Returns the kind for the first segment of a request path.
     pub fn of(path: &str) -> Option<Self> {
         match path {
             "networks" => Some(Self::Network),

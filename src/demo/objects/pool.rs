@@ -1,33 +1,34 @@
-//! Addresses of a network.
+//! Allocates IP addresses in a simulated network.
 
 use std::{net::Ipv4Addr, sync::Arc};
 
-/// The addresses of a network that can be given out.
+/// The allocatable addresses of a network.
 pub(in crate::demo) struct Pool {
-    /// The network, as tasks have it.
+    /// The network's JSON as it appears in task attachments.
     pub network: Arc<str>,
     first: u32,
     size: u32,
-    /// Number of those that were given out at least once.
+    /// Number of addresses that have been allocated at least once.
     used: u32,
     pub free: Vec<u32>,
     bits: u32,
 }
 
-/// An address of a task.
+/// An address allocated to a task.
 pub(in crate::demo) struct Address {
-    /// Id of the network.
+    /// The network ID.
     pub id: Arc<str>,
     /// The network as JSON.
     pub network: Arc<str>,
-    /// With the length of the prefix.
+    /// The address in CIDR notation.
     pub text: String,
-    /// As a number.
+    /// The address as an integer.
     pub number: u32,
 }
 
 impl Pool {
-    /// `10.0.1.0/24`; the first address is the gateway's.
+    /// Creates a pool for a subnet such as `10.0.1.0/24`, reserving the first address for the
+    /// gateway.
     pub fn of(subnet: &str, network: Arc<str>) -> Option<Self> {
         let (base, bits) = subnet.split_once('/')?;
         let (base, bits) = (base.parse::<Ipv4Addr>().ok()?, bits.parse::<u32>().ok()?);
@@ -42,7 +43,7 @@ impl Pool {
         })
     }
 
-    /// The next that is free.
+    /// Allocates a free address, or returns `None` if the pool is exhausted.
     pub fn take(&mut self) -> Option<u32> {
         if self.used < self.size {
             self.used += 1;
@@ -51,7 +52,7 @@ impl Pool {
         self.free.pop()
     }
 
-    /// An address with the length of the prefix.
+    /// Formats an address in CIDR notation.
     pub fn text(&self, number: u32) -> String {
         format!("{}/{}", Ipv4Addr::from(number), self.bits)
     }

@@ -1,4 +1,4 @@
-//! Making and removing services, as `POST /services/create` and `DELETE /services/{id}` do.
+//! Request handlers for `POST /services/create` and `DELETE /services/{id}`.
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use crate::demo::{
     sim::{Nanos, Sim, SimService},
 };
 
-/// Makes a service; its tasks start as the simulation goes on.
+/// Creates a service. Its tasks start as the simulation advances.
 pub(in crate::demo) fn create(sim: &mut Sim, body: &[u8]) -> ApiResult {
     let mut spec: Value =
         serde_json::from_slice(body).map_err(|e| api_error(400, format!("invalid JSON: {e}")))?;
@@ -70,7 +70,8 @@ pub(in crate::demo) fn remove(sim: &mut Sim, asked: &str) -> ApiResult {
     Ok(build(StatusCode::OK, ""))
 }
 
-/// Fills in what the engine fills in: the number of replicas, and the ids of networks.
+/// Normalizes a spec like the engine does, by defaulting the replica count and resolving network
+/// names to IDs. Also rejects port conflicts.
 pub(in crate::demo) fn resolve(sim: &Sim, spec: &mut Value) -> Result<(), ApiError> {
     let modes = ["Global", "ReplicatedJob", "GlobalJob"];
     if modes.iter().all(|mode| spec["Mode"].get(mode).is_none()) {
@@ -97,7 +98,7 @@ pub(in crate::demo) fn resolve(sim: &Sim, spec: &mut Value) -> Result<(), ApiErr
     free_ports(sim, spec)
 }
 
-/// Refuses a port that another service publishes; two may have one in host mode.
+/// Rejects a port that another service already publishes, unless both services use host mode.
 fn free_ports(sim: &Sim, spec: &Value) -> Result<(), ApiError> {
     let ports = |spec: &Value| -> Vec<(u64, String, bool)> {
         let ports = spec["EndpointSpec"]["Ports"].as_array().into_iter().flatten();
