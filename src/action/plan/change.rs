@@ -1,4 +1,4 @@
-//! Changes to a service or a node, and their effect on its spec.
+//! The changes that can be planned, and their effect on an object's spec.
 
 use std::time::Duration;
 
@@ -14,55 +14,55 @@ use super::{
 };
 use crate::cluster::{NodeId, ServiceId, Store, UpdateState};
 
-/// A number of replicas.
+/// The target replica count of a scale operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScaleTo {
-    /// An absolute number.
+    /// An absolute replica count.
     Exactly(u64),
-    /// A relative number.
+    /// An offset from the current replica count.
     By(i64),
 }
 
-/// A change.
+/// A requested change to a service, node or other Swarm object.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// Another number of replicas.
+    /// Sets the replica count.
     Scale(ScaleTo),
-    /// Another image.
+    /// Sets the image.
     Image(String),
-    /// Replace all tasks by equal ones.
+    /// Replaces all tasks without changing their configuration.
     Force,
-    /// Let the engine return to the previous spec.
+    /// Asks the engine to roll back to the previous spec.
     Rollback,
-    /// The whole spec as edited.
+    /// Replaces the spec with an edited copy.
     Spec(Box<Value>),
-    /// The whole spec as it once was.
+    /// Replaces the spec with an earlier version.
     Restore(Box<Value>),
-    /// The changes of one write taken back; the rest stays as others have left it. The spec that it wrote, and the one
-    /// before.
+    /// Reverts one write and preserves any changes made since. Holds the spec that was written and
+    /// the spec that it replaced.
     Undo(Box<Value>, Box<Value>),
-    /// One of these, rolled out one task first, each watched for this long.
+    /// Applies the inner change as a canary rollout, monitoring each task for the given duration.
     Careful(Box<Self>, Duration),
-    /// Another update policy; null for the engine's own.
+    /// Sets the update policy. Null selects the engine's default.
     Policy(Box<Value>),
-    /// The same in the middle of a careful rollout, the rest of which goes on by it.
+    /// Promotes a canary rollout by setting the update policy for the remaining tasks.
     GoOn(Box<Value>),
-    /// A change of a node.
+    /// Changes a node.
     Node(NodeChange),
-    /// Part of a deploy: the object is made, or gets another spec.
+    /// Creates or updates an object as part of a stack deploy.
     Deploy(Option<Credentials>),
-    /// It is removed, alone or as part of a deploy.
+    /// Removes the object, either on its own or as part of a stack deploy.
     Remove,
 }
 
-/// Swarm has no limit of its own; this one only catches slips of the finger.
+/// The maximum replica count. Swarm has no limit, so this only guards against typos.
 const REPLICAS_LIMIT: u64 = 1_000_000;
 
 impl Document {
-    /// Reads what `GET /services/{id}` answered.
+    /// Parses the response to `GET /services/{id}`.
     ///
     /// # Errors
-    /// What is missing.
+    /// Fails if a required field is missing or malformed.
     pub fn read(raw: &Value) -> Result<Self, String> {
         let text = |v: &Value| v.as_str().map(str::to_owned);
         let spec = spec_of(raw)?;
@@ -75,10 +75,10 @@ impl Document {
         })
     }
 
-    /// Reads what `GET /nodes/{id}` answered.
+    /// Parses the response to `GET /nodes/{id}`.
     ///
     /// # Errors
-    /// What is missing.
+    /// Fails if a required field is missing or malformed.
     pub fn read_node(raw: &Value) -> Result<Self, String> {
         let name = raw["Description"]["Hostname"].as_str().filter(|name| !name.is_empty());
         let id = raw["ID"].as_str().ok_or("the node has no ID")?;
@@ -91,10 +91,11 @@ impl Document {
         })
     }
 
-    /// Reads what `GET /networks/{id}` and its like answered. A network has no version.
+    /// Parses the inspect response for a network, secret, config or service. Networks are not
+    /// versioned, so their version defaults to 1.
     ///
     /// # Errors
-    /// The part that is missing.
+    /// Fails if a required field is missing or malformed.
     pub fn read_object(kind: StackObject, raw: &Value) -> Result<Self, String> {
         if kind == StackObject::Service {
             return Self::read(raw);
@@ -114,13 +115,14 @@ impl Document {
         })
     }
 
-    /// Replicas of a replicated service, completions of a replicated job.
+    /// Returns the replica count of a replicated service, or the total completions of a replicated
+    /// job.
     pub fn replicas(&self) -> Option<u64> {
         replicas(&self.spec)
     }
 }
 
-/// [`Document::replicas`] of a spec.
+/// Like [`Document::replicas`], but takes a bare spec.
 pub(super) fn replicas(spec: &Value) -> Option<u64> {
     let mode = &spec["Mode"];
     if let Some(replicated) = mode.get("Replicated") {
@@ -129,23 +131,23 @@ pub(super) fn replicas(spec: &Value) -> Option<u64> {
     mode.get("ReplicatedJob").map(|job| job["TotalCompletions"].as_u64().unwrap_or(1))
 }
 
-/// The image to run instead of `now` when the user typed `asked`.
+/// Validates the requested image and strips any digest left over from the current image.
 fn new_image<'i>(now: &str, asked: &'i str) -> Result<&'i str, String> {
     let image = image::without_old_digest(now, asked).unwrap_or(asked);
     image::check(image).map(|()| image)
 }
 
 impl ScaleTo {
-    /// Reads `5`, `+2` or `-1`.
+    /// Parses an absolute or relative replica count, such as `5`, `+2` or `-1`.
     ///
     /// # Errors
-    /// What is wrong with it, for the user.
+    /// Returns a user-facing message if the count is malformed or too large.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        let wrong = || format!("'{text}' is not a number of replicas: write 5, +2 or -1");
+        let wrong = || format!("invalid replica count '{text}': expected 5, +2 or -1");
         let limit = |n: u64| {
             if n > REPLICAS_LIMIT {
-                Err(format!("{n} replicas? The limit is {REPLICAS_LIMIT}"))
+                Err(format!("{n} replicas exceeds the limit of {REPLICAS_LIMIT}"))
             } else {
                 Ok(n)
             }
@@ -177,34 +179,36 @@ impl ScaleTo {
 
 const NO_PREVIOUS: &str = "no previous spec to roll back to";
 
-/// Why the engine has no spec to roll back to: its own rollback of a failed update keeps none (measured).
+/// Explains why a service has no previous spec. The engine discards it when it automatically rolls
+/// back a failed update (measured).
 fn no_way_back(document: &Document, store: &Store) -> String {
     let service = document.target.service().and_then(|id| store.service(id));
     let update = service.and_then(|s| s.update.as_ref());
     let why = match update.map(|u| &u.state) {
-        None => "it was never updated",
-        Some(UpdateState::RollbackStarted) => "the engine is rolling its last update back",
+        None => "the service has never been updated",
+        Some(UpdateState::RollbackStarted) => "the last update is being rolled back",
         Some(UpdateState::RollbackCompleted | UpdateState::RollbackPaused) => {
-            "the engine rolled its last update back, and this is the spec from before"
+            "the last update was already rolled back"
         }
-        Some(_) => "the engine keeps none",
+        Some(_) => "the engine has not stored one",
     };
     format!("{NO_PREVIOUS}: {why}")
 }
 
-/// Whether all that a spec names is still there: else no task of it starts.
+/// Checks that every network, secret and config in `spec` still exists. Otherwise, no task could
+/// start.
 fn has_all(spec: &Value, store: &Store) -> Result<(), String> {
     match gone(spec, store).as_slice() {
         [] => Ok(()),
-        gone => Err(format!("it can't go back there: {}", gone.join(", "))),
+        gone => Err(format!("can't roll back: {}", gone.join(", "))),
     }
 }
 
 impl Change {
-    /// Whether the Swarm would survive it.
+    /// Checks that the change is possible and safe in the cluster's current state.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the reason for rejecting the change.
     pub(super) fn check(&self, document: &Document, store: &Store) -> Result<(), String> {
         match self {
             Self::Node(change) => change.refuses(document, store).map_or(Ok(()), Err),
@@ -220,10 +224,10 @@ impl Change {
         }
     }
 
-    /// The spec after this change; all that is not named stays as it is.
+    /// Returns the spec that results from this change. Unrelated fields are preserved.
     ///
     /// # Errors
-    /// Why it can't be done to this service.
+    /// Fails if the change does not apply to this object or would have no effect.
     pub fn apply(&self, document: &Document) -> Result<Value, String> {
         let mut spec = document.spec.clone();
         match self {
@@ -246,7 +250,7 @@ impl Change {
                 let container = spec
                     .pointer_mut("/TaskTemplate/ContainerSpec")
                     .and_then(Value::as_object_mut)
-                    .ok_or("it does not run a container")?;
+                    .ok_or("the service does not run a container")?;
                 let now = container.get("Image").and_then(Value::as_str).unwrap_or_default();
                 if now == image {
                     return Err(format!("already runs {image}; use force to redeploy it"));
@@ -256,16 +260,14 @@ impl Change {
             }
             Self::Force => {
                 let template = spec.get_mut("TaskTemplate").and_then(Value::as_object_mut);
-                let template = template.ok_or("it has no task template")?;
+                let template = template.ok_or("the service has no task template")?;
                 let now = template.get("ForceUpdate").and_then(Value::as_u64).unwrap_or(0);
                 template.insert("ForceUpdate".into(), now.wrapping_add(1).into());
             }
             Self::Rollback => {
                 let previous = document.previous.clone().ok_or(NO_PREVIOUS)?;
                 if previous == spec {
-                    return Err(
-                        "the previous spec is equal to this one: a rollback changes nothing".into(),
-                    );
+                    return Err("nothing to roll back: the previous spec is identical".into());
                 }
                 return Ok(previous);
             }
@@ -282,7 +284,7 @@ impl Change {
             }
             Self::Restore(then) => {
                 if **then == spec {
-                    return Err("it is as it was then".into());
+                    return Err("the service already has this spec".into());
                 }
                 spec = (**then).clone();
             }
@@ -292,7 +294,7 @@ impl Change {
                 }
                 spec = rebase(written, before, &document.spec);
                 if spec == document.spec {
-                    return Err("it was undone already".into());
+                    return Err("the change has already been undone".into());
                 }
             }
             Self::Careful(change, watch) => {
@@ -302,29 +304,29 @@ impl Change {
             }
             Self::Policy(policy) | Self::GoOn(policy) => {
                 if *update_policy(&spec) == **policy {
-                    return Err("it has this update policy already".into());
+                    return Err("the service already has this update policy".into());
                 }
                 set_policy(&mut spec, policy);
             }
             Self::Node(change) => spec = change.apply(document)?,
-            // The plan of the stack has made the spec.
+            // The stack plan has already built the spec.
             Self::Deploy(_) => {}
             Self::Remove => spec = Value::Null,
         }
         Ok(spec)
     }
 
-    /// Whether it is part of a deploy.
+    /// Returns true if the change creates or updates an object in a stack deploy.
     pub fn is_deploy(&self) -> bool {
         matches!(self.parts().0, Self::Deploy(_))
     }
 
-    /// Whether it is rolled out one task first.
+    /// Returns true if the change is a canary rollout.
     pub fn is_careful(&self) -> bool {
         self.parts().1.is_some()
     }
 
-    /// The credentials that come with it.
+    /// Returns the registry credentials to send with a deploy, if any.
     pub fn credentials(&self) -> Option<&str> {
         match self.parts().0 {
             Self::Deploy(credentials) => credentials.as_ref().map(|sent| sent.0.as_str()),
@@ -332,7 +334,10 @@ impl Change {
         }
     }
 
-    /// `scale`, `update image`, …
+    /// Returns the action's name, such as `scale` or `update image`.
+    ///
+    /// These names are stored in the spec history and the audit file, so they must not change. Use
+    /// [`Change::verb`] for display.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Scale(_) => "scale",
@@ -349,22 +354,22 @@ impl Change {
         }
     }
 
-    /// Its words in the audit file.
+    /// Returns the value of the `action` field in the audit file.
     pub fn recorded(&self) -> &'static str {
         match self {
-            // Scripts look for the words that it always had there.
-            Self::Image(_) => self.verb(),
+            // Scripts match on the original spelling.
+            Self::Image(_) => "update image of",
             Self::Careful(change, _) => change.recorded(),
             _ => self.word(),
         }
     }
 
-    /// The verb before the name of what is changed.
+    /// Returns the phrase that precedes the object's name in a title, such as `update image of`.
     pub fn verb(&self) -> &'static str {
         match self {
             Self::Image(_) => "update image of",
             Self::Policy(_) => "restore the update policy of",
-            Self::GoOn(_) => "go on at full speed with",
+            Self::GoOn(_) => "promote canary of",
             Self::Careful(change, _) => change.verb(),
             _ => self.word(),
         }
@@ -375,7 +380,7 @@ impl Change {
         match steps {
             [] => match documents {
                 [one] => format!("{word} {}", one.name),
-                documents => format!("{word} {} of them", documents.len()),
+                documents => format!("{word} {} objects", documents.len()),
             },
             [step] => step.title(),
             steps => format!("{word} {}", many(steps)),
@@ -383,7 +388,7 @@ impl Change {
     }
 }
 
-/// `3 services`.
+/// Formats the number and kind of objects in `steps`, such as `3 services`.
 pub(super) fn many(steps: &[Step]) -> String {
     let kind = steps.first().map_or("service", |step| step.target.kind());
     format!("{} {kind}s", steps.len())

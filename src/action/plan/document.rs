@@ -1,27 +1,26 @@
-//! The spec of an object as the engine has it.
+//! An object's raw spec as returned by the engine, and helpers for reading and editing it.
 
 use serde_json::{Map, Value};
 
 use super::{StackObject, Target};
 use crate::cluster::{Part, ServiceId, SpecInForce, StackDeploy, Store};
 
-/// A document as just read, whole.
+/// A freshly read object with its complete spec.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Document {
-    /// The object.
     pub target: Target,
-    /// Its name.
     pub name: String,
-    /// Its version; a write must name it.
+    /// The version index, which the engine requires with every write.
     pub version: u64,
-    /// Its spec, with all that skep does not know.
+    /// The raw spec, including fields that skep does not recognize.
     pub spec: Value,
     /// The spec that a rollback restores.
     pub previous: Option<Value>,
 }
 
 impl Document {
-    /// The spec to be kept, with the user who wrote it and how; none if it is no service's.
+    /// Builds the history record for a spec that a user wrote. Returns `None` unless the object is
+    /// a service.
     pub fn written(&self, (who, action): (&str, &str)) -> Option<SpecInForce> {
         Some(SpecInForce {
             previous: self.previous.as_ref().map(|spec| spec.to_string().into()),
@@ -30,7 +29,8 @@ impl Document {
         })
     }
 
-    /// The spec to be kept as that of a deploy; none if it is no service's.
+    /// Builds the history record for a spec that `deploy` wrote. Returns `None` unless the object
+    /// is a service.
     pub fn deployed(&self, deploy: &StackDeploy) -> Option<SpecInForce> {
         let seen = SpecInForce::new(self.service()?, self.version, &self.spec);
         Some(SpecInForce { deployed: Some(deploy.clone()), ..seen })
@@ -45,7 +45,7 @@ impl Document {
     }
 }
 
-/// Parts of specs that are objects wherever they are there.
+/// The paths in a spec that must be JSON objects if they are present.
 const OBJECTS: [&[&str]; 12] = [
     &[],
     &["Labels"],
@@ -61,10 +61,10 @@ const OBJECTS: [&[&str]; 12] = [
     &["EndpointSpec"],
 ];
 
-/// The spec of a document whose parts have the types that an engine gives them.
+/// Extracts the spec from an engine response and checks its structure.
 ///
 /// # Errors
-/// The part that has another one.
+/// Fails if the spec is missing or one of the `OBJECTS` is not a JSON object.
 pub(super) fn spec_of(raw: &Value) -> Result<Value, String> {
     let spec = &raw["Spec"];
     for path in OBJECTS {
@@ -77,11 +77,11 @@ pub(super) fn spec_of(raw: &Value) -> Result<Value, String> {
     Ok(spec.clone())
 }
 
-/// Sets a field of a spec, as `spec["Mode"]["Replicated"] = …` does, which panics where a part on the way is no
-/// object.
+/// Sets the field at `path`, creating parent objects as needed. Unlike assigning to
+/// `spec["Mode"]["Replicated"]`, this never panics.
 ///
 /// # Errors
-/// The part that is none.
+/// Fails if a parent of the field is not a JSON object.
 pub(super) fn set(spec: &mut Value, path: &[&str], value: impl Into<Value>) -> Result<(), String> {
     let mut place = spec;
     for (depth, field) in path.iter().enumerate() {
@@ -98,29 +98,29 @@ pub(super) fn set(spec: &mut Value, path: &[&str], value: impl Into<Value>) -> R
     Ok(())
 }
 
-/// `its Spec.Mode.Replicated is a string, not an object`.
+/// Formats a type error, such as `Spec.Mode.Replicated is a string, not an object`.
 fn no_object(path: &[&str], found: &Value) -> String {
     let found = match found {
-        Value::Null => return format!("its {} is missing", field_name(path)),
-        Value::Bool(_) => "true or false",
+        Value::Null => return format!("{} is missing", field_name(path)),
+        Value::Bool(_) => "a boolean",
         Value::Number(_) => "a number",
         Value::String(_) => "a string",
         Value::Array(_) => "a list",
         Value::Object(_) => "an object",
     };
-    format!("its {} is {found}, not an object", field_name(path))
+    format!("{} is {found}, not an object", field_name(path))
 }
 
 fn field_name(path: &[&str]) -> String {
     [&["Spec"], path].concat().join(".")
 }
 
-/// The image in a spec.
+/// Returns the container image of a service spec.
 pub(super) fn image_of(spec: &Value) -> Option<&str> {
     spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str()
 }
 
-/// Networks, secrets and configs that a spec names and that the Swarm no longer has.
+/// Returns a message for each network, secret or config in `spec` that no longer exists.
 pub(super) fn gone(spec: &Value, store: &Store) -> Vec<String> {
     let template = &spec["TaskTemplate"];
     let container = &template["ContainerSpec"];
@@ -141,8 +141,8 @@ pub(super) fn gone(spec: &Value, store: &Store) -> Vec<String> {
                     if name == id { name.chars().take(12).collect() } else { name.into() };
                 let word = part.word().trim_end_matches('s');
                 gone.push(match is_name(&name) {
-                    true => format!("{word} {name} was replaced by another of that name"),
-                    false => format!("{word} {name} is gone"),
+                    true => format!("{word} {name} was recreated with a different ID"),
+                    false => format!("{word} {name} no longer exists"),
                 });
             }
         }
@@ -161,7 +161,7 @@ pub(super) fn gone(spec: &Value, store: &Store) -> Vec<String> {
         &|id| store.config(id).is_some(),
         &|name| store.configs().any(|one| *one.name == *name),
     );
-    // In a request it may be a name.
+    // In a request, a network's `Target` may be a name instead of an ID.
     look(
         &template["Networks"],
         ("Target", "Target"),
@@ -172,13 +172,13 @@ pub(super) fn gone(spec: &Value, store: &Store) -> Vec<String> {
     gone
 }
 
-/// An object as it was found when it was read back after a write.
+/// The result of reading an object back after a write.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReadObject {
-    /// The object is there, as this document says.
+    /// The object exists.
     There(Box<Document>),
     /// The object no longer exists.
     Gone,
-    /// The object can't be read at the moment, for this reason.
+    /// The object can't be read right now. Holds the reason.
     Unreadable(String),
 }

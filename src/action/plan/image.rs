@@ -1,9 +1,9 @@
-//! Image references: finds typing mistakes, and a digest left over from another tag.
+//! Validates image references and detects digests left over from another tag.
 
-/// `registry:5000/shop/api:1.9@sha256:…` in its parts.
+/// A parsed image reference, such as `registry:5000/shop/api:1.9@sha256:…`.
 #[derive(Clone, Copy)]
 struct ImageReference<'i> {
-    /// Without tag and digest.
+    /// The registry and repository, without the tag or digest.
     name: &'i str,
     tag: Option<&'i str>,
     digest: Option<&'i str>,
@@ -13,7 +13,7 @@ impl<'i> ImageReference<'i> {
     fn read(image: &'i str) -> Self {
         let (rest, digest) =
             image.split_once('@').map_or((image, None), |(rest, digest)| (rest, Some(digest)));
-        // A colon before the last slash is that of the registry's port.
+        // A colon before the last slash introduces the registry's port, not a tag.
         let path = rest.rfind('/').map_or(0, |at| at + 1);
         match rest[path..].find(':').map(|at| path + at) {
             Some(at) => Self { name: &rest[..at], tag: Some(&rest[at + 1..]), digest },
@@ -22,9 +22,10 @@ impl<'i> ImageReference<'i> {
     }
 }
 
-/// The image without its digest, if that is the one `before` had under another tag: nodes run the
-/// image of the digest, so the new tag would run the old image. An image that was moved to another
-/// registry with its tag, or that is pinned by its digest alone, keeps it.
+/// Strips the digest from `image` if the tag differs from `before` but the digest does not.
+///
+/// Nodes pull by digest, so the new tag would otherwise run the old image. Returns `None` if the
+/// digest should stay, as when the same tag moves to another registry or there is no tag.
 pub fn without_old_digest<'i>(before: &str, image: &'i str) -> Option<&'i str> {
     let (old, new) = (ImageReference::read(before), ImageReference::read(image));
     let left_over = new.digest.is_some() && new.digest == old.digest;
@@ -32,20 +33,20 @@ pub fn without_old_digest<'i>(before: &str, image: &'i str) -> Option<&'i str> {
     (left_over && other_tag).then(|| image.split('@').next().unwrap_or(image))
 }
 
-/// Whether it can be an image; the engine judges the rest.
+/// Checks the syntax of an image reference. Any further validation is left to the engine.
 ///
 /// # Errors
-/// Why not, for the user.
+/// Returns a user-facing message if the reference is invalid.
 pub(super) fn check(image: &str) -> Result<(), String> {
     if image.is_empty() {
-        return Err("the image is empty".into());
+        return Err("the image name is empty".into());
     }
-    // The longest name, tag and digest that docker takes (distribution/reference).
+    // Docker's maximum lengths for a full reference and for a name (distribution/reference).
     if image.len() > 520 || ImageReference::read(image).name.len() > 255 {
-        return Err("an image name has at most 255 characters".into());
+        return Err("an image name can't exceed 255 characters".into());
     }
     if let Some(bad) = image.chars().find(|c| c.is_whitespace() || c.is_control()) {
-        return Err(format!("an image name can't hold {bad:?}"));
+        return Err(format!("an image name can't contain {bad:?}"));
     }
     let ImageReference { name, tag, digest } = ImageReference::read(image);
     let (registry, path) = match name.split_once('/') {
@@ -53,36 +54,39 @@ pub(super) fn check(image: &str) -> Result<(), String> {
         _ => (None, name),
     };
     let is_path = |path: &str| path.split('/').all(is_component);
-    // No host name has an underscore: docker's grammar takes all of `my_host.com/app` for a path, and accepts it.
+    // Hostnames can't contain underscores, but Docker's grammar accepts `my_host.com/app` by
+    // treating all of it as a path.
     let is_name = registry.is_none_or(is_address) && is_path(path) || is_path(name);
     if !is_name {
         let why = match path.chars().any(|c| c.is_ascii_uppercase()) {
-            true => "a repository name is lower case, as in api:1.9",
-            false => "one is written as registry:5000/shop/api:1.9",
+            true => "the repository name must be lowercase",
+            false => "expected a reference like registry:5000/shop/api:1.9",
         };
-        return Err(format!("'{image}' is not an image: {why}"));
+        return Err(format!("invalid image '{image}': {why}"));
     }
     if image.len() == 64 && image.bytes().all(is_hex) {
-        return Err(format!("'{image}' is not an image: that is the ID of one"));
+        return Err(format!("invalid image '{image}': expected a name, not an image ID"));
     }
     if let Some(tag) = tag.filter(|tag| !is_tag(tag)) {
-        return Err(format!("'{tag}' is not a tag: letters, digits, and . _ - after the first"));
+        return Err(format!(
+            "invalid tag '{tag}': use letters, digits, _ and (except at the start) . or -"
+        ));
     }
     if let Some(digest) = digest.filter(|digest| !is_digest(digest)) {
         return Err(format!(
-            "the digest must be sha256: and 64 hexadecimal digits, which '{digest}' is not"
+            "invalid digest '{digest}': expected sha256: and 64 hexadecimal digits"
         ));
     }
     Ok(())
 }
 
-/// Whether the part before the first slash is a registry (`splitDockerDomain`). Older engines take none for its
-/// upper case.
+/// Returns true if the component before the first slash is a registry, following Docker's
+/// `splitDockerDomain`. Older engines do not treat uppercase letters as a sign of a registry.
 fn is_registry(first: &str) -> bool {
     first.contains(['.', ':']) || first == "localhost" || first.contains(char::is_uppercase)
 }
 
-/// Whether a registry can be reached there: a host or an address, and perhaps a port.
+/// Returns true if `registry` is a valid hostname or IP address with an optional port.
 fn is_address(registry: &str) -> bool {
     let (host, port) = match registry.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
@@ -102,7 +106,8 @@ fn is_address(registry: &str) -> bool {
     is_host && port.is_none_or(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// A part between the slashes of a repository: words, and one separator between two of them.
+/// Returns true if `part` is a valid repository path component: runs of lowercase letters and
+/// digits, joined by separators.
 fn is_component(part: &str) -> bool {
     let is_word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_separator =
@@ -114,7 +119,7 @@ fn is_hex(byte: u8) -> bool {
     matches!(byte, b'0'..=b'9' | b'a'..=b'f')
 }
 
-/// As docker's reference grammar has it (distribution/reference).
+/// Returns true if `tag` is valid in Docker's reference grammar (distribution/reference).
 fn is_tag(tag: &str) -> bool {
     let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     tag.len() <= 128
@@ -141,7 +146,7 @@ mod tests {
     const SUM: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn a_digest_goes_with_its_tag() {
+    fn stale_digest_is_dropped_when_tag_changes() {
         let with = |image: &str| format!("{image}@{SUM}");
         let before = with("reg:5000/shop/api:1.8");
         let dropped = |image: &str| without_old_digest(&before, image).map(str::to_owned);
@@ -150,16 +155,16 @@ mod tests {
             Some("reg:5000/shop/api:1.9")
         );
         assert_eq!(dropped(&before), None, "nothing was changed");
-        assert_eq!(dropped(&with("mirror/api:1.8")), None, "moved with its tag");
+        assert_eq!(dropped(&with("mirror/api:1.8")), None, "same tag in another registry");
         assert_eq!(dropped(&with("reg:5000/shop/api")), None, "pinned by the digest alone");
         assert_eq!(dropped("reg:5000/shop/api:1.9"), None);
         let other = "a".repeat(64);
-        assert_eq!(dropped(&format!("api:1.9@sha256:{other}")), None, "a digest of its own");
+        assert_eq!(dropped(&format!("api:1.9@sha256:{other}")), None, "the digest changed too");
         assert_eq!(without_old_digest(&with("api"), &with("api:2")), Some("api:2"));
     }
 
     #[test]
-    fn slips_are_told() {
+    fn check_accepts_valid_references_and_explains_invalid_ones() {
         for good in [
             "api",
             "api:1.9",
@@ -179,31 +184,31 @@ mod tests {
             ("api:1@sha256:0123", "digest"),
             ("api:1@sha256", "digest"),
             ("api:1@md5:0123456789abcdef0123456789abcdef", "digest"),
-            ("api:1.8:1.9", "not a tag"),
-            ("api:", "not a tag"),
-            ("api:-1", "not a tag"),
-            ("API", "lower case"),
-            ("shop/Old/api", "lower case"),
-            ("a b", "can't hold"),
-            ("http://reg/lab/app:1", "is not an image"),
-            ("lab//app:1.1", "is not an image"),
-            ("/tmp/x.yml", "is not an image"),
-            ("lab-/app:1", "is not an image"),
-            ("reg:5000/", "is not an image"),
-            ("reg:port/a", "is not an image"),
-            ("my_host:5000/app", "is not an image"),
-            ("My_host.com/app", "is not an image"),
-            ("-reg.example/a", "is not an image"),
-            ("a..b", "is not an image"),
-            ("a___b", "is not an image"),
-            ("a/.b", "is not an image"),
-            ("[::x]/a", "is not an image"),
-            (&SUM[7..], "the ID of one"),
+            ("api:1.8:1.9", "invalid tag"),
+            ("api:", "invalid tag"),
+            ("api:-1", "invalid tag"),
+            ("API", "lowercase"),
+            ("shop/Old/api", "lowercase"),
+            ("a b", "can't contain"),
+            ("http://reg/lab/app:1", "invalid image"),
+            ("lab//app:1.1", "invalid image"),
+            ("/tmp/x.yml", "invalid image"),
+            ("lab-/app:1", "invalid image"),
+            ("reg:5000/", "invalid image"),
+            ("reg:port/a", "invalid image"),
+            ("my_host:5000/app", "invalid image"),
+            ("My_host.com/app", "invalid image"),
+            ("-reg.example/a", "invalid image"),
+            ("a..b", "invalid image"),
+            ("a___b", "invalid image"),
+            ("a/.b", "invalid image"),
+            ("[::x]/a", "invalid image"),
+            (&SUM[7..], "not an image ID"),
         ] {
             assert!(check(bad).is_err_and(|why| why.contains(says)), "{bad}");
         }
         let upper = SUM.to_uppercase().replace("SHA", "sha");
         assert!(check(&format!("api@{upper}")).is_err());
-        assert!(check(&format!("api@{SUM}0")).is_err(), "one too many");
+        assert!(check(&format!("api@{SUM}0")).is_err(), "the digest is one digit too long");
     }
 }

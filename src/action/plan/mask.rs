@@ -1,44 +1,45 @@
-//! Values that look secret are not shown unless asked for.
+//! Masks values that look like secrets, so that they are only shown on request.
 
 use serde_json::{Map, Value};
 
 use crate::cluster::{HIDDEN, looks_secret};
 
-/// Gives the placeholder that stands for a secret.
+/// A callback that returns the placeholder for a secret.
 type Hide<'a> = &'a mut dyn FnMut(&str) -> String;
 
-/// The same placeholder for every secret, where nothing has to be put back.
+/// Returns the same placeholder for every secret. Used when secrets need not be restored.
 fn hidden(_: &str) -> String {
     HIDDEN.to_owned()
 }
 
-/// `KEY=value` with a secret value masked.
+/// Masks the value in `KEY=value` if it looks like a secret.
 pub fn mask_env(line: &str) -> String {
     env(line, &mut hidden)
 }
 
-/// Masks all that looks secret in a document, wherever it stands.
+/// Masks everything that looks like a secret, anywhere in a JSON document.
 pub fn mask_document(value: &mut Value) {
     document(value, &mut hidden);
 }
 
-/// A text, such as a command, with the secrets among its words masked.
+/// Masks secrets in free-form text, such as a command line.
 pub fn mask_text(text: &str) -> String {
     words_of(text, &mut hidden)
 }
 
-/// Masks arguments: `--password=x`, `--token x`, and whole command lines in one word.
+/// Masks secrets in an argument list. Handles `--password=x`, `--token x`, and arguments that
+/// contain a whole command line.
 pub(super) fn mask_arguments(words: &mut [Value]) {
     arguments(words, &mut hidden);
 }
 
-/// Masks a document for an editor: each secret has a numbered placeholder, `<hidden 1>`, and is put back
-/// wherever the editor moved that.
+/// Masks a document for editing. Each secret gets a numbered placeholder, such as `<hidden 1>`, so
+/// that it can be restored even if the user moves it.
 pub fn mask_to_edit(value: &mut Value) {
     numbered(value);
 }
 
-/// The secrets of a document, masked on the way.
+/// Replaces each secret with a numbered placeholder and returns the secrets in order.
 fn numbered(value: &mut Value) -> Vec<String> {
     let mut secrets = Vec::new();
     document(value, &mut |secret| {
@@ -48,26 +49,28 @@ fn numbered(value: &mut Value) -> Vec<String> {
     secrets
 }
 
-/// Shorter secrets are not searched for in other texts: they are often ordinary words.
+/// The minimum length of a secret that is also masked in other strings. Shorter secrets are often
+/// ordinary words.
 const TELLING: usize = 6;
 
-/// The secrets of two specs: one that got another name, or none, is no less a secret.
+/// Collects the secrets in both specs, so that a secret stays masked when it is renamed or moved
+/// to an unnamed position.
 pub(super) fn secrets_of(before: &Value, after: &Value) -> Vec<String> {
     let mut all = numbered(&mut before.clone());
     all.extend(numbered(&mut after.clone()));
     all.retain(|secret| secret.len() >= TELLING);
-    // The longest first, since a secret may contain a shorter one.
+    // Sort the longest first, because a secret may contain a shorter one.
     all.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
     all.dedup();
     all
 }
 
-/// Masks these wherever they stand in a text.
+/// Masks every occurrence of `secrets` in `text`.
 pub(super) fn mask_known(text: &str, secrets: &[String]) -> String {
     secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), HIDDEN))
 }
 
-/// The same in all texts of a document.
+/// Masks every occurrence of `secrets` in the string values of a document.
 pub(super) fn mask_known_in(value: &mut Value, secrets: &[String]) {
     match value {
         Value::Object(map) => map.values_mut().for_each(|inner| mask_known_in(inner, secrets)),
@@ -79,13 +82,13 @@ pub(super) fn mask_known_in(value: &mut Value, secrets: &[String]) {
     }
 }
 
-/// The beginning of every placeholder.
+/// The prefix of every placeholder.
 const PLACEHOLDER: &str = "<hidden";
 
-/// Puts the secrets of `original` back where the edited document has their placeholders.
+/// Replaces the placeholders in an edited document with the secrets from `original`.
 ///
 /// # Errors
-/// A placeholder that stands for nothing.
+/// Returns the first placeholder that does not match a secret.
 pub(super) fn unmask_edited(edited: &mut Value, original: &Value) -> Result<(), String> {
     let secrets = numbered(&mut original.clone());
     unmask(edited, &secrets)
@@ -124,12 +127,14 @@ fn env(line: &str, hide: Hide<'_>) -> String {
     }
 }
 
-/// Whether a value is masked: also if it reads like a placeholder, so that none is taken for one.
+/// Returns true if a value must be masked. This includes values that look like a placeholder,
+/// which would otherwise be mistaken for one when secrets are restored.
 fn is_secret(name: &str, value: &str) -> bool {
     value.contains(PLACEHOLDER) || looks_secret(name, value)
 }
 
-/// A container has other names for some of its fields than a service.
+/// Masks a document recursively. Handles both services and containers, which use different names
+/// for some fields.
 fn document(value: &mut Value, hide: Hide<'_>) {
     match value {
         Value::Object(map) => {
@@ -149,7 +154,7 @@ fn document(value: &mut Value, hide: Hide<'_>) {
                             }
                         }
                     }
-                    // The content of a config, as base64.
+                    // The base64-encoded content of a config.
                     ("Data", Value::String(data)) => *data = hide(data),
                     ("Args" | "Command" | "Test" | "Cmd" | "Entrypoint", Value::Array(words)) => {
                         arguments(words, hide);
@@ -170,7 +175,7 @@ fn document(value: &mut Value, hide: Hide<'_>) {
     }
 }
 
-/// Options of a driver.
+/// Masks secrets in the options of a log, volume or network driver.
 fn options(options: &mut Map<String, Value>, hide: Hide<'_>) {
     for (name, option) in options {
         if let Some(text) = option.as_str() {
@@ -186,12 +191,13 @@ fn arguments(words: &mut [Value], hide: Hide<'_>) {
         let Some(text) = word.as_str().map(str::to_owned) else { continue };
         *word = if is_next && !text.starts_with('-') { hide(&text) } else { words_of(&text, hide) }
             .into();
-        // curl -u name:password
+        // `-u` introduces credentials, as in `curl -u name:password`.
         is_next = is_secret_flag(&text) || text == "-u";
     }
 }
 
-/// `-ps3cret`, as mysql takes it: letters and digits at once behind the flag, and no path, port or option.
+/// Returns true for a MySQL-style password flag such as `-ps3cret`. The value must mix letters and
+/// digits, and must not look like a path, a port or another option.
 fn is_glued(word: &str) -> bool {
     word.strip_prefix("-p").is_some_and(|rest| {
         rest.len() > 3
@@ -201,14 +207,14 @@ fn is_glued(word: &str) -> bool {
     })
 }
 
-/// Whether the next word is a secret.
+/// Returns true if `word` is a flag whose next argument is a secret.
 fn is_secret_flag(word: &str) -> bool {
     let name = word.trim_start_matches('-');
     word.starts_with('-') && !name.contains('=') && looks_secret(name, "x")
 }
 
 fn words_of(text: &str, hide: Hide<'_>) -> String {
-    // A text that already contains a placeholder is masked as a whole, so that it comes back unchanged.
+    // Mask the whole text if it already contains a placeholder, so that it is restored unchanged.
     if text.contains(PLACEHOLDER) {
         return hide(text);
     }
@@ -238,7 +244,7 @@ fn words_of(text: &str, hide: Hide<'_>) -> String {
         }
         out += end;
         if !bare.is_empty() {
-            // curl -u name:password
+            // A secret follows `-u`, as in `curl -u name:password`, or an HTTP auth scheme.
             let lower = bare.to_ascii_lowercase();
             let is_scheme = lower == "bearer" || is_header && lower == "basic";
             is_next = is_secret_flag(bare) || bare == "-u" || is_scheme;
@@ -253,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_content_of_a_config_is_hidden() {
+    fn config_data_is_masked() {
         let mut config = serde_json::json!({ "Spec": { "Name": "a", "Data": "cGFzc3dvcmQ9eAo=" } });
         mask_document(&mut config);
         assert_eq!(config["Spec"]["Data"], HIDDEN);
@@ -261,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_in_commands_are_hidden() {
+    fn credentials_in_commands_are_masked() {
         for (command, shown) in [
             ("curl -u root:s3cret http://x", "curl -u <hidden> http://x"),
             ("mysqladmin -ps3cret ping", "mysqladmin -p<hidden> ping"),
@@ -280,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_known_by_name_and_by_shape() {
+    fn env_secrets_are_detected_by_name_or_value() {
         for line in [
             "DB_PASSWORD=x",
             "api-token=x",
@@ -326,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edited_document_gets_its_secrets_back_wherever_they_are_now() {
+    fn unmask_restores_secrets_after_placeholders_move() {
         let original = serde_json::json!({
             "Env": ["A=1", "DB_PASSWORD=s1"],
             "Args": ["--token", "s2", "curl -u u:s3 http://old/"],
@@ -338,7 +344,7 @@ mod tests {
         let mut same = shown.clone();
         assert_eq!(unmask_edited(&mut same, &original), Ok(()));
         assert_eq!(same, original);
-        // Moved to the front, with other words around it.
+        // Move a placeholder to the front and change the text around it.
         shown["Args"] =
             serde_json::json!(["curl -u <hidden 3> http://new/", "--token", "<hidden 2>"]);
         assert_eq!(unmask_edited(&mut shown, &original), Ok(()));
@@ -350,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_containers_document_has_no_secret_where_it_is_read() {
+    fn secrets_in_container_inspect_output_are_masked() {
         let mut document = serde_json::json!({
             "Path": "serve", "Args": ["--password", "LEAK1"],
             "Config": { "Cmd": ["--password", "LEAK2"], "Entrypoint": ["sh", "-c", "TOKEN=LEAK3 x"],
@@ -363,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_hold_a_secret_are_known_whatever_their_name() {
+    fn secret_values_are_masked_regardless_of_variable_name() {
         for line in [
             "CONN=Server=db;User=u;Password=x;",
             r#"JSON={"password":"x"}"#,
@@ -379,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_masked_wherever_they_stand() {
+    fn secrets_in_nested_labels_and_env_are_masked() {
         let mut document = serde_json::json!({
             "Labels": { "token": "s3cret", "tier": "front" },
             "TaskTemplate": { "ContainerSpec": {

@@ -1,7 +1,7 @@
-//! A plan: what a write will change, what it touches and what could go wrong, before it happens.
+//! Plans preview a write: what it changes, which tasks it affects and what could go wrong.
 //!
-//! Pure: plans are made from documents just read and the store, shown, and then [`Plan::approve`]d
-//! into the only thing an executor takes.
+//! This module performs no I/O. A plan is built from freshly read documents and the store, and is
+//! then shown to the user. [`Plan::approve`] turns it into the only type that an executor accepts.
 
 mod change;
 mod command;
@@ -64,43 +64,44 @@ use crate::{
     grant::{ClusterNo, Grant, WriteGrant},
 };
 
-/// One object's part of a plan.
+/// The planned change to a single object.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// The object.
     pub target: Target,
-    /// Its name.
+    /// The object's display name.
     pub name: String,
-    /// The name to type as a confirmation.
+    /// The name that the user must type to confirm.
     pub typed: String,
-    /// The version the plan was made from.
+    /// The object's version when the plan was built.
     pub version: u64,
-    /// The change.
     pub change: Change,
-    /// The spec as read.
+    /// The spec before the change.
     pub before: Value,
-    /// The spec as it will be.
+    /// The spec after the change.
     pub after: Value,
-    /// The difference, secrets masked.
+    /// The spec diff, with secrets masked.
     pub diff: Vec<DiffLine>,
-    /// Its effect on the tasks, in words.
+    /// A summary of the effect on the object's tasks.
     pub touches: String,
-    /// The `docker` command that does the same.
+    /// The equivalent `docker` command.
     pub command: String,
-    /// For a change of a node: what becomes of the tasks that leave it.
+    /// For a node change, what happens to the tasks that are evicted from the node.
     pub leaving: Vec<Leaving>,
 }
 
 impl Step {
-    /// Whether its object still has the spec that it was planned from. Another manager may tell that in the notation of
-    /// another engine version: 29 writes `NoNewPrivileges: false` where 20.10 writes nothing.
+    /// Returns true if the object still has the spec that this step was planned from.
+    ///
+    /// Specs are compared semantically because managers may run different engine versions. For
+    /// example, 29 writes `NoNewPrivileges: false` where 20.10 omits the field.
     pub fn is_unchanged_in(&self, now: &Document) -> bool {
         let is_same_version = !matches!(self.target, Target::New(..) | Target::Object(..))
             && now.version == self.version;
         is_same_version || same_spec(&now.spec, &self.before)
     }
 
-    /// The change to plan for an object that somebody else has changed since: of an edited spec only the edit.
+    /// Returns the change to plan after someone else has modified the object. An edited spec is
+    /// rebased so that only the user's edits are applied.
     pub fn change_again(&self, now: &Document) -> Change {
         let change = match self.change.parts().0 {
             Change::Spec(edited) => Change::Spec(Box::new(rebase(&self.before, edited, &now.spec))),
@@ -112,20 +113,20 @@ impl Step {
         }
     }
 
-    /// `scale web 3 → 5`.
+    /// Returns a short description of the step, such as `scale web 3 → 5`.
     pub fn title(&self) -> String {
         match (&self.change, change::replicas(&self.before), change::replicas(&self.after)) {
             (Change::Scale(_), Some(from), Some(to)) => {
                 format!("scale {} {from} → {to}", self.name)
             }
-            (Change::GoOn(_), ..) => format!("go on at full speed: {}", self.name),
+            (Change::GoOn(_), ..) => format!("promote canary: {}", self.name),
             (change, _, _) => match &self.target {
                 Target::New(kind, name) => format!("create {} {name}", kind.word()),
                 Target::Object(kind, _) => {
                     format!("{} {} {}", change.verb(), kind.word(), self.name)
                 }
                 _ => {
-                    let how = if change.parts().1.is_some() { " carefully" } else { "" };
+                    let how = if change.parts().1.is_some() { " (canary)" } else { "" };
                     format!("{} {}{how}", change.verb(), self.name)
                 }
             },
@@ -133,17 +134,17 @@ impl Step {
     }
 }
 
-/// Confirmation that a plan needs.
+/// The kind of confirmation that a plan requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Confirm {
-    /// `y`.
+    /// The user must press `y`.
     Yes,
-    /// The typed name of the object, since the plan is dangerous.
+    /// The user must type this text, because the plan is dangerous.
     Type(String),
 }
 
 impl Confirm {
-    /// Whether the grant is the one of this cluster, and the answer the one that is asked for.
+    /// Checks that the grant belongs to `cluster` and that the user gave the required confirmation.
     fn check<K>(
         &self,
         cluster: ClusterNo,
@@ -162,68 +163,66 @@ impl Confirm {
     }
 }
 
-/// Answer of the user.
+/// The confirmation that the user gave.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Confirmation {
-    /// `y`.
+    /// The user pressed `y`.
     Yes,
-    /// The typed name.
+    /// The user typed this text.
     Typed(String),
 }
 
-/// Why a plan was not approved.
+/// The reason that a plan was not approved.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum NotApproved {
-    /// There is nothing to do, or the answer is not the one it asks for.
-    #[error("the answer is not the one the plan asks for")]
+    /// The plan is empty, or the confirmation does not match.
+    #[error("the confirmation does not match")]
     Answer,
-    /// The grant is another cluster's.
-    #[error("the plan was made for another cluster")]
+    /// The grant belongs to a different cluster.
+    #[error("the plan is for a different cluster")]
     OtherCluster,
 }
 
-/// A plan, ready to be shown.
+/// A preview of a change to one or more objects, awaiting confirmation.
 #[derive(Clone, Debug)]
 pub struct Plan {
     cluster: ClusterNo,
-    /// The documents of its steps, to plan them in another way.
+    /// The source document of each step, retained for replanning.
     documents: Vec<Document>,
-    /// Running tasks that end with it, and get none in their place.
+    /// The number of running tasks that stop without a replacement.
     ending: u64,
-    /// Running tasks that are replaced or stopped.
+    /// The number of running tasks that are replaced or stopped.
     restarting: u64,
-    /// Number of reachable managers that a demotion leaves.
+    /// For a demotion, the number of reachable managers that remain.
     managers: Option<usize>,
     /// Warnings that the operator has seen in earlier versions of this plan.
     seen: HashSet<WarningKey>,
-    /// `scale web 3 → 5`.
+    /// A short description, such as `scale web 3 → 5`.
     pub title: String,
-    /// One an object.
+    /// One step per object.
     pub steps: Vec<Step>,
     /// The warnings, most severe first.
     pub warnings: Vec<Warning>,
-    /// Objects that are left out, and why.
+    /// A `name: reason` message for each object that was skipped.
     pub refused: Vec<String>,
-    /// Confirmation it needs.
     pub confirm: Confirm,
 }
 
-/// A plan that the user confirmed. Executors take nothing else, and only [`Plan::approve`] makes
-/// one.
+/// A plan that the user has confirmed. Executors accept only this type, and only
+/// [`Plan::approve`] can create it.
 #[derive(Clone, Debug)]
 pub struct Approved {
     plan: Plan,
 }
 
 impl Approved {
-    /// The approved plan.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
 }
 
 impl Plan {
-    /// Plans `change` for each of `documents` of a cluster, as they were just read.
+    /// Plans `change` for each of `documents`, which must be freshly read from `cluster`.
     pub fn new(cluster: ClusterNo, documents: &[Document], change: &Change, store: &Store) -> Self {
         let mut plan = Self {
             cluster,
@@ -238,7 +237,8 @@ impl Plan {
             refused: Vec::new(),
             confirm: Confirm::Yes,
         };
-        // Nodes of one plan are not judged as if the others stayed as they are.
+        // Simulate node changes in a copy of the store, so that each node's prediction accounts for
+        // the other nodes in the plan.
         let several = documents.len() > 1;
         let mut ahead = match change {
             Change::Node(change) if several => Some((change, store.clone())),
@@ -323,7 +323,7 @@ impl Plan {
         plan
     }
 
-    /// The cluster whose documents it was made from, and the only one it may be carried out on.
+    /// Returns the cluster that the plan was built for. It can't be applied to any other cluster.
     pub fn cluster(&self) -> ClusterNo {
         self.cluster
     }
@@ -337,23 +337,22 @@ impl Plan {
         self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
     }
 
-    /// Whether there is anything to do.
+    /// Returns true if there is nothing to apply.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
     }
 
-    /// Asks for a typed confirmation, as dangerous plans do by themselves.
+    /// Requires a typed confirmation. Dangerous plans already require one.
     pub fn ask_typing(&mut self) {
         if let (Confirm::Yes, Some(step)) = (&self.confirm, self.steps.first()) {
             self.confirm = Confirm::Type(step.typed.clone());
         }
     }
 
-    /// Turns the plan into what an executor takes, if the grant is its cluster's and the answer the one
-    /// it asks for.
+    /// Approves the plan for execution.
     ///
     /// # Errors
-    /// The reason for which it is not approved.
+    /// Fails if the grant is for another cluster, the confirmation is wrong, or the plan is empty.
     pub fn approve(
         self,
         grant: &WriteGrant,

@@ -21,18 +21,18 @@ use crate::{
 /// A change to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeChange {
-    /// Whether the scheduler may use it.
+    /// Sets whether the scheduler may place tasks on the node.
     Availability(Availability),
-    /// Manager or worker.
+    /// Promotes or demotes the node.
     Role(Role),
-    /// Labels that are set, and those without a value that are removed. The others stay as they are.
+    /// Sets labels, or removes those whose value is `None`. Other labels are preserved.
     Labels(BTreeMap<String, Option<String>>),
-    /// Out of the Swarm.
+    /// Removes the node from the Swarm.
     Remove,
 }
 
 impl NodeChange {
-    /// `drain`, `promote`, …
+    /// Returns the action's name, such as `drain`. These names are stored in the audit file.
     pub(super) fn word(&self) -> &'static str {
         match self {
             Self::Availability(Availability::Drain) => "drain",
@@ -45,19 +45,19 @@ impl NodeChange {
         }
     }
 
-    /// The spec after this change.
+    /// Returns the spec that results from this change.
     pub(super) fn apply(&self, document: &Document) -> Result<Value, String> {
         let mut spec = document.spec.clone();
         match self {
             Self::Availability(to) => {
                 if spec["Availability"] == to.word() {
-                    return Err(format!("its availability is {to} already"));
+                    return Err(format!("availability is already set to {to}"));
                 }
                 set(&mut spec, &["Availability"], to.word())?;
             }
             Self::Role(to) => {
                 if spec["Role"] == to.word() {
-                    return Err(format!("it is a {to} already"));
+                    return Err(format!("the node is already a {to}"));
                 }
                 set(&mut spec, &["Role"], to.word())?;
             }
@@ -71,7 +71,7 @@ impl NodeChange {
                     }
                 }
                 if wished == now {
-                    return Err("no label was changed".into());
+                    return Err("no labels were changed".into());
                 }
                 set(&mut spec, &["Labels"], wished)?;
             }
@@ -80,7 +80,7 @@ impl NodeChange {
         Ok(spec)
     }
 
-    /// Reason to refuse the change because the Swarm would be damaged.
+    /// Returns the reason for rejecting the change, if it would damage the Swarm.
     pub(super) fn refuses(&self, document: &Document, store: &Store) -> Option<String> {
         let node = node(document, store)?;
         match self {
@@ -88,32 +88,33 @@ impl NodeChange {
                 let after = store.quorum().without(&node.id);
                 let (left, all, needed) = (after.kept(), after.total(), after.needed());
                 if all == 0 {
-                    Some("it is the last manager: promote another one first".into())
+                    Some("can't demote the last manager. Promote another node first".into())
                 } else if left < needed {
                     Some(format!(
-                        "the Swarm would lose its quorum: {left} of {all} managers reachable, {needed} \
+                        "the Swarm would lose quorum: {left} of {all} managers reachable, {needed} \
                          needed"
                     ))
                 } else {
                     None
                 }
             }
-            // One that has no vote any more is removed as any node, whatever its role says: so are the old
-            // managers after `--force-new-cluster` (swarmkit `controlapi/node.go`, as docker).
+            // As in Docker, a node that has left the Raft cluster can be removed regardless of its
+            // role (swarmkit `controlapi/node.go`). This applies to the old managers after
+            // `--force-new-cluster`.
             Self::Remove if node.manager.is_some() => {
-                Some("it is a manager: demote it first".into())
+                Some("can't remove a manager. Demote it first".into())
             }
-            // The engine refuses those that are ready, and no others.
+            // Ready is the only state in which the engine refuses to remove a node.
             Self::Remove if node.state == NodeState::Ready => Some(
-                "it is ready: drain it, run 'docker swarm leave' there or shut its engine down, and \
-                 then remove it"
+                "can't remove a node that is ready. Drain it, then run 'docker swarm leave' on it \
+                 or stop its engine"
                     .into(),
             ),
             _ => None,
         }
     }
 
-    /// Changes these nodes in `store`, for what is planned beside them.
+    /// Simulates this change in `store`, so that the rest of the plan can account for it.
     pub fn foresee(&self, documents: &[Document], store: &mut Store) {
         let is_changed = |n: &Node| documents.iter().any(|d| d.target.node() == Some(&n.id));
         let changed = |n: &Node| if is_changed(n) { self.changed(n) } else { n.clone() };
@@ -210,7 +211,7 @@ impl NodeChange {
         }
     }
 
-    /// The node after this change.
+    /// Returns a copy of `node` with this change applied.
     fn changed(&self, node: &Node) -> Node {
         let mut after = node.clone();
         match self {
@@ -238,9 +239,9 @@ impl NodeChange {
         after
     }
 
-    /// Returns a predicate for the tasks that the Swarm stops on the node. A drain stops all of them,
-    /// and other changes stop those whose constraints no longer hold. A removal also orphans tasks
-    /// that have already been replaced.
+    /// Returns a predicate for the tasks that the Swarm stops on the node. A drain stops all of
+    /// them, and other changes stop those whose constraints no longer hold. A removal also orphans
+    /// tasks that have already been replaced.
     fn stopped(&self, node: &Node, store: &Store) -> impl Fn(&Task) -> bool {
         let (after, removes) = (self.changed(node), *self == Self::Remove);
         let drains = *self == Self::Availability(Availability::Drain);
@@ -268,7 +269,7 @@ impl NodeChange {
         parts.join("; ")
     }
 
-    /// The `docker` command that does the same.
+    /// Returns the equivalent `docker` command.
     pub(super) fn command(&self, name: &str, before: &Value) -> String {
         let name = word(name);
         match self {
@@ -371,8 +372,8 @@ fn eviction_summary(leaving: &[Leaving], if_none: &str) -> String {
     parts.join("; ")
 }
 
-/// Tasks of services that may run on a node once it is as `after`, and not before: one of each that is global, and
-/// those that wait for a node.
+/// Counts the tasks that can start on `node` only once it has changed to `after`. Returns the
+/// number of new global tasks and the number of pending tasks.
 fn starting(node: &Node, after: &Node, store: &Store) -> (usize, usize) {
     let is_new = |service: &&Service| eligible(service, after) && !eligible(service, node);
     let waits = |t: &&Task| t.is_wanted() && t.state == TaskState::Pending && t.node.is_none();
@@ -392,35 +393,36 @@ fn tasks_on(node: &Node, store: &Store) -> usize {
     store.tasks_on(&node.id).filter(|t| t.is_live() && t.is_wanted()).count()
 }
 
-/// Number of further managers that may fail without losing quorum.
+/// Describes how many more managers can fail without losing quorum.
 fn tolerance(spare: Option<usize>) -> String {
     match spare {
-        None | Some(0) => "the Swarm then tolerates no failure".into(),
-        Some(1) => "the Swarm then tolerates one failure".into(),
-        Some(n) => format!("the Swarm then tolerates {n} failures"),
+        None | Some(0) => "the Swarm will tolerate no failures".into(),
+        Some(1) => "the Swarm will tolerate one failure".into(),
+        Some(n) => format!("the Swarm will tolerate {n} failures"),
     }
 }
 
-/// Reads labels as a shell would: `zone=a disk="fast ssd" rack='r 1' gpu=`.
+/// Parses labels with shell quoting, such as `zone=a disk="fast ssd" rack='r 1' gpu=`.
 ///
 /// # Errors
-/// What is wrong, for the user.
+/// Returns a user-facing message for bad quoting, an empty key or a duplicate key.
 pub fn parse_labels(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let words = words(text).ok_or("a quote or a backslash has no end")?;
+    let words = words(text).ok_or("unclosed quote or trailing backslash")?;
     let mut labels = BTreeMap::new();
     for word in words.into_iter().filter(|w| !w.is_empty()) {
         let (key, value) = word.split_once('=').unwrap_or((&word, ""));
         if key.is_empty() {
-            return Err(format!("'{word}' has no key: write key=value"));
+            return Err(format!("'{word}' has no key: expected key=value"));
         }
         if labels.insert(key.to_owned(), value.to_owned()).is_some() {
-            return Err(format!("{key} is there twice"));
+            return Err(format!("duplicate label {key}"));
         }
     }
     Ok(labels)
 }
 
-/// The changes that lead from one set of labels to another: so those that somebody else adds meanwhile stay.
+/// Returns the edits that turn `before` into `after`. Applying only these edits preserves labels
+/// that someone else adds in the meantime.
 pub fn changed_labels(
     before: &BTreeMap<String, String>,
     after: BTreeMap<String, String>,
@@ -431,7 +433,7 @@ pub fn changed_labels(
     set.map(|(key, value)| (key, Some(value))).chain(gone).collect()
 }
 
-/// Labels as [`parse_labels`] reads them.
+/// Formats labels in the syntax that [`parse_labels`] accepts.
 pub fn labels_text<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let word = |(key, value): (&str, &str)| {
         let pair = format!("{key}={value}");
@@ -449,7 +451,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_read_as_they_are_written() {
+    fn labels_round_trip_and_invalid_syntax_is_rejected() {
         let odd = [("zone", "a"), ("note", "a \"b\" \\ c"), ("gpu", ""), ("of", "ann's")];
         let labels = parse_labels(&labels_text(odd.into_iter())).unwrap();
         let read: Vec<(&str, &str)> = labels.iter().map(|(k, v)| (&**k, &**v)).collect();

@@ -1,4 +1,4 @@
-//! Whether a plan that stood on the screen for a while still tells of all the harm that it would do.
+//! Detects when a plan on screen has become outdated and understates the impact of its change.
 
 use std::collections::HashSet;
 
@@ -8,29 +8,30 @@ use super::{
 };
 use crate::cluster::Leaving;
 
-/// Whether figures of harm grew. A task more or less is no news: those that fail come and go.
+/// Returns true if any count has more than doubled. Smaller differences are ignored because
+/// failing tasks come and go.
 fn grew<const N: usize>(shown: [u64; N], now: [u64; N]) -> bool {
     shown.into_iter().zip(now).any(|(shown, now)| now > 2 * shown)
 }
 
 impl Plan {
-    /// The documents that it was made from, and the change: to plan it again.
+    /// Returns the documents and the change needed to rebuild this plan.
     pub fn parts(&self) -> Option<(&[Document], &Change)> {
         Some((&self.documents, &self.steps.first()?.change))
     }
 
-    /// Whether a plan of the same change that was made later does more harm, or harm of another kind.
+    /// Returns true if `later`, a newer plan for the same change, has a larger impact or new risks.
     pub fn is_outdated_by(&self, later: &Self) -> bool {
         later.steps.len() < self.steps.len()
             || grew(self.harm(), later.harm())
-            // Tasks that wait may have started since, and would be stopped again.
+            // Pending tasks may have started in the meantime, and would now be stopped.
             || self.restarting == 0 && later.restarting > 0
             || later.managers < self.managers
             || self.confirm == Confirm::Yes && later.confirm != Confirm::Yes
             || !later.warning_keys().is_subset(&self.warning_keys())
     }
 
-    /// Replaces an outdated plan, whose warnings the operator has already seen.
+    /// Carries over the warnings that the operator has already seen in the outdated plan.
     pub fn succeed(&mut self, outdated: &Self) {
         self.seen.extend(outdated.warning_keys());
     }
@@ -42,8 +43,8 @@ impl Plan {
         warnings.flat_map(Warning::keys).chain(self.seen.iter().cloned()).collect()
     }
 
-    /// Running tasks that end; those that leave a node and run on no other one; services of which nothing runs
-    /// until they have started elsewhere.
+    /// Returns three counts: running tasks that stop, evicted tasks that no other node can run, and
+    /// services that are down until they are rescheduled.
     fn harm(&self) -> [u64; 3] {
         let leaving = self.steps.iter().flat_map(|step| &step.leaving).filter(|one| !one.global);
         let ends = |one: &&Leaving| one.running > 0 && one.elsewhere == 0;
@@ -56,7 +57,7 @@ impl Plan {
 }
 
 impl StackPlan {
-    /// The same of the plan of a stack.
+    /// Returns true if `later`, a newer plan for the same stack, has a larger impact or new risks.
     pub fn is_outdated_by(&self, later: &Self) -> bool {
         let ending = |plan: &Self| {
             let ends = [StackAction::Remove, StackAction::Replace];
@@ -69,13 +70,13 @@ impl StackPlan {
             || !later.warning_keys().is_subset(&self.warning_keys())
     }
 
-    /// Replaces an outdated plan, whose warnings the operator has already seen.
+    /// Carries over the warnings that the operator has already seen in the outdated plan.
     pub fn succeed(&mut self, outdated: &Self) {
         self.seen.extend(outdated.warning_keys());
     }
 
-    /// Returns the keys of the warnings in this plan and its predecessors, each with the name of its
-    /// object. Objects that are not written are left out.
+    /// Returns the keys of the warnings in this plan and its predecessors, each with the name of
+    /// its object. Unchanged objects are left out.
     fn warning_keys(&self) -> HashSet<(String, StackWarningKey)> {
         let written = self.changes.iter().filter(|change| change.action != StackAction::Unchanged);
         let objects = written.map(|change| (change.name.as_str(), &change.warnings));

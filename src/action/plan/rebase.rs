@@ -1,8 +1,8 @@
-//! An edit that meets a spec which somebody else has changed meanwhile: only what was edited is written.
+//! Three-way merge of an edited spec with changes that someone else made in the meantime.
 
 use serde_json::Value;
 
-/// `now` with the changes that lead from `before` to `edited`.
+/// Applies the differences between `before` and `edited` to `now`. On a conflict, the edit wins.
 pub(super) fn rebase(before: &Value, edited: &Value, now: &Value) -> Value {
     match (before, edited, now) {
         _ if before == edited || edited == now => now.clone(),
@@ -24,7 +24,7 @@ pub(super) fn rebase(before: &Value, edited: &Value, now: &Value) -> Value {
         (Value::Array(before), Value::Array(edited), Value::Array(now)) if !is_line(edited) => {
             let has = |all: &[Value], one: &Value| all.iter().any(|other| key(other) == key(one));
             let comes = |one: &&Value| !before.contains(one);
-            // An edited element replaces the other's version of it, and a removed one is removed.
+            // Keep a current element unless the user edited or removed one with the same key.
             let stays = |one: &&Value| {
                 let is_edited = edited.iter().filter(comes).any(|new| key(new) == key(one));
                 !is_edited && (has(edited, one) || !has(before, one))
@@ -35,7 +35,8 @@ pub(super) fn rebase(before: &Value, edited: &Value, now: &Value) -> Value {
     }
 }
 
-/// The part by which an element of a list is known: the name of a variable, the target of a mount, the port inside.
+/// Returns the key that identifies a list element, such as a variable's name, a mount's target or
+/// a port's target port.
 fn key(one: &Value) -> String {
     if let Some(text) = one.as_str() {
         return text.split('=').next().unwrap_or_default().to_owned();
@@ -46,7 +47,8 @@ fn key(one: &Value) -> String {
     if key.is_empty() { one.to_string() } else { key }
 }
 
-/// Whether it is a command line, whose words make no sense one by one. Variables have a name and a value.
+/// Returns true if the list looks like a command line, which can't be merged element by element.
+/// In a list of variables, by contrast, every element has the form `NAME=value`.
 fn is_line(words: &[Value]) -> bool {
     words
         .iter()
@@ -60,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_another_changed_stays() {
+    fn rebase_preserves_concurrent_changes() {
         let before = json!({ "Labels": { "a": "1" }, "T": { "Image": "x:1", "Env": ["A=1", "K=v"], "Args": ["run"] },
             "Ports": [{ "TargetPort": 1 }, { "TargetPort": 2 }], "Replicas": 1 });
         let mut edited = before.clone();
@@ -78,7 +80,7 @@ mod tests {
                 "T": { "Image": "x:2", "Env": ["N=5", "A=2"], "Args": ["run", "-x"] },
                 "Ports": [{ "TargetPort": 2 }], "Replicas": 3 })
         );
-        // Both changed one thing: it is there once, as it was edited.
+        // When both sides change the same variable, only the edited value remains.
         now["T"]["Env"] = json!(["A=7", "K=v"]);
         assert_eq!(rebase(&before, &edited, &now)["T"]["Env"], json!(["K=v", "A=2"]));
     }

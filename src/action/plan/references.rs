@@ -1,14 +1,14 @@
-//! Secrets and configs that an edited spec names: the engine goes by their ids, people by their names.
+//! Resolves a spec's secret and config references. Users edit names, but the engine uses IDs.
 
 use serde_json::Value;
 
 use super::document::set;
 use crate::cluster::{Part, Store};
 
-/// Gives each secret and config of `after` whose name was edited the id that belongs to the name.
+/// Updates the ID of each secret or config reference whose name was edited.
 ///
 /// # Errors
-/// The one that does not exist.
+/// Fails if no secret or config has the new name.
 pub(super) fn follow_names(
     before: &Value,
     mut after: Value,
@@ -30,21 +30,21 @@ pub(super) fn follow_names(
             let is_as_before =
                 old.iter().any(|old| old[&id] == one[&id] && old[&name] == one[&name]);
             let named = one[&name].as_str().unwrap_or_default().to_owned();
-            // If the id was edited as well, it is taken as it is.
+            // Leave the reference alone if the user also edited its ID.
             let is_known = old.iter().any(|old| old[&id] == one[&id]) || one[&id].is_null();
             if is_as_before || !is_known || named.is_empty() {
                 continue;
             }
             let word = part.word().trim_end_matches('s');
             let found = id_of(part, &named, store);
-            set(one, &[&id], found.ok_or_else(|| format!("there is no {word} {named}"))?)?;
+            set(one, &[&id], found.ok_or_else(|| format!("no such {word}: {named}"))?)?;
         }
     }
     Ok(after)
 }
 
-/// Gives a service that is made again the secrets and configs of today in place of those that are gone, by their
-/// names. Returns them: `config site`.
+/// Points references to deleted secrets and configs at the current objects with the same names, so
+/// that the service can be recreated. Returns a label for each one, such as `config site`.
 pub(super) fn renew(spec: &mut Value, store: &Store) -> Vec<String> {
     let mut renewed = Vec::new();
     for (kind, part) in [("Secret", Part::Secrets), ("Config", Part::Configs)] {

@@ -1,12 +1,15 @@
-//! Schema of a service spec, as far as a slip in the editor can be told from intent.
+//! A schema for service specs, detailed enough to catch typos in the editor.
 //!
-//! The engine silently drops a field it does not know, so a mistyped key would look accepted and do
-//! nothing. A key is taken if it is known here, or if the spec had it before (a newer engine's).
+//! The engine silently drops unknown fields, so a mistyped key would appear to succeed but have no
+//! effect. A key is accepted if it is listed here or was already in the spec, which allows for
+//! fields from newer engines.
 
 use serde_json::Value;
 
-/// Field by field, from the Engine API's `ServiceSpec`; `*` is any key, `[]` any element.
-/// s text, n whole number, f number, b yes or no, l list, m map.
+/// The fields of the Engine API's `ServiceSpec`, each as a type code and a path.
+///
+/// The codes are `s` (string), `n` (integer), `f` (float), `b` (boolean), `l` (list) and `m` (map).
+/// In a path, `*` matches any key and `[]` matches any list element.
 const FIELDS: &str = "
 s Name | m Labels | s Labels.* | m TaskTemplate | m Mode | m UpdateConfig | m RollbackConfig | m EndpointSpec | l Networks
 m Networks[] | s Networks[].Target | l Networks[].Aliases | s Networks[].Aliases[] | m Networks[].DriverOpts
@@ -40,7 +43,7 @@ n RollbackConfig.Parallelism | n RollbackConfig.Delay | s RollbackConfig.Failure
 s EndpointSpec.Mode | l EndpointSpec.Ports | m EndpointSpec.Ports[] | s EndpointSpec.Ports[].Name | s EndpointSpec.Ports[].Protocol | n EndpointSpec.Ports[].TargetPort | n EndpointSpec.Ports[].PublishedPort | s EndpointSpec.Ports[].PublishMode
 ";
 
-/// Fields whose words are few.
+/// The allowed values of each enum field.
 const WORDS: &[(&str, &[&str])] = &[
     ("UpdateConfig.FailureAction", &["pause", "continue", "rollback"]),
     ("RollbackConfig.FailureAction", &["pause", "continue", "rollback"]),
@@ -56,7 +59,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The minimums of the whole-number fields that may be negative. A limit of -1 means unlimited.
+/// The minimums of the integer fields that may be negative. A limit of -1 means unlimited.
 const MINIMUMS: &[(&str, i64)] = &[
     ("TaskTemplate.ContainerSpec.OomScoreAdj", -1000),
     ("TaskTemplate.ContainerSpec.Ulimits[].Hard", -1),
@@ -65,7 +68,7 @@ const MINIMUMS: &[(&str, i64)] = &[
     ("TaskTemplate.Resources.SwapBytes", -1),
 ];
 
-/// Maps skep does not look into.
+/// Returns true if the field's contents are passed through without validation.
 fn is_open(pattern: &str) -> bool {
     const OPEN: [&str; 6] =
         ["DriverOpts", "Privileges", "Options", "File", "PluginSpec", "NetworkAttachmentSpec"];
@@ -75,7 +78,7 @@ fn is_open(pattern: &str) -> bool {
         || pattern.ends_with("GenericResources")
 }
 
-/// A step on the way to a field.
+/// One segment of the path to a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum PathStep {
     Key(String),
@@ -101,12 +104,12 @@ pub(super) fn check(spec: &Value, original: &Value) -> Result<(), (Path, String)
     let modes = spec["Mode"].as_object().map_or(0, serde_json::Map::len);
     if modes != 1 {
         let path = vec![PathStep::Key("Mode".into())];
-        return Err((path, "a service has exactly one mode".into()));
+        return Err((path, "a service must have exactly one mode".into()));
     }
     let mode_name = |v: &Value| v["Mode"].as_object().and_then(|m| m.keys().next().cloned());
     if mode_name(spec) != mode_name(original) {
         let path = vec![PathStep::Key("Mode".into())];
-        return Err((path, "the mode of a service can't be changed: create it again".into()));
+        return Err((path, "the mode can't be changed without recreating the service".into()));
     }
     Ok(())
 }
@@ -140,10 +143,7 @@ fn walk(
                     }
                     None if before.is_some() => {}
                     None => {
-                        return Err((
-                            path.clone(),
-                            format!("'{key}' is not a field of a service here"),
-                        ));
+                        return Err((path.clone(), format!("unknown field '{key}'")));
                     }
                 }
                 path.pop();
@@ -175,7 +175,7 @@ fn walk(
 
 fn fits(kind: char, value: &Value, pattern: &str) -> Result<(), String> {
     let (fits, wanted) = match kind {
-        's' => (value.is_string(), "text (put it in quotes)"),
+        's' => (value.is_string(), "a string (put it in quotes)"),
         'n' => (value.as_i64().is_some() || value.as_u64().is_some(), "a whole number"),
         'f' => (value.is_number(), "a number"),
         'b' => (value.is_boolean(), "true or false"),
@@ -196,7 +196,7 @@ fn fits(kind: char, value: &Value, pattern: &str) -> Result<(), String> {
         });
     }
     if pattern.ends_with("Port") && value.as_u64().is_some_and(|n| n > 65_535) {
-        return Err("a port is at most 65535".into());
+        return Err("a port can't exceed 65535".into());
     }
     if pattern.ends_with("MaxFailureRatio")
         && !value.as_f64().is_some_and(|r| (0.0..=1.0).contains(&r))
@@ -206,14 +206,14 @@ fn fits(kind: char, value: &Value, pattern: &str) -> Result<(), String> {
     if let Some((_, words)) = WORDS.iter().find(|(field, _)| *field == pattern) {
         let word = value.as_str().unwrap_or_default();
         if !word.is_empty() && !words.contains(&word) {
-            return Err(format!("'{word}' is none of {}", words.join(", ")));
+            return Err(format!("'{word}' is not one of {}", words.join(", ")));
         }
     }
     Ok(())
 }
 
-/// The line (from 1) on which a path stands in block-style YAML; its nearest parent's if the text
-/// is written otherwise.
+/// Returns the 1-based line number of `path` in block-style YAML. Falls back to the nearest parent
+/// if the field is written in another style.
 pub(super) fn line_of(text: &str, path: &[PathStep]) -> usize {
     let lines: Vec<&str> = text.lines().collect();
     let indent = |l: &str| l.len() - l.trim_start().len();
@@ -232,7 +232,7 @@ pub(super) fn line_of(text: &str, path: &[PathStep]) -> usize {
             let here = indent(line) as isize;
             match part {
                 PathStep::Key(key) => {
-                    // Keys of a map in a list stand after its dash.
+                    // The keys of a map inside a list are indented past the dash.
                     let (here, body) = if is_item {
                         (here + 2, trimmed[1..].trim_start())
                     } else {
@@ -267,7 +267,7 @@ pub(super) fn line_of(text: &str, path: &[PathStep]) -> usize {
         let Some((line, here)) = hit else { return found };
         found = line + 1;
         floor = here;
-        // A list element's first key stands on the line of its dash.
+        // The first key of a list element is on the same line as its dash.
         from = if matches!(part, PathStep::Index(_)) { line } else { line + 1 };
     }
     found
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_refused_at_its_line() {
+    fn invalid_edit_is_reported_at_its_line() {
         let text = to_yaml(&spec());
         let check = |from: &str, to: &str, line_has: &str, says: &str| {
             let edited = text.replacen(from, to, 1);
@@ -301,15 +301,15 @@ mod tests {
         };
         check("Replicas: 3", "Replicas: three", "three", "whole number");
         check("Replicas: 3", "Replicas: -3", "-3", "below zero");
-        check("Image: api:1", "Imagee: api:1", "Imagee", "not a field");
+        check("Image: api:1", "Imagee: api:1", "Imagee", "unknown field");
         check("TargetPort: 81", "TargetPort: 99999", "99999", "65535");
-        check("- A=1", "- A: 1", "A: 1", "text");
+        check("- A=1", "- A: 1", "A: 1", "a string");
         check("Name: web", "Name: shop", "Name", "renamed");
         check("Mode:", "Mode: [", "", "");
     }
 
     #[test]
-    fn what_was_not_touched_stays_as_it_was() {
+    fn unedited_spec_round_trips() {
         assert_eq!(from_yaml(&to_yaml(&spec()), &spec()), Ok(spec()));
     }
 }

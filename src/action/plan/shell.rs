@@ -1,4 +1,4 @@
-//! A shell, or another command, in a task's container: what it will be, before it is started.
+//! Plans for running a shell or another command in a task's container.
 
 use std::sync::Arc;
 
@@ -9,53 +9,48 @@ use crate::{
     text::quote,
 };
 
-/// Run where nothing else is asked for: bash if there is one, else sh.
+/// The default command, which runs bash if it is installed and sh otherwise.
 const SHELL: [&str; 3] = ["sh", "-c", "command -v bash >/dev/null 2>&1 && exec bash; exec sh"];
 
-/// A command that is to be run in a task's container.
+/// A command to run in a task's container, awaiting confirmation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellPlan {
     cluster: ClusterNo,
-    /// The task.
     pub task: TaskId,
-    /// Its service.
     pub service: ServiceId,
-    /// Its name: `web.2`.
+    /// The task's name, such as `web.2`.
     pub name: String,
-    /// Its node.
     pub node: NodeId,
     /// The node's name.
     pub host: String,
-    /// Its container.
+    /// The container's ID.
     pub container: Arc<str>,
-    /// The program and its arguments; a shell if there are none.
+    /// The program and its arguments. Empty for the default shell.
     pub command: Vec<String>,
-    /// The image of a container beside it, in which it is run instead.
+    /// If set, the command runs in a debug container created from this image.
     pub beside: Option<String>,
-    /// Other images are tried if that one has no shell.
+    /// Whether there are other images to try if the debug image has no shell.
     has_others: bool,
-    /// Confirmation that it needs.
     pub confirm: Confirm,
 }
 
-/// One that the user confirmed; only [`ShellPlan::approve`] makes one.
+/// A shell plan that the user has confirmed. Only [`ShellPlan::approve`] can create one.
 #[derive(Clone, Debug)]
 pub struct ApprovedShell {
     plan: ShellPlan,
 }
 
 impl ApprovedShell {
-    /// The approved plan.
     pub fn plan(&self) -> &ShellPlan {
         &self.plan
     }
 }
 
 impl ShellPlan {
-    /// Plans a command in a task's container; a shell if it has no words.
+    /// Plans running `command` in a task's container. An empty command starts a shell.
     ///
     /// # Errors
-    /// Why there is nothing to run it in.
+    /// Fails if the task has no running container or is on a Windows node.
     pub fn new(
         grant: &ShellGrant,
         task: &Task,
@@ -68,9 +63,9 @@ impl ShellPlan {
             let node = task.node.as_ref().and_then(|id| store.node(id));
             return Err(match node.filter(|node| !node.is_up()) {
                 Some(node) => {
-                    format!("{name} can't be reached: its node {} is down", node.hostname)
+                    format!("{name} is unreachable because node {} is down", node.hostname)
                 }
-                None => format!("{name} is not running: it is {state}"),
+                None => format!("{name} is not running (state: {state})"),
             });
         }
         let (Some(container), Some(node)) = (task.container.clone(), task.node.clone()) else {
@@ -79,8 +74,8 @@ impl ShellPlan {
         if store.node(&node).is_some_and(|node| &*node.os == "windows") {
             let host = store.node_label(&node);
             return Err(format!(
-                "{name} runs on {host}, a Windows node: skep could not end again what it starts there; on {host} \
-                 run 'docker exec -it {} cmd'",
+                "{name} is on a Windows node, where skep can't stop the processes it starts. Run \
+                 'docker exec -it {} cmd' on {host}",
                 short(&container)
             ));
         }
@@ -100,29 +95,29 @@ impl ShellPlan {
         })
     }
 
-    /// The same in a container beside it, made from the first of these images that has a shell.
+    /// Runs the command in a debug container instead, using the first of `images` that has a shell.
     #[must_use]
     pub fn beside(self, images: &[String]) -> Self {
         let image = images.first().cloned().unwrap_or_default();
         Self { beside: Some(image), has_others: images.len() > 1, ..self }
     }
 
-    /// The cluster whose task it is for.
+    /// Returns the cluster that the task belongs to.
     pub fn cluster(&self) -> ClusterNo {
         self.cluster
     }
 
-    /// Whether it is a shell, and not a command that was asked for.
+    /// Returns true if the plan runs the default shell instead of a user-supplied command.
     pub fn is_shell(&self) -> bool {
         self.command.is_empty()
     }
 
-    /// The program and its arguments.
+    /// Returns the program and its arguments.
     pub fn words(&self) -> Vec<String> {
         if self.is_shell() { SHELL.map(str::to_owned).into() } else { self.command.clone() }
     }
 
-    /// The command as it is shown: `bash or sh`, or what was asked for.
+    /// Formats the command for display and for the audit file.
     pub fn shown(&self) -> String {
         if self.is_shell() {
             return "bash, else sh".into();
@@ -130,33 +125,33 @@ impl ShellPlan {
         self.command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
     }
 
-    /// The beginning of the container's id, as docker prints it.
+    /// Returns the container ID, truncated as Docker prints it.
     pub fn short_container(&self) -> &str {
         short(&self.container)
     }
 
-    /// Warnings before it, a sentence each.
+    /// Returns the warnings to show before the command runs.
     pub fn warnings(&self) -> Vec<String> {
-        let raw = "what the container writes reaches your terminal as it is, as with docker exec";
+        let raw = "container output reaches your terminal unfiltered, as with docker exec";
         let Some(image) = &self.beside else { return vec![raw.into()] };
         let or = match self.has_others {
-            true => " (of an older image there, if that has no shell)",
+            true => " (or an older local image if it has no shell)",
             false => "",
         };
         vec![
             format!(
-                "a container of {image}{or} is made beside it, \
-                 as root, with its processes and its network; /proc/1/root is its file system"
+                "starts a debug container from {image}{or} as root, sharing the task's processes \
+                 and network. The task's files are in /proc/1/root"
             ),
-            "nothing is pulled, and it is removed afterwards".into(),
+            "no image is pulled, and the debug container is removed on exit".into(),
             raw.into(),
         ]
     }
 
-    /// Turns it into what is carried out, if the grant is its cluster's and the answer the one it asks for.
+    /// Approves the plan for execution.
     ///
     /// # Errors
-    /// The reason for which it is not approved.
+    /// Fails if the grant is for another cluster or the confirmation is wrong.
     pub fn approve(
         self,
         grant: &ShellGrant,

@@ -1,23 +1,21 @@
-//! Target of a plan, and its name on the screen, in a confirmation and in a command.
+//! The object that a plan changes, and the names used to refer to it.
 
 use super::{Document, StackObject};
 use crate::cluster::{NodeId, ServiceId, Store, Subject};
 
-/// An object that can be written to.
+/// An object that a plan can create, change or remove.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
-    /// A service.
     Service(ServiceId),
-    /// A node.
     Node(NodeId),
-    /// A network, a secret or a config, by its id.
+    /// A network, secret or config, identified by its ID.
     Object(StackObject, String),
-    /// An object that is to be made, by its name.
+    /// An object that does not exist yet, identified by its name.
     New(StackObject, String),
 }
 
 impl Target {
-    /// Its id; the name of one that is to be made.
+    /// Returns the object's ID, or its name if it does not exist yet.
     pub fn id(&self) -> &str {
         match self {
             Self::Service(id) => id.as_str(),
@@ -27,7 +25,7 @@ impl Target {
         }
     }
 
-    /// `service`, `node`, `network`, `secret`, `config`.
+    /// Returns `service`, `node`, `network`, `secret` or `config`.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Service(_) => "service",
@@ -36,7 +34,7 @@ impl Target {
         }
     }
 
-    /// The service, if it is one that exists.
+    /// Returns the service ID if the target is an existing service.
     pub fn service(&self) -> Option<&ServiceId> {
         match self {
             Self::Service(id) => Some(id),
@@ -44,7 +42,7 @@ impl Target {
         }
     }
 
-    /// The node, if it is one.
+    /// Returns the node ID if the target is a node.
     pub fn node(&self) -> Option<&NodeId> {
         match self {
             Self::Node(id) => Some(id),
@@ -52,7 +50,7 @@ impl Target {
         }
     }
 
-    /// The object as the timeline has it.
+    /// Returns the subject that identifies this object in the timeline.
     pub fn subject(&self) -> Subject {
         match self {
             Self::Service(id) => Subject::Service(id.clone()),
@@ -78,18 +76,18 @@ impl From<NodeId> for Target {
     }
 }
 
-/// Unambiguous name of an object: host names need not be unique.
+/// Unambiguous names for an object. These differ from its plain name when nodes share a hostname.
 pub(super) struct Called {
-    /// On the screen.
+    /// The name shown on screen.
     pub shown: String,
-    /// The name to type as a confirmation.
+    /// The name that the user must type to confirm.
     pub typed: String,
-    /// The name in a `docker` command.
+    /// The name to pass to a `docker` command.
     pub argument: String,
 }
 
 impl Called {
-    /// The name of the object that a document is of.
+    /// Chooses the names for the object in `document`.
     pub fn new(document: &Document, store: &Store) -> Self {
         let name = document.name.clone();
         let node = document.target.node().and_then(|id| store.node(id));
@@ -100,7 +98,7 @@ impl Called {
                 typed: node.id.short().to_owned(),
                 argument: node.id.to_string(),
             },
-            // Docker takes a name that begins with '-' for an option.
+            // Docker would parse a name that starts with '-' as an option.
             None if name.starts_with('-') => {
                 Self { shown: name.clone(), typed: name, argument: document.target.id().to_owned() }
             }

@@ -104,7 +104,7 @@ pub enum Risk {
         reason: NoRoom,
         stop_first_works: bool,
     },
-    /// The engine waits forever for tasks that have no room.
+    /// The engine waits forever for tasks that don't fit on any node.
     UpdateCannotFinish {
         is_rollback: bool,
         is_certain: bool,
@@ -567,7 +567,7 @@ impl Risk {
 }
 
 impl Impact {
-    /// Describes the impact on `number` services, which are listed in `names`.
+    /// Describes the impact on the `number` services listed in `names`.
     fn message(self, names: &str, number: usize) -> String {
         let verb = |singular, plural| if number == 1 { singular } else { plural };
         let it = verb("it", "them");

@@ -1,31 +1,30 @@
-//! Specs as YAML, for reading and editing.
+//! Converts specs to and from YAML for viewing and editing.
 
 use serde_json::{Map, Number, Value};
 use serde_norway::Value as Yaml;
 
 use super::{mask, schema};
 
-/// Why an edited spec is not taken.
+/// An error in an edited spec.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {message}")]
 pub struct EditError {
-    /// Counted from 1.
+    /// The 1-based line number.
     pub line: usize,
-    /// For the user.
     pub message: String,
 }
 
-/// A document as YAML, keys in the engine's order.
+/// Formats a document as YAML, preserving the engine's key order.
 pub fn to_yaml(value: &Value) -> String {
     serde_norway::to_string(&yaml(value))
         .unwrap_or_else(|e| format!("# can't be shown as YAML: {e}\n"))
 }
 
-/// The spec that was meant by an edited text. `original` gives back masked values and the exact
-/// writing of numbers that were not touched.
+/// Parses and validates an edited spec. Masked values and the exact formatting of unchanged
+/// numbers are restored from `original`.
 ///
 /// # Errors
-/// The line that is wrong and why.
+/// Fails on invalid YAML, a schema violation or an unknown placeholder.
 pub fn from_yaml(text: &str, original: &Value) -> Result<Value, EditError> {
     let parsed: Yaml = serde_norway::from_str(text).map_err(|e| EditError {
         line: e.location().map_or(1, |place| line_at(text, place.index())),
@@ -33,29 +32,31 @@ pub fn from_yaml(text: &str, original: &Value) -> Result<Value, EditError> {
     })?;
     let mut spec = json(parsed).map_err(|message| EditError { line: 1, message })?;
     if !spec.is_object() {
-        return Err(EditError { line: 1, message: "a spec is a map of fields".into() });
+        return Err(EditError { line: 1, message: "the spec must be a map of fields".into() });
     }
     schema::check(&spec, original)
         .map_err(|(path, message)| EditError { line: schema::line_of(text, &path), message })?;
     mask::unmask_edited(&mut spec, original).map_err(|placeholder| EditError {
         line: text.lines().position(|l| l.contains(&placeholder)).map_or(1, |i| i + 1),
-        message: format!("{placeholder} stands for no value of this spec: write the value"),
+        message: format!("unknown placeholder {placeholder}: enter the actual value"),
     })?;
     keep_numbers(&mut spec, original);
     Ok(spec)
 }
 
-/// The line of a byte, as the editor counts: to YAML more than a line feed ends one.
+/// Converts a byte offset to a line number as an editor counts lines. The parser's own line numbers
+/// can differ because YAML recognizes line breaks other than `\n`.
 fn line_at(text: &str, byte: usize) -> usize {
     text.bytes().take(byte).filter(|b| *b == b'\n').count() + 1
 }
 
-/// serde's message without its own position, which is told beside it.
+/// Strips the position from a serde error message, because the line is reported separately.
 fn plain(message: &str) -> String {
     message.split(" at line ").next().unwrap_or(message).to_owned()
 }
 
-/// By hand, since serde_json with arbitrary precision hands numbers over as maps.
+/// Converts JSON to YAML manually, because serde_json's `arbitrary_precision` feature serializes
+/// numbers as maps.
 fn yaml(value: &Value) -> Yaml {
     match value {
         Value::Null => Yaml::Null,
@@ -97,17 +98,18 @@ fn json(value: Yaml) -> Result<Value, String> {
             let mut out = Map::new();
             for (key, value) in map {
                 let Yaml::String(key) = key else {
-                    return Err(format!("a key must be text, not {key:?}"));
+                    return Err(format!("a key must be a string, not {key:?}"));
                 };
                 out.insert(key, json(value)?);
             }
             Value::Object(out)
         }
-        Yaml::Tagged(tagged) => return Err(format!("a tag ({}) has no meaning here", tagged.tag)),
+        Yaml::Tagged(tagged) => return Err(format!("YAML tags are not supported: {}", tagged.tag)),
     })
 }
 
-/// Numbers that only went through YAML keep their exact writing: 18446744073709551616 or 1.50.
+/// Restores the exact formatting of unchanged numbers, such as 18446744073709551616 or 1.50, which
+/// the round trip through YAML would lose.
 fn keep_numbers(edited: &mut Value, original: &Value) {
     match (edited, original) {
         (Value::Object(map), Value::Object(before)) => {
@@ -129,7 +131,7 @@ fn keep_numbers(edited: &mut Value, original: &Value) {
     }
 }
 
-/// Whole numbers that fit are compared exactly; what YAML could only hold as a float, as floats.
+/// Compares 64-bit integers exactly, and all other numbers as floats.
 fn same_number(now: &Number, before: &Number) -> bool {
     let whole = before.as_u64().is_some() || before.as_i64().is_some();
     now.as_f64() == before.as_f64() && (!whole || now.as_u64() == before.as_u64())

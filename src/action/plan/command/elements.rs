@@ -1,4 +1,4 @@
-//! Elements of lists in a spec, as the flags of the docker CLI write them.
+//! Formats the list elements of a spec as values for Docker CLI flags.
 
 use serde_json::Value;
 
@@ -13,7 +13,7 @@ pub(super) fn env_name(v: &Value) -> String {
     text(v).split('=').next().unwrap_or_default().to_owned()
 }
 
-/// Options of a mount: the path in the spec, and what `--mount` calls it.
+/// Mount options, as pairs of a JSON pointer and the corresponding `--mount` key.
 const MOUNT_OPTIONS: [(&str, &str); 6] = [
     ("/BindOptions/Propagation", "bind-propagation"),
     ("/VolumeOptions/NoCopy", "volume-nocopy"),
@@ -46,7 +46,7 @@ pub(super) fn mount(v: &Value) -> String {
         let all = v.pointer(path).and_then(Value::as_object).into_iter().flatten();
         fields.extend(all.map(|(key, value)| format!("{name}={key}={}", text(value))));
     }
-    // The CLI reads them as a line of a CSV file.
+    // The CLI parses the value as a CSV record, so some fields need quoting.
     let field = |field: String| {
         let is_plain = !field.contains([',', '"', '\n']);
         if is_plain { field } else { format!("\"{}\"", field.replace('"', "\"\"")) }
@@ -87,7 +87,7 @@ pub(super) fn config(v: &Value) -> String {
     file(&config_name(v), &v["File"])
 }
 
-/// A secret or a config as a file, with its owner and mode where they are not docker's own.
+/// Formats a secret or config reference. The owner and mode are omitted if they are the defaults.
 fn file(source: &str, file: &Value) -> String {
     let mut out = format!("source={source},target={}", text(&file["Name"]));
     for (field, name) in [("UID", "uid"), ("GID", "gid")] {
@@ -101,7 +101,8 @@ fn file(source: &str, file: &Value) -> String {
     out
 }
 
-/// `IP NAME`, which docker takes as `NAME:IP`; empty for one with several names, which it can't take.
+/// Converts `IP NAME` to the CLI's `NAME:IP`. Returns an empty string for an entry with several
+/// names, which the CLI can't express.
 pub(super) fn host(v: &Value) -> String {
     match text(v).split_whitespace().collect::<Vec<_>>().as_slice() {
         [ip, name] => format!("{name}:{ip}"),
@@ -109,7 +110,8 @@ pub(super) fn host(v: &Value) -> String {
     }
 }
 
-/// Empty for all of them, which docker does not take together with others.
+/// Returns the capability's name, or an empty string for `ALL`, which the CLI does not combine with
+/// other capabilities.
 pub(super) fn capability(v: &Value) -> String {
     Some(text(v)).filter(|name| !name.eq_ignore_ascii_case("ALL")).unwrap_or_default()
 }
@@ -134,7 +136,7 @@ pub(super) fn resource(v: &Value) -> String {
     format!("{}={}", resource_kind(v), text(&v["DiscreteResourceSpec"]["Value"]))
 }
 
-/// The port inside, by which docker removes one.
+/// Formats the target port, which is how `--publish-rm` identifies a port.
 pub(super) fn port_target(v: &Value) -> String {
     let (protocol, mode) = (v["Protocol"].as_str(), v["PublishMode"].as_str());
     let target = text(&v["TargetPort"]);

@@ -1,11 +1,11 @@
-//! Fields of a service's spec and the flags of `docker service update` that set them (docker/cli
-//! `command/service/update.go`).
+//! Maps the fields of a service spec to the `docker service update` flags that set them (see
+//! `command/service/update.go` in docker/cli).
 
 use serde_json::Value;
 
 use super::{elements, text};
 
-/// Fields that one flag sets to the value as it is, and the engine's default.
+/// Fields whose value is passed to a flag verbatim, as (path, flag, engine default).
 pub(super) const PLAIN: &[(&str, &str, &str)] = &[
     ("/TaskTemplate/ContainerSpec/Image", "image", ""),
     ("/TaskTemplate/ContainerSpec/Hostname", "hostname", ""),
@@ -32,14 +32,15 @@ pub(super) const PLAIN: &[(&str, &str, &str)] = &[
     ("/EndpointSpec/Mode", "endpoint-mode", "vip"),
 ];
 
-/// Switches, off unless they are set.
+/// Boolean fields, as (path, flag). All default to false.
 pub(super) const BOOLS: &[(&str, &str)] = &[
     ("/TaskTemplate/ContainerSpec/ReadOnly", "read-only"),
     ("/TaskTemplate/ContainerSpec/TTY", "tty"),
     ("/TaskTemplate/ContainerSpec/Init", "init"),
 ];
 
-/// Nanoseconds, which the CLI takes as `10s` or `500ms`, and the engine's default.
+/// Duration fields, as (path, flag, engine default). The spec stores nanoseconds, but the CLI
+/// expects values such as `10s` or `500ms`.
 pub(super) const DURATIONS: &[(&str, &str, &str)] = &[
     ("/TaskTemplate/ContainerSpec/StopGracePeriod", "stop-grace-period", "10s"),
     ("/TaskTemplate/RestartPolicy/Delay", "restart-delay", "5s"),
@@ -50,28 +51,28 @@ pub(super) const DURATIONS: &[(&str, &str, &str)] = &[
     ("/RollbackConfig/Monitor", "rollback-monitor", "5s"),
 ];
 
-/// Billionths of a CPU.
+/// CPU fields, as (path, flag). The spec stores billionths of a CPU.
 pub(super) const CPUS: &[(&str, &str)] = &[
     ("/TaskTemplate/Resources/Limits/NanoCPUs", "limit-cpu"),
     ("/TaskTemplate/Resources/Reservations/NanoCPUs", "reserve-cpu"),
 ];
 
-/// Maps of text with `--X-add k=v` and `--X-rm k`.
+/// String maps that are edited with `--X-add k=v` and `--X-rm k`, as (path, X).
 pub(super) const MAPS: &[(&str, &str)] = &[
     ("/Labels", "label"),
     ("/TaskTemplate/ContainerSpec/Labels", "container-label"),
     ("/TaskTemplate/ContainerSpec/Sysctls", "sysctl"),
 ];
 
-/// A list to which one flag adds an element, and from which another one takes one.
+/// A list field that has one flag to add an element and another to remove one.
 pub(super) struct ListField {
     pub path: &'static str,
     pub flags: (&'static str, &'static str),
-    /// The element, as the first flag takes it.
+    /// Formats an element for the add flag.
     pub add: fn(&Value) -> String,
-    /// The same for the second one.
+    /// Formats an element's key for the remove flag.
     pub key: fn(&Value) -> String,
-    /// The first flag replaces an element of the same key: it need not be taken away before.
+    /// Whether the add flag replaces an element with the same key, so that no removal is needed.
     pub replaces: bool,
 }
 
@@ -150,7 +151,7 @@ pub(super) const LISTS: &[ListField] = &[
         false,
     ),
     field("/TaskTemplate/ContainerSpec/Groups", ("group-add", "group-rm"), text, text, false),
-    // `--cap-drop` takes back what `--cap-add` added, and the other way round.
+    // `--cap-drop` undoes `--cap-add`, and vice versa.
     field(
         "/TaskTemplate/ContainerSpec/CapabilityAdd",
         ("cap-add", "cap-drop"),

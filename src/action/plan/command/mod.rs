@@ -1,4 +1,4 @@
-//! The `docker` command that does the same as a plan.
+//! Builds the `docker` command that is equivalent to a plan.
 
 mod elements;
 mod fields;
@@ -22,8 +22,8 @@ use crate::{
     text::{clean, quote},
 };
 
-/// One shell command. Changes without a flag are named in a comment after it. `called` is the name
-/// by which docker finds the object.
+/// Returns the shell command for `change`. Changes that have no flag are listed in a trailing
+/// comment. `called` is the name or ID that identifies the object to Docker.
 pub(super) fn docker(document: &Document, called: &str, after: &Value, change: &Change) -> String {
     let name = word(called);
     match change {
@@ -69,7 +69,8 @@ pub(super) fn docker(document: &Document, called: &str, after: &Value, change: &
     }
 }
 
-/// skep writes an image as it was typed; docker would ask the registry for its digest, and write that.
+/// Returns `--no-resolve-image` unless the image has a digest. skep writes an image as typed,
+/// whereas the Docker CLI would pin it to the registry's digest.
 fn as_written(image: &str) -> &'static str {
     if image.contains('@') { "" } else { "--no-resolve-image " }
 }
@@ -78,14 +79,14 @@ fn as_written(image: &str) -> &'static str {
 struct Flags {
     out: Vec<String>,
     rest: Vec<String>,
-    /// Said after the command.
+    /// A comment to append to the command.
     note: Option<String>,
-    /// Values to mask wherever they stand.
+    /// Values to mask wherever they appear.
     secrets: Vec<String>,
 }
 
 impl Flags {
-    /// Says that something is masked: docker would take the mask for the value.
+    /// Adds a note if any value is masked, because Docker would use the placeholder literally.
     fn note_hidden(&mut self) {
         if self.out.iter().any(|flag| flag.contains(HIDDEN)) {
             self.note = Some(format!("write the values in place of {HIDDEN}"));
@@ -115,7 +116,7 @@ impl Flags {
             written(both(path), &text, default).inspect(|value| self.add(flag, value));
         }
         for (path, flag) in BOOLS {
-            // docker takes the value of a switch only after `=`.
+            // Docker accepts a value for a boolean flag only after `=`.
             let value = written(both(path), &text, "false");
             self.out.extend(value.map(|value| format!("--{flag}={value}")));
         }
@@ -137,7 +138,7 @@ impl Flags {
                 self.add(&format!("{flag}-rm"), gone);
             }
             for (key, value) in new.iter().filter(|(k, v)| old.get(*k) != Some(v)) {
-                // Files may have such a label, and docker's flag refuses it.
+                // Compose files allow whitespace in a label key, but the CLI flag rejects it.
                 if flag.ends_with("label") && key.trim_start().contains([' ', '\t']) {
                     let path = path.trim_start_matches('/').replace('/', ".");
                     self.rest.push(clean(&format!("{path}.{key}")).into_owned());
@@ -158,7 +159,7 @@ impl Flags {
             if old != new {
                 let mut words = list(new);
                 mask_arguments(&mut words);
-                // docker takes them apart by itself, as a plain shell does.
+                // Docker splits this value into arguments itself, using basic shell quoting.
                 let plain = |word: &Value| quote(&mask_known(&text(word), &self.secrets));
                 let words: Vec<String> = words.iter().map(plain).collect();
                 self.add(flag, &words.join(" "));
@@ -171,7 +172,7 @@ impl Flags {
         leaves(before, after, String::new(), &known, &mut self.rest);
         let is_template_new = before["TaskTemplate"] != after["TaskTemplate"];
         if self.out.is_empty() && self.rest.is_empty() && is_template_new {
-            // Writing a default into the spec has no effect but to replace the tasks, as `--force` does.
+            // Spelling out a default in the spec only replaces the tasks, just as `--force` does.
             self.out.push("--force".into());
         }
     }
@@ -179,7 +180,7 @@ impl Flags {
     fn list(&mut self, field: &fields::ListField, old: &[Value], new: &[Value]) {
         let (add, key) = (field.add, field.key);
         let is_changed = |one: &&Value| !new.contains(one);
-        // `--X-rm` removes all elements of one key, so one of several can't be removed by it.
+        // `--X-rm` removes every element with a given key, so it can't remove just one of them.
         let shares = |gone: &&Value| old.iter().filter(|one| key(one) == key(gone)).count() > 1;
         let has_flag = |one: &Value| !add(one).is_empty();
         let lacks = old.iter().filter(is_changed).any(|gone| !field.replaces && shares(&gone));
@@ -226,7 +227,7 @@ impl Flags {
         if number(old, "Retries") != number(new, "Retries") {
             self.add("health-retries", &number(new, "Retries").to_string());
         }
-        // docker has a flag for it, and does nothing with it in an update (28.5).
+        // The CLI has a flag for this field but ignores it in an update (as of 28.5).
         if number(old, "StartInterval") != number(new, "StartInterval") {
             self.rest.push("TaskTemplate.ContainerSpec.Healthcheck.StartInterval".into());
         }
@@ -255,7 +256,7 @@ fn list(v: Value) -> Vec<Value> {
     }
 }
 
-/// Paths of changed values that no flag above covers.
+/// Collects the paths of changed values that no flag covers.
 fn leaves(
     before: &Value,
     after: &Value,
@@ -277,7 +278,7 @@ fn leaves(
             leaves(&before[key], &after[key], format!("{path}/{key}"), known, out);
         }
     } else {
-        // It stands in a comment, which a line end would end.
+        // The path goes into a shell comment, so a newline must not end the comment early.
         out.push(clean(&path.trim_start_matches('/').replace('/', ".")).into_owned());
     }
 }
@@ -311,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_edited_spec_becomes_flags() {
+    fn edited_spec_is_converted_to_update_flags() {
         let before = json!({"Name": "web", "Labels": {"a": "1"}, "TaskTemplate": {"ContainerSpec": {"Image": "api:1", "Env": ["A=1", "B=2"]}}});
         let mut after = before.clone();
         after["Labels"] = json!({"b": "x y"});

@@ -1,8 +1,8 @@
-//! Words of a command, as they can be copied off the screen.
+//! Quotes shell arguments so that a command can be copied from the screen.
 
 use crate::text::{clean, quote};
 
-/// A word of a command for bash. What the screen can't show as it is becomes an escape: `$'line 1\nline 2'`.
+/// Quotes one argument for bash. Unprintable characters are escaped, as in `$'line 1\nline 2'`.
 pub(in crate::action::plan) fn word(text: &str) -> String {
     if is_shown(text) {
         return quote(text);
@@ -11,7 +11,7 @@ pub(in crate::action::plan) fn word(text: &str) -> String {
     format!("$'{escaped}'")
 }
 
-/// Whether the screen shows a text as it is.
+/// Returns true if `text` can be displayed without sanitizing.
 fn is_shown(text: &str) -> bool {
     clean(text) == text
 }
@@ -35,13 +35,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bash_reads_a_word_as_it_was() {
+    fn quoted_argument_round_trips_through_bash() {
         assert_eq!(word("a b"), "'a b'");
         assert_eq!(word("it's\nso"), r"$'it\'s\nso'");
         for text in ["a=line 1\nline 2\\n\t'x'", "\u{1b}[31mred\u{7}1", "right\u{202e}left\u{85}"] {
             assert_eq!(clean(&word(text)), word(text));
             let line = format!("printf %s {}", word(text));
-            // Without bash there is nothing to compare with.
+            // Skip the comparison if bash is not installed.
             let mut bash = Command::new("bash");
             if let Ok(said) = bash.env("LC_ALL", "C.UTF-8").args(["-c", &line]).output() {
                 assert_eq!(String::from_utf8(said.stdout).unwrap(), text, "{line}");
