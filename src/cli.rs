@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line arguments. Doc comments on the arguments are their `--help` text.
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -13,165 +13,170 @@ use crate::commands::help::TOPICS;
 #[derive(Debug, Parser)]
 #[command(name = "skep", version = env!("SKEP_VERSION"), about, disable_help_subcommand = true)]
 pub struct Cli {
-    /// Engine to connect to: unix:///path, tcp://host:port, ssh://user@host, or any other of Docker's
-    /// ways (host:2375, :2375, unix://, /path). May be repeated, for several managers of one Swarm and
-    /// for several Swarms. Default: the config file, DOCKER_HOST,
-    /// DOCKER_CONTEXT, Docker's current context, the local socket.
+    /// Docker daemon to connect to: unix:///path, tcp://host:port, ssh://user@host or one of
+    /// Docker's short forms (host:2375, :2375, unix://, /path). Repeat it to add more managers of
+    /// one Swarm, or more Swarms. By default, skep tries the config file, DOCKER_HOST,
+    /// DOCKER_CONTEXT, the current Docker context and the local socket, in that order.
     #[arg(short = 'H', long = "host", value_name = "ENDPOINT", global = true)]
     pub hosts: Vec<String>,
-    /// Docker context, or cluster of the config file, to connect to. May be repeated.
+    /// Docker context or configured cluster to connect to (can be repeated)
     #[arg(short = 'c', long = "context", value_name = "NAME", global = true)]
     pub contexts: Vec<String>,
-    /// Never write: no value that can write exists in the process.
+    /// Disable all changes
     #[arg(long, global = true)]
     pub read_only: bool,
-    /// Colors: dark, light, high-contrast, color-blind, nord, gruvbox, solarized, dracula, sixteen,
-    /// mono, or one of your own. Default: dark or light, as the terminal's background is.
+    /// Color theme: dark, light, high-contrast, color-blind, nord, gruvbox, solarized, dracula,
+    /// sixteen, mono or a custom theme [default: dark or light, to match the terminal]
     #[arg(long, value_name = "NAME")]
     pub theme: Option<String>,
-    /// The wall: pages that turn by themselves, read-only, no keys needed.
+    /// Show a read-only wall display that cycles through its pages automatically
     #[arg(long)]
     pub wall: bool,
-    /// View to begin with: overview, services, nodes, tasks, events, logs, problems, stacks, networks, secrets, configs, volumes, all, clusters.
+    /// Initial view: overview, services, nodes, tasks, events, logs, problems, stacks, networks,
+    /// secrets, configs, volumes, all or clusters
     #[arg(long, value_name = "VIEW")]
     pub view: Option<String>,
-    /// Config file, instead of the one in the config directory.
+    /// Use this config file instead of the one in the config directory
     #[arg(long, value_name = "FILE", global = true)]
     pub config: Option<PathBuf>,
-    /// The share of a manager's time that watching may use, in percent. Default: 5.
+    /// Maximum percentage of a manager's time to spend on polling [default: 5]
     #[arg(long, value_name = "PERCENT")]
     pub budget: Option<f64>,
-    /// Ask for less and draw less often, for the slowest links.
+    /// Request less data and redraw less often, for very slow connections
     #[arg(long)]
     pub low_bandwidth: bool,
-    /// Draw nothing but ASCII. Default: only where the locale names another character set than UTF-8.
+    /// Use only ASCII characters (automatic if the locale specifies a non-UTF-8 character set)
     #[arg(long)]
     pub ascii: bool,
-    /// Leave the mouse to the terminal.
+    /// Disable mouse support
     #[arg(long)]
     pub no_mouse: bool,
-    /// Level of the log file in the state directory.
+    /// Log level for the log file in the state directory
     #[arg(long, value_name = "LEVEL", default_value = "warn", global = true)]
     #[arg(value_parser = ["off", "error", "warn", "info", "debug", "trace"])]
     pub log_level: String,
-    /// An embedded Swarm, no Docker needed: story or calm.
+    /// Use a simulated Swarm, which does not require Docker (scenarios: story, calm)
     #[arg(long, value_name = "SCENARIO", num_args = 0..=1, default_missing_value = "story")]
     pub demo: Option<String>,
-    /// Command to run instead of the UI.
+    /// The subcommand to run instead of the UI.
     #[command(subcommand)]
     pub command: Option<Sub>,
 }
 
-/// Commands without a screen.
+/// The subcommands that run without the UI.
 #[derive(Debug, Subcommand)]
 pub enum Sub {
-    /// One look; exit 0 ok, 1 warning, 2 critical, 3 unknown.
+    /// Check cluster health (exit 0 OK, 1 warning, 2 critical, 3 unknown)
     Check {
-        /// Print JSON.
+        /// Print JSON
         #[arg(long)]
         json: bool,
-        /// Only this rule. May be repeated.
+        /// Check only this rule (can be repeated)
         #[arg(long, value_name = "RULE")]
         only: Vec<String>,
-        /// Leave this rule out. May be repeated.
+        /// Skip this rule (can be repeated)
         #[arg(long, value_name = "RULE")]
         ignore: Vec<String>,
     },
-    /// An incident report as Markdown: findings with evidence, what changed, the timeline.
+    /// Generate a Markdown incident report with findings, evidence, changes and a timeline
     Report {
-        /// Start of the report: a time (RFC 3339) or an age (90s, 15m, 2h).
+        /// Start of the reported period, as an RFC 3339 timestamp or a duration (90s, 15m, 2h)
         #[arg(long, value_name = "TIME", default_value = "1h", allow_hyphen_values = true)]
         since: String,
-        /// Write to this file instead of stdout; it must not exist yet.
+        /// Write to a new file instead of standard output (the file must not exist)
         #[arg(long, short, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// The whole state once.
+    /// Print the current state of the cluster
     Snapshot {
-        /// Print JSON.
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Every node: how its engine is reached, what it runs, load, memory and disk; versions compared.
+    /// List nodes with their access method, workload, load, memory, disk and version differences
     Nodes {
-        /// Log in to those that need an answer, at the terminal: host keys, passphrases, passwords.
+        /// Prompt for host keys, passphrases and passwords on nodes that require them
         #[arg(long)]
         login: bool,
-        /// Print JSON.
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// The embedded Swarm for any Docker client.
+    /// Serve the simulated Swarm to any Docker client
     DemoServe {
-        /// Where to listen.
+        /// Unix socket to listen on
         #[arg(long, value_name = "PATH")]
         socket: PathBuf,
-        /// Scenario, when no numbers are given.
+        /// Scenario to run if no object counts are given
         #[arg(long, default_value = "story")]
         scenario: String,
-        /// Nodes.
+        /// Number of nodes
         #[arg(long)]
         nodes: Option<usize>,
-        /// Services.
+        /// Number of services
         #[arg(long)]
         services: Option<usize>,
-        /// Tasks.
+        /// Number of tasks
         #[arg(long)]
         tasks: Option<usize>,
-        /// Stacks that the services are of.
+        /// Number of stacks to divide the services into
         #[arg(long)]
         stacks: Option<usize>,
-        /// Networks that they join.
+        /// Number of networks to attach the services to
         #[arg(long)]
         networks: Option<usize>,
-        /// Task changes a second.
+        /// Number of task changes per second
         #[arg(long, value_name = "N")]
         churn: Option<f64>,
-        /// Seed of all that is random.
+        /// Seed for the random number generator
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// Misbehave, as NAME or NAME=VALUE: delay=MS, cut, garbage, error, endless, no-leader, worker, locked, expired, old, new,
-        /// skip-events, stall-logs, endless-logs, silent-logs=NODE, broken-logs=NODE, conflict, wrong-cluster, silent, silent=PART@FROM-UNTIL, hostile, deny=PART, cut-events=MS. May be repeated.
+        /// Inject a fault (can be repeated): delay=MS, cut, garbage, error, endless, no-leader,
+        /// worker, locked, expired, old, new, skip-events, stall-logs, endless-logs,
+        /// silent-logs=NODE, broken-logs=NODE, conflict, wrong-cluster, silent,
+        /// silent=PART@FROM-UNTIL, hostile, deny=PART, cut-events=MS
         #[arg(long, value_name = "FAULT")]
         fault: Vec<String>,
     },
-    /// Logs of services, their tasks merged by time; of tasks that ended as well.
+    /// Print service logs in chronological order, including those of stopped tasks
     Logs {
-        /// Names of services or stacks, or the beginnings of services' IDs.
+        /// Service names, stack names or service ID prefixes
         #[arg(required = true, value_name = "SERVICE")]
         services: Vec<String>,
-        /// Only lines since a time (RFC 3339) or an age (90s, 15m, 2h).
+        /// Show logs since an RFC 3339 timestamp or a duration (90s, 15m, 2h)
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
         since: Option<String>,
-        /// The last lines of each task, or "all".
+        /// Number of lines to show from the end of each task's log, or "all"
         #[arg(long, value_name = "N", default_value = "1000")]
         tail: String,
-        /// Only lines that match this regular expression; all small letters ignore case.
+        /// Show only lines that match a regular expression (case-insensitive if all lowercase)
         #[arg(long, value_name = "REGEX")]
         grep: Option<String>,
-        /// Go on with new lines.
+        /// Follow log output
         #[arg(long, short)]
         follow: bool,
-        /// Print a JSON object per line.
+        /// Print one JSON object per line
         #[arg(long)]
         json: bool,
-        /// Begin each line with its time.
+        /// Show timestamps
         #[arg(long, short)]
         timestamps: bool,
     },
-    /// A shell, or a command, in a task's container; exits with its code, 126 not started, 125 not reached.
+    /// Run a shell or a command in a task's container (exits with the command's code, 125 if
+    /// unreachable, 126 if it can't start)
     Exec {
-        /// The task: its name as docker prints it (web.2), its id, its container's id, or the beginning of
-        /// one of them; the service's name where it has one task.
+        /// Task name (such as web.2), task ID, container ID or a prefix of one of these, or the
+        /// name of a service that has a single task
         #[arg(value_name = "TASK")]
         task: String,
-        /// The program and its arguments. Default: bash if there is one, else sh.
+        /// Command and its arguments [default: bash if available, otherwise sh]
         #[arg(last = true, value_name = "COMMAND")]
         command: Vec<String>,
-        /// Don't ask, also in production.
+        /// Don't ask for confirmation, even in production
         #[arg(long, short)]
         yes: bool,
-        /// In a container beside it, with its processes and its network: for images without a shell.
+        /// Run in a debug container that shares the task's processes and network (for images
+        /// without a shell)
         #[arg(long)]
         debug: bool,
     },
@@ -185,30 +190,30 @@ pub enum Sub {
         #[command(subcommand)]
         command: StackSub,
     },
-    /// Docker contexts and the config file's clusters: where each leads, and whether it answers.
+    /// List Docker contexts and configured clusters with their endpoints and reachability
     Contexts,
-    /// The config file: where it belongs, or one to begin with.
+    /// Print the path of the config file or an example config
     #[command(group = clap::ArgGroup::new("what").required(true))]
     Config {
-        /// Print its path.
+        /// Print the path of the config file
         #[arg(long, group = "what")]
         path: bool,
-        /// Print an example with every setting explained.
+        /// Print an example config that explains every setting
         #[arg(long, group = "what")]
         example: bool,
     },
-    /// Reference text: keys, rules, costs, security and more; without a topic the list of them.
+    /// Show help on keys, rules, costs, security and other topics
     Help {
-        /// Topic to read.
+        /// Topic to show (omit to list all topics)
         #[arg(value_parser = topics())]
         topic: Option<String>,
     },
-    /// Shell completions, to stdout.
+    /// Print a shell completion script
     Completions {
-        /// bash, zsh, fish, elvish or powershell.
+        /// Shell to generate completions for
         shell: clap_complete::Shell,
     },
-    /// The manual page, to stdout.
+    /// Print the man page
     Man,
 }
 
@@ -404,7 +409,7 @@ fn allow_explicit_bool(arg: Arg) -> Arg {
         .hide_possible_values(true)
 }
 
-/// The command line, with a command after `--demo` taken for one and not for a scenario.
+/// Rewrites `--demo SUBCOMMAND` so that the subcommand is not parsed as a scenario name.
 pub fn with_demo(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let cli = Cli::command();
     let mut out: Vec<OsString> = Vec::new();
@@ -419,15 +424,15 @@ pub fn with_demo(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     out
 }
 
-/// The command line as completions see it. Not every shell's complete values that have no flag before
-/// them: for these, topics of the help are subcommands.
+/// Returns the command definition used to generate shell completions. Help topics become
+/// subcommands, because not every shell can complete positional values.
 pub fn for_completion() -> clap::Command {
     let topics = TOPICS.iter().map(|topic| clap::Command::new(topic.name).about(topic.about));
-    let help = clap::Command::new("help").about("Reference text").subcommands(topics);
+    let help = clap::Command::new("help").about("Show help on a topic").subcommands(topics);
     Cli::command().mut_subcommand("help", |_| help.disable_help_subcommand(true))
 }
 
-/// The topics of the help.
+/// Returns a parser that accepts the names and aliases of the help topics.
 fn topics() -> PossibleValuesParser {
     PossibleValuesParser::new(TOPICS.iter().map(|topic| {
         PossibleValue::new(topic.name).aliases(topic.aliases.iter().copied()).help(topic.about)
@@ -486,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_no_scenario() {
+    fn subcommand_after_demo_flag_is_not_parsed_as_scenario() {
         for (line, demo) in
             [("--demo", "story"), ("--demo calm", "calm"), ("--demo stack ls", "story")]
         {

@@ -1,4 +1,4 @@
-//! `skep stack deploy` and `rm`: a plan, an answer, and what becomes of it.
+//! `skep stack deploy` and `skep stack rm`: show a plan, confirm it, apply it and track the result.
 
 use std::{
     io::{BufRead, IsTerminal, Write},
@@ -32,20 +32,20 @@ use crate::{
     ui::Ends,
 };
 
-/// Time to hear what became of what was sent, when it is left.
+/// How long to wait for the session's remaining events before exiting.
 const LAST_WORDS: Duration = Duration::from_secs(5);
 
-/// Plans of one deploy: each but the first because somebody else was faster.
+/// The maximum number of plans per deploy. Each conflict with a concurrent change needs a new plan.
 const MOST_PLANS: usize = 4;
 
-/// Answers that were given with the command.
+/// Command-line flags that answer prompts in advance.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Answers {
-    /// The plan is carried out.
+    /// Apply the plan without asking.
     pub yes: bool,
-    /// If it fails, what it did is undone.
+    /// Roll back without asking if the deploy fails.
     pub go_back: bool,
-    /// Secrets are compared with their files even if nothing else is written.
+    /// Compare secrets with their files even if nothing else has changed.
     pub check_secrets: bool,
 }
 
@@ -103,7 +103,8 @@ fn waiting(options: &DeployArgs, canary_watch: Option<Duration>) -> Result<Waiti
     })
 }
 
-/// Removes stacks one after another and returns the exit code. Like Docker, it continues after a failure.
+/// Removes stacks one after another and returns the exit code. Like Docker, it continues after a
+/// failure.
 pub(super) async fn remove(
     cluster: Wanted,
     names: &[String],
@@ -137,18 +138,19 @@ pub(super) enum DeployKind {
 }
 
 impl DeployKind {
-    /// The answer if nothing comes of a plan, or nothing more after others.
+    /// Returns the message for a plan that is not applied. `is_first` is false if an earlier plan
+    /// has already made changes.
     fn nothing(self, is_first: bool) -> String {
         let verb = match self {
-            Self::Deploy => "written",
+            Self::Deploy => "applied",
             Self::Removal => "removed",
-            Self::Undoing => "undone",
+            Self::Undoing => "rolled back",
         };
         format!("nothing {}was {verb}", if is_first { "" } else { "more " })
     }
 }
 
-/// Carries plans out, once they are answered.
+/// Confirms plans, applies them and tracks their progress.
 pub(super) struct Deployer<'c> {
     pub cluster: &'c Wanted,
     pub answers: Answers,
@@ -156,7 +158,7 @@ pub(super) struct Deployer<'c> {
     purpose: DeployKind,
     grant: WriteGrant,
     history: History,
-    /// The files of the stack, to be offered for its next deploy.
+    /// The stack's Compose files, which are stored as the default for its next deploy.
     files: Option<DeployedFiles>,
     /// The update policies that a canary rollout has temporarily replaced.
     own_policies: Vec<OwnPolicy>,
@@ -172,7 +174,7 @@ impl<'c> Deployer<'c> {
     ) -> Result<Self, Fault> {
         let grant = permit(ClusterNo(0), cluster.read_only, cluster.production);
         let grant = grant.ok_or_else(|| {
-            let said = "read-only: nothing can be written from here; skep stack plan can look";
+            let said = "read-only: changes are disabled. Use skep stack plan to preview a deploy.";
             fault(READ_ONLY)(said.into())
         })?;
         let ends = Ends::new().map_err(|error| fault(FAILED)(error.to_string()))?;
@@ -220,15 +222,15 @@ impl<'c> Deployer<'c> {
         tokio::select! {
             biased;
             code = self.ends.next() => {
-                complain(&["all is removed, and some tasks may still be ending".into()]);
+                complain(&["the stack was removed, but some tasks may still be stopping".into()]);
                 Ok(DeployEnd::Left(code))
             }
             waited = wait_for_tasks(cluster, name) => waited.map(|()| end),
         }
     }
 
-    /// Asks about a plan once it is made, carries it out and follows it. Where somebody else was faster it is
-    /// planned anew, shown and asked about again.
+    /// Creates a plan, confirms it, applies it and tracks it. If a concurrent change invalidates
+    /// the plan, starts over with a new one, up to `MOST_PLANS` plans in total.
     pub async fn carry_out(
         &mut self,
         planned: impl AsyncFn() -> Result<StackPlan, Fault>,
@@ -238,14 +240,16 @@ impl<'c> Deployer<'c> {
             if end != DeployEnd::Outdated {
                 return Ok(end);
             }
-            complain(&["nothing more was sent. The new plan:".into()]);
+            complain(&["the remaining steps were not sent. New plan:".into()]);
         }
         let end = self.try_plan(planned()).await?;
         if end != DeployEnd::Outdated {
             return Ok(end);
         }
         self.progress.left();
-        complain(&[format!("somebody else changed it under each of {MOST_PLANS} plans")]);
+        complain(&[format!(
+            "giving up after {MOST_PLANS} plans, each of which conflicted with another update"
+        )]);
         Ok(DeployEnd::Failed)
     }
 
@@ -268,7 +272,8 @@ impl<'c> Deployer<'c> {
                 if is_first && unconverged.is_empty() || self.progress.waiting().detach {
                     return Ok(DeployEnd::Nothing);
                 }
-                // Somebody else has done the rest, or an earlier deploy: it is still followed.
+                // Another update or an earlier deploy already made the changes. Still wait for the
+                // services to converge.
                 self.progress.begin(Vec::new(), unconverged);
                 return self.drive(None).await;
             }
@@ -287,7 +292,8 @@ impl<'c> Deployer<'c> {
         self.drive(Some(approved)).await
     }
 
-    /// Has specs kept as deployed that are as the files have them, though nothing is written.
+    /// Records the specs that already match the Compose files as deployed, although nothing is
+    /// written to the cluster.
     fn keep_unchanged(&self, plan: &StackPlan) {
         let now = Timestamp::from(jiff::Timestamp::now());
         let deploy = StackDeploy { at: now, who: Some(whoami().into()) };
@@ -299,7 +305,7 @@ impl<'c> Deployer<'c> {
             versions.add(&swarm, &specs, now)
         };
         if let Err(error) = DISK.run(keep, drop) {
-            tracing::error!(%error, "the specs of services can't be kept");
+            tracing::error!(%error, "cannot store service specs");
         }
     }
 
@@ -311,7 +317,7 @@ impl<'c> Deployer<'c> {
             tokio::select! {
                 biased;
                 code = self.ends.next() => {
-                    // Without its link nothing more is sent; what was is told.
+                    // Dropping the session stops further writes. Report those already sent.
                     let told = std::mem::replace(&mut sessions.told, mpsc::channel(1).1);
                     drop(sessions);
                     if approved.is_none() {
@@ -322,7 +328,7 @@ impl<'c> Deployer<'c> {
                 }
                 told = sessions.told.recv() => match told {
                     Some(told) => progress.hear(told)?,
-                    None => return Err(fault(FAILED)("the session ended".into())),
+                    None => return Err(fault(FAILED)("the session ended unexpectedly".into())),
                 },
                 () = tokio::time::sleep(progress.pause()) => {
                     progress.look();
@@ -366,7 +372,8 @@ impl<'c> Deployer<'c> {
     }
 }
 
-/// Stops the session and waits for its tasks, which record the deploy in the history after the last write.
+/// Stops the session and waits for its tasks, which record the deploy in the history after the last
+/// write.
 async fn finish(mut sessions: Sessions) {
     let mut events = std::mem::replace(&mut sessions.told, mpsc::channel(1).1);
     drop(sessions);
@@ -374,7 +381,7 @@ async fn finish(mut sessions: Sessions) {
         tokio::time::timeout(LAST_WORDS, async { while events.recv().await.is_some() {} }).await;
 }
 
-/// Hears what became of the steps that were sent.
+/// Waits up to `LAST_WORDS` for the outcomes of the steps that were already sent.
 async fn hear_out(
     mut told: mpsc::Receiver<SessionEvent>,
     progress: &mut Progress,
@@ -388,15 +395,14 @@ async fn hear_out(
     Ok(())
 }
 
-/// A plan that was shown.
+/// The result of showing a plan to the user.
 enum Answered {
-    /// It is to be carried out.
     Approved(Box<ApprovedStack>),
     /// There is nothing to write.
     Nothing(Box<StackPlan>),
 }
 
-/// Shows the plan once it is made, and asks about it if there is something to write.
+/// Waits for the plan, prints it, and asks for confirmation if it has any steps.
 async fn answered(
     planned: impl Future<Output = Result<StackPlan, Fault>>,
     answers: Answers,
@@ -410,7 +416,7 @@ async fn answered(
     if grant.wants_typing() {
         plan.ask_typing();
     }
-    // Nobody has seen what would be written.
+    // Don't apply a plan that could not be printed, because the user has not seen it.
     let unseen = |fault: Fault| Fault {
         lines: vec![format!("{nothing}: {}", fault.lines.join("; "))],
         ..fault
@@ -427,24 +433,24 @@ async fn answered(
         (Confirm::Yes, true) => Confirmation::Yes,
         (Confirm::Type(word), true) => Confirmation::Typed(word.clone()),
         (_, false) if !std::io::stdin().is_terminal() => {
-            let said = "stdin is no terminal to ask at; --yes carries it out";
+            let said = "stdin is not a terminal. Use --yes to skip the confirmation.";
             return Err(fault(FAILED)(format!("{nothing}: {said}")));
         }
         (confirm, false) => ask(confirm.clone()).await.map_err(fault(FAILED))?,
     };
     let approved = plan.approve(grant, &answer);
-    let said = || format!("{nothing}: that is not the answer asked for");
+    let said = || format!("{nothing}: the plan was not confirmed");
     approved.map(|it| Answered::Approved(Box::new(it))).map_err(|_| fault(FAILED)(said()))
 }
 
-/// Asks at the terminal.
+/// Prompts for confirmation on the terminal.
 async fn ask(confirm: Confirm) -> Result<Confirmation, String> {
     let question = match &confirm {
-        Confirm::Yes => "y carries it out: ".to_owned(),
+        Confirm::Yes => "Apply this plan? [y/N] ".to_owned(),
         Confirm::Type(word) => format!("type \"{}\" to confirm: ", clean(word)),
     };
     let read = tokio::task::spawn_blocking(move || {
-        // Keys typed before the question do not answer it.
+        // Discard type-ahead so that it cannot answer the prompt.
         let _ = tcflush(std::io::stdin(), QueueSelector::IFlush);
         let mut out = std::io::stderr();
         write!(out, "\n{question}").and_then(|()| out.flush())?;

@@ -1,4 +1,4 @@
-//! `skep stack drift`: what differs from the last deploy that skep made or saw.
+//! `skep stack drift`: shows changes since the last deploy that skep applied or observed.
 
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ use crate::{
     text::{age, clean, count},
 };
 
-/// Compares a stack with its last deploy, or all of them; the exit code.
+/// Compares the named stack, or every stack, with its last deploy. Returns the exit code.
 pub(super) async fn run(
     cluster: &Wanted,
     name: Option<&str>,
@@ -50,14 +50,16 @@ pub(super) async fn run(
     let code = tell_unread(&store);
     Ok(match drifts.iter().any(Drift::is_any) {
         true => CHANGES,
-        // Nobody knows whether that is all.
+        // The unreadable specs may hide a difference.
         false if !unread.is_empty() => FAILED,
         false => code,
     })
 }
 
-/// Compares these stacks with their last deploys, and tells what of the kept specs can't be read. The specs in force are
-/// kept: whoever looks now then has what to compare with.
+/// Compares `stacks` with their last deploys. Returns the differences and an error message for each
+/// service whose stored specs are unreadable.
+///
+/// Also stores the current specs as a baseline for later comparisons.
 pub(super) fn drifts<'s>(
     store: &'s Store,
     stacks: impl Iterator<Item = &'s Stack>,
@@ -68,14 +70,14 @@ pub(super) fn drifts<'s>(
         store.services().filter(|s| !s.is_unread).map(Into::into).collect();
     let (versions, swarm) = (kept.clone(), store.info().id.clone());
     if let Err(error) = DISK.run(move || versions.add(&swarm, &seen, now), drop) {
-        tracing::error!(%error, "the specs of services can't be kept");
+        tracing::error!(%error, "cannot store service specs");
     }
     let mut specs = ReadSpecs { store, kept, unread: Vec::new() };
     let drifts = stacks.map(|stack| drift_of(store, stack, &mut specs)).collect();
     (drifts, specs.unread)
 }
 
-/// Kept specs, and those that can't be read.
+/// Reads stored specs and collects the errors.
 struct ReadSpecs<'s> {
     store: &'s Store,
     kept: &'s Versions,
@@ -87,7 +89,7 @@ impl KeptSpecs for ReadSpecs<'_> {
         let read = self.kept.of(&self.store.info().id, service);
         read.unwrap_or_else(|error| {
             let name = self.store.name_of(&Subject::Service(service.clone()));
-            self.unread.push(format!("the specs that {name} had: {error}"));
+            self.unread.push(format!("cannot read the spec history of {name}: {error}"));
             Vec::new()
         })
     }
@@ -101,7 +103,8 @@ impl KeptSpecs for ReadSpecs<'_> {
     }
 }
 
-/// As `skep stack plan --json` tells changes. The contract: fields may be added, never renamed.
+/// Returns the drift as JSON, in the same format as the changes of `skep stack plan --json`.
+/// Scripts depend on this format, so fields may be added but never renamed.
 pub fn drift_json(drift: &Drift) -> Value {
     let change = |service: &ServiceDrift| {
         let diff = service.fields.iter();
@@ -138,13 +141,13 @@ pub fn drift_json(drift: &Drift) -> Value {
     })
 }
 
-/// `the deploy by ann 5m ago ended after 2 of 3 writes; …`.
+/// Describes an unfinished deploy, such as `the deploy by ann 5m ago stopped after …`.
 fn said_of(one: &UnfinishedDeploy, now: Timestamp) -> String {
     let who = one.deploy.who.as_deref().unwrap_or("an unknown user");
     format!("the deploy by {who} {} ago {}", age(one.deploy.at.age(now)), one.brief())
 }
 
-/// The same for people.
+/// Formats the drift of each stack as human-readable text.
 pub fn drift_text(all: &[Drift], now: Timestamp) -> String {
     let mut lines = Vec::new();
     for drift in all {
@@ -153,9 +156,9 @@ pub fn drift_text(all: &[Drift], now: Timestamp) -> String {
             format!("deployed {} ago by {by}: ", age(deploy.at.age(now)))
         });
         let differ = match drift.services.len() {
-            0 if drift.deploy.is_none() => "nothing is known to differ".into(),
-            0 => "nothing differs since".into(),
-            n => format!("{} since", count(n as u64, "service differs", "services differ")),
+            0 if drift.deploy.is_none() => "no known changes".into(),
+            0 => "no changes since then".into(),
+            n => format!("{} since then", count(n as u64, "service changed", "services changed")),
         };
         lines.push(format!("{}: {}{differ}", drift.stack, deployed.unwrap_or_default()));
         lines.extend(drift.unfinished.iter().map(|one| format!("  ! {}", said_of(one, now))));

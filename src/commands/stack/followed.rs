@@ -1,4 +1,4 @@
-//! A service of a deploy, as a pipeline's log tells it.
+//! Tracks one service of a deploy and formats its progress lines.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -11,25 +11,26 @@ use crate::{
     text::took,
 };
 
-/// A service that is followed, and its last lines: those of tasks that fail in turn come again and again.
+/// A tracked service and its most recent progress lines. The lines are remembered to suppress the
+/// repeats that occur when tasks fail in turn.
 pub(super) struct Followed {
     pub follow: Follow,
     pub told: VecDeque<String>,
-    /// When it was over.
+    /// When the rollout finished.
     pub over: Option<Instant>,
 }
 
 impl Followed {
-    /// Whether it is over, and that was told.
+    /// Returns true if the rollout has finished and its result has been printed.
     pub fn is_told(&self) -> bool {
         self.over.is_some() && self.told.contains(&self.news())
     }
 
-    /// The line to print, if it tells something new. That of a failure waits for its reason, which may come with a
-    /// later list of tasks.
+    /// Returns the next line to print, if there is anything new. A failure is held back briefly,
+    /// because its reason may only arrive with a later task list.
     pub fn next_line(&mut self) -> Option<String> {
         let follow = &self.follow;
-        // Its tasks are not known yet.
+        // The service's tasks have not been listed yet.
         let is_new = follow.total == 0 && follow.phase == Phase::Converging;
         let is_explained = !matches!(follow.phase, Phase::Failed(_)) || follow.failing.is_some();
         let is_complete = is_explained || self.over.is_some_and(|over| over.elapsed() >= REASON);
@@ -42,7 +43,8 @@ impl Followed {
         Some(line(&self.follow))
     }
 
-    /// Content of its line. A failure is told once, and again if a task says why only later.
+    /// Returns the key used to detect repeated lines. A failure is printed once, and a second time
+    /// if a task's error arrives later.
     fn news(&self) -> String {
         match &self.follow.phase {
             Phase::Failed(why) => format!("{why} {}", self.follow.failing.is_some()),
@@ -51,29 +53,31 @@ impl Followed {
     }
 }
 
-/// The reason of a failure is awaited for so long.
+/// How long to wait for the reason of a failure before printing it without one.
 const REASON: Duration = Duration::from_secs(3);
-/// Lines that are not printed again while they are the last ones of a service.
+/// The number of recent lines per service that are not printed again.
 const TOLD: usize = 8;
 
-/// Tasks that find no node for so long, while nothing else is under way, will find none.
+/// How long a task may stay pending, with nothing else in progress, before it is considered
+/// unschedulable.
 const NO_PLACE: Duration = Duration::from_secs(30);
-/// Tasks that fail for so long then, and so often in one place, go on to fail.
+/// The time with nothing else in progress, and the number of failures in one slot, after which a
+/// service is considered to be crash-looping.
 const FAILS_ON: (Duration, usize) = (Duration::from_secs(120), 3);
 
-/// Nothing is under way but services that fail.
+/// A period during which every unfinished service is failing.
 #[derive(Clone, Copy)]
 pub(super) struct Alone {
-    /// Number of them.
+    /// The number of failing services.
     pub services: usize,
-    /// Since when.
+    /// The start of the period.
     pub since: Instant,
-    /// The same by the manager's clock.
+    /// The start of the period by the manager's clock.
     pub at: Timestamp,
 }
 
 impl Alone {
-    /// Whether nothing that is still to come can help one of them.
+    /// Returns true if waiting longer will not help the service of `follow` converge.
     pub fn is_hopeless(&self, follow: &Follow, store: &Store) -> bool {
         let Some(service) = follow.target.service() else { return false };
         let failing = follow.failing.as_ref().and_then(|(task, _)| store.task(task));
@@ -91,15 +95,15 @@ impl Alone {
     }
 }
 
-/// When another manager is tried, or the same one again.
+/// Describes when the next connection attempt starts.
 pub(super) fn next_try(wait: Duration) -> String {
     match wait {
-        Duration::ZERO => "trying again at once".to_owned(),
-        wait => format!("trying again in {}", took(wait)),
+        Duration::ZERO => "retrying now".to_owned(),
+        wait => format!("retrying in {}", took(wait)),
     }
 }
 
-/// A service that has not converged, with the reason if a task tells it.
+/// Returns the name of an unconverged service, with the error of its failing task if there is one.
 pub(super) fn waits_for(follow: &Follow) -> String {
     match &follow.failing {
         Some((_, why)) => format!("{} ({why})", follow.name),
@@ -107,7 +111,7 @@ pub(super) fn waits_for(follow: &Follow) -> String {
     }
 }
 
-/// A service's line.
+/// Formats the progress line of a service.
 fn line(follow: &Follow) -> String {
     let name = &follow.name;
     let tasks = format!("{} of {} tasks", follow.done, follow.total);
@@ -117,7 +121,7 @@ fn line(follow: &Follow) -> String {
             format!("  {name}: rolling back, {tasks} up to date")
         }
         Phase::Converging => format!("  {name}: {tasks} up to date"),
-        Phase::Verifying(_) => format!("  {name}: {tasks} up to date, watched"),
+        Phase::Verifying(_) => format!("  {name}: {tasks} up to date, verifying"),
         Phase::Done => format!("✓ {name}: converged, {tasks}"),
         Phase::Failed(why) => format!("✗ {name}: {why}"),
     };
@@ -156,27 +160,27 @@ mod tests {
         };
         let mut follow = Follow::new(&step, Timestamp::from_nanos(0));
         follow.phase = Phase::Failed("update paused".into());
-        // Not over for any time yet, however slow the machine is.
+        // A finish time in the future keeps the timeout from expiring on a slow machine.
         let over = Instant::now().checked_add(REASON * 1_000);
         Followed { follow, told: VecDeque::new(), over }
     }
 
     #[test]
-    fn a_failure_is_told_once_with_its_reason() {
+    fn failure_is_printed_once_with_its_reason() {
         let mut one = failed();
         assert_eq!((one.next_line(), one.is_told()), (None, false));
         one.follow.failing = Some(("task".into(), "web.1 failed: exit 1".into()));
         assert_eq!(one.next_line().as_deref(), Some("✗ web: update paused; web.1 failed: exit 1"));
         assert_eq!((one.next_line(), one.is_told()), (None, true));
-        // No task says why.
+        // If no task reports a reason, the failure is printed after the timeout.
         let mut one = Followed { over: Instant::now().checked_sub(REASON), ..failed() };
         assert_eq!(one.next_line().as_deref(), Some("✗ web: update paused"));
         assert!(one.is_told());
     }
 
     #[test]
-    fn the_next_try_is_told_also_if_it_is_at_once() {
+    fn retry_message_covers_immediate_and_delayed_retries() {
         let said = [0, 2].map(|s| next_try(Duration::from_secs(s)));
-        assert_eq!(said, ["trying again at once", "trying again in 2.0s"]);
+        assert_eq!(said, ["retrying now", "retrying in 2.0s"]);
     }
 }

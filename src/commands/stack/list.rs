@@ -19,7 +19,7 @@ use crate::{
 
 const SHORT_ID_LEN: usize = 12;
 
-/// Reads the Swarm; with the time of its manager.
+/// Loads the Swarm's state and returns it with the manager's current time.
 pub(super) async fn read(cluster: &Wanted) -> Result<(Store, Timestamp), Fault> {
     let (loaded, ()) = first_loaded(cluster, async |_| ()).await.map_err(fault(FAILED))?;
     Ok((loaded.store, loaded.at))
@@ -58,7 +58,8 @@ pub(super) async fn stacks(cluster: &Wanted, json: bool) -> Result<u8, Fault> {
     Ok(tell_unread(&store))
 }
 
-/// Tells what of the Swarm could not be read, so that stacks may be missing; the exit code.
+/// Warns if part of the Swarm was unreadable, since the output may then be incomplete. Returns the
+/// exit code.
 pub(super) fn tell_unread(store: &Store) -> u8 {
     match store.unread().missing() {
         Some(why) => {
@@ -69,11 +70,11 @@ pub(super) fn tell_unread(store: &Store) -> u8 {
     }
 }
 
-/// Nothing is known of this stack.
+/// Returns the error for a stack that was not found.
 pub(super) fn no_stack(name: &str, store: &Store) -> Fault {
     fault(FAILED)(match store.unread().missing() {
-        Some(why) => format!("no service of a stack {name} is among those that are read: {why}"),
-        None => format!("there is no service of a stack {name}"),
+        Some(why) => format!("no readable services found in stack {name}: {why}"),
+        None => format!("no such stack: {name}"),
     })
 }
 
@@ -120,7 +121,7 @@ pub(super) async fn tasks(cluster: &Wanted, name: &str, json: bool) -> Result<u8
     let stack = relations.stack(name).filter(|_| !name.is_empty());
     let stack = stack.ok_or_else(|| no_stack(name, &store))?;
     let mut tasks: Vec<_> = stack.services.iter().flat_map(|id| store.tasks_of(id)).collect();
-    // Services stand in order of their names.
+    // `stack.services` is sorted by name.
     let place = |id| stack.services.iter().position(|service| service == id);
     tasks.sort_by_key(|task| {
         let node = task.node.as_ref().filter(|_| task.slot == 0).map(|node| store.hostname(node));

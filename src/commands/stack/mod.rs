@@ -1,4 +1,4 @@
-//! `skep stack`: lists, plans of deploys, deploys and removals.
+//! `skep stack`: lists, plans, deploys and removes stacks.
 
 mod deploy;
 mod drift;
@@ -38,10 +38,11 @@ use crate::{
     ui::Ends,
 };
 
-/// There is something to change, as `terraform plan -detailed-exitcode` says it.
+/// The exit code for "there are changes", as in `terraform plan -detailed-exitcode`.
 pub(super) const CHANGES: u8 = 2;
 
-/// Runs a subcommand and returns its exit code. With `--canary`, each new task is monitored for `canary_watch`.
+/// Runs a subcommand and returns its exit code. With `--canary`, each new task is monitored for
+/// `canary_watch`.
 pub(super) async fn run(
     choice: Choice,
     command: &StackSub,
@@ -108,7 +109,7 @@ pub(super) async fn run(
     }
 }
 
-/// Records and plans a deploy, reading the Swarm at the same time.
+/// Records and plans a deploy. The Swarm's state is loaded while the recording runs.
 async fn plan(
     cluster: &Wanted,
     request: &StackRequest,

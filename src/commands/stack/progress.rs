@@ -1,4 +1,4 @@
-//! Progress of a deploy, a line for each change: for a terminal and for a pipeline's log.
+//! Tracks a deploy and prints one line per change, which suits both terminals and CI logs.
 
 use std::{
     collections::VecDeque,
@@ -22,30 +22,29 @@ use crate::{
 };
 use serde_json::Value;
 
-/// Interval between two looks at what is followed.
+/// The interval between checks of the tracked services.
 const LOOK: Duration = Duration::from_millis(250);
-/// Time to find a manager.
+/// How long to wait for a connection to a manager.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How a plan ended that was shown.
+/// The result of applying a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DeployEnd {
     /// There was nothing to write.
     Nothing,
-    /// All is written, and all services converged.
+    /// All writes succeeded and all services converged.
     Converged,
     /// All writes succeeded, and `--detach` skips the wait.
     Detached,
-    /// Somebody else was faster, and the rest was not sent: it is to be planned anew.
+    /// A concurrent change invalidated the plan. The remaining steps were not sent.
     Outdated,
     /// A write failed, or a service did not converge.
     Failed,
-    /// The user or the system ended it, with this exit code.
+    /// A signal interrupted the deploy. Holds the exit code.
     Left(u8),
 }
 
 impl DeployEnd {
-    /// The exit code.
     pub fn code(self) -> u8 {
         match self {
             Self::Nothing | Self::Converged | Self::Detached => 0,
@@ -60,7 +59,8 @@ impl DeployEnd {
 pub(super) struct Waiting {
     /// Time for all services to converge.
     pub timeout: Duration,
-    /// Additional time for each task of the largest service, because a canary rollout pauses after every task.
+    /// Additional time for each task of the largest service, because a canary rollout pauses after
+    /// every task.
     pub per_task: Duration,
     /// Don't wait at all.
     pub detach: bool,
@@ -68,40 +68,41 @@ pub(super) struct Waiting {
     pub quiet: bool,
 }
 
-/// A deploy under way, with as many plans as it takes.
+/// The state of a deploy in progress. A deploy spans several plans if conflicts force replanning.
 pub(super) struct Progress {
     steps: Vec<Step>,
-    /// Number of steps that ended, and those that went well, of all plans.
+    /// The number of steps of the current plan that have an outcome.
     ended: usize,
+    /// The titles of the successful steps of all plans.
     done: Vec<String>,
-    /// Objects that all plans have written.
+    /// The objects written by all plans.
     written_objects: WrittenObjects,
-    /// Services that all plans have written, each at its version then.
+    /// The service steps applied by all plans, each with the version that it produced.
     services: Vec<Step>,
     failed: Vec<String>,
     not_sent: Vec<String>,
-    /// Steps of which nobody knows whether they were written.
+    /// The titles of the steps whose result is unknown.
     unknown: Vec<String>,
-    /// Somebody else was faster, so that the plan is no longer accurate.
+    /// True if a concurrent change invalidated the plan.
     is_outdated: bool,
     /// When the first step was sent, by the manager's clock.
     sent: Option<Timestamp>,
     store: Store,
-    /// Services that were written and are not listed yet as they are now.
+    /// Applied service steps whose new version has not appeared in the store yet.
     awaited: Vec<Step>,
     followed: Vec<Followed>,
     is_watched: bool,
-    /// There is no link to see anything by.
+    /// True while the connection is lost.
     is_blind: bool,
-    /// Since when nothing but services that fail is under way.
+    /// Set while every unfinished service is failing.
     alone: Option<Alone>,
     skew: Option<i64>,
     begun: Instant,
     written: Option<Instant>,
     waiting: Waiting,
-    /// The last line of the audit's trouble: a full disk is told once.
+    /// The last audit error, so that a persistent one (such as a full disk) is reported only once.
     unrecorded: String,
-    /// A line could not be printed, which was told.
+    /// True once a failure to print has been reported.
     is_unprinted: bool,
 }
 
@@ -133,8 +134,8 @@ impl Progress {
         }
     }
 
-    /// Begins with the steps of a plan. What plans before it have written is followed again, and so are
-    /// `unconverged` services that it does not write.
+    /// Starts tracking a new plan. Services written by earlier plans are tracked again, and so are
+    /// the `unconverged` services, which this plan does not write.
     pub fn begin(&mut self, steps: Vec<Step>, unconverged: Vec<Step>) {
         let old = std::mem::replace(self, Self::new(self.waiting));
         self.written = steps.is_empty().then(Instant::now);
@@ -152,12 +153,12 @@ impl Progress {
         self.waiting
     }
 
-    /// Objects that were written, or may have been.
+    /// Returns the objects that were or may have been written.
     pub fn written_objects(&self) -> &WrittenObjects {
         &self.written_objects
     }
 
-    /// Services that it has made, and whose tasks are as they should be: the way back removes them.
+    /// Returns the healthy services that this deploy created. A rollback would remove them.
     pub fn made_and_healthy(&self) -> Vec<&str> {
         let is_healthy = |one: &&Followed| {
             matches!(one.follow.phase, Phase::Done | Phase::Verifying(_))
@@ -166,7 +167,7 @@ impl Progress {
         self.followed.iter().filter(is_healthy).map(|one| &*one.follow.name).collect()
     }
 
-    /// Prints a line. The deploy goes on if that is not possible, as on a full disk.
+    /// Prints a line. The deploy continues if printing fails, for example on a full disk.
     fn say(&mut self, line: &str) {
         if let Err(fault) = print(&format!("{}\n", clean(line)))
             && !std::mem::replace(&mut self.is_unprinted, true)
@@ -175,28 +176,28 @@ impl Progress {
         }
     }
 
-    /// Whether there is a manager to write to.
+    /// Returns true once a manager has been connected.
     pub fn is_live(&self) -> bool {
         self.skew.is_some()
     }
 
-    /// Whether every step has ended.
+    /// Returns true if every step has an outcome.
     pub fn has_ended(&self) -> bool {
         self.written.is_some()
     }
 
-    /// Time until the next look.
+    /// Returns the time to wait before the next check.
     pub fn pause(&self) -> Duration {
         LOOK
     }
 
-    /// Whether the session has to read all of it often for a while.
+    /// Returns true if a tracked service needs the session to poll more often for a while.
     pub fn wants_attention(&self) -> bool {
         let now = self.now();
         self.followed.iter().any(|one| one.follow.wants_attention(now))
     }
 
-    /// Services to keep fresh, if they changed.
+    /// Returns the services that the session should watch, if they changed since the last call.
     pub fn watched(&mut self) -> Option<Vec<ServiceId>> {
         if std::mem::replace(&mut self.is_watched, true) {
             return None;
@@ -209,7 +210,7 @@ impl Progress {
         now().shifted(self.skew.unwrap_or_default())
     }
 
-    /// Takes in news of the session.
+    /// Handles a session event.
     pub fn hear(&mut self, told: SessionEvent) -> Result<(), Fault> {
         let SessionEvent::Cluster(_, event) = told else { return Ok(()) };
         match event {
@@ -226,7 +227,9 @@ impl Progress {
             }
             // Nothing of this plan was sent yet.
             Event::Link(_, Link::Lost { why, .. }) if self.begun.elapsed() >= PATIENCE => {
-                return Err(fault(FAILED)(format!("nothing was sent, there is no manager: {why}")));
+                return Err(fault(FAILED)(format!(
+                    "no manager is reachable, so nothing was sent: {why}"
+                )));
             }
             Event::Heard(_, deltas, at) => {
                 for delta in deltas {
@@ -235,7 +238,7 @@ impl Progress {
                 self.look();
             }
             Event::Unrecorded(_, why) if why != self.unrecorded => {
-                complain(&[format!("not in the audit file: {why}")]);
+                complain(&[format!("not recorded in the audit file: {why}")]);
                 self.unrecorded = why;
             }
             Event::Outcome(target, outcome) => self.outcome(&target, *outcome),
@@ -244,7 +247,7 @@ impl Progress {
         Ok(())
     }
 
-    /// Takes in what became of a step. Steps end in their order.
+    /// Handles the outcome of a step. Outcomes arrive in the order of the steps.
     fn outcome(&mut self, target: &Target, outcome: Outcome) {
         let Some(step) = self.steps.get(self.ended).filter(|s| s.target == *target).cloned() else {
             return;
@@ -254,7 +257,7 @@ impl Progress {
         match outcome {
             Outcome::Taken { version, warnings } => {
                 let title = match is_check {
-                    true => format!("secret {} has the content of its file", step.name),
+                    true => format!("secret {} matches its file", step.name),
                     false => step.title(),
                 };
                 self.say(&format!("✓ {title}"));
@@ -267,8 +270,8 @@ impl Progress {
             Outcome::Refused(why) => {
                 let why = match is_changed_secret(&step, &why) {
                     true => format!(
-                        "its file has another content, and a secret can't be changed: --rotate-secret {} makes it \
-                         anew, or give it another name in the file ({why})",
+                        "the file has changed, but secrets are immutable ({why}). Use --rotate-secret \
+                         {} to create a new version, or rename it in the Compose file.",
                         clean(&step.name)
                     ),
                     false => why,
@@ -281,11 +284,11 @@ impl Progress {
             }
             Outcome::Conflict(_) => {
                 self.is_outdated = true;
-                self.fails(&step, "somebody changed it since it was read");
+                self.fails(&step, "the object has changed since it was read");
             }
             Outcome::Unknown(why) => {
                 let title = step.title();
-                self.say(&format!("? {title}: it is not known whether it was written: {why}"));
+                self.say(&format!("? {title}: result unknown: {why}"));
                 self.unknown.push(title);
                 self.written_objects.note(&step, false);
             }
@@ -305,7 +308,7 @@ impl Progress {
         if !is_service(&step) {
             return;
         }
-        // Those of earlier plans as well.
+        // Drop any entries for this service, including those from earlier plans.
         self.services.retain(|one| one.name != step.name);
         self.awaited.retain(|one| one.name != step.name);
         self.followed.retain(|one| *one.follow.name != *step.name);
@@ -316,7 +319,7 @@ impl Progress {
         }
     }
 
-    /// Looks at what is followed, and tells what changed.
+    /// Updates the tracked services from the store and prints any changes.
     pub fn look(&mut self) {
         if self.is_blind || self.waiting.detach {
             return;
@@ -332,25 +335,25 @@ impl Progress {
             let listed = listed.filter(|service| service.version >= step.version);
             let Some(service) = listed else { return false };
             let now: Value = serde_json::from_str(&service.spec).unwrap_or_default();
-            // In the version that was read back, any difference from the plan is the engine's doing.
+            // If the version is the one just written, any difference from the plan was made by the
+            // engine.
             let is_later = service.version > step.version;
             if matches!(step.target, Target::New(..)) && is_later && !is_intact(step, &now) {
                 replaced.push(step.name.clone());
             }
             step.target = Target::Service(service.id.clone());
-            // The plan does not know the ids of what was made for it: the engine's own word does.
+            // The plan lacks the IDs of newly created objects, so use the spec from the engine.
             step.before = Value::Null;
             step.after = now;
             true
         });
         for step in found.collect::<Vec<_>>() {
-            // Its first tasks may have failed before it was listed.
+            // Track from the time of sending, because tasks may fail before the service is listed.
             let mut follow = Follow::new(&step, self.sent.unwrap_or(now));
             follow.sent(step.version);
             if replaced.contains(&step.name) {
-                follow.phase = Phase::Failed(
-                    "somebody else has changed it since, or made another one with its name".into(),
-                );
+                follow.phase =
+                    Phase::Failed("the service was changed or replaced by another update".into());
             }
             self.followed.push(Followed { follow, told: VecDeque::new(), over: None });
             self.is_watched = false;
@@ -371,7 +374,8 @@ impl Progress {
             lines.extend(one.next_line().filter(|_| !self.waiting.quiet || one.follow.is_over()));
         }
         lines.iter().for_each(|line| self.say(line));
-        // Whatever else changes, those that are left may need it.
+        // Restart the timer whenever another service finishes, because the failing ones may depend
+        // on it.
         let open = || self.followed.iter().filter(|one| one.over.is_none());
         let is_alone = open().all(|one| one.follow.failing.is_some()) && self.awaited.is_empty();
         let known = self.alone.filter(|alone| alone.services == open().count());
@@ -384,7 +388,7 @@ impl Progress {
         });
     }
 
-    /// How it ended, once there is nothing more to wait for.
+    /// Returns the result, or `None` if there is still something to wait for.
     pub fn end(&self) -> Option<DeployEnd> {
         let written = self.written?;
         if self.is_outdated {
@@ -397,7 +401,7 @@ impl Progress {
         if self.waiting.detach {
             return Some(DeployEnd::Detached);
         }
-        // Once one has failed, those that only fail on are not waited for.
+        // Once a service has failed, don't wait for others whose tasks keep failing.
         let has_failed =
             self.followed.iter().any(|one| matches!(one.follow.phase, Phase::Failed(_)));
         let is_over = |one: &Followed| one.is_told() || has_failed && one.follow.only_fails();
@@ -427,33 +431,34 @@ impl Progress {
             let waits = self.followed.iter().filter(|one| !one.is_told());
             let mut names: Vec<String> = waits.map(|one| waits_for(&one.follow)).collect();
             names.extend(self.awaited.iter().map(|step| step.name.clone()));
-            let said = format!("not converged within {}: {}", exact(timeout), names.join(", "));
+            let said =
+                format!("timed out after {} waiting for {}", exact(timeout), names.join(", "));
             complain(&[said]);
             return Some(DeployEnd::Failed);
         }
         None
     }
 
-    /// Whether a step did not end as it should, so that the rest was not sent.
+    /// Returns true if a step failed or has an unknown result, which cancels the remaining steps.
     fn has_stopped(&self) -> bool {
         !self.failed.is_empty() || !self.unknown.is_empty()
     }
 
-    /// Notes that the first step is on its way.
+    /// Records the time at which the first step is sent.
     pub fn sent(&mut self) {
         self.sent = Some(self.now());
     }
 
-    /// Says what was written and what was not, when it ends before its time.
+    /// Reports which steps were applied and which were not, after a deploy stops early.
     pub fn left(&self) {
         let rest = self.steps.get(self.ended..).unwrap_or_default().iter().map(Step::title);
         let (mut not_sent, mut unknown) = (self.not_sent.clone(), self.unknown.clone());
         if self.sent.is_some() { &mut unknown } else { &mut not_sent }.extend(rest);
         let told = [
-            ("written", &self.done),
+            ("applied", &self.done),
             ("failed", &self.failed),
-            ("not written", &not_sent),
-            ("not known, look before you try again", &unknown),
+            ("not applied", &not_sent),
+            ("result unknown (check before you retry)", &unknown),
         ];
         let told = told.into_iter().filter(|(_, list)| !list.is_empty());
         let lines: Vec<String> =
@@ -462,7 +467,7 @@ impl Progress {
     }
 }
 
-/// Whether it only compares a secret with its file.
+/// Returns true if `step` only compares a secret with its file.
 fn is_check(step: &Step) -> bool {
     matches!(&step.target, Target::Object(StackObject::Secret, _)) && !step.after["Data"].is_null()
 }

@@ -1,4 +1,4 @@
-//! The end of a stack that was removed: its tasks.
+//! Waits for the tasks of a removed stack to stop.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::{
     text::count,
 };
 
-/// Between two looks.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// Waits until no task of a stack runs any more. Nobody hears of those on nodes that are down.
+/// Waits until all tasks of `stack` have stopped. Tasks on nodes that are down are reported
+/// instead, because their state is unknown.
 pub(super) async fn wait_for_tasks(cluster: &Wanted, stack: &str) -> Result<(), Fault> {
     let mut told = 0;
     loop {
@@ -25,12 +25,12 @@ pub(super) async fn wait_for_tasks(cluster: &Wanted, stack: &str) -> Result<(), 
         if ending == 0 {
             if unheard > 0 {
                 let tasks = count(unheard, "task is", "tasks are");
-                complain(&[format!("{tasks} on nodes that are down, and may still run there")]);
+                complain(&[format!("{tasks} on nodes that are down and may still be running")]);
             }
             return Ok(());
         }
         if ending != told {
-            print(&format!("  {}\n", count(ending, "task is ending", "tasks are ending")))?;
+            print(&format!("  {}\n", count(ending, "task is stopping", "tasks are stopping")))?;
             told = ending;
         }
         tokio::time::sleep(AGAIN).await;

@@ -1,16 +1,16 @@
-//! A plan for people.
+//! Formats a stack plan as human-readable text.
 
 use crate::{
     action::plan::{Severity, StackAction, StackChange, StackObject, StackPlan},
     text::clean,
 };
 
-/// Names of unchanged objects that are told.
+/// The maximum number of unchanged objects of each kind to list by name.
 const MOST_NAMES: usize = 12;
-/// Reasons for restarts that are told: all changes stand above them.
+/// The maximum number of restart reasons to list. The full list of changes is printed above them.
 const MOST_REASONS: usize = 3;
 
-/// The whole plan.
+/// Formats `plan` with its blockers, warnings, changes and notes.
 pub fn stack_plan_text(plan: &StackPlan) -> String {
     let mut out = format!("Stack {}: {}\n", clean(&plan.stack), plan.summary());
     for blocker in &plan.impossible {
@@ -57,7 +57,7 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
             }
             let plural = if more == 0 { "" } else { "s" };
             let words = match kind {
-                StackObject::Secret => "unchanged, as far as can be read",
+                StackObject::Secret => "unchanged (content not compared)",
                 _ => "unchanged",
             };
             out += &format!("= {}{plural} {words}: {}\n", kind.word(), clean(&names));
@@ -72,7 +72,7 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
     out
 }
 
-/// The first reasons, and the number of the others.
+/// Joins the first `MOST_REASONS` reasons and counts the rest.
 fn reasons(all: &[String]) -> String {
     let mut said = all[..all.len().min(MOST_REASONS)].join("; ");
     if all.len() > MOST_REASONS {

@@ -1,4 +1,4 @@
-//! Undoing a deploy that failed: as a whole, by a plan of its own, and checked afterwards.
+//! Rolls back a failed deploy as a whole, using a separate plan, and verifies the result.
 
 use std::{
     io::IsTerminal,
@@ -22,17 +22,16 @@ use crate::{
     text::{clean, quote},
 };
 
-/// Time to converge, whatever the deploy had.
+/// How long the rollback has to converge, regardless of the deploy's `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(15 * 60);
-/// A manager may list a network that is gone for so long.
+/// How long a manager may keep listing a network after its removal.
 const LISTED_ON: Duration = Duration::from_secs(10);
-/// Time for the Swarm to answer: one that has lost its leader elects another.
+/// How long to retry planning. A Swarm that has lost its leader needs time to elect a new one.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Undoes what a deploy has written: that is offered at a terminal, and done elsewhere if it was asked for. The
-/// exit code of the deploy, which has failed.
+/// Rolls back a failed deploy if `--rollback-on-failure` is set, or offers to if the session is
+/// interactive. Returns the exit code, which reports a failure even if the rollback succeeds.
 pub(super) async fn offer(deployer: Deployer<'_>, stack: &str) -> Result<u8, Fault> {
     let answers = deployer.answers;
     if !answers.go_back && (answers.yes || !std::io::stdin().is_terminal()) {
@@ -52,7 +51,7 @@ pub(super) async fn offer(deployer: Deployer<'_>, stack: &str) -> Result<u8, Fau
     let undone = undoing.progress.written_objects();
     let has_converged = match end {
         Ok(DeployEnd::Left(code)) => return Ok(code),
-        // It was declined, or can't be done: the deploy stands as it is told above.
+        // The rollback was declined or is impossible, so the result printed earlier still holds.
         Err(fault) if undone.is_empty() => return Err(fault),
         Err(fault) => {
             complain(&fault.lines);
@@ -61,41 +60,40 @@ pub(super) async fn offer(deployer: Deployer<'_>, stack: &str) -> Result<u8, Fau
         Ok(end) => matches!(end, DeployEnd::Converged | DeployEnd::Nothing),
     };
     complain(&[match left(cluster, written.clone(), undone).await {
-        Err(why) => format!("it is not known whether all is as it was before: {why}"),
+        Err(why) => format!("cannot verify the rollback: {why}"),
         Ok(left) if !left.is_empty() => {
-            format!("not all is as it was before: {}", left.join("; "))
+            format!("the rollback is incomplete: {}", left.join("; "))
         }
-        Ok(_) if has_converged => "all is as it was before".into(),
+        Ok(_) if has_converged => "the rollback is complete".into(),
         Ok(_) => {
-            "all specs are as they were before; not every service has converged, look at the lines above"
+            "all specs were restored, but some services did not converge. See the output above."
                 .into()
         }
     }]);
     Ok(FAILED)
 }
 
-/// The line before the plan of the way back, with the healthy services that it removes.
+/// Returns the heading of the rollback plan, which names any healthy services that it removes.
 ///
 /// # Errors
-/// The line in its place: where there was nothing before, those are no price for one that fails.
+/// Returns a message to print instead of rolling back if the deploy only created objects and some
+/// of its services are healthy. One failing service is no reason to remove the others.
 fn way_back(is_all_new: bool, healthy: &[&str], stack: &str) -> Result<String, String> {
     let names = clean(&healthy.join(", ")).into_owned();
     if healthy.is_empty() {
-        Ok("the way back to what was before:".into())
+        Ok("rollback plan:".into())
     } else if is_all_new {
         Err(format!(
-            "nothing is undone: that would remove healthy services ({names}); skep stack rm {} removes the whole \
-             stack",
+            "not rolling back, because that would remove healthy services ({names}). To remove the \
+             whole stack, run: skep stack rm {}",
             quote(stack)
         ))
     } else {
-        Ok(format!(
-            "the way back to what was before; it removes new services that are healthy ({names}):"
-        ))
+        Ok(format!("rollback plan (removes healthy new services: {names}):"))
     }
 }
 
-/// Plans the way back from what is written.
+/// Plans the rollback of the objects in `written`, retrying on errors for up to `PATIENCE`.
 async fn plan(cluster: &Wanted, stack: &str, written: &WrittenObjects) -> Result<StackPlan, Fault> {
     let begun = Instant::now();
     loop {
@@ -121,7 +119,7 @@ async fn try_plan(
     Ok(StackPlan::new(ClusterNo(0), &recording, &loaded.store))
 }
 
-/// Objects that are not as they were before, each with the reason.
+/// Returns a description of each object that the rollback did not restore.
 async fn left(
     cluster: &Wanted,
     mut written: WrittenObjects,
@@ -139,7 +137,7 @@ async fn left(
     }
 }
 
-/// Reads the objects, each as it is now.
+/// Reads the current state of each object in `written`.
 async fn read(engine: &Engine, written: &WrittenObjects) -> Vec<ReadObject> {
     let mut found = Vec::new();
     for target in written.targets() {
@@ -153,15 +151,15 @@ mod tests {
     use super::way_back;
 
     #[test]
-    fn healthy_services_are_not_removed_for_one_that_fails() {
+    fn rollback_of_new_stack_is_skipped_if_it_would_remove_healthy_services() {
         let healthy = ["shop_api", "shop_web"];
         let said = way_back(true, &healthy, "shop").unwrap_err();
-        assert!(said.contains("(shop_api, shop_web); skep stack rm shop"), "{said}");
-        let said = way_back(false, &healthy, "shop").unwrap();
         assert!(
-            said.contains("removes new services that are healthy (shop_api, shop_web)"),
+            said.contains("(shop_api, shop_web)") && said.ends_with("skep stack rm shop"),
             "{said}"
         );
-        assert_eq!(way_back(true, &[], "shop").unwrap(), "the way back to what was before:");
+        let said = way_back(false, &healthy, "shop").unwrap();
+        assert!(said.contains("removes healthy new services: shop_api, shop_web"), "{said}");
+        assert_eq!(way_back(true, &[], "shop").unwrap(), "rollback plan:");
     }
 }
