@@ -1,4 +1,4 @@
-//! Going back to a spec that a service had: the engine's own rollback, or one that skep remembers.
+//! Rolls back to an earlier spec, using either the engine's rollback or a spec that skep stored.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use crate::{
 };
 
 impl Workspace<'_> {
-    /// Rolls the selected services back. One may go further back than the engine does by itself.
+    /// Rolls back the selected stack or services. A single service can be rolled back further than
+    /// the engine's previous spec.
     pub(in crate::ui) fn roll_back(&mut self) {
         if let [Subject::Stack(name)] = self.below().chosen().as_slice()
             && !name.is_empty()
@@ -28,13 +29,13 @@ impl Workspace<'_> {
         }
     }
 
-    /// Reads the specs that a service had, and then shows the way back, or the choice.
+    /// Requests a service's spec history, which leads to a rollback plan or a list of versions.
     pub(in crate::ui) fn roll_back_one(&mut self, id: ServiceId) {
         let token = self.read_past(&self.cluster.service_name(&id));
         self.cluster.command(Command::Versions(token, id));
     }
 
-    /// Finds the earlier deploys of a stack, and then offers them.
+    /// Requests a stack's earlier deploys, which are then listed for the user to choose from.
     fn roll_back_stack(&mut self, name: &str) {
         let token = self.read_past(&format!("stack {name}"));
         let services = self.cluster.model.live().services_of(name);
@@ -49,7 +50,7 @@ impl Workspace<'_> {
         token
     }
 
-    /// Whether this is the past that is waited for; it is no more then.
+    /// Clears the pending history request and returns true if `token` identifies it.
     fn has_read_past(&mut self, token: Token) -> bool {
         if self.cluster.operations.pending.take_if(|(asked, _)| *asked == token).is_none() {
             return false;
@@ -61,7 +62,7 @@ impl Workspace<'_> {
         true
     }
 
-    /// The earlier deploys of a stack were found, or not.
+    /// Handles the response to a request for a stack's earlier deploys.
     pub(in crate::ui) fn past_deploys(
         &mut self,
         token: Token,
@@ -72,7 +73,7 @@ impl Workspace<'_> {
         }
         match read {
             Ok(deploys) if deploys.is_empty() => {
-                self.cluster.say("skep knows no earlier deploy with other specs of these services");
+                self.cluster.say("no earlier deploy with different service specs is on record");
             }
             Ok(deploys) => {
                 let listed = VersionsBox::of_stack(deploys, self.cluster.model.live());
@@ -82,7 +83,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// The specs that a service had were read, or not.
+    /// Handles the response to a request for a service's spec history.
     pub(in crate::ui) fn past_specs(&mut self, token: Token, read: Result<Box<PastSpecs>, String>) {
         if !self.has_read_past(token) {
             return;
@@ -96,7 +97,7 @@ impl Workspace<'_> {
         if ways.iter().all(|way| way.change == Change::Rollback) {
             if own.is_empty() {
                 let known =
-                    past.missing.unwrap_or_else(|| "skep has seen no other spec of it".into());
+                    past.missing.unwrap_or_else(|| "skep has no earlier spec on record".into());
                 return self.cluster.say(format!("{}; {known}", refusals(&own.refused)));
             }
             return self.open_plan(own, None);

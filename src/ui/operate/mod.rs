@@ -1,23 +1,23 @@
-//! Actions that write, from a key to the request.
+//! Actions that change the cluster, from the key press to the API request.
 //!
-//! The line, with its files in the order in which they are read:
+//! An action passes through these modules, in order:
 //!
-//! 1. [`terminal::event_loop`](crate::ui::terminal::event_loop): a key comes in; at the end of each turn effects go out,
-//!    commands over the channel of [`Sessions`](crate::session::Sessions).
-//! 2. [`app`](crate::ui::app): [`App::update`](crate::ui::App::update) lends the cluster that is shown.
-//! 3. [`input::dispatch`](crate::ui::input::dispatch): the key is the top popup's, or an action's.
-//! 4. This file: the objects that are meant, the question, the documents to plan with, the plan, and the
-//!    command to carry it out.
-//! 5. [`popup::ask`](crate::ui::popup::ask): the value is typed.
-//! 6. `session::actor::commands`: the cluster's session takes the command.
-//! 7. `session::operations`: reads the documents; carries the approved plan out.
-//! 8. [`app::session_events`](crate::ui::app::session_events): the answers come back.
-//! 9. [`popup::plan`](crate::ui::popup::plan): the plan is shown, and approved or not.
-//! 10. [`action::execute`](crate::action::execute): one write a step, never twice.
-//! 11. `engine::writes`: the requests.
+//! 1. [`terminal::event_loop`](crate::ui::terminal::event_loop) receives the key. At the end of
+//!    each iteration it runs effects and sends commands to [`Sessions`](crate::session::Sessions).
+//! 2. [`app`](crate::ui::app): [`App::update`](crate::ui::App::update) borrows the active cluster.
+//! 3. [`input::dispatch`](crate::ui::input::dispatch) routes the key to the top popup or an action.
+//! 4. This module selects the targets, opens the prompt, requests the documents, builds the plan
+//!    and sends the command that applies it.
+//! 5. [`popup::ask`](crate::ui::popup::ask) prompts for a value.
+//! 6. `session::actor::commands` receives the command in the cluster's session.
+//! 7. `session::operations` reads the documents, and later applies the approved plan.
+//! 8. [`app::session_events`](crate::ui::app::session_events) handles the responses.
+//! 9. [`popup::plan`](crate::ui::popup::plan) shows the plan and asks for confirmation.
+//! 10. [`action::execute`](crate::action::execute) sends one write per step and never repeats it.
+//! 11. `engine::writes` makes the API requests.
 //!
-//! Beside the line: [`crate::action::plan`] makes the plan of the documents, [`outcome`] takes what came of the
-//! requests, [`progress`] shows it.
+//! In addition, [`crate::action::plan`] builds plans from documents, [`outcome`] handles the
+//! results of the requests, and [`progress`] displays them.
 
 pub(in crate::ui) mod go_back;
 pub(in crate::ui) mod outcome;
@@ -54,12 +54,12 @@ use crate::{
 };
 
 impl Workspace<'_> {
-    /// The services that an action is for.
+    /// Returns the services that an action applies to.
     pub(in crate::ui) fn targets(&self) -> Vec<ServiceId> {
         self.below().targets()
     }
 
-    /// The nodes that an action is for.
+    /// Returns the nodes that an action applies to.
     fn node_targets(&self) -> Vec<Target> {
         let node = |subject| match subject {
             Subject::Node(id) => Some(Target::from(id)),
@@ -135,18 +135,18 @@ impl Workspace<'_> {
         if weakens && targets.len() > 1 {
             return self
                 .cluster
-                .say("one node at a time: each changes how many failures the managers tolerate");
+                .say("Select a single node. Each one affects the managers' fault tolerance.");
         }
         let names = self.cluster.names_of_targets(&targets);
         self.read_and_plan(targets, &names, Change::Node(change));
     }
 
-    /// Asks for the labels of the node under the cursor.
+    /// Prompts for the labels of the selected node.
     pub(in crate::ui) fn ask_labels(&mut self) {
         match self.node_targets().as_slice() {
             [Target::Node(id)] => self.ask_labels_of(id),
             [] => self.cluster.say("no node is selected"),
-            _ => self.cluster.say("labels are edited one node at a time: Esc clears the marks"),
+            _ => self.cluster.say("Select a single node to edit labels. Esc clears the marks."),
         }
     }
 
@@ -158,7 +158,7 @@ impl Workspace<'_> {
             asking: Asking::Labels,
             targets: vec![id.clone().into()],
             title,
-            // To be changed, not replaced.
+            // Typing should edit the existing labels instead of replacing them.
             input: LineEditor::with(&labels),
             shown: labels,
             error: None,
@@ -173,9 +173,9 @@ impl Workspace<'_> {
             [] => self.cluster.say("no service is selected"),
             _ if matches!(self.below().subject(), Some(Subject::Stack(_))) => {
                 self.cluster
-                    .say("specs are edited one service at a time: Enter lists those of the stack");
+                    .say("Select a single service to edit. Enter lists the stack's services.");
             }
-            _ => self.cluster.say("specs are edited one service at a time: Esc clears the marks"),
+            _ => self.cluster.say("Select a single service to edit. Esc clears the marks."),
         }
     }
 }
@@ -217,7 +217,7 @@ impl Operate for Workspace<'_> {
         self.popups.push(Popup::Plan(PlanBox::new(plan, notice)));
     }
 
-    /// Sends an approved plan and follows each of its services.
+    /// Sends an approved plan and tracks each of its steps.
     fn carry_out(&mut self, approved: Approved) {
         let targets = approved.plan().steps.iter().map(|step| &step.target);
         if let Some(why) = self.cluster.is_deploying(targets) {
@@ -266,13 +266,13 @@ impl Operate for Workspace<'_> {
 }
 
 impl Workspace<'_> {
-    /// The documents that were asked for are read, or not.
+    /// Handles the response to a request for documents.
     pub(in crate::ui) fn documents(&mut self, token: Token, result: Result<Vec<Document>, String>) {
         let Some((_, pending)) = self.cluster.operations.pending.take_if(|(t, _)| *t == token)
         else {
             return;
         };
-        // What waited for it: the input stays below the plan, so that Esc goes back to it.
+        // Close the waiting popup. A prompt stays open below the plan so that Esc returns to it.
         if matches!(self.popups.last(), Some(Popup::Waiting(Waiting { token: t, .. })) if *t == token)
         {
             self.popups.pop();
@@ -287,7 +287,7 @@ impl Workspace<'_> {
                     self.cluster.say_until_key(error);
                 }
             }
-            // It asks for more than documents.
+            // A rollback needs more than documents and has its own response handlers.
             (Ok(_), Pending::GoBack) => {}
             (Ok(documents), Pending::Plan(change)) => {
                 let plan = self.cluster.plan(&documents, &change);
@@ -303,7 +303,7 @@ impl Workspace<'_> {
 }
 
 impl Cluster {
-    /// One action an object is followed: the newest.
+    /// Starts tracking an action, replacing any earlier action on the same object.
     fn follow(&mut self, mut follow: Follow) {
         let follows = &mut self.operations.follows;
         if let Some(at) = follows.iter().position(|f| f.target == follow.target) {
@@ -312,7 +312,7 @@ impl Cluster {
         follows.push(follow);
     }
 
-    /// Follows careful rollouts that are under way and that nobody began here.
+    /// Starts tracking canary rollouts in progress that were not started in this session.
     pub(in crate::ui) fn find_rollouts(&mut self) {
         let store = self.model.live();
         let revision = store.revision_of(Kind::Services);
@@ -334,11 +334,11 @@ impl Cluster {
         }
     }
 
-    /// The plan as it would be made now, if that tells of more harm than the one that was read.
+    /// Rebuilds the plan `read` from the current state. Returns the new plan only if it is riskier.
     pub(in crate::ui) fn plan_by_now(&self, read: &Plan) -> Option<Plan> {
         let (documents, change) = read.parts()?;
         let mut now = self.plan(documents, change);
-        // Those were not read again.
+        // Skipped objects were not read again, so carry over their original reasons.
         let earlier = |why: &String| match why.ends_with(EARLIER) {
             true => why.clone(),
             false => format!("{why}{EARLIER}"),
@@ -362,13 +362,13 @@ impl Cluster {
     }
 }
 
-/// Said of what was left out of the plan before this one.
-const EARLIER: &str = ", when this was first planned";
+/// The suffix for skip reasons that are carried over from an earlier plan.
+const EARLIER: &str = " (when first planned)";
 
-/// Refusals that are told whole; of more the number.
+/// The maximum number of reasons to show in full. The rest are counted.
 const REFUSALS: usize = 2;
 
-/// Why nothing is to be done, in a line.
+/// Joins the reasons why objects were skipped into one line.
 pub(in crate::ui) fn refusals(all: &[String]) -> String {
     let mut said = all[..all.len().min(REFUSALS)].join("; ");
     if all.len() > REFUSALS {

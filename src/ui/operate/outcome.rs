@@ -1,4 +1,4 @@
-//! The outcome of a write, and reading back where it is unknown.
+//! Handles the outcomes of writes, and reads objects back when an outcome is unknown.
 
 use crate::{
     action::{
@@ -14,11 +14,11 @@ use crate::{
     },
 };
 
-/// A write's outcome is read back at most so often.
+/// The minimum interval between attempts to read back an object.
 const BETWEEN_READS: std::time::Duration = std::time::Duration::from_secs(1);
 
 impl Cluster {
-    /// Asks what became of writes that were under way when the link was lost.
+    /// Reads back the targets of writes that were in flight when the connection was lost.
     pub(in crate::ui) fn read_back(&mut self) {
         let now = self.now.shifted(self.link.skew);
         let unknown: Vec<Target> = self
@@ -50,12 +50,15 @@ impl Cluster {
         }
     }
 
-    /// Adds an action to the timeline once its outcome is told: one that was refused has changed nothing.
+    /// Adds an action to the timeline. This waits for the outcome, because a rejected action
+    /// changes nothing.
     pub(in crate::ui) fn note_outcome(&mut self, begun: Timestamp, step: &Step, outcome: &Outcome) {
         let came_to = match outcome {
             Outcome::Taken { .. } => String::new(),
-            Outcome::Refused(why) | Outcome::Outdated(why) => format!(" (refused: {})", brief(why)),
-            Outcome::Conflict(_) => " (not sent: changed by someone else)".into(),
+            Outcome::Refused(why) | Outcome::Outdated(why) => {
+                format!(" (rejected: {})", brief(why))
+            }
+            Outcome::Conflict(_) => " (not sent: changed by another update)".into(),
             Outcome::Unknown(_) => " (outcome unknown)".into(),
         };
         let object = (step.target.subject(), &*step.name);
@@ -70,9 +73,9 @@ impl Cluster {
             .rposition(|f| f.target == *target && f.phase == Phase::Sending)
     }
 
-    /// Shown at once, and beside the action for as long as that is shown.
+    /// Reports that a write is missing from the audit file, both as a toast and next to the action.
     pub(in crate::ui) fn unrecorded(&mut self, target: &Target, why: &str) {
-        let said = format!("not in the audit file: {why}");
+        let said = format!("not recorded in the audit file: {why}");
         let operations = &mut self.operations;
         if let Some(one) = operations.stacks.iter_mut().find(|one| one.follow.expects(target)) {
             one.follow.unrecorded = Some(said.clone());
@@ -84,7 +87,7 @@ impl Cluster {
 }
 
 impl Workspace<'_> {
-    /// A step of a plan has ended.
+    /// Handles the outcome of one step of a plan.
     pub(in crate::ui) fn outcome(&mut self, target: &Target, outcome: Outcome) {
         let Some(at) = self.cluster.sending(target) else {
             return self.stack_outcome(target, outcome);
@@ -104,7 +107,7 @@ impl Workspace<'_> {
             }
             Outcome::Unknown(why) => {
                 self.cluster.operations.follows[at].phase = Phase::unknown(why);
-                // The link may have come back before the write was given up.
+                // The connection may have been restored before the write timed out.
                 if matches!(self.cluster.link.state, LinkState::Live { .. }) {
                     self.cluster.read_back();
                 }
@@ -114,7 +117,7 @@ impl Workspace<'_> {
                 let change = follow.step().change_again(&document);
                 let plan = self.cluster.plan(std::slice::from_ref(&document), &change);
                 let notice = format!(
-                    "{} was changed by someone else in the meantime, and is left as it is. The new plan:",
+                    "{} has changed since it was read, so nothing was applied. New plan:",
                     follow.name
                 );
                 if plan.is_empty() {
@@ -123,7 +126,8 @@ impl Workspace<'_> {
                         super::refusals(&plan.refused)
                     ));
                 } else {
-                    // Whoever wants to correct the edit types it once.
+                    // Reopen the editor below the plan so that the user does not have to retype
+                    // the edit.
                     if let Change::Spec(edited) = change {
                         let editor = Editor::resume(*document, *edited);
                         self.popups.push(Popup::Editor(Box::new(editor)));

@@ -1,4 +1,4 @@
-//! The demotion of the manager that skep is connected to.
+//! Handles demoting the manager that skep is connected to.
 
 use crate::{
     action::plan::{Plan, Risk},
@@ -7,23 +7,23 @@ use crate::{
     ui::app::{cluster::Cluster, link::LinkState},
 };
 
-/// Whether a manager can take over.
+/// Returns true if skep can fail over to `manager`.
 fn is_ready(manager: &&ManagerLine) -> bool {
     matches!(manager.reach, Reach::Ready { .. } | Reach::InUse { .. })
 }
 
 impl Cluster {
-    /// The node of the manager in use, or of the one that was used last.
+    /// Returns the node ID of the current or most recently used manager.
     fn own_manager(&self) -> &str {
         &self.model.live().info().manager_id
     }
 
-    /// The managers given that are not on this node.
+    /// Returns the configured managers other than `node`.
     fn managers_but(&self, node: &str) -> impl Iterator<Item = &ManagerLine> {
         self.link.managers.iter().filter(move |one| one.node.as_deref() != Some(node))
     }
 
-    /// Says how skep goes on if the plan makes a worker of the manager that it is connected to.
+    /// Adds a warning about the connection if `plan` demotes the manager that skep is connected to.
     pub(in crate::ui) fn warn_of_own_manager(&self, plan: &mut Plan) {
         let own = self.own_manager();
         let is_own = |id: Option<&NodeId>| id.is_some_and(|id| id.as_str() == own);
@@ -48,7 +48,8 @@ impl Cluster {
         plan.warn(risk);
     }
 
-    /// The manager that skep used, if its node says that it is a worker now and no other manager can be used.
+    /// Returns the last used manager if it now reports being a worker and no other one is
+    /// available.
     pub(in crate::ui) fn lost_to_demotion(&self) -> Option<NodeId> {
         let own = self.own_manager();
         let mut managers = self.link.managers.iter();

@@ -1,4 +1,4 @@
-//! Actions under way, in a corner that does not take the keyboard.
+//! The Actions panel, which shows the progress of actions without taking keyboard focus.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -29,12 +29,12 @@ use crate::{
     },
 };
 
-/// They take so much of the screen at most.
+/// The panel takes at most 1/N of the screen's height.
 const MOST: u16 = 3;
-/// Lines of one explanation.
+/// The maximum number of lines per detail message.
 const MOST_LINES: usize = 4;
 
-/// Rows they take.
+/// Returns the height of the panel, or 0 if it is empty.
 pub(in crate::ui) fn height(cluster: &Cluster, body: Rect) -> u16 {
     match lines(cluster, body).len() as u16 {
         0 => 0,
@@ -42,14 +42,14 @@ pub(in crate::ui) fn height(cluster: &Cluster, body: Rect) -> u16 {
     }
 }
 
-/// Said of the demotion of the only manager that skep could use.
-const DEMOTED: &str = "skep was connected to it and reaches no other manager: it can't see what became of the Swarm since";
+/// Shown after demoting the only manager that skep could use.
+const DEMOTED: &str = "skep was connected to this node and can't reach another manager. The Swarm's current state is unknown.";
 
 fn highest(body: Rect) -> u16 {
     (body.height / MOST).max(3)
 }
 
-/// Columns for their text.
+/// Returns the width available for text inside the panel.
 fn columns(body: Rect) -> usize {
     body.width.saturating_sub(4).into()
 }
@@ -59,14 +59,14 @@ fn lines(cluster: &Cluster, body: Rect) -> Vec<Line<'static>> {
     cards(cluster, room.0, MOST_LINES, |stack| stack_card::lines(cluster, stack, room))
 }
 
-/// All that they say, for a page.
+/// Returns the panel's content without truncation, for the Actions page.
 fn whole(cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
     let whole = |stack: &_| stack_card::lines_with(cluster, stack, width, usize::MAX);
     cards(cluster, width, usize::MAX, whole)
 }
 
-/// Those under way matter most when there is no room for all, and then the newest. An explanation takes at most so
-/// many lines.
+/// Returns the lines of all actions, with each detail message limited to `most` lines. Unfinished
+/// actions come first, newest first, so that they stay visible when space is short.
 fn cards(
     cluster: &Cluster,
     width: usize,
@@ -95,7 +95,7 @@ pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, body: Rect) {
     let stack = cluster.operations.stack_to_undo().map(|one| &*one.follow.stack);
     let careful = cluster.operations.careful_stack(cluster.model.live());
     let careful = careful.as_ref().map(|(one, _)| &*one.follow.stack);
-    // Of several stacks it is told for which one a key is.
+    // With several stacks, each key hint names the stack that it applies to.
     let named = |words: &str, stack: Option<&str>| match stack {
         Some(stack) if cluster.operations.stacks.len() > 1 => {
             format!("{words}: {}", text::clean(stack))
@@ -113,9 +113,9 @@ pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, body: Rect) {
     let rows = usize::from(height.saturating_sub(2));
     let is_cut = whole(cluster, columns(body)).len() > lines.len().min(rows);
     for (act, words, is_so) in [
-        (Act::Actions, "read all".to_owned(), is_cut),
+        (Act::Actions, "show all".to_owned(), is_cut),
         (Act::FailedLog, "log".to_owned(), cluster.telling_task().is_some()),
-        (Act::FailedRollback, named("undo the deploy", stack), stack.is_some() && may_write),
+        (Act::FailedRollback, named("roll back deploy", stack), stack.is_some() && may_write),
         (
             Act::FailedRollback,
             "roll back".to_owned(),
@@ -124,7 +124,7 @@ pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, body: Rect) {
         (
             Act::FailedRollback,
             removed.map_or(String::new(), |one| {
-                format!("create {} again", text::name(&text::clean(&one.name), 20))
+                format!("recreate {}", text::name(&text::clean(&one.name), 20))
             }),
             may_write && stack.is_none() && cluster.way_back().is_none() && removed.is_some(),
         ),
@@ -139,7 +139,7 @@ pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, body: Rect) {
             continue;
         };
         let words = format!(" {words} ");
-        // One that does not fit whole is left out.
+        // Omit a hint that does not fit completely.
         let Some(rest) = room.checked_sub(text::width(&key) + text::width(&words)) else {
             continue;
         };
@@ -166,13 +166,11 @@ fn one(cluster: &Cluster, follow: &Follow, width: usize, most: usize) -> Vec<Lin
         Phase::Converging if follow.stuck.is_some() => ("!", Slot::Critical, "stuck".into()),
         Phase::Converging if follow.rolling_back => ("◐", Slot::Warn, "rolling back".into()),
         Phase::Converging => ("◐", Slot::Busy, "converging".into()),
-        Phase::Verifying(left) => (
-            "◑",
-            Slot::Busy,
-            format!("runs, watching {} more", span(*left + Duration::from_secs(1))),
-        ),
+        Phase::Verifying(left) => {
+            ("◑", Slot::Busy, format!("verifying, {} left", span(*left + Duration::from_secs(1))))
+        }
         Phase::Done => ("✓", Slot::Ok, done(follow).into()),
-        Phase::Failed(_) if follow.is_overwritten => ("!", Slot::Warn, "changed since".into()),
+        Phase::Failed(_) if follow.is_overwritten => ("!", Slot::Warn, "superseded".into()),
         Phase::Failed(_) => ("✗", Slot::Critical, "failed".into()),
         Phase::Unknown { .. } => ("?", Slot::Critical, "outcome unknown".into()),
     };
@@ -180,7 +178,7 @@ fn one(cluster: &Cluster, follow: &Follow, width: usize, most: usize) -> Vec<Lin
     let next = follow.careful.as_ref().filter(|_| follow.phase == Phase::Converging);
     let tail = match follow.phase {
         _ if next.is_some() => next.map_or(said, |careful| next_step(cluster, careful.next)),
-        // One time is enough.
+        // The status already has a countdown, so omit the elapsed time.
         Phase::Verifying(_) => said,
         _ if follow.is_over() => said,
         _ => format!("{said} {age}"),
@@ -209,7 +207,7 @@ fn one(cluster: &Cluster, follow: &Follow, width: usize, most: usize) -> Vec<Lin
             explain(why, Slot::Critical);
         }
         Phase::Unknown { why, unchanged: Some(_) } => {
-            explain(&format!("not carried out so far ({why})"), Slot::Critical);
+            explain(&format!("not applied yet ({why})"), Slot::Critical);
         }
         _ => {}
     }
@@ -240,25 +238,25 @@ fn one(cluster: &Cluster, follow: &Follow, width: usize, most: usize) -> Vec<Lin
     lines
 }
 
-/// The next step of a careful rollout, with its time.
+/// Describes the next step of a canary rollout and when it happens.
 pub(super) fn next_step(cluster: &Cluster, next: Next) -> String {
     let now = cluster.now.shifted(cluster.link.skew);
     match next {
         Next::Replacing => "replacing a task".into(),
         Next::At(at) if at <= now => "next task now".into(),
         Next::At(at) => format!("next task in {}", exact_seconds(now.age(at))),
-        Next::Soon => "next task soon: the leader is lost".into(),
-        Next::Last(until) if until <= now => "all new, about to end".into(),
-        Next::Last(until) => format!("all new, watched {} more", exact_seconds(now.age(until))),
+        Next::Soon => "next task soon (leader lost)".into(),
+        Next::Last(until) if until <= now => "all updated, finishing".into(),
+        Next::Last(until) => format!("all updated, done in {}", exact_seconds(now.age(until))),
     }
 }
 
-/// `4m12s`: a countdown tells each second.
+/// Formats a countdown in whole seconds, such as `4m12s`.
 fn exact_seconds(left: Duration) -> String {
     exact(Duration::from_secs(left.as_secs()))
 }
 
-/// The newest task of a careful rollout beside the old ones.
+/// Compares the newest task of a canary rollout with the old tasks.
 pub(super) fn beside(cluster: &Cluster, careful: &Careful) -> String {
     let (store, now) = (cluster.model.live(), cluster.now.shifted(cluster.link.skew));
     let failures = |n: usize| match n {
@@ -283,24 +281,25 @@ pub(super) fn beside(cluster: &Cluster, careful: &Careful) -> String {
     format!("{new}{}{old}{none}", failures(of_new))
 }
 
-/// A node is drained, whatever became of the services whose tasks were there.
+/// Returns the status of a finished action. A node counts as drained regardless of what happened to
+/// the services that had tasks on it.
 fn done(follow: &Follow) -> &'static str {
     match &follow.change {
         Change::Node(NodeChange::Availability(Availability::Drain)) => "drained",
         Change::Node(NodeChange::Role(Role::Worker)) => "demoted",
         Change::Remove | Change::Node(NodeChange::Remove) => "removed",
-        _ if follow.ran => "ran, exit 0",
+        _ if follow.ran => "completed",
         _ => "converged",
     }
 }
 
-/// A cell a slot, or one bar for many.
+/// Returns the progress line: one cell per slot, or a single bar if there are many slots.
 fn slots(cluster: &Cluster, follow: &Follow, width: usize) -> Line<'static> {
-    // Those of before serve on while an update replaces them.
+    // Old tasks keep running while an update replaces them.
     let figures = if follow.is_undone() {
-        format!("  {}/{} of the old spec ", follow.done, follow.total)
+        format!("  {}/{} on the old spec ", follow.done, follow.total)
     } else if follow.running > follow.done && !follow.ran {
-        format!("  {}/{} new, {} run ", follow.done, follow.total, follow.running)
+        format!("  {}/{} new, {} running ", follow.done, follow.total, follow.running)
     } else {
         format!("  {}/{} ", follow.done, follow.total)
     };
@@ -325,9 +324,9 @@ fn slots(cluster: &Cluster, follow: &Follow, width: usize) -> Line<'static> {
         follow.bars.iter().find(|b| b.state.number() < TaskState::Running.number())
     {
         let said = match slowest.label.as_str() {
-            // They have one of the old spec, which runs until it is replaced.
+            // The slot still has an old task, which runs until it is replaced.
             "" if follow.careful.is_some() || follow.running > follow.done => String::new(),
-            "" => "one has no task yet".to_owned(),
+            "" => "a slot has no task yet".to_owned(),
             label => text::clean(&format!("{label}: {}", slowest.state)).into_owned(),
         };
         spans.push(Span::styled(said, cluster.style(Slot::Dim)));
@@ -335,8 +334,9 @@ fn slots(cluster: &Cluster, follow: &Follow, width: usize) -> Line<'static> {
     Line::from(spans)
 }
 
-/// The change that undoes a failed action: the engine's own rollback, unless somebody else has written since. Then
-/// that would undo theirs, and leave this one.
+/// Returns the change that reverts a failed action. This is the engine's rollback unless the
+/// service has been updated again, in which case that rollback would revert the later update
+/// instead.
 fn undoing(follow: &Follow, service: &Service) -> Change {
     let step = follow.step();
     let previous = service.previous.as_deref().map(serde_json::from_str::<Value>);
@@ -348,7 +348,7 @@ fn undoing(follow: &Follow, service: &Service) -> Change {
 }
 
 impl Cluster {
-    /// The task whose log tells most of an action, with its service.
+    /// Returns the task whose log best explains the most recent action, with its service.
     pub(in crate::ui) fn telling_task(&self) -> Option<(ServiceId, TaskId)> {
         let telling = self.operations.all().filter_map(|f| {
             Some((f.begun, (f.target.service()?.clone(), f.telling_task()?.clone())))
@@ -356,7 +356,7 @@ impl Cluster {
         telling.max_by_key(|(begun, _)| *begun).map(|(_, task)| task)
     }
 
-    /// The way back from a failed action or a careful rollout.
+    /// Returns the change that rolls back the most recent failed action or canary rollout.
     pub(in crate::ui) fn way_back(&self) -> Option<(ServiceId, Change)> {
         self.operations.follows.iter().rev().filter(|f| f.can_be_undone()).find_map(|f| {
             let service = self.model.live().service(f.target.service()?)?;
@@ -366,7 +366,7 @@ impl Cluster {
         })
     }
 
-    /// The change that restores the update policy which a careful rollout has replaced.
+    /// Returns the change that restores an update policy that a canary rollout replaced.
     pub(in crate::ui) fn old_policy(&self) -> Option<(ServiceId, Change)> {
         self.operations.follows.iter().rev().find_map(|f| {
             let policy = f.old_policy(self.model.live())?;
@@ -376,24 +376,25 @@ impl Cluster {
 }
 
 impl Cluster {
-    /// The effect of restoring an update policy, if a careful rollout has replaced one.
+    /// Returns the label for the key that restores update policies, if a canary rollout replaced
+    /// any.
     pub(in crate::ui) fn policy_words(&self) -> Option<&'static str> {
         if let Some((one, _)) = self.operations.careful_stack(self.model.live()) {
             let is_over = one.follow.is_over();
-            return Some(if is_over { "restore its policies" } else { "go on at full speed" });
+            return Some(if is_over { "restore policies" } else { "promote canary" });
         }
         self.old_policy().map(|(_, change)| match change {
-            Change::GoOn(_) => "go on at full speed",
-            _ => "restore its policy",
+            Change::GoOn(_) => "promote canary",
+            _ => "restore policy",
         })
     }
 }
 
 impl Workspace<'_> {
-    /// Opens the page with all that the actions say.
+    /// Opens a page with the full details of all actions.
     pub(in crate::ui) fn open_actions(&mut self) {
         if self.cluster.operations.is_empty() {
-            return self.cluster.say("no action is under way");
+            return self.cluster.say("no actions are in progress");
         }
         self.popups.push(Popup::Page(Page::new("Actions".into(), PageKind::Live(whole))));
     }
@@ -401,7 +402,7 @@ impl Workspace<'_> {
     pub(in crate::ui) fn failed_log(&mut self) {
         match self.cluster.telling_task() {
             Some((service, task)) => {
-                // Among the lines of the others, at its end.
+                // Open the whole service's log, positioned at the task's last line.
                 let name = self.cluster.service_name(&service);
                 self.follow_log(LogSource::Services(vec![service]), name);
                 if let Some(log) = &mut self.screens.logs.log {
@@ -429,7 +430,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Plans to put back the update policy from before a careful rollout.
+    /// Plans to restore the update policy from before a canary rollout.
     pub(in crate::ui) fn restore_policy(&mut self) {
         let store = self.cluster.model.live();
         if let Some((one, policies)) = self.cluster.operations.careful_stack(store) {
@@ -439,14 +440,14 @@ impl Workspace<'_> {
         }
         match self.cluster.old_policy() {
             Some((service, change)) => self.plan_change(vec![service], change),
-            None => self.cluster.say("no careful rollout has left its policy"),
+            None => self.cluster.say("no canary to promote or update policy to restore"),
         }
     }
 
     pub(in crate::ui) fn dismiss(&mut self) {
         if let Some(stack) = self.cluster.operations.failed_stack() {
             let said = format!(
-                "the failed deploy of {stack} can't be undone as a whole any more; r on the stack goes back"
+                "Dismissed the failed deploy of {stack}. To roll back, press r on the stack."
             );
             self.cluster.say_until_key(said);
         }

@@ -1,4 +1,4 @@
-//! The incident report: the logs of what is wrong are read first, for a short while, then it is written.
+//! Writes the incident report, after waiting briefly for the logs of the affected tasks.
 
 use std::path::PathBuf;
 
@@ -15,12 +15,12 @@ use crate::{
 };
 
 const SECOND: i64 = 1_000_000_000;
-/// Time that it covers.
+/// The period that a report covers.
 const HOUR: i64 = 3_600 * SECOND;
-/// The logs may take so long.
+/// How long to wait for the logs.
 const PATIENCE: i64 = 5 * SECOND;
 
-/// A report whose logs are being read.
+/// A report that is waiting for logs.
 #[derive(Debug)]
 pub(in crate::ui) struct PendingReport {
     missing: Vec<TaskId>,
@@ -29,10 +29,10 @@ pub(in crate::ui) struct PendingReport {
 }
 
 impl Cluster {
-    /// Writes the incident report to a new file, once the logs of what is wrong are read.
+    /// Requests the logs of the affected tasks, then writes the incident report to a new file.
     pub(in crate::ui) fn report(&mut self) {
         if self.operations.report.is_some() {
-            return self.say("a report is being written already");
+            return self.say("a report is already being written");
         }
         let store = &self.model.store;
         let mut ends = LogEnds::new();
@@ -45,7 +45,9 @@ impl Cluster {
             None => true,
         });
         if !self.is_live() {
-            ends.extend(missing.drain(..).map(|task| (task, Err("no manager answers".into()))));
+            ends.extend(
+                missing.drain(..).map(|task| (task, Err("no manager is reachable".into()))),
+            );
         }
         for task in &missing {
             self.command(Command::LastLines(task.clone()));
@@ -58,7 +60,7 @@ impl Cluster {
         self.write_report();
     }
 
-    /// The last lines of a task came.
+    /// Adds the last log lines of `task` to the pending report.
     pub(in crate::ui) fn take_log_end(
         &mut self,
         task: &TaskId,
@@ -78,7 +80,7 @@ impl Cluster {
         self.write_report();
     }
 
-    /// Writes the report that waits, if it waits for nothing more, or has waited for long enough.
+    /// Writes the pending report if all logs have arrived or the deadline has passed.
     pub(in crate::ui) fn write_report(&mut self) {
         let now = self.now;
         let Some(mut report) = self
@@ -89,16 +91,16 @@ impl Cluster {
             return;
         };
         for task in report.missing.drain(..) {
-            report.ends.insert(task, Err("not read within 5s".into()));
+            report.ends.insert(task, Err("timed out after 5s".into()));
         }
         let link = match &self.link.state {
             LinkState::Live { .. } if self.is_live() => None,
             LinkState::Lost { .. } => self.why_lost().map(|why| format!("lost: {why}")),
-            _ => Some("silent: what follows may be old".into()),
+            _ => Some("not responding: this report may be out of date".into()),
         };
         let now = self.model.now;
         let endpoint = self.link.through.clone().unwrap_or_default();
-        // A report is read later: nothing is new there.
+        // The report is read later, so rank the problems without favoring new ones.
         let mut problems = self.problems().to_vec();
         rank(&mut problems);
         let incident = Incident {
@@ -113,11 +115,11 @@ impl Cluster {
             logs: &report.ends,
         };
         let (path, text) = (self.settings.folder.join(incident.file_name()), incident.markdown());
-        let done = format!("the last hour is written to {}", self.shown_path(&path));
+        let done = format!("saved a report of the last hour to {}", self.shown_path(&path));
         self.effects.push(Effect::Write { path, text, fresh: true, done });
     }
 
-    /// A path as a shell shows it.
+    /// Formats `path` with the home directory abbreviated to `~`.
     pub(in crate::ui) fn shown_path(&self, path: &std::path::Path) -> String {
         let in_home = self.settings.home.as_ref().and_then(|home| path.strip_prefix(home).ok());
         in_home

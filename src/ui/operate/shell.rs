@@ -1,4 +1,5 @@
-//! A shell in a task's container, from the key to the terminal that is handed over, and what is told after it.
+//! Opens a shell in a task's container: confirms it, hands over the terminal and reports the
+//! result.
 
 use crate::{
     action::plan::{ApprovedShell, ShellPlan},
@@ -10,10 +11,10 @@ use crate::{
     },
 };
 
-const NO_SHELL: &str = "There is no shell in this container. One can be made beside it:";
+const NO_SHELL: &str = "This container has no shell. You can start a debug container instead:";
 
 impl Workspace<'_> {
-    /// Asks whether a shell is to be started in the task under the cursor.
+    /// Asks whether to start a shell in the selected task.
     pub(in crate::ui) fn ask_selected_shell(&mut self) {
         self.ask_shell_for(self.below().subject());
     }
@@ -30,11 +31,11 @@ impl Workspace<'_> {
 
     pub(in crate::ui) fn ask_shell_in(&mut self, id: &TaskId) {
         let Some(grant) = self.cluster.settings.shell.as_ref() else {
-            return self.cluster.say("read-only: nothing can be run in a container from here");
+            return self.cluster.say("read-only: running commands in containers is disabled");
         };
         let store = self.cluster.model.live();
         let Some(task) = store.task(id) else {
-            return self.cluster.say("this task is gone");
+            return self.cluster.say("this task no longer exists");
         };
         match ShellPlan::new(grant, task, Vec::new(), store) {
             Ok(plan) => self.popups.push(Popup::Shell(Box::new(ShellBox::new(plan, None)))),
@@ -51,7 +52,8 @@ impl Workspace<'_> {
         self.cluster.effects.push(Effect::Shell(self.cluster.no, token, Box::new(approved)));
     }
 
-    /// A shell runs, or does not. One that nobody waits for any more ends with its link.
+    /// Handles the result of starting a shell. If the user has canceled in the meantime, dropping
+    /// the connection stops the shell.
     pub(in crate::ui) fn shell_started(
         &mut self,
         token: Token,
@@ -78,26 +80,28 @@ impl Workspace<'_> {
 }
 
 impl Cluster {
-    /// Tells how a shell ended.
+    /// Reports how a shell ended.
     pub(in crate::ui) fn shell_over(&mut self, ShellOver { name, end }: ShellOver) {
         let said = match end {
             ShellEnd::Exited(Some(code)) => {
-                return self.say(format!("{name}: the shell ended, exit code {code}"));
+                return self.say(format!("{name}: the shell exited with code {code}"));
             }
-            ShellEnd::Exited(None) => format!("{name}: the shell went with its container"),
+            ShellEnd::Exited(None) => {
+                format!("{name}: the shell ended because its container stopped")
+            }
             ShellEnd::NotStarted(why) => format!("{name}: {why}"),
-            ShellEnd::Lost(why) => format!("{name}: the connection to the shell is lost: {why}"),
+            ShellEnd::Lost(why) => format!("{name}: lost the connection to the shell: {why}"),
             ShellEnd::Left => {
-                return self.say(format!("{name}: the shell was left, and is being ended"));
+                return self.say(format!("{name}: disconnected, stopping the shell"));
             }
         };
         self.notice(said);
     }
 
-    /// Tells what else is to be known of a shell.
+    /// Shows a notice for a shell event, such as a failed cleanup.
     pub(in crate::ui) fn shell_news(&mut self, news: &ShellNews) {
         self.notice(match &news.what {
-            ShellFact::Left(_) => format!("{news}; skep goes on trying"),
+            ShellFact::Left(_) => format!("{news}; skep will keep trying"),
             _ => news.to_string(),
         });
     }

@@ -1,5 +1,5 @@
-//! A stack's deploy in the card of actions: one line for the whole, and one for each service that is not
-//! there yet.
+//! Renders a stack deploy in the Actions panel: a summary line, then a line for each service that
+//! has not converged.
 
 use ratatui::text::{Line, Span};
 
@@ -16,10 +16,11 @@ use crate::{
     },
 };
 
-/// Lines of one explanation.
+/// The maximum number of lines per detail message.
 const MOST: usize = 3;
 
-/// Its lines, what matters most first; explanations are cut short where there is no room for all of them.
+/// Returns the lines of a deploy, most important first. Detail messages are truncated to fit
+/// `rows`.
 pub(in crate::ui) fn lines(
     cluster: &Cluster,
     follow: &StackFollow,
@@ -30,7 +31,7 @@ pub(in crate::ui) fn lines(
     fitting.unwrap_or_else(|| with(1))
 }
 
-/// Its lines, of which an explanation takes at most so many.
+/// Returns the lines of a deploy, with each detail message limited to `most` lines.
 pub(super) fn lines_with(
     cluster: &Cluster,
     follow: &StackFollow,
@@ -41,9 +42,9 @@ pub(super) fn lines_with(
     let so_far = format!("{converged} of {} converged", count(services, "service", "services"));
     let (glyph, slot, said) = match () {
         () if follow.stopped.is_some() => {
-            ("✗", Slot::Critical, format!("stopped, {written} of {all} written"))
+            ("✗", Slot::Critical, format!("stopped, {written} of {all} applied"))
         }
-        () if !follow.is_sent() => ("◌", Slot::Busy, format!("{written} of {all} written")),
+        () if !follow.is_sent() => ("◌", Slot::Busy, format!("{written} of {all} applied")),
         () if follow.has_failed() => ("✗", Slot::Critical, so_far),
         () if follow.is_over() && services == 0 => ("✓", Slot::Ok, "done".into()),
         () if follow.is_over() => ("✓", Slot::Ok, so_far),
@@ -80,13 +81,13 @@ pub(super) fn lines_with(
     };
     if let Some(stop) = &follow.stopped {
         let fate = match stop.is_written {
-            None => "it is not known whether it was written: ",
-            Some(true) => "written, but its answer was lost: ",
+            None => "result unknown: ",
+            Some(true) => "applied, but the response was lost: ",
             Some(false) => "",
         };
         say(&format!("{}: {fate}{}", stop.title, stop.why), Slot::Critical, most.max(2));
         for (words, titles) in
-            [("written", follow.titles_written()), ("not written", follow.titles_left())]
+            [("applied", follow.titles_written()), ("not applied", follow.titles_left())]
         {
             if !titles.is_empty() {
                 say(&format!("{words}: {}", titles.join(", ")), Slot::Text, most);
@@ -106,13 +107,13 @@ pub(super) fn lines_with(
     lines
 }
 
-/// The line of a service that has not converged.
+/// Returns the text and color for a service that has not converged.
 fn service(cluster: &Cluster, follow: &Follow) -> (String, Slot) {
     let (name, done, total) = (&follow.name, follow.done, follow.total);
     let why = follow.failing.as_ref().map(|(_, why)| why.as_str());
     match (&follow.phase, why) {
         (Phase::Failed(failed), why) => {
-            // What the task said tells more than that the update was paused.
+            // The task's error comes first because it is more useful than "update paused".
             let why = why.filter(|why| !failed.contains(why)).map(|why| format!("{why}; "));
             (format!("✗ {name}: {}{failed}", why.unwrap_or_default()), Slot::Critical)
         }
@@ -128,7 +129,7 @@ fn service(cluster: &Cluster, follow: &Follow) -> (String, Slot) {
             (format!("◐ {name} {done}/{total} new, {next}; {beside}"), Slot::Busy)
         }
         _ if follow.rolling_back => (format!("◐ {name} {done}/{total}, rolling back"), Slot::Warn),
-        (Phase::Verifying(_), _) => (format!("◑ {name} {done}/{total}, watched"), Slot::Dim),
+        (Phase::Verifying(_), _) => (format!("◑ {name} {done}/{total}, verifying"), Slot::Dim),
         _ => {
             let slowest =
                 follow.bars.iter().find(|bar| bar.state.number() < TaskState::Running.number());

@@ -1,4 +1,5 @@
-//! Stacks deployed, undone and removed: from the key to the files, the plan, and what becomes of it.
+//! Deploys, rolls back and removes stacks: prompts for the files, shows the plan and tracks the
+//! result.
 
 use crate::{
     action::{
@@ -16,12 +17,12 @@ use crate::{
     },
 };
 
-const ONE: &str = "one stack at a time: Esc clears the marks";
-/// Commands of the palette for stacks.
+const ONE: &str = "Select a single stack. Esc clears the marks.";
+/// The usage of the palette's stack commands.
 const COMMANDS: &str = "stack deploy FILE… [NAME], stack plan FILE… [NAME], stack rm NAME";
 
 impl Workspace<'_> {
-    /// Deploys the stack under the cursor anew; of services, asks for an image.
+    /// Redeploys the selected stack, or prompts for an image if services are selected.
     pub(in crate::ui) fn update_selected(&mut self) {
         match self.below().chosen().as_slice() {
             [Subject::Stack(name)] if !name.is_empty() => {
@@ -34,18 +35,18 @@ impl Workspace<'_> {
         }
     }
 
-    /// Plans the removal of what is marked or under the cursor.
+    /// Plans the removal of the marked objects, or of the one under the cursor.
     pub(in crate::ui) fn remove_selected(&mut self) {
         match self.below().chosen().as_slice() {
             [Subject::Stack(name)] if name.is_empty() => {
-                self.cluster.say("these services are of no stack");
+                self.cluster.say("these services don't belong to a stack");
             }
             [Subject::Stack(name)] => {
                 let name = name.to_string();
                 self.remove_stack(name);
             }
             [Subject::Stack(_), _, ..] => self.cluster.say(ONE),
-            [] => self.cluster.say("nothing is selected that could be removed"),
+            [] => self.cluster.say("nothing is selected to remove"),
             [Subject::Node(_), ..] => self.plan_node(NodeChange::Remove),
             chosen => {
                 let targets: Vec<Target> = chosen.iter().filter_map(removable).collect();
@@ -63,7 +64,7 @@ impl Workspace<'_> {
         self.plan_stack(StackWish::new(request));
     }
 
-    /// Plans the way back from the newest deploy that went wrong.
+    /// Plans the rollback of the most recent deploy that can be rolled back.
     pub(in crate::ui) fn undo_stack(&mut self) {
         let failed = self.cluster.operations.stack_to_undo();
         let Some((stack, written)) =
@@ -75,7 +76,7 @@ impl Workspace<'_> {
         self.plan_stack(StackWish::new(request));
     }
 
-    /// A command of the palette for a stack; `None` if it is another one.
+    /// Runs a `stack` palette command. Returns `None` if `rest` does not start with a known verb.
     pub(in crate::ui) fn stack_command(&mut self, rest: &str) -> Option<Result<(), String>> {
         let (verb, rest) = rest.split_once(' ').unwrap_or((rest, ""));
         let rest = rest.trim();
@@ -85,11 +86,11 @@ impl Workspace<'_> {
             _ => return None,
         };
         if is_to_do && self.cluster.is_read_only() {
-            return Some(Err("read-only: nothing can be changed from here".into()));
+            return Some(Err("read-only: changes are disabled".into()));
         }
         if verb == "rm" {
             if rest.is_empty() {
-                return Some(Err(format!("which one? {COMMANDS}")));
+                return Some(Err(format!("Missing stack name. Usage: {COMMANDS}")));
             }
             self.popups.pop();
             self.remove_stack(rest.to_owned());
@@ -109,7 +110,7 @@ impl Workspace<'_> {
         }
         let mut prompt = StackPrompt::new(None, LineEditor::with(rest));
         prompt.is_to_do = is_to_do;
-        // Without a name it is asked for: the one after the folder stands there.
+        // Without a stack name, the prompt stays open and suggests the directory's name.
         let request = line.request(None, self.cluster.settings.folders());
         let request = request.ok().filter(|_| line.name.is_some());
         prompt.is_passed = request.is_some();
@@ -121,7 +122,7 @@ impl Workspace<'_> {
         Some(Ok(()))
     }
 
-    /// Takes in a recording, and shows the plan that is made of it.
+    /// Handles a finished recording and shows the plan built from it.
     pub(in crate::ui) fn stack_recorded(
         &mut self,
         token: Token,
@@ -143,7 +144,8 @@ impl Workspace<'_> {
             }
             (Err(why), None) => self.cluster.notice(why),
             (Ok(recording), prompt) => {
-                // The input stays below the plan, so that Esc goes back to it, if anybody typed there.
+                // If the user typed in the prompt, it stays below the plan so that Esc returns to
+                // it.
                 match prompt {
                     Some(prompt) if prompt.is_passed => drop(self.popups.pop()),
                     Some(prompt) => prompt.waiting = None,
@@ -159,7 +161,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// A step of a stack's plan has ended.
+    /// Handles the outcome of one step of a stack plan.
     pub(in crate::ui) fn stack_outcome(&mut self, target: &Target, outcome: Outcome) {
         let stacks = &self.cluster.operations.stacks;
         let Some(at) = stacks.iter().position(|one| one.follow.expects(target)) else { return };
@@ -184,8 +186,11 @@ impl Workspace<'_> {
             }
             Outcome::Unknown(why) => one.follow.unknown(why),
             Outcome::Conflict(document) => {
-                one.follow.failed("somebody changed it since it was read".into());
-                self.plan_again(target, &format!("{} was changed by someone else", document.name));
+                one.follow.failed("the object has changed since it was read".into());
+                self.plan_again(
+                    target,
+                    &format!("{} has changed since it was read", document.name),
+                );
             }
             Outcome::Outdated(why) => {
                 one.follow.failed(why.clone());
@@ -194,42 +199,43 @@ impl Workspace<'_> {
         }
     }
 
-    /// Stops at a secret whose file has another content, and plans a deploy that makes it anew.
+    /// Stops the deploy at a secret whose file has changed, and plans a deploy that rotates the
+    /// secret.
     fn rotate_secret(&mut self, at: usize, step: &Step) {
         let (name, one) = (&step.name, &mut self.cluster.operations.stacks[at]);
         one.follow.failed(format!(
-            "a secret can't get another content; deployed with --rotate-secret {name} it is made anew"
+            "secrets are immutable. Deploy with --rotate-secret {name} to create a new version."
         ));
         if let StackRequest::Deploy(_, rotation) = &mut one.request {
             rotation.secrets.push(name.clone());
             let said =
-                format!("the file of secret {name} has another content, so it has to be made anew");
+                format!("The file for secret {name} has changed, so a new version is needed");
             self.plan_again(&step.target, &said);
         }
     }
 
-    /// Plans anew what is no longer accurate.
+    /// Plans a stack operation again after it stopped at `target`.
     fn plan_again(&mut self, target: &Target, why: &str) {
         let operations = &self.cluster.operations;
-        // What the user waits for is not to be taken away.
+        // Don't replace a plan that the user is waiting for.
         if operations.stack_plan.is_some() {
             return;
         }
         let stopped = |one: &&StackUnderWay| one.follow.stopped_at(target);
         let Some(one) = operations.stacks.iter().find(stopped) else { return };
         let (written, all) = one.follow.written();
-        let notice = format!("{why}; {written} of {all} steps were carried out. The new plan:");
+        let notice = format!("{why}. Applied {written} of {all} steps. New plan:");
         let is_deploy = matches!(one.request, StackRequest::Deploy(..));
         let is_careful = is_deploy && one.follow.is_careful();
         let wish = StackWish::new(one.request.clone());
         self.plan_stack(StackWish { notice: Some(notice), is_careful, ..wish });
     }
 
-    /// Whether a write to one of these is under way already.
+    /// Returns an error message if a write to one of `targets` is already in flight.
     fn is_busy_with(&self, targets: &[Target]) -> Option<String> {
         let sending = self.cluster.operations.follows.iter().filter(|f| f.phase == Phase::Sending);
         let busy = sending.into_iter().find(|follow| targets.contains(&follow.target));
-        busy.map(|follow| format!("nothing was sent: {} is being written to", follow.name))
+        busy.map(|follow| format!("nothing was sent: {} is already being updated", follow.name))
     }
 }
 
@@ -241,7 +247,8 @@ impl Cluster {
         known.map(|last| StackLine::format(last, self.settings.folders())).unwrap_or_default()
     }
 
-    /// Has specs kept as deployed that are as the files have them: there is nothing to write.
+    /// Records the specs that already match the Compose files as deployed, for a plan without
+    /// changes.
     fn keep_unchanged(&mut self, plan: &StackPlan) {
         let at = self.now.shifted(self.link.skew);
         let deploy = StackDeploy { at, who: Some(self.settings.who.as_str().into()) };
@@ -265,8 +272,8 @@ impl Workspace<'_> {
         }
     }
 
-    /// Takes in the files that stacks were deployed from last, also by another skep. A prompt offers them unless
-    /// somebody has typed there.
+    /// Stores the files of each stack's last deploy, which may have come from another skep process.
+    /// An open prompt is updated with them unless the user has edited it.
     pub(in crate::ui) fn deployed_files(&mut self, files: Vec<DeployedFiles>) {
         let prompt = match self.popups.last_mut() {
             Some(Popup::StackFiles(prompt)) if prompt.waiting.is_none() => Some(prompt),
@@ -286,7 +293,7 @@ impl Workspace<'_> {
         let token = self.cluster.token();
         match self.popups.last_mut() {
             Some(Popup::StackFiles(prompt)) => prompt.waiting = Some(token),
-            // It takes the keyboard only once it is there.
+            // An automatic replan must not take keyboard focus until the plan is ready.
             _ if wish.notice.is_some() => {}
             _ => {
                 let what = format!("stack {}", wish.request.stack());
@@ -302,7 +309,7 @@ impl Workspace<'_> {
         self.cluster.command(Command::StopRecording);
     }
 
-    /// Sends an approved plan, and follows it as one action.
+    /// Sends an approved stack plan and tracks it as a single action.
     pub(in crate::ui) fn send_stack(&mut self, approved: ApprovedStack, request: StackRequest) {
         let begun = self.cluster.now.shifted(self.cluster.link.skew);
         let stack = approved.plan().stack.clone();
@@ -312,7 +319,7 @@ impl Workspace<'_> {
         let is_sent = |one: &&StackUnderWay| one.follow.stack == stack && !one.follow.is_sent();
         let busy = self.is_busy_with(&targets).or_else(|| {
             let one = stacks.iter().find(is_sent)?;
-            Some(format!("nothing was sent: {} is still on its way", one.follow.title))
+            Some(format!("nothing was sent: {} is still in progress", one.follow.title))
         });
         if let Some(why) = busy {
             return self.cluster.notice(why);
@@ -337,7 +344,7 @@ impl Workspace<'_> {
             follow.succeed(&earlier.follow);
             policies.clone_from(&earlier.policies);
         }
-        // One action an object is followed: the newest.
+        // Track only the most recent action on each object.
         operations.follows.retain(|follow| !targets.contains(&follow.target));
         operations.stacks.retain(|one| one.follow.stack != stack);
         operations.stacks.push(StackUnderWay { follow, request, policies });

@@ -1,4 +1,4 @@
-//! Actions under way, and what is read for them.
+//! The state of actions in progress and their pending requests.
 
 use crate::{
     action::{
@@ -13,25 +13,25 @@ use crate::{
     },
 };
 
-/// A deploy, a removal or the way back of a stack, and what it was planned from.
+/// A deploy, removal or rollback of a stack, with the request that it was planned from.
 pub(in crate::ui) struct StackUnderWay {
-    /// Its progress.
     pub follow: StackFollow,
-    /// For a new plan after a conflict.
+    /// Used to plan again after a conflict.
     pub request: StackRequest,
-    /// The own update policies of services that are rolled out carefully.
+    /// The original update policies of the services in a canary rollout.
     pub policies: Vec<OwnPolicy>,
 }
 
 impl StackUnderWay {
-    /// Whether it can be undone as a whole: something went wrong, or it is rolled out carefully.
+    /// Returns true if the whole deploy can be rolled back, which requires a failure or a canary
+    /// rollout.
     fn can_be_undone(&self) -> bool {
         use StackRequest::{Removal, Removed, WayBack};
         !matches!(self.request, WayBack(..) | Removal(_) | Removed(_))
             && self.follow.to_undo().is_some()
     }
 
-    /// The services that still have a careful policy in place of their own.
+    /// Returns the original policies of the services that still have the canary policy.
     pub fn careful_services(&self, store: &Store) -> Vec<OwnPolicy> {
         let is_so = |one: &&OwnPolicy| {
             let service = store.service(&one.service);
@@ -41,58 +41,59 @@ impl StackUnderWay {
     }
 }
 
-/// Actions under way, and what is read for them.
+/// The actions in progress and their pending requests.
 #[derive(Default)]
 pub(in crate::ui) struct Operations {
-    /// Writes that are followed.
+    /// The tracked actions on individual objects.
     pub follows: Vec<Follow>,
-    /// Revision of the services in which rollouts were last searched.
+    /// The revision of the services that was last searched for canary rollouts.
     pub searched: u64,
-    /// Stacks that are deployed or removed.
+    /// The tracked actions on stacks.
     pub stacks: Vec<StackUnderWay>,
-    /// A stack's plan whose recording is awaited.
+    /// The stack plan that is waiting for its recording.
     pub stack_plan: Option<(Token, StackWish)>,
-    /// Documents being read, and for what.
+    /// The pending request for documents, and its purpose.
     pub pending: Option<(Token, Pending)>,
-    /// Services being read to learn what became of a write.
+    /// The pending request that determines whether a write was applied.
     pub reading_back: Option<Token>,
     pub read_back_at: Option<Timestamp>,
-    /// A shell that is being started, and what it is to be.
+    /// The shell that is being started.
     pub shell: Option<(Token, ShellPlan)>,
-    /// A report whose logs are being read.
+    /// The incident report that is waiting for logs.
     pub report: Option<PendingReport>,
 }
 
 impl Operations {
-    /// Whether there is no action to tell of.
+    /// Returns true if there are no actions to show.
     pub fn is_empty(&self) -> bool {
         self.follows.is_empty() && self.stacks.is_empty()
     }
 
-    /// All services and nodes that are followed, also those of stacks.
+    /// Returns all tracked services and nodes, including the services of stacks.
     pub fn all(&self) -> impl Iterator<Item = &Follow> {
         self.follows.iter().chain(self.stacks.iter().flat_map(|one| &one.follow.services))
     }
 
-    /// The newest removal of a service that is not there again.
+    /// Returns the most recent removal of a service that has not been recreated.
     pub fn removed(&self, store: &Store) -> Option<&Follow> {
         let is_gone =
             |one: &&Follow| one.has_removed_service() && store.service_named(&one.name).is_none();
         self.follows.iter().rev().find(is_gone)
     }
 
-    /// The newest deploy that can be undone as a whole.
+    /// Returns the most recent deploy that can be rolled back as a whole.
     pub fn stack_to_undo(&self) -> Option<&StackUnderWay> {
         self.stacks.iter().rev().find(|one| one.can_be_undone())
     }
 
-    /// The stack whose deploy has failed and can be undone as a whole.
+    /// Returns the name of the stack whose deploy failed and can be rolled back as a whole.
     pub fn failed_stack(&self) -> Option<&str> {
         let failed = self.stack_to_undo().filter(|one| one.follow.has_trouble())?;
         Some(&failed.follow.stack)
     }
 
-    /// The newest deploy whose services have a careful policy in place of their own.
+    /// Returns the most recent deploy whose services still have the canary policy, with their
+    /// original policies.
     pub fn careful_stack(&self, store: &Store) -> Option<(&StackUnderWay, Vec<OwnPolicy>)> {
         let sent = self.stacks.iter().rev().filter(|one| one.follow.is_sent());
         let mut careful = sent.map(|one| (one, one.careful_services(store)));

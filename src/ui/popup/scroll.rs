@@ -1,4 +1,4 @@
-//! Scrolling of a popup's lines.
+//! Scrolling for popups.
 
 use std::cell::Cell;
 
@@ -11,17 +11,17 @@ use crate::ui::{
     table::rows::Moving,
 };
 
-/// Position in a text; drawing keeps it within what there is.
+/// A scroll position. It is clamped to the content when the popup is drawn.
 #[derive(Debug, Default)]
 pub struct Scroll {
-    /// The first line shown.
+    /// The index of the first visible line.
     first: Cell<usize>,
-    /// Lines that there was room for when it was last drawn.
+    /// The number of visible rows at the last draw.
     room: Cell<usize>,
 }
 
 impl Scroll {
-    /// The first of so many lines to draw in so many rows: the last page is a full one.
+    /// Clamps the position so that the last page is full, and returns the first visible line.
     pub fn fit(&self, lines: usize, room: usize) -> usize {
         self.room.set(room);
         self.first.set(self.first.get().min(lines.saturating_sub(room)));
@@ -43,13 +43,13 @@ impl Moving for Scroll {
     }
 }
 
-/// The keys that scroll: `j k`.
+/// Returns the keys that scroll, such as `j k`.
 pub(in crate::ui) fn scroll_keys(cluster: &Cluster, context: KeyContext) -> String {
     let keys = [Act::Down, Act::Up].into_iter().filter_map(|act| cluster.key_of(act, context));
     keys.collect::<Vec<_>>().join(" ")
 }
 
-/// Draws the lines from the scroll position on, which stops at the last page.
+/// Draws the lines that are visible at the scroll position.
 pub(in crate::ui) fn scrolled(
     frame: &mut Frame<'_>,
     area: Rect,

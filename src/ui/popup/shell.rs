@@ -1,4 +1,4 @@
-//! A shell to confirm: where it runs, what it is, and what is good to know before.
+//! The popup that confirms a shell. It shows the task, the command and any warnings.
 
 use crossterm::event::KeyEvent;
 use ratatui::{
@@ -23,21 +23,18 @@ use crate::{
     },
 };
 
-/// A shell on the screen, before it is started.
+/// A popup that asks for confirmation before starting a shell.
 #[derive(Debug)]
 pub struct ShellBox {
-    /// Its plan.
     pub plan: ShellPlan,
-    /// The answer to it.
+    /// The state of the confirmation prompt.
     pub answer: Reply,
-    /// First line shown.
     pub scroll: Scroll,
-    /// Why it came unasked: the container has no shell.
+    /// Explains why the popup appeared without being requested: the container has no shell.
     pub notice: Option<&'static str>,
 }
 
 impl ShellBox {
-    /// One that is about to come to the screen.
     pub fn new(plan: ShellPlan, notice: Option<&'static str>) -> Self {
         let answer = Reply::new(plan.confirm.clone());
         Self { plan, answer, scroll: Scroll::default(), notice }
@@ -66,8 +63,8 @@ impl ShellBox {
                 lines.push(Line::styled(line, cluster.style(Slot::Warn)));
             }
         }
-        let way_out =
-            "Enter ~. leaves it; what it still runs then is ended. It is in the audit file.";
+        let way_out = "To disconnect, press Enter and type ~. Anything still running is then stopped. \
+             The session is recorded in the audit file.";
         for line in wrap(way_out, width) {
             lines.push(Line::styled(line, cluster.style(Slot::Dim)));
         }

@@ -1,4 +1,4 @@
-//! The box of something to be confirmed: what it is, and the question under it.
+//! The confirmation dialog: scrolling content with key hints and a prompt below it.
 
 use ratatui::{
     Frame,
@@ -24,24 +24,22 @@ use crate::{
 /// The rows taken by the border, the key hints and the prompt.
 const CHROME_ROWS: u16 = 4;
 
-/// Something to be confirmed.
+/// A dialog that shows content and asks for confirmation.
 pub(in crate::ui) struct AskedBox<'a> {
-    /// Its name.
     pub title: String,
-    /// Columns of the box.
     pub width: u16,
-    /// The part that scrolls.
+    /// The scrolling content.
     pub lines: Vec<Line<'static>>,
-    /// First line shown.
     pub scroll: &'a Scroll,
-    /// The answer so far; none if nothing is asked.
+    /// The state of the prompt, or `None` if there is nothing to confirm.
     pub answer: Option<&'a Reply>,
-    /// Further keys, with what they do.
+    /// Additional key hints, as pairs of key and label.
     pub keys: Vec<(String, String)>,
 }
 
 impl AskedBox<'_> {
-    /// Draws it. With several clusters it is plain which is meant: `Plan: scale web 3 → 5 on prod`.
+    /// Draws the dialog. With several clusters, the title names the target, as in
+    /// `Plan: scale web 3 → 5 on prod`.
     pub fn draw(self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
         let Self { title: name, width, lines, scroll, answer, keys: others } = self;

@@ -1,4 +1,4 @@
-//! When a plan on the screen is compared with the Swarm again.
+//! Decides when to check a displayed plan against the Swarm again.
 
 use std::time::Duration;
 
@@ -7,20 +7,22 @@ use crate::{
     ui::app::cluster::Cluster,
 };
 
-/// A plan of many objects takes some milliseconds, and a busy Swarm changes all the time.
+/// The minimum interval between checks. A large plan takes several milliseconds to build, and a
+/// busy Swarm changes constantly.
 const BETWEEN: Duration = Duration::from_secs(1);
 
-/// When a plan was last compared with the Swarm, and with which revision of it.
+/// The time of a plan's last check and the store revision that it was checked against.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::ui) struct Checked(Option<(Timestamp, u64)>);
 
 impl Checked {
-    /// Whether to compare it now: what it depends on has changed since, and not a moment ago.
+    /// Returns true, and records the check, if objects of `kinds` have changed and the last check
+    /// is at least `BETWEEN` old.
     pub fn is_due(&mut self, cluster: &Cluster, kinds: &[Kind]) -> bool {
         let store = cluster.model.live();
         let revision = store.revision_of_all(kinds);
         let (at, seen) = *self.0.get_or_insert((cluster.now, revision));
-        // All nodes are unknown for some seconds after a change of the leader.
+        // All nodes are in the unknown state for a few seconds after a leader change.
         let is_due = seen != revision
             && at.age(cluster.now) >= BETWEEN
             && cluster.is_live()

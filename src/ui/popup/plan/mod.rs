@@ -1,4 +1,4 @@
-//! A plan: the diff, what it touches, what could go wrong, the docker command, and the question.
+//! The plan popup: the diff, its impact, warnings, the equivalent Docker command and the prompt.
 
 mod asked;
 mod checked;
@@ -34,37 +34,34 @@ use crate::{
     },
 };
 
-/// Said when more would happen by now than what was confirmed.
+/// The notice for a plan that has become riskier since it was shown.
 pub(in crate::ui) const OUTDATED: &str =
-    "the Swarm has changed since this was planned; nothing was sent. The new plan:";
+    "The Swarm has changed since this was planned. Nothing was sent. New plan:";
 
-/// Said when the Swarm no longer allows what was planned.
-const IMPOSSIBLE: &str = "the Swarm has changed since this was planned; nothing was sent, and it can't \
-                          be done any more:";
+/// The notice for a plan that can no longer be applied.
+const IMPOSSIBLE: &str = "The Swarm has changed and this plan no longer applies. Nothing was sent.";
 
-/// A plan on the screen.
+/// A popup that shows a plan and asks for confirmation.
 #[derive(Debug)]
 pub struct PlanBox {
-    /// The plan.
     pub plan: Plan,
-    /// The answer to it.
+    /// The state of the confirmation prompt.
     pub answer: Reply,
-    /// First line shown.
     pub scroll: Scroll,
-    /// Why this plan came unasked: a conflict.
+    /// Explains why the plan appeared without being requested, such as after a conflict.
     pub notice: Option<String>,
     checked: Checked,
 }
 
 impl PlanBox {
-    /// A plan that is about to come to the screen.
     pub fn new(plan: Plan, notice: Option<String>) -> Self {
         let answer = Reply::new(plan.confirm.clone());
         let (scroll, checked) = (Scroll::default(), Checked::default());
         Self { plan, answer, scroll, notice, checked }
     }
 
-    /// Puts the plan as it would be made now in its place, if that does more harm: nobody has confirmed that yet.
+    /// Replaces the plan if changes in the cluster have made it riskier. The new plan must be
+    /// confirmed from scratch.
     pub fn keep_up(&mut self, cluster: &Cluster) {
         if !self.checked.is_due(cluster, &[Kind::Nodes, Kind::Services]) {
             return;
@@ -73,7 +70,7 @@ impl PlanBox {
         let mut notice = OUTDATED;
         if plan.is_empty() {
             notice = IMPOSSIBLE;
-            // What is still typed stays text.
+            // Keep the prompt type so that a name being typed is not interpreted as shortcuts.
             plan.confirm = self.plan.confirm.clone();
         } else if cluster.settings.grant.as_ref().is_some_and(WriteGrant::wants_typing) {
             plan.ask_typing();
@@ -198,8 +195,8 @@ fn lines(cluster: &Cluster, popup: &PlanBox, width: usize) -> Vec<Line<'static>>
     })
 }
 
-/// Breaks text at spaces, and a word that is longer than a line where the line ends: what goes on without an
-/// indent is the same word.
+/// Wraps text at spaces and indents continuation lines. A word longer than a line is split, and its
+/// remainder is not indented, which shows that it is the same word.
 pub(in crate::ui) fn wrap(said: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     let mut used = 0;
@@ -241,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_that_fills_its_line_leaves_no_empty_one() {
+    fn word_that_fills_a_line_adds_no_empty_line() {
         let word = "a".repeat(20);
         assert_eq!(wrap(&word, 20).len(), 1);
         assert_eq!(wrap(&format!("{word}a"), 20), [word, "a".to_owned()]);

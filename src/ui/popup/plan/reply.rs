@@ -1,4 +1,4 @@
-//! The answer to a confirmation: a `y` that was meant for it, or a typed name.
+//! The confirmation prompt, which accepts either a deliberate `y` or a typed name.
 
 use std::time::Duration;
 
@@ -25,56 +25,57 @@ use crate::{
     },
 };
 
-/// A reply being given.
+/// The state of a confirmation prompt.
 #[derive(Debug)]
 pub struct Reply {
-    /// The confirmation that is asked for.
+    /// The kind of confirmation required.
     pub confirm: Confirm,
-    /// The name typed to confirm what is dangerous.
+    /// The name typed to confirm a dangerous action.
     pub typed: LineEditor,
-    /// Error of the last answer.
+    /// The reason why the last input was rejected.
     pub slip: Option<Slip>,
-    /// When the question came to the screen; before that nobody can have read it.
+    /// When the prompt was first drawn. The user cannot have read it before then.
     pub drawn: Option<Timestamp>,
 }
 
-/// Why an answer was not taken.
+/// The reason why input did not count as confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slip {
-    /// Another answer than is asked for.
+    /// The input was not the expected key or name.
     Wrong,
-    /// A `y` right after it came up, or one of a key held down.
+    /// The `y` came right after the prompt appeared, or from a key that is held down.
     TooSoon,
 }
 
-/// A question stands on the screen for so long without a `y` before one is taken: what was typed ahead, and
-/// what a held key repeats, says nothing about it.
+/// How long the prompt must be visible, with no `y` pressed, before a `y` is accepted. This keeps
+/// type-ahead and key repeat from confirming a plan.
 const READ: Duration = Duration::from_millis(400);
 
 impl Reply {
-    /// The reply to a question that is about to come to the screen.
     pub fn new(confirm: Confirm) -> Self {
         Self { confirm, typed: LineEditor::default(), slip: None, drawn: None }
     }
 
-    /// Whether a word is typed, so that letters are text.
+    /// Returns true if the user must type a name, in which case letter keys are text.
     pub fn is_typed(&self) -> bool {
         matches!(self.confirm, Confirm::Type(_))
     }
 
-    /// Whether a `y` pressed now can be meant for it; `last_y` was the one before.
+    /// Returns true if a `y` pressed at `now` counts as deliberate. `last_y` is the time of the
+    /// previous `y`.
     pub fn may_be_read(&self, last_y: Option<Timestamp>, now: Timestamp) -> bool {
         self.drawn.is_some_and(|drawn| last_y.map_or(drawn, |y| drawn.max(y)).age(now) >= READ)
     }
 
-    /// The action of a key: letters are typed where a word confirms.
+    /// Returns the action bound to `key`. Letters have no action while a name is being typed.
     pub fn act_of(&self, key: &KeyEvent, cluster: &Cluster) -> Option<Act> {
         let is_text = matches!((&self.confirm, key.code), (Confirm::Type(_), KeyCode::Char(_)));
         let action = cluster.settings.keymap.of(KeyContext::Plan, key);
         action.filter(|_| !is_text || !is_plain(key)).map(|action| action.act)
     }
 
-    /// The answer that a key gives, if it gives one; others scroll.
+    /// Handles a key and returns the confirmation if the key submits one. Other keys edit the input
+    /// or scroll.
     pub fn key(
         &mut self,
         key: &KeyEvent,
@@ -96,7 +97,7 @@ impl Reply {
                 return Some(Confirmation::Typed(self.typed.text().to_owned()));
             }
             (Confirm::Type(_), act) => {
-                // Home, End and Ctrl-u are for the line.
+                // Home, End and Ctrl-u go to the line editor instead of scrolling.
                 let steps = [Act::Up, Act::Down, Act::PageUp, Act::PageDown];
                 if !act.is_some_and(|act| steps.contains(&act) && scroll.moves(act)) {
                     self.slip = None;
@@ -110,7 +111,7 @@ impl Reply {
         None
     }
 
-    /// The question.
+    /// Returns the prompt line.
     pub fn question(&self, below: Below<'_>, width: usize) -> Line<'static> {
         let cluster = below.cluster;
         let key = cluster.style(Slot::Key);

@@ -1,4 +1,4 @@
-//! The specs that a service can go back to. Enter shows the plan.
+//! Lists the versions that a service or stack can be rolled back to. Enter shows the plan.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -25,49 +25,49 @@ use crate::{
     },
 };
 
-/// Lines for all that is known of the one under the cursor, and an empty one.
+/// The height of the details of the selected version, including a blank separator line.
 const DETAIL: usize = 6;
-/// The widest that the list is.
 const WIDEST: u16 = 120;
 
-/// The list.
+/// A popup that lists the versions available for a rollback.
 #[derive(Debug)]
 pub struct VersionsBox {
     title: String,
-    /// Head of the third column.
+    /// The heading of the third column.
     what: &'static str,
-    /// Why the engine itself can't go back, and what else is to be known of the list.
+    /// Notes shown above the list, such as why the engine's rollback is unavailable.
     notes: Vec<String>,
     ways: Vec<ListedWay>,
-    /// The line under the cursor.
+    /// The index of the selected row.
     at: usize,
 }
 
-/// Mark of a spec, or a deploy, after which the one before it came back.
-const UNDONE: &str = "undone";
+/// The label for a spec or deploy that was later reverted to its predecessor.
+const UNDONE: &str = "reverted";
 
-/// A way back, as the list shows it.
+/// One version in the list.
 #[derive(Debug)]
 struct ListedWay {
-    /// When it came into force, and whether exactly then.
+    /// When the version became current, and whether that time is exact.
     from: Option<(Timestamp, bool)>,
     by: String,
-    /// The image of a service; of a stack the services that change.
+    /// The image of a service or, for a stack, the number of services that would change.
     what: String,
-    /// Changes that its line tells.
+    /// The summary shown in the row.
     brief: Vec<String>,
-    /// All of them.
+    /// The full list of changes that the rollback would make.
     changes: Vec<String>,
-    /// All else that is known of it.
+    /// The description shown when the row is selected.
     told: String,
-    /// Objects that are gone: it is no way then.
+    /// Referenced objects that no longer exist. Any such object makes the rollback impossible.
     gone: Vec<String>,
-    /// Whether it is one to begin with: not undone, no task failed, and other in more than an update policy.
+    /// Whether this is a good default selection: it was not reverted, none of its tasks failed, and
+    /// it differs in more than the update policy.
     is_likely: bool,
     goal: Goal,
 }
 
-/// The end of a way back.
+/// The state that a rollback restores.
 #[derive(Clone, Debug)]
 enum Goal {
     Spec(Box<Document>, Change),
@@ -75,7 +75,7 @@ enum Goal {
 }
 
 impl VersionsBox {
-    /// The ways back of a service, of which there is one at least.
+    /// Creates the list for a service. `ways` must not be empty.
     pub fn of_service(
         document: &Document,
         ways: Vec<WayBack>,
@@ -95,7 +95,7 @@ impl VersionsBox {
         Self::new(title, "IMAGE", notes, listed)
     }
 
-    /// The earlier deploys of a stack, of which there is one at least.
+    /// Creates the list for a stack. `deploys` must not be empty.
     pub fn of_stack(deploys: Vec<PastDeploy>, store: &Store) -> Self {
         let stack = deploys.first().map_or("", |deploy| &deploy.stack);
         let title = format!("Roll back stack {stack}");
@@ -118,11 +118,11 @@ impl VersionsBox {
 }
 
 impl ListedWay {
-    /// Marks it if tasks failed after it: it is none to begin with then.
+    /// Notes any task failures of this version, which rule it out as the default selection.
     fn with_failures(mut self, failures: u32) -> Self {
         if failures > 0 {
             let failed =
-                format!("{} after it", count(u64::from(failures), "task failed", "tasks failed"));
+                format!("{} afterward", count(u64::from(failures), "task failed", "tasks failed"));
             self.told += &format!("; {failed}");
             self.brief.insert(0, failed);
             self.is_likely = false;
@@ -131,9 +131,9 @@ impl ListedWay {
     }
 
     fn of_service(document: &Document, way: WayBack) -> Self {
-        let own = (way.change == Change::Rollback).then(|| "the spec before".to_owned());
+        let own = (way.change == Change::Rollback).then(|| "previous spec".to_owned());
         let undone = way.is_undone.then(|| UNDONE.to_owned());
-        let moment = way.moment().map(|lasted| format!("for {} only", age(lasted)));
+        let moment = way.moment().map(|lasted| format!("lasted only {}", age(lasted)));
         // The image has a column of its own.
         let is_image = |said: &str| said.starts_with("image ") && !said.contains(": digest ");
         let changes = way.changes.iter().filter(|said| !is_image(said)).cloned();
@@ -165,7 +165,7 @@ impl ListedWay {
             told: format!(
                 "the whole stack as deployed {} by {by}{}{}",
                 past.deploy.at.date_clock(),
-                if past.is_undone { "; it was undone" } else { "" },
+                if past.is_undone { "; later reverted" } else { "" },
                 stay.collect::<String>()
             ),
             gone: Vec::new(),
@@ -237,7 +237,10 @@ impl Behaviour for VersionsBox {
                 }
             };
             if !way.gone.is_empty() {
-                say(&format!("✗ it can't go back there: {}", way.gone.join(", ")), Slot::Critical);
+                say(
+                    &format!("✗ Can't roll back to this version: {}", way.gone.join(", ")),
+                    Slot::Critical,
+                );
             }
             say(&way.told, Slot::Dim);
             say(&way.changes.join(", "), Slot::Text);
@@ -254,32 +257,32 @@ impl Behaviour for VersionsBox {
     }
 }
 
-/// All that is known of a way, but what it changes.
+/// Describes a version: how it would be restored, when it was current and who applied it.
 fn told(way: &WayBack) -> String {
     let how = match way.change {
-        Change::Rollback => "the spec before: the engine's own rollback",
-        _ => "an update to that spec",
+        Change::Rollback => "previous spec, restored by Docker's rollback",
+        _ => "restored by a service update",
     };
     let Some(version) = &way.version else { return how.into() };
-    let since = if version.exactly { "in force from" } else { "in force before" };
+    let since = if version.exactly { "active from" } else { "active before" };
     let by = by(version).map_or("by an unknown user".into(), |by| format!("by {by}"));
     let lasted = way.lasted.map_or(String::new(), |lasted| format!(" for {}", age(lasted)));
     let undone = match way.is_undone {
         _ if way.has_failed() => "; rolled back by the engine",
-        true => "; it was undone",
+        true => "; later reverted",
         false => "",
     };
     let moment = if way.moment().is_some() { "; too short to tell whether it works" } else { "" };
     format!("{how}; {since} {}{lasted}, {by}{undone}{moment}", version.at.date_clock())
 }
 
-/// Who wrote it, and how.
+/// Returns who applied `version` and with which action.
 fn by(version: &SpecVersion) -> Option<String> {
     if version.start().by_engine {
         return Some("the engine".into());
     }
     let who = version.who.as_ref()?;
-    // In the audit file a name follows it.
+    // Actions in the audit file end in "of" because an object name follows them there.
     let action = version.action.as_ref().map(|action| action.trim_end_matches(" of"));
     Some(action.map_or(who.to_string(), |action| format!("{who}: {action}")))
 }
@@ -306,7 +309,7 @@ impl Columns {
 
     fn head(&self, third: &str) -> String {
         let (by, what) = (self.by, self.what);
-        format!("  {:<AGE$}  {:<by$}  {:<what$}  {}", "FROM", "BY", third, "GOING BACK CHANGES")
+        format!("  {:<AGE$}  {:<by$}  {:<what$}  {}", "SINCE", "BY", third, "ROLLBACK CHANGES")
     }
 
     fn row(&self, cluster: &Cluster, way: &ListedWay, is_here: bool) -> Line<'static> {
@@ -337,7 +340,7 @@ impl Columns {
     }
 }
 
-/// The image without its digest.
+/// Returns the image reference without its digest.
 fn tag(image: &str) -> &str {
     image.split('@').next().unwrap_or(image)
 }

@@ -1,4 +1,4 @@
-//! The compose files of a deploy being typed.
+//! The prompt for the Compose files of a deploy.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -26,34 +26,32 @@ use crate::{
     },
 };
 
-/// Compose files being typed.
+/// A prompt for Compose files and deploy options.
 #[derive(Debug)]
 pub struct StackPrompt {
-    /// The stack that is deployed; a new one has its name in the line.
+    /// The stack to deploy, or `None` if the name is part of the input.
     pub stack: Option<String>,
-    /// Whether its plan may be carried out, or is only looked at.
+    /// Whether the plan can be applied or is only a preview.
     pub is_to_do: bool,
-    /// The whole line came with a command: it stays only if something is wrong with it.
+    /// True if a palette command supplied the whole input. The prompt then stays open only on
+    /// errors.
     pub is_passed: bool,
-    /// The line.
     pub input: LineEditor,
-    /// Its error, or docker's own words against the files.
+    /// An error in the input, or Docker's error about the files.
     pub error: Option<String>,
-    /// The docker CLI reads the files.
+    /// The pending request while the Docker CLI reads the files.
     pub waiting: Option<Token>,
-    /// A folder is listed to complete the path before the cursor.
+    /// The pending directory listing for path completion.
     completing: Option<Token>,
-    /// Names that the path may go on with.
+    /// The completion candidates.
     names: Vec<String>,
 }
 
-/// Rows that may be said about what was typed.
+/// The maximum number of lines of an error message.
 const WRONG: usize = 6;
-/// Columns of the box.
 const WIDTH: u16 = 76;
 
 impl StackPrompt {
-    /// A line that is about to come to the screen.
     pub fn new(stack: Option<&str>, input: LineEditor) -> Self {
         let stack = stack.map(str::to_owned);
         let (completing, names) = (None, Vec::new());
@@ -69,7 +67,7 @@ impl StackPrompt {
         }
     }
 
-    /// Completes the path before the cursor from the names in its folder.
+    /// Completes the path before the cursor from `names`, the entries of its directory.
     pub fn complete(&mut self, token: Token, names: &[String]) {
         if self.completing.take_if(|asked| *asked == token).is_none() {
             return;
@@ -83,19 +81,19 @@ impl StackPrompt {
             all => all.iter().map(|name| (*name).to_owned()).collect(),
         };
         if found.is_empty() {
-            self.error = Some("there is no such file".into());
+            self.error = Some("no such file".into());
         }
         if !more.is_empty() {
             self.input.insert(&more);
         }
     }
 
-    /// The folder is being listed.
+    /// Records the pending directory listing for path completion.
     pub fn completes(&mut self, token: Token) {
         self.completing = Some(token);
     }
 
-    /// The plan that is asked for.
+    /// Parses the input into the options for a plan.
     fn wish(&self, cluster: &Cluster) -> Result<StackWish, String> {
         let line = StackLine::parse(self.input.text(), self.stack.is_some())?;
         let request = line.request(self.stack.as_deref(), cluster.settings.folders())?;
@@ -106,11 +104,11 @@ impl StackPrompt {
         })
     }
 
-    /// The line below the files.
+    /// Returns the hint line below the input.
     fn hint(&self, cluster: &Cluster) -> Line<'static> {
         let dim = cluster.style(Slot::Dim);
         if self.waiting.is_some() {
-            let said = " the docker CLI reads the files, and nothing is written …";
+            let said = " Reading the files with the Docker CLI (no changes are made)…";
             return Line::styled(said, cluster.style(Slot::Busy));
         }
         if !self.names.is_empty() {
@@ -123,7 +121,7 @@ impl StackPrompt {
         match name {
             Some((stack, is_typed)) => {
                 let after =
-                    if is_typed { "" } else { ", after the folder; another name may follow" };
+                    if is_typed { "" } else { " (directory name; append a name to override)" };
                 Line::from(vec![
                     Span::styled(" stack ", dim),
                     Span::styled(text::clean(&stack).into_owned(), cluster.style(Slot::Text)),
@@ -209,7 +207,7 @@ impl Behaviour for StackPrompt {
             inner.width.saturating_sub(word.len() as u16),
         ));
         let keys: &[(&str, &str)] = match self.waiting {
-            Some(_) => &[("Esc", "end it")],
+            Some(_) => &[("Esc", "cancel")],
             None => &[("Enter", "show the plan"), ("Tab", "complete a path"), ("Esc", "back")],
         };
         let keys = keys.iter().flat_map(|(key, words)| {

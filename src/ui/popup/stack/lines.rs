@@ -1,4 +1,4 @@
-//! The plan of a stack in lines.
+//! Renders a stack plan as lines of text.
 
 use ratatui::text::{Line, Span};
 
@@ -15,11 +15,11 @@ use crate::{
     },
 };
 
-/// Reasons for restarts that are told.
+/// The maximum number of restart reasons to list.
 const MOST_REASONS: usize = 3;
-/// Columns before the lines that belong to an object.
+/// The indentation of an object's detail lines.
 const INDENT: usize = 4;
-/// Lines that the differences of one object take at most, unless all is unfolded.
+/// The maximum number of lines for an object's changes, unless the full diff is shown.
 const MOST_LINES: usize = 3;
 
 /// Writes a plan's changes to a sheet.
@@ -54,12 +54,12 @@ pub(super) fn lines(cluster: &Cluster, popup: &StackBox, width: usize) -> Vec<Li
 }
 
 impl ChangeList<'_, '_> {
-    /// One line, cut short unless all is unfolded.
+    /// Adds text that is truncated to one line unless the full diff is shown.
     fn say_short(&mut self, indent: usize, said: &str, slot: Slot) {
         self.say_within(1, indent, said, slot);
     }
 
-    /// Some lines at most, cut short unless all is unfolded.
+    /// Adds text that is truncated to `most` lines unless the full diff is shown.
     fn say_within(&mut self, most: usize, indent: usize, said: &str, slot: Slot) {
         let room = self.sheet.width.saturating_sub(indent);
         let mut lines = wrap(&text::clean(said), room);
@@ -75,7 +75,7 @@ impl ChangeList<'_, '_> {
             .extend(lines.iter().map(|line| Line::styled(format!("{indent}{line}"), style)));
     }
 
-    /// All objects. Services come first, and of these the ones whose tasks restart.
+    /// Adds all objects. Services come first, starting with dangerous changes and then restarts.
     fn changes(&mut self, plan: &StackPlan) {
         let (mut changed, unchanged): (Vec<&StackChange>, Vec<&StackChange>) =
             plan.changes.iter().partition(|change| change.action != StackAction::Unchanged);
@@ -111,13 +111,13 @@ impl ChangeList<'_, '_> {
         }
     }
 
-    /// An object: its action, its differences, and the effect on its tasks.
+    /// Adds an object with its action, its changes and the effect on its tasks.
     fn change(&mut self, change: &StackChange) {
         let head = format!("{} {} {}", change.action.sign(), change.kind.word(), change.name);
-        // Lines after the first are set in.
+        // Leave room for the indentation of continuation lines.
         let width = self.sheet.width.saturating_sub(INDENT / 2);
         let head = text::cut(&text::clean(&head), width).into_owned();
-        // A line that begins with an arrow would look like an effect.
+        // Don't wrap at arrows, because a line that starts with one would look like an effect.
         let words = text::clean(&change.words.join("; ")).replace(" → ", "\u{a0}→\u{a0}");
         let lines = wrap(&format!("{head}  {words}"), width);
         let mut lines: Vec<String> =
@@ -141,7 +141,8 @@ impl ChangeList<'_, '_> {
             self.sheet.lines.push(Line::from(spans));
         }
         if !change.touches.is_empty() {
-            // All differences stand above it.
+            // The full list of changes is shown above, so name only the fields that cause a
+            // restart.
             if !change.because.is_empty() && change.because != change.words {
                 let said = format!("→ tasks are replaced because of {}", reasons(change));
                 self.say_short(INDENT, &said, Slot::Text);
@@ -170,12 +171,12 @@ fn slot_of(action: StackAction) -> Slot {
     }
 }
 
-/// The fields for which tasks are replaced, by their last names.
+/// Lists the fields that cause tasks to be replaced, using the last segment of each path.
 fn reasons(change: &StackChange) -> String {
     let of_tasks =
         |path: &&str| ["TaskTemplate.", "EndpointSpec."].iter().any(|p| path.starts_with(p));
     let paths = change.fields.iter().map(|field| &*field.path).filter(of_tasks);
-    // The name of a label has dots of its own.
+    // Label names can contain dots, so cut the path after `Labels`.
     let paths = paths.map(|path| path.find(".Labels.").map_or(path, |at| &path[..at + 7]));
     let mut all: Vec<&str> = paths.filter_map(|path| path.rsplit('.').next()).collect();
     all.dedup();

@@ -1,4 +1,4 @@
-//! Popups of a stack: the files that it is deployed from, and its plan.
+//! Popups for stacks: the Compose file prompt and the plan.
 
 mod files;
 mod lines;

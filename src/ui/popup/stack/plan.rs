@@ -1,4 +1,4 @@
-//! The plan of a stack: its objects a line each, the whole differences on request, and the question.
+//! The stack plan popup: a summary of each object, an optional full diff and the prompt.
 
 use crossterm::event::KeyEvent;
 use ratatui::{Frame, layout::Rect};
@@ -22,30 +22,26 @@ use crate::{
     },
 };
 
-/// The plan of a stack on the screen.
+/// A popup that shows a stack plan and asks for confirmation.
 #[derive(Debug)]
 pub struct StackBox {
-    /// The plan.
     pub plan: StackPlan,
-    /// The recording, from which it is planned in another way as well.
+    /// The recording that the plan was built from, which is reused when the options change.
     recording: Recording,
-    /// The request that it was made for.
     pub request: StackRequest,
-    /// The answer to it; none if it is only to be looked at, or there is nothing to carry out.
+    /// The confirmation prompt, or `None` if the plan is a preview or has nothing to apply.
     pub answer: Option<Reply>,
-    /// First line shown.
     pub scroll: Scroll,
-    /// Why this plan came unasked: a conflict.
+    /// Explains why the plan appeared without being requested, such as after a conflict.
     pub notice: Option<String>,
-    /// The differences are shown whole.
+    /// Whether the full diff is shown.
     pub is_unfolded: bool,
-    /// It may be carried out, and is not only to be looked at.
+    /// Whether the plan can be applied or is only a preview.
     is_to_do: bool,
     checked: Checked,
 }
 
 impl StackBox {
-    /// A plan that is about to come to the screen.
     pub fn new(cluster: &Cluster, mut recording: Recording, wish: StackWish) -> Self {
         recording.watch = wish.is_careful.then_some(cluster.settings.watch);
         let plan = planned(cluster, &recording);
@@ -63,15 +59,15 @@ impl StackBox {
         }
     }
 
-    /// Whether it can be rolled out in another way.
+    /// Returns true if the plan can switch between a canary and a normal rollout.
     pub fn has_ways(&self) -> bool {
         matches!(self.request, StackRequest::Deploy(..)) && self.plan.has_ways()
     }
 
-    /// Plans the same in the other way: carefully, or by the services' own policies.
+    /// Switches between a canary rollout and the services' own update policies.
     fn turn(&mut self, cluster: &Cluster) {
         if !self.has_ways() {
-            let said = "no service of it can be rolled out carefully: that needs an update that replaces tasks";
+            let said = "A canary rollout requires a service update that replaces tasks.";
             self.notice = Some(said.into());
             return;
         }
@@ -82,7 +78,7 @@ impl StackBox {
         self.plan_again(cluster);
     }
 
-    /// Whether configs whose content changed can get names of their own.
+    /// Returns true if the plan has changed configs that could be rotated to new versions.
     pub fn can_rotate(&self) -> bool {
         matches!(&self.request, StackRequest::Deploy(_, rotation) if !rotation.configs)
             && self.plan.changes_contents()
@@ -99,15 +95,17 @@ impl StackBox {
         self.plan_again(cluster);
     }
 
-    /// Puts the plan as it would be made now in its place, if that does more harm.
+    /// Replaces the plan if changes in the cluster have made it riskier.
     pub fn keep_up(&mut self, cluster: &Cluster) {
-        // It takes longer than that of one service: what else has changed is seen when it is confirmed.
+        // Stack plans are slow to build, so only node changes trigger this. Other changes are
+        // caught on confirmation.
         if self.answer.is_some() && self.checked.is_due(cluster, &[Kind::Nodes]) {
             self.is_outdated(cluster);
         }
     }
 
-    /// Whether the plan as it would be made now does more harm. Then that is shown.
+    /// Rebuilds the plan from the current state. If the result is riskier, shows it and returns
+    /// true.
     fn is_outdated(&mut self, cluster: &Cluster) -> bool {
         let mut now = planned(cluster, &self.recording);
         let is_outdated = self.plan.is_outdated_by(&now);
@@ -123,7 +121,7 @@ impl StackBox {
         self.show(planned(cluster, &self.recording));
     }
 
-    /// It is another plan then: nobody has read it yet.
+    /// Shows a new plan and resets the prompt, because the user has not reviewed it yet.
     fn show(&mut self, plan: StackPlan) {
         self.plan = plan;
         self.answer = question(&self.plan, self.is_to_do);
@@ -131,7 +129,7 @@ impl StackBox {
     }
 }
 
-/// The question of a plan, if it can be carried out and writes anything.
+/// Returns a confirmation prompt if the plan can be applied and has any steps.
 fn question(plan: &StackPlan, is_to_do: bool) -> Option<Reply> {
     let is_asked = is_to_do && plan.impossible.is_empty() && !plan.steps().is_empty();
     is_asked.then(|| Reply::new(plan.confirm.clone()))
@@ -206,7 +204,7 @@ impl Behaviour for StackBox {
     fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
         let width = (area.width - 4).min(110);
-        // Letters are typed where a word confirms.
+        // Letter keys are text while a name is being typed.
         let is_typed = self.answer.as_ref().is_some_and(Reply::is_typed);
         let keys = cluster.settings.keymap.keys(Act::Unfold, KeyContext::Plan);
         let has_more = self.plan.changes.iter().any(|change| !change.lines.is_empty());
