@@ -1,10 +1,12 @@
-//! Deploys of a stack that skep made or saw.
+//! Reconstructs the deploys of a stack from the spec history of its services.
 //!
-//! skep's own are noted with each spec that they wrote or found as their files have it. Those of others are
-//! recognised: `docker stack deploy` writes each service of its files once within seconds, also those that do not
-//! change, and only it makes services with the label of a stack, and notes another image in a label. Services that
-//! were changed otherwise at once may have been changed by hand: that is no deploy, but where skep did not know
-//! them before.
+//! A skep deploy is recorded with each spec that it wrote or found up to date. External deploys
+//! have to be inferred. `docker stack deploy` writes every service in its files exactly once within
+//! seconds, including unchanged services. It is also the only command that creates services with a
+//! stack label and updates the image label.
+//!
+//! Other simultaneous changes may be manual. They count as a deploy only if skep has no earlier
+//! history of those services.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,27 +17,27 @@ use crate::cluster::{
     without_scale,
 };
 
-/// A deploy by others writes its services within this time.
+/// An external deploy is assumed to write all of its services within this time.
 pub(super) const AT_ONCE: Duration = Duration::from_secs(15);
-/// A service that was only scaled is of a deploy if another write of it came within this time.
+/// A write that only scales a service belongs to a deploy if it is this close to another write.
 const PROMPT: Duration = Duration::from_secs(2);
-/// Between two of its writes docker may ask a registry.
+/// The longest pause between two writes of a deploy, during which Docker may query a registry.
 const GAP: Duration = Duration::from_secs(5);
 
-/// A service and the specs that it had, the oldest first.
+/// A service of the stack and its spec history, oldest first.
 pub(super) type Member<'s> = (&'s Service, Vec<SpecVersion>);
 
-/// A deploy, as far as it is known.
+/// A deploy that was recorded or inferred.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct KnownDeploy {
-    /// When, and by whom.
+    /// The time and author of the deploy.
     pub deploy: StackDeploy,
-    /// Writes of others' deploys that were seen: the place of the service among the members, and when.
+    /// The observed writes of an external deploy, each as a member index and a time.
     written: Vec<(usize, Timestamp)>,
 }
 
 impl KnownDeploy {
-    /// The spec that a service had after it: the one that it wrote, or the one that was there.
+    /// Returns the spec that a service had after the deploy, whether or not the deploy changed it.
     pub fn spec_of<'v>(
         &self,
         place: usize,
@@ -48,7 +50,7 @@ impl KnownDeploy {
         }
         let written = self.written.iter().find(|(of, _)| *of == place);
         let at = written.map_or(self.deploy.at, |(_, at)| *at);
-        // It may have found the spec that a rollback had brought back, and written it once more.
+        // The deploy may have rewritten a spec that a rollback had already restored.
         let is_again = |deploy: &StackDeploy| deploy.who.is_none() && deploy.at == at;
         let is_it = |one: &&SpecVersion| {
             one.exactly && one.at == at && !one.is_rollback() || one.deploys.iter().any(is_again)
@@ -56,23 +58,25 @@ impl KnownDeploy {
         if let Some(exact) = versions.iter().rfind(is_it).filter(|_| written.is_some()) {
             return Some(exact);
         }
-        // The oldest known spec may be the deployed one: it was in force when skep first looked.
+        // The oldest known spec may be the deployed one, since it predates skep's first snapshot.
         let known = versions.iter().take_while(|one| one.at <= at || !one.exactly);
-        // A rollback is no deploy.
+        // A rollback does not count as a deploy.
         let last = known.enumerate().filter(|(_, one)| !one.is_rollback()).last();
         last.map(|(place, one)| undone_by_hand(one, versions.get(place + 1)).unwrap_or(one))
     }
 }
 
 impl KnownDeploy {
-    /// Whether a write of this service was seen to be of it.
+    /// Returns true if the deploy was seen to write the member at this index.
     pub fn has_written(&self, place: usize) -> bool {
         self.written.iter().any(|(of, _)| *of == place)
     }
 }
 
-/// The spec that a rollback brought back, if it undid a change that nobody saw: it was there before that change, and
-/// is the deployed one unless the change noted another image, as only a deploy does.
+/// Returns `next` if it is a rollback of a change that skep did not observe.
+///
+/// The restored spec predates that change, so it is the deployed spec. The exception is a change to
+/// the image label, which only a deploy makes.
 fn undone_by_hand<'v>(
     change: &SpecVersion,
     next: Option<&'v SpecVersion>,
@@ -82,7 +86,7 @@ fn undone_by_hand<'v>(
     })
 }
 
-/// The deploys through skep, the oldest first.
+/// Returns the deploys that were made with skep, oldest first.
 pub(super) fn by_skep(members: &[Member<'_>]) -> Vec<KnownDeploy> {
     let all = members.iter().flat_map(|(_, versions)| versions).flat_map(|one| &one.deploys);
     let mut all: Vec<&StackDeploy> = all.filter(|deploy| deploy.who.is_some()).collect();
@@ -93,7 +97,8 @@ pub(super) fn by_skep(members: &[Member<'_>]) -> Vec<KnownDeploy> {
         .collect()
 }
 
-/// Deploys through skep that services of the stack had which were removed since, all of them perhaps.
+/// Returns the skep deploys in the history of the stack's removed services. These may be the only
+/// record if every service was removed.
 pub(super) fn of_gone(stack: &str, gone: &[Vec<SpecVersion>]) -> Vec<KnownDeploy> {
     let is_own = |versions: &&Vec<SpecVersion>| {
         versions.last().is_some_and(|last| last.spec["Labels"][STACK_LABEL] == *stack)
@@ -103,34 +108,36 @@ pub(super) fn of_gone(stack: &str, gone: &[Vec<SpecVersion>]) -> Vec<KnownDeploy
     ours.map(|deploy| KnownDeploy { deploy: deploy.clone(), written: Vec::new() }).collect()
 }
 
-/// A write that may be of a deploy by others.
+/// A write that may belong to an external deploy.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Write {
     at: Timestamp,
-    /// The place of its service among the members.
+    /// The index of the service among the members.
     of: usize,
     sign: Sign,
-    /// It is the first that skep knows of its service.
+    /// Whether this is the first write to the service that skep knows of.
     is_first: bool,
 }
 
-/// Signs of a deploy in a write, the weakest first.
+/// The evidence that a write belongs to a deploy, from weakest to strongest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Sign {
-    /// It changed nothing but replicas: it may be of a deploy, and makes none.
+    /// Only the replica count changed. The write may be part of a deploy but does not indicate one.
     Scale,
-    /// Anybody writes like that.
+    /// An ordinary update that any client could have made.
     No,
-    /// It wrote an equal spec.
+    /// The spec was rewritten without changes.
     Equal,
-    /// It made the service: most often a deploy does.
+    /// The service was created, which usually means a deploy.
     Made,
-    /// It noted another image: nothing else does.
+    /// The image label changed, which only a deploy does.
     Certain,
 }
 
-/// The deploys that others made, the oldest first, as far as there are signs of them. The write that was under way when
-/// a skep was killed is none: nobody noted it.
+/// Returns the inferred external deploys, oldest first.
+///
+/// A write that was in flight when skep was killed has no recorded author. It is excluded so that
+/// it is not mistaken for an external deploy.
 pub(super) fn by_others(
     members: &[Member<'_>],
     unfinished: Option<&UnfinishedDeploy>,
@@ -150,7 +157,7 @@ pub(super) fn by_others(
 fn by_signs(members: &[Member<'_>]) -> Vec<KnownDeploy> {
     let mut writes: Vec<Write> = Vec::new();
     for (of, (service, versions)) in members.iter().enumerate() {
-        // One that skep made is none of theirs, whatever the engine's clock says.
+        // Ignore the creation of a service that skep created, whatever the engine's clock says.
         let made = service.created.filter(|_| versions.first().is_none_or(|one| one.who.is_none()));
         writes.extend(made.map(|at| Write { at, of, sign: Sign::Made, is_first: true }));
         let mut before: Option<(Value, &Value)> = None;
@@ -175,7 +182,7 @@ fn by_signs(members: &[Member<'_>]) -> Vec<KnownDeploy> {
     writes.sort();
     let mut deploys = Vec::new();
     for run in writes.chunk_by(|one, next| one.at.age(next.at) <= GAP) {
-        // A deploy writes each service once: what comes after that is another one, or somebody's own change.
+        // A deploy writes each service once. A second write starts another deploy or is manual.
         let mut rounds: Vec<Vec<Write>> = Vec::new();
         for write in run {
             match rounds.last_mut().filter(|round| round.iter().all(|one| one.of != write.of)) {
@@ -221,42 +228,42 @@ fn has(round: &[Write], sign: Sign) -> bool {
     round.iter().any(|write| write.sign == sign)
 }
 
-/// Whether writes at once are a deploy: it leaves no service of its files alone.
+/// Returns true if a group of writes looks like a deploy, which writes every service in its files.
 fn is_deploy(round: &[Write], members: &[Member<'_>]) -> bool {
     let Some(first) = round.first() else { return false };
     let written: BTreeSet<usize> = round.iter().map(|write| write.of).collect();
     let changed = round.iter().filter(|write| write.sign > Sign::Scale);
     let changed: BTreeSet<usize> = changed.map(|write| write.of).collect();
-    // One that was written again since may have been of it.
+    // A service that was written again later may also have been part of this group.
     let was_left = |(of, (service, _)): (usize, &Member<'_>)| {
         !written.contains(&of) && self::written(service).is_some_and(|at| at < first.at)
     };
     let leaves_some = members.iter().enumerate().any(was_left);
     let is_unseen = round.iter().all(|write| write.is_first);
-    // What somebody adds to a stack that skep deployed is no deploy of it.
+    // Adding a service to a stack that skep deployed does not count as a deploy.
     let is_ours = members.iter().flat_map(|(_, all)| all).any(|one| one.deployed_here().is_some());
     has(round, Sign::Certain)
         || has(round, Sign::Made) && !(is_ours && leaves_some)
         || changed.len() > 1 && (has(round, Sign::Equal) || is_unseen && !leaves_some)
 }
 
-/// When the spec of a service was last written, also if that changed nothing.
+/// Returns when the spec of a service was last written, even if the write changed nothing.
 pub(super) fn written(service: &Service) -> Option<Timestamp> {
     service.update.as_ref().and_then(|update| update.started).or(service.updated)
 }
 
-/// The image as the file of the last deploy has it.
+/// Returns the image label, which holds the image from the Compose file of the last deploy.
 fn noted(spec: &Value) -> &Value {
     &spec["Labels"][IMAGE_LABEL]
 }
 
-/// Whether a spec runs the image that a deploy has noted. Whoever changes the image by hand leaves the note.
+/// Returns true if the image matches the image label. A manual update leaves the label unchanged.
 fn has_noted_image(spec: &Value) -> bool {
     let image = spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap_or_default();
     noted(spec).as_str().is_none_or(|noted| is_same_image(noted, image))
 }
 
-/// Whether an image is the one that a file names, whatever its digest.
+/// Returns true if `image` is the image that a Compose file names, ignoring digests.
 pub(super) fn is_same_image(noted: &str, image: &str) -> bool {
     let tag = |image: &str| image.split('@').next().unwrap_or_default().to_owned();
     let (noted, image) = (tag(noted), tag(image));

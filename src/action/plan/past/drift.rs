@@ -1,4 +1,4 @@
-//! Drift: what of a stack is not as its last deploy left it.
+//! Detects drift: the changes that were made to a stack since its last deploy.
 
 use serde_json::Value;
 
@@ -18,9 +18,9 @@ use crate::{
     },
 };
 
-/// Somebody who changed a service, and not through a skep that could keep who it was.
+/// The label for a change whose author skep could not record.
 const UNKNOWN_USER: &str = "an unknown user";
-/// The engine undid an update whose tasks failed.
+/// The label for an update that the engine rolled back because its tasks failed.
 const BY_ENGINE: &str = "the engine rolled it back";
 
 /// Compares a stack with its last deploy.
@@ -35,7 +35,7 @@ pub fn drift_of(store: &Store, stack: &Stack, past: &mut impl KeptSpecs) -> Drif
     let mut warnings: Vec<String> =
         unread.iter().map(|service| format!("{} can't be read", service.name)).collect();
     if last.is_none() {
-        warnings.push("no deploy of it is known: only images are compared with its file".into());
+        warnings.push("no recorded deploy, so only images are compared".into());
     }
     let mut services = Vec::new();
     for (place, (service, versions)) in members.iter().enumerate() {
@@ -51,7 +51,7 @@ pub fn drift_of(store: &Store, stack: &Stack, past: &mut impl KeptSpecs) -> Drif
                 name: service.name.clone(),
                 is_new: true,
                 is_gone: false,
-                words: vec!["made since".into()],
+                words: vec!["created since the deploy".into()],
                 fields: Vec::new(),
                 by: Vec::new(),
                 since: service.created,
@@ -59,7 +59,7 @@ pub fn drift_of(store: &Store, stack: &Stack, past: &mut impl KeptSpecs) -> Drif
         } else if written(service).is_some_and(|at| at > deploy.at.later(AT_ONCE)) {
             services.extend(other_image(service));
             warnings.push(format!(
-                "{} was written since, and skep has not seen it before: only its image is compared",
+                "{} was updated since the deploy and has no earlier history, so only its image is compared",
                 service.name
             ));
         }
@@ -68,25 +68,25 @@ pub fn drift_of(store: &Store, stack: &Stack, past: &mut impl KeptSpecs) -> Drif
     if let Some(deploy) = &deploy {
         let gone = past.gone(deploy.at);
         let gone = gone_since(deploy, &stack.name, &gone).into_iter();
-        // Somebody may have made it again.
+        // Skip services that have been recreated.
         let gone = gone.filter(|(name, _)| members.iter().all(|(one, _)| *one.name != **name));
         services.extend(gone.map(|(name, _)| ServiceDrift {
             name: name.into(),
             is_new: false,
             is_gone: true,
-            words: vec!["removed since".into()],
+            words: vec!["removed since the deploy".into()],
             fields: Vec::new(),
             by: Vec::new(),
             since: None,
         }));
     }
-    // A later deploy has made good for it.
+    // A later deploy supersedes an unfinished one.
     let is_last = |one: &UnfinishedDeploy| deploy.as_ref().is_none_or(|d| d.at <= one.deploy.at);
     let unfinished = unfinished.filter(is_last);
     Drift { stack: stack.name.clone(), deploy, unfinished, services, warnings }
 }
 
-/// The spec that a service had after the last deploy that had it: one through skep, or by others.
+/// Returns the spec of a service after the last deploy that included it, with or without skep.
 fn deployed<'v>(
     place: usize,
     versions: &'v [SpecVersion],
@@ -109,7 +109,7 @@ fn differs(
 ) -> Option<ServiceDrift> {
     let now: Value = serde_json::from_str(&service.spec).ok()?;
     let mut before = with_force_of(&now, &then.spec);
-    // The policy of a careful rollout comes and goes with it.
+    // The canary policy is temporary, so it does not count as drift.
     if has_careful_policy(&before) || has_careful_policy(&now) {
         set_policy(&mut before, update_policy(&now));
     }
@@ -122,7 +122,7 @@ fn differs(
     let later = later(versions, then);
     for one in &later {
         let previous = std::mem::replace(&mut last, &one.spec);
-        // A policy that came and went with a careful rollout led to nothing of it.
+        // Writes that only set or remove the canary policy did not cause the drift.
         let is_rollout = has_careful_policy(previous) || has_careful_policy(&one.spec);
         if is_rollout && is_same_but_for_policy(previous, &one.spec) {
             continue;
@@ -145,7 +145,7 @@ fn differs(
     if service.was_undone() && by.iter().all(|said| said != BY_ENGINE) {
         by.push(BY_ENGINE.into());
     }
-    // How many replicas there are is left to an autoscaler: it does not begin anew with each of them.
+    // Ignore replica counts, so that an autoscaler does not keep resetting the start of the drift.
     let now_bare = without_scale(&now);
     let same = later.iter().rev().take_while(|one| without_scale(&one.spec) == now_bare).last();
     let since = same.filter(|one| one.exactly).map(|one| one.at).or(written(service));
@@ -161,11 +161,11 @@ fn differs(
     })
 }
 
-/// The specs that a service had since one of them, without those of deploys that were undone.
+/// Returns the specs that a service has had since `then`, excluding deploys that were undone.
 fn later<'v>(versions: &'v [SpecVersion], then: &'v SpecVersion) -> Vec<&'v SpecVersion> {
     let mut later = vec![then];
     for one in versions.iter().filter(|one| one.version > then.version) {
-        // The way back from a deploy is recorded as one, and is none to compare with.
+        // Undoing a deploy is recorded as a deploy, but it is not a baseline for comparison.
         let is_back = one.action.as_deref() == Some("deploy") && one.deploys.is_empty();
         let before = later.iter().rposition(|known| is_back && same_spec(&known.spec, &one.spec));
         match before {
@@ -176,7 +176,7 @@ fn later<'v>(versions: &'v [SpecVersion], then: &'v SpecVersion) -> Vec<&'v Spec
     later.split_off(1)
 }
 
-/// The image, if it is not the one that the last deploy noted.
+/// Reports drift if the image differs from the image label that the last deploy set.
 fn other_image(service: &Service) -> Option<ServiceDrift> {
     let (_, noted) = service.labels.iter().find(|(key, _)| &**key == IMAGE_LABEL)?;
     let image = service.image_tag();

@@ -1,4 +1,4 @@
-//! The past of a service: the specs that it had, and the ways back to them.
+//! The spec history of a service and the rollback targets that it offers.
 
 mod deploys;
 mod drift;
@@ -23,65 +23,64 @@ use crate::cluster::{
     UnfinishedDeploy, differences, without_scale,
 };
 
-/// A service as just read, with the specs that it had.
+/// A freshly read service and its spec history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PastSpecs {
-    /// The service as it is.
+    /// The current state of the service.
     pub document: Document,
-    /// The specs that are remembered, the newest first; it is the one in force when it was last seen.
+    /// The stored specs, newest first. The first was current when skep last saw the service.
     pub versions: Vec<SpecVersion>,
-    /// Why there are none, or not all.
+    /// The reason why the history is empty or incomplete.
     pub missing: Option<String>,
 }
 
-/// A spec that a service can go back to.
+/// A spec that a service can be rolled back to.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WayBack {
-    /// The engine's own rollback, or an update to the spec.
+    /// The change to apply: either the engine's built-in rollback or an update to the spec.
     pub change: Change,
-    /// The spec as it is remembered; none if only the engine knows it.
+    /// The history entry, or `None` if only the engine knows the spec.
     pub version: Option<SpecVersion>,
-    /// Its image.
     pub image: String,
-    /// Differences from the spec in force, in words; secrets masked.
+    /// Descriptions of the differences from the current spec, with secrets masked.
     pub changes: Vec<String>,
-    /// Objects that it names and that are gone: it is no way then.
+    /// The objects that the spec refers to but that no longer exist. These prevent the rollback.
     pub gone: Vec<String>,
-    /// Its time in force, if that is over and known exactly.
+    /// How long the spec was active, if it has been replaced and both times are known exactly.
     pub lasted: Option<Duration>,
-    /// When the next spec came into force.
+    /// When the next spec took effect.
     pub next: Option<SpecStart>,
-    /// It was undone: the spec before it came back right after it.
+    /// Whether the next change restored the preceding spec.
     pub is_undone: bool,
-    /// It has another update policy, and no other difference.
+    /// Whether the spec differs from the current spec only in its update policy.
     pub is_policy_only: bool,
 }
 
 impl WayBack {
-    /// Whether the engine itself rolled it back: its tasks failed.
+    /// Returns true if the engine rolled the spec back because its tasks failed.
     pub fn has_failed(&self) -> bool {
         self.next.is_some_and(|next| next.by_engine)
     }
 
-    /// Its time in force, if that was too short for tasks to start.
+    /// Returns how long the spec was active, if that was too short for its tasks to start.
     pub fn moment(&self) -> Option<Duration> {
         self.lasted.filter(|lasted| *lasted < MOMENT && !self.has_failed())
     }
 }
 
-/// Specs that services had, as they are kept.
+/// Provides the stored spec history of services.
 pub trait KeptSpecs {
-    /// Those of a service, the oldest first.
+    /// Returns the specs of a service, oldest first.
     fn of(&mut self, service: &ServiceId) -> Vec<SpecVersion>;
 
-    /// Those of each service that is gone, as far as some were written since a time.
+    /// Returns the specs of each removed service that had a spec written since the given time.
     fn gone(&mut self, since: Timestamp) -> Vec<Vec<SpecVersion>>;
 
-    /// The last deploy of a stack through skep, if it did not come to its end so far.
+    /// Returns the last skep deploy of a stack, if it has not finished.
     fn unfinished(&mut self, stack: &str) -> Option<UnfinishedDeploy>;
 }
 
-/// Names of the services that a deploy had and that are gone, with the specs that it left.
+/// Returns the removed services that were part of `deploy`, each with its name and deployed spec.
 fn gone_since<'v>(
     deploy: &StackDeploy,
     stack: &str,
@@ -97,7 +96,8 @@ fn gone_since<'v>(
     had
 }
 
-/// Whether a deploy left this spec: one by others writes each service of its files at once, also with an equal spec.
+/// Returns true if `deploy` produced `version`. An external deploy is matched by time, because it
+/// writes all of its services at once, including the unchanged ones.
 fn has_spec(deploy: &StackDeploy, version: &SpecVersion) -> bool {
     if deploy.who.is_some() {
         return version.deploys.contains(deploy);
@@ -108,15 +108,17 @@ fn has_spec(deploy: &StackDeploy, version: &SpecVersion) -> bool {
     is_written && is_then(version.at) || again.map(|one| one.at).any(is_then)
 }
 
-/// Whether two specs differ in no more than their update policies.
+/// Returns true if two specs are equal apart from their update policies.
 fn is_same_but_for_policy(one: &Value, other: &Value) -> bool {
     let mut one = one.clone();
     set_policy(&mut one, update_policy(other));
     differences(&one, other).is_empty()
 }
 
-/// The spec that a service goes back to. The policy of a careful rollout comes and goes with it: it neither comes
-/// back, nor is its end a change of its own.
+/// Returns the spec to write when rolling a service back to `then`.
+///
+/// The canary policy is temporary. It is never restored, and removing it does not count as a change
+/// by itself.
 fn as_deployed(now: &Value, then: &Value) -> Value {
     let mut spec = with_force_of(now, then);
     let is_left_over = has_careful_policy(now) && is_same_but_for_policy(&spec, now);
@@ -130,8 +132,8 @@ fn as_deployed(now: &Value, then: &Value) -> Value {
 const MOMENT: Duration = Duration::from_secs(10);
 
 impl PastSpecs {
-    /// The specs that differ from the one in force, the newest first; before them the one that the engine
-    /// itself goes back to, if it has one that differs.
+    /// Returns the specs that differ from the current spec, newest first. The engine's own rollback
+    /// target comes first if it differs.
     pub fn ways_back(&self, store: &Store) -> Vec<WayBack> {
         let now = &self.document.spec;
         let undone = undone(self.versions.iter().rev());
@@ -167,20 +169,20 @@ impl PastSpecs {
         ways
     }
 
-    /// The one that came after it.
+    /// Returns the version that followed `version`.
     fn newer(&self, version: &SpecVersion) -> Option<&SpecVersion> {
         self.versions.iter().rfind(|one| one.version > version.version)
     }
 
-    /// The time that a spec was in force, if that is known.
+    /// Returns how long a spec was active, if both its start and its end are known exactly.
     fn lasted(&self, version: &SpecVersion) -> Option<Duration> {
         let newer = self.newer(version)?;
         (version.exactly && newer.exactly).then(|| version.at.age(newer.at))
     }
 }
 
-/// Versions of the specs that were undone each time: the spec before them came back right after them. `all` has the
-/// oldest first.
+/// Returns the versions of the specs that were reverted every time they were applied, meaning that
+/// the next change restored the preceding spec. `all` must be sorted oldest first.
 fn undone<'v>(all: impl Iterator<Item = &'v SpecVersion>) -> Vec<u64> {
     let all: Vec<(u64, Value)> = all
         .map(|one| {
@@ -189,7 +191,7 @@ fn undone<'v>(all: impl Iterator<Item = &'v SpecVersion>) -> Vec<u64> {
             (one.version, bare)
         })
         .collect();
-    // Each spec is known by the place where it was first.
+    // Identify each spec by the index of its first occurrence.
     let first_of = |spec: &Value| all.iter().position(|(_, one)| one == spec).unwrap_or_default();
     let first: Vec<usize> = all.iter().map(|(_, spec)| first_of(spec)).collect();
     let is_undone = |at: usize| {
@@ -199,8 +201,8 @@ fn undone<'v>(all: impl Iterator<Item = &'v SpecVersion>) -> Vec<u64> {
     (0..all.len()).filter(|at| is_always(*at)).map(|at| all[at].0).collect()
 }
 
-/// The spec with the counter of forced updates as it is now: to set it back would replace tasks for
-/// nothing.
+/// Returns `spec` with the current `ForceUpdate` counter. Restoring the old counter would replace
+/// tasks needlessly.
 pub(in crate::action::plan) fn with_force_of(now: &Value, spec: &Value) -> Value {
     let mut spec = spec.clone();
     if let Some(template) = spec.get_mut("TaskTemplate").and_then(Value::as_object_mut) {

@@ -1,4 +1,4 @@
-//! Earlier deploys of a stack, to go back to as a whole.
+//! Lists the earlier deploys that a whole stack can be rolled back to.
 
 use serde_json::Value;
 
@@ -14,43 +14,41 @@ use crate::cluster::{ServiceId, Stack, StackDeploy, Store, Timestamp, brief_chan
 /// An earlier deploy of a stack.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PastDeploy {
-    /// Name of the stack.
     pub stack: String,
-    /// When, and by whom.
+    /// The time and author of the deploy.
     pub deploy: StackDeploy,
-    /// When the next one was made, if there is one.
+    /// The time of the next deploy, if any.
     pub until: Option<Timestamp>,
-    /// The services as it left them.
+    /// The services as the deploy left them.
     pub services: Vec<PastService>,
-    /// Changes that going back makes, a text for each service; secrets masked: `web: image web:2 → web:1`.
+    /// The changes that a rollback would make, one line per service, with secrets masked. For
+    /// example: `web: image web:2 → web:1`.
     pub changes: Vec<String>,
-    /// Services that stay as they are, or away, each with the reason.
+    /// A warning for each service that a rollback would neither change nor recreate.
     pub stay: Vec<StackWarning>,
-    /// A spec that it wrote was undone right after it.
+    /// Whether a spec from this deploy was reverted by the next change.
     pub is_undone: bool,
-    /// Going back changes update policies, and nothing else.
+    /// Whether a rollback would change only update policies.
     pub is_policy_only: bool,
 }
 
 /// A service as a deploy left it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PastService {
-    /// Its id; none if it was removed since, and is made again.
+    /// The service ID, or `None` if the service has been removed and must be recreated.
     pub id: Option<ServiceId>,
-    /// Its name.
     pub name: String,
-    /// Its spec.
     pub spec: Value,
 }
 
 impl PastService {
-    /// Its image.
     pub fn image(&self) -> &str {
         image_of(&self.spec).unwrap_or_default()
     }
 }
 
-/// The deploys of a stack that left it other than it is, the newest first, and each state once.
+/// Returns the deploys that differ from the current state of a stack, newest first. If several
+/// deploys produced the same state, only the newest is listed.
 pub fn past_deploys(store: &Store, stack: &Stack, past: &mut impl KeptSpecs) -> Vec<PastDeploy> {
     let services = stack.services.iter().filter_map(|id| store.service(id));
     let services = services.filter(|service| !service.is_unread);
@@ -87,9 +85,9 @@ pub fn past_deploys(store: &Store, stack: &Stack, past: &mut impl KeptSpecs) -> 
 }
 
 impl PastDeploy {
-    /// Has a service that was removed made again, if all that it uses is still there.
+    /// Adds a removed service to the rollback, provided that every object it uses still exists.
     fn make_again(&mut self, name: &str, spec: &Value, store: &Store) {
-        // Somebody else has made it again.
+        // Someone has already recreated the service.
         if store.services().any(|service| *service.name == *name) {
             return;
         }
@@ -99,7 +97,7 @@ impl PastDeploy {
             return;
         }
         self.is_policy_only = false;
-        self.changes.push(brief_change(&self.stack, name, &["made again".to_owned()]));
+        self.changes.push(brief_change(&self.stack, name, &["recreated".to_owned()]));
         self.services.push(PastService { id: None, name: name.to_owned(), spec: spec.clone() });
     }
 
@@ -131,7 +129,7 @@ fn past_deploy(
     };
     for (place, ((service, versions), now)) in members.iter().zip(now).enumerate() {
         let then = known.spec_of(place, versions).map(|then| (&then.spec, Some(then.version)));
-        // It was removed since, and made again.
+        // The service may have been removed and recreated since the deploy.
         let before = || had.iter().find(|(name, _)| *name == &*service.name);
         let Some((then, version)) = then.or_else(|| before().map(|(_, spec)| (*spec, None))) else {
             let is_new = service.created.is_some_and(|at| at > known.deploy.at.later(AT_ONCE));

@@ -1,4 +1,4 @@
-//! Careful rollouts: one task first, watched, by the engine's own update policy.
+//! Canary rollouts, which use the engine's update policy to replace and monitor one task at a time.
 
 pub(super) mod policy;
 mod stack;
@@ -13,8 +13,7 @@ use super::{Change, Document, Plan, effects::replaces};
 use crate::cluster::Store;
 
 impl Change {
-    /// The change without its way of being rolled out, and for how long each task is watched if that is a
-    /// careful one.
+    /// Returns the underlying change and, for a canary rollout, how long each task is monitored.
     pub(super) fn parts(&self) -> (&Self, Option<Duration>) {
         match self {
             Self::Careful(change, watch) => (change, Some(*watch)),
@@ -22,7 +21,7 @@ impl Change {
         }
     }
 
-    /// Why it can't be rolled out carefully to a service, if it can't.
+    /// Returns the reason why the change can't be a canary rollout for this service, if any.
     fn only_by_policy(
         &self,
         document: &Document,
@@ -34,7 +33,7 @@ impl Change {
         let is_job =
             ["ReplicatedJob", "GlobalJob"].iter().any(|mode| !after["Mode"][mode].is_null());
         Some(match self {
-            Self::Rollback => "a rollback goes by the service's rollback policy".into(),
+            Self::Rollback => "a rollback follows the service's rollback policy".into(),
             Self::Image(_)
             | Self::Force
             | Self::Spec(_)
@@ -42,24 +41,24 @@ impl Change {
             | Self::Undo(..)
             | Self::Deploy(_) => {
                 if is_job {
-                    format!("{name} is a job: it has no update policy, and runs again as a whole")
+                    format!("{name} is a job, so it has no update policy and reruns in full")
                 } else if !replaces(document, after) {
-                    format!("no task of {name} is replaced: there is nothing to roll out")
+                    format!("no task of {name} is replaced, so there is nothing to roll out")
                 } else if *own == careful(own, watch) {
-                    format!("the policy of {name} is a careful one already")
+                    format!("{name} already has a canary update policy")
                 } else {
                     return None;
                 }
             }
-            _ => "only updates that replace tasks can be rolled out carefully".into(),
+            _ => "a canary rollout requires an update that replaces tasks".into(),
         })
     }
 }
 
-/// The spec that a deploy gives a service, with the careful policy.
+/// Returns the spec that a deploy gives a service, with the canary update policy.
 ///
 /// # Errors
-/// Why it can't be rolled out carefully.
+/// Returns the reason why the service can't have a canary rollout.
 pub(super) fn deployed_carefully(
     document: &Document,
     after: &Value,
@@ -74,12 +73,12 @@ pub(super) fn deployed_carefully(
 }
 
 impl Plan {
-    /// The watch time of each task, if it is rolled out carefully.
+    /// Returns how long each task is monitored, if the plan is a canary rollout.
     pub fn watch(&self) -> Option<Duration> {
         self.steps.first().and_then(|step| step.change.parts().1)
     }
 
-    /// Whether it can be rolled out in another way.
+    /// Returns true if the plan can switch between a normal and a canary rollout.
     pub fn has_ways(&self, watch: Duration) -> bool {
         self.watch().is_some() || self.only_by_policy(watch).is_none()
     }
@@ -91,11 +90,11 @@ impl Plan {
             .find_map(|(step, document)| step.change.only_by_policy(document, &step.after, watch))
     }
 
-    /// The same plan rolled out in the other way: carefully, each task watched for `watch`, or as the
-    /// services' own policies say.
+    /// Returns the plan switched between a normal and a canary rollout. A canary rollout monitors
+    /// each task for `watch`, while a normal rollout follows the update policy of each service.
     ///
     /// # Errors
-    /// Why there is no other way.
+    /// Returns the reason why the plan can't be a canary rollout.
     pub fn turned(&self, watch: Duration, store: &Store) -> Result<Self, String> {
         let Some(step) = self.steps.first() else { return Err("there is nothing to do".into()) };
         let change = match step.change.parts() {

@@ -1,4 +1,4 @@
-//! Update policies in specs, and the careful one.
+//! Reads and writes the update policy of a spec, and builds the canary policy.
 
 use std::time::Duration;
 
@@ -9,15 +9,15 @@ use crate::{
     cluster::{FailureAction, UpdateConfig},
 };
 
-/// The field of a spec that holds the policy of updates.
+/// The spec field that holds the update policy.
 const POLICY: &str = "UpdateConfig";
 
-/// The update policy in a spec; null if it has none.
+/// Returns the update policy of a spec, or null if it has none.
 pub fn update_policy(spec: &Value) -> &Value {
     &spec[POLICY]
 }
 
-/// Whether a policy replaces one task, watches it before the next, and goes back if it fails.
+/// Returns true if a policy replaces one task at a time, monitors each, and rolls back on failure.
 pub fn is_careful(policy: &UpdateConfig) -> bool {
     policy.parallelism == 1
         && !policy.delay.is_zero()
@@ -25,19 +25,20 @@ pub fn is_careful(policy: &UpdateConfig) -> bool {
         && policy.on_failure == FailureAction::Rollback
 }
 
-/// Whether a careful policy stands in place of a service's own, which may be a careful one as well.
+/// Returns true if a canary policy has replaced the original policy `own`, which may itself be a
+/// canary policy with a different delay.
 pub fn replaces_own(now: &UpdateConfig, own: &Value) -> bool {
     is_careful(now) && own["Delay"].as_u64().map(Duration::from_nanos) != Some(now.delay)
 }
 
-/// [`is_careful`] of the policy in a spec.
+/// Returns true if the update policy of a spec is a canary policy. See [`is_careful`].
 pub fn has_careful_policy(spec: &Value) -> bool {
     let policy = update_policy(spec);
     let delay = policy["Delay"].as_u64().map(Duration::from_nanos).filter(|delay| !delay.is_zero());
     delay.is_some_and(|delay| careful(policy, delay) == *policy)
 }
 
-/// Puts an update policy into a spec, or takes it out of one that had none.
+/// Sets the update policy of a spec, or removes it if `policy` is null.
 pub fn set_policy(spec: &mut Value, policy: &Value) {
     let Some(spec) = spec.as_object_mut() else { return };
     if policy.is_null() {
@@ -47,7 +48,7 @@ pub fn set_policy(spec: &mut Value, policy: &Value) {
     }
 }
 
-/// The policy of a careful rollout. The order of the service's own policy stays.
+/// Builds the canary policy, keeping the update order of the original policy.
 pub fn careful(own: &Value, watch: Duration) -> Value {
     let mut policy = own.as_object().cloned().unwrap_or_default();
     let watch = u64::try_from(watch.as_nanos()).unwrap_or(u64::MAX);
@@ -56,7 +57,7 @@ pub fn careful(own: &Value, watch: Duration) -> Value {
         ("Delay", watch.into()),
         ("Monitor", watch.into()),
         ("FailureAction", "rollback".into()),
-        // With a ratio the engine would let the first failures pass.
+        // A nonzero ratio would make the engine tolerate the first failures.
         ("MaxFailureRatio", json!(0)),
     ] {
         policy.insert(field.into(), value);
@@ -64,7 +65,8 @@ pub fn careful(own: &Value, watch: Duration) -> Value {
     policy.into()
 }
 
-/// The time that a careful rollout of so many tasks takes. The last one is watched once more (measured).
+/// Returns the duration of a canary rollout. The engine monitors the last task for one extra period
+/// (measured).
 pub fn lasts(tasks: u64, watch: Duration) -> Duration {
     watch.saturating_mul(u32::try_from(tasks.saturating_add(1)).unwrap_or(u32::MAX))
 }

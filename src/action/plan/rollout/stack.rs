@@ -1,4 +1,5 @@
-//! Careful rollouts of stacks: of each service that a deploy updates one task first, all of them at once.
+//! Canary rollouts of stacks. All updated services roll out in parallel, each starting with one
+//! task.
 
 use std::time::Duration;
 
@@ -10,22 +11,21 @@ use crate::{
     cluster::ServiceId,
 };
 
-/// A service in a careful rollout, and the update policy that it is to have afterwards.
+/// The update policy to restore on a service after a canary rollout.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OwnPolicy {
-    /// The service.
     pub service: ServiceId,
-    /// The policy; null for the engine's own.
+    /// The policy, or null for the engine's default.
     pub policy: Value,
 }
 
 impl StackPlan {
-    /// Whether any of its services can be rolled out carefully.
+    /// Returns true if any service in the plan can have a canary rollout.
     pub fn has_ways(&self) -> bool {
         self.changes.iter().any(|change| change.own_policy.is_some())
     }
 
-    /// The update policies that the files give its services, if it is rolled out by another.
+    /// Returns the update policies from the Compose files, if a canary rollout overrides them.
     pub fn own_policies(&self) -> Vec<OwnPolicy> {
         let careful = self.changes.iter().filter(|_| self.watch().is_some());
         let own = careful.filter_map(|change| {
@@ -35,7 +35,7 @@ impl StackPlan {
         own.collect()
     }
 
-    /// Remarks on its careful rollout that nobody should have to find out.
+    /// Returns the notes that explain how the canary rollout of the stack behaves.
     pub(in crate::action::plan) fn rollout_remarks(&self, watch: Duration) -> Vec<StackWarning> {
         if !self.has_ways() {
             return vec![StackWarning::NoCanary];

@@ -1,4 +1,4 @@
-//! The reasons for which a stack plan can't be applied.
+//! The reasons why a stack plan can't be applied.
 
 use std::{collections::HashSet, fmt};
 

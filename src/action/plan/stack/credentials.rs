@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The number of PBKDF2 rounds, which make it expensive to guess a password from a fingerprint.
-const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("it is not 0");
+const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("the round count is nonzero");
 
 impl Credentials {
     /// Returns true if the user is not logged in. The CLI then sends a header without a secret.
@@ -31,7 +31,7 @@ impl Credentials {
     }
 }
 
-/// Computes one-way fingerprints of the credentials that services of one Swarm were given.
+/// Computes one-way fingerprints of the credentials that were sent for the services of a Swarm.
 pub struct CredentialHasher {
     salt: String,
     /// The derived key of each distinct header, since most services share their credentials.
@@ -65,7 +65,8 @@ impl CredentialHasher {
 }
 
 impl Recording {
-    /// Removes the need to refresh services whose stored fingerprint, by service ID, still matches.
+    /// Marks the services whose credentials need no refresh, because their stored fingerprint still
+    /// matches. `sent` maps service IDs to fingerprints.
     pub fn note_sent_credentials(&mut self, swarm: &str, sent: &BTreeMap<String, String>) {
         let mut hasher = CredentialHasher::new(swarm);
         let current = self.writes.iter().filter_map(|write| {

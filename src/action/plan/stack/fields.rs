@@ -1,4 +1,4 @@
-//! The fields in which two specs differ.
+//! Computes the field-by-field difference between two specs.
 
 use serde_json::{Map, Value};
 
@@ -7,7 +7,7 @@ use crate::{
     cluster::{FieldDiff, same_field},
 };
 
-/// Every field in which they differ, secrets masked. Lists are compared whole.
+/// Returns every field that differs, with secrets masked. Lists are compared as a whole.
 pub(in crate::action::plan) fn fields(before: &Value, after: &Value) -> Vec<FieldDiff> {
     let (before, after) = masked(before, after);
     let mut found = Vec::new();

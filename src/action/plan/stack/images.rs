@@ -1,4 +1,4 @@
-//! New images of a deploy on the nodes: a node that has one starts its tasks at once, another pulls it first.
+//! Reports which nodes already have the new images of a deploy and which must pull them first.
 
 use std::collections::BTreeSet;
 
@@ -7,11 +7,11 @@ use serde_json::Value;
 use super::{NodeImages, Recording, StackAction, StackChange, StackObject};
 use crate::cluster::Store;
 
-/// Nodes that are named in a line.
+/// The maximum number of nodes that are listed by name.
 const MOST: usize = 4;
 
-/// For each new image the nodes within reach that have it, and those that have not:
-/// `api:2 is on node1 already; node2 pulls it first`.
+/// Returns one line per new image that says which reachable nodes have it, such as
+/// `api:2 is already on node1 and must be pulled on node2`.
 pub(super) fn on_nodes(
     changes: &[StackChange],
     recording: &Recording,
@@ -46,10 +46,10 @@ fn on_nodes_of(image: &str, recording: &Recording, store: &Store) -> Option<Stri
     };
     match (with.len(), without.len()) {
         (0, 0) => None,
-        (_, 0) => Some(format!("{tag} is on {} already", names(&with))),
-        (0, _) => Some(format!("{tag} is not on {} yet: a node pulls it first", names(&without))),
+        (_, 0) => Some(format!("{tag} is already on {}", names(&with))),
+        (0, _) => Some(format!("{tag} must be pulled on {}", names(&without))),
         _ => Some(format!(
-            "{tag} is on {} already, not on {} yet: a node pulls it first",
+            "{tag} is already on {} and must be pulled on {}",
             names(&with),
             names(&without)
         )),
@@ -57,7 +57,7 @@ fn on_nodes_of(image: &str, recording: &Recording, store: &Store) -> Option<Stri
 }
 
 impl NodeImages {
-    /// Whether the node has an image, of its digest if it names one.
+    /// Returns true if the node has `image`. An image with a digest is matched by that digest.
     pub(super) fn has(&self, image: &str) -> bool {
         match image.split_once('@') {
             Some((_, digest)) => self.marks.contains(digest),

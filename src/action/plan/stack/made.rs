@@ -1,10 +1,11 @@
-//! A new service in words: what one wants to see before it is created.
+//! Describes a new service, so that the user can review it before it is created.
 
 use serde_json::Value;
 
 use crate::text::exact_bytes;
 
-/// Its image, ports, mounts, networks, secrets, configs, placement, resources and the names of its variables.
+/// Describes the image, ports, mounts, networks, secrets, configs, placement and resources of a
+/// service. Environment variables are listed by name only.
 pub(super) fn words(spec: &Value) -> Vec<String> {
     let template = &spec["TaskTemplate"];
     let container = &template["ContainerSpec"];
@@ -24,7 +25,7 @@ pub(super) fn words(spec: &Value) -> Vec<String> {
         let memory = amount("MemoryBytes").map(exact_bytes);
         let all: Vec<String> = cpus.into_iter().chain(memory).collect();
         if !all.is_empty() {
-            said.push(format!("{word} {} a task", all.join(" and ")));
+            said.push(format!("{word} {} per task", all.join(" and ")));
         }
     }
     let variables = items(&container["Env"]).filter_map(Value::as_str);
@@ -45,19 +46,19 @@ fn names(word: &str, list: &Value, field: &str) -> Option<String> {
     (!names.is_empty()).then(|| format!("{word} {}", names.join(", ")))
 }
 
-/// `port 8080 → 80`, `port 53 → 53/udp, on its own nodes only`.
+/// Describes a port, as in `port 8080 → 80` or `port 53 → 53/udp (host mode)`.
 fn port(port: &Value) -> String {
     let published = match port["PublishedPort"].as_u64().filter(|number| *number > 0) {
         Some(number) => number.to_string(),
-        None => "chosen by the Swarm".into(),
+        None => "auto-assigned".into(),
     };
     let protocol = port["Protocol"].as_str().filter(|word| !word.is_empty() && *word != "tcp");
     let protocol = protocol.map_or_else(String::new, |word| format!("/{word}"));
-    let host = if port["PublishMode"] == "host" { ", on the nodes of its tasks only" } else { "" };
+    let host = if port["PublishMode"] == "host" { " (host mode)" } else { "" };
     format!("port {published} → {}{protocol}{host}", port["TargetPort"])
 }
 
-/// `volume data at /data`, `bind /etc/hosts at /hosts, read-only`.
+/// Describes a mount, as in `volume data at /data` or `bind /etc/hosts at /hosts, read-only`.
 fn mount(mount: &Value) -> String {
     let kind = mount["Type"].as_str().unwrap_or("bind");
     let source = mount["Source"].as_str().filter(|source| !source.is_empty());

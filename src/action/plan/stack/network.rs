@@ -1,8 +1,8 @@
-//! Networks of a stack: they can't be changed, so it is told where one differs.
+//! Compares a network with its definition. Networks are immutable, so differences become warnings.
 
 use serde_json::Value;
 
-/// Differences between a network as the files want it and as it is, in words.
+/// Describes each difference between the definition of a network and the existing network.
 pub(super) fn differences(wanted: &Value, there: &Value) -> Vec<String> {
     let mut said = Vec::new();
     for (field, word) in
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_and_subnets_differ_only_where_the_files_name_them() {
+    fn options_and_subnets_are_compared_only_if_defined() {
         let network = |mtu, subnet| json!({ "Options": { "mtu": mtu }, "IPAM": { "Config": [{ "Subnet": subnet }] } });
         let there = network("1500", "10.0.1.0/24");
         let said = differences(&network("1400", "10.0.2.0/24"), &there);

@@ -1,5 +1,7 @@
-//! Ports that services of a deploy publish: the engine refuses one that another service has, so a service that
-//! gives one up is written before the one that takes it over.
+//! Orders the writes of a deploy by published port and detects port conflicts.
+//!
+//! The engine rejects a port that another service publishes, so the service that releases a port
+//! must be written before the service that takes it over.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +13,7 @@ use crate::{
     cluster::{PublishMode, Service, Store},
 };
 
-/// A port on the nodes.
+/// A port that a service publishes on the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Published {
     number: u64,
@@ -20,7 +22,8 @@ struct Published {
 }
 
 impl Published {
-    /// Whether two services can't have both: only ports in host mode are left to the placement.
+    /// Returns true if two services can't publish both ports. Two host-mode ports don't conflict,
+    /// because the scheduler places their tasks on different nodes.
     fn excludes(&self, other: &Self) -> bool {
         self.number == other.number
             && self.protocol == other.protocol
@@ -41,19 +44,20 @@ fn published(spec: &Value) -> Vec<Published> {
     ports.collect()
 }
 
-/// Ports that a service publishes and has not published before.
+/// Returns the ports that `after` publishes and `before` does not.
 fn wanted(before: &Value, after: &Value) -> Vec<Published> {
     let before = published(before);
     published(after).into_iter().filter(|port| !before.contains(port)).collect()
 }
 
-/// Whether a service gives up what stands against a port.
+/// Returns true if `change` releases a port that conflicts with `port`.
 fn frees(change: &StackChange, port: &Published) -> bool {
     let has = |spec: &Value| published(spec).iter().any(|one| one.excludes(port));
     has(&change.before) && !has(&change.after)
 }
 
-/// The changes in their order, but for services that give up a port: they come before the one that takes it.
+/// Moves each service that releases a port ahead of the service that takes the port over. All other
+/// changes keep their order.
 pub(super) fn ordered(changes: Vec<StackChange>) -> Vec<StackChange> {
     let mut left: Vec<Option<StackChange>> = changes.into_iter().map(Some).collect();
     let mut ordered = Vec::with_capacity(left.len());
@@ -85,7 +89,7 @@ fn place(at: usize, left: &mut [Option<StackChange>], ordered: &mut Vec<StackCha
     ordered.push(change);
 }
 
-/// Published ports by the names of their services.
+/// The published ports of each service, by service name.
 type HeldPorts<'s> = BTreeMap<&'s str, Vec<Published>>;
 
 fn held(store: &Store) -> HeldPorts<'_> {
@@ -100,7 +104,7 @@ fn held(store: &Store) -> HeldPorts<'_> {
     store.services().map(|service| (&*service.name, ports(service))).collect()
 }
 
-/// Returns the wanted ports that other services publish, each with the name of that service.
+/// Returns the requested ports that other services publish, each with the name of that service.
 fn conflicts(name: &str, wanted: &[Published], held: &HeldPorts<'_>) -> Vec<(u64, String)> {
     let conflict = |port: &Published| {
         let is_holder = |(other, ports): &(&&str, &Vec<Published>)| {
@@ -112,7 +116,7 @@ fn conflicts(name: &str, wanted: &[Published], held: &HeldPorts<'_>) -> Vec<(u64
     wanted.iter().filter_map(conflict).collect()
 }
 
-/// Ports that another service still has when one is written.
+/// Returns a blocker for each port that is still in use when the service that needs it is written.
 pub(super) fn taken(changes: &[StackChange], store: &Store) -> Vec<Blocker> {
     let mut held = held(store);
     let mut blockers = Vec::new();
@@ -132,12 +136,14 @@ pub(super) fn taken(changes: &[StackChange], store: &Store) -> Vec<Blocker> {
     blockers
 }
 
-/// Whether a service that is changed outside a deploy gets its ports. Those of services that are changed together with
-/// it may be free by then. The engine refuses a port that is taken, but not a rollback to it: then no task starts any
-/// more (measured on 26.1).
+/// Checks that the new ports of a service that is changed outside a deploy are available.
+///
+/// Ports of the services in `together` are ignored, because the same plan may release them. The
+/// engine rejects an update to a port that is in use, but it accepts a rollback to one, after which
+/// no task starts (measured on 26.1).
 ///
 /// # Errors
-/// The ports that others have.
+/// Returns a message that lists the ports that other services publish.
 pub(in crate::action::plan) fn ports_are_free(
     document: &Document,
     together: &[Document],

@@ -1,4 +1,4 @@
-//! A deploy as the docker CLI sent it to the recording socket.
+//! The requests of a deploy, as the Docker CLI sent them to the recording socket.
 
 use std::{collections::HashSet, fmt, time::Duration};
 
@@ -10,16 +10,12 @@ use crate::{
     text::quote,
 };
 
-/// Kind of an object that a stack has.
+/// The kind of an object in a stack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StackObject {
-    /// A network.
     Network,
-    /// A secret.
     Secret,
-    /// A config.
     Config,
-    /// A service.
     Service,
 }
 
@@ -30,7 +26,7 @@ impl StackObject {
     /// All kinds, in the order in which they are removed.
     pub const REMOVED: [Self; 4] = [Self::Service, Self::Secret, Self::Config, Self::Network];
 
-    /// `network`, `secret`, `config`, `service`.
+    /// Returns the singular name of the kind, such as `network`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Network => "network",
@@ -40,7 +36,7 @@ impl StackObject {
         }
     }
 
-    /// The first part of its paths: `networks`.
+    /// Returns the first segment of the API paths for this kind, such as `networks`.
     pub fn path(self) -> &'static str {
         match self {
             Self::Network => "networks",
@@ -50,13 +46,13 @@ impl StackObject {
         }
     }
 
-    /// The kind whose paths begin like this.
+    /// Returns the kind whose API paths start with the segment `part`.
     pub fn of_path(part: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.path() == part)
     }
 }
 
-/// Credentials for a registry, as the CLI sends them to the engine. Never shown.
+/// Registry credentials as the CLI sends them to the engine. They are never displayed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials(pub String);
 
@@ -66,24 +62,19 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// The object that a recorded write is for.
+/// The object that a recorded write applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteTarget {
-    /// A new one, which the CLI was told to have this id.
+    /// A new object, with the placeholder ID that was returned to the CLI.
     New(String),
-    /// One that exists, at the version that the CLI read.
-    Existing {
-        /// Its id.
-        id: String,
-        /// The version.
-        version: u64,
-    },
-    /// One to remove.
+    /// An existing object, at the version that the CLI read.
+    Existing { id: String, version: u64 },
+    /// An object to remove, by ID.
     Removed(String),
 }
 
 impl WriteTarget {
-    /// Whether it goes.
+    /// Returns true if the write removes the object.
     pub fn is_removed(&self) -> bool {
         matches!(self, Self::Removed(_))
     }
@@ -92,113 +83,109 @@ impl WriteTarget {
 /// A write that the CLI sent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecordedWrite {
-    /// Kind of the object.
     pub kind: StackObject,
-    /// The object.
     pub target: WriteTarget,
-    /// The spec; null where it is removed.
+    /// The spec, or null for a removal.
     pub body: Value,
-    /// Credentials that came with it.
+    /// The registry credentials that were sent with the request.
     pub credentials: Option<Credentials>,
 }
 
-/// Objects as the CLI read them, whole.
+/// The full JSON of the objects that the CLI read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct KnownObjects {
     objects: Vec<(StackObject, Value)>,
 }
 
 impl KnownObjects {
-    /// Notes an object; the newer of two readings counts.
+    /// Adds an object, replacing any earlier copy with the same ID.
     pub fn note(&mut self, kind: StackObject, object: Value) {
         let id = id_of(&object).to_owned();
         self.objects.retain(|(of, old)| *of != kind || id_of(old) != id);
         self.objects.push((kind, object));
     }
 
-    /// All of a kind.
+    /// Returns all objects of the given kind.
     pub fn of(&self, kind: StackObject) -> impl Iterator<Item = &Value> {
         self.objects.iter().filter(move |(of, _)| *of == kind).map(|(_, object)| object)
     }
 
-    /// The one with this id.
     pub fn by_id(&self, kind: StackObject, id: &str) -> Option<&Value> {
         self.of(kind).find(|object| id_of(object) == id)
     }
 
-    /// The one with this name.
     pub fn by_name(&self, kind: StackObject, name: &str) -> Option<&Value> {
         self.of(kind).find(|object| name_of(object) == name)
     }
 }
 
-/// The id of an object as the engine lists it.
+/// Returns the ID of an object in an engine response.
 pub fn id_of(object: &Value) -> &str {
     object["ID"].as_str().or_else(|| object["Id"].as_str()).unwrap_or_default()
 }
 
-/// The name of an object as the engine lists it.
+/// Returns the name of an object in an engine response.
 pub fn name_of(object: &Value) -> &str {
     object["Spec"]["Name"].as_str().or_else(|| object["Name"].as_str()).unwrap_or_default()
 }
 
-/// Images that a node has.
+/// The images that are present on a node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeImages {
-    /// The node.
     pub node: NodeId,
-    /// Their tags and digests: `api:2`, `sha256:…`.
+    /// The tags and digests of the images, such as `api:2` and `sha256:…`.
     pub marks: HashSet<String>,
 }
 
-/// A network outside the stack that has the name of a new one.
+/// A network outside the stack that has the same name as a network that the deploy creates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignNetwork {
-    /// Its name.
     pub name: String,
-    /// Its stack, if it has one.
+    /// The stack that owns the network, if any.
     pub stack: Option<String>,
-    /// Whether the whole Swarm has it, and not only the manager.
+    /// Whether the network has Swarm scope, as opposed to being local to the manager.
     pub is_of_swarm: bool,
 }
 
-/// A whole deploy.
+/// Everything that was recorded for one deploy.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recording {
-    /// Name of the stack.
     pub stack: String,
-    /// The CLI's writes, in its order. All networks of the files are among them: to the CLI
-    /// none exists yet, since it says nothing of those that do.
+    /// The writes of the CLI, in the order in which it sent them.
+    ///
+    /// Every network in the Compose files is included. The CLI is told that none exists yet,
+    /// because it sends no request for an existing network.
     pub writes: Vec<RecordedWrite>,
-    /// Objects that it read.
+    /// The objects that the CLI read.
     pub read: KnownObjects,
-    /// Networks outside the stack that have the names of new ones.
+    /// Networks outside the stack whose names conflict with new networks.
     pub foreign_networks: Vec<ForeignNetwork>,
-    /// Images whose digest the registry told, or could not be asked for, and why.
+    /// The images whose digest could not be resolved, each with the reason.
     pub unresolved: Vec<(String, String)>,
-    /// Images of the nodes within reach.
+    /// The images on each reachable node.
     pub images: Vec<NodeImages>,
-    /// Its warnings.
     pub warnings: Vec<StackWarning>,
     /// The IDs of services that are known to have the recorded registry credentials already.
     pub current_credentials: HashSet<String>,
     /// The command that was recorded.
     pub command: String,
-    /// It brings back objects as they were: specs are the engine's own and written as they are, and services
-    /// that are not among them are left alone without a word.
+    /// Whether this restores earlier specs. Those came from the engine, so they are written
+    /// unmodified. Services that are not included are left alone without a warning.
     pub is_way_back: bool,
-    /// The services that the deploy wrote which it undoes, each with its version before that; none if it undoes no
-    /// deploy, or makes services again: those are others to the engine, and the deploy before did not have them.
+    /// The services that the deploy being undone wrote, each with its version before that deploy.
+    ///
+    /// This is `None` if no deploy is undone, or if services are recreated. A recreated service has
+    /// a new ID, so it was not part of the previous deploy.
     pub undone: Option<Vec<(ServiceId, u64)>>,
-    /// It only gives services their own update policies back, after a careful rollout or in the middle of it.
+    /// Whether this only restores the original update policies, during or after a canary rollout.
     pub restores_policies: bool,
-    /// The watch time of each task, if the services are to be rolled out carefully.
+    /// How long each task is monitored, if this is a canary rollout.
     pub watch: Option<Duration>,
 }
 
 impl Recording {
-    /// The IDs of the stack's networks if it has no services: those of a stack that was removed stay until its last
-    /// task has ended.
+    /// Returns the IDs of the stack's networks if the stack has no services. The networks of a
+    /// removed stack remain until its last task has stopped.
     pub fn networks_alone(&self) -> Vec<String> {
         let is_own = |object: &&Value| object["Labels"][STACK_LABEL].as_str() == Some(&self.stack);
         match self.read.of(StackObject::Service).next() {
@@ -210,7 +197,7 @@ impl Recording {
         }
     }
 
-    /// Names of the networks that it makes.
+    /// Returns the names of the networks that the deploy creates.
     pub fn new_networks(&self) -> Vec<String> {
         let made = self.writes.iter().filter(|write| {
             write.kind == StackObject::Network && matches!(write.target, WriteTarget::New(_))
@@ -220,7 +207,7 @@ impl Recording {
         names.filter(is_new).map(str::to_owned).collect()
     }
 
-    /// The removal of a stack that has these objects, as `docker stack rm` removes it.
+    /// Builds the writes that `docker stack rm` would send for a stack with these objects.
     pub fn removal(stack: &str, read: KnownObjects) -> Self {
         let all = StackObject::REMOVED.into_iter().flat_map(|kind| {
             let ids = read.of(kind).map(|object| id_of(object).to_owned());
@@ -241,7 +228,7 @@ impl Recording {
     }
 }
 
-/// Names of the volumes that services mount.
+/// Returns the sorted names of the volumes that the services mount.
 fn volumes(read: &KnownObjects) -> Vec<String> {
     let mounts = read.of(StackObject::Service).filter_map(|service| {
         service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array()

@@ -1,4 +1,4 @@
-//! Configs and secrets whose content changed: they can't be changed, so the new content gets a name of its own.
+//! Rotates configs and secrets. Both are immutable, so new content is stored under a new name.
 
 use std::num::NonZeroU32;
 
@@ -7,31 +7,34 @@ use serde_json::Value;
 
 use super::{Recording, StackObject, StackWarning, WriteTarget, id_of, name_of};
 
-/// The longest name that the engine takes.
+/// The maximum name length that the engine accepts.
 const LONGEST_NAME: usize = 64;
-/// Digits of the hash in a name.
+/// The number of hex digits in the hash suffix of a name.
 const DIGITS: usize = 8;
-/// Rounds of the hash of a secret: everybody may read its name, and nobody shall guess the secret by it.
-const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("it is not 0");
+/// The number of PBKDF2 rounds for the hash of a secret. Anyone can read the name of a secret, so
+/// guessing the content from the hash must be expensive.
+const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("the round count is nonzero");
 
-/// Objects that get a new name in a deploy, since their content can't be changed.
+/// The configs and secrets that the user asked to rotate in a deploy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rotation {
-    /// All configs whose content changed.
+    /// Whether to rotate every config whose content has changed.
     pub configs: bool,
-    /// These secrets, by their names or the keys in the files.
+    /// The secrets to rotate, by full name or by key in the Compose files.
     pub secrets: Vec<String>,
 }
 
 impl Recording {
-    /// Has services use new configs and secrets where that is wanted.
+    /// Rotates the requested configs and secrets.
     pub fn rotate_wanted(&mut self, wanted: &Rotation) {
         self.rotate_secrets(&wanted.secrets);
         self.rotate_configs(wanted.configs);
     }
 
-    /// Has services use `name-hash` where the content of a config has changed: a new config, or the one that
-    /// an earlier deploy made of this content. Unless it is wanted, only the latter; the same of secrets.
+    /// Points services at `name-hash` for each config whose content has changed.
+    ///
+    /// A version that an earlier deploy created is always reused, for secrets as well. A new config
+    /// is created only if `is_wanted` is true.
     pub fn rotate_configs(&mut self, is_wanted: bool) {
         for at in 0..self.writes.len() {
             let write = &self.writes[at];
@@ -47,8 +50,10 @@ impl Recording {
         self.rotate_secrets(&[]);
     }
 
-    /// The same for secrets. Nobody can read whether one has changed, so new ones are made only of those that
-    /// are wanted, by their names or the keys in the files.
+    /// Points services at `name-hash` for each rotated secret.
+    ///
+    /// Secrets can't be read back to detect a change, so new versions are created only for those in
+    /// `wanted`, which holds full names or keys from the Compose files.
     pub fn rotate_secrets(&mut self, wanted: &[String]) {
         for at in 0..self.writes.len() {
             let write = &self.writes[at];
@@ -70,15 +75,15 @@ impl Recording {
         }
     }
 
-    /// Has services use the object of this name in place of the one that is written; it is made if that is
-    /// wanted.
+    /// Redirects the write at index `at`, and the services that use its object, to `new_name`. If
+    /// no such object exists, it is created only if `is_wanted` is true.
     fn rotate(&mut self, at: usize, new_name: &str, is_wanted: bool) {
         let write = &self.writes[at];
         let (kind, name) = (write.kind, name_of(&write.body).to_owned());
         let WriteTarget::Existing { id, .. } = &write.target else { return };
         let old = id.clone();
         let made = self.read.by_name(kind, new_name).filter(|made| {
-            // That of a secret is compared by the engine.
+            // Secrets can't be read, so the engine compares their content later.
             kind == StackObject::Secret || made["Spec"]["Data"] == write.body["Data"]
         });
         let new = match made {
@@ -102,7 +107,7 @@ impl Recording {
         self.refer_to(kind, &old, &new, new_name);
     }
 
-    /// Has services use another config or secret.
+    /// Replaces every reference to the config or secret with the ID `old`.
     fn refer_to(&mut self, kind: StackObject, old: &str, new: &str, name: &str) {
         let (list, id_key, name_key) = match kind {
             StackObject::Secret => ("Secrets", "SecretID", "SecretName"),
@@ -141,7 +146,7 @@ fn digits(hash: &[u8]) -> String {
     hash.iter().take(DIGITS / 2).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The name of an object whose content has this hash.
+/// Appends `hash` to `name`, truncating `name` so that the result fits the length limit.
 fn with_hash(name: &str, hash: &str) -> String {
     let room = LONGEST_NAME - DIGITS - 1;
     let end = (0..=room.min(name.len())).rev().find(|at| name.is_char_boundary(*at));
@@ -184,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_content_gets_a_name_of_its_own() {
+    fn changed_config_is_rotated_to_a_hashed_name() {
         let mut same = recording("bmV3");
         same.rotate_configs(true);
         assert_eq!(used(&same), ("c1".into(), "cfg".into()));
@@ -199,7 +204,7 @@ mod tests {
         assert_eq!(used(&new), ("rotated0".into(), name.clone()));
         assert_eq!(name_of(&new.writes[0].body), name);
 
-        // An earlier deploy made it: then it is used, wanted or not.
+        // A version from an earlier deploy is reused even if rotation was not requested.
         let mut again = recording("b2xk");
         let made = json!({ "ID": "c2", "Version": { "Index": 5 }, "Spec": { "Name": name, "Data": "bmV3" } });
         again.read.note(StackObject::Config, made);
@@ -210,15 +215,15 @@ mod tests {
     }
 
     #[test]
-    fn a_name_with_a_hash_is_one_that_the_engine_takes() {
+    fn hashed_name_fits_the_length_limit() {
         let name = with_hash(&"x".repeat(80), &hash(&"eA==".into()));
         assert_eq!(name.len(), LONGEST_NAME);
         assert_ne!(hash(&"eA==".into()), hash(&"eQ==".into()));
     }
 
-    /// Nobody can read a secret: one is made anew if that is wanted, and known again by its name.
+    /// Secrets can't be read, so a later deploy recognizes a rotated secret by its name.
     #[test]
-    fn a_secret_gets_a_name_of_its_own_if_it_is_wanted() {
+    fn secret_is_rotated_only_on_request() {
         let secrets = || {
             let mut recording = recording("old");
             recording.stack = "shop".into();

@@ -1,16 +1,18 @@
-//! Keys of a compose file that docker ignores without a word (measured with CLIs 20.10 and 28).
+//! Finds Compose keys that Docker ignores without a warning (measured with CLI 20.10 and 28).
 
 use serde_norway::Value;
 
 use super::StackWarning;
 
-/// Keys of services that it ignores.
+/// The service keys that Docker ignores, each with the consequence.
 const OF_SERVICES: [(&str, &str); 2] =
     [("depends_on", "Services start in any order."), ("tmpfs", "Nothing is mounted.")];
-/// Keys of a service's networks that it ignores.
+/// The keys that Docker ignores in the network settings of a service.
 const OF_NETWORKS: [&str; 2] = ["ipv4_address", "ipv6_address"];
 
-/// Warnings for a compose file; none for one that can't be read, since docker says why.
+/// Returns a warning for each ignored key in a Compose file.
+///
+/// Invalid YAML produces no warnings, because Docker reports that error itself.
 pub fn ignored_silently(file: &str) -> Vec<StackWarning> {
     let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return Vec::new() };
     let _ = file.apply_merge();
@@ -35,7 +37,7 @@ pub fn ignored_silently(file: &str) -> Vec<StackWarning> {
     said
 }
 
-/// Networks that a file defines and no service of it joins: docker creates none of them.
+/// Returns the networks that the files define but no service joins. Docker does not create them.
 pub fn unused_networks<'f>(files: impl Iterator<Item = &'f str>) -> Vec<String> {
     let (mut defined, mut joined) = (Vec::new(), Vec::new());
     for file in files {
@@ -72,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_docker_ignores_without_a_word_is_told() {
+    fn ignored_keys_and_unused_networks_are_reported() {
         let file = "
 x-base: &base
   depends_on: [db]

@@ -1,5 +1,5 @@
-//! The writes of an approved deploy, in the order in which they are safe: what services refer to comes
-//! before them, and nothing is removed before all else is done.
+//! Turns a stack plan into writes in a safe order. Networks, secrets and configs come before the
+//! services that use them, and removals come last.
 
 use std::collections::BTreeMap;
 
@@ -12,23 +12,22 @@ use crate::{
     grant::WriteGrant,
 };
 
-/// The plan of a deploy that the user confirmed. Only [`StackPlan::approve`] makes one.
+/// A stack plan that the user has confirmed. Only [`StackPlan::approve`] creates this type.
 #[derive(Clone, Debug)]
 pub struct ApprovedStack {
     plan: StackPlan,
 }
 
 impl StackPlan {
-    /// Asks for the name of the stack as a confirmation, as dangerous plans do by themselves.
+    /// Requires the user to confirm by typing the stack name, as dangerous plans always do.
     pub fn ask_typing(&mut self) {
         self.confirm = Confirm::Type(self.stack.clone());
     }
 
-    /// Turns the plan into what an executor takes, if the grant is its cluster's and the answer the one it
-    /// asks for.
+    /// Approves the plan so that an executor can apply it.
     ///
     /// # Errors
-    /// The reason for which it is not approved.
+    /// Fails if the grant is for another cluster or `answer` is not the required confirmation.
     pub fn approve(
         self,
         grant: &WriteGrant,
@@ -38,17 +37,18 @@ impl StackPlan {
         Ok(ApprovedStack { plan: self })
     }
 
-    /// Has secrets that exist compared with their files even if nothing else is written.
+    /// Makes the plan compare existing secrets with their files even if it writes nothing else.
     pub fn check_secrets(&mut self) {
         self.checks_secrets = true;
     }
 
-    /// Its writes. Secrets that exist are checked if anything is written, or if that was asked for.
+    /// Returns the writes of the plan. They include a check of each existing secret if the plan
+    /// writes anything, or if [`Self::check_secrets`] was called.
     pub fn steps(&self) -> Vec<Step> {
         if !self.changes.iter().any(StackChange::is_written) && !self.checks_secrets {
             return Vec::new();
         }
-        // First, so that nothing is written if another content makes the engine refuse it.
+        // Check secrets first, so that nothing is written if the engine rejects a changed secret.
         let mut steps: Vec<Step> = self.changes.iter().filter_map(|c| self.check(c)).collect();
         for change in self.changes.iter().filter(|change| change.is_written()) {
             if !is_checked(change) {
@@ -58,17 +58,19 @@ impl StackPlan {
         steps
     }
 
-    /// Whether its services are as deployed afterwards.
+    /// Returns true if the plan deploys its services, rather than only restoring their policies.
     pub(in crate::action) fn is_deploy(&self) -> bool {
         self.is_deploy
     }
 
-    /// Whether its services are as a deploy of its own has them: the way back from one brings the deploy before back.
+    /// Returns true if the plan counts as a new deploy. Undoing a deploy does not, because it
+    /// reinstates the previous deploy.
     pub(in crate::action) fn leaves_deployed(&self) -> bool {
         self.is_deploy && self.undone.is_none()
     }
 
-    /// Services that a deploy leaves as they are: from then on they are as it has them.
+    /// Returns the specs of the services that the deploy leaves unchanged, marked as part of
+    /// `deploy`.
     pub fn unchanged_services(&self, deploy: &StackDeploy) -> Vec<SpecInForce> {
         let unchanged = self.changes.iter().filter(|change| {
             self.leaves_deployed()
@@ -86,7 +88,8 @@ impl StackPlan {
             .collect()
     }
 
-    /// Unchanged services that have not converged, as if they had been written: a deploy waits for them too.
+    /// Returns a step for each unchanged service that has not converged. These steps are never
+    /// written, but the deploy waits for their services too.
     pub fn unconverged(&self) -> Vec<Step> {
         let waits =
             self.changes.iter().filter(|change| change.is_unconverged && !change.is_written());
@@ -102,8 +105,8 @@ impl StackPlan {
             .collect()
     }
 
-    /// The write that finds out whether a secret has the content of its file: the engine takes it, without
-    /// an effect on any task, and refuses another content.
+    /// Returns the write that checks whether a secret matches its file. The engine accepts
+    /// identical content without affecting any task, and rejects different content.
     fn check(&self, change: &StackChange) -> Option<Step> {
         let WriteTarget::Existing { id, version } = &change.write.target else { return None };
         is_checked(change).then(|| {
@@ -167,7 +170,7 @@ impl StackPlan {
     }
 }
 
-/// Whether it has a content to compare with one that nobody can read.
+/// Returns true if `change` is an existing secret whose content only the engine can compare.
 fn is_checked(change: &StackChange) -> bool {
     change.kind == StackObject::Secret
         && matches!(change.write.target, WriteTarget::Existing { .. })
@@ -182,12 +185,11 @@ fn existing(kind: StackObject, id: &str) -> Target {
 }
 
 impl ApprovedStack {
-    /// The approved plan.
     pub fn plan(&self) -> &StackPlan {
         &self.plan
     }
 
-    /// The id that the CLI was given for an object that is now to be made.
+    /// Returns the placeholder ID that the CLI was given for an object that the plan creates.
     pub fn recorded_id(&self, kind: StackObject, name: &str) -> Option<&str> {
         let mut changes = self.plan.changes.iter();
         let change = changes.find(|change| change.kind == kind && change.name == name)?;
@@ -198,18 +200,18 @@ impl ApprovedStack {
     }
 }
 
-/// Ids of objects that a deploy has made, by the ids that the CLI was given for them, and of its networks
-/// by name.
+/// The real IDs of the objects that a deploy has created. The key is the placeholder ID that the
+/// CLI was given, or the name in the case of a network.
 #[derive(Debug, Default)]
 pub struct MadeIds(BTreeMap<String, String>);
 
 impl MadeIds {
-    /// Notes one.
+    /// Maps the placeholder `recorded` to the real `id`.
     pub fn note(&mut self, recorded: &str, id: &str) {
         self.0.insert(recorded.to_owned(), id.to_owned());
     }
 
-    /// Puts them into the spec of a service.
+    /// Replaces the placeholders in a service spec with real IDs.
     pub fn put_into(&self, spec: &mut Value) {
         for (list, key) in REFERENCES {
             let list = spec.pointer_mut(list).and_then(Value::as_array_mut);
@@ -221,8 +223,8 @@ impl MadeIds {
         }
     }
 
-    /// Puts the ids of a service as it is now in place of those that the CLI was given: the same lists have the
-    /// same order.
+    /// Replaces the placeholders in `spec` with the IDs from the current spec of the service.
+    /// References are matched by position, because the engine preserves the order of each list.
     fn take_from(now: &Value, spec: &mut Value) {
         for (list, key) in REFERENCES {
             let there = now.pointer(list).and_then(Value::as_array);
@@ -248,7 +250,7 @@ impl MadeIds {
     }
 }
 
-/// Lists of a service's spec that refer to other objects, each with the field that does.
+/// The lists in a service spec that refer to other objects, each with the field that holds the ID.
 const REFERENCES: [(&str, &str); 3] = [
     ("/TaskTemplate/ContainerSpec/Secrets", "SecretID"),
     ("/TaskTemplate/ContainerSpec/Configs", "ConfigID"),
@@ -256,16 +258,17 @@ const REFERENCES: [(&str, &str); 3] = [
 ];
 const CREDENTIAL_CONFIG: &str = "/TaskTemplate/ContainerSpec/Privileges/CredentialSpec/Config";
 
-/// Whether a reference is an id of the engine's.
+/// Returns true if `reference` has the format of an ID that the engine assigns.
 fn is_id(reference: &Value) -> bool {
     let is_digit = |b: u8| b.is_ascii_digit() || b.is_ascii_lowercase();
     reference.as_str().is_some_and(|id| id.len() == 25 && id.bytes().all(is_digit))
 }
 
-/// Whether an object, as it was read back, is as a deploy wrote it.
+/// Returns true if an object that was read back matches what `step` wrote.
 pub fn is_as_written(step: &Step, now: &Value) -> bool {
     match &step.target {
-        // Somebody else may have made one of that name. Its driver and subnets are listed only once it is allocated.
+        // Compare the labels, because someone else may have created a network with this name. The
+        // driver and subnets are listed only after the network has been allocated.
         Target::New(StackObject::Network, name) => {
             let mut labels = step.after["Labels"].as_object().into_iter().flatten();
             now["Name"] == name.as_str() && labels.all(|(key, value)| now["Labels"][key] == *value)
@@ -281,9 +284,9 @@ pub fn is_as_written(step: &Step, now: &Value) -> bool {
     }
 }
 
-/// The spec that a deploy wrote, with the ids that the engine gave to what was made for it.
+/// Returns the spec that `step` wrote, with the real IDs of the objects that were created for it.
 pub(in crate::action) fn written_as(step: &Step, now: &Value) -> Value {
-    // A network that every node has by itself was named, and has an id of each Swarm's own.
+    // Predefined networks such as `host` are sent by name, and their IDs differ in each Swarm.
     let mut asked = step.after.clone();
     MadeIds::take_from(now, &mut asked);
     asked

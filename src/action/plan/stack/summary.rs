@@ -1,9 +1,9 @@
-//! A plan in one line, and the signs of its actions.
+//! The one-line summary of a stack plan and the symbols for its actions.
 
 use super::{StackAction, StackPlan};
 
 impl StackAction {
-    /// The sign before an object: `+`, `~`, `±`, `-`, `=`.
+    /// Returns the symbol that is shown before an object: `+`, `~`, `±`, `-` or `=`.
     pub fn sign(self) -> &'static str {
         match self {
             Self::Create => "+",
@@ -16,7 +16,7 @@ impl StackAction {
 }
 
 impl StackPlan {
-    /// `1 to create, 2 to update, 3 unchanged; 4 running tasks restart or stop`.
+    /// Summarizes the plan, as in `1 to create, 2 to update; 4 running tasks restart or stop`.
     pub fn summary(&self) -> String {
         if !self.has_changes() && self.changes.iter().any(|change| change.is_written()) {
             return "nothing to change; registry credentials to refresh".into();
@@ -43,7 +43,7 @@ impl StackPlan {
         format!("{}; {tasks}", counts.join(", "))
     }
 
-    /// The docker command that does the same, and more.
+    /// Returns the closest Docker command, which may write more than the plan does.
     pub fn command(&self) -> &str {
         &self.command
     }

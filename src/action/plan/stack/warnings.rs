@@ -1,4 +1,4 @@
-//! Risks of a whole deploy, and what docker does without a word.
+//! Finds the risks of a deploy as a whole, including effects that Docker does not report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::{
     cluster::{Drift, FieldDiff, ServiceDrift, Store, words_of},
 };
 
-/// Risks of the whole.
+/// Sets the warnings that apply to the whole plan.
 pub(super) fn of_whole(plan: &mut StackPlan, recording: &Recording, store: &Store) {
     plan.warnings = recording.warnings.clone();
     if !recording.restores_policies {
@@ -39,7 +39,7 @@ pub(super) fn of_whole(plan: &mut StackPlan, recording: &Recording, store: &Stor
     plan.warnings.extend(stay.into_iter().map(|service| StackWarning::NotInFiles { service }));
 }
 
-/// Warns about volumes that a service mounts with other options than the stack has used so far.
+/// Warns about volumes whose mount options differ from those that the stack already uses.
 pub(super) fn volume_options(change: &StackChange, recording: &Recording) -> Vec<StackWarning> {
     if change.kind != StackObject::Service || change.action == StackAction::Unchanged {
         return Vec::new();
@@ -50,7 +50,7 @@ pub(super) fn volume_options(change: &StackChange, recording: &Recording) -> Vec
     changes.into_iter().map(|change| Risk::VolumeOptionsIgnored(change).into()).collect()
 }
 
-/// Changes since the last deploy that a service loses by this one.
+/// Warns if `change` reverts changes that were made to the service since the last deploy.
 pub(super) fn overwritten(change: &StackChange, drift: &Drift) -> Option<StackWarning> {
     let is_it = |one: &&ServiceDrift| *one.name == *change.name && !one.is_new && !one.is_gone;
     let drift =
@@ -66,7 +66,7 @@ pub(super) fn overwritten(change: &StackChange, drift: &Drift) -> Option<StackWa
     Some(StackWarning::RevertsDrift { changes, by: drift.by.clone() })
 }
 
-/// Images without a digest of the services that are written.
+/// Returns the images that the plan writes without a digest.
 fn undigested(plan: &StackPlan) -> impl Iterator<Item = &str> {
     let written = plan.changes.iter().filter(|c| c.action != StackAction::Unchanged);
     let services = written.filter(|change| change.kind == StackObject::Service);
@@ -75,7 +75,8 @@ fn undigested(plan: &StackPlan) -> impl Iterator<Item = &str> {
     images.filter(|image| !image.contains('@'))
 }
 
-/// Images that no registry told of and no task runs: perhaps no node has them.
+/// Warns about images that may not exist: the registry did not resolve them, no task runs them, and
+/// no reachable node has them.
 fn unseen(plan: &StackPlan, recording: &Recording, store: &Store) -> Option<StackWarning> {
     let is_unresolved = |image: &&str| recording.unresolved.iter().any(|(name, _)| name == image);
     let mut images: BTreeSet<&str> = undigested(plan).filter(is_unresolved).collect();
@@ -87,7 +88,7 @@ fn unseen(plan: &StackPlan, recording: &Recording, store: &Store) -> Option<Stac
     (!images.is_empty()).then(|| Risk::ImageNotRunning { image: images.join(", ") }.into())
 }
 
-/// Images that are written without a digest, a line for each reason.
+/// Warns about images that are written without a digest, with one warning per cause.
 fn without_digest(plan: &StackPlan, recording: &Recording) -> Vec<StackWarning> {
     let mut images: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for image in undigested(plan) {

@@ -1,4 +1,4 @@
-//! The way back from a deploy: what it has written, and only that, as it was before.
+//! Rolls back a deploy by restoring only the objects that it wrote.
 
 use std::borrow::Cow;
 
@@ -22,21 +22,21 @@ use crate::{
 struct WrittenObject {
     kind: StackObject,
     name: String,
-    /// The spec before the deploy; null if there was no such object.
+    /// The spec before the deploy, or null if the object did not exist.
     before: Value,
-    /// Its version then.
+    /// The version before the deploy.
     version: u64,
-    /// The last write to it.
+    /// The most recent write to the object.
     last: Step,
-    /// Nobody knows whether that one was carried out.
+    /// Whether the outcome of the most recent write is unknown.
     is_doubtful: bool,
 }
 
-/// All that a deploy has written: what there is to undo.
+/// The objects that a deploy has written, and that a rollback must restore.
 #[derive(Clone, Debug, Default)]
 pub struct WrittenObjects(Vec<WrittenObject>);
 
-/// An object as it was found, beside what a deploy did to it.
+/// The current state of an object, relative to the deploy that wrote it.
 enum StateNow<'r> {
     AsBefore,
     AsWritten,
@@ -45,7 +45,7 @@ enum StateNow<'r> {
 }
 
 impl WrittenObjects {
-    /// Notes a write that was carried out, or of which nobody knows whether it was.
+    /// Records a write. `is_known` is false if the write may or may not have been applied.
     pub fn note(&mut self, step: &Step, is_known: bool) {
         let is_kind = |kind: &StackObject| kind.word() == step.target.kind();
         let Some(kind) = StackObject::ALL.into_iter().find(is_kind) else { return };
@@ -53,13 +53,13 @@ impl WrittenObjects {
         if kind == StackObject::Secret
             && let Some(spec) = last.after.as_object_mut()
         {
-            // Nothing is compared with it: nobody can read it back.
+            // The content of a secret can't be read back, so there is nothing to compare it with.
             spec.remove("Data");
         }
         let same = |one: &&mut WrittenObject| one.kind == kind && one.name == step.name;
         match self.0.iter_mut().find(same) {
             Some(object) => {
-                // A spec that somebody else wrote between two plans is the one to go back to.
+                // If someone else changed the object between two plans, roll back to their spec.
                 if !is_left(&object.last, &step.before) {
                     (object.before, object.version) = (step.before.clone(), step.version);
                 }
@@ -76,28 +76,28 @@ impl WrittenObjects {
         }
     }
 
-    /// Whether nothing was written.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether a service of this name was made: the way back removes it.
+    /// Returns true if the deploy created this service, in which case a rollback removes it.
     pub fn has_made(&self, service: &str) -> bool {
         let is_it = |one: &WrittenObject| one.kind == StackObject::Service && one.name == service;
         self.0.iter().any(|one| is_it(one) && one.before.is_null())
     }
 
-    /// Whether nothing of it was there before: the way back removes it all.
+    /// Returns true if the deploy created every object, in which case a rollback removes them all.
     pub fn is_all_new(&self) -> bool {
         self.0.iter().all(|one| one.before.is_null())
     }
 
-    /// The objects, to be read before a way back is planned, and after it.
+    /// Returns the objects to read before planning a rollback and after applying it.
     pub fn targets(&self) -> Vec<Target> {
         self.0.iter().map(|object| Target::New(object.kind, object.name.clone())).collect()
     }
 
-    /// Ends the doubts about objects that were written again since: an earlier write can't arrive any more.
+    /// Clears the unknown outcome of each object that `later` wrote again. The earlier write can no
+    /// longer take effect.
     pub fn end_doubts(&mut self, later: &Self) {
         for object in &mut self.0 {
             let same = |one: &WrittenObject| one.kind == object.kind && one.name == object.name;
@@ -105,14 +105,15 @@ impl WrittenObjects {
         }
     }
 
-    /// The services, each with its version before the deploy; none if the way back makes one again.
+    /// Returns the written services, each with its version before the deploy. Returns `None` if the
+    /// rollback recreates a service.
     fn services(&self, found: &[ReadObject]) -> Option<Vec<(ServiceId, u64)>> {
         let mut services = Vec::new();
         let is_service = |one: &(&WrittenObject, _)| one.0.kind == StackObject::Service;
         for (object, now) in self.0.iter().zip(found).filter(is_service) {
             let is_another = matches!(object.last.target, Target::New(..));
             match now {
-                // It stays as it is, and may be of a later deploy.
+                // The rollback skips this service, which may belong to a later deploy.
                 _ if matches!(object.found(now), StateNow::ChangedByOthers) => {}
                 ReadObject::There(now) if object.before.is_null() || !is_another => {
                     services.push((now.target.id().into(), object.version));
@@ -124,17 +125,17 @@ impl WrittenObjects {
         Some(services)
     }
 
-    /// Objects that are not as they were before the deploy, each with the reason.
+    /// Describes each object that has not been restored to its state before the deploy.
     pub fn not_as_before(&self, found: &[ReadObject]) -> Vec<String> {
         let objects = self.0.iter().zip(found).filter_map(|(object, now)| {
             let why = match object.found(now) {
                 StateNow::AsBefore if !object.is_doubtful => return None,
                 StateNow::AsBefore => {
-                    "its write may still arrive: look again in a minute".to_owned()
+                    "the write may still take effect; check again in a minute".to_owned()
                 }
-                StateNow::AsWritten => "it is as the deploy left it".into(),
-                StateNow::ChangedByOthers => "somebody else changed it".into(),
-                StateNow::Unread(why) => format!("it can't be read: {why}"),
+                StateNow::AsWritten => "not rolled back".into(),
+                StateNow::ChangedByOthers => "changed by someone else".into(),
+                StateNow::Unread(why) => format!("unreadable: {why}"),
             };
             Some(format!("{} ({why})", object.title()))
         });
@@ -143,7 +144,7 @@ impl WrittenObjects {
 }
 
 impl WrittenObject {
-    /// `service shop_web`.
+    /// Returns the kind and name, such as `service shop_web`.
     fn title(&self) -> String {
         format!("{} {}", self.kind.word(), self.name)
     }
@@ -168,7 +169,7 @@ impl WrittenObject {
         }
     }
 
-    /// The write that undoes it.
+    /// Returns the write that restores the object to its state before the deploy.
     fn undone(&self, now: &ReadObject) -> RecordedWrite {
         let before = self.before.clone();
         let (target, body) = match now {
@@ -185,7 +186,8 @@ impl WrittenObject {
     }
 }
 
-/// Whether an object is as a write has left it; null if it is gone.
+/// Returns true if an object is in the state that `step` left it in. `now` is null if the object
+/// does not exist.
 fn is_left(step: &Step, now: &Value) -> bool {
     if step.after.is_null() || now.is_null() {
         return step.after.is_null() && now.is_null();
@@ -194,7 +196,7 @@ fn is_left(step: &Step, now: &Value) -> bool {
 }
 
 impl Recording {
-    /// The way back from what a deploy has written, with each of its objects as it was found.
+    /// Builds the rollback of a deploy. `found` holds the current state of each written object.
     pub fn way_back(stack: &str, written: &WrittenObjects, found: &[ReadObject]) -> Self {
         let mut back = Self {
             stack: stack.to_owned(),
@@ -227,7 +229,7 @@ impl Recording {
         back
     }
 
-    /// The way back to an earlier deploy as a whole, with each of its services as it was found.
+    /// Builds the rollback to an earlier deploy. `found` holds the current state of its services.
     pub fn past_deploy(past: &PastDeploy, found: &[ReadObject]) -> Self {
         let mut back = Self {
             stack: past.stack.clone(),
@@ -266,7 +268,7 @@ impl Recording {
         back
     }
 
-    /// A service that is as it is wanted is part of the whole, and is not written.
+    /// Includes a service that needs no rollback, so that the plan lists it as unchanged.
     fn leave(&mut self, kind: StackObject, now: &ReadObject) {
         if let (StackObject::Service, ReadObject::There(now)) = (kind, now) {
             self.write(now, now.spec.clone());
@@ -281,7 +283,7 @@ impl Recording {
         self.writes.push(RecordedWrite { kind, target, body, credentials: None });
     }
 
-    /// The same, but removing nothing which other services use by now: the engine would refuse that.
+    /// Drops the removal of any object that a service still uses, which the engine would reject.
     pub(super) fn without_used(&self, store: &Store) -> Cow<'_, Self> {
         if !self.writes.iter().any(|write| matches!(write.target, WriteTarget::Removed(_))) {
             return Cow::Borrowed(self);
@@ -314,7 +316,7 @@ impl Recording {
         Cow::Owned(back)
     }
 
-    /// Whether a service does not use an object any more after this.
+    /// Returns true if the service `user` no longer uses `object` after these writes.
     fn frees(&self, user: &ServiceId, object: &str) -> bool {
         self.writes.iter().filter(|write| write.kind == StackObject::Service).any(|write| {
             match &write.target {
@@ -329,8 +331,8 @@ impl Recording {
 }
 
 impl Recording {
-    /// The write that gives services their own update policies back. What is left of a careful rollout then
-    /// goes on by them.
+    /// Builds the writes that restore the original update policies of services. The rest of a
+    /// canary rollout then continues under those policies.
     pub fn own_policies(stack: &str, found: Vec<(Document, Value)>) -> Self {
         let mut recording = Self {
             stack: stack.to_owned(),
@@ -355,8 +357,8 @@ impl Recording {
     }
 }
 
-/// The same way back, where services that are made again get the secrets and configs that now have the names of
-/// those they had.
+/// Points the services that a rollback recreates at the secrets and configs that currently have the
+/// names in their specs.
 pub(super) fn with_renewed<'r>(mut back: Cow<'r, Recording>, store: &Store) -> Cow<'r, Recording> {
     for at in 0..back.writes.len() {
         let write = &back.writes[at];
@@ -376,11 +378,11 @@ pub(super) fn with_renewed<'r>(mut back: Cow<'r, Recording>, store: &Store) -> C
     back
 }
 
-/// An object as the engine lists it.
+/// Converts a document to the format of an engine response.
 fn read_as(kind: StackObject, now: &Document) -> Value {
     match kind {
         StackObject::Network => now.spec.clone(),
-        // Tasks of the previous spec stay when it comes back.
+        // Restoring the previous spec does not replace the tasks that still run it.
         _ => json!({
             "ID": now.target.id(), "Version": { "Index": now.version }, "Spec": now.spec,
             "PreviousSpec": now.previous,
