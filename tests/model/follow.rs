@@ -1,4 +1,4 @@
-//! Convergence, by the docker CLI's rules.
+//! Tests for tracking a write until it converges, following the rules of the Docker CLI.
 
 use std::sync::Arc;
 
@@ -46,9 +46,9 @@ fn waits_for_the_written_version_then_watches_the_monitor_period() {
     assert_eq!(f.phase, Phase::Done);
 }
 
-/// A new service is followed once it is listed, and its tasks wait for a node by then.
+/// A new service is tracked only once it is listed, by which time its tasks are already pending.
 #[test]
-fn why_a_task_waits_is_told_however_long_it_has() {
+fn pending_reason_is_reported_regardless_of_task_age() {
     let why = "no suitable node (scheduling constraints not satisfied on 2 nodes)";
     let mut c = cluster().manager("m1").node("n2").service("web", 2);
     c = c.task(3, TaskState::Pending, why, 60);
@@ -59,7 +59,7 @@ fn why_a_task_waits_is_told_however_long_it_has() {
     f.update(&c.store_at(later(1)), later(1));
     let said = f.failing.as_ref().map(|(_, said)| said.as_str());
     assert_eq!(said, Some(format!("web.3 pending: {why}").as_str()));
-    // One that failed before is no part of it.
+    // A task that failed before the write is ignored.
     c.tasks.last_mut().unwrap().state = TaskState::Failed;
     let mut f = follow();
     f.sent(100);
@@ -67,9 +67,9 @@ fn why_a_task_waits_is_told_however_long_it_has() {
     assert_eq!(f.failing, None);
 }
 
-/// Nor is time in which nobody read the tasks, and each new task has yet to last.
+/// Time between task lists does not count as monitoring, and each new task restarts the period.
 #[test]
-fn a_crash_loop_that_is_read_now_and_then_does_not_converge() {
+fn crash_loop_does_not_converge_between_infrequent_polls() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
@@ -84,9 +84,9 @@ fn a_crash_loop_that_is_read_now_and_then_does_not_converge() {
     assert_eq!(f.phase, Phase::Done);
 }
 
-/// Time without a link is no watching: tasks may have died meanwhile.
+/// Tasks may have failed while the connection was down.
 #[test]
-fn what_nobody_could_see_was_not_watched() {
+fn disconnected_time_does_not_count_toward_the_monitor_period() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
@@ -103,7 +103,7 @@ fn what_nobody_could_see_was_not_watched() {
     assert_eq!(f.phase, Phase::Done);
 }
 
-/// The spec of `web` as the store has it.
+/// Returns the spec of `web` in the form that the store holds.
 fn spec(replicas: u64) -> Arc<str> {
     serde_json::json!({ "Name": "web", "TaskTemplate": { "Runtime": "container" },
         "Mode": { "Replicated": { "Replicas": replicas } } })
@@ -112,14 +112,14 @@ fn spec(replicas: u64) -> Arc<str> {
 }
 
 #[test]
-fn what_someone_else_changed_after_the_write_is_no_success() {
+fn service_write_fails_when_a_later_write_overrides_it() {
     let mut c = swarm();
     (c.last().version, c.last().spec) = (100, spec(3));
     let mut f = follow();
     f.sent(100);
     f.update(&c.store_at(later(1)), later(1));
     assert!(matches!(f.phase, Phase::Verifying(_)), "{:?}", f.phase);
-    // Only the version moved: the engine noted something.
+    // The engine increments the version without changing the spec.
     c.last().version = 101;
     f.update(&c.store_at(later(2)), later(2));
     assert!(matches!(f.phase, Phase::Verifying(_)), "{:?}", f.phase);
@@ -133,9 +133,9 @@ fn what_someone_else_changed_after_the_write_is_no_success() {
             "{:?}",
             f.phase
         );
-        assert_eq!(f.total, 0, "nobody counts its tasks any more");
+        assert_eq!(f.total, 0, "tasks are no longer counted");
     }
-    // So it is if the store heard of both writes at once, and if only a read tells.
+    // The result is the same if the store sees both writes at once, or if only a read-back does.
     let mut f = follow();
     f.sent(100);
     f.update(&c.store_at(later(1)), later(1));
@@ -153,7 +153,7 @@ fn what_someone_else_changed_after_the_write_is_no_success() {
 }
 
 #[test]
-fn a_rollback_by_the_engine_is_told_as_one() {
+fn engine_rollback_is_reported_as_a_failure() {
     let mut c = swarm().update(UpdateState::RollbackCompleted, "rollback completed");
     (c.last().version, c.last().spec) = (100, spec(2));
     let mut f = follow();
@@ -163,7 +163,7 @@ fn a_rollback_by_the_engine_is_told_as_one() {
 }
 
 #[test]
-fn a_node_that_someone_else_changed_after_the_write_is_no_success() {
+fn node_write_fails_when_a_later_write_overrides_it() {
     use skep::{action::plan::NodeChange, cluster::Availability};
     let raw = serde_json::json!({ "ID": "id-of-n2", "Version": { "Index": 1 },
         "Description": { "Hostname": "n2" }, "Status": { "State": "ready" },
@@ -205,15 +205,15 @@ fn removal() -> Follow {
 }
 
 #[test]
-fn an_unknown_outcome_is_read_back_until_it_is_known_and_not_every_second() {
+fn unknown_outcome_is_read_back_with_backoff_until_resolved() {
     let store = with_a_dead_node().store();
-    // It is gone, also if the store has not heard of that yet.
+    // The node has been removed, although the store still lists it.
     let mut f = removal();
     assert!(f.wants_reading(&store, later(1)));
     f.read_back(&ReadObject::Gone, later(1));
     assert_eq!(f.phase, Phase::Done);
     assert!(!f.wants_reading(&store, later(2)));
-    // It is still there; when it leaves the store it is looked at again.
+    // The node still exists. It is read again when it disappears from the store.
     let mut f = removal();
     let raw = serde_json::json!({ "ID": "id-of-n2", "Version": { "Index": 5 },
         "Description": { "Hostname": "n2" },
@@ -223,7 +223,7 @@ fn an_unknown_outcome_is_read_back_until_it_is_known_and_not_every_second() {
     let mut without = with_a_dead_node();
     without.nodes.retain(|n| &*n.hostname != "n2");
     assert!(f.wants_reading(&without.store(), later(3)));
-    // It can't be read for an hour: asked ever more rarely.
+    // The node is unreadable for an hour, so the interval between reads grows.
     let mut f = removal();
     let mut asked = 0;
     for second in 1..=3_600 {
@@ -232,10 +232,10 @@ fn an_unknown_outcome_is_read_back_until_it_is_known_and_not_every_second() {
             f.read_back(&ReadObject::Unreadable("no leader".into()), later(second));
         }
     }
-    assert!((10..=130).contains(&asked), "asked {asked} times");
+    assert!((10..=130).contains(&asked), "read {asked} times");
     f.read_back(&ReadObject::Gone, later(3_601));
-    assert_eq!(f.phase, Phase::Done, "and known in the end");
-    // A service that was scaled, and removed by someone else.
+    assert_eq!(f.phase, Phase::Done, "the outcome is eventually resolved");
+    // Someone else removes a service that was being scaled.
     let mut f = follow();
     f.phase = Phase::unknown("the answer was lost");
     f.read_back(&ReadObject::Gone, later(1));
@@ -243,7 +243,7 @@ fn an_unknown_outcome_is_read_back_until_it_is_known_and_not_every_second() {
 }
 
 #[test]
-fn a_task_that_falls_begins_the_watch_anew() {
+fn task_failure_restarts_the_monitor_period() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
@@ -273,9 +273,9 @@ fn tasks_of_the_old_template_and_on_lost_nodes_do_not_count() {
     assert!(f.done < 3);
 }
 
-/// The engine replaces tasks for their service's ports, which no template tells: one of three is new.
+/// A port change replaces tasks without changing their template. Here, one of three tasks is new.
 #[test]
-fn an_update_of_the_ports_counts_the_tasks_that_were_made_since() {
+fn port_update_counts_only_tasks_created_after_it() {
     let spec = |port: u16| {
         serde_json::json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": { "Image": "a:1" } },
             "Mode": { "Replicated": { "Replicas": 3 } },
@@ -305,27 +305,27 @@ fn an_update_of_the_ports_counts_the_tasks_that_were_made_since() {
     }
     let mut follow = Follow::new(&plan.steps[0], NOW);
     follow.sent(100);
-    // Whoever has seen the write, and whoever came later.
+    // Check a store that observed the write and a store that was created afterward.
     let mut seen = before.store();
     c.deltas(2).into_iter().for_each(|delta| seen.apply(delta, later(1)));
     for store in [&seen, &c.store_at(later(1))] {
         follow.update(store, later(1));
         assert_eq!((follow.done, follow.total), (1, 3));
         assert_eq!(follow.phase, Phase::Converging);
-        // The way back replaces that one alone.
+        // A rollback replaces only the new task.
         let back = Change::Spec(Box::new(spec(8080)));
         let back = Plan::new(ClusterNo(0), &[document(8081)], &back, store);
         let touches = &back.steps[0].touches;
         assert!(touches.starts_with("1 running task is replaced"), "{touches}");
     }
-    // It goes on: those that never changed are as they should be.
+    // During the rollback, the tasks that were never replaced are up to date.
     (c.last().version, c.last().spec, c.last().previous) = (110, text(8080), Some(text(8081)));
     c.last().update.as_mut().unwrap().started = Some(later(2));
     c.deltas(3).into_iter().for_each(|delta| seen.apply(delta, later(3)));
     let service = seen.service(&"id-of-web".into()).unwrap();
     let left = seen.tasks_of(&service.id).filter(|task| !seen.is_up_to_date(task, service));
     assert_eq!(left.map(|task| task.slot).collect::<Vec<_>>(), [3]);
-    // Once it has ended, what runs is what it wanted.
+    // Once the update has completed, every running task is up to date.
     let update = c.last().update.as_mut().unwrap();
     (update.state, update.completed) = (UpdateState::Completed, Some(later(9)));
     c.last().version = 111;
@@ -335,7 +335,7 @@ fn an_update_of_the_ports_counts_the_tasks_that_were_made_since() {
 }
 
 #[test]
-fn a_paused_update_fails_with_the_engines_words_and_the_task() {
+fn paused_update_fails_with_engine_message_and_task_error() {
     let mut c = swarm()
         .update(UpdateState::Paused, "update paused due to failure or early termination of task x");
     c.last().version = 100;
@@ -347,7 +347,7 @@ fn a_paused_update_fails_with_the_engines_words_and_the_task() {
         "{:?}",
         f.phase
     );
-    // The task that tells why comes with the next list.
+    // The task with the error arrives in the next task list.
     let mut c = c.task(1, TaskState::Rejected, "No such image: x", -2);
     c.last().version = 100;
     f.update(&c.store_at(later(3)), later(3));
@@ -358,7 +358,7 @@ fn a_paused_update_fails_with_the_engines_words_and_the_task() {
     );
 }
 
-/// An action that was sent, and whose service has converged.
+/// Returns a cluster and a tracked write whose service has converged.
 fn converged() -> (Cluster, Follow) {
     let mut c = swarm();
     c.last().version = 100;
@@ -371,9 +371,9 @@ fn converged() -> (Cluster, Follow) {
     (c, f)
 }
 
-/// Its card stays on the screen: it must not go on saying that the service converged.
+/// The progress card stays on screen, so it must stop showing the service as converged.
 #[test]
-fn a_service_whose_tasks_fail_after_it_converged_is_followed_on() {
+fn tracking_resumes_when_tasks_fail_after_convergence() {
     let (mut c, mut f) = converged();
     let mut failed = c.clone();
     let task = &mut failed.tasks[0];
@@ -384,21 +384,20 @@ fn a_service_whose_tasks_fail_after_it_converged_is_followed_on() {
     assert_eq!((f.phase.clone(), f.done), (Phase::Converging, 2));
     assert!(f.failing.as_ref().unwrap().1.contains("non-zero exit (3)"));
     assert!(f.only_fails());
-    // Up again, it has to last, and is not given up by a deploy that waits for it.
+    // The replacement task is monitored again, and a waiting deploy does not give up on it.
     c.tasks[0].created = Some(later(22));
     f.update(&c.store_at(later(23)), later(23));
     assert!(matches!(f.phase, Phase::Verifying(_)) && !f.only_fails(), "{:?}", f.phase);
     f.update(&c.store_at(later(60)), later(60));
     assert_eq!(f.phase, Phase::Done);
-    // A day later it is no doing of this action.
+    // A failure a day later is not attributed to this action.
     failed.tasks[0].since = Some(later(80_000));
     much_later.update(&failed.store_at(later(80_001)), later(80_001));
     assert_eq!(much_later.phase, Phase::Done);
 }
 
-/// What somebody else writes later, and what comes of that, is not its doing.
 #[test]
-fn a_finished_action_stays_finished() {
+fn finished_action_ignores_failures_from_a_later_write() {
     let mut c = swarm();
     (c.last().version, c.last().spec) = (100, spec(3));
     let mut f = follow();
@@ -422,9 +421,9 @@ fn a_finished_action_stays_finished() {
     }
 }
 
-/// Somebody drains a node: one task is stopped, the start of another is called off, and the next finds no node.
+/// The drain stops one task, cancels the start of another, and leaves the next without a node.
 #[test]
-fn a_finished_action_stays_finished_when_a_node_is_drained() {
+fn finished_action_stays_finished_when_a_node_is_drained() {
     let (mut c, mut f) = converged();
     let task = &mut c.tasks[0];
     (task.state, task.desired, task.since) =
@@ -438,9 +437,8 @@ fn a_finished_action_stays_finished_when_a_node_is_drained() {
     }
 }
 
-/// A label beside it does no harm, and is told.
 #[test]
-fn a_change_that_leaves_the_write_as_it_is_is_a_note() {
+fn unrelated_later_change_only_adds_a_note() {
     let mut c = swarm();
     (c.last().version, c.last().spec) = (100, spec(3));
     let mut f = follow();
@@ -458,7 +456,7 @@ fn a_change_that_leaves_the_write_as_it_is_is_a_note() {
 }
 
 #[test]
-fn the_card_of_a_failed_update_goes_on_to_count_and_tells_how_its_rollback_ends() {
+fn failed_update_keeps_counting_tasks_and_reports_its_rollback() {
     let said = |state: UpdateState, message: &str| {
         let mut c = swarm().update(state, message);
         c.last().version = 100;
@@ -473,7 +471,7 @@ fn the_card_of_a_failed_update_goes_on_to_count_and_tells_how_its_rollback_ends(
     assert_eq!((f.done, f.running), (0, 3));
     c.tasks[..2].iter_mut().for_each(|t| Arc::make_mut(&mut t.spec).template = 2);
     f.update(&c.store_at(later(2)), later(2));
-    assert_eq!((f.done, f.running), (2, 3), "as the table beside it");
+    assert_eq!((f.done, f.running), (2, 3), "the counts match the task table");
     let mut c = said(
         UpdateState::RollbackPaused,
         "rollback paused due to failure or early termination of task y",
@@ -488,9 +486,9 @@ fn the_card_of_a_failed_update_goes_on_to_count_and_tells_how_its_rollback_ends(
     assert!(f.is_undone());
 }
 
-/// Its rollback would lead back to the spec that failed.
+/// A rollback would restore the spec that failed.
 #[test]
-fn a_failed_update_that_somebody_mended_offers_no_rollback() {
+fn failed_update_offers_no_rollback_after_a_later_fix() {
     let mut c = swarm().update(UpdateState::Paused, "update paused due to failure of task x");
     (c.last().version, c.last().spec) = (100, spec(3));
     let mut f = follow();
@@ -506,12 +504,12 @@ fn a_failed_update_that_somebody_mended_offers_no_rollback() {
         "{:?}",
         f.phase
     );
-    assert_eq!((f.total, f.failing), (0, None), "figures of another spec say nothing");
+    assert_eq!((f.total, f.failing), (0, None), "counts for another spec are not shown");
 }
 
-/// The engine's way back is not theirs, and why it failed stays true.
+/// The engine's rollback must not be attributed to whoever added the label.
 #[test]
-fn a_label_that_somebody_adds_after_a_rollback_leaves_its_cause() {
+fn label_added_after_a_rollback_preserves_the_failure_cause() {
     let mut c = swarm().update(UpdateState::Updating, "update in progress").task(
         2,
         TaskState::Failed,
@@ -528,7 +526,7 @@ fn a_label_that_somebody_adds_after_a_rollback_leaves_its_cause() {
     let mut while_undone = f.clone();
     f.update(&c.store_at(later(5)), later(5));
     assert_eq!(f.phase, Phase::Failed("rolled back by the engine".into()));
-    // Also if it is still under way.
+    // The same applies while the rollback is in progress.
     c.last().update.as_mut().unwrap().state = UpdateState::RollbackStarted;
     while_undone.update(&c.store_at(later(5)), later(5));
     assert_eq!(while_undone.phase, Phase::Converging);
@@ -547,7 +545,7 @@ fn a_label_that_somebody_adds_after_a_rollback_leaves_its_cause() {
 }
 
 #[test]
-fn the_card_of_a_failed_update_counts_nothing_once_its_service_is_removed() {
+fn failed_update_counts_no_tasks_after_the_service_is_removed() {
     let mut c = swarm().update(UpdateState::Paused, "update paused due to failure of task x");
     c.last().version = 100;
     let mut f = follow();
@@ -560,7 +558,7 @@ fn the_card_of_a_failed_update_counts_nothing_once_its_service_is_removed() {
 }
 
 #[test]
-fn a_global_service_that_runs_nowhere_says_so() {
+fn global_service_without_eligible_nodes_finishes_with_a_note() {
     let mut c = swarm();
     (c.last().version, c.last().mode) = (100, skep::cluster::Mode::Global);
     c.last().constraints = vec!["node.labels.gpu==yes".into()];
@@ -574,10 +572,10 @@ fn a_global_service_that_runs_nowhere_says_so() {
     assert_eq!(f.note.as_deref(), Some("it runs nowhere: no node may run it"));
 }
 
-/// After a change of the leader all nodes are unknown for some seconds: that says nothing of where it may run, nor of
-/// what its tasks do by now.
+/// All nodes are unknown for a few seconds after a leader change. During that time, neither their
+/// eligibility nor the state of their tasks is reliable.
 #[test]
-fn a_global_service_on_nodes_that_are_unknown_is_waited_for() {
+fn global_service_waits_for_nodes_in_unknown_state() {
     let mut c = swarm().node("n3");
     (c.last().version, c.last().mode) = (100, skep::cluster::Mode::Global);
     for (task, node) in c.tasks.iter_mut().zip(&c.nodes) {
@@ -596,7 +594,7 @@ fn a_global_service_on_nodes_that_are_unknown_is_waited_for() {
             assert_eq!((f.bars.len(), &f.note), (3, &None));
         }
     }
-    // One after the other reports again; the one that never does is down.
+    // The nodes report back one by one. The node that never does is marked down.
     unknown.nodes[0].state = NodeState::Ready;
     f.update(&unknown.store_at(later(21)), later(21));
     assert_eq!((&f.phase, f.done, f.total), (&Phase::Converging, 3, 3));
@@ -608,9 +606,9 @@ fn a_global_service_on_nodes_that_are_unknown_is_waited_for() {
     assert_eq!(f.phase, Phase::Done);
 }
 
-/// A new leader does not watch the tasks that the one before it has replaced.
+/// A new leader does not monitor the tasks that the previous leader replaced.
 #[test]
-fn an_update_that_another_leader_has_ended_is_watched() {
+fn update_completed_by_a_new_leader_is_verified() {
     let mut c = cluster().manager("m1").manager("m2").service("web", 3);
     c = c.update(UpdateState::Completed, "update completed");
     c.last().version = 100;
@@ -630,9 +628,9 @@ fn an_update_that_another_leader_has_ended_is_watched() {
     assert!(matches!(other.phase, Phase::Verifying(_)), "{:?}", other.phase);
 }
 
-/// It keeps the task that it has, and gets no new one.
+/// A paused node keeps its existing task but gets no new one.
 #[test]
-fn a_paused_node_counts_with_its_task_only() {
+fn paused_node_counts_only_if_its_task_is_up_to_date() {
     let mut c = swarm().node("n3");
     (c.last().version, c.last().mode) = (100, skep::cluster::Mode::Global);
     for (task, node) in c.tasks.iter_mut().zip(&c.nodes) {
@@ -648,9 +646,9 @@ fn a_paused_node_counts_with_its_task_only() {
     }
 }
 
-/// The engine has ended the update, and starts what fails again for ever.
+/// The engine marks the update as completed and restarts the failing tasks forever.
 #[test]
-fn an_update_whose_tasks_only_crash_has_failed() {
+fn completed_update_fails_when_its_tasks_crash_loop() {
     let crashing = |state: UpdateState, failures: i64| {
         let mut c = swarm().update(state, "");
         (c.last().version, c.last().template) = (100, 2);
@@ -671,13 +669,13 @@ fn an_update_whose_tasks_only_crash_has_failed() {
         |f: &mut Follow, c: &Cluster, second| f.update(&c.store_at(later(second)), later(second));
     let mut f = follow();
     f.sent(100);
-    // It goes on, or each has failed once: that may be a slow start.
+    // An update in progress, or a single failure per slot, may just be a slow start.
     for (state, failures) in [(UpdateState::Updating, 3), (UpdateState::Completed, 1)] {
         see(&mut f, &crashing(state, failures), 20);
         assert_eq!(f.phase, Phase::Converging);
     }
     let crashes = crashing(UpdateState::Completed, 3);
-    // What it needs may be on its way with the same deploy.
+    // In a stack deploy, a dependency of the service may still be starting.
     let mut of_stack = f.clone();
     of_stack.excuse_failures(later(10));
     see(&mut of_stack, &crashes, 21);
@@ -689,7 +687,7 @@ fn an_update_whose_tasks_only_crash_has_failed() {
         f.phase
     );
     assert!(f.failing.is_some() && f.can_be_undone());
-    // What it lacked is there: its card goes on.
+    // Tracking resumes once the tasks are running.
     let mut runs = crashes.clone();
     for task in runs.tasks.iter_mut().filter(|t| t.state == TaskState::Starting) {
         (task.state, task.since) = (TaskState::Running, Some(later(22)));
@@ -702,14 +700,14 @@ fn an_update_whose_tasks_only_crash_has_failed() {
     assert_eq!(f.phase, Phase::Done);
 }
 
-/// A server that goes to the background, say. Work that takes longer may be repeated on purpose.
+/// An example is a server that daemonizes. Longer-running tasks may be repeated on purpose.
 #[test]
-fn a_service_whose_tasks_only_exit_with_0_has_not_converged() {
+fn service_whose_tasks_quickly_exit_zero_does_not_converge() {
     let ending = |ends: i64, lasts: i64| {
         let mut c = swarm().update(UpdateState::Completed, "update completed");
         (c.last().version, c.last().health_check) = (100, false);
         if ends > 0 {
-            // The next ones wait for the restart delay.
+            // The replacement tasks are waiting for the restart delay.
             for task in &mut c.tasks {
                 (task.state, task.desired) = (TaskState::Ready, TaskState::Ready);
             }
@@ -743,9 +741,9 @@ fn a_service_whose_tasks_only_exit_with_0_has_not_converged() {
     assert_eq!(works.phase, Phase::Done);
 }
 
-/// The manager keeps few of the tasks that failed.
+/// The manager retains only a few failed tasks.
 #[test]
-fn the_task_that_a_paused_update_names_keeps_its_name() {
+fn paused_update_keeps_the_task_name_after_the_task_is_pruned() {
     let c = swarm().task(3, TaskState::Failed, "task: non-zero exit (5)", -1);
     let id = c.tasks.last().unwrap().id.clone();
     let said = format!("update paused due to failure or early termination of task {id}");
@@ -762,7 +760,7 @@ fn the_task_that_a_paused_update_names_keeps_its_name() {
 }
 
 #[test]
-fn many_slots_are_one_bar() {
+fn large_service_has_no_per_slot_bars() {
     let mut c = cluster().manager("m1").service("web", 21);
     c.last().version = 100;
     let mut f = follow();
@@ -771,9 +769,9 @@ fn many_slots_are_one_bar() {
     assert_eq!((f.bars.len(), f.total), (0, 21));
 }
 
-/// The engine leaves gaps: scaled from 5 to 4 the slots may be 1, 2, 3 and 5.
+/// The engine leaves gaps. After scaling from 5 to 4, the slots may be 1, 2, 3 and 5.
 #[test]
-fn a_bar_stands_for_a_slot_that_there_is() {
+fn bars_are_labeled_with_existing_slots() {
     let mut c = cluster().manager("m1").service("web", 5);
     c.last().version = 100;
     c.last().mode = skep::cluster::Mode::Replicated(4);
@@ -794,7 +792,7 @@ fn a_bar_stands_for_a_slot_that_there_is() {
 }
 
 #[test]
-fn an_update_that_can_not_get_on_says_so() {
+fn start_first_update_with_a_host_port_conflict_is_stuck() {
     let mut c = cluster()
         .manager("m1")
         .service("web", 3)
@@ -814,15 +812,15 @@ fn an_update_that_can_not_get_on_says_so() {
     let mut f = follow();
     f.sent(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert_eq!(f.stuck, None, "a moment is nothing");
+    assert_eq!(f.stuck, None, "a brief wait is not reported");
     f.update(&c.store_at(later(5)), later(5));
     assert_eq!(f.phase, Phase::Converging);
     assert!(f.stuck.as_ref().is_some_and(|why| why.contains("host port 8080")), "{:?}", f.stuck);
 }
 
-/// A task that waited took the place that was made for the new one.
+/// A task that was already pending took the capacity that was freed for the new task.
 #[test]
-fn an_update_of_more_replicas_than_fit_is_stuck() {
+fn update_is_stuck_when_replicas_exceed_capacity() {
     let mut c = cluster()
         .manager("m1")
         .node("n2")
@@ -841,21 +839,21 @@ fn an_update_of_more_replicas_than_fit_is_stuck() {
         assert_eq!(f.phase, Phase::Converging);
         f.stuck
     };
-    assert_eq!(stuck(&c, 1), None, "a moment is nothing");
+    assert_eq!(stuck(&c, 1), None, "a brief wait is not reported");
     let why = "it can't go on: 3 replicas are more than the placement allows: 1 a node on 2 nodes is 2; \
                scale to 2, or make room";
     assert_eq!(stuck(&c, 5).as_deref(), Some(why));
     assert_eq!(stuck(&c.clone().node("n3"), 5), None, "the scheduler is about to place it");
-    // One that has just been replaced: the next one follows after the delay.
+    // A task has just been replaced, so the next one is not due until the delay has passed.
     Arc::make_mut(&mut c.tasks[0].spec).template = 2;
     c.tasks[0].since = Some(NOW);
     c.last().update_config.delay = std::time::Duration::from_secs(60);
     assert_eq!((stuck(&c, 30), stuck(&c, 60).is_some()), (None, true));
 }
 
-/// No update is under way, or it has ended: nothing but room for it helps the task that waits.
+/// With no update in progress, only more capacity lets the pending task start.
 #[test]
-fn a_service_of_more_replicas_than_fit_is_stuck_without_an_update() {
+fn scale_is_stuck_when_replicas_exceed_capacity() {
     let mut c = cluster().manager("m1").node("n2").service("web", 2).task(
         3,
         TaskState::Pending,
@@ -876,7 +874,7 @@ fn a_service_of_more_replicas_than_fit_is_stuck_without_an_update() {
     };
     let mut limited = c.clone();
     limited.last().max_per_node = 1;
-    assert_eq!(stuck(&limited, 1), None, "a moment is nothing");
+    assert_eq!(stuck(&limited, 1), None, "a brief wait is not reported");
     let why = "it can't go on: 3 replicas are more than the placement allows: 1 a node on 2 nodes is 2; \
                scale to 2, or make room";
     assert_eq!(stuck(&limited, 5).as_deref(), Some(why));
@@ -885,7 +883,7 @@ fn a_service_of_more_replicas_than_fit_is_stuck_without_an_update() {
     let why = "it can't go on: a host-mode port fits once a node: 3 replicas on 2 nodes; scale to 2, \
                or make room";
     assert_eq!(stuck(&ported, 5).as_deref(), Some(why));
-    // A paused node keeps the task that it has.
+    // A paused node keeps its existing task.
     for c in [&mut limited, &mut ported] {
         c.nodes[1].availability = skep::cluster::Availability::Pause;
     }
@@ -895,9 +893,9 @@ fn a_service_of_more_replicas_than_fit_is_stuck_without_an_update() {
     assert_eq!(stuck(&limited, 5).as_deref(), Some(why));
 }
 
-/// What was sent may arrive late: only after a minute it counts as not carried out.
+/// The request may arrive late, so the write counts as not applied only after a minute.
 #[test]
-fn a_write_in_doubt_is_watched_for_a_minute() {
+fn write_with_unknown_outcome_is_watched_for_a_minute() {
     let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 2 } } } });
     let mut f = follow();
@@ -911,9 +909,8 @@ fn a_write_in_doubt_is_watched_for_a_minute() {
     assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("not carried out")));
 }
 
-/// A failure of before, or of a task of another spec, is none of this action.
 #[test]
-fn only_its_own_failures_are_told() {
+fn failures_from_earlier_tasks_or_other_specs_are_ignored() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
@@ -926,9 +923,9 @@ fn only_its_own_failures_are_told() {
     }
 }
 
-/// After an election all nodes are unknown for a moment, and a new task waits for one.
+/// All nodes are briefly unknown after an election, which leaves new tasks pending.
 #[test]
-fn a_task_that_only_waited_is_no_failure_once_it_runs() {
+fn pending_error_is_cleared_once_the_task_runs() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
@@ -943,9 +940,9 @@ fn a_task_that_only_waited_is_no_failure_once_it_runs() {
     assert_eq!(f.failing, None);
 }
 
-/// That the engine watched an update of before is no reason not to watch this one.
+/// The engine's monitoring of an earlier update says nothing about this write.
 #[test]
-fn an_update_that_was_over_before_is_none_of_this_action() {
+fn previously_completed_update_does_not_skip_verification() {
     for (completed, phase) in [(later(1), "done"), (later(-100), "verifying")] {
         let mut c = swarm().update(UpdateState::Completed, "update completed");
         c.last().version = 100;
@@ -958,9 +955,9 @@ fn an_update_that_was_over_before_is_none_of_this_action() {
     }
 }
 
-/// The engine's noise asks for one reading after the other: that is one doubt, and not ever a new one.
+/// Unrelated engine events trigger repeated reads, which must not restart the timeout.
 #[test]
-fn a_doubt_is_as_old_as_its_first_reading() {
+fn unknown_outcome_timeout_starts_at_the_first_read() {
     let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 2 } } } });
     let found = ReadObject::There(Box::new(Document::read(&raw).unwrap()));
@@ -973,9 +970,9 @@ fn a_doubt_is_as_old_as_its_first_reading() {
     assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("not carried out")));
 }
 
-/// The engine writes no difference between no labels and an empty list of them.
+/// The engine does not distinguish absent labels from empty labels, so the spec looks written.
 #[test]
-fn the_version_that_was_written_to_proves_nothing() {
+fn write_is_not_confirmed_until_the_version_changes() {
     let mut raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 2 } } } });
     let document = Document::read(&raw).unwrap();
@@ -993,9 +990,8 @@ fn the_version_that_was_written_to_proves_nothing() {
     assert_eq!(f.phase, Phase::Converging);
 }
 
-/// Up again after a fall, it is watched for as long as the first time.
 #[test]
-fn a_relapse_is_watched_for_the_whole_period_again() {
+fn recovered_task_is_monitored_for_the_full_period() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
@@ -1012,9 +1008,8 @@ fn a_relapse_is_watched_for_the_whole_period_again() {
     assert_eq!(f.phase, Phase::Done);
 }
 
-/// All tasks run, and the engine says that it still works: it is right.
 #[test]
-fn an_update_is_not_over_before_the_engine_says_so() {
+fn update_is_not_done_until_the_engine_completes_it() {
     let mut c = swarm().update(UpdateState::Updating, "update in progress");
     c.last().version = 100;
     let mut f = follow();
@@ -1026,7 +1021,7 @@ fn an_update_is_not_over_before_the_engine_says_so() {
 }
 
 #[test]
-fn a_rollback_is_told_while_it_goes_on_and_is_no_failure_if_it_was_asked_for() {
+fn rollback_is_reported_in_progress_and_succeeds_if_requested() {
     let mut c = swarm().update(UpdateState::RollbackStarted, "rollback in progress");
     c.last().version = 100;
     let mut f = follow();
@@ -1051,10 +1046,10 @@ fn a_rollback_is_told_while_it_goes_on_and_is_no_failure_if_it_was_asked_for() {
     assert_eq!((f.rolling_back, f.phase), (true, Phase::Done));
 }
 
-/// Of a slot whose task failed, the one in its place speaks; what was last heard from a lost node is
-/// nothing that runs.
+/// A replacement hides the failed task in its slot. A task on a down node does not count as
+/// running, whatever its last reported state.
 #[test]
-fn the_task_that_is_wanted_speaks_for_its_slot() {
+fn slot_shows_the_state_of_its_desired_task() {
     let mut c = swarm().task(1, TaskState::Failed, "task: non-zero exit (3)", 50);
     c.last().version = 100;
     let mut f = follow();
@@ -1071,9 +1066,9 @@ fn the_task_that_is_wanted_speaks_for_its_slot() {
     assert_eq!((there > 0, run, f.done), (true, 3 - there, 3 - there as u64), "{:?}", f.bars);
 }
 
-/// A task that finds no place has not failed, and is why it does not go on.
+/// An unschedulable task has not failed, but it explains the lack of progress.
 #[test]
-fn a_task_that_waits_with_an_error_is_told() {
+fn pending_task_error_is_reported() {
     let mut c = swarm().task(3, TaskState::Pending, "no suitable node (insufficient memory)", -1);
     c.last().version = 100;
     let mut f = follow();
@@ -1083,9 +1078,9 @@ fn a_task_that_waits_with_an_error_is_told() {
     assert!(told, "{:?}", f.failing);
 }
 
-/// What others changed is told, and not as if they had undone a write that never arrived.
+/// A change by someone else must not be reported as reverting a write that never arrived.
 #[test]
-fn what_became_of_a_lost_write_is_learned_and_told_right() {
+fn read_back_distinguishes_a_conflict_from_an_applied_write() {
     let read = |version: u64, replicas: u64, labels: serde_json::Value| {
         let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": version },
             "Spec": { "Name": "web", "TaskTemplate": {}, "Labels": labels,
@@ -1105,14 +1100,15 @@ fn what_became_of_a_lost_write_is_learned_and_told_right() {
             "{}",
             learned.detail
         );
-        assert_eq!(learned.written.is_some(), result == "taken", "kept with its author");
+        assert_eq!(learned.written.is_some(), result == "taken", "stored with its author");
         assert!(f.take_learned().is_none(), "recorded once");
     }
 }
 
-/// The write is still on its way through the manager that was lost.
+/// Managers of different versions format specs differently. The write may still be in flight on the
+/// manager that became unreachable.
 #[test]
-fn the_notation_of_another_manager_is_nobodys_change() {
+fn spec_formatting_by_another_manager_is_not_a_change() {
     for (version, template) in [
         (1, serde_json::json!({ "OnlyInNewEngines": 1 })),
         (2, serde_json::json!({ "ContainerSpec": { "Privileges": { "NoNewPrivileges": false } } })),
@@ -1123,7 +1119,7 @@ fn the_notation_of_another_manager_is_nobodys_change() {
             "Spec": { "Name": "web", "TaskTemplate": template, "Mode": { "Replicated": { "Replicas": 2 } } } });
         f.read_back(&ReadObject::There(Box::new(Document::read(&raw).unwrap())), later(1));
         assert!(matches!(f.phase, Phase::Unknown { .. }), "{:?}", f.phase);
-        // Nor is a scale carried out because its manager became a worker.
+        // The demotion of the manager does not prove that the scale was applied either.
         f.hear_of_worker();
         assert!(matches!(f.phase, Phase::Unknown { .. }), "{:?}", f.phase);
     }

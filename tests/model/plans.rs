@@ -1,4 +1,4 @@
-//! What a plan warns of, refuses, and asks to be typed.
+//! Tests for the warnings, rejections and confirmations of service plans.
 
 use serde_json::json;
 use skep::{
@@ -31,7 +31,7 @@ fn plan(change: Change, cluster: &Cluster) -> Plan {
 }
 
 #[test]
-fn more_replicas_than_the_placement_allows() {
+fn scale_warns_when_replicas_exceed_the_placement_limit() {
     let plan = plan(Change::Scale(ScaleTo::Exactly(5)), &swarm());
     assert!(
         plan.warnings.texts().iter().any(|w| w.contains("1 a node on 2 nodes is 2")),
@@ -41,9 +41,8 @@ fn more_replicas_than_the_placement_allows() {
     assert_eq!(plan.title, "scale web 2 → 5");
 }
 
-/// As the warnings have it: what finds no place does not start.
 #[test]
-fn replicas_without_a_place_are_told_apart_from_those_that_start() {
+fn scale_summary_separates_starting_from_pending_replicas() {
     let swarm = || swarm().node("n4");
     let touches = |document: &Document, c: &Cluster, to| {
         let change = Change::Scale(ScaleTo::Exactly(to));
@@ -66,9 +65,10 @@ fn replicas_without_a_place_are_told_apart_from_those_that_start() {
     assert_eq!(touches(&document, &swarm(), 5), "3 replicas stay pending");
 }
 
-/// The nodes for them are lost while the plan is read. Figures move all the time, and say nothing new.
+/// The nodes go down while the user reads the plan. A warning whose numbers merely change does not
+/// make the plan outdated.
 #[test]
-fn a_scale_without_places_is_another_one_than_was_shown() {
+fn scale_plan_is_outdated_when_capacity_is_lost() {
     let to = |replicas| Change::Scale(ScaleTo::Exactly(replicas));
     let shown = plan(to(3), &swarm().node("n4"));
     assert!(shown.warnings.is_empty(), "{:?}", shown.warnings);
@@ -83,9 +83,8 @@ fn a_scale_without_places_is_another_one_than_was_shown() {
     assert!(!shown.is_outdated_by(&fewer), "{:?}", fewer.warnings);
 }
 
-/// They waited for a node when it was made.
 #[test]
-fn tasks_that_run_by_now_are_another_plan_to_replace() {
+fn plan_is_outdated_when_pending_tasks_start_running() {
     let mut waiting = swarm();
     for task in &mut waiting.tasks {
         (task.state, task.node) = (TaskState::Pending, None);
@@ -95,9 +94,9 @@ fn tasks_that_run_by_now_are_another_plan_to_replace() {
     assert!(!shown.is_outdated_by(&plan(Change::Force, &waiting)));
 }
 
-/// As all are for some seconds after a change of the leader.
+/// All nodes are unknown for a few seconds after a leader change.
 #[test]
-fn nodes_that_are_unknown_are_no_reason_to_warn() {
+fn nodes_in_unknown_state_cause_no_warning() {
     let warned = |state: NodeState| {
         let mut swarm = swarm();
         swarm.nodes.iter_mut().for_each(|node| node.state = state.clone());
@@ -108,7 +107,7 @@ fn nodes_that_are_unknown_are_no_reason_to_warn() {
 }
 
 #[test]
-fn zero_and_sets_must_be_typed() {
+fn scale_to_zero_and_bulk_changes_require_typed_confirmation() {
     let zero = plan(Change::Scale(ScaleTo::Exactly(0)), &swarm());
     assert_eq!(zero.confirm, Confirm::Type("web".into()));
     let two = [document("web", 2), document("api", 2)];
@@ -124,9 +123,10 @@ fn zero_and_sets_must_be_typed() {
     assert!(set.approve(&grant, &Confirmation::Typed(" 2 services ".into())).is_ok());
 }
 
-/// An image that was rejected a moment ago is no way back, and more of the same fail as well.
+/// This covers returning to an image that was just rejected, and starting more tasks of a failing
+/// spec.
 #[test]
-fn what_failed_last_is_told_before_it_is_done_again() {
+fn plan_warns_before_repeating_a_recent_failure() {
     let mut c = swarm().update(UpdateState::Paused, "update paused");
     c.tasks.clear();
     let c = c.task(1, TaskState::Rejected, "No such image: api:9", 30);
@@ -145,9 +145,9 @@ fn what_failed_last_is_told_before_it_is_done_again() {
     assert!(less.warnings.texts().iter().all(|w| !w.contains("will fail")), "{:?}", less.warnings);
 }
 
-/// `docker service scale` keeps the replicas that run, where that leaves no node with more than others.
+/// `docker service scale` keeps running replicas, as long as they stay evenly spread across nodes.
 #[test]
-fn a_scale_down_counts_the_running_tasks_that_it_stops() {
+fn scale_down_counts_the_running_tasks_it_stops() {
     let swarm = |nodes: &[usize], pending: u64| {
         let mut c = cluster().manager("m1").node("n2").node("n3").node("n4");
         c = c.service("web", nodes.len() as u64);
@@ -172,11 +172,11 @@ fn a_scale_down_counts_the_running_tasks_that_it_stops() {
     assert_eq!(touches(four(), to(3)), "3 replicas less: 1 running task ends");
     assert_eq!(touches(swarm(&[0, 1, 2], 1), to(3)), "1 replica less: no running task ends");
     assert_eq!(touches(swarm(&[0, 1, 2], 0), to(2)), "1 of 3 replicas stops");
-    // One that only starts stays where it is the first on its node.
+    // A task that is still starting is kept if it is the only one on its node.
     let (mut c, document) = swarm(&[0, 0, 1], 0);
     c.tasks[2].state = TaskState::Preparing;
     assert_eq!(touches((c, document), to(2)), "1 of 3 replicas stops");
-    // Back to a spec with another image and fewer replicas.
+    // Restore a spec with a different image and fewer replicas.
     let (c, document) = swarm(&[0, 1, 2, 3, 0, 1], 1);
     let mut earlier = document.spec.clone();
     earlier["Mode"]["Replicated"]["Replicas"] = 4.into();
@@ -190,9 +190,9 @@ fn a_scale_down_counts_the_running_tasks_that_it_stops() {
     );
 }
 
-/// The tasks fail for a mount that the rollback takes away: that it keeps the image is no risk.
+/// The tasks fail because of a mount that the rollback removes, so keeping the image is safe.
 #[test]
-fn an_image_is_not_blamed_for_what_the_rollback_takes_away() {
+fn rollback_does_not_blame_the_image_for_a_failing_mount() {
     let mut c = swarm();
     (c.last().template, c.last().previous_template) = (2, Some(1));
     let mut c = c.task(1, TaskState::Rejected, "bind source path does not exist: /srv/queue", 30);
@@ -210,12 +210,11 @@ fn an_image_is_not_blamed_for_what_the_rollback_takes_away() {
         (plan.confirm, plan.warnings.texts().iter().any(|w| w.starts_with("the image stays api:1")))
     };
     assert_eq!(back(2), (Confirm::Yes, false));
-    assert_eq!(back(1), (Confirm::Type("web".into()), true), "a task of the very same spec failed");
+    assert_eq!(back(1), (Confirm::Type("web".into()), true), "a task with the same spec failed");
 }
 
-/// Exactly as many as there is room for is no reason to warn.
 #[test]
-fn what_fits_exactly_is_not_warned_of() {
+fn replicas_that_fit_exactly_cause_no_warning() {
     let mut document = document("web", 2);
     document.spec["TaskTemplate"]["Placement"] = json!({});
     document.spec["TaskTemplate"]["Resources"] =
@@ -237,14 +236,14 @@ fn what_fits_exactly_is_not_warned_of() {
         let about = |what: &str| plan.warnings.texts().iter().any(|w| w.contains(what));
         (about("a host-mode port fits once a node"), about("reservations leave room"))
     };
-    assert_eq!(warned(3), (false, false), "3 nodes, and 6 GiB, of which 2 are reserved");
+    assert_eq!(warned(3), (false, false), "3 nodes with 6 GiB in total, 2 GiB reserved");
     assert!(warned(4).0);
     assert_eq!((warned(6).1, warned(7).1), (false, true));
 }
 
-/// Ports of the routing mesh, and host-mode ports that the engine chooses, take nothing from a node.
+/// Ingress ports and automatically assigned host-mode ports can't conflict on a node.
 #[test]
-fn only_a_fixed_port_of_the_node_limits_replicas() {
+fn only_fixed_host_ports_limit_replicas() {
     let warned = |mode: &str, published: u32| {
         let mut document = document("web", 2);
         document.spec["EndpointSpec"] = json!({ "Ports": [
@@ -258,7 +257,7 @@ fn only_a_fixed_port_of_the_node_limits_replicas() {
 }
 
 #[test]
-fn an_update_under_way_and_a_tag_without_digest_are_told() {
+fn image_update_warns_about_running_update_and_missing_digest() {
     let busy = swarm().update(UpdateState::Updating, "update in progress");
     let plan = plan(Change::Image("api:2".into()), &busy);
     let all = plan.warnings.texts().join("\n");
@@ -266,7 +265,7 @@ fn an_update_under_way_and_a_tag_without_digest_are_told() {
 }
 
 #[test]
-fn what_cannot_be_done_is_refused() {
+fn invalid_changes_are_rejected() {
     let refused = |change: Change| plan(change, &swarm()).refused.join(";");
     assert!(refused(Change::Rollback).contains("no previous spec"));
     assert!(refused(Change::Scale(ScaleTo::Exactly(2))).contains("already at 2"));
@@ -285,9 +284,10 @@ fn what_cannot_be_done_is_refused() {
     assert!(plan.is_empty() && plan.refused[0].contains("scale can only be used with replicated"));
 }
 
-/// The engine refuses it after the answer; a rollback to it is taken, and no task starts.
+/// The engine would reject the update only after confirmation. It accepts a rollback to the port,
+/// but then no task starts.
 #[test]
-fn a_port_that_another_service_publishes_is_refused() {
+fn port_published_by_another_service_is_rejected() {
     let swarm = cluster().manager("m1").service("web", 2).port(8081).service("p2", 2).port(8080);
     let with_port = |port: u16| {
         let mut document = document("p2", 2);
@@ -304,7 +304,7 @@ fn a_port_that_another_service_publishes_is_refused() {
     assert_eq!(edit(8081).refused, said);
     assert_eq!(of(Change::Rollback).refused, said);
     assert_eq!(edit(8082).refused, [""; 0]);
-    // Both go back together, and web gives it up.
+    // When both services roll back together, web releases the port.
     let web = Document {
         name: "web".into(),
         target: document("web", 2).target,
@@ -316,7 +316,7 @@ fn a_port_that_another_service_publishes_is_refused() {
 }
 
 #[test]
-fn numbers_out_of_range_are_told() {
+fn invalid_replica_counts_fail_to_parse() {
     for text in ["", "+", "-", "three", "1.5", "99999999999999999999", "2000000", "--1", "+-1"] {
         assert!(ScaleTo::parse(text).is_err(), "{text:?}");
     }
@@ -330,9 +330,9 @@ fn read_only_has_no_grant() {
     assert!(permit(ClusterNo(0), true, true).is_none());
 }
 
-/// With one cluster writable and another in production, the grant of the first is worth nothing there.
+/// A grant for a writable cluster must not authorize changes to a production cluster.
 #[test]
-fn a_grant_approves_plans_of_its_own_cluster_only() {
+fn grant_approves_only_plans_for_its_own_cluster() {
     let plan = || plan(Change::Scale(ScaleTo::Exactly(3)), &swarm());
     let other = permit(ClusterNo(1), false, false).unwrap();
     let no = plan().approve(&other, &Confirmation::Yes).unwrap_err();
@@ -347,7 +347,7 @@ fn a_grant_approves_plans_of_its_own_cluster_only() {
 const SUM: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 #[test]
-fn the_digest_of_the_old_tag_goes_with_it() {
+fn changing_the_tag_drops_the_old_digest() {
     let mut document = document("web", 2);
     document.spec["TaskTemplate"]["ContainerSpec"]["Image"] = format!("api:1@{SUM}").into();
     let mut edited = document.spec.clone();
@@ -365,7 +365,7 @@ fn the_digest_of_the_old_tag_goes_with_it() {
     assert!(refused.is_empty() && refused.refused[0].contains("digest must be"));
 }
 
-/// A service whose tasks hold a host port, a large reservation, or all that its placement allows.
+/// Returns a service whose tasks hold a host port, a large reservation, or every allowed placement.
 fn holding(hold: &str) -> (Cluster, Document) {
     let mut cluster = swarm();
     let mut document = document("web", 2);
@@ -395,7 +395,7 @@ fn holding(hold: &str) -> (Cluster, Document) {
 }
 
 #[test]
-fn an_update_that_can_never_get_on_is_warned_of() {
+fn start_first_update_warns_when_old_tasks_block_new_ones() {
     let never = |cluster: &Cluster, document: &Document| {
         let plan = Plan::new(
             ClusterNo(0),
@@ -408,12 +408,12 @@ fn an_update_that_can_never_get_on_is_warned_of() {
     for hold in ["port", "reservation", "place"] {
         let (mut cluster, mut document) = holding(hold);
         assert!(never(&cluster, &document), "{hold}");
-        // With a node to spare, or the old task stopped first, it gets on.
+        // The update can proceed with a spare node, or if the old task stops first.
         let more = cluster.clone().node("n4");
         assert!(!never(&more, &document), "{hold}, a free node");
         cluster.last().mode = Mode::Global;
         let global = cluster.node("n4");
-        assert!(never(&global, &document), "{hold}: a global task's place is its node");
+        assert!(never(&global, &document), "{hold}: a global task can't move to another node");
         document.spec["UpdateConfig"]["Order"] = "stop-first".into();
         assert!(!never(&global, &document), "{hold}, stop-first");
     }
@@ -421,9 +421,9 @@ fn an_update_that_can_never_get_on_is_warned_of() {
     assert!(!never(&cluster, &document));
 }
 
-/// The engine waits for the task that has no place, whichever that turns out to be.
+/// The engine waits indefinitely for whichever task can't be scheduled.
 #[test]
-fn an_update_of_more_replicas_than_fit_is_not_said_to_end() {
+fn update_warns_it_cannot_finish_when_replicas_exceed_capacity() {
     let mut c = swarm().task(3, TaskState::Pending, "no suitable node (max replicas per node)", 60);
     c.last().mode = Mode::Replicated(3);
     for (task, node) in c.tasks.iter_mut().zip([Some(1), Some(2), None]) {
@@ -443,7 +443,7 @@ fn an_update_of_more_replicas_than_fit_is_not_said_to_end() {
     let (said, touches) = of(&c.clone().node("n4"), &three, &Change::Force);
     assert!(!said.contains("finish") && touches.contains("; 1 task starts"), "{said} {touches}");
 
-    // One more with the same write: it may take the place of one that is replaced.
+    // A replica that the same write adds may take the capacity that a replaced task frees.
     let mut more = document("web", 2).spec;
     more["Mode"]["Replicated"]["Replicas"] = 3.into();
     more["TaskTemplate"]["ForceUpdate"] = 1.into();
@@ -455,7 +455,7 @@ fn an_update_of_more_replicas_than_fit_is_not_said_to_end() {
     let (said, _) = of(&c, &beside, &Change::Force);
     assert!(said.contains("start-first never gets on") && !said.contains("stop-first"), "{said}");
 
-    // A label touches no task, and a scale to what fits ends it.
+    // A label change affects no task, and scaling down to the capacity lets the update finish.
     let mut label = three.spec.clone();
     label["Labels"] = json!({ "a": "b" });
     assert!(!of(&c, &three, &Change::Spec(Box::new(label))).0.contains("finish"));
@@ -465,9 +465,9 @@ fn an_update_of_more_replicas_than_fit_is_not_said_to_end() {
     assert!(scaled(4).contains("the update can't finish") && !scaled(2).contains("finish"));
 }
 
-/// Whatever it is that keeps the new tasks off the nodes: the old ones are stopped for them.
+/// The engine stops old tasks even if their replacements can't be scheduled.
 #[test]
-fn an_update_whose_tasks_find_no_node_is_foreseen() {
+fn update_warns_when_new_tasks_are_unschedulable() {
     let (mut c, mut before) = holding("nothing");
     before.spec["UpdateConfig"] = json!({});
     c.nodes[1].generic = vec![("gpu".into(), 1)];
@@ -498,14 +498,14 @@ fn an_update_whose_tasks_find_no_node_is_foreseen() {
         memory(spec);
         spec["UpdateConfig"]["Parallelism"] = 0.into();
     });
-    assert_eq!(at_once.confirm, Confirm::Type("web".into()), "none runs on");
+    assert_eq!(at_once.confirm, Confirm::Type("web".into()), "no task keeps running");
     let start_first = plan_of(&c, &|spec| {
         memory(spec);
         spec["UpdateConfig"]["Order"] = "start-first".into();
     });
     assert_eq!(start_first.steps[0].touches, "2 running tasks run on: none can be replaced");
 
-    // Tasks of a global service do not wait for others.
+    // The tasks of a global service do not wait for each other.
     let mut global = c.clone();
     global.last().mode = Mode::Global;
     let nowhere = plan_of(&global, &|spec| {
@@ -528,14 +528,14 @@ fn an_update_whose_tasks_find_no_node_is_foreseen() {
         spec["TaskTemplate"]["Placement"]["Platforms"] = json!([{ "OS": "windows" }]);
     };
     warned(&c, &windows, "the image is made for windows, and no node that may run it is");
-    // Each node lacks something else.
+    // Each node fails a different requirement.
     let both = |spec: &mut serde_json::Value| {
         reserve(gpus(1))(spec);
         spec["TaskTemplate"]["Placement"]["Constraints"] = json!(["node.hostname==n3"]);
     };
     warned(&c, &both, "no node has 1 gpu to reserve (none is left)");
 
-    // What the old tasks hold is theirs to give, but not what others do.
+    // The reservations of the old tasks are released, but those of other services are not.
     c = c.service("other", 2);
     for (at, task) in c.tasks.iter_mut().enumerate() {
         task.node = Some(c.nodes[1 + at % 2].id.clone());
@@ -549,9 +549,9 @@ fn an_update_whose_tasks_find_no_node_is_foreseen() {
     assert!(label.warnings.is_empty(), "{:?}", label.warnings);
 }
 
-/// The only node with none of the old tasks is full of others.
+/// The only node without an old task is filled by another service.
 #[test]
-fn a_start_first_update_without_room_beside_the_old_tasks_is_foreseen() {
+fn start_first_update_warns_when_no_node_has_spare_capacity() {
     let (c, document) = holding("reservation");
     let mut c = c.node("n4").service("other", 1);
     c.tasks[2].node = Some(c.nodes[3].id.clone());
@@ -569,7 +569,7 @@ fn a_start_first_update_without_room_beside_the_old_tasks_is_foreseen() {
 }
 
 #[test]
-fn a_rollback_replaces_only_what_was_updated() {
+fn rollback_replaces_only_updated_tasks() {
     let mut cluster = cluster().manager("m1").node("n2").node("n3").service("web", 4);
     let mut document = document("web", 4);
     document.spec["TaskTemplate"]["Placement"]["MaxReplicas"] = 0.into();
@@ -593,11 +593,11 @@ fn a_rollback_replaces_only_what_was_updated() {
     assert!(said.starts_with("1 running task is replaced, all at once"), "{said}");
     assert!(
         touches(&document, Change::Image("api:0".into())).starts_with("1 running task is"),
-        "the same back"
+        "an update to the previous image behaves like a rollback"
     );
     let other = touches(&document, Change::Image("api:2".into()));
     assert!(other.starts_with("4 running tasks are"), "{other}");
-    // Somebody has scaled it since: the spec before has the new image, too.
+    // The service has been scaled since, so the previous spec also has the new image.
     let mut scaled = document.clone();
     scaled.spec["Mode"]["Replicated"]["Replicas"] = 5.into();
     scaled.previous = Some(document.spec);
@@ -608,9 +608,9 @@ fn a_rollback_replaces_only_what_was_updated() {
     );
 }
 
-/// Specs that differ in their placement alone have one template, and tasks move all the same.
+/// Specs that differ only in placement share a template, but their tasks may still have to move.
 #[test]
-fn a_way_back_to_another_node_moves_the_tasks() {
+fn rollback_to_another_constraint_moves_tasks() {
     let mut cluster = swarm();
     let mut document = document("web", 2);
     for task in &mut cluster.tasks {
@@ -630,9 +630,9 @@ fn a_way_back_to_another_node_moves_the_tasks() {
     assert!(back_to("node.hostname!=elsewhere").starts_with("no running task is replaced"));
 }
 
-/// Somebody else has written since: the engine's own rollback would undo that, and leave the image that fails.
+/// The engine's rollback would revert the later write and keep the failing image.
 #[test]
-fn undoing_leaves_what_others_have_changed_since() {
+fn undo_preserves_later_changes_by_others() {
     let before = document("web", 2);
     let written = Change::Image("api:9".into()).apply(&before).unwrap();
     let mut now = Document { spec: written.clone(), ..before.clone() };
@@ -645,7 +645,7 @@ fn undoing_leaves_what_others_have_changed_since() {
 }
 
 #[test]
-fn no_failure_is_promised_while_the_last_task_runs() {
+fn failure_is_only_a_possibility_while_the_latest_task_runs() {
     let mut c = swarm();
     c.tasks.clear();
     for age in [40, 33, 26] {

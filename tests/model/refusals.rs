@@ -1,4 +1,4 @@
-//! Plans of deploys: what the engine would refuse, in which order ports change hands, and what a new service is.
+//! Tests for stack plans: blockers, the order of port handovers, and descriptions of new services.
 
 use serde_json::{Value, json};
 use skep::{
@@ -20,9 +20,9 @@ fn new(kind: StackObject, body: Value) -> Recording {
     new
 }
 
-/// Nothing is written of a deploy of which the engine would refuse a part half way.
+/// A deploy writes nothing if the engine would reject any part of it.
 #[test]
-fn what_the_engine_refuses_is_known_before() {
+fn specs_the_engine_would_reject_block_the_deploy() {
     let object = |name: &str, data: usize| json!({ "Name": name, "Data": "eHh4".repeat(data / 3) });
     let service = |change: &dyn Fn(&mut Value)| {
         let mut body = sent();
@@ -107,9 +107,9 @@ fn what_the_engine_refuses_is_known_before() {
     }
 }
 
-/// Docker writes all that comes before, and stops there.
+/// Docker would apply the earlier writes and then stop at the conflict.
 #[test]
-fn names_that_something_outside_the_stack_has_are_known_before() {
+fn names_in_use_outside_the_stack_block_the_deploy() {
     let mut body = sent();
     body["Name"] = "shop_new".into();
     body["EndpointSpec"] = json!({});
@@ -135,7 +135,7 @@ fn names_that_something_outside_the_stack_has_are_known_before() {
             Blocker::NameTaken { kind: StackObject::Service, name: "shop_new".into(), stack: None },
         ]
     );
-    // One of the stack itself was made since the CLI looked: the engine has the last word.
+    // The service was created in this stack after the CLI listed it, so the engine decides.
     deploy.foreign_networks.clear();
     swarm.last().stack = Some("shop".into());
     assert!(StackPlan::new(ClusterNo(0), &deploy, &swarm.store()).impossible.is_empty());
@@ -149,10 +149,10 @@ fn publishing(name: &str, ports: &[u64]) -> Value {
     spec
 }
 
-/// Ports of a service; none if there is no such service.
+/// The ports of a service, or `None` if the service does not exist.
 type Ports<'p> = Option<&'p [u64]>;
 
-/// A deploy that takes services from some ports to others.
+/// Plans a deploy from the name, current ports and new ports of each service.
 fn moves(services: &[(&str, Ports<'_>, Ports<'_>)]) -> StackPlan {
     let mut swarm = cluster().manager("m1").node("n2");
     let mut deploy = Recording { stack: "shop".into(), ..Recording::default() };
@@ -179,7 +179,7 @@ fn moves(services: &[(&str, Ports<'_>, Ports<'_>)]) -> StackPlan {
 }
 
 #[test]
-fn a_port_is_given_up_before_it_is_taken_over() {
+fn port_is_released_before_it_is_taken_over() {
     let order = |plan: &StackPlan| -> Vec<String> {
         assert_eq!(plan.impossible, []);
         plan.steps().into_iter().map(|step| step.name).collect()
@@ -193,7 +193,7 @@ fn a_port_is_given_up_before_it_is_taken_over() {
     ]);
     assert_eq!(order(&chain), ["c", "b", "a"]);
 
-    // A rename: what goes is removed last, unless its port is wanted.
+    // A service is renamed. Removals come last unless another service needs the port.
     let renamed = moves(&[
         ("new", None, Some(&[80])),
         ("old", Some(&[80]), None),
@@ -206,7 +206,7 @@ fn a_port_is_given_up_before_it_is_taken_over() {
 }
 
 #[test]
-fn a_port_that_another_service_keeps_is_refused_before_anything_is_written() {
+fn port_conflict_blocks_the_deploy() {
     let refused = |services| moves(services).impossible;
     let taken = |service: &str, holder: &str| Blocker::PortTaken {
         service: service.into(),
@@ -217,13 +217,13 @@ fn a_port_that_another_service_keeps_is_refused_before_anything_is_written() {
     assert_eq!(kept, [taken("new", "old")]);
     let twice = refused(&[("a", None, Some(&[80])), ("b", None, Some(&[80]))]);
     assert_eq!(twice, [taken("b", "a")]);
-    // Neither can be first.
+    // Two services swap ports, so neither can be written first.
     let swapped = refused(&[("a", Some(&[80]), Some(&[81])), ("b", Some(&[81]), Some(&[80]))]);
     assert_eq!(swapped.len(), 1, "{swapped:?}");
 }
 
 #[test]
-fn a_new_service_is_shown_with_all_that_it_uses() {
+fn new_service_description_lists_everything_it_uses() {
     let mut body = sent();
     body["EndpointSpec"]["Ports"] = json!([
         { "TargetPort": 80, "PublishedPort": 8090 },
@@ -259,9 +259,9 @@ fn a_new_service_is_shown_with_all_that_it_uses() {
     );
 }
 
-/// Without its parallelism a policy would replace all tasks at once.
+/// A leftover policy without its parallelism would replace all tasks at once.
 #[test]
-fn a_policy_that_is_no_longer_in_the_file_goes_as_a_whole() {
+fn update_policy_removed_from_the_file_is_removed_entirely() {
     let (mut body, mut has) = (sent(), stored());
     body.as_object_mut().unwrap().remove("UpdateConfig");
     has["UpdateConfig"]["Parallelism"] = 2.into();

@@ -1,4 +1,4 @@
-//! What the plan of a removal says, and when it counts as done.
+//! Tests for removal plans and for detecting that a removal has finished.
 
 use serde_json::json;
 use skep::{
@@ -39,7 +39,7 @@ fn plan(kind: StackObject, id: &str) -> Plan {
 }
 
 #[test]
-fn a_service_goes_by_its_name_and_is_done_once_it_is_gone() {
+fn service_removal_requires_its_name_and_finishes_when_it_is_gone() {
     let plan = plan(StackObject::Service, "id-of-web");
     assert_eq!((&*plan.title, &plan.confirm), ("remove web", &Confirm::Type("web".into())));
     let step = &plan.steps[0];
@@ -59,7 +59,7 @@ fn a_service_goes_by_its_name_and_is_done_once_it_is_gone() {
 }
 
 #[test]
-fn what_is_used_stays_and_content_is_lost_only_by_its_name() {
+fn objects_in_use_are_rejected_and_secret_removal_requires_its_name() {
     for (kind, id, why) in [
         (StackObject::Secret, "id-of-key", "service web uses it"),
         (StackObject::Network, "id-of-mesh", "published ports need it"),
@@ -71,9 +71,10 @@ fn what_is_used_stays_and_content_is_lost_only_by_its_name() {
     assert_eq!(plan(StackObject::Network, "id-of-front").confirm, Confirm::Yes);
 }
 
-/// After a secret was replaced the spec before names one that is gone: no task of it would start.
+/// After a secret is replaced, the previous spec refers to the removed secret and can't start
+/// tasks.
 #[test]
-fn nothing_goes_back_to_what_is_gone_and_an_edited_name_finds_its_id() {
+fn missing_secret_is_rejected_and_edited_secret_name_is_resolved() {
     let spec = |secret: &str, name: &str| {
         json!({ "Name": "web", "Mode": { "Replicated": { "Replicas": 2 } }, "TaskTemplate": { "ContainerSpec": {
             "Image": "api:1", "Secrets": [{ "SecretID": secret, "SecretName": name, "File": { "Name": "k" } }] } } })
@@ -98,9 +99,9 @@ fn nothing_goes_back_to_what_is_gone_and_an_edited_name_finds_its_id() {
     assert!(wrong.refused[0].contains("there is no secret nothing"), "{:?}", wrong.refused);
 }
 
-/// Its config was made anew under the same name: docker takes that one as well.
+/// The secret was recreated under the same name. Docker would use the new secret too.
 #[test]
-fn a_service_that_is_made_again_gets_the_secrets_and_configs_of_today() {
+fn recreated_service_uses_current_secrets_and_configs() {
     let spec = json!({ "Name": "rc", "Mode": { "Replicated": { "Replicas": 1 } }, "TaskTemplate": { "ContainerSpec": {
         "Image": "api:1",
         "Secrets": [{ "SecretID": "id-of-old", "SecretName": "key", "File": { "Name": "k" } },
@@ -131,14 +132,14 @@ fn a_service_that_is_made_again_gets_the_secrets_and_configs_of_today() {
         objects: vec!["secret key".into()],
     };
     assert!(plan.warnings.contains(&renewed), "{:?}", plan.warnings);
-    // There is none of that name.
+    // No secret has this name.
     let mut lost = spec;
     lost["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["SecretName"] = "nothing".into();
     assert!(matches!(again(&lost).impossible[0], Blocker::MissingReference { .. }));
 }
 
 #[test]
-fn a_removal_warns_of_users_that_no_spec_in_force_shows() {
+fn removal_warns_about_previous_specs_and_unreadable_services() {
     let mut swarm = swarm();
     swarm.last().named_before.push("id-of-spare".into());
     let mut store = swarm.store();

@@ -1,4 +1,4 @@
-//! Careful rollouts of stacks: which services get the policy, and which get their own back.
+//! Tests for applying the canary policy to a stack and restoring the original policies.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::stacks::{plan, recording, sent, stored, write};
 
 const WATCH: Duration = Duration::from_secs(300);
 
-/// A deploy of another image, and of a service that is new.
+/// Returns a deploy that changes the image of one service and creates another service.
 fn deploy() -> Recording {
     let mut body = sent();
     body["TaskTemplate"]["ContainerSpec"]["Image"] = "web:2".into();
@@ -41,7 +41,7 @@ fn document(spec: &Value) -> Document {
 }
 
 #[test]
-fn only_what_is_updated_gets_the_careful_policy() {
+fn only_updated_services_get_the_canary_policy() {
     let usual = plan(&deploy());
     assert!(usual.has_ways() && usual.own_policies().is_empty());
     let plan = carefully(deploy());
@@ -50,7 +50,7 @@ fn only_what_is_updated_gets_the_careful_policy() {
     assert_eq!((&policy["Parallelism"], &policy["FailureAction"]), (&json!(1), &json!("rollback")));
     assert_eq!(policy["Delay"], json!(300_000_000_000_u64));
     assert_eq!(change(&plan, "shop_new").after["UpdateConfig"], sent()["UpdateConfig"]);
-    // One write for each, as before.
+    // Each service is still written only once.
     let careful: Vec<(String, bool)> =
         plan.steps().into_iter().map(|step| (step.name, step.change.is_careful())).collect();
     assert_eq!(careful, [("shop_new".into(), false), ("shop_web".into(), true)]);
@@ -63,7 +63,7 @@ fn only_what_is_updated_gets_the_careful_policy() {
 }
 
 #[test]
-fn a_deploy_that_replaces_no_task_has_one_way() {
+fn deploy_that_replaces_no_task_has_no_canary() {
     let mut body = sent();
     body["Labels"]["tier"] = "front".into();
     let plan = carefully(recording(body, stored()));
@@ -72,9 +72,8 @@ fn a_deploy_that_replaces_no_task_has_one_way() {
     assert_eq!(change(&plan, "shop_web").words, ["label tier=front added"]);
 }
 
-/// The policies of the files come back, by writes that change nothing else.
 #[test]
-fn own_policies_come_back_as_the_files_have_them() {
+fn restoring_policies_matches_the_files_and_restarts_nothing() {
     let careful = carefully(deploy());
     let [own] = careful.own_policies().try_into().unwrap();
     assert_eq!(own.service.as_str(), "id-of-shop_web");
@@ -84,5 +83,5 @@ fn own_policies_come_back_as_the_files_have_them() {
     assert_eq!(web.restarts, Some(0), "{}", web.touches);
     assert!(web.words.iter().all(|word| word.starts_with("update ")), "{:?}", web.words);
     assert_eq!(web.after, change(&plan(&deploy()), "shop_web").after);
-    assert!(!back.has_ways(), "it is none to be rolled out carefully");
+    assert!(!back.has_ways(), "restoring policies can't be a canary rollout");
 }

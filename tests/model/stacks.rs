@@ -1,4 +1,4 @@
-//! Plans of deploys: what is written, what is not, and why tasks restart.
+//! Tests for stack plans: which objects are written and why tasks restart.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub fn swarm() -> Cluster {
     c
 }
 
-/// The spec of `shop_web` as the CLI sends it.
+/// Returns the spec of `shop_web` as the CLI sends it.
 pub fn sent() -> Value {
     json!({
         "Name": "shop_web",
@@ -43,7 +43,7 @@ pub fn sent() -> Value {
     })
 }
 
-/// The same as the engine keeps it.
+/// Returns the spec of `shop_web` as the engine stores it.
 pub fn stored() -> Value {
     json!({
         "Name": "shop_web",
@@ -69,7 +69,7 @@ pub fn write(kind: StackObject, target: WriteTarget, body: Value) -> RecordedWri
     RecordedWrite { kind, target, body, credentials: None }
 }
 
-/// A deploy of this spec over what is stored.
+/// Returns a deploy of `body` to a service whose current spec is `stored`.
 pub fn recording(body: Value, stored: Value) -> Recording {
     let existing = WriteTarget::Existing { id: "id-of-shop_web".into(), version: 7 };
     let mut recording = Recording {
@@ -93,7 +93,7 @@ fn is_unschedulable(warning: &StackWarning) -> bool {
     matches!(warning, StackWarning::Service(Warning { risk: Risk::Unschedulable(_), .. }))
 }
 
-/// The plan for the service with a change.
+/// Plans a deploy after applying `change` to the spec, and returns the entry for the service.
 fn changed(change: impl FnOnce(&mut Value)) -> StackChange {
     let mut body = sent();
     change(&mut body);
@@ -101,8 +101,8 @@ fn changed(change: impl FnOnce(&mut Value)) -> StackChange {
 }
 
 #[test]
-fn an_equal_deploy_writes_nothing() {
-    // The registry is away: it stays at its digest.
+fn identical_deploy_writes_nothing() {
+    // The registry is unreachable, so the image keeps its digest.
     let plan = plan(&recording(sent(), stored()));
     assert_eq!(plan.changes[0].action, StackAction::Unchanged, "{:?}", plan.changes[0].words);
     assert!(!plan.has_changes() && plan.steps().is_empty());
@@ -110,7 +110,7 @@ fn an_equal_deploy_writes_nothing() {
 }
 
 #[test]
-fn an_unchanged_service_that_is_short_of_tasks_is_told_and_waited_for() {
+fn unchanged_service_with_missing_tasks_is_reported_and_awaited() {
     let recording = recording(sent(), stored());
     let plan = |swarm: Cluster| StackPlan::new(ClusterNo(0), &recording, &swarm.store());
     assert!(plan(swarm()).unconverged().is_empty());
@@ -125,7 +125,7 @@ fn an_unchanged_service_that_is_short_of_tasks_is_told_and_waited_for() {
 }
 
 #[test]
-fn what_differs_is_told_in_words_and_restarts_are_counted() {
+fn differences_are_described_and_restarts_are_counted() {
     let label = changed(|spec| spec["Labels"]["tier"] = "front".into());
     assert_eq!(label.words, ["label tier=front added"]);
     assert_eq!((label.action, label.restarts), (StackAction::Update, Some(0)));
@@ -149,7 +149,7 @@ fn what_differs_is_told_in_words_and_restarts_are_counted() {
 
     let policy = changed(|spec| spec["UpdateConfig"]["Parallelism"] = 2.into());
     assert_eq!((policy.words, policy.restarts), (vec!["update parallelism 1 → 2".into()], Some(0)));
-    // Five seconds are the default of one delay, and not of the other.
+    // Five seconds is the default for the restart delay, but not for the update delay.
     let mut slow = stored();
     slow["UpdateConfig"]["Delay"] = 5_000_000_000_u64.into();
     let delay = plan(&recording(sent(), slow)).changes.remove(0);
@@ -172,7 +172,7 @@ fn constraints_alone_restart_only_what_they_move() {
 }
 
 #[test]
-fn drift_shows_as_what_it_is_reset_to() {
+fn plan_shows_the_value_that_drift_is_reset_to() {
     let mut drifted = stored();
     drifted["Mode"]["Replicated"]["Replicas"] = 5.into();
     let mut body = sent();
@@ -182,12 +182,12 @@ fn drift_shows_as_what_it_is_reset_to() {
 }
 
 #[test]
-fn another_mode_is_a_replacement_to_be_typed() {
+fn mode_change_replaces_the_service_and_requires_typed_confirmation() {
     let mut body = sent();
     body["Mode"] = json!({ "Global": {} });
     let plan = plan(&recording(body, stored()));
     assert_eq!(plan.changes[0].action, StackAction::Replace);
-    // Part of a whole: the tasks of before are given their time to end.
+    // The removal is part of a deploy, so the old tasks are given time to stop.
     assert_eq!(plan.steps()[0].version, 0);
     assert_eq!(plan.changes[0].restarts, Some(2));
     assert_eq!(plan.confirm, Confirm::Type("shop".into()));
@@ -201,7 +201,7 @@ fn another_mode_is_a_replacement_to_be_typed() {
 }
 
 #[test]
-fn a_service_that_is_not_in_the_files_stays_unless_pruned() {
+fn service_missing_from_the_files_stays_unless_pruned() {
     let mut orphan = recording(sent(), stored());
     let old = json!({ "ID": "old", "Version": { "Index": 3 }, "Spec": {
         "Name": "shop_old", "Labels": { "com.docker.stack.namespace": "shop" } } });
@@ -221,7 +221,7 @@ fn a_service_that_is_not_in_the_files_stays_unless_pruned() {
 }
 
 #[test]
-fn networks_and_contents_that_differ_are_told_and_not_written() {
+fn changes_to_immutable_objects_are_reported() {
     let mut recording = recording(sent(), stored());
     let network = json!({ "Name": "shop_default", "Driver": "overlay", "Attachable": true });
     recording.writes.push(write(StackObject::Network, WriteTarget::New("r1".into()), network));
@@ -257,7 +257,7 @@ fn networks_and_contents_that_differ_are_told_and_not_written() {
 }
 
 #[test]
-fn services_refer_to_what_was_made_for_them() {
+fn placeholders_are_replaced_with_created_ids() {
     let mut spec = json!({ "TaskTemplate": {
         "ContainerSpec": { "Secrets": [{ "SecretID": "recorded1", "SecretName": "shop_pw" }] },
         "Networks": [{ "Target": "shop_front" }, { "Target": "net1" }] } });
@@ -275,9 +275,9 @@ fn services_refer_to_what_was_made_for_them() {
     assert_eq!(network, json!({ "Name": "shop_front" }));
 }
 
-/// As after a write whose answer was lost.
+/// This check runs after a write whose response was lost.
 #[test]
-fn somebody_elses_network_of_the_same_name_is_not_the_new_one() {
+fn foreign_network_with_the_same_name_does_not_match_the_write() {
     let ours = json!({ "Name": "shop_back", "Labels": { "com.docker.stack.namespace": "shop" } });
     let mut recording = recording(sent(), stored());
     recording.writes =
@@ -288,7 +288,7 @@ fn somebody_elses_network_of_the_same_name_is_not_the_new_one() {
 }
 
 #[test]
-fn a_new_service_is_there_once_the_engine_has_it_in_its_own_notation() {
+fn new_service_matches_the_write_after_engine_normalization() {
     let mut body = sent();
     body["TaskTemplate"]["Networks"][0]["Target"] = "net1".into();
     let mut recording = recording(sent(), stored());
@@ -298,7 +298,7 @@ fn a_new_service_is_there_once_the_engine_has_it_in_its_own_notation() {
     now["TaskTemplate"]["ContainerSpec"]["Image"] = "web:1".into();
     now["TaskTemplate"]["Placement"] = json!({});
     assert!(is_as_written(&step, &now));
-    // The network of the host is known to the engine alone.
+    // Only the engine knows the ID of the host network.
     let mut on_host = step.clone();
     on_host.after["TaskTemplate"]["Networks"][0]["Target"] = "host".into();
     assert!(is_as_written(&on_host, &now));
@@ -307,7 +307,7 @@ fn a_new_service_is_there_once_the_engine_has_it_in_its_own_notation() {
 }
 
 #[test]
-fn json_has_what_the_contract_names() {
+fn json_output_has_the_documented_fields() {
     let mut body = sent();
     body["Mode"]["Replicated"]["Replicas"] = 3.into();
     let json = stack_plan_json(&plan(&recording(body, stored())));
@@ -321,7 +321,7 @@ fn json_has_what_the_contract_names() {
 }
 
 #[test]
-fn a_config_with_another_content_is_refused_before_anything_is_written() {
+fn changed_config_content_blocks_the_deploy() {
     let mut recording = recording(sent(), stored());
     let spec = |data: &str| json!({ "Name": "shop_cfg", "Labels": {}, "Data": data });
     let existing = WriteTarget::Existing { id: "cfg".into(), version: 2 };
@@ -332,7 +332,7 @@ fn a_config_with_another_content_is_refused_before_anything_is_written() {
     assert_eq!(plan(&recording).impossible, [Blocker::ConfigChanged { name: "shop_cfg".into() }]);
 }
 
-/// A deploy that has changed `shop_web`, and made what services of it use.
+/// A deploy that updated `shop_web` and created a service and a network.
 struct Deployed {
     written: WrittenObjects,
     changed: Step,
@@ -369,7 +369,7 @@ fn there(kind: StackObject, name: &str, spec: &Value) -> ReadObject {
 }
 
 #[test]
-fn what_a_deploy_has_made_is_told_from_what_it_has_changed() {
+fn created_objects_are_distinguished_from_updated_objects() {
     let Deployed { mut written, made, .. } = deployed();
     assert!(written.has_made("shop_new") && !written.has_made("shop_web") && !written.is_all_new());
     written = WrittenObjects::default();
@@ -377,9 +377,10 @@ fn what_a_deploy_has_made_is_told_from_what_it_has_changed() {
     assert!(written.is_all_new());
 }
 
-/// The update waits for the first new task, which never starts: the other old one runs on.
+/// The update waits for the first new task, which never starts, so the other old task keeps
+/// running.
 #[test]
-fn an_update_that_finds_no_node_stops_no_more_than_its_first_tasks() {
+fn unschedulable_update_stops_only_the_first_batch() {
     let big = changed(|spec| {
         spec["TaskTemplate"]["Resources"] =
             json!({ "Reservations": { "MemoryBytes": 200_u64 << 30 } });
@@ -388,9 +389,8 @@ fn an_update_that_finds_no_node_stops_no_more_than_its_first_tasks() {
     assert!(big.warnings.iter().any(is_unschedulable), "{:?}", big.warnings);
 }
 
-/// A new service that no node can take does not start, and the plan has the reason.
 #[test]
-fn a_new_service_without_a_place_is_warned_of() {
+fn unschedulable_new_service_causes_a_warning() {
     let new = |change: &dyn Fn(&mut Value), removed: &[&str]| {
         let mut body = sent();
         (body["Name"], body["EndpointSpec"]) = ("shop_db".into(), json!({}));
@@ -431,17 +431,17 @@ fn a_new_service_without_a_place_is_warned_of() {
     assert_eq!(
         new(&port, &["shop_proxy"]),
         said("2 replicas start", false),
-        "its port is given up"
+        "the removed service releases the port"
     );
 }
 
-/// All that was written is undone, what nobody knows of as well; not what somebody else has done since.
+/// Writes with an unknown outcome are undone too. Later changes by others are left alone.
 #[test]
-fn the_way_back_is_what_was_written_and_only_that() {
+fn rollback_undoes_only_what_the_deploy_wrote() {
     let Deployed { written, changed, made } = deployed();
     let network = there(StackObject::Network, "shop_back", &Value::Null);
     let web = |spec: &Value| there(StackObject::Service, "shop_web", spec);
-    // As the engine keeps it: with the id of the network.
+    // The engine stores the network by ID.
     let mut new = made.after.clone();
     new["TaskTemplate"]["Networks"][0]["Target"] = "id-of-shop_back".into();
     let new = there(StackObject::Service, "shop_new", &new);
@@ -456,18 +456,18 @@ fn the_way_back_is_what_was_written_and_only_that() {
     assert_eq!(action(&undone, "shop_new"), Some(StackAction::Remove));
     assert_eq!(action(&undone, "shop_web"), Some(StackAction::Update));
     let web_back = undone.steps().into_iter().find(|step| step.name == "shop_web").unwrap();
-    assert_eq!(web_back.after, stored(), "exactly, its digest as well");
+    assert_eq!(web_back.after, stored(), "the spec is restored exactly, including the digest");
     assert_eq!(written.not_as_before(&found).len(), 3);
     let services = Recording::way_back("shop", &written, &found).undone.unwrap();
     let services: Vec<&str> = services.iter().map(|(id, _)| id.as_str()).collect();
     assert_eq!(services, ["id-of-shop_new", "id-of-shop_web"]);
 
-    // Somebody else has changed one and the engine has rolled the other back: nothing is left to undo.
+    // Someone else changed one service and the engine rolled back the other, so neither is undone.
     let mut scaled = made.after.clone();
     scaled["Mode"]["Replicated"]["Replicas"] = 5.into();
     let found = [network, there(StackObject::Service, "shop_new", &scaled), web(&stored())];
     let left = back(&found);
-    // It is of the whole, and not written.
+    // The service that was rolled back is listed as unchanged.
     let expected = (None, Some(StackAction::Unchanged));
     assert_eq!((action(&left, "shop_new"), action(&left, "shop_web")), expected);
     assert_eq!(
@@ -481,7 +481,7 @@ fn the_way_back_is_what_was_written_and_only_that() {
     let said = written.not_as_before(&found);
     assert_eq!(said[1], "service shop_new (somebody else changed it)");
 
-    // What is not there is as it was, but for a write that may be on its way.
+    // Missing objects count as restored, unless a write to them may still be in flight.
     let found = [ReadObject::Gone, ReadObject::Gone, web(&stored())];
     assert!(!back(&found).has_changes());
     let said = written.not_as_before(&found);
@@ -494,9 +494,9 @@ fn the_way_back_is_what_was_written_and_only_that() {
     assert!(certain.not_as_before(&found).is_empty());
 }
 
-/// Tasks that a failed update has not replaced run what comes back.
+/// Tasks that the failed update did not replace already run the restored spec.
 #[test]
-fn a_way_back_restarts_only_what_was_replaced() {
+fn rollback_restarts_only_replaced_tasks() {
     let Deployed { written, changed, .. } = deployed();
     let mut swarm = swarm();
     for (task, made_from) in swarm.tasks.iter_mut().zip([&stored(), &changed.after]) {
@@ -517,9 +517,9 @@ fn a_way_back_restarts_only_what_was_replaced() {
     assert!(web.touches.starts_with("1 running task is replaced"), "{}", web.touches);
 }
 
-/// A network that a service stays on can't be removed: the engine would refuse it after a while.
+/// The engine would eventually reject the removal of a network that a service still uses.
 #[test]
-fn what_others_use_by_now_stays() {
+fn rollback_keeps_objects_that_are_now_in_use() {
     let Deployed { written, changed, .. } = deployed();
     let mut swarm = swarm();
     swarm.last().networks = vec!["id-of-shop_back".into()];
@@ -545,9 +545,8 @@ fn what_others_use_by_now_stays() {
     );
 }
 
-/// What somebody else wrote between two plans of one deploy is what was there before the second.
 #[test]
-fn the_work_of_others_between_two_plans_is_brought_back() {
+fn rollback_restores_changes_made_between_two_plans_of_a_deploy() {
     let Deployed { mut written, changed, .. } = deployed();
     let mut theirs = changed.after.clone();
     theirs["Labels"]["hotfix"] = "1".into();
@@ -559,7 +558,7 @@ fn the_work_of_others_between_two_plans_is_brought_back() {
     assert_eq!(back.steps().remove(0).after, theirs);
 }
 
-/// Nothing is written to learn the content of a secret, unless something else is or it was asked for.
+/// Checking a secret requires a write, so a deploy without changes skips the check by default.
 #[test]
 fn secrets_are_checked_before_a_write_or_when_asked_for() {
     let mut equal = recording(sent(), stored());
@@ -578,7 +577,7 @@ fn secrets_are_checked_before_a_write_or_when_asked_for() {
 }
 
 #[test]
-fn nodes_within_reach_that_have_a_new_image_are_told() {
+fn plan_reports_which_reachable_nodes_have_a_new_image() {
     let on = |node: &str, marks: &[&str]| NodeImages {
         node: node.into(),
         marks: marks.iter().map(|mark| (*mark).to_owned()).collect(),
@@ -605,11 +604,11 @@ fn nodes_within_reach_that_have_a_new_image_are_told() {
     let nowhere = "web:3 is not on m1, n2 yet: a node pulls it first";
     assert_eq!(said("web:3", both()), (nowhere.into(), true));
     assert_eq!(said("web:3", Vec::new()), (String::new(), true));
-    assert_eq!(said("web:1", both()).0, "", "it is not new");
+    assert_eq!(said("web:1", both()).0, "", "the image is unchanged");
 }
 
 #[test]
-fn a_plan_says_what_it_overwrites_that_was_changed_since_the_last_deploy() {
+fn plan_warns_when_it_reverts_drift() {
     let warnings = |path: &str| {
         let mut body = sent();
         body["Mode"]["Replicated"]["Replicas"] = 4.into();
