@@ -1,4 +1,4 @@
-//! The audit file: every write skep sent, as lines of JSON that are only ever appended.
+//! The audit log: an append-only JSON Lines file that records every write that skep sends.
 
 use std::{io, path::PathBuf};
 
@@ -11,43 +11,44 @@ use crate::{
     text::clean_json,
 };
 
-/// Version of a line's fields. Those of 0.1.0 have no `format` and the same fields.
+/// Version of the line format. Lines written by skep 0.1.0 have the same fields, except `format`.
 const FORMAT: u32 = 1;
 
-/// Where writes are recorded.
+/// Appends records to the audit log.
 #[derive(Clone, Debug)]
 pub struct Audit {
     path: PathBuf,
     who: String,
 }
 
-/// The end of a command in a container, as the audit file has it.
+/// The result of a shell session, as recorded in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellRecord {
     /// How the session ended.
     pub result: AuditResult,
-    /// Its exit code, if it is known.
+    /// The exit code, if known.
     pub exit: Option<i64>,
-    /// Why.
+    /// The reason why the session ended.
     pub detail: String,
 }
 
 impl Audit {
-    /// Records to `path`; `who` is the user that runs skep.
+    /// Creates an audit log that appends to `path`. `who` is the user who runs skep.
     pub fn new(path: PathBuf, who: String) -> Self {
         Self { path, who }
     }
 
-    /// The user that runs skep.
+    /// Returns the name of the user who runs skep.
     pub(super) fn who(&self) -> &str {
         &self.who
     }
 
-    /// Appends one line.
+    /// Appends a line that records `step` and its result.
     ///
     /// # Errors
-    /// Which file can't be written, and why. That does not stop the write: an operator in an outage must
-    /// not be locked out by a disk that is full or hangs. But it is told.
+    /// Returns the file name and the cause if the log can't be written. Callers report the error
+    /// but still send the write, because a full or hung disk must not lock an operator out during
+    /// an outage.
     pub fn record(
         &self,
         cluster: &str,
@@ -76,10 +77,10 @@ impl Audit {
         self.append(&line)
     }
 
-    /// Appends the line of a write again, with what became of it.
+    /// Appends a copy of the earlier line `sent`, updated with the outcome of that write.
     ///
     /// # Errors
-    /// As [`Self::record`].
+    /// See [`Self::record`].
     pub(super) fn record_outcome(
         &self,
         sent: &Value,
@@ -94,11 +95,11 @@ impl Audit {
         self.append(&line)
     }
 
-    /// Appends a line about a command in a container: `sent` before it starts, and how it ended. What it is
-    /// told and what it says is never recorded.
+    /// Appends a line for a shell session. Call this before the session starts, without `end`, and
+    /// again after it exits. The session's input and output are never recorded.
     ///
     /// # Errors
-    /// As [`Self::record`].
+    /// See [`Self::record`].
     pub fn record_shell(
         &self,
         cluster: &str,
@@ -138,7 +139,7 @@ impl Audit {
     fn append(&self, line: &Value) -> Result<(), String> {
         let (path, line) = (self.path.clone(), format!("{}\n", clean_json(&line.to_string())));
         DISK.run(move || append_lines(&path, &line), drop).map_err(|error: io::Error| {
-            tracing::error!(%error, "the audit file can't be written");
+            tracing::error!(%error, "cannot write the audit log");
             error.to_string()
         })
     }

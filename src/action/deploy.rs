@@ -1,4 +1,4 @@
-//! Carrying out the approved plan of a deploy: one write after the other, until one fails.
+//! Applies an approved stack plan one write at a time, stopping at the first failure.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,10 @@ use crate::{
 };
 
 impl Executor {
-    /// Carries out a deploy. `each` gets the outcome of every step; after the first that fails nothing more
-    /// is sent, and the others are told to be refused. When the link is lost, a write in flight is no
-    /// longer awaited.
+    /// Applies a stack plan and passes the outcome of every step to `each`.
+    ///
+    /// After a step fails, the remaining steps are reported as rejected without being sent. If the
+    /// connection is lost, the write in flight is no longer awaited.
     pub async fn deploy(
         &self,
         approved: &ApprovedStack,
@@ -43,13 +44,13 @@ impl Executor {
             made.put_into(&mut step.after);
             let outcome = self.recorded(&step, &mut lost, &mut link_over, &mut each).await;
             if !matches!(outcome, Outcome::Taken { .. }) {
-                stopped = Some(format!("{} failed before", step.title()));
+                stopped = Some(format!("an earlier step failed ({})", step.title()));
                 continue;
             }
             note.iter_mut().for_each(DeployNote::add_done);
             let is_service = step.target.kind() == StackObject::Service.word();
             if is_service && !step.after.is_null() && plan.leaves_deployed() {
-                // As the engine has it: the plan does not know the ids of what was made for it.
+                // Read the spec back, because the plan lacks the IDs of newly created objects.
                 if let ReadObject::There(now) = find(self.engine(), &step.target).await {
                     deployed.extend(now.deployed(&deploy));
                     if let Some(credentials) = step.change.credentials() {
@@ -66,14 +67,14 @@ impl Executor {
             self.keep(Record::CredentialFingerprints(fingerprints));
         }
         if stopped.is_none() {
-            // One that was cut short is no state to go back to, nor one to compare with.
+            // Only a complete deploy can serve as a rollback target or as a drift baseline.
             self.keep(Record::Specs(deployed));
             plan.undone.clone().into_iter().for_each(|undone| self.keep(Record::Undone(undone)));
             note.into_iter().for_each(DeployNote::remove);
         }
     }
 
-    /// Notes the id of what was made: services refer to it.
+    /// Records the ID of the object that `step` created, so that services can refer to it.
     async fn note(
         &self,
         step: &Step,
@@ -86,7 +87,7 @@ impl Executor {
         }
         match find(self.engine(), &step.target).await {
             ReadObject::There(document) => {
-                // Services name a network by its name, all else by its id.
+                // Services refer to networks by name, and to all other objects by ID.
                 let recorded = match kind {
                     StackObject::Network => Some(name.as_str()),
                     kind => approved.recorded_id(*kind, name),
@@ -96,7 +97,9 @@ impl Executor {
                 }
                 Ok(())
             }
-            ReadObject::Gone => Err(format!("{} {name} is gone again", kind.word())),
+            ReadObject::Gone => {
+                Err(format!("{} {name} was removed after it was created", kind.word()))
+            }
             ReadObject::Unreadable(why) => Err(format!("{} {name}: {why}", kind.word())),
         }
     }

@@ -1,4 +1,4 @@
-//! Carrying an approved plan out: one write a step, never twice.
+//! Applies approved plans. Each step is a single write that is never applied twice.
 
 use std::time::{Duration, Instant};
 
@@ -22,61 +22,64 @@ use crate::{
 /// Outcome of a step's write.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The object was read back and contains the planned change; it now has this version.
+    /// The write was applied, as confirmed by reading the object back.
     Taken {
         /// The version after the write.
         version: u64,
-        /// Warnings of the engine.
+        /// Warnings from the engine.
         warnings: Vec<String>,
     },
-    /// Someone else changed the same object, so that the plan is no longer accurate.
+    /// The object has changed since it was read, so the plan is out of date.
     Conflict(Box<Document>),
-    /// Someone else has made what was to be made, or removed what was to be changed: so the plan is no longer
-    /// accurate, and nothing was changed.
+    /// The object to create already exists, or the object to change was removed. The plan is out
+    /// of date and nothing was changed.
     Outdated(String),
-    /// The engine refused, with its message: nothing was changed.
+    /// The write was rejected with this message. Nothing was changed.
     Refused(String),
-    /// The answer was lost, was no verdict, or does not agree with the object as it was read back.
+    /// The response was lost, was inconclusive, or contradicts the object's current state.
     Unknown(String),
 }
 
-/// Time for tasks to end that still use a network: longer than most stop grace periods.
+/// How long to wait for the tasks on a network to stop. This exceeds most stop grace periods.
 const TASKS_END: Duration = Duration::from_secs(90);
 
-/// Time for which an object that was removed may still be listed.
+/// How long a removed object may remain listed.
 const LISTED_ON: Duration = Duration::from_secs(15);
 
 /// Progress of a step.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StepEvent {
-    /// The write could not be recorded in the audit file, for this reason. It continues.
+    /// The write could not be recorded in the audit log, for this reason. It is sent anyway.
     Unrecorded(String),
-    /// Its outcome.
+    /// The step finished with this outcome.
     Ended(Outcome),
 }
 
-/// Waits before a read that failed is tried again: a Swarm elects a leader in some seconds.
+/// Delays between retries of a failed read. Together they cover a typical leader election.
 const READ_AGAIN: [Duration; 3] =
     [Duration::from_millis(300), Duration::from_millis(700), Duration::from_secs(2)];
 
-/// An engine that is well says at once which Swarm it is of.
+/// Timeout for querying the Swarm ID. A healthy engine responds immediately.
 const GREETS: Duration = Duration::from_secs(1);
 
-/// Writes. Exists only where a [`WriteGrant`] was minted: it takes nothing but approved plans of the
-/// grant's cluster, and the engine it holds is the only one whose transport lets a POST out.
+/// Sends the writes of approved plans.
+///
+/// Creating an executor requires a [`WriteGrant`], and it accepts plans only for the grant's
+/// cluster. Its engine is the only one whose transport allows POST requests.
 pub struct Executor {
     engine: Engine,
     grant: WriteGrant,
     pub(super) audit: Audit,
     cluster: String,
-    /// Keeps the specs that were written.
+    /// Stores the specs that were written.
     keeper: Option<HistoryWriter>,
-    /// Where deploys are noted while they are under way.
+    /// Stores a marker for each deploy in progress.
     versions: Versions,
 }
 
 impl Executor {
-    /// An executor over an engine of the grant's cluster, which is `cluster` in the audit.
+    /// Creates an executor for an engine of the grant's cluster. `cluster` identifies that cluster
+    /// in the audit log.
     pub fn new(engine: &Engine, grant: &WriteGrant, audit: Audit, cluster: String) -> Self {
         Self {
             engine: engine.for_writing(grant),
@@ -88,13 +91,14 @@ impl Executor {
         }
     }
 
-    /// Has the specs that it writes kept, with who wrote them, and notes its deploys.
+    /// Enables storing written specs with their author, and markers for deploys in progress.
     #[must_use]
     pub fn keeping(self, keeper: HistoryWriter, versions: Versions) -> Self {
         Self { keeper: Some(keeper), versions, ..self }
     }
 
-    /// Notes a deploy that is about to begin. It goes on without: the audit has each of its writes as well.
+    /// Stores a marker for a deploy that is about to start. A failure is only logged, because the
+    /// audit log also records each write.
     pub(super) fn note_deploy(
         &self,
         stack: &str,
@@ -103,19 +107,21 @@ impl Executor {
     ) -> Option<DeployNote> {
         let writes = steps.iter().map(Step::title).collect();
         self.versions.begin_deploy(&self.cluster, stack, deploy, writes).unwrap_or_else(|error| {
-            tracing::error!(%error, "a deploy can't be noted");
+            tracing::error!(%error, "cannot record the start of the deploy");
             None
         })
     }
 
-    /// Through which engine.
+    /// Returns the endpoint that writes are sent to.
     pub fn endpoint(&self) -> String {
         self.engine.endpoint().to_string()
     }
 
-    /// Carries out a plan step by step. `each` gets the outcome of every step, and is told once if
-    /// the audit file is incomplete. When the link is lost, a write in flight is no longer awaited:
-    /// its outcome is unknown, and the rest is not sent.
+    /// Applies a plan step by step.
+    ///
+    /// `each` receives the outcome of every step, and at most one event per step if the audit log
+    /// can't be written. If the connection is lost, the write in flight has an unknown outcome and
+    /// the remaining steps are not sent.
     pub async fn carry_out(
         &self,
         approved: &Approved,
@@ -139,7 +145,8 @@ impl Executor {
         }
     }
 
-    /// One step: recorded before and after, and sent unless the link was lost before.
+    /// Sends one step, unless the connection is already lost, and records it in the audit log both
+    /// before and after.
     pub(super) async fn recorded(
         &self,
         step: &Step,
@@ -156,7 +163,7 @@ impl Executor {
             }
         };
         let outcome = if *lost {
-            Outcome::Refused("nothing was sent: the link was lost before".into())
+            Outcome::Refused("nothing was sent: the connection was lost".into())
         } else {
             record(self.record(step, AuditResult::Sent, ""), each);
             tokio::select! {
@@ -164,7 +171,7 @@ impl Executor {
                 () = &mut link_over => {
                     *lost = true;
                     let endpoint = self.endpoint();
-                    Outcome::Unknown(format!("{endpoint}: the link ended under the write"))
+                    Outcome::Unknown(format!("{endpoint}: connection lost during the write"))
                 }
             }
         };
@@ -175,7 +182,7 @@ impl Executor {
                 (AuditResult::Applied, format!("version {version}"))
             }
             Outcome::Taken { warnings, .. } => (AuditResult::Applied, warnings.join("; ")),
-            Outcome::Conflict(_) => (AuditResult::Conflict, "nothing was sent again".into()),
+            Outcome::Conflict(_) => (AuditResult::Conflict, "the write was not retried".into()),
             Outcome::Outdated(why) => (AuditResult::Conflict, why.clone()),
             Outcome::Refused(why) => (AuditResult::Rejected, why.clone()),
             Outcome::Unknown(why) => (AuditResult::Unknown, why.clone()),
@@ -189,44 +196,45 @@ impl Executor {
         self.audit.record(&self.cluster, step, result, detail)
     }
 
-    /// The engine, to read with.
+    /// Returns the engine, for use in reads.
     pub(super) fn engine(&self) -> &Engine {
         &self.engine
     }
 
-    /// The user for whom it writes.
+    /// Returns the user that writes are attributed to.
     pub fn who(&self) -> &str {
         self.audit.who()
     }
 
-    /// Has specs kept.
+    /// Queues a record for storage, if history is enabled.
     pub(super) fn keep(&self, kept: Record) {
         if let Some(keeper) = &self.keeper {
             keeper.keep(&self.cluster, kept, jiff::Timestamp::now().into());
         }
     }
 
-    /// Why a plan of this cluster must not be carried out here: it is another one's, or the engine answers for
-    /// another Swarm than the one that was planned for. One that does not tell is taken at its word.
+    /// Returns an error message if the plan belongs to another cluster, or if the endpoint now
+    /// serves a different Swarm than the one planned for. An engine that doesn't report its Swarm
+    /// ID passes the check.
     pub(super) async fn is_elsewhere(&self, cluster: ClusterNo, planned: &str) -> Option<String> {
         if cluster != self.grant.cluster() {
             return Some(NotApproved::OtherCluster.to_string());
         }
-        // An engine that hangs would not answer later either: the write goes ahead and shows it.
+        // Proceed on a timeout. If the engine is hung, the write itself will report that.
         let id = tokio::time::timeout(GREETS, self.engine.swarm_id()).await;
         let id = id.ok().and_then(Result::ok).unwrap_or_default();
         if self.cluster == self.endpoint() {
             return None;
         }
         let planned = if planned.is_empty() { &self.cluster } else { planned };
-        // The Swarm may have been exchanged before this link, or since.
+        // The Swarm may have been replaced either before or after this connection was made.
         let other = [&self.cluster, &id].into_iter().find(|id| !id.is_empty() && *id != planned)?;
         let id: String = other.chars().take(12).collect();
-        Some(format!("{} answers for another Swarm now ({id})", self.endpoint()))
+        Some(format!("{} now belongs to a different Swarm ({id})", self.endpoint()))
     }
 
     async fn step(&self, step: &Step) -> Outcome {
-        // The engine removes a service whatever its version is, so its spec is compared here first.
+        // The engine doesn't check the version when it removes a service, so compare specs first.
         if step.change == Change::Remove && is_alone(step) {
             match self.find(step).await {
                 ReadObject::Gone => return removed_by_another(step),
@@ -239,14 +247,14 @@ impl Executor {
             }
         }
         let mut version = step.version;
-        // Twice: a service changes its version also when the engine only notes an update's progress.
-        // Then the spec is as the user saw it, and the same write may go out with the new version.
+        // A service's version also changes when the engine merely records update progress. The spec
+        // is then still the one that the user reviewed, so the write is retried with the new version.
         for _ in 0..5 {
             match self.write(step, version).await {
                 Ok(warnings) => return self.taken(step, version, warnings).await,
                 Err(error @ EngineError::OutOfSequence) => match self.find(step).await {
                     ReadObject::There(now) if unchanged(step, &now) => version = now.version,
-                    // The first of two: something in between sent it twice.
+                    // A proxy sent the request twice, and the first copy was applied.
                     ReadObject::There(now) if self.confirms(step, version, &now) => {
                         return carried_out(now.version, &error);
                     }
@@ -255,7 +263,7 @@ impl Executor {
                     ReadObject::Unreadable(why) => return Outcome::Unknown(not_read(&error, &why)),
                 },
                 Err(error) if step.after.is_null() && error.misses(step.target.id()) => {
-                    let said = "somebody else had removed it already".to_owned();
+                    let said = "it had already been removed".to_owned();
                     let warnings = if is_alone(step) { vec![said] } else { Vec::new() };
                     return Outcome::Taken { version, warnings };
                 }
@@ -271,7 +279,8 @@ impl Executor {
         ))
     }
 
-    /// A refusal, which may come of what someone else did: it is there by now, or gone.
+    /// Classifies a rejected write. The plan is outdated if a concurrent change created or removed
+    /// the object.
     async fn refused(&self, step: &Step, error: &EngineError) -> Outcome {
         let kind = step.target.kind();
         let is_new = matches!(step.target, Target::New(..));
@@ -279,7 +288,7 @@ impl Executor {
         if is_new || is_not_found {
             match self.find(step).await {
                 ReadObject::There(_) if is_new => {
-                    let said = format!("someone else has made the {kind} meanwhile");
+                    let said = format!("the {kind} has been created since the plan was made");
                     return Outcome::Outdated(said);
                 }
                 ReadObject::Gone if !is_new => return removed_by_another(step),
@@ -326,7 +335,7 @@ impl Executor {
         }
     }
 
-    /// Removes a network, which the engine refuses while tasks that end still use it.
+    /// Removes a network, retrying for up to `limit` while stopping tasks still use it.
     async fn remove_network(&self, id: &str, limit: Duration) -> Result<(), EngineError> {
         let begun = Instant::now();
         loop {
@@ -345,7 +354,7 @@ impl Executor {
         }
     }
 
-    /// Reads the object, also through an election.
+    /// Reads the step's object, retrying long enough to outlast a leader election.
     async fn find(&self, step: &Step) -> ReadObject {
         let mut found = find(&self.engine, &step.target).await;
         for wait in READ_AGAIN {
@@ -358,12 +367,12 @@ impl Executor {
         found
     }
 
-    /// The answer says that the write was carried out, but it need not come from the engine: only
-    /// the object itself is proof.
+    /// Verifies an accepted write by reading the object back. A success response isn't proof,
+    /// because it may have come from a proxy.
     async fn taken(&self, step: &Step, sent: u64, mut warnings: Vec<String>) -> Outcome {
         let kind = step.target.kind();
         let mut found = self.find(step).await;
-        // A manager lists a network for longer than the Swarm has it: until the last task on it has ended.
+        // A manager keeps listing a removed network until the last task on it has stopped.
         let is_network = matches!(step.target, Target::Object(StackObject::Network, _));
         let limit = if is_network { TASKS_END } else { LISTED_ON };
         let begun = Instant::now();
@@ -379,9 +388,11 @@ impl Executor {
                 return Outcome::Taken { version: step.version, warnings };
             }
             ReadObject::Gone if matches!(step.target, Target::New(..)) => {
-                format!("the answer says accepted, but there is no such {kind}")
+                format!("the write was accepted, but the {kind} does not exist")
             }
-            ReadObject::Gone => format!("accepted, but the {kind} is gone since"),
+            ReadObject::Gone => {
+                format!("the write was accepted, but the {kind} has since been removed")
+            }
             ReadObject::There(now) if self.confirms(step, sent, &now) => {
                 return Outcome::Taken { version: now.version, warnings };
             }
@@ -396,22 +407,23 @@ impl Executor {
                 return Outcome::Taken { version: now.version, warnings };
             }
             ReadObject::There(_) if step.after.is_null() => {
-                format!("the answer says accepted, but the {kind} is still there")
+                format!("the write was accepted, but the {kind} still exists")
             }
             ReadObject::There(now) if step.is_unchanged_in(&now) => {
-                format!("the answer says accepted, but the {kind} is as it was before")
+                format!("the write was accepted, but the {kind} is unchanged")
             }
             ReadObject::There(now) => format!(
-                "accepted, but the {kind} has another spec than planned ({}): changed by someone else",
+                "the write was accepted, but another update has changed the {kind} ({})",
                 difference(&step.after, &now.spec)
             ),
             ReadObject::Unreadable(why) => {
-                format!("accepted, but the {kind} can't be read back: {why}")
+                format!("the write was accepted, but the {kind} can't be read back: {why}")
             }
         })
     }
 
-    /// The write may have been carried out: reads the object back and says which. Never sends again.
+    /// Reads the object back to find out whether a write that ended in `error` was applied. Never
+    /// resends the write.
     async fn read_back(&self, step: &Step, sent: u64, error: &EngineError) -> Outcome {
         let kind = step.target.kind();
         match self.find(step).await {
@@ -420,26 +432,28 @@ impl Executor {
             }
             ReadObject::Gone if step.after.is_null() => carried_out(step.version, error),
             ReadObject::There(_) if step.after.is_null() => {
-                Outcome::Unknown(format!("{error}; the {kind} is still there"))
+                Outcome::Unknown(format!("{error}; the {kind} still exists"))
             }
-            // It may still arrive, or be in the hands of a manager that lost its quorum.
+            // The write may still arrive, or be pending on a manager that has lost quorum.
             ReadObject::There(now) if step.is_unchanged_in(&now) => {
                 Outcome::Unknown(error.to_string())
             }
             ReadObject::There(_) => Outcome::Unknown(format!(
-                "{error}; the {kind} has since got another spec: look at it before you try again"
+                "{error}; the {kind} has since changed, so check it before you retry"
             )),
             ReadObject::Gone if matches!(step.target, Target::New(..)) => {
-                Outcome::Unknown(format!("{error}; there is no such {kind} so far"))
+                Outcome::Unknown(format!("{error}; the {kind} does not exist yet"))
             }
-            ReadObject::Gone => Outcome::Unknown(format!("{error}; the {kind} is gone since")),
+            ReadObject::Gone => {
+                Outcome::Unknown(format!("{error}; the {kind} has since been removed"))
+            }
             ReadObject::Unreadable(why) => Outcome::Unknown(not_read(error, &why)),
         }
     }
 }
 
 impl Executor {
-    /// Whether an object, as it was read back, contains the planned change. Then its spec is kept.
+    /// Returns true if `now` contains the planned change, and if so adds its spec to the history.
     fn confirms(&self, step: &Step, sent: u64, now: &Document) -> bool {
         let is_done = is_carried_out(step, sent, now);
         if is_done {
@@ -456,7 +470,7 @@ impl Executor {
     }
 }
 
-/// Whether an object, read after a write to the version `sent`, contains the planned change.
+/// Returns true if `now` is newer than the version `sent` and contains the planned change.
 fn is_carried_out(step: &Step, sent: u64, now: &Document) -> bool {
     !step.after.is_null()
         && now.version > sent
@@ -469,31 +483,31 @@ fn is_carried_out(step: &Step, sent: u64, now: &Document) -> bool {
         }
 }
 
-/// Whether a removal was planned by itself. The removals of a stack's plan have version 0.
+/// Returns true if a removal is not part of a stack plan. Removals in stack plans have version 0.
 fn is_alone(step: &Step) -> bool {
     step.version > 0
 }
 
 fn removed_by_another(step: &Step) -> Outcome {
-    Outcome::Outdated(format!("the {} was removed by someone else", step.target.kind()))
+    Outcome::Outdated(format!("the {} has been removed since it was read", step.target.kind()))
 }
 
 fn carried_out(version: u64, error: &EngineError) -> Outcome {
-    Outcome::Taken { version, warnings: vec![format!("carried out, though: {error}")] }
+    Outcome::Taken { version, warnings: vec![format!("applied despite an error: {error}")] }
 }
 
 fn not_read(error: &EngineError, why: &str) -> String {
-    format!("{error}; it is not known whether it was carried out ({why})")
+    format!("{error}; could not check whether the change was applied ({why})")
 }
 
-/// Whether the object is still as it was when the plan was made.
+/// Returns true if the object has not changed since the plan was made.
 fn unchanged(step: &Step, now: &Document) -> bool {
     let same_previous =
         step.change != Change::Rollback || now.previous.as_ref() == Some(&step.after);
     now.spec == step.before && same_previous
 }
 
-/// Reads an object back.
+/// Reads an object, distinguishing one that doesn't exist from one that can't be read.
 pub async fn find(engine: &Engine, target: &Target) -> ReadObject {
     match read(engine, target).await {
         Ok(document) => ReadObject::There(Box::new(document)),
@@ -502,10 +516,10 @@ pub async fn find(engine: &Engine, target: &Target) -> ReadObject {
     }
 }
 
-/// Reads the document of what is to be written to.
+/// Reads the current document of `target`.
 ///
 /// # Errors
-/// What the engine says.
+/// Fails if the request fails or the response can't be parsed.
 pub async fn read(engine: &Engine, target: &Target) -> Result<Document, EngineError> {
     let kind = format!("{}s", target.kind());
     let raw = engine.document_of(&kind, target.id()).await?;
@@ -513,7 +527,7 @@ pub async fn read(engine: &Engine, target: &Target) -> Result<Document, EngineEr
         Target::Service(_) => Document::read(&raw),
         Target::Node(_) => Document::read_node(&raw),
         Target::Object(kind, _) => Document::read_object(*kind, &raw),
-        // The engine takes the beginning of an id as well.
+        // The engine also matches ID prefixes, so it may have returned a different object.
         Target::New(_, name) if name_of(&raw) != name => {
             return Err(EngineError::NotFound { said: format!("no {kind} {name}") });
         }

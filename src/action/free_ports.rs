@@ -1,19 +1,18 @@
-//! Ports that change hands within one deploy.
+//! Retries writes when a published port moves from one service to another within a deploy.
 
 use std::time::{Duration, Instant};
 
 use crate::engine::EngineError;
 
-/// The engine's words against a port that another service publishes.
+/// Part of the engine's error message for a port that another service publishes.
 const PORT_IN_USE: &str = "is already in use by service";
-/// Time in which a port is free that a service has given up.
+/// How long to wait for a released port to become available.
 const PORTS_FREED: Duration = Duration::from_secs(10);
 
-/// Between two tries.
 const AGAIN: Duration = Duration::from_millis(300);
 
-/// Sends the spec of a service again while the engine refuses a port that another one has just given up: it is
-/// free a moment later (measured on 20.10 and 28.5).
+/// Calls `send`, and retries while the engine reports that a port is in use. A port becomes
+/// available shortly after another service releases it (measured on 20.10 and 28.5).
 pub(super) async fn once_ports_are_free<F>(send: impl Fn() -> F) -> Result<Vec<String>, EngineError>
 where
     F: Future<Output = Result<Vec<String>, EngineError>>,

@@ -1,4 +1,4 @@
-//! Writes of an earlier skep that was ended before it could record what became of them.
+//! Resolves writes whose outcome was never recorded because skep exited first.
 
 use serde_json::Value;
 
@@ -9,12 +9,14 @@ use super::{
 
 use crate::cluster::AuditResult;
 
-/// Somebody may have done the same by hand since.
+/// The current state doesn't prove that this write succeeded: a later one may have done the same.
 const BY_ANY: &str = "by this write or a later one";
 
 impl Executor {
-    /// Reads the objects back that these lines of the audit file say were written to, adds there what became of it,
-    /// and returns that in words. What can't be read now stays as it is.
+    /// Determines the outcome of the unresolved audit lines in `sent` by reading their objects.
+    ///
+    /// Appends each outcome to the audit log and returns a message for it. Lines whose objects
+    /// can't be read remain unresolved.
     pub async fn settle(&self, sent: &[Value]) -> Vec<String> {
         let mut told = Vec::new();
         for line in sent {
@@ -24,17 +26,17 @@ impl Executor {
             else {
                 continue;
             };
-            // Otherwise it would be told at each start.
+            // Report only recorded outcomes, or the message would repeat on every start.
             if self.audit.record_outcome(line, result, &detail).is_ok() {
                 let command = line["command"].as_str().unwrap_or_default();
-                told.push(format!("skep had ended without an answer to '{command}': {detail}"));
+                told.push(format!("skep exited before it got a response to '{command}': {detail}"));
             }
         }
         told
     }
 }
 
-/// The object that a line of the audit file is about.
+/// Returns the object that an audit line refers to.
 fn target(line: &Value) -> Option<Target> {
     let text = |key: &str| line[key].as_str();
     if let Some(id) = text("node_id") {
@@ -48,7 +50,7 @@ fn target(line: &Value) -> Option<Target> {
     })
 }
 
-/// The result of a write and its details, as far as the object tells them.
+/// Infers the result of a write and a detail message from the object's current state.
 fn outcome(line: &Value, target: &Target, found: &ReadObject) -> Option<(AuditResult, String)> {
     let kind = target.kind();
     let is_removal = line["action"] == "remove";
@@ -56,28 +58,28 @@ fn outcome(line: &Value, target: &Target, found: &ReadObject) -> Option<(AuditRe
     Some(match found {
         ReadObject::Unreadable(_) => return None,
         ReadObject::Gone if is_removal => {
-            (AuditResult::Applied, format!("the {kind} is gone, {BY_ANY}"))
+            (AuditResult::Applied, format!("the {kind} was removed, {BY_ANY}"))
         }
-        ReadObject::Gone if is_new => (AuditResult::Unknown, format!("there is no such {kind}")),
-        ReadObject::Gone => (AuditResult::Unknown, format!("the {kind} is gone since")),
+        ReadObject::Gone if is_new => (AuditResult::Unknown, format!("the {kind} does not exist")),
+        ReadObject::Gone => (AuditResult::Unknown, format!("the {kind} has since been removed")),
         ReadObject::There(_) if is_removal => {
-            (AuditResult::Unknown, format!("the {kind} is still there"))
+            (AuditResult::Unknown, format!("the {kind} still exists"))
         }
         ReadObject::There(_) if is_new => {
-            (AuditResult::Applied, format!("there is such a {kind}, {BY_ANY}"))
+            (AuditResult::Applied, format!("the {kind} was created, {BY_ANY}"))
         }
         ReadObject::There(now) if is_as_planned(line, now) => (
             AuditResult::Applied,
-            format!("the {kind} is as planned in version {}, {BY_ANY}", now.version),
+            format!("the {kind} was updated as planned (version {}), {BY_ANY}", now.version),
         ),
         ReadObject::There(_) => (
             AuditResult::Unknown,
-            format!("the {kind} is not as planned, look at it before you try again"),
+            format!("the {kind} does not match the plan; check it before you retry"),
         ),
     })
 }
 
-/// Whether a spec has the lines that a write was to add, and none of those that it was to take away.
+/// Returns true if the spec contains every line that the write's diff adds and none that it removes.
 fn is_as_planned(line: &Value, now: &Document) -> bool {
     let mut spec = now.spec.clone();
     mask_document(&mut spec);

@@ -1,4 +1,7 @@
-//! Changes to services and nodes, and deploys of stacks: [`plan`] (pure) → [`execute`] → [`follow`] until they converge.
+//! Changes to services, nodes and stacks.
+//!
+//! [`plan`] computes a change without I/O, [`execute`] applies it, and [`follow`] tracks it until
+//! the cluster converges.
 
 pub mod audit;
 mod deploy;

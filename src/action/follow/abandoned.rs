@@ -1,4 +1,5 @@
-//! Detects services that can't converge because the restart policy prevents a task from being replaced.
+//! Detects services that can't converge because the restart policy prevents a task from being
+//! replaced.
 
 use super::Follow;
 use crate::cluster::{Idle, RestartCondition, Service, Store, Task, TaskState, may_run};

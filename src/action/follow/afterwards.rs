@@ -1,4 +1,4 @@
-//! Services whose action was over: what their card says stays true for as long as it is shown.
+//! Keeps the status of a finished action accurate for as long as its card is shown.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,24 +7,24 @@ use serde_json::Value;
 use super::{Follow, Phase, changed_by_another, difference};
 use crate::cluster::{Service, Store, Task, Timestamp, UpdateState, ended_too_soon, same_spec};
 
-/// A task that fails within this time after its service converged is the action's doing.
+/// Task failures within this time after convergence are attributed to the action.
 const ITS_OWN: Duration = Duration::from_secs(15 * 60);
 
 impl Follow {
-    /// Looks at a service again whose action was over: one whose tasks have failed since is followed on, and what
-    /// became of a failed update goes on to be told.
+    /// Rechecks the service of a finished action. Tracking resumes if tasks have failed since, and
+    /// the message of a failed update is kept current.
     pub(super) fn look_back(&mut self, service: Option<&Service>, store: &Store, now: Timestamp) {
         if self.is_outdated {
             return;
         }
         let Some(service) = service else {
-            // The figures of a service that is gone.
+            // A removed service has no task counts to show.
             if self.target.service().is_some() {
                 self.total = 0;
             }
             return;
         };
-        // Whatever somebody else has written since is no part of it.
+        // The effects of later writes are not attributed to this action.
         if self.compared < service.version {
             if let Some(other) = self.other_spec(service) {
                 return self.set_outdated(&other);
@@ -41,11 +41,11 @@ impl Follow {
                 }
             }
             Phase::Failed(_) => {
-                // The reason may come in the list after the one that told of the failure.
+                // The task's error may arrive one poll after the update was reported as failed.
                 self.note_failures(service, store);
                 self.tell_failed_update(service, store);
                 self.count(service, store);
-                // What it lacked may be there by now.
+                // The cause of the crash loop may have been fixed.
                 if self.is_looping && self.keeps_crashing(service, store).is_none() {
                     (self.is_looping, self.phase, self.converged) =
                         (false, Phase::Converging, None);
@@ -55,7 +55,7 @@ impl Follow {
         }
     }
 
-    /// Difference that was written since the service was last compared.
+    /// Describes how the spec has changed since the last call, if it has.
     pub(super) fn written_since(&mut self, service: &Service) -> Option<String> {
         let last = self.last_spec.replace(Arc::clone(&service.spec))?;
         if last == service.spec {
@@ -66,8 +66,8 @@ impl Follow {
         (!same_spec(&last, &now)).then(|| difference(&last, &now))
     }
 
-    /// Whether a task of it has failed since then. One that finds no node, or ended with its own, has not: somebody
-    /// drained a node, say.
+    /// Returns true if one of the action's tasks has failed since `ended`. Tasks that can't be
+    /// scheduled or that stopped with their node don't count, because a drain can cause both.
     fn fails_since(&mut self, ended: Timestamp, service: &Service, store: &Store) -> bool {
         let has_failed =
             |t: &Task| t.failed() && !t.went_with_its_node() || ended_too_soon(t, service);
@@ -80,8 +80,8 @@ impl Follow {
         fails
     }
 
-    /// Somebody else has written another spec: nothing is left to undo, and its figures are of no use. Why it failed
-    /// before that is still told.
+    /// Marks the action as replaced by a later write. It can no longer be undone and its counts are
+    /// meaningless, but an earlier failure is still reported.
     pub(super) fn set_outdated(&mut self, difference: &str) {
         self.is_outdated = true;
         let other = changed_by_another(difference);
@@ -100,17 +100,18 @@ impl Follow {
         (self.phase, self.total) = (Phase::Failed(failure), 0);
     }
 
-    /// Whether it does not get on, and what its tasks do says why.
+    /// Returns true if the action is still converging but is stuck or has a failing task.
     pub fn only_fails(&self) -> bool {
         self.phase == Phase::Converging && (self.failing.is_some() || self.stuck.is_some())
     }
 
-    /// Whether a rollback would undo it: not where the engine or somebody else did that.
+    /// Returns true if a rollback would undo the action, which is not the case once it has been
+    /// rolled back or overwritten.
     pub fn can_be_undone(&self) -> bool {
         !self.is_outdated && !self.is_undone()
     }
 
-    /// Tells how the engine went on with an update that failed.
+    /// Updates the phase to reflect how the engine handled a failed update.
     fn tell_failed_update(&mut self, service: &Service, store: &Store) {
         let Some(update) = &service.update else { return };
         self.rolling_back |= update.is_rollback();
@@ -125,11 +126,11 @@ impl Follow {
         }
     }
 
-    /// Follows a service further that had converged and is short of tasks again. Returns whether that was so. For
-    /// the services of a stack, until all of them have converged.
+    /// Resumes tracking if a converged service is missing tasks again, and returns true if so.
+    /// Stack deploys call this until all of their services have converged.
     pub fn reopen(&mut self, store: &Store) -> bool {
         let service = self.target.service().and_then(|id| store.service(id));
-        // Whatever somebody else has written since is no part of it.
+        // The effects of later writes are not attributed to this action.
         let is_same = |one: &&Service| one.version == self.compared && !self.is_closed;
         let service = service.filter(|one| is_same(one) && !one.mode.is_job());
         let Some(service) = service.filter(|_| self.phase == Phase::Done && !self.ran) else {

@@ -1,4 +1,5 @@
-//! A careful rollout as it goes on: its newest task beside the old ones, and when the Swarm replaces the next.
+//! Tracks a canary rollout: how the new tasks compare with the old ones, and when the Swarm will
+//! replace the next task.
 
 use std::time::Duration;
 
@@ -10,54 +11,53 @@ use crate::{
     cluster::{Service, Store, Task, TaskId, Timestamp, UpdateState},
 };
 
-/// A step that is so near is about to happen.
+/// A rollout step counts as due this long before its expected time.
 const ABOUT_TO: Duration = Duration::from_secs(2);
 
-/// A careful rollout under way.
+/// The state of a canary rollout in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Careful {
     /// The newest task of the new spec, if there is one.
     pub newest: Option<TaskId>,
-    /// Next step of the Swarm.
     pub next: Next,
-    /// Tasks that failed since it began: of the new spec, and of the old one.
+    /// Number of tasks that failed since the rollout started, as `(new spec, old spec)`.
     pub failed: (usize, usize),
-    /// Running tasks of the old spec.
+    /// Number of running tasks of the old spec.
     pub old: usize,
 }
 
-/// The next step of a careful rollout.
+/// The next step of a canary rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     /// A task is being replaced.
     Replacing,
-    /// The next task is replaced then.
+    /// The next task will be replaced at this time.
     At(Timestamp),
-    /// The leader is another one since, or there is none: the next one does not wait for as long.
+    /// The leader has changed or is missing. A new leader won't wait out the full delay.
     Soon,
-    /// All are new, and the last one is watched until then.
+    /// All tasks are updated, and the last one is monitored until this time.
     Last(Timestamp),
 }
 
-/// Ways out of a careful rollout, kept for as long as it is shown.
+/// The data needed to undo or promote a canary rollout. It is retained while the rollout is shown.
 #[derive(Clone, Debug)]
 pub(super) struct WayOut {
-    /// The spec that it wrote.
+    /// The spec that the rollout wrote.
     written: Value,
-    /// The spec from before it.
+    /// The spec before the rollout.
     before: Value,
-    /// The update policy that the service had; null if it had none.
+    /// The service's original update policy, or null if it had none.
     policy: Value,
 }
 
 impl WayOut {
-    /// The way out of a step's careful rollout.
+    /// Returns the undo data for `step`, if it starts a canary rollout of a single service.
     pub fn of(step: &Step) -> Option<Self> {
         let Change::Careful(change, _) = &step.change else { return None };
-        // A policy that is edited with the rest is the one to come.
+        // If the change also edits the update policy, the edited policy is the one to restore.
         let own = match &**change {
             Change::Spec(to_come) | Change::Restore(to_come) => to_come,
-            // That of a deploy is one for all of its services.
+            // A deploy is undone as a whole, not service by service.
             Change::Deploy(_) => return None,
             _ => &step.before,
         };
@@ -67,7 +67,7 @@ impl WayOut {
 }
 
 impl Careful {
-    /// Whether something is about to happen, or should have by now.
+    /// Returns true if the next step is imminent or overdue.
     pub fn is_due(&self, now: Timestamp) -> bool {
         match self.next {
             Next::At(at) | Next::Last(at) => at <= now.later(ABOUT_TO),
@@ -75,7 +75,7 @@ impl Careful {
         }
     }
 
-    /// The careful rollout of a service, if one is under way.
+    /// Returns the state of the service's canary rollout, if one is in progress.
     pub fn of(service: &Service, store: &Store) -> Option<Self> {
         let update = service.update.as_ref()?;
         if update.state != UpdateState::Updating || !is_careful(&service.update_config) {
@@ -87,12 +87,13 @@ impl Careful {
         let failed = |task: &&Task| task.state.is_failure() && task.since >= update.started;
         let old = all().filter(|t| !is_new(t) && runs(t)).count();
         let newest = all().filter(|t| is_new(t) && t.is_wanted()).max_by_key(|t| t.created);
-        // The leader waits from the moment at which it wrote down that the task runs.
+        // The delay starts when the leader records that the task is running.
         let began = newest.filter(runs).and_then(|t| t.updated.or(t.since));
         let delay = service.update_config.delay;
         let next = match began {
             None => Next::Replacing,
-            // After the last one the engine waits as well, and then watches for as long again (measured).
+            // After the last task, the engine waits out the delay and then monitors for the same
+            // time again (measured).
             Some(at) if old == 0 => Next::Last(at.later(delay).later(delay)),
             Some(_) if store.leaderless().is_some() => Next::Soon,
             Some(at) if store.memory().leaders().back().is_some_and(|led| *led > at) => Next::Soon,
@@ -107,8 +108,8 @@ impl Careful {
 }
 
 impl Follow {
-    /// Follows a careful rollout that is under way already, which an earlier skep or someone else began: its
-    /// policy and the spec before tell it.
+    /// Starts tracking a canary rollout that this process did not start. Such a rollout is
+    /// recognized by its update policy and the previous spec.
     pub fn found(service: &Service) -> Option<Self> {
         let update = service.update.as_ref()?;
         if update.state != UpdateState::Updating || !is_careful(&service.update_config) {
@@ -116,7 +117,7 @@ impl Follow {
         }
         let read = |spec: &str| serde_json::from_str::<Value>(spec).ok();
         let (before, after) = (read(service.previous.as_ref()?)?, read(&service.spec)?);
-        // A service whose own policy is like this is updated so every time.
+        // If the previous spec had the same kind of policy, this is a normal update for the service.
         if has_careful_policy(&before) {
             return None;
         }
@@ -145,20 +146,20 @@ impl Follow {
         Some(follow)
     }
 
-    /// Whether it was only found here, and is something else by now.
+    /// Returns true if this tracks a rollout started elsewhere, whose spec has since been replaced.
     pub fn is_moot(&self) -> bool {
         self.is_found && self.is_outdated
     }
 
-    /// Takes over what an earlier action on the same object leaves open.
+    /// Inherits the canary undo data of an earlier action on the same object.
     pub fn succeed(&mut self, earlier: &Self) {
         if let (Change::GoOn(_), Change::Careful(rollout, _)) = (&self.change, &earlier.change) {
-            self.title = format!("go on at full speed: {} {}", rollout.verb(), self.name);
+            self.title = format!("promote canary: {} {}", rollout.verb(), self.name);
         }
         let Some(open) = &earlier.way_out else { return };
         match &self.change {
             Change::Restore(_) | Change::Undo(..) | Change::Rollback => {}
-            // Its policy is the one of that time.
+            // A restored spec brings its own update policy.
             Change::Careful(change, _)
                 if matches!(**change, Change::Restore(_) | Change::Undo(..)) => {}
             Change::Careful(..) | Change::Image(_) | Change::Force | Change::Spec(_) => {
@@ -172,14 +173,14 @@ impl Follow {
         }
     }
 
-    /// The change that takes a careful rollout back. Whatever else was changed since stays.
+    /// Returns the change that undoes a canary rollout while preserving unrelated later changes.
     pub fn way_back(&self) -> Option<Change> {
         let WayOut { written, before, .. } = self.way_out.as_ref()?;
         Some(Change::Undo(Box::new(written.clone()), Box::new(before.clone())))
     }
 
-    /// The change that restores the update policy of before a careful rollout, while the service has another:
-    /// what is left of the rollout then goes on by it.
+    /// Returns the change that restores the service's original update policy, if the canary policy
+    /// is still set. The rest of the rollout then uses the original policy.
     pub fn old_policy(&self, store: &Store) -> Option<Change> {
         let own = &self.way_out.as_ref()?.policy;
         let service = store.service(self.target.service()?)?;
@@ -187,7 +188,7 @@ impl Follow {
         replaces_own(&service.update_config, own).then(|| change(Box::new(own.clone())))
     }
 
-    /// The task whose log tells most: a failed one, or the newest of a careful rollout.
+    /// Returns the task with the most relevant logs: a failed task, or else the newest canary task.
     pub fn telling_task(&self) -> Option<&TaskId> {
         let newest = self.careful.as_ref().and_then(|careful| careful.newest.as_ref());
         self.failing.as_ref().map(|(task, _)| task).or(newest)

@@ -1,5 +1,5 @@
-//! Services whose tasks crash or end again and again: the engine goes on to start them, and says of their update
-//! that it has completed.
+//! Detects crash loops. The engine keeps restarting such tasks and still reports the update as
+//! completed.
 
 use std::collections::HashMap;
 
@@ -8,17 +8,19 @@ use crate::cluster::{
     Place, Service, Store, Task, TaskState, Timestamp, ended_too_soon, spec_ends,
 };
 
-/// Number of failures in one place that are no slow start any more, where the manager keeps as many.
+/// Number of failures in one slot that indicates a crash loop rather than a slow start. A lower
+/// threshold applies if the manager's task history is too short to show this many.
 const AGAIN: u64 = 3;
 
 impl Follow {
-    /// Other services of its stack are still under way: a task that fails meanwhile may only lack one of them.
+    /// Ignores task failures up to `now`. While other services in the stack are still starting, a
+    /// task may fail only because a dependency isn't ready.
     pub fn excuse_failures(&mut self, now: Timestamp) {
         self.alone_since = now;
     }
 
-    /// Why it will not converge, if the engine is done and nothing of the new spec keeps running. A service that was
-    /// created may wait for what else is new.
+    /// Returns a failure message if the update has finished and the new tasks are crash-looping.
+    /// Newly created services are exempt, because they may be waiting for other new services.
     pub(super) fn keeps_crashing(&self, service: &Service, store: &Store) -> Option<String> {
         let is_first = service.update.is_none() && service.previous.is_none();
         if is_first || service.is_updating() || service.mode.is_job() {
@@ -34,10 +36,10 @@ impl Follow {
         }
         let kept = store.info().history_limit.saturating_sub(1);
         let is_often = places.into_values().any(|n| n >= kept.clamp(2, AGAIN));
-        let ended = if service.update.is_some() { "the update has ended, and " } else { "" };
+        let ended = if service.update.is_some() { "the update finished, but " } else { "" };
         let how = match last.state {
-            TaskState::Complete => "exit again and again, with code 0",
-            _ => "fail again and again",
+            TaskState::Complete => "keep exiting with code 0",
+            _ => "keep failing",
         };
         is_often.then(|| format!("{ended}its tasks {how}"))
     }

@@ -1,4 +1,4 @@
-//! Writes whose outcome is unknown, until the object itself tells what became of them.
+//! Resolves writes with an unknown outcome by reading the object back.
 
 use std::time::Duration;
 
@@ -8,30 +8,28 @@ use crate::{
     cluster::{AuditResult, Role, Store, Timestamp},
 };
 
-/// A write with an unknown outcome may still arrive: data held back by a broken link is sent when
-/// it recovers. It is watched this long before it counts as not carried out.
+/// How long an object must stay unchanged before a write counts as not applied. The write can
+/// arrive late, because a stalled connection delivers its buffered data when it recovers.
 pub(super) const DOUBT: Duration = Duration::from_secs(60);
 
-/// An object that can't be read back is tried again after this, then after twice as long, and so on
-/// up to some thirty times this.
+/// Base delay for retrying a failed read. The delay doubles with each failure, up to 32 times this.
 const READ_AGAIN: Duration = Duration::from_secs(1);
 
-/// The outcome of a write that the audit file has as unknown.
+/// The resolved outcome of a write that the audit log records as unknown.
 #[derive(Clone, Debug)]
 pub struct Learned {
-    /// The write.
     pub step: Step,
-    /// `taken`, `conflict`, `not carried out`.
+    /// Whether the write was applied, was not applied, or conflicted.
     pub result: AuditResult,
-    /// The reason why the outcome is known now.
+    /// The evidence for the result.
     pub detail: String,
-    /// The object as the write left it, if it arrived.
+    /// The object after the write, if it was applied.
     pub written: Option<Document>,
 }
 
 impl Follow {
-    /// Determines an unknown outcome from the object, read once there is a link again, and
-    /// continues to follow if the write was carried out.
+    /// Resolves an unknown outcome from the object as read after reconnecting. Tracking continues
+    /// if the write was applied.
     pub fn read_back(&mut self, found: &ReadObject, now: Timestamp) {
         let Phase::Unknown { why, unchanged } = &self.phase else { return };
         let kind = self.target.kind();
@@ -39,10 +37,11 @@ impl Follow {
             ReadObject::There(document) => document,
             ReadObject::Gone if self.removes() => {
                 self.phase = Phase::Done;
-                return self.learn(AuditResult::Applied, format!("read back: the {kind} is gone"));
+                return self
+                    .learn(AuditResult::Applied, format!("read back: the {kind} was removed"));
             }
             ReadObject::Gone => {
-                let said = format!("read back: the {kind} was removed meanwhile");
+                let said = format!("read back: the {kind} has since been removed");
                 self.phase = Phase::Failed(said.clone());
                 return self.learn(AuditResult::Conflict, said);
             }
@@ -53,7 +52,7 @@ impl Follow {
                 return;
             }
         };
-        // The store keeps no versions of networks, secrets and configs: those are read again after a while.
+        // The store has no versions for networks, secrets and configs, so poll those instead.
         let is_listed = !matches!(self.target, Target::Object(..));
         self.unread = (0, (!is_listed).then(|| now.later(READ_AGAIN * 5)));
         self.read_at = self.read_at.max(found.version);
@@ -66,15 +65,16 @@ impl Follow {
             let unchanged = Some(unchanged.unwrap_or(now));
             self.phase = Phase::Unknown { why: why.clone(), unchanged };
         } else {
-            // Compared with the spec before the write: that difference is right whether the write arrived or not.
+            // Compare with the old spec, which is accurate whether or not the write was applied.
             let changed = difference(before, &found.spec);
-            let said = format!("read back: somebody else has changed the {kind} since ({changed})");
-            self.phase = Phase::Failed(format!("{said}; look at it before you try again"));
+            let said = format!("read back: another update has changed the {kind} ({changed})");
+            self.phase = Phase::Failed(format!("{said}; check it before you retry"));
             self.learn(AuditResult::Conflict, said);
         }
     }
 
-    /// The node itself says that it is a worker, and no manager is left to ask: its demotion is carried out.
+    /// Completes a demotion when the node itself reports that it is a worker and no manager is left
+    /// to confirm it.
     pub fn hear_of_worker(&mut self) {
         if self.change != Change::Node(NodeChange::Role(Role::Worker)) {
             return;
@@ -82,14 +82,14 @@ impl Follow {
         match self.phase {
             Phase::Converging => {}
             Phase::Unknown { .. } => {
-                self.learn(AuditResult::Applied, "the node says that it is a worker".into())
+                self.learn(AuditResult::Applied, "the node reports that it is a worker".into())
             }
             _ => return,
         }
         (self.phase, self.total) = (Phase::Done, 0);
     }
 
-    /// Whether the object must be read to learn the outcome of the write.
+    /// Returns true if the object should be read now to resolve an unknown outcome.
     pub fn wants_reading(&self, store: &Store, now: Timestamp) -> bool {
         let newest = match &self.target {
             Target::Service(id) => store.service(id).map(|s| s.version),
@@ -102,13 +102,13 @@ impl Follow {
             && (self.read_at == 0 || moved)
     }
 
-    /// An unknown outcome becomes a known one when nothing has changed for long enough.
+    /// Marks a write as not applied once the object has been unchanged for `DOUBT`.
     pub(super) fn end_doubt(&mut self, now: Timestamp) {
         if let Phase::Unknown { why, unchanged: Some(since) } = &self.phase
             && since.age(now) >= DOUBT
         {
             let why = why.clone();
-            self.phase = Phase::Failed(format!("not carried out ({why})"));
+            self.phase = Phase::Failed(format!("not applied ({why})"));
             self.learn(
                 AuditResult::NotApplied,
                 "read back: nothing has changed for a minute".into(),
@@ -120,7 +120,7 @@ impl Follow {
         self.learned = Some(Learned { step: (*self.step).clone(), result, detail, written: None });
     }
 
-    /// The outcome that was learned since this was asked last, to be recorded.
+    /// Takes the newly resolved outcome, if any, so that the caller can add it to the audit log.
     pub fn take_learned(&mut self) -> Option<Learned> {
         self.learned.take()
     }

@@ -1,5 +1,7 @@
-//! Updates of services whose tasks end: the engine takes an end while it watches for a failure of the
-//! update, also with exit 0 (measured on 20.10 to 28.5).
+//! Interprets paused and rolled-back updates of services whose tasks run to completion.
+//!
+//! The engine treats any exit during the monitor period as an update failure, even with exit code
+//! 0 (measured on 20.10 to 28.5).
 
 use std::sync::Arc;
 
@@ -7,7 +9,8 @@ use super::{Follow, Phase};
 use crate::cluster::{Service, Store, Task, TaskId, TaskState, UpdateStatus};
 
 impl Follow {
-    /// Result of a paused update: done, if its tasks ran and are not meant to keep running.
+    /// Returns the phase for a paused update. The update counts as done if all tasks completed and
+    /// are not meant to keep running.
     pub(super) fn paused(
         &mut self,
         service: &Service,
@@ -23,8 +26,8 @@ impl Follow {
             let rest = self.total - self.done;
             let (rest, are) = if rest == 1 { ("the other", "is") } else { ("the others", "are") };
             Phase::Failed(format!(
-                "{} of {} ran, exit 0; {rest} {are} not updated: the engine paused the update, as it takes \
-                 a run that ends within {:?} for a failure",
+                "{} of {} exited with code 0; {rest} {are} not updated. The engine paused the update \
+                 because it treats any exit within {:?} as a failure",
                 self.done, self.total, service.update_config.monitor
             ))
         } else {
@@ -32,7 +35,7 @@ impl Follow {
         }
     }
 
-    /// Why the engine went back to the spec before.
+    /// Returns a message that explains why the service was rolled back.
     pub(super) fn rolled_back(
         &mut self,
         service: &Service,
@@ -47,14 +50,14 @@ impl Follow {
         let mut tasks = store.tasks_of(&service.id).filter(of_new).peekable();
         if tasks.peek().is_some() && tasks.all(ended_as_meant) {
             format!(
-                "ran, exit 0, but the engine takes a run that ends within {:?} for a failure: it rolled \
-                 back, and the work of the old spec ran again",
+                "exited with code 0, but the engine treats any exit within {:?} as a failure. It rolled \
+                 back and ran the previous spec again",
                 service.update_config.monitor
             )
         } else {
             match &*update.message {
                 "" | "rollback completed" if service.previous.is_some() => {
-                    "rolled back by someone else".into()
+                    "rolled back by another update".into()
                 }
                 "" | "rollback completed" => "rolled back by the engine".into(),
                 _ => format!("rolled back: {}", self.with_names(&update.message, store)),
@@ -62,8 +65,8 @@ impl Follow {
         }
     }
 
-    /// A message of the engine with the names of tasks in place of their ids. The manager soon forgets a task that
-    /// failed: its name stays.
+    /// Replaces task IDs in an engine message with task names. The result is cached, because the
+    /// manager soon prunes failed tasks.
     fn with_names(&mut self, message: &Arc<str>, store: &Store) -> String {
         let said = store.with_names(message);
         match &self.said {
@@ -76,7 +79,7 @@ impl Follow {
     }
 }
 
-/// Whether its work is done: not a server that ended.
+/// Returns true if the task completed its work, as opposed to being a server that exited.
 fn ended_as_meant(task: &Task) -> bool {
     task.state == TaskState::Complete && !task.ended_though_it_serves()
 }

@@ -1,5 +1,7 @@
-//! Following a service until it converges: the docker CLI's rules (`cli/command/service/progress`)
-//! over the store, so that following costs no request of its own; a node until it is as asked. Pure.
+//! Tracks an action until its service converges or its node reaches the requested state.
+//!
+//! Services follow the Docker CLI's rules (`cli/command/service/progress`). This module does no
+//! I/O: it reads only the store, so tracking needs no extra requests.
 
 mod abandoned;
 mod afterwards;
@@ -32,136 +34,135 @@ use crate::cluster::{
     UpdateStatus, ended_too_soon,
 };
 
-/// Up to this number of slots, each has a bar.
+/// Maximum number of slots for which per-slot progress bars are shown.
 pub const BARS: u64 = 20;
 
-/// After a crash all tasks have to last for so long at least: one that crashes again and again may outlast the
-/// time for which the service's policy has new ones watched.
+/// Minimum time that all tasks must stay up after a crash. A crash-looping task may otherwise
+/// outlast the monitor period of the service's update policy.
 const AFTER_CRASH: Duration = Duration::from_secs(30);
 
-/// Where an action stands.
+/// The state of a tracked action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The write is on its way.
+    /// The write is in flight.
     Sending,
-    /// The Swarm works on it.
+    /// The write was applied, and the Swarm is working toward the desired state.
     Converging,
-    /// All tasks run; they are watched for this much longer.
+    /// All tasks are running and will be monitored for this much longer.
     Verifying(Duration),
-    /// Converged and stayed so.
+    /// The object converged and stayed stable.
     Done,
-    /// Failed, with the engine's message.
+    /// The action failed with this message.
     Failed(String),
-    /// The write may or may not have been carried out.
+    /// The write may or may not have been applied.
     Unknown {
-        /// Why that is not known.
+        /// The reason why the outcome is unknown.
         why: String,
-        /// Read back and found as it was before the write, at first then: not carried out so far.
+        /// When the object was first read back and found unchanged.
         unchanged: Option<Timestamp>,
     },
 }
 
 impl Phase {
-    /// An outcome that is not known, because nothing was read back yet.
+    /// Returns an unknown outcome for an object that has not been read back yet.
     pub fn unknown(why: impl Into<String>) -> Self {
         Self::Unknown { why: why.into(), unchanged: None }
     }
 }
 
-/// One slot's bar (or one node's, for a global service).
+/// The progress bar of one slot, or of one node for a global service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bar {
-    /// `slot 3`, or the host name; empty for a slot that has no task yet.
+    /// `slot 3` or a hostname. Empty if the slot has no task yet.
     pub label: String,
-    /// The state of its newest task.
+    /// The state of the slot's newest task.
     pub state: TaskState,
 }
 
-/// One action on one object, followed.
+/// Tracks the progress of one action on one object.
 #[derive(Clone, Debug)]
 pub struct Follow {
-    /// The object.
     pub target: Target,
-    /// Its name.
+    /// The name of the target.
     pub name: String,
-    /// `scale web 3 → 5`.
+    /// A summary of the action, such as `scale web 3 → 5`.
     pub title: String,
-    /// Where it stands.
     pub phase: Phase,
-    /// When it began, by the manager's clock.
+    /// When the action started, by the manager's clock.
     pub begun: Timestamp,
-    /// Slots whose task is up to date and runs, of how many.
+    /// Number of slots whose task is up to date and running.
     pub done: u64,
-    /// Number of slots wanted.
+    /// Desired number of slots.
     pub total: u64,
     /// Number of running tasks, updated or not.
     pub running: u64,
-    /// The tasks that are done ended with exit 0, as intended.
+    /// True if all tasks counted in `done` ran to completion as intended.
     pub ran: bool,
-    /// Up to [`BARS`] bars; empty if there are more.
+    /// One bar per slot. Empty if there are more than [`BARS`] slots.
     pub bars: Vec<Bar>,
-    /// The newest failed task since it began, with its error.
+    /// The task that failed most recently since the action started, and its error.
     pub failing: Option<(TaskId, String)>,
-    /// A remark to show once it is done.
+    /// A remark to show when the action is done.
     pub note: Option<String>,
-    /// For a change of a node: what becomes of the tasks that leave it.
+    /// For a node change, the tasks that are expected to leave the node.
     leaving: Vec<Leaving>,
-    /// Reason why it can't continue by itself.
+    /// The reason why the action can't make progress without intervention.
     pub stuck: Option<String>,
-    /// The engine rolls back, by itself or because it was asked to.
+    /// True if the engine is rolling back, either automatically or on request.
     pub rolling_back: bool,
-    /// Why the audit file lacks it.
+    /// The error that prevented recording the write in the audit log.
     pub unrecorded: Option<String>,
-    /// The careful rollout, while it is under way.
+    /// The state of the canary rollout, if one is in progress.
     pub careful: Option<Careful>,
-    /// Nothing was written here: it was under way when it was found.
+    /// True if the rollout was already in progress when this process discovered it.
     pub is_found: bool,
-    /// Someone else wrote another spec since.
+    /// True if a later write has replaced the spec.
     is_outdated: bool,
-    /// That is why it is over: it was carried out, and did not fail.
+    /// True if the action ended only because a later write replaced it, not because it failed.
     pub is_overwritten: bool,
     way_out: Option<WayOut>,
-    /// The change, to plan it again after a conflict.
+    /// The requested change, which is planned again after a conflict.
     pub change: Change,
-    /// The write, to determine its outcome later.
+    /// The write, retained so that an unknown outcome can be resolved later.
     step: Box<Step>,
-    /// Its outcome, learned after it was recorded as unknown.
+    /// The resolved outcome of a write that was recorded as unknown.
     learned: Option<Learned>,
     version: Option<u64>,
     /// The newest version that was compared with the plan.
     compared: u64,
     /// The service's spec at that version.
     last_spec: Option<Arc<str>>,
-    /// A change of somebody else before it was done, which leaves the write as it is.
+    /// Describes a concurrent update that left this action's changes intact.
     by_others: Option<String>,
-    /// Somebody else has written since it was done: what becomes of that is no part of it.
+    /// True if the service was updated again after this action finished. Later task failures are
+    /// then not attributed to this action.
     is_closed: bool,
-    /// The newest version the object was read back at.
+    /// The newest version at which the object was read back.
     read_at: u64,
-    /// Number of failed reads in a row, and the time before which none is tried again.
+    /// Number of consecutive failed reads, and the earliest time for the next attempt.
     unread: (u32, Option<Timestamp>),
-    /// Template of the tasks that the write creates; the engine may roll back to another.
+    /// The task template that the write introduced. The engine may roll back to a different one.
     template: Option<u64>,
-    /// A task of it has crashed since it began.
+    /// True if a task has crashed since the action started.
     has_crashed: bool,
-    /// It failed because its tasks crash again and again, which may end.
+    /// True if the action failed because of a crash loop, from which the service may recover.
     is_looping: bool,
-    /// Time until which other services of its stack were still under way.
+    /// The last time at which other services in the stack were still converging.
     alone_since: Timestamp,
-    /// The engine's last message, and the same with the names of tasks.
+    /// The engine's last update message, and a copy with task IDs replaced by names.
     said: Option<(Arc<str>, String)>,
-    /// Some of its tasks are on nodes that have not reported since an election.
+    /// True if some tasks are on nodes that have not reported since a leader election.
     is_unheard: bool,
-    /// When the newest of the tasks that are done was created.
+    /// Creation time of the newest task counted in `done`.
     newest: Option<Timestamp>,
-    /// Since when all tasks run, as far as is known, and the newest of them then.
+    /// When all tasks were first seen running, and the value of `newest` at that time.
     converged: Option<(Timestamp, Option<Timestamp>)>,
-    /// When it was seen to be done.
+    /// When the action was first seen to be done.
     ended: Option<Timestamp>,
 }
 
 impl Follow {
-    /// Begins to follow; call [`Follow::sent`] once the write was accepted.
+    /// Starts tracking `step`. Call [`Follow::sent`] once the write has been accepted.
     pub fn new(step: &Step, now: Timestamp) -> Self {
         let rolling_back = step.change == Change::Rollback;
         Self {
@@ -208,34 +209,34 @@ impl Follow {
         }
     }
 
-    /// The write.
+    /// Returns the write that is being tracked.
     pub fn step(&self) -> &Step {
         &self.step
     }
 
-    /// The write was accepted; the store's data is outdated until it has `version`.
+    /// Marks the write as accepted. The store is ignored until it has caught up to `version`.
     pub fn sent(&mut self, version: u64) {
         self.version = Some(version);
         self.phase = Phase::Converging;
     }
 
-    /// Whether the next seconds decide how it goes on, so that its tasks have to be read often.
+    /// Returns true if the next few seconds are decisive, so tasks should be polled more often.
     pub fn wants_attention(&self, now: Timestamp) -> bool {
         matches!(self.phase, Phase::Verifying(_))
             || !self.is_over() && self.careful.as_ref().is_some_and(|rollout| rollout.is_due(now))
     }
 
-    /// The services whose tasks tell how far it is.
+    /// Returns the services whose tasks determine the progress of this action.
     pub fn services(&self) -> impl Iterator<Item = &ServiceId> {
         self.target.service().into_iter().chain(self.leaving.iter().map(|one| &one.service))
     }
 
-    /// Whether nothing more will happen.
+    /// Returns true if the action has succeeded or failed.
     pub fn is_over(&self) -> bool {
         matches!(self.phase, Phase::Done | Phase::Failed(_))
     }
 
-    /// Nothing can be seen while the link is lost: whoever watched begins anew afterwards.
+    /// Restarts the verification period, because tasks can't be observed while disconnected.
     pub fn lose_sight(&mut self) {
         self.converged = None;
         if matches!(self.phase, Phase::Verifying(_)) {
@@ -243,7 +244,8 @@ impl Follow {
         }
     }
 
-    /// Looks at the store again. Only while there is a link: what it lacks may have happened.
+    /// Updates the progress from the store. Call this only while connected, because a stale store
+    /// may be missing changes.
     pub fn update(&mut self, store: &Store, now: Timestamp) {
         self.end_doubt(now);
         let Some(version) = self.version else { return };
@@ -272,7 +274,7 @@ impl Follow {
             if let Some(other) = self.other_spec(service) {
                 return self.set_outdated(&other);
             }
-            // The engine's own way back is nobody's write.
+            // An automatic rollback doesn't count as a concurrent update.
             let is_undone = service.update.as_ref().is_some_and(UpdateStatus::is_rollback);
             let others = self.written_since(service).map(|other| changed_by_another(&other));
             self.by_others = others.filter(|_| !is_undone).or(self.by_others.take());
@@ -299,7 +301,7 @@ impl Follow {
         }
         self.stuck = stuck::stuck(service, store, now);
         let is_nowhere = service.mode.is_global() && self.total == 0;
-        self.note = is_nowhere.then(|| "it runs nowhere: no node may run it".to_owned());
+        self.note = is_nowhere.then(|| "no node is eligible to run the service".to_owned());
         self.note = self.note.take().or_else(|| self.by_others.clone());
         if let Some(message) = self.abandoned_task(service, store) {
             self.phase = Phase::Failed(message);
@@ -311,15 +313,16 @@ impl Follow {
         }
         let engine_busy = service.is_updating();
         if self.done >= self.total && !engine_busy && !self.is_unheard {
-            // It counts from when the tasks were read, not from the clock, and begins anew with each new task.
+            // Measure stability by when the tasks were last read, not by the clock. Each new task
+            // restarts the period.
             let heard = store.tasks_heard(&service.id).unwrap_or(now);
             let (since, _) = self
                 .converged
                 .filter(|(_, known)| self.newest <= *known)
                 .unwrap_or((heard, self.newest));
             self.converged = Some((since, self.newest));
-            // The engine watched each task of an update itself for that long before it said completed. A new leader
-            // does not watch those that the one before has replaced.
+            // The engine monitors each updated task itself before it reports completion. However, a
+            // new leader doesn't monitor tasks that the previous leader replaced.
             let is_same_leader =
                 store.memory().leaders().back().is_none_or(|led| *led <= self.begun);
             let watched = service.update.as_ref().is_some_and(|u| {
@@ -342,7 +345,7 @@ impl Follow {
         }
     }
 
-    /// Counts its tasks and slots.
+    /// Recomputes the task counts and progress bars.
     fn count(&mut self, service: &Service, store: &Store) {
         let slots = slots(service, store);
         let done = || slots.values().filter(|s| s.is_done(service));
@@ -354,7 +357,7 @@ impl Follow {
             is_nowhere && store.nodes().len() == 0 || done().any(|newest| newest.is_unheard(store));
         let missing = store.missing(service);
         self.running = missing.running;
-        // Those of a job that are done leave its slots.
+        // A job's completed tasks no longer occupy slots.
         if let Some((done, _)) = missing.job {
             self.done = self.done.max(done.min(self.total));
         }
@@ -364,23 +367,24 @@ impl Follow {
             if self.total <= BARS { bars(service, store, &slots, self.total) } else { Vec::new() };
     }
 
-    /// Whether the Swarm goes or went back to the spec before: the tasks that count are of that one then.
+    /// Returns true if the Swarm is rolling this action back, or has done so. The counts then refer
+    /// to the previous spec.
     pub fn is_undone(&self) -> bool {
         self.rolling_back && self.change != Change::Rollback
     }
 
-    /// Difference between the service's spec and the plan, if someone else wrote another spec.
-    /// Rollbacks don't count: they are the engine's own or reported as such.
+    /// Returns the difference from the plan if a later write has overwritten the planned change.
+    /// Rollbacks are ignored here because they are reported separately.
     fn other_spec(&mut self, service: &Service) -> Option<String> {
         let rolled_back = service.update.as_ref().is_some_and(UpdateStatus::is_rollback);
         if rolled_back && self.change != Change::Rollback {
             return None;
         }
-        // After a rollback only what differs from the spec it went back to is someone else's.
+        // After a rollback, compare with the restored spec instead of the plan.
         if self.is_undone() && self.last_spec.is_some() {
             return self.written_since(service);
         }
-        // Every spec has a name; one without was not told.
+        // Every spec has a name, so a missing name means that the spec was not reported.
         let now: Value = serde_json::from_str(&service.spec).ok()?;
         now.get("Name")?;
         let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
@@ -392,11 +396,11 @@ impl Follow {
     }
 
     fn note_failures(&mut self, service: &Service, store: &Store) {
-        // One that only waited, as for nodes after an election, and runs by now.
+        // Clear the failure if the task was only waiting (say, after an election) and now runs.
         let runs = |id: &TaskId| store.task(id).is_some_and(|t| t.state == TaskState::Running);
         self.failing.take_if(|(id, _)| runs(id));
         let ended = |t: &Task| ended_too_soon(t, service);
-        // It is told why a task waits when that begins, which may have been before this did.
+        // A task's error is set when it starts waiting, which may predate this action.
         let waits = |t: &Task| {
             !t.err.is_empty() && t.is_wanted() && t.state.number() < TaskState::Running.number()
         };
@@ -407,11 +411,11 @@ impl Follow {
             .filter(|t| Some(t.spec.template) == self.template)
             .max_by_key(|t| t.since);
         if let Some(task) = newest {
-            // Longer work may be repeated on purpose, and would never last as long as is asked after a crash.
+            // A longer task may be meant to repeat, and would never stay up for `AFTER_CRASH`.
             let lived = task.created.zip(task.since).map(|(created, end)| created.age(end));
             let is_brief = lived.is_some_and(|lived| lived < AFTER_CRASH / 2);
             self.has_crashed |= task.state == TaskState::Failed || (ended(task) && is_brief);
-            let why = if ended(task) { "it ended by itself with exit 0" } else { &*task.err };
+            let why = if ended(task) { "exited with code 0" } else { &*task.err };
             let place =
                 task.node.as_ref().map_or(String::new(), |n| format!(" on {}", store.hostname(n)));
             let text = format!("{} {}{place}: {why}", store.task_name(task), task.state);

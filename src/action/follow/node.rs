@@ -1,4 +1,4 @@
-//! Following a node until it is as it was asked to be.
+//! Tracks a node change until the node reaches the requested state.
 
 use super::{Follow, Phase, changed_by_another};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Follow {
-    /// Looks at the store again.
+    /// Updates the progress of a node change from the store.
     pub(super) fn update_node(&mut self, id: &NodeId, change: &NodeChange, store: &Store) {
         let Some(node) = store.node(id) else {
             self.total = 0;
@@ -32,7 +32,8 @@ impl Follow {
         let have_left = self.have_left(node, drains, store);
         let is_so = match change {
             NodeChange::Availability(_) | NodeChange::Labels(_) => true,
-            // A manager counts once the others reach it, a worker once it is none any more.
+            // A promotion is complete once the other managers can reach the node. A demotion is
+            // complete once the node has no manager status.
             NodeChange::Role(Role::Manager) => store.quorum().keeps(id),
             NodeChange::Role(_) => node.manager.is_none(),
             NodeChange::Remove => false,
@@ -40,7 +41,8 @@ impl Follow {
         self.phase = if is_so && have_left { Phase::Done } else { Phase::Converging };
     }
 
-    /// Whether no task is on the node that may not be there, and those that move run elsewhere; counts them.
+    /// Updates the task counts. Returns true if all tasks that must leave the node have stopped and
+    /// their replacements are running elsewhere.
     fn have_left(&mut self, node: &Node, drains: bool, store: &Store) -> bool {
         let is_told = |t: &Task| self.leaving.iter().any(|one| one.service == t.service);
         let leaves = |t: &&Task| drains || is_told(t) && breaks_constraints(store, node, t);
@@ -57,15 +59,15 @@ impl Follow {
             let come = now.saturating_sub(one.elsewhere).min(one.moves());
             let in_vain = self.in_vain(&one.service, &node.id, store);
             let is_short = !one.global && !missing.none();
-            // Those that were counted on to move and found no place, or fail there, are not waited for.
-            // While tasks stop there, none is missing yet.
+            // Don't wait for replacements that can't be scheduled or that fail. While the old tasks
+            // are still stopping, the service doesn't appear to be missing any.
             let over = left == 0 && (!is_short || in_vain.is_some());
             done += if over { one.moves() } else { come };
             if let Some(reason) = one.no_restart.filter(|_| is_short) {
                 let (running, desired) = (missing.running, missing.desired);
                 homeless.push(format!("{} {running}/{desired}: {reason}", service.name));
             } else if is_short && (one.homeless > 0 || one.fails.is_some() || in_vain.is_some()) {
-                let foreseen = one.fails.as_deref().unwrap_or("its task fits on no other node");
+                let foreseen = one.fails.as_deref().unwrap_or("no other node can run its task");
                 let why = in_vain.map_or(foreseen, |t| &*t.err);
                 let (running, desired) = (missing.running, missing.desired);
                 homeless.push(format!("{} {running}/{desired}: {why}", service.name));
@@ -77,7 +79,8 @@ impl Follow {
         left == 0 && self.done >= self.total
     }
 
-    /// The task that says why nothing starts elsewhere: it finds no node, or it was started since and fails.
+    /// Returns the task that explains why no replacement is running: one that can't be scheduled,
+    /// or else the newest replacement that failed.
     fn in_vain<'s>(
         &self,
         service: &ServiceId,
@@ -93,7 +96,7 @@ impl Follow {
     }
 }
 
-/// The setting that is not as asked for: somebody wrote another over it.
+/// Describes the setting that differs from the request because a later write changed it.
 fn other_setting(node: &Node, change: &NodeChange) -> Option<String> {
     match change {
         NodeChange::Availability(to) if node.availability != *to => {
@@ -103,18 +106,19 @@ fn other_setting(node: &Node, change: &NodeChange) -> Option<String> {
         NodeChange::Labels(to) => {
             let now = |key: &str| node.labels.iter().find(|(one, _)| **one == *key);
             let same = to.iter().all(|(key, to)| now(key).map(|(_, v)| &**v) == to.as_deref());
-            (!same).then(|| "other labels".into())
+            (!same).then(|| "labels differ".into())
         }
         _ => None,
     }
 }
 
-/// Whether it runs, or may. One that waits for its restart delay does not, and stays until that is over.
+/// Returns true if the task is or may be running. A task that is waiting out its restart delay
+/// is not running, although it stays on the node until the delay ends.
 fn is_there(task: &Task) -> bool {
     !task.waits_for_its_delay() && (task.is_wanted() || task.is_stopping())
 }
 
-/// The scheduler has found no node for it.
+/// Returns true if the scheduler found no node for the task.
 fn has_no_place(task: &Task) -> bool {
     task.is_wanted() && task.state == TaskState::Pending && !task.err.is_empty()
 }

@@ -1,4 +1,4 @@
-//! Following a removal until nothing of the object is left.
+//! Tracks a removal until the object is no longer listed.
 
 use super::{Follow, Phase};
 use crate::{
@@ -7,19 +7,20 @@ use crate::{
 };
 
 impl Follow {
-    /// Whether it ends with the object gone.
+    /// Returns true if the action removes its target.
     pub(super) fn removes(&self) -> bool {
         matches!(self.change, Change::Remove | Change::Node(NodeChange::Remove))
     }
 
-    /// Whether it has removed a service.
+    /// Returns true if the action has finished removing a service.
     pub fn has_removed_service(&self) -> bool {
         self.change == Change::Remove
             && self.phase == Phase::Done
             && self.target.service().is_some()
     }
 
-    /// Looks at the store again. The executor has read back already that the engine no longer has the object.
+    /// Updates the progress of a removal. The executor has already confirmed that the engine no
+    /// longer has the object.
     pub(super) fn update_removed(&mut self, store: &Store) {
         let is_listed = self.target.service().is_some_and(|id| store.service(id).is_some());
         self.phase = if is_listed { Phase::Converging } else { Phase::Done };

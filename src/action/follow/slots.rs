@@ -1,20 +1,20 @@
-//! The slots of a service that is followed, and the tasks that speak for them.
+//! Groups a tracked service's tasks by slot and picks the task that represents each slot.
 
 use std::collections::BTreeMap;
 
 use super::Bar;
 use crate::cluster::{Idle, Mode, NodeState, Place, Service, Store, Task, TaskState, may_run};
 
-/// Number of slots wanted.
+/// Returns the desired number of slots.
 pub(super) fn total(service: &Service, store: &Store, slots: &Slots<'_>) -> u64 {
     match &service.mode {
         Mode::Replicated(n) => *n,
         Mode::ReplicatedJob { total, .. } => *total,
-        // The nodes are refused, or not read yet.
+        // The node list is forbidden or has not been loaded yet.
         _ if store.nodes().len() == 0 => store.missing(service).desired,
         Mode::Global | Mode::GlobalJob | Mode::Other(_) => {
             let may = store.nodes().filter(|n| may_run(service, n)).count();
-            // A node that is paused keeps the task it has.
+            // A paused node keeps its existing task.
             let others = slots.iter().filter(|(place, newest)| {
                 newest.is_done(service) && !has_place(place, service, store)
             });
@@ -23,23 +23,23 @@ pub(super) fn total(service: &Service, store: &Store, slots: &Slots<'_>) -> u64 
     }
 }
 
-/// Whether a global service is to have a task there.
+/// Returns true if a global service should have a task on the slot's node.
 fn has_place((_, node): &Place<'_>, service: &Service, store: &Store) -> bool {
     node.and_then(|id| store.node(id)).is_some_and(|node| may_run(service, node))
 }
 
-/// The slots, and the task that speaks for each.
+/// The representative task of each slot.
 pub(super) type Slots<'s> = BTreeMap<Place<'s>, Newest<'s>>;
 
-/// The task that speaks for a slot.
+/// The task that represents a slot.
 pub(super) struct Newest<'s> {
     pub task: &'s Task,
-    /// Its work is done, or done until its next run.
+    /// True if the task has finished its work, for good or until its next run.
     pub rests: bool,
 }
 
 impl Newest<'_> {
-    /// Whether it is as the service wants it.
+    /// Returns true if the task uses the current spec and has reached its desired state.
     pub fn is_done(&self, service: &Service) -> bool {
         let fresh = self.task.spec.template == service.template;
         if service.mode.is_job() {
@@ -50,16 +50,16 @@ impl Newest<'_> {
         }
     }
 
-    /// Whether it ran when its node last reported, and may have ended since: after an election all nodes have to
-    /// report anew.
+    /// Returns true if the task's running state may be stale, because its node has not reported
+    /// since the last leader election.
     pub fn is_unheard(&self, store: &Store) -> bool {
         let node = self.task.node.as_ref().and_then(|id| store.node(id));
         self.task.state == TaskState::Running && node.is_some_and(|n| n.state == NodeState::Unknown)
     }
 }
 
-/// The task that speaks for each slot: the lowest desired state, then the lowest state, as the CLI
-/// chooses (`tasksBySlot`); only tasks made from the service's spec as it is now.
+/// Picks a task for each slot, considering only tasks of the current spec. Like the Docker CLI's
+/// `tasksBySlot`, this prefers the lowest desired state and then the lowest actual state.
 pub(super) fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
     let mut slots = Slots::new();
     // A job keeps its template when only its number of completions changes.
@@ -85,7 +85,7 @@ pub(super) fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
     slots
 }
 
-/// The bars of its slots.
+/// Returns a progress bar for each slot.
 pub(super) fn bars(service: &Service, store: &Store, slots: &Slots<'_>, total: u64) -> Vec<Bar> {
     let label = |(number, node): &Place<'_>| match node {
         Some(id) => store.hostname(id).to_owned(),
@@ -100,7 +100,7 @@ pub(super) fn bars(service: &Service, store: &Store, slots: &Slots<'_>, total: u
         bars.sort_by(|a, b| a.label.cmp(&b.label));
         return bars;
     }
-    // The engine leaves gaps in the numbers when it scales down.
+    // Scaling down leaves gaps in the slot numbers.
     let mut own: Vec<_> = slots.iter().collect();
     if own.len() as u64 > total {
         own.retain(|(_, newest)| newest.rests || newest.task.is_wanted());

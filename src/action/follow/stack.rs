@@ -1,4 +1,4 @@
-//! A deploy under way: its writes one after the other, then its services until they converge. Pure.
+//! Tracks a stack operation: first its writes, then its services until they converge. Does no I/O.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use crate::{
     cluster::{AuditResult, Service, Store, Timestamp},
 };
 
-/// A service that was written is listed long before.
+/// How long to wait for a written service to appear in the store. It normally appears much sooner.
 const LISTED: Duration = Duration::from_secs(60);
 
-/// The engine's words for a secret or a config that would get another content.
+/// Part of the engine's error message for an attempt to change the data of a secret or config.
 const OTHER_CONTENT: &str = "only updates to Labels are allowed";
 
-/// Whether this refusal of a write says that the file of a secret has another content than the secret: nobody
-/// can read that before.
+/// Returns true if `refusal` means that a secret's file differs from the existing secret. Secrets
+/// can't be read, so this can't be detected in advance.
 pub fn is_changed_secret(step: &Step, refusal: &str) -> bool {
     let is_secret = matches!(&step.target, Target::Object(StackObject::Secret, _));
     is_secret && !step.after["Data"].is_null() && refusal.contains(OTHER_CONTENT)
@@ -26,48 +26,47 @@ pub fn is_changed_secret(step: &Step, refusal: &str) -> bool {
 /// The write at which a deploy stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StackStop {
-    /// `create service shop_web`.
+    /// The step's title, such as `create service shop_web`.
     pub title: String,
-    /// The reason.
+    /// The reason why the write failed.
     pub why: String,
-    /// Whether it was written; none while that is not known.
+    /// Whether the write was applied, or `None` while that is unknown.
     pub is_written: Option<bool>,
-    /// Since when its service has been seen as it was before.
+    /// When the service was first seen to be unchanged by the write.
     unchanged: Option<Timestamp>,
-    /// Its place among the steps.
+    /// The index of the step.
     at: usize,
 }
 
-/// A deploy, a removal or the way back of one stack, followed.
+/// Tracks the deploy, removal or rollback of a stack.
 #[derive(Clone, Debug)]
 pub struct StackFollow {
-    /// Name of the stack.
     pub stack: String,
-    /// `deploy shop`.
+    /// A summary of the operation, such as `deploy shop`.
     pub title: String,
-    /// When it began, by the manager's clock.
+    /// When the operation started, by the manager's clock.
     pub begun: Timestamp,
-    /// The write that failed; none is sent after it.
+    /// The write that failed. No later write is sent.
     pub stopped: Option<StackStop>,
-    /// Why writes of it are not in the audit file.
+    /// The error that prevented recording the writes in the audit log.
     pub unrecorded: Option<String>,
-    /// Its services, once they are listed as they were written.
+    /// A tracker for each written service whose new version has reached the store.
     pub services: Vec<Follow>,
     steps: Vec<Step>,
-    /// Number of steps that ended.
+    /// Number of finished steps.
     ended: usize,
     /// Objects that were written, or may have been.
     objects: WrittenObjects,
-    /// Services that were written and are not listed yet as they are now.
+    /// Written services whose new version has not reached the store yet.
     awaited: Vec<Step>,
-    /// Time since which none of them was listed.
+    /// When the wait for the next service in `awaited` started.
     awaited_since: Option<Timestamp>,
-    /// It is, or was, a careful rollout: it can be undone without a failure.
+    /// True if this is or was a canary rollout, which can be undone even if nothing failed.
     is_careful: bool,
 }
 
 impl StackFollow {
-    /// Begins to follow these steps, which are being sent.
+    /// Starts tracking `steps`, which are being sent.
     pub fn new(stack: &str, title: String, steps: Vec<Step>, now: Timestamp) -> Self {
         let is_careful = steps.iter().any(|step| step.change.is_careful());
         Self {
@@ -86,8 +85,8 @@ impl StackFollow {
         }
     }
 
-    /// Takes over an earlier one, which this one goes on with: its services are followed on, and what it has
-    /// written is undone with the rest.
+    /// Continues from an earlier operation on the stack. Its services stay tracked, and an undo
+    /// also reverts its writes.
     pub fn succeed(&mut self, earlier: &Self) {
         self.objects = earlier.objects.clone();
         let services = earlier.services.iter().filter(|one| !self.writes_to(&one.target)).cloned();
@@ -97,33 +96,33 @@ impl StackFollow {
         self.is_careful |= earlier.is_careful;
     }
 
-    /// Whether the next step to end is the one for this object. They end in their order.
+    /// Returns true if the next step to finish writes to `target`. Steps finish in order.
     pub fn expects(&self, target: &Target) -> bool {
         self.steps.get(self.ended).is_some_and(|step| step.target == *target)
     }
 
-    /// The next step to end.
+    /// Returns the next step to finish.
     pub fn next_step(&self) -> Option<&Step> {
         self.steps.get(self.ended)
     }
 
-    /// Whether it stopped at the write to this object.
+    /// Returns true if the operation stopped at the write to `target`.
     pub fn stopped_at(&self, target: &Target) -> bool {
         let stop = self.stopped.as_ref().and_then(|stop| self.steps.get(stop.at));
         stop.is_some_and(|step| step.target == *target)
     }
 
-    /// Whether it writes to this object, or has.
+    /// Returns true if any step, finished or not, writes to `target`.
     pub fn writes_to(&self, target: &Target) -> bool {
         self.steps.iter().any(|step| step.target == *target)
     }
 
-    /// Whether a write to this object is on its way or to come.
+    /// Returns true if a write to `target` is in flight or pending.
     pub fn will_write(&self, target: &Target) -> bool {
         self.steps[self.ended..].iter().any(|step| step.target == *target)
     }
 
-    /// The next step was carried out.
+    /// Marks the next step as applied.
     pub fn taken(&mut self, version: u64) {
         let Some(step) = self.end_step() else { return };
         self.await_service(&step, version);
@@ -136,7 +135,8 @@ impl StackFollow {
         }
     }
 
-    /// Finds out from the services what became of a write whose answer was lost. One that arrived is followed.
+    /// Uses the store to resolve a service write whose response was lost. If the write was applied,
+    /// starts tracking the service.
     pub fn settle(&mut self, store: &Store, now: Timestamp) -> Option<Learned> {
         let stop = self.stopped.as_mut().filter(|stop| stop.is_written.is_none())?;
         let step =
@@ -149,7 +149,7 @@ impl StackFollow {
             false => version > step.version && spec().is_some_and(|spec| is_intact(step, &spec)),
         };
         let (result, detail) = if is_written {
-            (AuditResult::Applied, "read back: the service is as planned")
+            (AuditResult::Applied, "read back: the service matches the plan")
         } else if version == step.version && stop.unchanged.get_or_insert(now).age(now) >= DOUBT {
             (AuditResult::NotApplied, "read back: nothing has changed for a minute")
         } else {
@@ -167,12 +167,12 @@ impl StackFollow {
         Some(Learned { step, result, detail: detail.into(), written })
     }
 
-    /// The next step failed, or was not sent since one before it did.
+    /// Marks the next step as failed, or as skipped because an earlier step failed.
     pub fn failed(&mut self, why: String) {
         self.stop(why, false);
     }
 
-    /// It is not known whether the next step was carried out.
+    /// Marks the outcome of the next step as unknown.
     pub fn unknown(&mut self, why: String) {
         self.stop(why, true);
     }
@@ -196,7 +196,7 @@ impl StackFollow {
         Some(step)
     }
 
-    /// Number of writes that ended, and of all.
+    /// Returns the number of applied writes and the total number of writes.
     pub fn written(&self) -> (usize, usize) {
         let ended = self
             .stopped
@@ -205,65 +205,65 @@ impl StackFollow {
         (ended, self.steps.len())
     }
 
-    /// Whether no write is on its way or to come.
+    /// Returns true if no write is in flight or pending.
     pub fn is_sent(&self) -> bool {
         self.ended == self.steps.len()
     }
 
-    /// Titles of the steps that were carried out before it stopped.
+    /// Returns the titles of the steps that were applied.
     pub fn titles_written(&self) -> Vec<String> {
         self.steps[..self.written().0].iter().map(step_title).collect()
     }
 
-    /// Titles of the steps that were never sent.
+    /// Returns the titles of the steps that were never sent.
     pub fn titles_left(&self) -> Vec<String> {
         let from = self.stopped.as_ref().map_or(self.steps.len(), |stop| stop.at + 1);
         self.steps.get(from..).unwrap_or_default().iter().map(step_title).collect()
     }
 
-    /// Number of services that converged, and of all that were written.
+    /// Returns the number of converged services and the number of written services.
     pub fn converged(&self) -> (usize, usize) {
         let done = self.services.iter().filter(|one| one.phase == Phase::Done).count();
         (done, self.services.len() + self.awaited.len())
     }
 
-    /// Whether nothing more will happen.
+    /// Returns true if all writes have finished and every service has converged or failed.
     pub fn is_over(&self) -> bool {
         self.is_sent() && self.awaited.is_empty() && self.services.iter().all(Follow::is_over)
     }
 
-    /// Whether a write or a service failed.
+    /// Returns true if a write or a service failed.
     pub fn has_failed(&self) -> bool {
         self.stopped.is_some()
             || self.services.iter().any(|one| matches!(one.phase, Phase::Failed(_)))
     }
 
-    /// Whether a write or a service failed, or a task of one that is not there yet.
+    /// Returns true if a write or a service failed, or if an unconverged service has a failing task.
     pub fn has_trouble(&self) -> bool {
         let is_failing = |one: &Follow| one.failing.is_some() && one.phase != Phase::Done;
         self.has_failed() || self.services.iter().any(is_failing)
     }
 
-    /// The objects to undo, if something went wrong or it is rolled out carefully, and nothing is on its way
-    /// any more.
+    /// Returns the objects to revert if undo is available. It is available for failing operations
+    /// and canary rollouts, once no more writes are pending.
     pub fn to_undo(&self) -> Option<&WrittenObjects> {
         let is_undoable = self.is_sent() && (self.is_careful || self.has_trouble());
         (is_undoable && !self.objects.is_empty()).then_some(&self.objects)
     }
 
-    /// Whether it is, or was, a careful rollout.
+    /// Returns true if this is or was a canary rollout.
     pub fn is_careful(&self) -> bool {
         self.is_careful
     }
 
-    /// Nothing can be seen while the link is lost.
+    /// Resets all timers, because the cluster can't be observed while disconnected.
     pub fn lose_sight(&mut self) {
         self.stopped.iter_mut().for_each(|stop| stop.unchanged = None);
         self.awaited_since = None;
         self.services.iter_mut().for_each(Follow::lose_sight);
     }
 
-    /// Looks at the store again.
+    /// Updates the progress from the store.
     pub fn update(&mut self, store: &Store, now: Timestamp) {
         let (begun, services) = (self.begun, &mut self.services);
         let before = self.awaited.len();
@@ -273,7 +273,7 @@ impl StackFollow {
                 return true;
             };
             step.target = Target::Service(service.id.clone());
-            // The plan does not know the ids of what was made for it: the engine's own word does.
+            // Use the engine's spec, because the plan lacks the IDs of newly created objects.
             step.before = Value::Null;
             step.after = serde_json::from_str(&service.spec).unwrap_or_default();
             let mut follow = Follow::new(step, begun);
@@ -286,7 +286,8 @@ impl StackFollow {
         } else if self.awaited_since.get_or_insert(now).age(now) >= LISTED {
             services.extend(self.awaited.drain(..).map(|step| {
                 let mut follow = Follow::new(&step, begun);
-                follow.phase = Phase::Failed("the service is gone again".into());
+                follow.phase =
+                    Phase::Failed("the service was removed after it was deployed".into());
                 follow
             }));
         }
@@ -304,7 +305,7 @@ impl StackFollow {
     }
 }
 
-/// The service that a step writes to; a new one is known by its name.
+/// Returns the service that `step` writes to. A new service is looked up by name.
 fn listed<'s>(step: &Step, store: &'s Store) -> Option<&'s Service> {
     match &step.target {
         Target::Service(id) => store.service(id),
@@ -316,7 +317,7 @@ fn is_service(step: &Step) -> bool {
     step.target.kind() == StackObject::Service.word()
 }
 
-/// Its title. Of a secret that exists only the content is compared.
+/// Returns the title of a step. Deploying an existing secret only checks its content.
 fn step_title(step: &Step) -> String {
     match (&step.target, &step.change) {
         (Target::Object(StackObject::Secret, _), Change::Deploy(_)) => {

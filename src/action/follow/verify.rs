@@ -1,6 +1,7 @@
-//! Whether an object holds what a plan says, whatever the answer to the write was.
+//! Verifies that an object contains a planned change, regardless of the response to the write.
 //!
-//! Only what the plan changed is compared, and by its meaning. A network's id stands for its name.
+//! Only fields that the plan changed are compared, and they are compared semantically. A network
+//! name matches a network ID.
 
 use serde_json::{Map, Value};
 
@@ -9,10 +10,10 @@ use crate::{
     cluster::{changes, same_field, same_spec},
 };
 
-/// Number of differences shown.
+/// Maximum number of differences to list.
 const TOLD: usize = 20;
 
-/// Whether a spec as it is `now` holds all that a plan changes from `before` to `after`.
+/// Returns true if the spec `now` contains every change between `before` and `after`.
 pub fn holds(before: &Value, after: &Value, now: &Value) -> bool {
     match (before, after, now) {
         (Value::Object(before), Value::Object(after), Value::Object(now)) => {
@@ -25,7 +26,7 @@ pub fn holds(before: &Value, after: &Value, now: &Value) -> bool {
     }
 }
 
-/// Whether a service still has all that a deploy wrote, whatever somebody else has added since.
+/// Returns true if a service still has everything that a deploy wrote, ignoring later additions.
 pub fn is_intact(step: &Step, now: &Value) -> bool {
     let written = written_as(step, now);
     holds(&step.before, &written, now) && holds(&Value::Null, &written, now)
@@ -68,10 +69,10 @@ fn part_holds(
     })
 }
 
-/// Lists whose elements say something each by itself.
+/// List fields whose elements are independent of each other, and so are compared as sets.
 const SETS: [&str; 6] = ["Env", "Mounts", "Secrets", "Configs", "Ports", "Constraints"];
 
-/// Whether a list has all that was added to it, and nothing that was removed from it.
+/// Returns true if `now` has every element that the plan added and none that it removed.
 fn set_holds(name: &str, before: &Value, after: &Value, now: &Value) -> bool {
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
     let (before, after, now) = (items(before), items(after), items(now));
@@ -83,7 +84,8 @@ fn set_holds(name: &str, before: &Value, after: &Value, now: &Value) -> bool {
         && before.iter().all(|one| has(&after, one) || !has(&now, one))
 }
 
-/// Differences from the plan in a few words, secrets masked; empty if they can't be named.
+/// Summarizes the differences between two specs, with secrets masked. The result is empty if no
+/// difference can be described.
 pub fn difference(after: &Value, now: &Value) -> String {
     let mut said = changes(&after.to_string(), &now.to_string());
     let more = said.len().saturating_sub(TOLD);
@@ -94,7 +96,7 @@ pub fn difference(after: &Value, now: &Value) -> String {
     said.join(", ")
 }
 
-/// Networks attached by name are there by their ids.
+/// Compares network attachments, allowing for the engine replacing network names with IDs.
 fn same_networks(mut asked: Value, now: &Value) -> bool {
     let is_id = |name: &str| name.len() == 25;
     let pairs =
@@ -115,9 +117,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_engine_writes_down_differently_is_what_was_planned() {
+    fn change_is_found_despite_normalization_and_additions() {
         let cases = [
-            // Defaults, where the plan leaves something out.
+            // The engine fills in defaults for omitted fields.
             (
                 json!({ "UpdateConfig": { "Order": "start-first", "Monitor": 9 } }),
                 json!({ "UpdateConfig": {} }),
@@ -130,7 +132,7 @@ mod tests {
                 json!({ "Ports": [{ "TargetPort": 80 }] }),
                 json!({ "Ports": [{ "TargetPort": 80, "Protocol": "tcp", "PublishMode": "ingress" }] }),
             ),
-            // A network by its name; a ratio of 32 bits; what the plan does not touch.
+            // A network given by name, a 32-bit float, and a field that the plan doesn't touch.
             (
                 json!({ "Networks": [] }),
                 json!({ "Networks": [{ "Target": "front" }] }),
@@ -138,7 +140,7 @@ mod tests {
             ),
             (json!({ "R": 0 }), json!({ "R": 0.1 }), json!({ "R": 0.100_000_001_5 })),
             (json!({ "A": 1, "B": 1 }), json!({ "A": 2, "B": 1 }), json!({ "A": 2, "B": 7 })),
-            // Somebody else has added something since, also where the write created the object.
+            // A later write added something, including to an object that the plan created.
             (Value::Null, json!({ "A": 1 }), json!({ "A": 1, "Labels": { "b": "2" } })),
             (
                 json!({}),
@@ -157,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_as_planned_is_seen() {
+    fn deviations_from_plan_are_detected() {
         let cases = [
             (json!({ "A": 1 }), json!({ "A": 2 }), json!({ "A": 1 })),
             (json!({ "A": 1 }), json!({ "A": 2 }), json!({ "A": 3 })),
@@ -178,7 +180,7 @@ mod tests {
                 json!({ "Env": ["B=1"] }),
                 json!({ "Env": ["A=1", "B=1"] }),
             ),
-            // Another network, where the plan named one by its id.
+            // The plan gave a network by ID, and a different network is attached.
             (
                 json!({}),
                 json!({ "Networks": [{ "Target": "0dlb13wvfwfqelnr2qdexfkgz" }] }),
@@ -196,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn many_differences_are_told_as_some_and_a_number() {
+    fn long_difference_list_is_truncated_with_count() {
         let spec = |n: u64| {
             let labels: Map<_, _> = (0..n).map(|i| (format!("l{i}"), json!("x"))).collect();
             json!({ "Name": "web", "Labels": labels })
