@@ -1,4 +1,4 @@
-//! The user's own docker CLI as a child process, with a deadline.
+//! Runs the user's Docker CLI as a child process, with timeouts.
 
 use std::{
     collections::VecDeque,
@@ -21,45 +21,44 @@ use super::{
 };
 use crate::text::{brief, clean, exact, quote};
 
-/// A CLI that neither asks nor says anything for this long hangs.
+/// The CLI is considered hung if it sends no request for this long.
 const SILENCE: Duration = Duration::from_secs(60);
-/// A deploy takes at most so long, whatever it does.
+/// Maximum total run time of the CLI.
 const LONGEST: Duration = Duration::from_secs(600);
-/// Time to tell its version.
+/// Timeout for `docker --version`.
 const VERSION_TIME: Duration = Duration::from_secs(20);
-/// Interval at which it is checked for silence.
+/// How often the timeouts are checked.
 const LOOK: Duration = Duration::from_millis(500);
-/// The oldest release that is tried.
+/// The oldest supported major version of the Docker CLI.
 const OLDEST: u64 = 20;
-/// Lines of its output that are kept, and the longest one.
+/// Maximum number of output lines to retain.
 const MOST_LINES: usize = 200;
 const LONGEST_LINE: u64 = 64 << 10;
-/// Time to read what it said, once it has ended.
+/// How long to wait for remaining output after the CLI exits.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// A command line of `docker stack deploy`.
+/// The arguments of a `docker stack deploy` command.
 #[derive(Clone, Debug, Default)]
 pub struct Deploy {
-    /// Name of the stack.
     pub stack: String,
     /// Compose files, relative to `dir`. `-` is standard input.
     pub files: Vec<PathBuf>,
     /// Files with variables for the Compose files, relative to `dir`.
     pub env_files: Vec<PathBuf>,
-    /// Remove services that are not in the files.
+    /// Whether to remove services that are not in the files.
     pub prune: bool,
-    /// Send credentials for registries along.
+    /// Whether to send registry credentials.
     pub registry_auth: bool,
     /// `always`, `changed` or `never`.
     pub resolve_image: Option<String>,
-    /// The folder that it runs in; the present one if there is none.
+    /// The working directory. Defaults to the current directory.
     pub dir: Option<PathBuf>,
     /// The contents of pipes. See [`Deploy::buffer_pipes`].
     pub buffered: BufferedInputs,
 }
 
 impl Deploy {
-    /// The arguments of docker.
+    /// Returns the arguments to pass to `docker`.
     fn arguments(&self, files: &[PathBuf], detaches: bool) -> Vec<OsString> {
         let mut all: Vec<OsString> = vec!["stack".into(), "deploy".into()];
         if detaches {
@@ -75,14 +74,14 @@ impl Deploy {
             all.push(format!("--resolve-image={when}").into());
         }
         for file in files {
-            // A file whose name begins with a dash is a file all the same.
+            // Passing the name as the option's value also works if the name starts with a dash.
             all.extend(["--compose-file".into(), file.clone().into_os_string()]);
         }
         all.extend(["--".into(), self.stack.clone().into()]);
         all
     }
 
-    /// The command, for a shell.
+    /// Returns the equivalent shell command.
     pub fn command(&self) -> String {
         let words = self.arguments(&self.files, false);
         let words: Vec<String> = words.iter().map(|word| quote(&word.to_string_lossy())).collect();
@@ -95,15 +94,17 @@ impl Deploy {
         format!("{command}   # with the variables from {}", env_files.join(", "))
     }
 
-    /// Starts the Docker CLI against `socket`. With `detaches`, it passes `--detach`, which older CLIs reject.
+    /// Starts the Docker CLI against `socket`. If `detaches` is set, passes `--detach`, which older
+    /// CLIs reject.
     pub(super) fn start(
         &self,
         socket: &Path,
         variables: &Variables,
         detaches: bool,
     ) -> Result<DeployRun, CliFault> {
-        // Docker resolves relative paths against the directory of the first file, or against the working directory
-        // if that file is standard input. A buffered first file therefore goes to standard input.
+        // Docker resolves relative paths against the directory of the first file, or against the
+        // working directory if that file is standard input. A buffered first file therefore goes to
+        // standard input.
         let stdin = self.files.first().and_then(|file| self.buffered.get(file)).cloned();
         let dir = match stdin {
             Some(_) => Some(self.resolve(&Path::new(".").join(self.project_dir()))),
@@ -130,7 +131,8 @@ impl Deploy {
 
     /// Returns the paths to pass to the Docker CLI.
     ///
-    /// Buffered files after the first are written to the socket's private directory and are removed with it.
+    /// Buffered files after the first are written to the socket's private directory and are removed
+    /// with it.
     fn stage_files(&self, socket: &Path, changes_dir: bool) -> std::io::Result<Vec<PathBuf>> {
         let stage = |(index, file): (usize, &PathBuf)| match self.buffered.get(file) {
             Some(_) if index == 0 => Ok(STDIN.into()),
@@ -162,24 +164,24 @@ pub(super) fn docker_command<'a>(
     command
 }
 
-/// Why there is no recording.
+/// An error from running the Docker CLI.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum CliFault {
-    /// There is no CLI.
+    /// The Docker CLI is missing or unusable.
     #[error(
-        "docker: {0}; skep reads compose files through your own docker CLI: install it (docker-cli, docker-ce-cli), or put it in PATH"
+        "docker: {0}. skep needs the Docker CLI to read Compose files. Install it (docker-cli or docker-ce-cli) or add it to PATH"
     )]
     Missing(String),
-    /// It is older than what is tried.
+    /// The Docker CLI is older than the oldest supported version.
     #[error("docker: {0} is too old; skep needs the docker CLI 20.10 or newer")]
     TooOld(String),
-    /// It refuses the files, or the command line.
+    /// The Docker CLI rejected the files or the arguments.
     #[error("docker: {0}")]
     Refused(String),
     /// The Docker CLI failed while loading the Compose files.
     #[error("{}: docker: {message}", files.join(", "))]
     InvalidFiles {
-        /// The file that causes the error, or all files if the error depends on their combination.
+        /// The file that causes the error, or all files if it depends on their combination.
         files: Vec<String>,
         /// Docker's error message.
         message: String,
@@ -192,58 +194,58 @@ pub enum CliFault {
         /// The cause, without any text from the file.
         reason: String,
     },
-    /// It does not end.
-    #[error("docker stack deploy {0}; it was ended, and nothing was written")]
+    /// The Docker CLI timed out.
+    #[error("docker stack deploy {0} and was stopped. Nothing was changed")]
     Hangs(String),
-    /// The recording socket can't be made.
-    #[error("no socket for the docker CLI: {0}")]
+    /// The recording socket can't be created.
+    #[error("cannot create a socket for the Docker CLI: {0}")]
     Socket(String),
 }
 
-/// The words of a CLI that does not know `--detach`.
+/// The error message of a Docker CLI that doesn't support `--detach`.
 const NO_DETACH: &str = "unknown flag: --detach";
 
 impl CliFault {
-    /// Whether it is older than 26, where no deploy waits for its tasks.
+    /// Returns true if the CLI rejected `--detach`. CLIs before version 26 always detach.
     pub(super) fn is_without_detach(&self) -> bool {
         matches!(self, Self::InvalidFiles { message: said, .. } if said.contains(NO_DETACH))
     }
 }
 
-/// Asks the docker CLI for its version.
+/// Checks that a supported version of the Docker CLI is installed.
 ///
 /// # Errors
-/// That it is missing, or older than what is tried.
+/// Fails if the CLI is missing or too old.
 pub(super) async fn check_version() -> Result<(), CliFault> {
     let mut command = Command::new("docker");
     command.arg("--version").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     command.process_group(0).kill_on_drop(true);
     let child = command.spawn().map_err(|error| CliFault::Missing(error.to_string()))?;
-    // Kills its children as well.
+    // Dropping the group also kills the CLI's child processes.
     let _group = ProcessGroup::of(&child);
     let output = match tokio::time::timeout(VERSION_TIME, child.wait_with_output()).await {
         Ok(Ok(output)) => output,
         Ok(Err(error)) => return Err(CliFault::Missing(error.to_string())),
         Err(_) => {
-            let said = format!("it tells no version within {}", exact(VERSION_TIME));
+            let said = format!("no version reported within {}", exact(VERSION_TIME));
             return Err(CliFault::Missing(said));
         }
     };
     let said = String::from_utf8_lossy(&output.stdout);
-    // Docker version 28.2.2, build e6534b4
+    // Example output: `Docker version 28.2.2, build e6534b4`
     let release = said.split_whitespace().find_map(|word| {
         let number = word.split('.').next()?;
         number.parse::<u64>().ok().filter(|_| word.contains('.'))
     });
     let said = clean(brief(said.trim()).as_ref()).into_owned();
     match release {
-        None => Err(CliFault::Missing(format!("it tells no version ({said})"))),
+        None => Err(CliFault::Missing(format!("unrecognized version ({said})"))),
         Some(release) if release < OLDEST => Err(CliFault::TooOld(said)),
         Some(_) => Ok(()),
     }
 }
 
-/// A process group. Dropped, what is left of it is killed.
+/// A process group whose remaining processes are killed on drop.
 pub(super) struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
@@ -257,7 +259,7 @@ impl ProcessGroup {
     }
 }
 
-/// A deploy under way.
+/// A running `docker stack deploy` process.
 pub(super) struct DeployRun {
     child: Child,
     group: ProcessGroup,
@@ -266,19 +268,19 @@ pub(super) struct DeployRun {
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
-            // Nothing is left of it, normally.
+            // This usually fails because all of the processes have already exited.
             let _ = kill_process_group(group, Signal::KILL);
         }
     }
 }
 
 impl DeployRun {
-    /// Its process group.
+    /// Returns the process group ID of the CLI.
     pub fn group(&self) -> Option<Pid> {
         self.group.0
     }
 
-    /// Waits for its end; its warnings.
+    /// Waits for the CLI to exit and returns its warnings.
     pub async fn ended(
         mut self,
         last_request: impl Fn() -> Option<Instant>,
@@ -298,18 +300,18 @@ impl DeployRun {
                 _ = looks.tick() => {
                     let last = last_request().unwrap_or(begun);
                     if last.elapsed() >= SILENCE {
-                        let said = format!("does nothing for {}", exact(SILENCE));
+                        let said = format!("was idle for {}", exact(SILENCE));
                         return Err(CliFault::Hangs(said));
                     }
                     if begun.elapsed() >= LONGEST {
-                        let said = format!("does not end within {}", exact(LONGEST));
+                        let said = format!("did not finish within {}", exact(LONGEST));
                         return Err(CliFault::Hangs(said));
                     }
                 }
             }
         };
         if !is_read {
-            // A helper that it started may live on, with the same output.
+            // A helper process may outlive the CLI and keep its output pipes open.
             let _ = tokio::time::timeout(LAST_WORDS, reading).await;
         }
         let status = status.map_err(|error| CliFault::Refused(error.to_string()))?;
@@ -317,23 +319,24 @@ impl DeployRun {
         if status.success() {
             return Ok(warnings(&said));
         }
-        // That images have no digest is no reason, and may be a page.
+        // Omit the warnings about missing digests. They aren't the cause and can fill a page.
         let words = warnings(&said).join(" ");
         let words = if words.is_empty() { status.to_string() } else { words };
         Err(CliFault::Refused(brief(&words).into_owned()))
     }
 }
 
-/// Whether it says this of every deploy.
+/// Returns true for notices that the CLI prints on every deploy.
 fn is_usual(line: &str) -> bool {
     line.starts_with("Since --detach=false was not specified")
         || line.starts_with("In a future release, --detach=false")
 }
 
-/// Its warnings, a line each. That an image has no digest is told of the service.
+/// Joins the CLI's output into one line per warning. Warnings about missing image digests are
+/// dropped, because the plan reports those for each service.
 fn warnings(lines: &[String]) -> Vec<String> {
     let mut out: Vec<String> = Vec::new();
-    // Of an image without a digest there are four lines.
+    // A warning about a missing digest spans four lines.
     let (mut is_new, mut of_image) = (true, 0);
     for line in lines {
         if line.starts_with("image ") && line.contains(" could not be accessed on a registry") {
@@ -344,7 +347,7 @@ fn warnings(lines: &[String]) -> Vec<String> {
             is_new = true;
             continue;
         }
-        // A logger's line: time="…" level=warning msg="…"
+        // A structured log line: time="…" level=warning msg="…"
         let logged = line.split_once(" msg=\"").filter(|_| line.starts_with("time="));
         match (logged, out.last_mut()) {
             (Some((_, text)), _) => {
@@ -352,7 +355,7 @@ fn warnings(lines: &[String]) -> Vec<String> {
                 is_new = true;
                 continue;
             }
-            // A heading with its text after an empty line.
+            // Join continuation lines, and text that follows a heading after a blank line.
             (None, Some(last)) if !line.is_empty() && (!is_new || last.ends_with(':')) => {
                 last.push(' ');
                 last.push_str(line);
@@ -365,7 +368,7 @@ fn warnings(lines: &[String]) -> Vec<String> {
     out
 }
 
-/// Lines of its output, the last ones of many.
+/// A shared buffer that holds the most recent lines of the CLI's output.
 #[derive(Clone, Default)]
 struct Lines(Arc<Mutex<VecDeque<String>>>);
 
@@ -374,7 +377,7 @@ impl Lines {
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Reads to the end.
+    /// Reads lines into the buffer until end of file.
     async fn read(self, from: Option<impl AsyncRead + Unpin>) {
         let Some(from) = from else { return };
         let mut reader = BufReader::new(from);
@@ -402,7 +405,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_are_told_a_line_each() {
+    fn warnings_are_joined_into_one_line_each() {
         let said = [
             "image a:1 could not be accessed on a registry to record",
             "its digest. Each node will access a:1 independently,",

@@ -99,7 +99,7 @@ fn assignments(text: &str) -> impl Iterator<Item = Result<Assignment<'_>, Error>
             let (line, entry) = lines.next()?;
             let entry = entry.trim_start();
             let entry = entry.strip_prefix("export ").unwrap_or(entry).trim_start();
-            // A bare name takes its value from the environment, which the Docker CLI inherits anyway.
+            // A bare name takes its value from the environment, which the Docker CLI inherits.
             if entry.is_empty() || entry.starts_with('#') || is_name(entry.trim_end()) {
                 continue;
             }

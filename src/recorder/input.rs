@@ -84,7 +84,8 @@ impl Deploy {
 
     /// Returns the directory that relative paths inside the Compose files refer to.
     ///
-    /// This is the directory of the first file, or the working directory if that file is a descriptor.
+    /// This is the directory of the first file, or the working directory if that file is a file
+    /// descriptor.
     pub(super) fn project_dir(&self) -> PathBuf {
         let first = self.files.first().filter(|file| !is_descriptor(file));
         first.and_then(|file| file.parent()).map(Path::to_owned).unwrap_or_default()
@@ -117,7 +118,7 @@ pub(super) fn display_name(file: &Path) -> String {
     if file.as_os_str() == STDIN { "standard input".into() } else { file.display().to_string() }
 }
 
-/// Returns true if `file` names one of skep's own file descriptors, which a child process can't open.
+/// Returns true if `file` names one of skep's file descriptors, which a child process can't open.
 fn is_descriptor(file: &Path) -> bool {
     [STDIN, "/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|prefix| file.starts_with(prefix))
 }
@@ -146,7 +147,8 @@ pub(super) fn unreadable(file: &Path, reason: impl fmt::Display) -> CliFault {
 
 /// Decodes the encodings that Docker's YAML parser accepts: UTF-8, and UTF-16 with a byte order mark.
 ///
-/// Windows PowerShell writes UTF-16 for `> file`. The result has no byte order mark and Unix line endings.
+/// Windows PowerShell writes UTF-16 for `> file`. The result uses Unix line endings and has no
+/// byte order mark.
 fn decode(bytes: &[u8]) -> Option<String> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Option<Vec<u16>> =

@@ -1,4 +1,4 @@
-//! Recordings that a skep left behind which was killed: their folders, and what still runs of them.
+//! Cleans up the recording directories and Docker CLI processes that a killed skep left behind.
 
 use std::{
     fs::{self, File},
@@ -14,35 +14,36 @@ use rustix::{
 
 use crate::connect::private_dirs;
 
-/// Name of the socket in its folder.
+/// File name of the recording socket.
 pub(super) const NAME: &str = "docker.sock";
-/// Name of the note beside it.
+/// Name of the PID file, which is in the same directory as the socket.
 const NOTE: &str = "docker.pid";
-/// Age at which a folder without a process in its note is left over: before, the CLI may be starting.
+/// Age at which a directory with an empty PID file counts as stale. Until then, the CLI may still
+/// be starting.
 const STARTED: Duration = Duration::from_secs(60);
 
-/// The note of a recording: the process group of its CLI. Locked for as long as skep lives.
+/// A file that holds the Docker CLI's process group ID. It stays locked while skep is recording.
 pub(super) struct Note(File);
 
 impl Note {
-    /// Makes it, in the folder of the socket.
+    /// Creates and locks the PID file in `dir`.
     pub fn hold(dir: &Path) -> io::Result<Self> {
         let file = File::create_new(dir.join(NOTE))?;
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         Ok(Self(file))
     }
 
-    /// Notes the process group.
+    /// Writes the process group ID.
     pub fn write(&self, group: Option<Pid>) {
         let group = group.map_or_else(String::new, |pid| pid.as_raw_nonzero().to_string());
         if let Err(error) = (&self.0).write_all(group.as_bytes()) {
-            tracing::warn!(%error, "the note of a recording");
+            tracing::warn!(%error, "cannot write the PID file of the recording");
         }
     }
 }
 
-/// Ends what a skep that was killed has left of its recordings. Docker ends by itself when it loses its socket,
-/// unless it waits for something else.
+/// Removes stale recording directories and kills their processes. The Docker CLI normally exits
+/// when its socket closes, but not if it is blocked on something else.
 pub fn end_left_over() {
     for dir in private_dirs() {
         let Ok(mut note) = File::open(dir.join(NOTE)) else { continue };
@@ -63,12 +64,12 @@ pub fn end_left_over() {
             let _ = kill_process_group(group, Signal::KILL);
         }
         if let Err(error) = fs::remove_dir_all(&dir) {
-            tracing::warn!(%error, "a recording that was left over");
+            tracing::warn!(%error, "cannot remove a stale recording directory");
         }
     }
 }
 
-/// Whether a process was started against the socket in this folder: its number may be another's by now.
+/// Returns true if `process` was started with the socket in `dir`. This guards against PID reuse.
 fn is_started_for(process: Pid, dir: &Path) -> bool {
     let environment = fs::read(format!("/proc/{}/environ", process.as_raw_nonzero()));
     let host = format!("DOCKER_HOST=unix://{}", dir.join(NAME).display());

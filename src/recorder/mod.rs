@@ -1,8 +1,8 @@
-//! Records a `docker stack deploy` without carrying it out.
+//! Records the writes of a `docker stack deploy` without applying them.
 //!
-//! The user's own docker CLI runs against a private socket. Its reads are handed on to the manager; its
-//! writes are noted and answered as if they had been carried out. So skep has no compose parser of its
-//! own, and a plan is what this very CLI would send.
+//! The user's Docker CLI runs against a private socket. Its reads are forwarded to the manager,
+//! while its writes are recorded and get simulated success responses. As a result, skep needs no
+//! Compose parser, and a plan contains exactly what the user's CLI would send.
 
 mod docker_cli;
 mod env_file;
@@ -37,19 +37,19 @@ use crate::{
     engine::Engine,
 };
 
-/// Networks that are looked up by their ids.
+/// Maximum number of networks to look up individually.
 const MOST_NETWORKS: usize = 50;
 
-/// Records a deploy; nothing is written.
+/// Records a deploy without changing anything.
 ///
 /// # Errors
-/// Its words against the files, or that it does not end.
+/// Fails if an input is unreadable, or if the Docker CLI is missing, fails or times out.
 pub async fn record(engine: &Engine, deploy: &Deploy) -> Result<Recording, CliFault> {
     deploy.reject_devices().await?;
     let variables = &Variables::load(deploy).await?;
     let (mut recorded, mut detaches) = (record_once(engine, deploy, variables, true).await, true);
     if recorded.as_ref().is_err_and(CliFault::is_without_detach) {
-        // Asked only now: it takes as long as half a small deploy.
+        // Check the version only when needed, because it takes half as long as a small deploy.
         check_version().await?;
         detaches = false;
         recorded = record_once(engine, deploy, variables, detaches).await;
@@ -113,7 +113,7 @@ async fn record_once(
     let run = deploy.start(&socket.path(), variables, detaches)?;
     socket.serve_only(run.group());
     let serving = Arc::clone(&socket);
-    // It ends with this, also when nobody waits for the recording any more.
+    // Dropping the set stops the server, even if this future is canceled.
     let mut server = JoinSet::new();
     server.spawn(async move { serving.serve().await });
     let ended = run.ended(|| socket.last_request()).await;
@@ -130,14 +130,14 @@ async fn record_once(
     })?;
     let warnings = warnings.iter().map(|warning| variables.redact(warning)).collect();
     if socket.last_request().is_none() {
-        let said = "it ended without a word to the engine: is it the docker CLI?";
+        let said = "exited without contacting the engine, so it may not be the Docker CLI";
         return Err(CliFault::Missing(said.into()));
     }
     Ok(socket.recording(&deploy.stack, warnings))
 }
 
-/// Looks up the networks that services have joined and the CLI did not read: those that every node has by
-/// itself, and those that the files no longer name.
+/// Looks up the names of attached networks that the CLI did not read: node-local networks, and
+/// networks that the Compose files no longer mention.
 async fn name_networks(engine: &Engine, recording: &mut Recording) {
     let read = &mut recording.read;
     let services = read.of(StackObject::Service);
@@ -150,7 +150,7 @@ async fn name_networks(engine: &Engine, recording: &mut Recording) {
     ids.dedup();
     ids.truncate(MOST_NETWORKS);
     for id in ids {
-        // Without its name it is told by its id.
+        // If the lookup fails, the plan shows the network's ID instead.
         if let Ok(Some(network)) = engine.unlisted_network(&id.as_str().into()).await {
             read.note(StackObject::Network, json!({ "Id": id, "Name": &*network.name }));
         }
@@ -166,7 +166,7 @@ async fn compose_texts(deploy: &Deploy) -> Vec<String> {
     texts
 }
 
-/// Returns warnings about the Compose files that Docker does not give.
+/// Returns warnings about the Compose files that Docker itself does not report.
 fn own_warnings(files: &[String]) -> Vec<StackWarning> {
     let mut said: Vec<_> = files.iter().flat_map(|file| ignored_silently(file)).collect();
     let unused = unused_networks(files.iter().map(String::as_str));

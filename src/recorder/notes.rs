@@ -1,4 +1,4 @@
-//! Notes of the CLI's reads and writes, and the answers to its writes.
+//! Records the Docker CLI's reads and writes, and simulates the responses to its writes.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use crate::action::plan::{
     id_of, name_of,
 };
 
-/// Notes of one deploy.
+/// The requests recorded during one deploy.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     writes: Vec<RecordedWrite>,
@@ -16,12 +16,12 @@ pub(super) struct Notes {
     unresolved: Vec<(String, String)>,
 }
 
-/// A write that no deploy consists of.
+/// The error for a write that is not part of a stack deploy.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct NotRecorded;
 
 impl Notes {
-    /// Notes a write; the status and the body of its answer.
+    /// Records a write and returns the status code and body of the simulated response.
     pub fn write(
         &mut self,
         method: &str,
@@ -49,8 +49,10 @@ impl Notes {
         Ok(answer)
     }
 
-    /// Notes a list that was read, and adds what the CLI believes to have created since. Of networks it is
-    /// told none, so that it names all that its files want.
+    /// Records a list response and returns the version to give to the CLI.
+    ///
+    /// The result includes the secrets and configs that the CLI believes it has created. Network
+    /// lists are emptied, so that the CLI tries to create every network that its files need.
     pub fn list(&mut self, kind: StackObject, body: &Bytes) -> Option<Bytes> {
         let mut all: Vec<Value> = serde_json::from_slice(body).ok()?;
         for object in &all {
@@ -70,7 +72,7 @@ impl Notes {
         serde_json::to_vec(&all).ok().map(Bytes::from)
     }
 
-    /// Notes one object that was read.
+    /// Records an object that the CLI read.
     pub fn object(&mut self, kind: StackObject, body: &Bytes) {
         if let Ok(object) = serde_json::from_slice::<Value>(body)
             && !id_of(&object).is_empty()
@@ -79,17 +81,17 @@ impl Notes {
         }
     }
 
-    /// An object that the CLI believes to have created, by its name or its id.
+    /// Looks up an object that the CLI believes it has created, by name or ID.
     pub fn created_as(&self, kind: StackObject, asked: &str) -> Option<Value> {
         self.created(kind).find(|made| id_of(made) == asked || name_of(made) == asked)
     }
 
-    /// Notes that a registry told no digest.
+    /// Records that the digest of `image` could not be resolved.
     pub fn unresolved(&mut self, image: String, why: String) {
         self.unresolved.push((image, why));
     }
 
-    /// The whole, once it has ended.
+    /// Builds the recording. Call this after the CLI has exited.
     pub fn recording(&self, stack: &str, warnings: Vec<String>) -> Recording {
         Recording {
             stack: stack.to_owned(),
@@ -118,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_created_is_listed_from_then_on() {
+    fn created_objects_appear_in_later_lists() {
         let mut notes = Notes::default();
         let spec = json!({ "Name": "shop_pw", "Data": "eA==" });
         let (status, answer) =
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cli_is_told_of_no_network_and_so_names_all_it_wants() {
+    fn networks_are_recorded_but_hidden_from_cli() {
         let mut notes = Notes::default();
         let there = json!([{ "Id": "n1", "Name": "shop_default" }]);
         assert_eq!(notes.list(StackObject::Network, &bytes(&there)).unwrap(), "[]");
@@ -146,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_deploy_consists_of_is_recorded() {
+    fn writes_unrelated_to_deploy_are_rejected() {
         let mut notes = Notes::default();
         for (method, path) in [
             ("POST", vec!["swarm", "leave"]),

@@ -1,4 +1,5 @@
-//! Runs read-only `docker stack` commands, for output that only the Docker CLI can produce, such as Go templates.
+//! Runs read-only `docker stack` commands for output that only the Docker CLI can produce, such as
+//! Go templates.
 
 use std::{ffi::OsString, path::Path, process::Stdio, time::Duration};
 
@@ -22,16 +23,14 @@ const NO_SOCKET: &str = "/dev/null/docker.sock";
 
 /// The output of a successful command. It is not sanitized.
 pub struct QueryOutput {
-    /// The standard output.
     pub stdout: String,
-    /// The standard error.
     pub stderr: String,
 }
 
 /// Runs `docker stack ARGS` and returns its output.
 ///
-/// The Docker CLI reaches `engine` through the recording socket, so it can't write. Without an engine, it reaches
-/// none.
+/// The Docker CLI connects to `engine` through the recording socket, so it can't write. If `engine`
+/// is `None`, the CLI can't connect to any engine.
 ///
 /// # Errors
 /// Fails if the Docker CLI is missing, exits with an error, or exceeds the time or size limit.

@@ -1,5 +1,7 @@
-//! Stacks that were removed a moment ago, as by `docker stack rm`: while their last tasks end, engines still list their
-//! networks. Services that are made to join them are refused, and so are networks with the same names.
+//! Waits for the networks of a recently removed stack to disappear.
+//!
+//! After `docker stack rm`, the engine keeps listing the stack's networks until the last tasks
+//! stop. Meanwhile it rejects new services that join them and new networks with the same names.
 
 use std::time::{Duration, Instant};
 
@@ -12,20 +14,21 @@ use crate::{
     text::exact,
 };
 
-/// A plan does not wait longer.
+/// Maximum time that planning waits for a removal to finish.
 const LONGEST: Duration = Duration::from_secs(60);
-/// The last task is gone before its network.
+/// How long a network may outlive its last task.
 const NETWORK: Duration = Duration::from_secs(5);
-/// Between two looks.
 const AGAIN: Duration = Duration::from_millis(250);
 
-/// Waits for the end of what is left of the stack, if a recording found networks of it and no services. The time that
-/// it took, in words; none if nothing ended.
+/// Waits for a removal to finish if the recording found the stack's networks but no services.
+///
+/// Returns the formatted wait time, or `None` if no tasks were stopping.
 pub(super) async fn wait_until_gone(engine: &Engine, recording: &Recording) -> Option<String> {
     wait_for_networks(engine, &recording.stack, &recording.networks_alone()).await
 }
 
-/// Networks outside the stack that have the names of new ones. Those of a removed stack are waited for.
+/// Returns the networks outside the stack whose names clash with networks that the deploy creates.
+/// If such a network belongs to a removed stack, waits for it to disappear instead.
 pub(super) async fn foreign_networks(
     engine: &Engine,
     recording: &Recording,
@@ -36,7 +39,8 @@ pub(super) async fn foreign_networks(
     let mut foreign = Vec::new();
     for (name, found) in names.into_iter().zip(found) {
         let Some(NamedNetwork { id, stack, is_of_swarm }) = found else { continue };
-        // Another deploy of the stack has made it since: the engine's refusal brings a new plan.
+        // A concurrent deploy of this stack created it. The engine will reject the write, which
+        // triggers a new plan.
         if stack.as_deref() == Some(&recording.stack) {
             continue;
         }
@@ -44,7 +48,7 @@ pub(super) async fn foreign_networks(
             && engine.is_without_services(stack).await.unwrap_or_default()
         {
             wait_for_networks(engine, stack, &[id]).await;
-            // Whether the name is free then is the engine's to say: an old one lists networks that are gone.
+            // Let the engine decide whether the name is free. Old engines list removed networks.
             continue;
         }
         foreign.push(ForeignNetwork { name, stack, is_of_swarm });
@@ -52,7 +56,7 @@ pub(super) async fn foreign_networks(
     foreign
 }
 
-/// Waits while tasks of a removed stack end, and for the end of its networks after them.
+/// Waits for the tasks of a removed stack to stop, and then for its networks to disappear.
 async fn wait_for_networks(engine: &Engine, stack: &str, networks: &[String]) -> Option<String> {
     let (begun, mut ended) = (Instant::now(), None);
     while !networks.is_empty() && begun.elapsed() < LONGEST {
@@ -63,7 +67,7 @@ async fn wait_for_networks(engine: &Engine, stack: &str, networks: &[String]) ->
                     break;
                 }
             }
-            // Nothing ends: the networks are there to stay.
+            // No tasks are stopping, so the networks won't go away.
             _ => break,
         }
         tokio::time::sleep(AGAIN).await;

@@ -1,4 +1,4 @@
-//! The private socket that the docker CLI is started against.
+//! A private Unix socket that forwards the Docker CLI's reads and records its writes.
 
 use std::{
     convert::Infallible,
@@ -31,12 +31,12 @@ use crate::{
     text::{brief, clean},
 };
 
-/// Time after which a connection is taken again, when there was no file descriptor for it.
+/// Delay before accepting again after a failure, such as running out of file descriptors.
 const NO_DESCRIPTOR: Duration = Duration::from_millis(500);
-/// The largest request: a config has at most a megabyte.
+/// Maximum size of a request body. A config is at most 1 MB.
 const LARGEST: usize = 8 << 20;
 
-/// A socket in a folder that only we can enter; both are gone with it.
+/// A socket in a private directory. Both are removed on drop.
 pub(super) struct RecordingSocket {
     engine: Engine,
     listener: UnixListener,
@@ -50,13 +50,14 @@ struct State {
     notes: Notes,
     /// The only process group that may connect.
     group: Option<Pid>,
-    /// When the CLI last asked for something.
+    /// When the CLI sent its last request.
     last: Option<Instant>,
-    /// The CLI has sent a request other than a ping, which it does only after loading the Compose files.
+    /// True once the CLI has sent a request other than a ping, which it does only after loading the
+    /// Compose files.
     has_loaded_files: bool,
-    /// Why the manager gave no answer: the CLI's own words say less.
+    /// The reason why a request could not be forwarded. This is more specific than the CLI's error.
     failed: Option<String>,
-    /// Who else connected.
+    /// Describes a process other than the CLI that tried to connect.
     stranger: Option<String>,
 }
 
@@ -67,7 +68,7 @@ impl Drop for RecordingSocket {
 }
 
 impl RecordingSocket {
-    /// Listens.
+    /// Creates the socket in a new private directory and starts listening.
     pub fn bind(engine: Engine) -> io::Result<Self> {
         let dir = private_dir()?;
         let made =
@@ -76,18 +77,18 @@ impl RecordingSocket {
         Ok(Self { engine, listener, dir, note, state: Mutex::default() })
     }
 
-    /// Its path.
+    /// Returns the path of the socket.
     pub fn path(&self) -> PathBuf {
         self.dir.join(NAME)
     }
 
-    /// Serves nobody but this process group.
+    /// Restricts connections to processes in `group`.
     pub fn serve_only(&self, group: Option<Pid>) {
         self.note.write(group);
         self.state().group = group;
     }
 
-    /// When the CLI last asked for something.
+    /// Returns the time of the CLI's last request.
     pub fn last_request(&self) -> Option<Instant> {
         self.state().last
     }
@@ -97,17 +98,17 @@ impl RecordingSocket {
         self.state().has_loaded_files
     }
 
-    /// The recording so far.
+    /// Returns everything recorded so far.
     pub fn recording(&self, stack: &str, warnings: Vec<String>) -> Recording {
         self.state().notes.recording(stack, warnings)
     }
 
-    /// The reason behind a failure, where it is known better than the CLI knows it.
+    /// Adds the underlying cause to a CLI error, if the socket observed one.
     pub fn explain(&self, fault: CliFault) -> CliFault {
         let state = self.state();
         let behind = state.failed.as_ref().or(state.stranger.as_ref());
         match (fault, behind) {
-            // Docker hands on what it was answered, cut or with words of its own.
+            // The CLI may already have repeated the cause in its own message.
             (CliFault::Refused(said), Some(why)) if !said.contains(why.as_str()) => {
                 CliFault::Refused(format!("{said} ({why})"))
             }
@@ -119,7 +120,7 @@ impl RecordingSocket {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Answers until it is dropped.
+    /// Serves connections until the future is dropped.
     pub async fn serve(&self) {
         let mut connections = futures_util::stream::FuturesUnordered::new();
         let mut again = tokio::time::Instant::now();
@@ -130,12 +131,12 @@ impl RecordingSocket {
                         Some(who) => self.state().stranger = Some(who),
                         None => connections.push(self.connection(stream)),
                     },
-                    // Those that are open may end meanwhile, and free a descriptor.
+                    // Keep serving the open connections. One may close and free a descriptor.
                     Err(error) => {
                         again = tokio::time::Instant::now() + NO_DESCRIPTOR;
-                        let why = format!("skep can't take a connection of docker's: {error}");
+                        let why = format!("skep can't accept a connection from the Docker CLI: {error}");
                         if self.state().failed.replace(why).is_none() {
-                            tracing::warn!(%error, "the recording socket");
+                            tracing::warn!(%error, "cannot accept a connection on the recording socket");
                         }
                     }
                 },
@@ -144,7 +145,7 @@ impl RecordingSocket {
         }
     }
 
-    /// Who a peer is, if it is not the CLI or a program that it started.
+    /// Describes the peer if it is neither the CLI nor one of the CLI's child processes.
     fn stranger(&self, stream: &UnixStream) -> Option<String> {
         let Ok(peer) = stream.peer_cred() else {
             return Some("an unknown process connected".into());
@@ -153,7 +154,8 @@ impl RecordingSocket {
         let is_ours = peer.uid() == geteuid().as_raw()
             && matches!((group, self.state().group), (Some(Ok(of)), Some(ours)) if of == ours);
         let pid = peer.pid().unwrap_or_default();
-        (!is_ours).then(|| format!("process {pid} of user {} connected in its place", peer.uid()))
+        (!is_ours)
+            .then(|| format!("unexpected connection from process {pid} of user {}", peer.uid()))
     }
 
     async fn connection(&self, stream: UnixStream) {
@@ -161,7 +163,7 @@ impl RecordingSocket {
             service_fn(|request| async { Ok::<_, Infallible>(self.answer(request).await) });
         let served = http1::Builder::new().serve_connection(TokioIo::new(stream), answers).await;
         if let Err(error) = served {
-            tracing::debug!(%error, "the recording socket");
+            tracing::debug!(%error, "connection to the recording socket failed");
         }
     }
 
@@ -186,7 +188,7 @@ impl RecordingSocket {
         })
     }
 
-    /// Hands a read on.
+    /// Forwards a read request to the engine.
     async fn read(
         &self,
         target: &str,
@@ -202,7 +204,7 @@ impl RecordingSocket {
         let relayed = self.engine.relay(target, credentials.as_deref()).await;
         let mut relayed = match (relayed, path.as_slice()) {
             (Ok(relayed), _) => relayed,
-            // The CLI goes on without a digest.
+            // The CLI continues without a digest.
             (Err(error), ["distribution", name @ .., "json"]) => {
                 self.state().notes.unresolved(name.join("/"), error.brief());
                 return Ok(refusal(StatusCode::GATEWAY_TIMEOUT, &error.to_string()));
@@ -213,7 +215,8 @@ impl RecordingSocket {
         match (kind, path.as_slice()) {
             (Some(kind), [_]) if is_found => {
                 let listed = self.state().notes.list(kind, &relayed.body);
-                relayed.body = listed.ok_or_else(|| format!("GET {target}: it is no list"))?;
+                relayed.body =
+                    listed.ok_or_else(|| format!("GET {target}: the response is not a list"))?;
             }
             (Some(kind), [_, _]) if is_found => self.state().notes.object(kind, &relayed.body),
             (None, ["distribution", name @ .., "json"]) if !is_found => {
@@ -224,7 +227,7 @@ impl RecordingSocket {
         Ok(handed_on(relayed))
     }
 
-    /// Notes a write.
+    /// Records a write request and returns a simulated response.
     fn write(
         &self,
         method: &Method,
@@ -253,14 +256,15 @@ impl RecordingSocket {
                 json_answer(status, &answer)
             }
             Err(_) => {
-                let why = format!("skep records a deploy: {method} {target} is no part of one");
+                let why =
+                    format!("skep rejected {method} {target} because it is not part of a deploy");
                 refusal(StatusCode::FORBIDDEN, &why)
             }
         }
     }
 }
 
-/// Takes a connection, not before this time.
+/// Waits until `from`, then accepts a connection.
 async fn accept(
     listener: &UnixListener,
     from: tokio::time::Instant,
@@ -269,7 +273,7 @@ async fn accept(
     listener.accept().await
 }
 
-/// The parts of a path without its API version and its query.
+/// Splits a request target into path segments, dropping the API version and the query string.
 fn parts_of(target: &str) -> Vec<&str> {
     let path = target.split('?').next().unwrap_or(target);
     let mut parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
@@ -286,7 +290,7 @@ fn header(headers: &HeaderMap, name: &str) -> Option<String> {
     headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
 }
 
-/// The reason in a refusal of the engine.
+/// Extracts the message from an engine's error response.
 fn said(relayed: &Relayed) -> String {
     let body: Value = serde_json::from_slice(&relayed.body).unwrap_or_default();
     let words = body["message"].as_str().unwrap_or("no reason given");

@@ -1,4 +1,4 @@
-//! The variables of a deploy: those that env files provide, and those that nothing sets.
+//! Loads a deploy's variables from env files, and finds references to unset variables.
 
 use std::{
     cmp::Reverse,
@@ -14,17 +14,19 @@ use super::{
 };
 use crate::action::plan::{DotEnv, UnsetVariables};
 
-/// Shorter values, such as `1`, occur in messages by chance and are redacted only where they are quoted.
+/// Shorter values, such as `1`, appear in messages by chance, so they are redacted only if quoted.
 const MIN_UNQUOTED_LEN: usize = 4;
 
-/// Variables from `--env-file`. The Docker CLI receives them through its environment, never as arguments.
+/// Variables from `--env-file`. They are passed to the Docker CLI in its environment, never as
+/// arguments.
 ///
 /// This type has no `Debug` implementation so that the values can't be logged.
 #[derive(Default)]
 pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
-    /// Loads the env files of `deploy`. As in Compose, later files win, and skep's environment wins over all files.
+    /// Loads the env files of `deploy`. As in Compose, later files override earlier ones, and
+    /// skep's environment overrides all files.
     pub async fn load(deploy: &Deploy) -> Result<Self, CliFault> {
         let mut variables = BTreeMap::new();
         for file in &deploy.env_files {
@@ -38,7 +40,8 @@ impl Variables {
         self.0.iter()
     }
 
-    /// Replaces values in a message of the Docker CLI with `${NAME}`. Its errors quote the values that they reject.
+    /// Replaces variable values in a Docker CLI message with `${NAME}`. The CLI's errors quote the
+    /// values that it rejects.
     pub fn redact(&self, message: &str) -> String {
         let mut variables: Vec<_> = self.iter().filter(|(_, value)| !value.is_empty()).collect();
         variables.sort_by_key(|(_, value)| Reverse(value.len()));
