@@ -1,5 +1,5 @@
-//! Errors of an engine: each is one line that says what failed, why in the engine's
-//! own words, and what to do.
+//! Engine errors. Each message is one line that states what failed, quotes the engine's reason and
+//! suggests a fix.
 
 use std::time::Duration;
 
@@ -8,135 +8,134 @@ use crate::{
     text::{brief, quote},
 };
 
-/// A result of this module.
 pub type Result<T> = std::result::Result<T, EngineError>;
 
-/// Why an engine did not do what was asked.
-#[allow(missing_docs, reason = "the text of each says what its fields are")]
+/// An error from a request to a Docker Engine.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum EngineError {
-    /// No such socket file.
-    #[error("{endpoint}: no such socket; is dockerd running here? Give another with -H")]
+    /// The socket file does not exist.
+    #[error(
+        "{endpoint}: no such socket. Check that dockerd is running, or choose another host with -H"
+    )]
     NoSocket { endpoint: String },
-    /// Not allowed to open the socket.
-    #[error("{endpoint}: permission denied; join the group 'docker' (newgrp docker) or use sudo")]
+    /// The user is not allowed to open the socket.
+    #[error("{endpoint}: permission denied. Join the 'docker' group (newgrp docker) or use sudo")]
     Permission { endpoint: String },
-    /// Connection refused: nothing listens.
-    #[error("{endpoint}: connection refused; nothing listens there, is dockerd running?")]
+    /// Nothing is listening at the endpoint.
+    #[error("{endpoint}: connection refused. Check that dockerd is running")]
     Refused { endpoint: String },
-    /// Could not connect otherwise.
-    #[error("{endpoint}: can't connect: {why}; check the address and the network")]
+    /// Connecting failed for another reason.
+    #[error("{endpoint}: can't connect: {why}. Check the address and the network")]
     Unreachable { endpoint: String, why: String },
-    /// ssh got nowhere.
+    /// The SSH connection failed.
     #[error("{endpoint}: {said}")]
     Ssh { endpoint: String, said: String },
-    /// A node's own engine can't be used.
+    /// The engine on a node is not accessible.
     #[error("{said}")]
     OutOfReach { said: String },
-    /// TLS got nowhere.
+    /// The TLS connection failed.
     #[error("{endpoint}: TLS: {said}")]
     Tls { endpoint: String, said: String },
-    /// The connection broke under a request.
+    /// The connection was lost during a request.
     #[error("{endpoint}: connection lost: {why}")]
     Broken { endpoint: String, why: String },
-    /// The connection ended before anything was asked over it.
-    #[error("{endpoint}: connection lost: the other side ended it before it was asked anything")]
+    /// The peer closed the connection before the first request.
+    #[error("{endpoint}: connection lost: closed by the peer before any request was sent")]
     Unasked { endpoint: String },
-    /// No answer in time.
-    #[error("{endpoint}: no answer to {what} within {}; the engine hangs or the network is cut", crate::text::span(*.after))]
+    /// The request timed out.
+    #[error("{endpoint}: no response to {what} within {}. The engine may be hung or the network down", crate::text::span(*.after))]
     Timeout { endpoint: String, what: String, after: Duration },
-    /// The answer is no Docker Engine's.
+    /// The response did not come from a Docker Engine.
     #[error("{endpoint}: this is not a Docker Engine: {why}")]
     Garbage { endpoint: String, why: String },
     /// The engine is not part of a Swarm.
     #[error(
-        "{endpoint}: this engine is not part of a Swarm; run 'docker swarm init' here, or point skep at a manager with -H ({said})"
+        "{endpoint}: this engine is not part of a Swarm. Run 'docker swarm init' on it, or point skep at a manager with -H ({said})"
     )]
     NotSwarm { endpoint: String, said: String },
-    /// It was part of one a moment ago: so does an engine answer that stops or starts.
-    #[error("{endpoint}: its engine stops or starts, or has left the Swarm ({said})")]
+    /// The engine was in a Swarm until recently. Engines also report this during a restart.
+    #[error("{endpoint}: the engine is stopping, starting, or has left the Swarm ({said})")]
     LeftSwarm { endpoint: String, said: String },
-    /// Something in front of engines leads now to one, now to another.
+    /// A load balancer or proxy alternates between engines of different Swarms.
     #[error(
-        "{endpoint}: two Swarms answer at this address, {one} and {other}; give the address of a manager with -H"
+        "{endpoint}: this address leads to two different Swarms, {one} and {other}. Pass the address of a manager with -H"
     )]
     TwoSwarms { endpoint: String, one: String, other: String },
-    /// A worker.
-    #[error("{endpoint}: this node is a worker and can't see the Swarm; point skep at a manager: {}", managers_line(.managers, .offer))]
+    /// The node is a worker.
+    #[error("{endpoint}: this node is a worker and can't see the Swarm. Point skep at a manager: {}", managers_line(.managers, .offer))]
     Worker { endpoint: String, managers: Vec<String>, offer: Vec<String> },
-    /// Autolocked.
-    #[error("{endpoint}: the Swarm is locked; run 'docker swarm unlock' on that node ({said})")]
+    /// The Swarm is autolocked.
+    #[error("{endpoint}: the Swarm is locked. Run 'docker swarm unlock' on that node ({said})")]
     Locked { endpoint: String, said: String },
-    /// Certificates expired.
+    /// The node's Swarm certificates have expired.
     #[error(
-        "{endpoint}: the Swarm's certificates have expired; leave the Swarm and join again ({said})"
+        "{endpoint}: the Swarm's certificates have expired. Leave the Swarm and join again ({said})"
     )]
     CertsExpired { endpoint: String, said: String },
-    /// Too few managers.
+    /// The manager can't reach a majority of the managers.
     #[error(
-        "{endpoint}: no quorum: {}. It is cut off if other managers have a leader; else bring managers back",
+        "{endpoint}: no quorum: {}. If the other managers have a leader, this one is cut off. Otherwise, bring managers back online",
         .said.trim_end_matches('.')
     )]
     NoQuorum {
         endpoint: String,
         said: String,
-        /// State of the managers, if it was asked for.
+        /// The state of the managers, if it was queried.
         told: Option<Box<Answering>>,
     },
-    /// The engine speaks only older API versions.
+    /// The engine supports only older API versions.
     #[error(
-        "{endpoint}: engine too old: it speaks API {theirs}, skep needs {ours} (Docker 20.10) or newer"
+        "{endpoint}: engine too old: it supports API {theirs}, but skep needs {ours} (Docker 20.10) or newer"
     )]
     TooOld { endpoint: String, theirs: String, ours: &'static str },
-    /// The engine speaks only newer API versions.
+    /// The engine supports only newer API versions.
     #[error(
-        "{endpoint}: engine too new: it wants API {theirs} or newer, this skep speaks up to {ours}; update skep"
+        "{endpoint}: engine too new: it requires API {theirs} or newer, but skep supports up to {ours}. Update skep"
     )]
     TooNew { endpoint: String, theirs: String, ours: &'static str },
     /// The service changed since it was read.
-    #[error("update out of sequence: the service was changed by someone else in the meantime")]
+    #[error("update out of sequence: the service has changed since it was read")]
     OutOfSequence,
-    /// The object is gone.
+    /// The object does not exist.
     #[error("{said}")]
     NotFound { said: String },
-    /// Our own fault: reading what it said came to no end.
+    /// skep failed while processing the response, which is a bug.
     #[error(
-        "{endpoint}: skep failed on the answer ({why}); this is a bug in skep: please report it, the log file has more"
+        "{endpoint}: failed to process the response ({why}). This is a bug in skep. Please report it, and see the log file for details"
     )]
     Internal { endpoint: String, why: String },
-    /// Something in front of the engine blocks this request: a socket proxy, or a plugin.
-    #[error(
-        "{endpoint} refuses {what} ({said}): a proxy or an authorization plugin in front of the engine does not allow it"
-    )]
+    /// A socket proxy or an authorization plugin blocks this request.
+    #[error("{endpoint} denied {what} ({said}): blocked by a proxy or an authorization plugin")]
     Forbidden { endpoint: String, what: String, said: String },
-    /// The same of each request that greets an engine.
-    #[error("{endpoint} refuses every request ({said}): {}", refuses_all(.said))]
+    /// A proxy or an authorization plugin blocks every request of the initial probe.
+    #[error("{endpoint} denied every request ({said}): {}", refuses_all(.said))]
     RefusesAll { endpoint: String, said: String },
-    /// No engine's answer, though of less than a server error: a redirect, or a proxy's own refusal.
-    #[error("{endpoint}: {what} was answered by something in front of the engine: {said}")]
+    /// A response below status 500 that did not come from the engine, such as a proxy's redirect.
+    #[error("{endpoint}: the response to {what} came from a proxy, not the engine: {said}")]
     Elsewhere { endpoint: String, what: String, said: String },
-    /// An answer that has more than any Swarm has.
-    #[error("{endpoint}: the answer to {what} has {has}; skep reads no more")]
+    /// The response is larger than any real Swarm would produce.
+    #[error("{endpoint}: the response to {what} is too large ({has})")]
     TooLarge { endpoint: String, what: String, has: String },
-    /// Any other refusal, in the engine's words.
-    #[error("{}the engine answered {status}: {said}", asked(.what))]
+    /// Any other error response, with the engine's message.
+    #[error("{}the engine returned {status}: {said}", asked(.what))]
     Refusal { what: String, status: u16, said: String },
-    /// A log ended with the engine's own words in place of its lines.
+    /// A log stream ended with an error message from the engine.
     #[error("{said}")]
     LogBroke { said: String },
-    /// Read-only: the request was not let out.
+    /// The request was blocked because the connection is read-only.
     #[error("read-only: {method} {path} was not sent")]
     ReadOnly { method: String, path: String },
 }
 
-/// Prefix with the path of a read; a write is shown beside its action anyway.
+/// Returns a message prefix that names a read request. Writes need none, because their errors are
+/// shown next to the action.
 fn asked(what: &str) -> String {
     if what.starts_with("GET ") { format!("{what}: ") } else { String::new() }
 }
 
 fn managers_line(managers: &[String], offer: &[String]) -> String {
     if managers.is_empty() {
-        return "it names none".into();
+        return "none reported".into();
     }
     let flags: String = offer.iter().map(|endpoint| format!(" -H {}", quote(endpoint))).collect();
     if flags.is_empty() {
@@ -145,18 +144,18 @@ fn managers_line(managers: &[String], offer: &[String]) -> String {
     format!("{}; try: skep{flags}", managers.join(", "))
 }
 
-/// Advice for an endpoint that refuses all there is to ask.
+/// Returns a hint for an endpoint that denies every request.
 fn refuses_all(said: &str) -> &'static str {
     if said.starts_with("401") || said.starts_with("407") {
-        "a proxy in front of the engine wants a login, and skep has none; let it pass skep's reads, or give the engine's own address with -H"
+        "a proxy requires a login, and skep has no credentials. Allow skep's reads in the proxy, or pass the engine's own address with -H"
     } else {
-        "a proxy or an authorization plugin in front of the engine; let it pass skep's reads, or give the engine's own address with -H"
+        "blocked by a proxy or an authorization plugin. Allow skep's reads there, or pass the engine's own address with -H"
     }
 }
 
 impl EngineError {
-    /// Whether the connection or the manager is at fault, so that reconnecting may help; other
-    /// errors are an answer to one request.
+    /// Returns true if the problem is with the connection or the manager, so that reconnecting may
+    /// help. Other errors affect only one request.
     pub fn is_connection(&self) -> bool {
         !matches!(
             self,
@@ -171,9 +170,10 @@ impl EngineError {
         )
     }
 
-    /// Whether a write that ended so may or may not have been carried out: anything that is not a clear
-    /// refusal. A manager that forwards a write to the leader may lose the answer to it, and so may a
-    /// proxy.
+    /// Returns true if a write that failed with this error may still have been applied.
+    ///
+    /// This holds for anything but a definite rejection, because a proxy, or a manager that
+    /// forwards the write to the leader, may lose the response.
     pub fn leaves_unknown(&self) -> bool {
         match self {
             Self::Broken { .. }
@@ -184,17 +184,18 @@ impl EngineError {
             | Self::TooLarge { .. }
             | Self::Elsewhere { .. }
             | Self::Internal { .. } => true,
-            // The connection may have failed after the request had left.
+            // The connection may have failed after the request was sent.
             Self::Tls { .. } => true,
-            // 408 and 429: what stood in between gave up on us while it passed the request on, or
-            // passed it on twice.
+            // With 408 or 429, a proxy may have given up while forwarding the request, or may have
+            // forwarded it twice.
             Self::Refusal { status, said, .. } => match status {
                 408 | 429 => true,
-                // 0: it was never sent.
+                // Status 0 means that the request was never sent.
                 0 | 400..500 => false,
                 _ => !is_clear_refusal(said),
             },
-            // Never sent, or refused. Each is named, so that a new error is no refusal by default.
+            // The request was rejected or never sent. There is no wildcard, so that a new variant
+            // must be classified explicitly.
             Self::NoSocket { .. }
             | Self::Permission { .. }
             | Self::Refused { .. }
@@ -218,33 +219,35 @@ impl EngineError {
         }
     }
 
-    /// Whether the connection ended before anything was asked over it.
+    /// Returns true if the peer closed the connection before the first request.
     pub fn is_unasked(&self) -> bool {
         matches!(self, Self::Unasked { .. })
     }
 
-    /// Whether the engine says that there is no object of this id or name. A gateway's own 404 has it in a path at most.
+    /// Returns true if the engine reported that no object has this ID or name. The leading space
+    /// excludes a gateway's 404, which would mention the ID only as part of a path.
     pub fn misses(&self, id: &str) -> bool {
         matches!(self, Self::NotFound { said } if said.contains(&format!(" {id}")))
     }
 
-    /// Whether the engine says that a container is gone, or a command with it (moby `daemon/errors.go`).
+    /// Returns true if the engine reported that a container or exec instance does not exist (moby
+    /// `daemon/errors.go`).
     pub fn misses_container(&self) -> bool {
         let words = ["No such container", "No such exec instance"];
         matches!(self, Self::NotFound { said } if words.iter().any(|words| said.contains(words)))
     }
 
-    /// Whether no answer came in time.
+    /// Returns true if the request timed out.
     pub fn is_timeout(&self) -> bool {
         matches!(self, Self::Timeout { .. })
     }
 
-    /// Whether this one request is not allowed, and others may be.
+    /// Returns true if this request was denied, although others may be allowed.
     pub fn is_forbidden(&self) -> bool {
         matches!(self, Self::Forbidden { .. })
     }
 
-    /// The same of an engine that was a manager before.
+    /// Reinterprets the error for an engine that is known to have been a manager.
     #[must_use]
     pub fn of_manager(self) -> Self {
         match self {
@@ -253,33 +256,35 @@ impl EngineError {
         }
     }
 
-    /// Whether one part of the Swarm can't be read, and the others may be: it is not allowed, or too
-    /// large.
+    /// Returns true if the error makes only one resource list unavailable, because that list is
+    /// forbidden or too large.
     pub fn costs_a_part(&self) -> bool {
         self.is_forbidden() || matches!(self, Self::TooLarge { .. })
     }
 
-    /// Reason why a part is unread, in a few words: `GET /nodes is refused (403 Forbidden)`.
+    /// Returns a short form of the error, such as `GET /nodes is denied (403 Forbidden)`.
     pub fn brief(&self) -> String {
         match self {
-            Self::Forbidden { what, said, .. } => format!("{what} is refused ({said})"),
+            Self::Forbidden { what, said, .. } => format!("{what} is denied ({said})"),
             Self::Timeout { endpoint, what, after } => {
-                format!("{endpoint}: no answer to {what} within {}", crate::text::span(*after))
+                format!("{endpoint}: no response to {what} within {}", crate::text::span(*after))
             }
-            Self::TooLarge { what, has, .. } => format!("the answer to {what} has {has}"),
+            Self::TooLarge { what, has, .. } => {
+                format!("the response to {what} is too large ({has})")
+            }
             Self::Garbage { why, .. } => why.clone(),
             other => other.to_string(),
         }
     }
 
-    /// Whether the Swarm says that it has no leader just now.
+    /// Returns true if the Swarm reported that it has no leader.
     pub fn is_leaderless(&self) -> bool {
         matches!(self, Self::NoQuorum { .. })
     }
 }
 
-/// Whether a server error carries a verdict on the request itself: the codes swarmkit answers with
-/// before it proposes anything (`manager/controlapi`), some of which the engine passes on as 500.
+/// Returns true if a server error definitely rejects the request. SwarmKit returns these gRPC codes
+/// before it proposes a change (`manager/controlapi`), and the engine reports some of them as 500.
 fn is_clear_refusal(said: &str) -> bool {
     const CODES: [&str; 9] = [
         "InvalidArgument",
@@ -308,8 +313,7 @@ fn is_rejected_spec(message: &str) -> bool {
         || message.contains("raft message is too large")
 }
 
-/// An answer with an error status, as the error it stands for. Pages made for a browser are a proxy's,
-/// and never shown.
+/// Converts an HTTP error response to an error. HTML bodies come from proxies and are never shown.
 pub(super) fn refused(endpoint: &str, what: String, status: u16, body: &[u8]) -> EngineError {
     #[derive(serde::Deserialize)]
     struct Said {
@@ -319,7 +323,8 @@ pub(super) fn refused(endpoint: &str, what: String, status: u16, body: &[u8]) ->
     let code = hyper::StatusCode::from_u16(status).ok();
     let reason = code.and_then(|code| code.canonical_reason()).unwrap_or("no reason given");
     let is_page = body.trim_ascii_start().starts_with(b"<");
-    // A proxy may hide what it does not allow. To a write such an answer may come from further on.
+    // A proxy may hide paths that it doesn't allow. For a write, these statuses could also come
+    // from a later hop, so only reads count.
     let is_hidden =
         words.is_err() && what.starts_with("GET ") && matches!(status, 404 | 407 | 410 | 451);
     if matches!(status, 401 | 403 | 405) || is_hidden {
@@ -330,7 +335,7 @@ pub(super) fn refused(endpoint: &str, what: String, status: u16, body: &[u8]) ->
     let said = match (words, status) {
         (Ok(words), _) => words,
         (Err(_), 502..=504) if is_page || body.is_empty() => {
-            format!("{reason}: a proxy answers, and the engine behind it does not")
+            format!("{reason}: the proxy got no response from the engine")
         }
         (Err(_), _) if is_page || body.is_empty() => reason.into(),
         (Err(_), _) => String::from_utf8_lossy(&body[..body.len().min(200)]).trim().to_owned(),
@@ -346,7 +351,7 @@ pub(super) fn refused(endpoint: &str, what: String, status: u16, body: &[u8]) ->
     }
 }
 
-/// Sorts an HTTP error by the engine's words (strings: engine-facts, moby `daemon/cluster/errors.go`).
+/// Classifies an HTTP error by the engine's message (see moby `daemon/cluster/errors.go`).
 pub(super) fn from_status(endpoint: &str, what: &str, status: u16, said: String) -> EngineError {
     let endpoint = endpoint.to_owned();
     let has = |needle: &str| said.contains(needle);
@@ -357,7 +362,7 @@ pub(super) fn from_status(endpoint: &str, what: &str, status: u16, said: String)
     } else if has("certificates have expired") {
         EngineError::CertsExpired { endpoint, said }
     } else if has("HTTP request to an HTTPS server") {
-        let said = "the engine speaks TLS there; set DOCKER_TLS_VERIFY=1, or write https://".into();
+        let said = "the engine requires TLS. Set DOCKER_TLS_VERIFY=1 or use https://".into();
         EngineError::Tls { endpoint, said }
     } else if has("does not have a leader") || (has("DeadlineExceeded") && status == 500) {
         EngineError::NoQuorum { endpoint, said, told: None }
@@ -377,7 +382,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_it_offers_to_run_is_quoted() {
+    fn suggested_command_quotes_endpoints() {
         let worker = EngineError::Worker {
             endpoint: "tcp://w".into(),
             managers: vec!["10.0.0.1:2377".into()],
@@ -388,19 +393,19 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_told_in_seconds() {
+    fn timeout_is_shown_in_whole_seconds() {
         let late = EngineError::Timeout {
             endpoint: "unix:///x".into(),
             what: "GET /nodes (the rest of it)".into(),
             after: Duration::from_nanos(14_113_872_919),
         };
-        let said = "unix:///x: no answer to GET /nodes (the rest of it) within 14s";
+        let said = "unix:///x: no response to GET /nodes (the rest of it) within 14s";
         assert_eq!(late.brief(), said);
-        assert!(late.to_string().starts_with(&format!("{said};")), "{late}");
+        assert!(late.to_string().starts_with(&format!("{said}.")), "{late}");
     }
 
     #[test]
-    fn only_a_clear_refusal_is_no_unknown_outcome() {
+    fn outcome_is_unknown_unless_request_was_definitely_rejected() {
         let unknown = [
             (500, "rpc error: code = Unknown desc = lost leader status"),
             (500, "rpc error: code = Unavailable desc = transport is closing"),

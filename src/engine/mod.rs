@@ -1,9 +1,10 @@
-//! Client of the Docker Engine API.
+//! A client for the Docker Engine API.
 //!
-//! [`Engine`] is our own thin HTTP client for lists, events, logs and service writes; bollard, through
-//! the same gate, serves the typed, rare calls ([`Engine::unlisted_network`]). Why two: see `client.rs`.
+//! [`Engine`] is a thin HTTP client for lists, events, logs and service writes. Infrequent typed
+//! calls, such as [`Engine::unlisted_network`], use bollard through the same gate. See `client.rs`
+//! for why there are two clients.
 //!
-//! Deliberately absent: retries, schedules, state. Those are the session's.
+//! Retries, scheduling and state are deliberately left to the session.
 
 mod attachments;
 mod client;
