@@ -1,7 +1,8 @@
-//! The model of one Swarm: nodes, services, tasks and what happened to them.
+//! The model of one Swarm: its nodes, services and tasks, and their history.
 //!
-//! Pure: no I/O, no clock, no terminal, no styles. The only way in is [`Store::apply`] with a
-//! [`Delta`]; whatever order deltas and resyncs come in, the same engine state gives the same store.
+//! This module is pure: it does no I/O, reads no clock and knows nothing about the terminal. The
+//! store changes only through [`Store::apply`] with a [`Delta`]. The same engine state always
+//! produces the same store, regardless of the order in which deltas and resyncs arrive.
 
 mod addresses;
 mod attachments;

@@ -1,4 +1,4 @@
-//! The writer of what outlives skep.
+//! Persists history records on a background thread.
 
 use std::{collections::BTreeMap, sync::Mutex};
 
@@ -8,40 +8,40 @@ use crate::{
     triage::Quieted,
 };
 
-/// Held while specs are hashed and compressed. At the start each cluster has all of its own to keep: fifty threads at
-/// that would leave little of the cores to the lists that somebody waits for.
+/// Held while a batch of specs is hashed and compressed. At startup every cluster stores all of its
+/// specs, and fifty threads doing so at once would starve the lists that the user is waiting for.
 static KEEPING_SPECS: Mutex<()> = Mutex::new(());
 
-/// Writes what is to be kept, in its order, on a thread of its own: a slow disk holds up nobody.
+/// Writes records in order on a dedicated thread, so that a slow disk never blocks the caller.
 #[derive(Clone, Debug)]
 pub struct HistoryWriter(std::sync::mpsc::Sender<(String, Record, Timestamp)>);
 
-/// Something to be kept.
+/// Data to persist.
 #[derive(Debug)]
 pub enum Record {
-    /// Lines of the timeline.
+    /// Timeline entries.
     Entries(Vec<Entry>),
     /// Acknowledged and muted problems.
     Quieted(Vec<Quieted>),
-    /// Beginnings of open problems.
+    /// The start times of open problems.
     Beginnings(Vec<Beginning>),
-    /// Specs that came into force.
+    /// Specs that became current.
     Specs(Vec<SpecInForce>),
     /// A deploy that was undone.
     Undone(UndoneDeploy),
-    /// Compose files of a stack that is deployed.
+    /// The Compose files that a stack was deployed from.
     DeployedFiles(DeployedFiles),
     /// Fingerprints of the registry credentials that were sent, by service ID.
     CredentialFingerprints(BTreeMap<String, String>),
 }
 
 impl Record {
-    /// The loss to the user who asked for something, if this can't be kept.
+    /// Returns the message to show if a record that results from a user action can't be stored.
     fn loss(&self) -> Option<&'static str> {
         match self {
-            Self::Quieted(_) => Some("not kept, it holds until skep ends"),
+            Self::Quieted(_) => Some("not saved, so it only lasts until skep exits"),
             Self::Specs(specs) if specs.iter().any(|one| one.by.is_some()) => {
-                Some("the new spec can't be kept, so r will not lead back to it")
+                Some("the new spec can't be saved, so you won't be able to roll back to it with r")
             }
             _ => None,
         }
@@ -49,8 +49,10 @@ impl Record {
 }
 
 impl HistoryWriter {
-    /// A writer with its thread; it ends when the writer and its clones are dropped. `not_kept` hears why something that
-    /// somebody asked for could not be written; the rest is told by the log file, once.
+    /// Starts the writer thread, which exits when the writer and all of its clones are dropped.
+    ///
+    /// `not_kept` receives a message whenever the result of a user action can't be stored. Of the
+    /// other failures, only the first is logged.
     pub fn new(history: History, not_kept: impl Fn(String) + Send + 'static) -> Self {
         let (send, receive) = std::sync::mpsc::channel::<(String, Record, Timestamp)>();
         tokio::task::spawn_blocking(move || {
@@ -72,7 +74,7 @@ impl HistoryWriter {
                 };
                 let Err(error) = written else { continue };
                 if !std::mem::replace(&mut complained, true) {
-                    tracing::error!(%error, "some of the history can't be written");
+                    tracing::error!(%error, "cannot write part of the history");
                 }
                 if let Some(loss) = kept.loss() {
                     not_kept(format!("{loss}: {error}"));
@@ -82,7 +84,7 @@ impl HistoryWriter {
         Self(send)
     }
 
-    /// Queues a record of a Swarm.
+    /// Queues a record for the Swarm with the ID `swarm`.
     pub fn keep(&self, swarm: &str, kept: Record, now: Timestamp) {
         let _ = self.0.send((swarm.to_owned(), kept, now));
     }
@@ -94,7 +96,7 @@ mod tests {
     use crate::keep::Versions;
 
     #[tokio::test]
-    async fn what_can_not_be_kept_is_told() {
+    async fn only_failures_to_store_user_actions_are_reported() {
         let dir = tempfile::tempdir().unwrap();
         let taken = dir.path().join("taken");
         std::fs::write(&taken, "").unwrap();

@@ -1,7 +1,8 @@
-//! One actor a cluster: it watches the Swarm, feeds the model, reconnects, and carries plans out.
+//! Runs one actor per cluster. The actor watches the Swarm, feeds the model, reconnects and applies
+//! plans.
 //!
-//! It owns the connection and no state that is drawn: what it hears goes out as [`Event`]s, stamped
-//! with the generation of the connection they came over.
+//! The actor owns the connection but no UI state. It sends what it receives as [`Event`]s, each
+//! tagged with the generation of the connection that it came from.
 
 mod actor;
 mod clock;
@@ -39,10 +40,10 @@ pub use stacks::{StackRequest, with_sent_credentials};
 pub use watch::budget::Budget;
 pub use watch::usage::{Spent, Usage};
 
-/// One look at a Swarm, for what needs no screen.
+/// One-off snapshots of a Swarm, for non-interactive commands.
 pub use watch::lists::{greet, load, load_once};
 
-/// Types that events carry, so that the UI needs to import no other module.
+/// Types that events carry, re-exported so that the UI doesn't need to import other modules.
 pub use crate::{
     action::execute::Outcome,
     connect::Way,

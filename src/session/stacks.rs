@@ -1,4 +1,4 @@
-//! Recordings that plans of stacks are made from: of a deploy, of a removal, of the way back.
+//! Produces the recordings from which stack deploys, removals and rollbacks are planned.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -25,32 +25,31 @@ use crate::{
     text::quote,
 };
 
-/// Something to be planned of a stack.
+/// A stack operation to plan.
 #[derive(Clone, Debug)]
 pub enum StackRequest {
-    /// A deploy of its files, in which some objects get a new name.
+    /// Deploys Compose files, giving new names to the rotated configs and secrets.
     Deploy(Box<Deploy>, Rotation),
-    /// Its removal.
+    /// Removes the named stack.
     Removal(String),
-    /// The way back from what a deploy has written.
+    /// Undoes the writes of a deploy.
     WayBack(String, WrittenObjects),
-    /// A service that was removed alone, as it was.
+    /// Recreates a service that was removed on its own.
     Removed(Box<Step>),
-    /// The own update policies of services, after a careful rollout or in the middle of it.
+    /// Restores the services' original update policies during or after a canary rollout.
     OwnPolicies {
-        /// Name of the stack.
         stack: String,
-        /// The policies.
+        /// The original policy of each service.
         policies: Vec<OwnPolicy>,
-        /// Whether the rollout goes on by them.
+        /// True if the rollout is still in progress, so that restoring the policies promotes it.
         goes_on: bool,
     },
-    /// The way back to an earlier deploy as a whole.
+    /// Rolls the whole stack back to an earlier deploy.
     PastDeploy(Box<PastDeploy>),
 }
 
 impl StackRequest {
-    /// Name of the stack.
+    /// Returns the name of the stack.
     pub fn stack(&self) -> &str {
         match self {
             Self::Deploy(deploy, _) => &deploy.stack,
@@ -62,22 +61,22 @@ impl StackRequest {
         }
     }
 
-    /// `deploy shop`, `deploy shop carefully`.
+    /// Returns a title such as `deploy shop` or `deploy shop (canary)`.
     pub fn title(&self, is_careful: bool) -> String {
         let stack = self.stack();
         match self {
-            Self::Deploy(..) if is_careful => format!("deploy {stack} carefully"),
+            Self::Deploy(..) if is_careful => format!("deploy {stack} (canary)"),
             Self::Deploy(..) => format!("deploy {stack}"),
             Self::Removal(_) => format!("remove stack {stack}"),
             Self::WayBack(..) => format!("undo the deploy of {stack}"),
             Self::PastDeploy(_) => format!("roll back stack {stack}"),
-            Self::Removed(_) => format!("create {stack} again"),
-            Self::OwnPolicies { goes_on: true, .. } => format!("go on at full speed: {stack}"),
+            Self::Removed(_) => format!("recreate {stack}"),
+            Self::OwnPolicies { goes_on: true, .. } => format!("promote canary: {stack}"),
             Self::OwnPolicies { .. } => format!("restore the update policies of {stack}"),
         }
     }
 
-    /// Returns the files and options to offer for the next deploy, or `None` if an input was a pipe.
+    /// Returns the files and options to offer for the next deploy, or `None` if any was a pipe.
     pub fn deployed_files(&self, canary: bool) -> Option<DeployedFiles> {
         let Self::Deploy(deploy, rotation) = self else { return None };
         let absolute = |files: &[PathBuf]| -> Option<Vec<String>> {
@@ -102,10 +101,10 @@ impl StackRequest {
         })
     }
 
-    /// Records what it would write; only reads.
+    /// Records the writes that the operation would send, without changing anything.
     ///
     /// # Errors
-    /// Docker's own words against the files, or what can't be read.
+    /// Fails if the Docker CLI rejects the files or an object can't be read.
     pub async fn record(&self, engine: &Engine) -> Result<Recording, String> {
         match self {
             Self::Deploy(deploy, rotation) => {
@@ -124,7 +123,8 @@ impl StackRequest {
                 written.note(step, true);
                 let found = read_all(engine, written.targets()).await?;
                 let mut back = Recording::way_back(&step.name, &written, &found);
-                back.command = format!("# service {} as it was", quote(&step.name));
+                back.command =
+                    format!("# recreate service {} from its last spec", quote(&step.name));
                 back.warnings.push(StackWarning::CredentialsLost { service: step.name.clone() });
                 Ok(back)
             }
@@ -153,7 +153,7 @@ async fn removal(engine: &Engine, stack: &str) -> Result<Recording, String> {
         }
     }
     if StackObject::ALL.iter().all(|kind| read.of(*kind).next().is_none()) {
-        return Err(format!("there is nothing of a stack {stack}"));
+        return Err(format!("no such stack: {stack}"));
     }
     let mut in_use = Vec::new();
     for network in read.of(StackObject::Network).filter(|network| network["Attachable"] == true) {
@@ -212,10 +212,10 @@ async fn own_policies(
     Ok(Recording::own_policies(stack, found))
 }
 
-/// A plan waits so long for the images of nodes.
+/// How long planning waits for the nodes' image lists.
 const SLOW_IMAGES: Duration = Duration::from_millis(300);
 
-/// Reads the images of all nodes that are within reach already.
+/// Starts listing the images on every node that is already reachable.
 async fn image_lists(nodes: &NodeEngines) -> JoinSet<Option<NodeImages>> {
     let mut lists = JoinSet::new();
     for (engine, node) in nodes.all_within_reach().await {
@@ -228,17 +228,17 @@ async fn image_lists(nodes: &NodeEngines) -> JoinSet<Option<NodeImages>> {
     lists
 }
 
-/// The most names of a folder that are offered.
+/// Maximum number of directory entries to offer as completions.
 const NAMES: usize = 10_000;
 
-/// Lists a folder of this machine.
+/// Lists a local directory in the background and sends the names as an event.
 pub(super) fn list_folder(out: &Out, token: Token, folder: PathBuf) {
     let out = out.clone();
     tokio::spawn(async move {
         let listed = tokio::task::spawn_blocking(move || {
             let files = std::fs::read_dir(folder).into_iter().flatten().flatten().take(NAMES);
             let name = |file: std::fs::DirEntry| {
-                // Also of a link to one.
+                // `Path::is_dir` follows symlinks, so links to directories get a slash too.
                 let slash = if file.path().is_dir() { "/" } else { "" };
                 Some(format!("{}{slash}", file.file_name().to_str()?))
             };
@@ -250,12 +250,12 @@ pub(super) fn list_folder(out: &Out, token: Token, folder: PathBuf) {
     });
 }
 
-/// The recording under way. Another one, or its end, ends the docker CLI that it runs.
+/// Runs one recording at a time. Starting another one or stopping kills the running Docker CLI.
 #[derive(Default)]
 pub(super) struct StackRecorder(JoinSet<()>);
 
 impl StackRecorder {
-    /// Records, and reports what was recorded.
+    /// Starts a recording in the background and sends the result as an event.
     pub fn start(
         &mut self,
         (engine, nodes): (&Engine, &NodeEngines),
@@ -284,14 +284,14 @@ impl StackRecorder {
                         recording.images.extend(images.ok().flatten());
                     }
                 };
-                // A node that is slower says nothing of its images.
+                // Nodes that respond too slowly are left out.
                 let _ = tokio::time::timeout(SLOW_IMAGES, all).await;
             }
             let _ = out.send(Event::StackRecorded(token, recorded)).await;
         });
     }
 
-    /// Ends it.
+    /// Cancels the recording in progress, if any.
     pub fn stop(&mut self) {
         self.0 = JoinSet::new();
     }

@@ -1,10 +1,12 @@
-//! Specs that services had, so that they can go back to any of them: the engine itself keeps only the
-//! one before, and a deploy that changes nothing overwrites that.
+//! Stores the spec history of each service, so that a service can be rolled back to any version.
+//! The engine keeps only the previous spec, and even a deploy that changes nothing overwrites it.
 //!
-//! `versions/<swarm>/<service>.jsonl.gz`: a line a version, the oldest first, as `zcat` shows them. The
-//! fingerprint of the newest stands in the head of the file as well, so that a start with thousands
-//! of services that did not change inflates none. Values of environments are in them, so they are
-//! for their user alone. Whoever writes holds the lock of the folder.
+//! Each service has a file `versions/<swarm>/<service>.jsonl.gz` with one line per version, oldest
+//! first, which `zcat` can read. The gzip header repeats the hash of the newest spec, so startup
+//! doesn't have to decompress the files of thousands of unchanged services.
+//!
+//! Specs contain environment values, so only the owner can read the files. Writers hold a lock on
+//! the directory.
 
 mod credentials;
 mod deploys;
@@ -28,42 +30,42 @@ use super::{
 };
 use crate::cluster::{ServiceId, SpecInForce, SpecVersion, StackDeploy, Timestamp, without_scale};
 
-/// Versions kept of a service.
+/// Maximum number of versions stored per service.
 const MOST: usize = 30;
-/// Deploys noted with a version.
+/// Maximum number of deploys recorded per version.
 const DEPLOYS: usize = 8;
-/// Size limit of a service's file.
+/// Maximum size of a service's file.
 const LIMIT: u64 = 4 << 20;
-/// Size of all files of a Swarm; those that were written last are kept.
+/// Maximum total size of a Swarm's files. The least recently written files are deleted first.
 const ALL: u64 = 64 << 20;
-/// The clocks of an engine and of this machine may differ by so much.
+/// Allowed clock skew between an engine and this machine.
 const SKEW: Duration = Duration::from_secs(3_600);
-/// Another skep holds the lock for milliseconds: it is tried for so long.
+/// Delay between attempts to take the lock. Another process holds it only for milliseconds.
 const PATIENCE: Duration = Duration::from_millis(20);
 const TRIES: usize = 50;
 
-/// Where specs are kept; nowhere if that is switched off.
+/// The on-disk spec history, which can be disabled.
 #[derive(Clone, Debug, Default)]
 pub struct Versions {
     dir: Option<PathBuf>,
 }
 
 impl Versions {
-    /// In this folder; `None` keeps nothing.
+    /// Creates a history that is stored in `dir`, or a disabled one if `dir` is `None`.
     pub fn new(dir: Option<PathBuf>) -> Self {
         Self { dir }
     }
 
-    /// Whether anything is kept.
+    /// Returns true if the history is enabled.
     pub fn is_on(&self) -> bool {
         self.dir.is_some()
     }
 
-    /// The specs that a service had, the oldest first; the newest is that in force when it was last seen.
-    /// Reads a file: not for the async threads.
+    /// Returns the stored specs of a service, oldest first. The last one was current when the
+    /// service was last seen. This does blocking I/O, so don't call it on an async thread.
     ///
     /// # Errors
-    /// The error of the file system, or that nothing in the file can be read.
+    /// Fails on an I/O error, or if the file contains no readable spec.
     pub fn of(&self, swarm: &str, service: &ServiceId) -> io::Result<Vec<SpecVersion>> {
         let Some(file) = self.dir(swarm).and_then(|dir| file(&dir, service)) else {
             return Ok(Vec::new());
@@ -71,14 +73,14 @@ impl Versions {
         let read = read_bytes(&file, LIMIT)?;
         let all = inflated(&read);
         if all.is_empty() && !read.is_empty() {
-            let said = format!("{}: no spec in it can be read", file.display());
+            let said = format!("{}: contains no readable spec", file.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, said));
         }
         Ok(all)
     }
 
-    /// The specs of each service that is no longer there, as far as some were written since a time. What can't be
-    /// read is left out. Reads files: not for the async threads.
+    /// Returns the history of each removed service whose file was written after `since`, skipping
+    /// unreadable files. This does blocking I/O, so don't call it on an async thread.
     pub fn gone(
         &self,
         swarm: &str,
@@ -98,8 +100,8 @@ impl Versions {
         files.collect()
     }
 
-    /// When the specs of a service were last written, or of any service of the Swarm: another time than before
-    /// means that there is something new.
+    /// Returns when the history of `service` was last written, or that of any service in the Swarm
+    /// if `service` is `None`. Callers compare this time to detect new versions.
     pub fn written(&self, swarm: &str, service: Option<&ServiceId>) -> Option<SystemTime> {
         let dir = self.dir(swarm)?;
         let path = match service {
@@ -109,10 +111,10 @@ impl Versions {
         path.metadata().and_then(|found| found.modified()).ok()
     }
 
-    /// Remembers specs that are in force. What is known already costs a look at its file.
+    /// Stores the current specs of services. A spec that is already stored costs only a file read.
     ///
     /// # Errors
-    /// The error of the file system, or that another skep holds the lock.
+    /// Fails on an I/O error, or if another skep process holds the lock.
     pub fn add(&self, swarm: &str, seen: &[SpecInForce], now: Timestamp) -> io::Result<()> {
         let Some(dir) = self.dir(swarm) else { return Ok(()) };
         private_dir(&dir)?;
@@ -126,7 +128,7 @@ impl Versions {
     }
 
     fn dir(&self, swarm: &str) -> Option<PathBuf> {
-        // The id comes from an engine: it must not lead anywhere else.
+        // The ID comes from the engine, so guard against path traversal.
         self.dir.as_ref().filter(|_| is_plain(swarm)).map(|dir| dir.join(swarm))
     }
 }
@@ -141,7 +143,7 @@ fn file(dir: &Path, service: &ServiceId) -> Option<PathBuf> {
 
 const ENDING: &str = "jsonl.gz";
 
-/// Holds the lock of a folder until it is dropped.
+/// Locks the file at `path`. The lock is released when the returned file is dropped.
 fn lock(path: &Path) -> io::Result<File> {
     let file = private_file(OpenOptions::new().create(true).append(true), path)?;
     for _ in 0..TRIES {
@@ -150,11 +152,11 @@ fn lock(path: &Path) -> io::Result<File> {
         }
         std::thread::sleep(PATIENCE);
     }
-    let said = format!("{} is locked by another skep", path.display());
+    let said = format!("{} is locked by another skep process", path.display());
     Err(io::Error::new(io::ErrorKind::WouldBlock, said))
 }
 
-/// Whether anything was written.
+/// Adds a spec to a service's file. Returns true if the file changed.
 fn add(file: &Path, seen: &SpecInForce, now: Timestamp) -> io::Result<bool> {
     let Ok(spec) = serde_json::from_str::<Value>(&seen.spec) else { return Ok(false) };
     let hash = hash(&spec);
@@ -174,14 +176,14 @@ fn add(file: &Path, seen: &SpecInForce, now: Timestamp) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Puts a spec where it belongs; whether that is news.
+/// Inserts a spec in version order. Returns true if this added any information.
 fn insert(
     all: &mut Vec<SpecVersion>,
     seen: &SpecInForce,
     (hash, spec): (String, Value),
     now: Timestamp,
 ) -> bool {
-    // Two tell of one write, in any order: who made it, and who saw it.
+    // The executor and the watcher both report the same write, in either order.
     let place = all.partition_point(|one| one.version <= seen.version);
     let same = [place.checked_sub(1), Some(place)].into_iter().flatten();
     if let Some(same) = same.into_iter().find(|at| all.get(*at).is_some_and(|o| o.hash == hash)) {
@@ -194,7 +196,7 @@ fn insert(
         let deployed = seen.deployed.as_ref().filter(|one| is_later(one, known.deploys.last()));
         if let Some(deployed) = deployed {
             if known.deploys.len() == DEPLOYS {
-                // The one that wrote it stays.
+                // Keep the first deploy, which introduced the spec.
                 known.deploys.remove(1);
             }
             known.deploys.push(deployed.clone());
@@ -202,7 +204,7 @@ fn insert(
         return is_written || deployed.is_some();
     }
     let at = seen.since.unwrap_or(now);
-    // A change that nobody saw is known from the spec that the engine keeps.
+    // Recover a missed change from the engine's previous spec.
     let before = seen.previous.as_ref().and_then(|spec| serde_json::from_str::<Value>(spec).ok());
     if let Some(before) = before.filter(|_| place == all.len()) {
         let hash_before = self::hash(&before);
@@ -224,13 +226,13 @@ fn insert(
     true
 }
 
-/// Whether a deploy is news beside the one that is known. That others wrote an equal spec again can't be told
-/// from what a lost quorum leaves behind.
+/// Returns true if `seen` is a newer deploy than `known`. Two deploys without an author count as
+/// one, because redeploying an identical spec looks the same as recovering from a lost quorum.
 fn is_later(seen: &StackDeploy, known: Option<&StackDeploy>) -> bool {
     known.is_none_or(|known| seen.at > known.at && (seen.who.is_some() || known.who.is_some()))
 }
 
-/// A spec of which nobody knows who wrote it.
+/// Creates a version with an unknown author.
 fn version_of(
     (hash, spec): (String, Value),
     version: u64,
@@ -241,9 +243,11 @@ fn version_of(
     SpecVersion { hash, version, at, exactly, who, action, deploys, image, spec }
 }
 
-/// The version that is missed least: the oldest of those that differ from the one before only in their
-/// replicas, as an autoscaler writes them by the hundred, or the oldest of all. The newest stays, and so
-/// does the last deploy.
+/// Returns the index of the version to evict.
+///
+/// This is the oldest version that changes only the replica count, because an autoscaler writes
+/// hundreds of those. If there is none, it is the oldest version. The newest version and the last
+/// deploy are never evicted.
 fn expendable(all: &[SpecVersion]) -> usize {
     let deploy = all.iter().rposition(|one| !one.deploys.is_empty());
     let bare: Vec<Value> = all.iter().map(|one| without_scale(&one.spec)).collect();
@@ -308,7 +312,7 @@ mod tests {
             self.dir.path().join("versions/swarm1/web1.jsonl.gz")
         }
 
-        /// Image, version, and who wrote it.
+        /// Formats each stored version as its image, version number and author.
         fn told(&self) -> Vec<String> {
             let all = self.versions.of(SWARM, &"web1".into()).unwrap();
             let by =
@@ -318,21 +322,21 @@ mod tests {
     }
 
     #[test]
-    fn each_spec_is_kept_once_for_as_long_as_it_is_in_force() {
+    fn spec_is_stored_once_while_it_stays_current() {
         let kept = Kept::new();
         let [a, b, c] = ["web:1", "web:2", "web:3"].map(|image| text(image, 2));
-        // What the engine has as the one before is known from the beginning.
+        // The engine's previous spec is stored on the first observation.
         kept.add(seen(20, &b, Some(&a)));
         assert_eq!(kept.told(), ["web:1 19", "web:2 20"]);
         let written = kept.file().metadata().unwrap().modified().unwrap();
         kept.add(seen(24, &b, Some(&a)));
-        // A deploy of an equal file: the engine has lost the way back, skep has not.
+        // Redeploying an identical file overwrites the engine's previous spec, but not the history.
         kept.add(seen(25, &b, Some(&b)));
         assert_eq!(kept.file().metadata().unwrap().modified().unwrap(), written);
         kept.add(seen(30, &c, Some(&b)));
         kept.add(seen(40, &a, Some(&c)));
         assert_eq!(kept.told(), ["web:1 19", "web:2 20", "web:3 30", "web:1 40"]);
-        // Nobody saw the one between.
+        // The version in between was never observed.
         kept.add(seen(60, &c, Some(&b)));
         assert_eq!(kept.told()[4..], ["web:2 59", "web:3 60"]);
         let all = kept.versions.of(SWARM, &"web1".into()).unwrap();
@@ -343,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn who_wrote_it_is_known_whether_it_was_seen_before_or_after() {
+    fn author_is_recorded_regardless_of_report_order() {
         let by = |seen: SpecInForce, who: &str| {
             let by = Some((who.into(), "scale".into()));
             SpecInForce { since: None, by, ..seen }
@@ -353,31 +357,31 @@ mod tests {
         kept.add(seen(10, &a, None));
         kept.add(by(seen(20, &b, Some(&a)), "ann"));
         kept.add(seen(23, &b, Some(&a)));
-        // The watch was faster, and saw a later version.
+        // The watcher reports first, with a later version number.
         kept.add(seen(34, &c, Some(&b)));
         kept.add(by(seen(30, &c, Some(&b)), "bob"));
         kept.add(by(seen(30, &c, Some(&b)), "eve"));
         assert_eq!(kept.told(), ["web:1 10", "web:2 20 ann", "web:3 30 bob"]);
-        // Late: what came after it is there already.
+        // A late report is inserted before the newer versions.
         kept.add(by(seen(15, &c, None), "late"));
         assert_eq!(kept.told()[..2], ["web:1 10", "web:3 15 late"]);
     }
 
     #[test]
-    fn engines_write_one_spec_differently() {
+    fn hash_ignores_differences_in_engine_serialization() {
         let print = |text: &str| hash(&serde_json::from_str(text).unwrap());
         let old = r#"{"Name":"web","Labels":{},"TaskTemplate":{"ForceUpdate":0,"Env":["A=1"]}}"#;
         let new = r#"{"TaskTemplate":{"Env":["A=1"],"Runtime":""},"Name":"web"}"#;
         assert_eq!(print(old), print(new));
         assert_ne!(print(old), print(&old.replace("A=1", "A=2")));
         let replicas = |n: u64| json!({ "Mode": { "Replicated": { "Replicas": n } } }).to_string();
-        assert_ne!(print(&replicas(0)), print("{}"), "to stop all of it is no default");
+        assert_ne!(print(&replicas(0)), print("{}"), "zero replicas is not the default");
         assert_eq!(print(&replicas(1)), print("{}"));
         assert_ne!(print(r#"{"a":["b","c"]}"#), print(r#"{"a":["bc"]}"#));
     }
 
     #[test]
-    fn the_last_deploy_that_had_a_spec_is_noted() {
+    fn latest_deploy_of_spec_is_recorded() {
         let kept = Kept::new();
         let spec = text("web:1", 2);
         let deployed = |secs, who: Option<&str>| {
@@ -390,16 +394,16 @@ mod tests {
             (last.at, last.who.is_some())
         };
         assert_eq!(deployed(20, Some("ann")), (at(20), true));
-        assert_eq!(deployed(15, None), (at(20), true), "that was before");
+        assert_eq!(deployed(15, None), (at(20), true), "an older deploy is ignored");
         assert_eq!(deployed(30, None), (at(30), false));
-        assert_eq!(deployed(40, None), (at(30), false), "a lost quorum moves the time as well");
+        assert_eq!(deployed(40, None), (at(30), false), "a lost quorum also changes the timestamp");
         for secs in 50..70 {
             assert_eq!(deployed(secs, Some("bob")), (at(secs), true));
         }
     }
 
     #[test]
-    fn an_autoscaler_leaves_the_images_in_place() {
+    fn scale_only_versions_are_evicted_first() {
         let kept = Kept::new();
         kept.add(seen(1, &text("web:1", 2), None));
         let deploy = text("web:2", 2);
@@ -416,21 +420,21 @@ mod tests {
             kept.add(seen(version, &text(&format!("web:{version}"), 2), None));
         }
         let told = kept.told();
-        assert_eq!((told.len(), &*told[0]), (MOST, "web:2 2 ann"), "what was deployed stays");
+        assert_eq!((told.len(), &*told[0]), (MOST, "web:2 2 ann"), "the last deploy is retained");
     }
 
     #[test]
-    fn what_can_not_be_read_is_left_behind() {
+    fn corrupt_files_and_unsafe_ids_are_handled() {
         let kept = Kept::new();
         for version in 1..4 {
             kept.add(seen(version, &text(&format!("web:{version}"), 2), None));
         }
         let whole = fs::read(kept.file()).unwrap();
         fs::write(kept.file(), &whole[..whole.len() - 9]).unwrap();
-        assert_eq!(kept.told().len(), 3, "only the sum at its end is lost");
+        assert_eq!(kept.told().len(), 3, "only the gzip checksum is lost");
         fs::write(kept.file(), "no such thing").unwrap();
         let error = kept.versions.of(SWARM, &"web1".into()).unwrap_err().to_string();
-        assert!(error.ends_with("web1.jsonl.gz: no spec in it can be read"), "{error}");
+        assert!(error.ends_with("web1.jsonl.gz: contains no readable spec"), "{error}");
         kept.add(seen(4, &text("web:4", 2), None));
         assert_eq!(kept.told(), ["web:4 4"]);
         for (swarm, service) in [("../swarm1", "web1"), (SWARM, "../web1"), ("", "web1")] {
@@ -442,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn two_at_once_lose_nothing() {
+    fn concurrent_writers_lose_no_versions() {
         let kept = Kept::new();
         std::thread::scope(|scope| {
             for half in 0..2 {
@@ -459,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_longest_ago_goes_first() {
+    fn prune_deletes_least_recently_written_file_first() {
         let kept = Kept::new();
         let dir = kept.dir.path().join("versions/swarm1");
         for (service, ago) in [("b", 3), ("a", 2), ("c", 1)] {

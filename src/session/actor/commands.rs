@@ -1,4 +1,4 @@
-//! Commands of the UI: carried out over a live link, and answered as well as can be without one.
+//! Handles commands from the UI, both while connected and, as far as possible, while disconnected.
 
 use super::Actor;
 use crate::{
@@ -64,7 +64,7 @@ impl Actor {
             Command::ReadBack(token, ids) => operations::find(engine, &self.out, token, ids),
             Command::Raw(token, kind, id) => operations::raw(engine, &self.out, token, kind, id),
             Command::CarryOut(approved) => {
-                // Another entry may have turned out to be this Swarm, and read-only.
+                // Another configured cluster may have turned out to be the same Swarm and read-only.
                 match writes.filter(|_| self.config.grant.is_some()) {
                     Some(writes) => writes.carry_out(approved),
                     None => {
@@ -115,7 +115,7 @@ impl Actor {
         }
     }
 
-    /// Reads logs through this manager, and of the nodes' own engines.
+    /// Returns log access through this manager and through the engines of individual nodes.
     pub(super) fn log_reader(&self, engine: &Engine) -> LogAccess {
         LogAccess { manager: engine.clone(), nodes: Some(self.nodes.clone()) }
     }
@@ -124,7 +124,7 @@ impl Actor {
         self.containers.set(node, &self.nodes, self.config.budget, &self.out);
     }
 
-    /// Adds to the audit file what became of a write, and keeps its spec with who wrote it.
+    /// Adds the resolved outcome of a write to the audit log, and stores its spec and author.
     fn record(&self, learned: Learned) {
         let by = (self.config.who.as_str(), learned.step.change.word());
         if let Some(spec) = learned.written.as_ref().and_then(|now| now.written(by)) {
@@ -149,7 +149,8 @@ impl Actor {
         self.containers.retry(&self.nodes, self.config.budget, &self.out);
     }
 
-    /// Waits for `what`, answering meanwhile what can be answered without an engine.
+    /// Awaits `what` while handling commands without an engine. Commands that need an engine fail
+    /// with the message `why`.
     pub(super) async fn meanwhile<T>(
         &mut self,
         what: impl Future<Output = T>,
@@ -221,7 +222,7 @@ impl Actor {
                     Command::Deploy(approved) => {
                         operations::refuse(&self.out, &approved.plan().steps(), why).await?;
                     }
-                    // A race that is cut short has no winner: the next one begins at once.
+                    // Abandon the current connection attempt so that the next one starts immediately.
                     Command::Retry => {
                         self.retry_nodes();
                         return Ok(T::default());
