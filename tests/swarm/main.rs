@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `SKEP_SWARM` | `1` runs the suite, `full` also the proofs that take long (the healthy Swarm for ten minutes) |
 //! | `SKEP_HALF` | `1` or `2` runs that half of the scenarios: two of them side by side take half as long, since most of the time is waiting |
+//! | `SKEP_SEED`, `SKEP_CASES` | The seed and the number of cases of the differential test (default: 1, and 30 or 300 with `full`) |
 //! | `SKEP_ENGINES` | the engines of nodes 1, 2, …, from the first again when there are fewer: a Debian suite (`bookworm` 20.10, `trixie` 26.1, `sid` 28.5), or a folder with another dockerd, docker-proxy and runc (29 needs runc 1.2), run by sid's containerd |
 
 #![allow(
@@ -19,6 +20,8 @@
 mod calm;
 mod causes;
 mod containers;
+mod differential;
+mod drain_restarts;
 mod harm;
 mod hostile;
 mod lab;

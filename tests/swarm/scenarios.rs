@@ -3,7 +3,7 @@
 use std::{process::Command, time::Duration};
 
 use super::{
-    calm, causes, containers, hostile,
+    calm, causes, containers, differential, drain_restarts, hostile,
     lab::{Lab, wait},
     logs, node_reach, nodes, notation, objects, plans, production, proxy, quorum, reach, rollouts,
     sent, shell, stacks, triage,
@@ -44,6 +44,7 @@ pub const ALL: &[(&str, Scenario)] = &[
     ("stacks: names that others have are told, and free once those are gone", sent::foreign_names),
     ("stacks: engines write specs down as the fixtures say", notation::as_measured),
     ("stacks: a deploy writes what differs and nothing else", stacks::only_differences),
+    ("differential: generated plans match the engine", differential::plans_match_the_engine),
     ("stacks: the leader is powered off under a deploy", stacks::leader_lost),
     ("versions: back to the third-last, also where the engine has none", versions::goes_back),
     ("versions: a whole stack back to an earlier deploy", versions::stack_goes_back),
@@ -86,6 +87,10 @@ pub const ALL: &[(&str, Scenario)] = &[
         objects::seen_within_a_second,
     ),
     ("nodes: drained, labelled, promoted, demoted, removed, each with its plan", nodes::nodes),
+    (
+        "drain: the restart policy decides whether a task is replaced",
+        drain_restarts::restart_policy_decides_replacement,
+    ),
     ("a node powered off and returned", nodes::node_lost),
     ("the manager under skep powered off and returned", nodes::manager_lost),
     (

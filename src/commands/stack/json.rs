@@ -28,6 +28,8 @@ fn change(change: &StackChange) -> Value {
         "diff": diff.collect::<Vec<_>>(),
         "changes": change.words,
         "restarts": change.restarts,
+        "restarts_is_upper_bound": change.restarts_is_upper_bound,
+        "unplaced": change.unplaced,
         "tasks": (!change.touches.is_empty()).then_some(&change.touches),
         "warnings": change.warnings,
     })

@@ -41,6 +41,10 @@ pub(super) struct Prediction {
     pub is_destructive: bool,
     /// Running tasks that are replaced or stopped.
     pub restarts: u64,
+    /// The rollout may stall before it reaches all of the tasks in `restarts`.
+    pub restarts_is_upper_bound: bool,
+    /// Tasks for which the scheduler finds no node.
+    pub unplaced: u64,
     /// Running tasks that stop and get no replacement on the same node or in the same slot.
     pub stops: u64,
     /// For a node, the tasks that are evicted from it.

@@ -24,6 +24,16 @@ pub(super) struct PlacementOutcome {
     pub stalled_after: Option<u64>,
     /// The rollout makes progress but lacks room to finish, so the task counts are upper bounds.
     pub may_not_finish: bool,
+    /// The number of tasks for which the scheduler finds no node.
+    pub unplaced: u64,
+}
+
+/// How placement affects a service that will be created.
+pub(in crate::action::plan) struct NewPlacement {
+    pub room: Room,
+    /// The number of tasks for which the scheduler finds no node.
+    pub unplaced: u64,
+    pub risks: Vec<Risk>,
 }
 
 /// One reason why the scheduler can place only some of a service's tasks.
@@ -47,7 +57,8 @@ pub(super) fn predict(
 ) -> PlacementOutcome {
     let updated = with_placement_of(service, update.after);
     let space = room_after(update, service, store);
-    let mut outcome = PlacementOutcome::default();
+    let mut outcome =
+        PlacementOutcome { unplaced: unplaced(&space, &updated), ..PlacementOutcome::default() };
     outcome.risks.extend(cannot_finish(update, service, &space, store));
     outcome.may_not_finish = !outcome.risks.is_empty();
     outcome.risks.extend(shortages(&space, &updated).map(Risk::Unschedulable));
@@ -72,6 +83,7 @@ pub(super) fn predict(
             return outcome;
         }
         outcome.stalled_after = Some(0);
+        outcome.unplaced = (outcome.unplaced + outdated).min(space.wanted);
         outcome.summary = Some(format!("no task can be replaced; {}", keep_running(surviving)));
     } else if space.tasks == 0 && outdated > 0 {
         let first_batch = match policy["Parallelism"].as_u64() {
@@ -91,11 +103,22 @@ pub(super) fn predict(
     outcome
 }
 
+/// Counts the tasks of `service` that do not fit into `room`.
+fn unplaced(room: &Room, service: &Service) -> u64 {
+    match service.mode {
+        // A global service creates tasks only for eligible nodes.
+        Mode::Global | Mode::GlobalJob if room.nodes == 0 => 0,
+        // The tasks of a job can take turns, so room for one is enough for all.
+        Mode::ReplicatedJob { total, .. } if room.tasks == 0 => total,
+        _ => room.wanted.saturating_sub(room.tasks),
+    }
+}
+
 fn keep_running(tasks: u64) -> String {
     count(tasks, "task keeps running", "tasks keep running")
 }
 
-/// Returns the room for a service that will be created, and the risks if some tasks do not fit.
+/// Predicts the placement of a service that will be created.
 ///
 /// A service that is recreated passes the `id` of the old one. The services in `removed` free their
 /// resources first.
@@ -104,7 +127,7 @@ pub(in crate::action::plan) fn of_new(
     id: &str,
     removed: &[ServiceId],
     store: &Store,
-) -> (Room, Vec<Risk>) {
+) -> NewPlacement {
     let mut new = Service::unread(id.into(), "".into(), None);
     let mode = &spec["Mode"];
     new.mode = if mode.get("Global").is_some() {
@@ -119,7 +142,7 @@ pub(in crate::action::plan) fn of_new(
     let new = with_placement_of(&new, spec);
     let room = room(&new, OldTasks::StopFirst, removed, store);
     let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
-    (room, risks)
+    NewPlacement { unplaced: unplaced(&room, &new), room, risks }
 }
 
 /// Returns the room for the service's tasks under the new spec.

@@ -141,6 +141,8 @@ impl<'a> SpecUpdate<'a> {
                 true => store.tally(&service.id).running,
                 false => replaced + stops,
             },
+            restarts_is_upper_bound: placement.may_not_finish,
+            unplaced: placement.unplaced,
             stops,
             ..Prediction::default()
         }

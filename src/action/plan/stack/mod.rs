@@ -94,6 +94,10 @@ pub struct StackChange {
     pub lines: Vec<DiffLine>,
     /// Running tasks of a service that are replaced or stopped.
     pub restarts: Option<u64>,
+    /// The rollout may stall before it reaches all of the tasks in `restarts`.
+    pub restarts_is_upper_bound: bool,
+    /// Tasks for which the scheduler finds no node. Only set for a new or changed service.
+    pub unplaced: Option<u64>,
     /// The effect on its tasks, in words.
     pub touches: String,
     /// Reasons for the restarts, in words.
@@ -311,6 +315,8 @@ impl StackChange {
             fields,
             lines,
             restarts: None,
+            restarts_is_upper_bound: false,
+            unplaced: None,
             touches: String::new(),
             because: Vec::new(),
             warnings: Vec::new(),

@@ -11,7 +11,10 @@ use crate::{
         Change, Document, Risk,
         document::set,
         effects::{
-            self, SpecUpdate, placement::of_new, reruns::of_unfinished_update, scaling::more,
+            self, SpecUpdate,
+            placement::{NewPlacement, of_new},
+            reruns::of_unfinished_update,
+            scaling::more,
         },
         rollout::{deployed_carefully, policy::update_policy},
     },
@@ -30,7 +33,7 @@ pub(super) fn of_service(
             let mut body = write.body.clone();
             with_ids(&mut body, recording);
             let mut change = StackChange::new(write, name_of(&write.body), Value::Null, body);
-            (change.touches, change.warnings) = starts(&change.after, "", recording, store);
+            change.touches = predict_start(&mut change, "", recording, store);
             change.restarts = Some(0);
             change.words = made::words(&write.body);
             return Some(change);
@@ -95,9 +98,8 @@ pub(super) fn of_service(
         change.is_dangerous = true;
         let running = store.tally(&id.as_str().into()).running;
         change.restarts = Some(running);
-        let (starts, warnings) = starts(&change.after, id, recording, store);
+        let starts = predict_start(&mut change, id, recording, store);
         change.touches = format!("{}, and {starts}", stops(running));
-        change.warnings.extend(warnings);
         let (from, to) = (mode_of(&change.before), mode_of(&change.after));
         change.warnings.push(StackWarning::ModeChange { from, to });
         return Some(change);
@@ -114,6 +116,8 @@ pub(super) fn of_service(
     let rest = rest.and_then(|service| of_unfinished_update(service, store));
     let restarts = rest.unwrap_or(prediction.restarts);
     change.restarts = Some(restarts);
+    change.restarts_is_upper_bound = prediction.restarts_is_upper_bound;
+    change.unplaced = Some(prediction.unplaced);
     change.tasks = SpecUpdate { document: &document, after: &change.after, change: &purpose }
         .desired_tasks(store);
     if let Some(watch) = recording.watch.filter(|_| effects::replaces(&document, &change.after)) {
@@ -194,22 +198,25 @@ fn stops(running: u64) -> String {
     }
 }
 
-/// Tasks that a new service starts, in words, and what keeps others off the nodes. One that is made anew has the `id`
-/// of the old one.
-fn starts(
-    spec: &Value,
+/// Adds the placement of a new service to `change`, and describes the tasks that start. A service
+/// that is recreated passes the `id` of the old one.
+fn predict_start(
+    change: &mut StackChange,
     id: &str,
     recording: &Recording,
     store: &Store,
-) -> (String, Vec<StackWarning>) {
+) -> String {
     let gone = recording.writes.iter().filter(|write| write.kind == StackObject::Service);
     let gone = gone.filter_map(|write| match &write.target {
         WriteTarget::Removed(id) => Some(id.as_str().into()),
         _ => None,
     });
-    let (room, warnings) = of_new(spec, id, &gone.collect::<Vec<_>>(), store);
+    let spec = &change.after;
+    let NewPlacement { room, unplaced, risks } = of_new(spec, id, &gone.collect::<Vec<_>>(), store);
+    change.unplaced = Some(unplaced);
+    change.warnings.extend(risks.into_iter().map(StackWarning::from));
     let mode = &spec["Mode"];
-    let starts = match mode_of(spec) {
+    match mode_of(spec) {
         "replicated" => more(0, mode["Replicated"]["Replicas"].as_u64().unwrap_or(1), room.tasks),
         _ if room.tasks == 0 => "no task starts".into(),
         "replicated-job" => {
@@ -217,6 +224,5 @@ fn starts(
             count(total, "task starts", "tasks start")
         }
         _ => "a task starts on each node that may run it".into(),
-    };
-    (starts, warnings.into_iter().map(StackWarning::from).collect())
+    }
 }
