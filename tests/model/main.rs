@@ -23,6 +23,7 @@ mod object_rules;
 mod objects;
 mod odd_documents;
 mod old_failures;
+mod placement_changes;
 mod plans;
 mod predictions;
 mod quorum;

@@ -106,9 +106,14 @@ pub fn room(service: &Service, old: OldTasks, gone: &[ServiceId], store: &Store)
     let room_on = |place: &Candidate<'_>, limit: &Limit| match limit {
         Limit::Resource { kind, .. } => place.free.of(kind) / service.reserved.of(kind).max(1),
         Limit::MaxPerNode => {
-            let stays = |t: &&Task| t.service == service.id && t.is_wanted() && !leaves(&t.service);
-            let here = store.tasks_on(&place.node.id).filter(stays).count() as u64;
-            service.max_per_node.saturating_sub(here)
+            let is_own = |t: &&Task| t.service == service.id && t.is_wanted();
+            let here = store.tasks_on(&place.node.id).filter(is_own).count() as u64;
+            match old {
+                // The limit applies only when a task is scheduled, so lowering it evicts nothing.
+                OldTasks::Stay => service.max_per_node.max(here),
+                OldTasks::StopFirst => service.max_per_node,
+                OldTasks::StopLast => service.max_per_node.saturating_sub(here),
+            }
         }
         Limit::Port(port) => u64::from(!is_taken(*port, service, place.node, leaves, store)),
         Limit::Nodes | Limit::Platform | Limit::Together => u64::MAX,

@@ -22,7 +22,7 @@ pub(super) struct PlacementOutcome {
     pub risks: Vec<Risk>,
     /// If the rollout stalls, the number of running tasks that it stops first.
     pub stalled_after: Option<u64>,
-    /// The rollout makes progress but lacks room to finish, so the task counts are upper bounds.
+    /// The rollout may stall at any slot, so the task counts are upper bounds.
     pub may_not_finish: bool,
     /// The number of tasks for which the scheduler finds no node.
     pub unplaced: u64,
@@ -64,14 +64,20 @@ pub(super) fn predict(
     outcome.risks.extend(shortages(&space, &updated).map(Risk::Unschedulable));
 
     let surviving = update.surviving(service, store);
-    if !update.replaces_tasks() || service.mode.is_job() || surviving == 0 {
+    if !update.replaces_tasks() || service.mode.is_job() {
+        return outcome;
+    }
+    if surviving == 0 {
+        let stops = running(service, store);
+        if service.mode.is_global() && stops > 0 && space.tasks == 0 {
+            outcome.risks.push(Risk::UpdateCausesOutage);
+            outcome.summary = Some(stop_without_replacement(stops));
+        }
         return outcome;
     }
     let outdated = update.outdated(service, store);
     let policy = update.policy();
-    // A global service's tasks stop immediately on nodes that are no longer eligible.
-    let has_no_nodes = service.mode.is_global() && space.nodes == 0;
-    if policy["Order"] == "start-first" && !has_no_nodes {
+    if policy["Order"] == "start-first" {
         let beside = room(&updated, OldTasks::StopLast, &[], store);
         if let Some(reason) = start_first_blocker(&updated, service, store).filter(|_| outdated > 0)
         {
@@ -87,17 +93,18 @@ pub(super) fn predict(
         outcome.summary = Some(format!("no task can be replaced; {}", keep_running(surviving)));
     } else if space.tasks == 0 && outdated > 0 {
         let first_batch = match policy["Parallelism"].as_u64() {
-            _ if has_no_nodes => surviving,
             Some(0) => outdated,
             parallelism => parallelism.unwrap_or(1).min(outdated),
         };
-        let stops = count(first_batch, "running task stops", "running tasks stop");
-        let mut summary = format!("{stops} and no replacement can start");
+        let mut summary = stop_without_replacement(first_batch);
         match surviving - first_batch {
             0 => outcome.risks.push(Risk::UpdateCausesOutage),
             rest => summary += &format!("; {}", keep_running(rest)),
         }
         outcome.stalled_after = Some(first_batch);
+        // The updater takes slots in any order, so it may stall on slots without a running task.
+        let slots = store.tasks_of(&service.id).filter(|task| task.is_wanted()).count() as u64;
+        outcome.may_not_finish = slots > running(service, store) && policy["Parallelism"] != 0;
         outcome.summary = Some(summary);
     }
     outcome
@@ -112,6 +119,11 @@ fn unplaced(room: &Room, service: &Service) -> u64 {
         Mode::ReplicatedJob { total, .. } if room.tasks == 0 => total,
         _ => room.wanted.saturating_sub(room.tasks),
     }
+}
+
+fn stop_without_replacement(tasks: u64) -> String {
+    let stops = count(tasks, "running task stops", "running tasks stop");
+    format!("{stops} and no replacement can start")
 }
 
 fn keep_running(tasks: u64) -> String {
@@ -147,7 +159,10 @@ pub(in crate::action::plan) fn of_new(
 
 /// Returns the room for the service's tasks under the new spec.
 pub(super) fn room_after(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Room {
-    let is_replaced = update.replaces_tasks() || service.mode.is_job();
+    // After a change of placement alone, the tasks on eligible nodes keep running.
+    let keeps_tasks =
+        update.changes_only_placement() && of_unfinished_update(service, store).is_none();
+    let is_replaced = update.replaces_tasks() && !keeps_tasks || service.mode.is_job();
     let old = if is_replaced { OldTasks::StopFirst } else { OldTasks::Stay };
     room(&with_placement_of(service, update.after), old, &[], store)
 }

@@ -1,17 +1,31 @@
-//! Predicts the tasks that a change of the replica count stops and starts.
+//! Predicts the tasks that stop and start when a service gains or loses slots.
 
 use serde_json::Value;
 
-use super::running;
+use super::{placement::with_placement_of, running};
 use crate::{
     action::plan::{Document, change::replicas},
-    cluster::{Service, Store, stopped_by_scaling},
+    cluster::{Mode, Service, Store, Task, stopped_by_scaling, unmet},
     text::count,
 };
 
-/// Counts the running tasks that a scale-down stops.
+/// Counts the running tasks that stop without a replacement, because the service scales down or
+/// because a global service no longer matches their nodes.
 pub(super) fn stopped(after: &Value, service: &Service, store: &Store) -> u64 {
-    replicas(after).map_or(0, |desired| stopped_by_scaling(store, &service.id, desired))
+    if let Some(desired) = replicas(after) {
+        return stopped_by_scaling(store, &service.id, desired);
+    }
+    let updated = with_placement_of(service, after);
+    let tasks = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
+    tasks.filter(|task| is_excluded(task, &updated, store)).count() as u64
+}
+
+/// Returns true if `task` belongs to a global service whose constraints exclude the task's node.
+/// The orchestrator stops such a task immediately, regardless of the update policy.
+pub(super) fn is_excluded(task: &Task, updated: &Service, store: &Store) -> bool {
+    let node = task.node.as_ref().and_then(|node| store.node(node));
+    updated.mode == Mode::Global
+        && node.is_some_and(|node| unmet(&updated.constraints, node).is_some())
 }
 
 /// Counts the slots of a replicated service that remain and have no running task.

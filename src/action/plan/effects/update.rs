@@ -9,7 +9,7 @@ use super::{
     placement::{self, with_placement_of},
     reruns::{self, of_paused_update, of_unfinished_update},
     running,
-    scaling::{empty_slots, fewer, more, stopped},
+    scaling::{empty_slots, fewer, is_excluded, more, stopped},
 };
 use crate::{
     action::plan::{Change, Document, Risk, change::replicas},
@@ -60,7 +60,7 @@ impl<'a> SpecUpdate<'a> {
         replicas(self.after).unwrap_or_else(eligible_nodes)
     }
 
-    /// Counts the running tasks that remain after a scale-down.
+    /// Counts the running tasks that keep their slots.
     pub(super) fn surviving(self, service: &Service, store: &Store) -> u64 {
         running(service, store).saturating_sub(stopped(self.after, service, store))
     }
@@ -80,12 +80,13 @@ impl<'a> SpecUpdate<'a> {
     /// may already match it.
     fn differing_tasks(self, service: &Service, store: &Store) -> u64 {
         let template = template_of(self.after);
-        let constraints = with_placement_of(service, self.after).constraints;
+        let updated = with_placement_of(service, self.after);
+        let constraints = &updated.constraints;
         // The template's fingerprint excludes placement, so check the task's node instead.
         let is_well_placed = |task: &Task| {
             let node = task.node.as_ref().and_then(|node| store.node(node));
-            task.spec.constraints == constraints
-                || node.is_some_and(|node| unmet(&constraints, node).is_none())
+            task.spec.constraints == *constraints
+                || node.is_some_and(|node| unmet(constraints, node).is_none())
         };
         // A task keeps the ports that it was created with.
         let endpoint = endpoint_of(&self.after.to_string());
@@ -99,13 +100,13 @@ impl<'a> SpecUpdate<'a> {
             Some(task.spec.template) == template && is_well_placed(task) && has_new_ports(task)
         };
         let tasks = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
-        tasks.filter(|task| !is_current(task)).count() as u64
+        tasks.filter(|task| !is_current(task) && !is_excluded(task, &updated, store)).count() as u64
     }
 
     /// Returns true if placement is the only part of the task template that changes. The
     /// orchestrator then keeps every task whose node meets the new constraints, even if the endpoint
     /// spec changes too (measured; swarmkit `orchestrator/task.go`).
-    fn changes_only_placement(self) -> bool {
+    pub(super) fn changes_only_placement(self) -> bool {
         self.document.spec["TaskTemplate"]["Placement"] != self.after["TaskTemplate"]["Placement"]
             && self.keeps_template_except("Placement")
     }
@@ -190,12 +191,20 @@ impl<'a> SpecUpdate<'a> {
         let room = placement::room_after(self, service, store).tasks;
         let empty = empty_slots(self.document, self.after, service, store)
             .map(|empty| empty.min(room.saturating_sub(surviving)));
+        let stops = stopped(self.after, service, store);
         let mut parts = Vec::new();
+        if service.mode.is_global() && stops > 0 {
+            let tasks = count(stops, "running task stops", "running tasks stop");
+            parts.push(format!("{tasks} because of the new constraints"));
+        }
         if self.replaces_tasks() || of_unfinished_update(service, store).is_some() {
-            parts.push(match self.outdated(service, store) {
-                0 => "no running task is replaced".to_owned(),
-                replaced => format!("{up_to}{}", rollout(self.policy(), replaced, surviving)),
-            });
+            match self.outdated(service, store) {
+                0 if parts.is_empty() => parts.push("no running task is replaced".to_owned()),
+                0 => {}
+                replaced => {
+                    parts.push(format!("{up_to}{}", rollout(self.policy(), replaced, surviving)));
+                }
+            }
         }
         if self.replaces_tasks() {
             let starts = reruns::of_idle_slots(service, empty, store).summary;
@@ -205,7 +214,7 @@ impl<'a> SpecUpdate<'a> {
         }
         match from.zip(to) {
             Some((from, to)) if to < from => {
-                parts.push(fewer(from, to, stopped(self.after, service, store)));
+                parts.push(fewer(from, to, stops));
             }
             Some((from, to)) if to > from => parts.push(more(from, to, room)),
             _ => {}
