@@ -133,10 +133,7 @@ mod tests {
         assert_eq!(starred("", &[context]), one("lab", "docker", "tcp://lab:1"));
         assert_eq!(starred("", &[host, context]), one("", "DOCKER_HOST", "unix:///tmp/d.sock"));
         let gone = starred("", &[("DOCKER_CONTEXT", "gone")]);
-        assert!(
-            gone.len() == 1 && gone[0].2.starts_with("context 'gone': there is none"),
-            "{gone:?}"
-        );
+        assert!(gone.len() == 1 && gone[0].2.starts_with("context 'gone' not found"), "{gone:?}");
         let wrong = starred("", &[("DOCKER_HOST", "tcp://u:secret@h")]);
         assert!(wrong.len() == 1 && !wrong[0].2.contains("secret"), "{wrong:?}");
         let config = "hosts = [\"tcp://conf:1\"]";

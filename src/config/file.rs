@@ -144,7 +144,6 @@ pub struct ClusterConfig {
 pub const EXAMPLE: &str = include_str!("example.toml");
 
 /// An error from loading the config file, with a one-line message.
-#[allow(missing_docs, reason = "the error messages explain the fields")]
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file can't be read.

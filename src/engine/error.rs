@@ -94,7 +94,7 @@ pub enum EngineError {
     )]
     TooNew { endpoint: String, theirs: String, ours: &'static str },
     /// The service changed since it was read.
-    #[error("update out of sequence: the service has changed since it was read")]
+    #[error("update out of sequence: the object has changed since it was read")]
     OutOfSequence,
     /// The object does not exist.
     #[error("{said}")]

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Change, Confirm, Document, Impact, NodeChange, Plan, Risk, ScaleTo, Severity, Warning,
+        Change, Confirm, Confirmation, Document, Impact, NodeChange, Plan, Risk, ScaleTo, Severity,
+        Warning,
     },
     cluster::{
         Availability, Constraint, Mode, NoRestart, RestartCondition, RestartPolicy, TaskState,
@@ -236,4 +237,13 @@ fn warning_keys_ignore_counts_but_not_services() {
     let outage = |name: &str| Risk::Evicted { impact: Impact::Outage, services: vec![name.into()] };
     assert_ne!(keys(outage("db")), keys(outage("dbs")));
     assert_eq!(outage("db").severity(), Severity::Danger);
+}
+
+#[test]
+fn prompt_accepts_yes_in_any_case_unless_a_name_is_required() {
+    for line in ["y\n", "Y", " yes ", "YES"] {
+        assert_eq!(Confirm::Yes.parse_answer(line), Confirmation::Yes, "{line}");
+        assert_ne!(Confirm::Type("db".into()).parse_answer(line), Confirmation::Yes, "{line}");
+    }
+    assert_ne!(Confirm::Yes.parse_answer("\n"), Confirmation::Yes);
 }

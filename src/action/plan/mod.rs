@@ -144,6 +144,16 @@ pub enum Confirm {
 }
 
 impl Confirm {
+    /// Interprets a line that the user entered at a command-line prompt.
+    pub fn parse_answer(&self, line: &str) -> Confirmation {
+        let line = line.trim();
+        let is_yes = ["y", "yes"].iter().any(|yes| line.eq_ignore_ascii_case(yes));
+        match self {
+            Self::Yes if is_yes => Confirmation::Yes,
+            _ => Confirmation::Typed(line.to_owned()),
+        }
+    }
+
     /// Checks that the grant belongs to `cluster` and that the user gave the required confirmation.
     fn check<K>(
         &self,

@@ -8,7 +8,6 @@ macro_rules! words {
     ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $word:literal),+ $(,)? }) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-        #[allow(missing_docs, reason = "variants mirror Docker API values")]
         pub enum $name {
             $($(#[$vdoc])* $variant,)+
             /// A value that this version of skep does not recognize.

@@ -195,10 +195,7 @@ fn ask(plan: &ShellPlan) -> Result<Confirmation, String> {
     let _ = write!(out, "{question}").and_then(|()| out.flush());
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line).map_err(|error| error.to_string())?;
-    Ok(match &plan.confirm {
-        Confirm::Yes if line.trim() == "y" => Confirmation::Yes,
-        _ => Confirmation::Typed(line.trim().to_owned()),
-    })
+    Ok(plan.confirm.parse_answer(&line))
 }
 
 /// Attaches stdin and stdout to the command until it finishes, and returns the exit code.

@@ -458,8 +458,5 @@ async fn ask(confirm: Confirm) -> Result<Confirmation, String> {
         std::io::stdin().lock().read_line(&mut line).map(|_| line)
     });
     let line = read.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-    Ok(match confirm {
-        Confirm::Yes if line.trim() == "y" => Confirmation::Yes,
-        _ => Confirmation::Typed(line.trim().to_owned()),
-    })
+    Ok(confirm.parse_answer(&line))
 }

@@ -154,7 +154,7 @@ impl Workspace<'_> {
         };
         let to = ScaleTo::parse(number).ok()?;
         if self.cluster.is_read_only() {
-            return Some(Err("read-only: nothing can be changed from here".into()));
+            return Some(Err("read-only: changes are disabled".into()));
         }
         let targets = match name {
             None => self.targets(),
@@ -184,7 +184,7 @@ impl Workspace<'_> {
             Err(why) => return Some(Err(why)),
         };
         if (change.is_some() || verb == "labels") && self.cluster.is_read_only() {
-            return Some(Err("read-only: nothing can be changed from here".into()));
+            return Some(Err("read-only: changes are disabled".into()));
         }
         self.popups.pop();
         match (change, verb) {
@@ -203,7 +203,7 @@ impl Workspace<'_> {
     /// Performs an action on the given service, regardless of the selection.
     pub(in crate::ui) fn act_on(&mut self, act: Act, id: ServiceId) {
         if actions::action(act).writes && self.cluster.is_read_only() {
-            return self.cluster.say("read-only: nothing can be changed from here");
+            return self.cluster.say("read-only: changes are disabled");
         }
         match act {
             Act::Enter => self.open_tasks(TaskScope::Service(id)),

@@ -118,7 +118,7 @@ impl Workspace<'_> {
             }
         }
         if action.writes && self.cluster.is_read_only() {
-            return self.cluster.say("read-only: nothing can be changed from here");
+            return self.cluster.say("read-only: changes are disabled");
         }
         let screen = match self.together.screen_mut() {
             Some(over) => over,

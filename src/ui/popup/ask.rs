@@ -123,7 +123,7 @@ impl Behaviour for Ask {
                     "" => "The values now differ".to_owned(),
                     now => format!("The value is now {now}"),
                 };
-                self.error = Some(format!("Changed by someone else. {now}."));
+                self.error = Some(format!("Changed in the meantime. {now}."));
             }
             KeyCode::Enter if self.waiting.is_none() => match self.change() {
                 Err(why) => self.error = Some(why),

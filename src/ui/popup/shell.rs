@@ -36,7 +36,7 @@ pub struct ShellBox {
 
 impl ShellBox {
     pub fn new(plan: ShellPlan, notice: Option<&'static str>) -> Self {
-        let answer = Reply::new(plan.confirm.clone());
+        let answer = Reply { verb: "open", ..Reply::new(plan.confirm.clone()) };
         Self { plan, answer, scroll: Scroll::default(), notice }
     }
 

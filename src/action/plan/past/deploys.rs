@@ -148,7 +148,7 @@ pub(super) fn by_others(
         deploys.retain(|known| {
             let [(only, at)] = known.written.as_slice() else { return true };
             let name = &members[*only].0.name;
-            *at < begun || write.rsplit(' ').next() != Some(name)
+            *at < begun || !write.split(' ').any(|word| word == &**name)
         });
     }
     deploys

@@ -134,7 +134,7 @@ impl WrittenObjects {
                     "the write may still take effect; check again in a minute".to_owned()
                 }
                 StateNow::AsWritten => "not rolled back".into(),
-                StateNow::ChangedByOthers => "changed by someone else".into(),
+                StateNow::ChangedByOthers => "changed by another update".into(),
                 StateNow::Unread(why) => format!("unreadable: {why}"),
             };
             Some(format!("{} ({why})", object.title()))

@@ -3,7 +3,6 @@
 use crate::ui::screen::kinds::View;
 
 /// An action that can be bound to a key.
-#[allow(missing_docs, reason = "the action table describes each variant")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Act {
     Go(View),

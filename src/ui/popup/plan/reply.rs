@@ -30,6 +30,8 @@ use crate::{
 pub struct Reply {
     /// The kind of confirmation required.
     pub confirm: Confirm,
+    /// The label of the `y` key.
+    pub verb: &'static str,
     /// The name typed to confirm a dangerous action.
     pub typed: LineEditor,
     /// The reason why the last input was rejected.
@@ -53,7 +55,7 @@ const READ: Duration = Duration::from_millis(400);
 
 impl Reply {
     pub fn new(confirm: Confirm) -> Self {
-        Self { confirm, typed: LineEditor::default(), slip: None, drawn: None }
+        Self { confirm, verb: "apply", typed: LineEditor::default(), slip: None, drawn: None }
     }
 
     /// Returns true if the user must type a name, in which case letter keys are text.
@@ -122,7 +124,7 @@ impl Reply {
                     below.beneath.map_or("cancel".to_owned(), |input| format!("back to {input}"));
                 let mut spans = vec![
                     Span::styled(" y ", key),
-                    Span::raw("apply   "),
+                    Span::raw(format!("{}   ", self.verb)),
                     Span::styled("Esc ", key),
                     Span::styled(back, dim),
                 ];
