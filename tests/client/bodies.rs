@@ -184,26 +184,30 @@ async fn malformed_objects_are_reported_as_unknown() {
         ),
         (&["/services"], |list| list[0]["Spec"] = 1.into(), &["services unknown: 1 of "]),
         (&["/services"], |list| list[0]["Spec"]["Mode"] = 1.into(), &["services unknown: 1 of "]),
-        (&["/services"], |list| list[0]["Spec"] = Value::Null, &["it has no name"]),
-        (&["/services"], no_id, &["services unknown: 1 of ", "it has no ID"]),
+        (&["/services"], |list| list[0]["Spec"] = Value::Null, &["missing name"]),
+        (&["/services"], no_id, &["services unknown: 1 of ", "missing ID"]),
         (&["/nodes"], odd_version, &["nodes unknown: 1 of "]),
-        (&["/nodes"], none, &["nodes unknown: GET /nodes names none"]),
+        (&["/nodes"], none, &["nodes unknown: GET /nodes returned no nodes"]),
         (
             &["/nodes"],
             |list| list.push(Value::Null),
-            &["nodes unknown: 1 of ", "(null is no object)"],
+            &["nodes unknown: 1 of ", "(expected an object, found null)"],
         ),
         (
             &["/services"],
             |list| list.insert(0, "x".into()),
-            &["services unknown: 1 of ", "(a string is"],
+            &["services unknown: 1 of ", "(expected an object, found a string)"],
         ),
         (
             &["/tasks"],
             |list| list[1] = 7.into(),
-            &["tasks unknown: 1 of ", "(a number is no object)"],
+            &["tasks unknown: 1 of ", "(expected an object, found a number)"],
         ),
-        (&["/tasks"], |list| list[0] = vec!["a"].into(), &["tasks unknown: 1 of ", "(an array is"]),
+        (
+            &["/tasks"],
+            |list| list[0] = vec!["a"].into(),
+            &["tasks unknown: 1 of ", "(expected an object, found an array)"],
+        ),
         (&["/tasks"], odd_version, &["tasks unknown: 1 of "]),
         (&["/tasks"], |list| list[0]["Spec"] = 1.into(), &["tasks unknown: 1 of "]),
         (LISTS, all_odd, &["nodes unknown: ", "services unknown: ", "tasks unknown: "]),
@@ -217,7 +221,7 @@ async fn malformed_objects_are_reported_as_unknown() {
         let paths = std::slice::from_ref(path);
         for none in ["null", "\"[]\"", "{\"a\":[]}", "<html>[]</html>"] {
             let (code, out) = check(&Between::new(paths, Body::Text(none))).await;
-            let says = format!("this is not a Docker Engine: GET {path}: no list");
+            let says = format!("this is not a Docker Engine: GET {path}: expected a JSON array");
             assert!(code == 3 && out.contains(&says), "{path} {none}: {out}");
         }
     }
@@ -241,7 +245,7 @@ async fn proxy_denial_is_recognized_in_any_format() {
         assert_eq!(code, 3, "{status}: {out}");
         let said = if body.starts_with('{') { "authorization denied by plugin x" } else { status };
         assert!(
-            out.contains(&format!("nodes unknown: GET /nodes is refused ({said})")),
+            out.contains(&format!("nodes unknown: GET /nodes is denied ({said})")),
             "{status}: {out}"
         );
         assert!(out.contains("tasks running") && !out.contains("prohibited"), "{status}: {out}");
@@ -255,7 +259,7 @@ async fn proxy_denial_is_recognized_in_any_format() {
             assert_eq!(code, 0, "{status} {optional}: {out}");
         }
         let (code, out) = check(&Between::new(&[""], Body::Refusal(status, body))).await;
-        assert!(code == 3 && out.contains(&format!("refuses every request ({said})")), "{out}");
+        assert!(code == 3 && out.contains(&format!("denied every request ({said})")), "{out}");
         assert!(out.contains("-H") && !out.contains("prohibited"), "expected a hint: {out}");
         let asks_login = status.starts_with("401") || status.starts_with("407");
         assert_eq!(out.contains("login"), asks_login, "{out}");
@@ -270,19 +274,11 @@ async fn failing_list_does_not_affect_the_others() {
         (
             "500 Internal Server Error",
             broke,
-            "GET /networks: the engine answered 500: something broke",
+            "GET /networks: the engine returned 500: something broke",
         ),
-        (
-            "301 Moved Permanently",
-            "",
-            "GET /networks was answered by something in front of the engine: 301",
-        ),
-        (
-            "429 Too Many Requests",
-            "",
-            "GET /networks was answered by something in front of the engine: 429",
-        ),
-        ("503 Service Unavailable", "", "GET /networks: the engine answered 503"),
+        ("301 Moved Permanently", "", "GET /networks came from a proxy, not the engine: 301"),
+        ("429 Too Many Requests", "", "GET /networks came from a proxy, not the engine: 429"),
+        ("503 Service Unavailable", "", "GET /networks: the engine returned 503"),
     ] {
         let (code, out) = check(&Between::new(&["/networks"], Body::Refusal(status, body))).await;
         assert!(code == 0 && out.contains("networks unknown: ") && out.contains(said), "{out}");
@@ -290,7 +286,7 @@ async fn failing_list_does_not_affect_the_others() {
     }
     for paths in [&["/nodes"], &["/services"], &["/tasks"], &["/info"]] as [&'static [_]; 4] {
         let (code, out) = check(&Between::new(paths, Body::Refusal("500 Oh", broke))).await;
-        let said = format!("GET {}: the engine answered 500: something broke", paths[0]);
+        let said = format!("GET {}: the engine returned 500: something broke", paths[0]);
         assert!(code == 3 && out.contains(&said), "{out}");
     }
 }
@@ -326,7 +322,7 @@ async fn ui_reports_unreadable_objects() {
     ] {
         let between = Between::new(path, Body::Changed(change));
         let mut live = Live::open_at(vec![(vec![between.endpoint.clone()], true)]);
-        live.until("partly read").await;
+        live.until("partial data").await;
         live.until("unknown: 1 of ").await;
         live.until(says).await;
         live.keys("2").await;
@@ -403,8 +399,8 @@ async fn endless_task_list_is_cut_off() {
     let (code, out) = check(&between).await;
     assert_eq!(code, 3, "{out}");
     // On a slow machine, the check times out before it has read a million tasks.
-    let tasks = "tasks unknown: the answer to GET /tasks has more than 1000000";
-    assert!(out.contains(tasks) || out.contains("no complete answer"), "{out}");
+    let tasks = "tasks unknown: the response to GET /tasks is too large (more than 1000000";
+    assert!(out.contains(tasks) || out.contains("complete response"), "{out}");
     let taken = between.taken.load(Ordering::Relaxed);
     assert!(taken < 64 << 20, "{taken} bytes");
 }
@@ -436,7 +432,7 @@ async fn slow_secret_list_times_out_without_affecting_other_lists() {
     assert!(store.lists(Part::Networks) && store.lists(Part::Configs));
     assert!(!store.lists(Part::Secrets));
     let why = store.unread().why(Part::Secrets).unwrap();
-    assert!(why.contains("in time"), "{why}");
+    assert!(why.contains("GET /secrets timed out"), "{why}");
 
     let mut engine = Engine::new(Connector::new(between.endpoint.clone()));
     engine.probe(now).await.unwrap();
@@ -588,15 +584,17 @@ async fn unreadable_service_stays_in_its_stack_and_nothing_is_marked_unused() {
     let db = &store.service_named("shop_db").unwrap().id;
     assert!(store.relations().stack("shop").unwrap().services.contains(db));
     let mut live = Live::open_at(vec![(vec![between.endpoint.clone()], true)]);
-    live.until("partly read").await;
+    live.until("partial data").await;
     for (kind, name) in [("secrets", "shop_db_password"), ("configs", "shop_proxy_conf")] {
         live.command(kind).await;
         live.until(name).await;
         assert!(!live.text().contains("unused"), "{}", live.text());
     }
-    for (keys, said) in
-        [("2/shop_db\rd", "its spec can't be read"), ("8", "? unknown"), ("w", "partly read")]
-    {
+    for (keys, said) in [
+        ("2/shop_db\rd", "The spec could not be parsed"),
+        ("8", "? unknown"),
+        ("w", "partial data"),
+    ] {
         live.keys(keys).await;
         let text = live.text();
         assert!(

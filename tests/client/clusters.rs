@@ -135,7 +135,7 @@ async fn context_opens_alongside_existing_clusters() {
         tui.shows(SOON, "● live");
         tui.keys(":ctx\r");
         tui.until(SOON, "all contexts are probed", |s| {
-            s.matches("manager mgr-").count() == 2 && !s.contains("is asked")
+            s.matches("manager mgr-").count() == 2 && !s.contains("checking…")
         });
         assert!(
             tui.screen().lines().any(|l| l.contains("lost") && l.contains("no such socket")),
@@ -170,7 +170,7 @@ async fn fastest_manager_is_used_and_another_takes_over_when_it_dies() {
     assert!(in_use(&live.text()).contains(&path[..15]), "{}", live.text());
     drop(fast);
     let begun = Instant::now();
-    live.until("now through").await;
+    live.until("now connected via").await;
     live.until("● live").await;
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
     live.keys("\u{1b}").await;
@@ -328,7 +328,7 @@ async fn manager_without_a_swarm_id_is_usable_for_failover() {
             "{faults:?}: {text}"
         );
         drop(one);
-        live.until("now through").await;
+        live.until("now connected via").await;
         live.until("● live").await;
         assert!(!live.text().contains("another Swarm"), "{faults:?}: {}", live.text());
     }
@@ -345,7 +345,7 @@ async fn logs_resume_after_failover_and_start_after_reconnect() {
     live.keys("l").await;
     live.until("GET / 200").await;
     drop(fast);
-    live.until("now through").await;
+    live.until("now connected via").await;
     live.until("● live").await;
     let logs = |demo: &Demo| demo.requests().iter().any(|r| r.contains("/logs"));
     let begun = Instant::now();

@@ -33,7 +33,7 @@ async fn wall_mode_survives_reconnects_and_resizes() {
     for (cols, rows) in [(80, 24), (160, 50), (40, 12)] {
         drop(demo.take());
         tokio::task::block_in_place(|| {
-            tui.shows(SOON, "next try");
+            tui.shows(SOON, "retry in");
             tui.resize(cols, rows);
         });
         demo = Some(restart(&dir));
@@ -73,9 +73,9 @@ async fn lost_connection_runs_on_critical_once() {
         }
         std::fs::remove_file(&called).unwrap();
         // By now the UI has been notified of the lost connection and of each reconnect attempt.
-        tui.shows(SOON, "next try");
+        tui.shows(SOON, "retry in");
         tui.resize(80, 24);
-        tui.shows(SOON, "next try");
+        tui.shows(SOON, "retry in");
         assert!(!called.exists(), "on_critical ran a second time");
         tui.quit();
     });

@@ -44,7 +44,7 @@ async fn plan_is_discarded_when_the_endpoint_leads_to_another_swarm() {
     live.keys("2/shop_web\rf").await;
     live.until("Plan: redeploy shop_web").await;
     change.send(other.socket().to_owned()).unwrap();
-    live.until("another Swarm answers here now").await;
+    live.until("Now connected to a different Swarm").await;
     let text = live.text();
     assert!(!text.contains("Plan:") && live.carried_out == 0, "{text}");
 }

@@ -102,7 +102,7 @@ async fn session_fails_over_to_the_manager_that_still_serves_a_list() {
         // On a slow machine, skep may already have tried all three managers at startup.
         let Some(healthy) = (0..3).find(|manager| !watched.contains(manager)) else { return };
         (0..3).filter(|m| *m != healthy).for_each(|m| managers.answer(m, path, fate.clone()));
-        let moved = format!("now through {}", managers.all[healthy].endpoint());
+        let moved = format!("now connected via {}", managers.all[healthy].endpoint());
         attend(&mut live, path, |screen| screen.contains(&moved)).await;
     };
     tokio::join!(left("/nodes", refused()), left("/tasks", refused()), left("/tasks", Fate::Hangs));
@@ -121,7 +121,7 @@ async fn session_stays_and_reports_the_error_when_no_manager_lists_tasks() {
         // On a busy machine, a slow response can cause an extra reconnect or two.
         assert!(managers.links() <= links + 2, "{said}: {} after {links}", managers.links());
     };
-    tokio::join!(stays(refused(), "GET /tasks is refused"), stays(Fate::Hangs, "tasks silent"));
+    tokio::join!(stays(refused(), "GET /tasks is denied"), stays(Fate::Hangs, "tasks silent"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,5 +167,5 @@ async fn commands_fail_over_to_the_manager_that_serves_every_list() {
     let (code, out, _) = skep(&[&hosts[..], &["check"]].concat()).await;
     assert!(code == 3 && out.contains("tasks unknown") && out.contains("services"), "{out}");
     let (code, _, err) = skep(&[&hosts[..], &["exec", "shop_db", "--", "true"]].concat()).await;
-    assert!(code == 125 && err.contains("GET /tasks is refused"), "{code}: {err}");
+    assert!(code == 125 && err.contains("GET /tasks is denied"), "{code}: {err}");
 }

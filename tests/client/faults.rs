@@ -39,27 +39,27 @@ const QUICK: Duration = Duration::from_secs(5);
 #[tokio::test(flavor = "multi_thread")]
 async fn check_is_unknown_when_list_responses_are_invalid() {
     check(&["garbage"], "not a Docker Engine", QUICK).await;
-    check(&["cut"], "broke off", QUICK).await;
+    check(&["cut"], "the response was cut off", QUICK).await;
     check(&["error"], "something broke in the engine", QUICK).await;
-    check(&["endless"], "has more than 64 MiB", Duration::from_secs(20)).await;
+    check(&["endless"], "is too large (more than 64 MiB", Duration::from_secs(20)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_explains_why_an_engine_is_unusable() {
     // skep waits long enough for an election. After that, the missing leader is a critical finding
     // rather than an unknown state.
-    let lost = "no leader, 1 of 3 managers answers";
+    let lost = "no leader, 1 of 3 managers responds";
     let limit = Duration::from_secs(17);
     tokio::join!(
         check_exits(2, &["no-leader"], lost, limit),
         check_exits(2, &["no-leader", "silent"], lost, limit),
     );
-    check(&["worker"], "point skep at a manager: 10.0.8.1:2377", QUICK).await;
+    check(&["worker"], "Point skep at a manager: 10.0.8.1:2377", QUICK).await;
     check(&["locked"], "docker swarm unlock", QUICK).await;
     check(&["no-swarm"], "docker swarm init", QUICK).await;
     check(&["expired"], "certificates have expired", QUICK).await;
-    check(&["old"], "engine too old: it speaks API 1.40", QUICK).await;
-    check(&["new"], "engine too new: it wants API 1.90", QUICK).await;
+    check(&["old"], "engine too old: it supports API 1.40", QUICK).await;
+    check(&["new"], "engine too new: it requires API 1.90", QUICK).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,7 +74,7 @@ async fn report_without_a_leader_uses_the_endpoint_as_its_title() {
 #[tokio::test(flavor = "multi_thread")]
 async fn check_times_out_when_the_engine_never_responds() {
     let limit = Duration::from_secs(17);
-    check(&["silent"], "no answer to GET /nodes within 14s", limit).await;
+    check(&["silent"], "no response to GET /nodes within 14s", limit).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,13 +83,13 @@ async fn unanswered_request_is_named_and_leaves_only_its_part_unknown() {
     let limit = Duration::from_secs(17);
     tokio::join!(
         check_exits(0, &["silent=info"], "info unknown: unix:///", limit),
-        check_exits(0, &["silent=info"], "no answer to GET /info within 4s", limit),
-        check(&["silent=nodes"], "no answer to GET /nodes within 14s", limit),
-        check(&["silent=nodes", "silent=info"], "no answer to GET /nodes within 10s", limit),
-        check(&["silent=services"], "no answer to GET /services within 14s", limit),
+        check_exits(0, &["silent=info"], "no response to GET /info within 4s", limit),
+        check(&["silent=nodes"], "no response to GET /nodes within 14s", limit),
+        check(&["silent=nodes", "silent=info"], "no response to GET /nodes within 10s", limit),
+        check(&["silent=services"], "no response to GET /services within 14s", limit),
         check(&["silent=tasks"], "tasks unknown: unix:///", limit),
-        check(&["silent=tasks"], "no answer to GET /tasks within 14s", limit),
-        check(&["trickle"], "no answer to GET /tasks (the rest of it) within 14s", limit),
+        check(&["silent=tasks"], "no response to GET /tasks within 14s", limit),
+        check(&["trickle"], "no response to GET /tasks (the rest of it) within 14s", limit),
     );
 }
 
@@ -111,9 +111,9 @@ async fn tasks_become_unknown_when_their_requests_stop_being_answered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_is_not_shown_as_live_while_a_list_keeps_failing() {
     tokio::join!(
-        failing("/nodes", "◍ nodes silent", "nodes outdated: GET /nodes: the engine answered 500"),
-        failing("/tasks", "◍ tasks silent", "tasks unknown: GET /tasks: the engine answered 500"),
-        failing("/services", "✗ lost, data", "GET /services: the engine answered 500"),
+        failing("/nodes", "◍ nodes silent", "nodes outdated: GET /nodes: the engine returned 500"),
+        failing("/tasks", "◍ tasks silent", "tasks unknown: GET /tasks: the engine returned 500"),
+        failing("/services", "✗ lost, data", "GET /services: the engine returned 500"),
     );
 }
 
@@ -165,7 +165,7 @@ async fn breaking(managers: usize, tries: usize, seconds: u64) {
     assert!(begun.elapsed() > Duration::from_secs(seconds), "{:?}", begun.elapsed());
     let text = live.text();
     let told = text.lines().filter(|line| line.contains("skep  connection lost"));
-    assert!(told.count() <= managers && !text.contains("connected again"), "{text}");
+    assert!(told.count() <= managers && !text.contains("reconnected"), "{text}");
 }
 
 /// A load balancer sends requests to two Swarms in turn.
@@ -180,7 +180,7 @@ async fn two_swarms_at_one_address_are_detected_and_not_evaluated() {
         turn += 1;
         Fate::To(if turn % 2 == 0 { one.clone() } else { other.clone() })
     });
-    let said = "two Swarms answer at this address";
+    let said = "this address leads to two different Swarms";
     let (code, out, err) = skep(&["-H", &between.endpoint().to_string(), "check"]).await;
     assert!(code == 3 && out.contains(said), "{out}{err}");
     let mut live = Live::open_at(vec![(vec![between.endpoint()], true)]);
@@ -207,7 +207,7 @@ async fn concurrent_endless_lists_share_one_size_limit() {
 async fn manager_info_is_requested_again_after_a_timeout() {
     let (demo, _dir) = serve("calm", &["silent=info@0-13000"]);
     let mut live = Live::start(&demo, true);
-    live.until("no answer to GET /info within 4s").await;
+    live.until("no response to GET /info within 4s").await;
     live.until("● live mgr-1").await;
 }
 
@@ -236,15 +236,15 @@ async fn invalid_arguments_and_config_files_are_rejected() {
     for (args, code, says) in [
         (&["--nonsense"][..], 64, "--nonsense"),
         (&["-H", "tcp://h:99999", "check"], 64, "the port must be a number"),
-        (&["-H", "ssh://u:pw@h", "check"], 64, "a password can't be part"),
+        (&["-H", "ssh://u:pw@h", "check"], 64, "cannot contain a password"),
         (&["--config", config], 64, "line 2"),
         (&["--config", config], 64, "read_onli"),
         (&["--config", "/no/such/file"], 64, "/no/such/file"),
-        (&["--theme", "nope"], 64, "no theme 'nope'"),
-        (&["--view", "nope"], 64, "no view 'nope'"),
+        (&["--theme", "nope"], 64, "unknown theme 'nope'"),
+        (&["--view", "nope"], 64, "unknown view 'nope'"),
         (&["--demo", "--budget", "99"], 64, "0.1 to 50"),
         (&["--demo"], 1, "skep snapshot"),
-        (&["demo-serve", "--socket", "/tmp/x", "--fault", "nope"], 64, "no fault 'nope'"),
+        (&["demo-serve", "--socket", "/tmp/x", "--fault", "nope"], 64, "unknown fault 'nope'"),
     ] {
         let (got, out, err) = skep(args).await;
         assert_eq!(got, code, "{args:?}: {out}{err}");

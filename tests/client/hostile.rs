@@ -256,7 +256,7 @@ async fn screens_and_state_files_are_sanitized() {
         at("\x1b", " Services ");
         at("u", "image");
         at("\x05", "TaskTemplate");
-        at("\x1b", "Enter show the plan");
+        at("\x1b", "Enter show plan");
         at("\x1b", " Services ");
         at("l", " Logs of ");
         at("\x1b", " Services ");
@@ -267,11 +267,11 @@ async fn screens_and_state_files_are_sanitized() {
         at("\x1b", " Nodes ");
         at("i", "outside");
         at("d", "Esc back");
-        at("\x1b", "Containers of");
+        at("\x1b", "Containers on");
         at("y", "HostConfig");
-        at("\x1b", "Containers of");
+        at("\x1b", "Containers on");
         at("l", " Logs of ");
-        at("\x1b", "Containers of");
+        at("\x1b", "Containers on");
         at("\x1b", " Nodes ");
         at("V", "ENGINE");
         at("\x1b", " Nodes ");

@@ -49,8 +49,8 @@ async fn with_a_node_that(fault: &str) -> (String, (i32, String, String), Durati
 async fn unresponsive_node_is_reported_and_other_logs_are_shown() {
     let (bad, (code, lines, said), took) = with_a_node_that("silent-logs").await;
     assert_eq!(code, 1, "{lines}{said}");
-    let told = format!(" on {bad} can't be read: nothing comes from its node");
-    assert!(said.contains("logs of shop_web.") && said.contains(&told), "{said}");
+    let told = format!(" on {bad}: the node is not responding");
+    assert!(said.contains("cannot read logs of shop_web.") && said.contains(&told), "{said}");
     assert!(took < Duration::from_secs(30), "{took:?}");
 }
 
@@ -58,8 +58,8 @@ async fn unresponsive_node_is_reported_and_other_logs_are_shown() {
 async fn failed_log_stream_is_reported_with_the_engine_error() {
     let (bad, (code, lines, said), _) = with_a_node_that("broken-logs").await;
     assert_eq!(code, 1, "{lines}{said}");
-    let told = format!(" on {bad} can't be read: Error grabbing logs: ");
-    assert!(said.contains("logs of shop_web.") && said.contains(&told), "{said}");
+    let told = format!(" on {bad}: Error grabbing logs: ");
+    assert!(said.contains("cannot read logs of shop_web.") && said.contains(&told), "{said}");
     let mut all: Vec<&str> = said.lines().collect();
     all.sort_unstable();
     all.dedup();
@@ -91,7 +91,7 @@ async fn stack_logs_include_all_of_its_services() {
         assert!(lines.contains(service), "{service}: {lines}");
     }
     let (code, _, said) = skep(&["-H", &host, "logs", "shopp"]).await;
-    assert!(code == 1 && said.contains("no service or stack 'shopp'"), "{said}");
+    assert!(code == 1 && said.contains("no such service or stack: shopp"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,10 +145,7 @@ async fn follow_reports_an_unresponsive_node_and_continues() {
         .await
         .expect("the node should be reported")
         .unwrap();
-    assert!(
-        line.contains(&format!(" on {bad} can't be read: nothing comes from its node")),
-        "{line}"
-    );
+    assert!(line.contains(&format!(" on {bad}: the node is not responding")), "{line}");
     assert!(child.try_wait().unwrap().is_none(), "skep should keep following");
 }
 
@@ -177,7 +174,7 @@ async fn log_tails_are_read_in_bounded_time() {
     for (task, hangs) in &tasks {
         match &ends[task] {
             Ok(lines) => assert!(!hangs && !lines.is_empty() && lines.len() <= 10, "{lines:?}"),
-            Err(why) => assert!(*hangs && why == "nothing comes from its node", "{why}"),
+            Err(why) => assert!(*hangs && why == "the node is not responding", "{why}"),
         }
     }
 }
@@ -193,5 +190,8 @@ async fn malformed_task_is_reported_as_missing_logs() {
     let at = between.endpoint().to_string();
     let (code, lines, said) = skep(&["-H", &at, "logs", "shop_web", "--tail", "1"]).await;
     assert!(code == 1 && lines.contains("shop_web."), "{code} {lines}{said}");
-    assert!(said.contains("tasks: 1 of ") && said.contains("their logs are missing"), "{said}");
+    assert!(
+        said.contains("tasks cannot be read: 1 of ") && said.contains("some logs are missing"),
+        "{said}"
+    );
 }

@@ -55,11 +55,11 @@ async fn unwritable_stdout_is_an_error() {
     for args in commands(&host) {
         let full = File::options().write(true).open("/dev/full").unwrap();
         let read_only = File::open("/dev/null").unwrap();
-        for (stdout, why) in [(full, "No space left"), (read_only, "it is open for reading only")] {
+        for (stdout, why) in [(full, "No space left"), (read_only, "not open for writing")] {
             let (code, said) = tokio::task::block_in_place(|| ended(&args, stdout));
             let wanted = if args.contains(&"check") && args[0] == "-H" { 3 } else { 1 };
             assert_eq!(code, Some(wanted), "{args:?}: {said}");
-            assert!(said.contains(&format!("stdout can't be written: {why}")), "{args:?}: {said}");
+            assert!(said.contains(&format!("can't write to stdout: {why}")), "{args:?}: {said}");
             assert_eq!(said.lines().count(), 1, "{args:?}: {said}");
         }
     }

@@ -24,7 +24,7 @@ async fn look(deny: &[&str]) -> (i32, String, Value) {
     let missing = deny.iter().find(|part| lists.contains(part));
     let expected = if missing.is_some() { 3 } else { 0 };
     assert_eq!([text_code, report_code], [expected; 2], "{deny:?}: {text}{text_err}");
-    let said = missing.map(|part| format!("{part} unknown: GET /{part} is refused"));
+    let said = missing.map(|part| format!("{part} unknown: GET /{part} is denied"));
     for err in [&text_err, &report_err] {
         assert!(said.as_ref().is_none_or(|said| err.contains(said)), "{deny:?}: {err}");
     }
@@ -44,7 +44,7 @@ async fn denied_part_is_unknown_and_the_rest_still_works() {
         // One-shot commands don't open an event stream, and the ping has a fallback.
         let is_told = !matches!(part, "events" | "ping");
         assert_eq!(state["unknown"][0]["part"] == part, is_told, "{part}: {state}");
-        let said = format!("{part} unknown: GET /{part} is refused (403 Forbidden)");
+        let said = format!("{part} unknown: GET /{part} is denied (403 Forbidden)");
         assert_eq!(text.contains(&said), is_told, "{part}: {text}");
         assert_eq!(state["services"], whole["services"], "{part}");
         for (what, key) in [("nodes", "nodes"), ("tasks", "tasks"), ("info", "id")] {
@@ -73,7 +73,7 @@ async fn services_are_the_only_required_list() {
     let (code, out, _) = skep(&["-H", &host(&demo), "snapshot", "--json"]).await;
     assert_eq!((code, &*out), (3, ""), "the output must not look like an empty Swarm");
     let (code, out, _) = skep(&["-H", &host(&demo), "check"]).await;
-    assert!(code == 3 && out.contains("refuses GET /services (403 Forbidden)"), "{out}");
+    assert!(code == 3 && out.contains("denied GET /services (403 Forbidden)"), "{out}");
 }
 
 /// When tasks are denied, skep falls back to the engine's replica counts.
@@ -95,21 +95,21 @@ async fn every_screen_shows_which_parts_are_unknown() {
     live.until("● live").await;
     live.until("nodes ?").await;
     live.until("managers ?").await;
-    assert!(live.text().contains("unknown: GET /nodes is refused (403"), "{}", live.text());
+    assert!(live.text().contains("unknown: GET /nodes is denied (403"), "{}", live.text());
     for (keys, says) in [
-        ("3", "unknown: GET /nodes is refused (403 Forbidden)"),
-        ("4", "unknown: GET /tasks is refused (403 Forbidden)"),
+        ("3", "unknown: GET /nodes is denied (403 Forbidden)"),
+        ("4", "unknown: GET /tasks is denied (403 Forbidden)"),
         ("7", "nodes and tasks unknown"),
         ("8", "?"),
     ] {
         live.keys(keys).await;
         live.until(says).await;
         let text = live.text();
-        assert!(!text.contains("0/0") && !text.contains("being read…"), "{keys}: {text}");
+        assert!(!text.contains("0/0") && !text.contains("loading"), "{keys}: {text}");
     }
     live.keys("2/shop_web\rd").await;
-    live.until("their names are unknown").await;
-    live.until("may run on").await;
+    live.until("network names are unknown").await;
+    live.until("can run on").await;
     assert!(!live.text().contains("0 of 0"), "{}", live.text());
 }
 
@@ -125,7 +125,7 @@ async fn list_denied_after_startup_becomes_unknown() {
         assert!(!live.text().contains("nodes silent"), "{}", live.text());
         live.listen(Duration::from_millis(300)).await;
     }
-    live.until("unknown: GET /nodes is refused").await;
+    live.until("unknown: GET /nodes is denied").await;
     live.until("● live").await;
 }
 
@@ -137,7 +137,7 @@ async fn manual_refresh_retries_denied_lists() {
     let mut live = Live::start(&demo, true);
     live.until("● live").await;
     live.keys(":networks\r").await;
-    live.until("networks is refused (403 Forbidden)").await;
+    live.until("networks is denied (403 Forbidden)").await;
     live.listen(Duration::from_secs(2)).await;
     live.keys("C").await;
     live.until("shop_net").await;
@@ -153,7 +153,7 @@ async fn event_retries_the_denied_list() {
     let mut live = Live::start(&demo, true);
     live.until("● live").await;
     live.keys(":secrets\r").await;
-    live.until("secrets is refused (403 Forbidden)").await;
+    live.until("secrets is denied (403 Forbidden)").await;
     live.listen(Duration::from_secs(2)).await;
     let secret = r#"{"Name":"fresh","Data":"eA=="}"#;
     let post = format!(
@@ -191,7 +191,7 @@ async fn write_denied_by_a_read_only_proxy_is_reported() {
     live.keys("2/shop_web\rs6\r").await;
     live.until("Plan: scale").await;
     live.confirm().await;
-    live.until("refuses POST").await;
+    live.until("denied POST").await;
 }
 
 /// An idle timeout that closes the event stream doesn't count as a lost connection.

@@ -193,7 +193,7 @@ async fn say_yes(live: &mut Live, writes: bool) {
         live.planned().await;
         live.confirm().await;
         live.key(KeyCode::Esc, KeyModifiers::NONE).await;
-        if live.text().contains("discard the changes?") {
+        if live.text().contains("Discard changes?") {
             live.keys("y").await;
         }
     } else {
@@ -449,7 +449,7 @@ async fn report_skips_and_names_unreadable_history_files() {
     let said = String::from_utf8_lossy(&report.stderr);
     assert!(report.status.success() && !report.stdout.is_empty(), "{said}");
     for no_file in [&pipes[0], &pipes[1], &endless] {
-        let line = format!("not in the history: {} is no regular file", no_file.display());
+        let line = format!("history is incomplete: {} is not a regular file", no_file.display());
         assert!(said.contains(&line), "{line}: {said}");
     }
     assert!(said.contains(&format!("{} is larger than 16 MiB", large.display())), "{said}");

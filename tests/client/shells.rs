@@ -198,7 +198,7 @@ async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
     tui.keys("!");
     tui.shows(SOON, &format!("Shell in {TASK}"));
     tui.keys("y");
-    tui.shows(SOON, "skep: a shell in");
+    tui.shows(SOON, "skep: shell in");
     tui.keys("\rPS1='in''side '\r");
     tui.shows(SOON, "inside");
     send(skep.try_into().unwrap(), Signal::TSTP);
@@ -225,14 +225,17 @@ async fn escape_sequence_works_when_the_program_reads_no_input() {
         tui.shows(SOON, "\nblind");
         tui.keys(&"x".repeat(size));
         if size > 8 << 20 {
-            tui.shows(LATER, "skep: the program reads nothing");
+            tui.shows(LATER, "skep: the program is not reading its input");
         }
         for key in ["\r", "~", "."] {
             // The escape sequence is ignored if it arrives as part of a paste.
             std::thread::sleep(TYPED);
             tui.keys(key);
         }
-        assert_eq!(tui.screen().matches("reads nothing").count(), usize::from(size > 8 << 20));
+        assert_eq!(
+            tui.screen().matches("is not reading its input").count(),
+            usize::from(size > 8 << 20)
+        );
         assert_eq!(tui.ended(LATER), 129, "{}", tui.screen());
     }
 }
@@ -291,7 +294,7 @@ async fn process_that_survives_its_shell_is_reported() {
     leave(&mut tui);
     assert_eq!(tui.ended(LATER), 129, "{}", tui.screen());
     let told = tui.screen().replace('\n', "");
-    let said = format!("1 process of the shell in {TASK} still runs on its node");
+    let said = format!("1 process from the shell in {TASK} is still running");
     assert!(told.contains(&said) && told.contains(&format!("sleep (PID {shell})")), "{told}");
     send(shell, Signal::KILL);
     is_over(state.path(), "left");
@@ -313,7 +316,7 @@ async fn gateway_404_does_not_mean_that_a_container_was_removed() {
         let mut tui = exec_in(&engine, tempfile::tempdir().unwrap().path(), &["--", "sh"]);
         assert_eq!(tui.ended(LATER), 126);
         let told = tui.screen().replace('\n', "");
-        assert_eq!(told.contains("is gone from"), is_gone, "{told}");
+        assert_eq!(told.contains("no longer exists on"), is_gone, "{told}");
     }
 }
 
@@ -363,7 +366,7 @@ async fn stale_shell_records_are_reported_and_eventually_dropped() {
     let (gone, of_another) = (note(state.path(), swarm, "nosuchnode"), "a-swarm-that-is-gone");
     let told = exec();
     assert!(
-        told.contains("what ran in old.1 may still run: its node has left the Swarm"),
+        told.contains("processes may still be running in old.1: its node has left the Swarm"),
         "{told}"
     );
     assert!(!gone.exists());
@@ -376,8 +379,8 @@ async fn stale_shell_records_are_reported_and_eventually_dropped() {
     // For an unreachable node, cleanup is retried for 30 days.
     let month = Duration::from_secs(31 * 24 * 3600);
     for (swarm, age, said, stays) in [
-        (swarm, Duration::ZERO, "that an earlier skep left in old.1 may still run", true),
-        (swarm, month, "and is given up after 30 days", false),
+        (swarm, Duration::ZERO, "an earlier skep session may still be running in old.1", true),
+        (swarm, month, "(gave up after 30 days)", false),
         (of_another, Duration::ZERO, "", true),
         (of_another, month, "", false),
     ] {
@@ -400,7 +403,7 @@ async fn what_a_shell_wrote_is_not_written_over_afterwards() {
     tui.keys("!");
     tui.shows(SOON, &format!("Shell in {TASK}"));
     tui.keys("y");
-    tui.shows(SOON, "skep: a shell in");
+    tui.shows(SOON, "skep: shell in");
     send(tui.pid(), Signal::TERM);
     tui.ended(LATER);
     let [rows, columns] = [30, 100].map(|n| std::num::NonZero::new(n).unwrap());
@@ -408,5 +411,5 @@ async fn what_a_shell_wrote_is_not_written_over_afterwards() {
     terminal.process(&tui.raw());
     terminal.process(b"$ next");
     let screen = terminal.screen().contents();
-    assert!(screen.contains("skep: a shell in"), "{screen}");
+    assert!(screen.contains("skep: shell in"), "{screen}");
 }

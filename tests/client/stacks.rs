@@ -84,9 +84,12 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     }
     assert!(demo.requests()[before..].iter().all(|r| r.starts_with("GET")));
     let (code, out, err) = of("deploy", &first, &["--check-secrets"]).await;
-    assert!(code == 1 && err.contains("nothing was written: stdin is no terminal"), "{out}{err}");
+    assert!(
+        code == 1 && err.contains("nothing was applied: stdin is not a terminal"),
+        "{out}{err}"
+    );
     let (code, out, _) = of("deploy", &first, &["--yes", "--check-secrets"]).await;
-    assert!(code == 0 && out.contains("✓ secret new_pw has the content of its file"), "{out}");
+    assert!(code == 0 && out.contains("✓ secret new_pw matches its file"), "{out}");
     let sent: Vec<String> =
         demo.requests()[before..].iter().filter(|r| !r.starts_with("GET")).cloned().collect();
     assert!(sent.len() == 1 && sent[0].contains("/secrets/"), "{sent:?}");
@@ -138,12 +141,9 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     std::fs::write(dir.path().join("pw.txt"), "other").unwrap();
     let before = demo.requests().len();
     let (code, out, err) = of("deploy", &second, &["--yes"]).await;
+    assert!(code == 1 && out.contains("✗ secret new_pw: the file has changed"), "{out}{err}");
     assert!(
-        code == 1 && out.contains("✗ secret new_pw: its file has another content"),
-        "{out}{err}"
-    );
-    assert!(
-        err.contains("failed: secret new_pw") && err.contains("not written: deploy new_web"),
+        err.contains("failed: secret new_pw") && err.contains("not applied: deploy new_web"),
         "{err}"
     );
     let posts = demo.requests()[before..].iter().filter(|r| r.starts_with("POST")).count();
@@ -153,10 +153,10 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     std::fs::write(dir.path().join("pw.txt"), "secret").unwrap();
     std::fs::write(dir.path().join("cfg.txt"), "a = 2").unwrap();
     let (_, out, _) = of("plan", &second, &[]).await;
-    assert!(out.contains("--rotate makes it anew"), "{out}");
+    assert!(out.contains("Use --rotate to create a new version"), "{out}");
     let before = demo.requests().len();
     let (code, out, err) = of("deploy", &second, &["--yes"]).await;
-    let why = "nothing was written: config new_cfg has changed";
+    let why = "nothing was applied: config new_cfg has changed";
     assert!(code == 1 && err.contains(why), "{out}{err}");
     assert!(demo.requests()[before..].iter().all(|r| r.starts_with("GET")));
     let (code, out, err) = of("deploy", &second, &["--yes", "--rotate"]).await;
@@ -175,7 +175,7 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     let (code, out, err) = skep(&["-H", &host, "stack", "rm", "new", "--yes"]).await;
     assert!(code == 0 && out.contains("✓ remove network new_front"), "{out}{err}");
     let (code, _, err) = skep(&["-H", &host, "stack", "rm", "new", "--yes"]).await;
-    assert!(code == 1 && err.contains("there is nothing of a stack new"), "{err}");
+    assert!(code == 1 && err.contains("no such stack: new"), "{err}");
 }
 
 /// The rollback also covers objects that the deploy created or removed.
@@ -205,7 +205,7 @@ async fn failed_deploy_is_rolled_back_completely() {
     );
     let args = ["-H", &host, "stack", "deploy", "new", "-c", &second, "--yes", "--go-back"];
     let (code, out, err) = skep(&args).await;
-    assert!(code == 1 && err.ends_with("all is as it was before\n"), "{out}{err}");
+    assert!(code == 1 && err.ends_with("the rollback is complete\n"), "{out}{err}");
     for words in ["✓ remove new_more", "✓ remove network new_back", "✓ create service new_agent"]
     {
         assert!(out.contains(words), "{words}: {out}{err}");
@@ -237,7 +237,7 @@ async fn there_is_no_drift_right_after_a_deploy() {
         let (got, said) = skep(&["deploy", "new", "-c", &file, "--yes", "--go-back"]).await;
         assert_eq!(got, Some(code), "{said}");
         let (got, said) = skep(&["drift", "new"]).await;
-        assert!(got == Some(0) && said.contains(": nothing differs since"), "{image}: {said}");
+        assert!(got == Some(0) && said.contains(": no changes since then"), "{image}: {said}");
     }
 
     // After a rollback, a manual change still counts as drift from the restored deploy.
@@ -247,7 +247,7 @@ async fn there_is_no_drift_right_after_a_deploy() {
     let file =
         file(dir.path(), "a.yml", &[("app:1.0\n    environment", "app:missing\n    environment")]);
     let (_, said) = skep(&["deploy", "new", "-c", &file, "--yes", "--go-back"]).await;
-    assert!(said.ends_with("all is as it was before\n"), "{said}");
+    assert!(said.ends_with("the rollback is complete\n"), "{said}");
     let (_, said) = skep(&["drift", "new"]).await;
     assert!(said.contains("new_web: label team=x added") && !said.contains("deploy)"), "{said}");
 }
@@ -322,16 +322,16 @@ async fn interrupted_deploy_is_reported_until_it_is_repeated() {
     let mut killed = skep(&through, &deploy).stdout(std::process::Stdio::null()).spawn().unwrap();
     held.await.unwrap();
     let drift = told(&["drift", "new"], 2).await;
-    assert!(drift.contains("is under way: 2 of 3 writes made"), "{drift}");
+    assert!(drift.contains("is in progress: 2 of 3 changes applied"), "{drift}");
     killed.kill().await.unwrap();
     let drift = told(&["drift", "new"], 2).await;
-    let ended = "ended after 2 of 3 writes; perhaps not done: deploy new_";
-    assert!(drift.contains(ended) && drift.contains("1 service differs since"), "{drift}");
+    let ended = "stopped after 2 of 3 changes; possibly not applied: deploy new_";
+    assert!(drift.contains(ended) && drift.contains("1 service changed since then"), "{drift}");
     let plan = told(&["plan", "new", "-c", &second_file], 2).await;
     assert!(plan.contains(ended) && plan.contains("1 to update"), "{plan}");
     told(&deploy, 0).await;
     let drift = told(&["drift", "new"], 0).await;
-    assert!(!drift.contains("ended after"), "{drift}");
+    assert!(!drift.contains("stopped after"), "{drift}");
 }
 
 /// Covers a file that docker rejects, a missing confirmation, and read-only mode.
@@ -356,7 +356,7 @@ async fn nothing_is_written_without_a_confirmed_plan() {
         ),
         (vec!["stack", "plan", "new", "-c", "/nowhere.yml"], 1, "no such file"),
         (vec!["stack", "plan", "", "-c", &*good], 1, "docker: "),
-        (vec!["stack", "deploy", "new", "-c", &*good], 1, "--yes carries it out"),
+        (vec!["stack", "deploy", "new", "-c", &*good], 1, "Use --yes to skip the confirmation"),
         (vec!["--read-only", "stack", "deploy", "new", "-c", &*good, "--yes"], 4, "read-only"),
         (vec!["stack", "plan", "new"], 64, "--compose-file"),
         (vec!["stack", "deploy", "new", "-c", &*good, "--timeout", "soon"], 64, "--timeout"),
@@ -373,7 +373,7 @@ async fn nothing_is_written_without_a_confirmed_plan() {
         .await
         .unwrap();
     let err = String::from_utf8_lossy(&out.stderr).into_owned();
-    assert!(out.status.code() == Some(1) && err.contains("put it in PATH"), "{err}");
+    assert!(out.status.code() == Some(1) && err.contains("add it to PATH"), "{err}");
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")));
 }
 
@@ -391,21 +391,21 @@ async fn misbehaving_docker_cli_is_reported() {
         (format!("{}; {no_detach}", version.replace("28.0.0", "19.03.8")), "too old"),
         (
             format!("case $1 in --version) echo hello; exit;; esac; {no_detach}"),
-            "it tells no version",
+            "unrecognized version",
         ),
-        ("echo hello".to_owned(), "without a word to the engine"),
+        ("echo hello".to_owned(), "without contacting the engine"),
         (format!("{version}; echo 'no such luck' >&2; exit 1"), "docker: no such luck"),
         (
             format!(
                 "{version}; s=${{DOCKER_HOST#unix://}}; curl -s --unix-socket $s -X POST http://x/v1.41/swarm/leave >&2; exit 1"
             ),
-            "/swarm/leave is no part of one",
+            "/swarm/leave because it is not part of a deploy",
         ),
         (
             format!(
                 "{version}; s=${{DOCKER_HOST#unix://}}; setsid curl -s --unix-socket $s http://x/_ping; exit 1"
             ),
-            "connected in its place",
+            "unexpected connection from process",
         ),
     ] {
         let cli = bin.join("docker");

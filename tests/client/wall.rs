@@ -16,7 +16,7 @@ async fn locale_without_utf8_produces_ascii_output() {
         tui.keys("w");
         tui.shows(SOON, "+ Services");
         tui.keys("2?");
-        tui.shows(SOON, "everything about the selection");
+        tui.shows(SOON, "describe the selected object");
         tui.keys("\x1b");
         tui.keys("q");
         assert_eq!(tui.ended(SOON), 0);

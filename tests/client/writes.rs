@@ -219,7 +219,7 @@ async fn write_with_a_lost_response_is_read_back_and_never_resent() {
         let other = Scripted::new(std::slice::from_ref(&answer), &[says(200, service(9, 3))]);
         let (outcome, _) = other.carry_out(&service(7, 2), scale()).await;
         assert!(
-            matches!(&outcome, Outcome::Unknown(why) if why.contains("another spec")),
+            matches!(&outcome, Outcome::Unknown(why) if why.contains("has since changed")),
             "{answer:?}: {outcome:?}"
         );
     }
@@ -247,8 +247,8 @@ async fn write_succeeds_only_if_reading_back_confirms_it() {
         assert_eq!(outcome, Outcome::Taken { version: 8, warnings: vec![] }, "{answer:?}");
         assert!(audit.contains("\"taken\""), "{audit}");
         for (document, said) in [
-            (service(7, 2), "as it was before"),
-            (service(8, 2), "as it was before"),
+            (service(7, 2), "the service is unchanged"),
+            (service(8, 2), "the service is unchanged"),
             (service(9, 3), "replicas 5 → 3"),
         ] {
             let (outcome, audit) = outcome_with(document).await;
@@ -353,7 +353,7 @@ async fn nothing_is_written_to_another_swarm() {
     let (outcome, written) =
         engine.carry_out(&service(7, 2), Change::Scale(ScaleTo::Exactly(5))).await;
     let is_told =
-        matches!(&outcome, Outcome::Refused(why) if why.contains("another Swarm now (test)"));
+        matches!(&outcome, Outcome::Refused(why) if why.contains("a different Swarm (test)"));
     assert!(is_told && written == 0, "{outcome:?}");
 }
 
@@ -426,11 +426,11 @@ async fn outcome_of_an_interrupted_write_is_resolved_on_the_next_run() {
     let scale = Change::Scale(ScaleTo::Exactly(5));
     let removed = fault(404, "service s1 not found");
     for (change, read, result, said) in [
-        (scale.clone(), says(200, service(8, 5)), "taken", "as planned in version 8"),
-        (scale.clone(), says(200, service(7, 2)), "unknown", "the service is not as planned"),
-        (scale.clone(), says(200, service(9, 4)), "unknown", "the service is not as planned"),
-        (scale, removed.clone(), "unknown", "the service is gone since"),
-        (Change::Remove, removed, "taken", "the service is gone, by this write"),
+        (scale.clone(), says(200, service(8, 5)), "taken", "as planned (version 8)"),
+        (scale.clone(), says(200, service(7, 2)), "unknown", "the service does not match the plan"),
+        (scale.clone(), says(200, service(9, 4)), "unknown", "the service does not match the plan"),
+        (scale, removed.clone(), "unknown", "the service has since been removed"),
+        (Change::Remove, removed, "taken", "the service was removed, by this write"),
     ] {
         let engine = Scripted::new(&[Answer::Cut], &[says(200, service(7, 2)), read]);
         engine.carry_out(&service(7, 2), change).await;
@@ -465,7 +465,7 @@ async fn plan_approved_for_another_cluster_is_rejected() {
         .carry_out(&approved, std::future::pending(), |_, outcome| outcomes.push(outcome))
         .await;
     assert!(
-        matches!(outcomes.as_slice(), [StepEvent::Ended(Outcome::Refused(why))] if why.contains("another cluster")),
+        matches!(outcomes.as_slice(), [StepEvent::Ended(Outcome::Refused(why))] if why.contains("a different cluster")),
         "{outcomes:?}"
     );
     assert!(engine.asked.lock().unwrap().is_empty());
@@ -504,13 +504,12 @@ async fn accepted_write_succeeds_although_the_engine_drops_a_field() {
 #[tokio::test(flavor = "multi_thread")]
 async fn service_removed_after_its_update_is_reported_as_gone() {
     let gone = fault(404, "service s1 not found");
-    for (answer, said) in [(says(200, "{}"), "accepted, but"), (Answer::Cut, "the service is gone")]
-    {
+    for (answer, said) in [(says(200, "{}"), "accepted, but"), (Answer::Cut, "; the service has")] {
         let engine = Scripted::new(&[answer], std::slice::from_ref(&gone));
         let change = Change::Scale(ScaleTo::Exactly(5));
         let (outcome, written) = engine.carry_out(&service(7, 2), change).await;
         assert!(
-            matches!(&outcome, Outcome::Unknown(why) if why.contains(said) && why.contains("gone since")),
+            matches!(&outcome, Outcome::Unknown(why) if why.contains(said) && why.contains("has since been removed")),
             "{outcome:?}"
         );
         assert_eq!(written, 1);
@@ -576,8 +575,8 @@ async fn connection_lost_during_a_write_aborts_the_plan() {
     else {
         panic!("{told:?}");
     };
-    assert!(why.contains("d.sock: the link ended under the write"), "{why}");
-    assert!(left.contains("nothing was sent: the link was lost before"), "{left}");
+    assert!(why.contains("d.sock: connection lost during the write"), "{why}");
+    assert!(left.contains("nothing was sent: the connection was lost"), "{left}");
     assert_eq!((&**first, &**second), ("web", "db"));
     let asked = engine.asked.lock().unwrap().clone();
     assert_eq!(asked.iter().filter(|line| line.starts_with("POST")).count(), 1, "{asked:?}");
@@ -603,7 +602,7 @@ async fn removal_is_skipped_if_the_service_changed_since_planning() {
 async fn removal_with_a_lost_response_reports_that_the_object_still_exists() {
     let engine = Scripted::new(&[Answer::Cut], &[says(200, service(7, 2))]);
     let (outcome, _) = engine.carry_out(&service(7, 2), Change::Remove).await;
-    let said = "the service is still there";
+    let said = "the service still exists";
     assert!(matches!(&outcome, Outcome::Unknown(why) if why.ends_with(said)), "{outcome:?}");
 }
 
