@@ -1,5 +1,4 @@
-//! Nobody is paged for what is meant to be so: one-shots, work that repeats, slow starts and stops, a
-//! restarted engine, a removed node.
+//! Checks that one-shot services, scheduled work and slow starts do not raise false alarms.
 
 use super::{
     lab::{Lab, wait},
@@ -8,7 +7,7 @@ use super::{
     tui::{LATER, SOON},
 };
 
-/// How far docker says that a task of a service is: `complete`, `starting`.
+/// Returns true if Docker reports a task of `service` in `state`, such as `complete` or `starting`.
 fn is_in(lab: &Lab, service: &str, state: &str) -> bool {
     let args = ["service", "ps", "--format", "{{.CurrentState}}", service];
     let out = lab.try_docker(1, &args).stdout;
@@ -20,14 +19,14 @@ fn reaches(lab: &Lab, service: &str, state: &str) {
     wait(LATER, &format!("{service} is {state}"), || is_in(lab, service, state));
 }
 
-/// Nothing is said of a service, above advice.
+/// Asserts that `service` has no problem more severe than advice.
 fn nothing_of(lab: &Lab, service: &str) {
     let all = problems(lab, 1);
     let said: Vec<_> = loud(&all).into_iter().filter(|p| p["object"] == service).collect();
     assert!(!all.is_empty() && said.is_empty(), "{said:#?}");
 }
 
-/// What ended, and is meant to have.
+/// Services that are meant to exit are not reported unless their last run failed.
 pub fn done(lab: &Lab) {
     calm(lab);
     let app = "lab/app:1.0";
@@ -50,9 +49,9 @@ pub fn done(lab: &Lab) {
     tui.line(SOON, &["·", "migrate", "0/1 1 done"]);
     tui.line(SOON, &["·", "everywhere", "0/5 5 done"]);
     tui.line(SOON, &["·", "cron", "0/1 next in 23h"]);
-    tui.until(SOON, "nothing is missing", |s| !s.contains("missing"));
+    tui.until(SOON, "no tasks are reported missing", |s| !s.contains("missing"));
     tui.quit();
-    // The last run is the one that counts.
+    // Only the most recent run counts.
     lab.docker(
         1,
         &["service", "update", "-d", "--no-resolve-image", "--args", "sh -c 'exit 4'", "backup"],
@@ -64,7 +63,7 @@ pub fn done(lab: &Lab) {
     calm(lab);
 }
 
-/// A health check that takes its time: nothing is said until it passes, nor when its task is moved.
+/// No problem is reported while a slow health check is pending, even when the task is replaced.
 pub fn slow_starts(lab: &Lab) {
     let check = ["--health-cmd", "true", "--health-interval", "6s", "--health-retries", "3"];
     create(lab, "slow", &[&check[..], &["lab/app:1.0", "sleep", "100000"]].concat());
@@ -75,9 +74,9 @@ pub fn slow_starts(lab: &Lab) {
             !is_in(lab, "slow", "starting") && is_in(lab, "slow", "running")
         });
     };
-    quiet_until_up("it has started");
+    quiet_until_up("the task has started");
     lab.docker(1, &["service", "update", "-d", "--no-resolve-image", "--force", "slow"]);
-    quiet_until_up("it was replaced");
+    quiet_until_up("the task has been replaced");
     remove(lab, "slow");
     calm(lab);
 }

@@ -1,5 +1,6 @@
-//! The right cause: what is in the way on the nodes that would do, the failed task's own spec, a job's
-//! last run, and the engine's own words where nobody knows better.
+//! Checks that triage reports the right cause when several are plausible. The cause must be based
+//! on the eligible nodes, the failed task's own spec, and a job's most recent run. If no rule
+//! applies, the engine's error is shown.
 
 use super::{
     lab::{Lab, wait},
@@ -7,7 +8,7 @@ use super::{
     tui::LATER,
 };
 
-/// Waits until this is said of a service, with this cause.
+/// Waits for a problem on `object` with the given cause and a message that contains `says`.
 fn told(lab: &Lab, object: &str, cause: &str, says: &str) -> serde_json::Value {
     let begun = std::time::Instant::now();
     loop {
@@ -23,21 +24,22 @@ fn told(lab: &Lab, object: &str, cause: &str, says: &str) -> serde_json::Value {
         let told: Vec<_> = all.iter().filter(|p| p["object"] == object).collect();
         let tasks = || lab.docker(1, &["service", "ps", "--no-trunc", object]);
         let late = begun.elapsed() >= LATER;
-        assert!(!late, "not of {object}: {cause}, {says}; but {told:#?}\n{}", tasks());
+        assert!(!late, "expected {cause} ({says}) on {object}, got {told:#?}\n{}", tasks());
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
 }
 
-/// Broken side by side, each with two reasons or none that a rule knows.
+/// Breaks several services at once. Each has either two plausible causes or an unrecognized one.
 pub fn told_right(lab: &Lab) {
     calm(lab);
     let run = ["lab/app:1.0", "sleep", "100000"];
-    // Runs on each node all the while: no engine has stopped, whenever a node was told anew.
+    // This service keeps running on every node, which shows that no engine has stopped even if a
+    // node's status was refreshed.
     create(lab, "standing", &[&["--mode", "global"][..], &run].concat());
     let on_node5 = ["--constraint", "node.hostname==node5"];
     let port = ["--publish", "mode=host,published=8188,target=80"];
     create(lab, "holder", &[&on_node5[..], &port, &run].concat());
-    // Not on the manager's own node, whose engine says how its tasks ended.
+    // Avoid the connected manager, because its engine would report exactly why a task exited.
     let back = ["--update-failure-action", "rollback"];
     create(lab, "undone", &[&on_node5[..], &back, &run].concat());
     let job = ["--mode", "replicated-job", "--replicas", "2", "lab/app:1.0", "true"];
@@ -52,22 +54,22 @@ pub fn told_right(lab: &Lab) {
     let update = ["service", "update", "-d", "--no-resolve-image"];
     let to = ["--limit-memory", "8m", "--image", "lab/app:1.1", "--args", hog, "undone"];
     lab.docker(1, &[&update[..], &to].concat());
-    wait(LATER, "the job is done", || {
+    wait(LATER, "the job has completed", || {
         let list = ["service", "ls", "--filter", "name=nightly", "--format", "{{.Replicas}}"];
         lab.docker(1, &list).contains("(2/2 completed)")
     });
     lab.docker(1, &[&update[..], &["--force", "--args", "sh -c 'exit 5'", "nightly"]].concat());
 
-    told(lab, "guest", "no-node-port", "host port 8188 is taken by holder on node5");
+    told(lab, "guest", "no-node-port", "host port 8188 is in use by holder on node5");
     let far = told(lab, "far", "no-node-resources", "no node has 999 GiB of memory to reserve");
-    assert!(far["message"].as_str().is_some_and(|m| m.contains("at best node5")), "{far}");
-    assert!(far["why"].as_str().is_some_and(|w| w.contains("it never ran since")), "{far}");
+    assert!(far["message"].as_str().is_some_and(|m| m.contains("(best: node5")), "{far}");
+    assert!(far["why"].as_str().is_some_and(|w| w.contains("has never run")), "{far}");
     told(lab, "train", "no-node-resources", "no node has NVIDIA-GPU");
     told(lab, "strange", "task-error", "unknown capability");
     let job = told(lab, "nightly", "exit-code", "job nightly 0 of 2 done");
     assert_eq!(job["rule"], "job-failed");
-    // The memory limit is that of the task that was killed, not the service's of now.
-    let says = "update rolled back: killed (exit 137), perhaps at its memory limit of 8 MiB";
+    // The memory limit comes from the killed task's spec, not from the service's current spec.
+    let says = "update rolled back: killed (exit 137), possibly at its memory limit of 8 MiB";
     told(lab, "undone", "oom-killed", says);
     for name in ["holder", "guest", "far", "train", "strange", "undone", "nightly", "standing"] {
         remove(lab, name);

@@ -1,4 +1,4 @@
-//! All containers of a node, over its own engine: a task's, and those that no manager knows of.
+//! Tests the list of a node's containers, including those that Swarm does not manage.
 
 use super::{
     lab::{Lab, wait},
@@ -7,7 +7,7 @@ use super::{
     tui::{LATER, SOON, Tui},
 };
 
-/// Makes containers beside those of the Swarm: one that speaks, one on a terminal, one that failed.
+/// Creates three standalone containers: one that logs, one with a TTY, and one that has failed.
 fn outside(lab: &Lab, node: u32) {
     let run = |name: &str, more: &[&str], script: &str| {
         let start = ["run", "--detach", "--network", "none", "--name", name];
@@ -21,10 +21,12 @@ fn outside(lab: &Lab, node: u32) {
     run("onatty", &["--tty"], "while true; do echo a terminal speaks; sleep 1; done");
     run("failed", &[], "echo last words; exit 3");
     let state = ["inspect", "--format", "{{.State.Status}}", "failed"];
-    wait(SOON, "it has failed", || lab.try_docker(node, &state).stdout.trim_ascii() == b"exited");
+    wait(SOON, "the container has exited", || {
+        lab.try_docker(node, &state).stdout.trim_ascii() == b"exited"
+    });
 }
 
-/// Filters the list of containers, opens the log of the only one that is left, and comes back.
+/// Opens the log of the container `name`, waits for `said`, and returns to the unfiltered list.
 fn log_of(tui: &mut Tui, name: &str, said: &str) {
     tui.keys(&format!("/{name}\r"));
     tui.shows(SOON, &format!("/{name}"));
@@ -34,12 +36,12 @@ fn log_of(tui: &mut Tui, name: &str, said: &str) {
     tui.keys("\x1b");
     tui.shows(SOON, &format!("/{name}"));
     tui.keys("\x1b");
-    tui.shows(SOON, "Containers of");
+    tui.shows(SOON, "Containers on");
 }
 
 fn look_at(tui: &mut Tui, node: &str) {
     tui.keys(&format!(":containers {node}\r"));
-    tui.shows(SOON, &format!("Containers of {node}"));
+    tui.shows(SOON, &format!("Containers on {node}"));
     tui.line(LATER, &["talker.", " task ", "Up "]);
     tui.line(SOON, &["plain", "outside", "Up "]);
     tui.line(SOON, &["failed", "outside", "Exited (3)"]);
@@ -56,42 +58,42 @@ pub fn of_a_node(lab: &Lab) {
     let create = ["service", "create", "--detach", "--no-resolve-image", "--name", "talker"];
     let how = ["--mode", "global", "lab/app:1.0", "sh", "-c", talk];
     lab.docker(1, &[&create[..], &how].concat());
-    // The manager in use, and two workers with other engines.
+    // Use the connected manager and two workers with different engine versions.
     [1, 4, 5].into_iter().for_each(|node| outside(lab, node));
     let logins = |node| lab.logins(node);
     let before: Vec<usize> = (1..=5).map(logins).collect();
     let mut tui = ssh.open(&["--config", &direct, "-H", &lab.endpoint(1)]);
     tui.shows(SOON, "● live");
     look_at(&mut tui, "node1");
-    assert_eq!((1..=5).map(logins).collect::<Vec<_>>(), before, "the manager costs no login");
+    assert_eq!((1..=5).map(logins).collect::<Vec<_>>(), before, "the manager needs no SSH login");
     for node in ["node4", "node5"] {
         look_at(&mut tui, node);
     }
     let now: Vec<usize> = (1..=5).map(logins).collect();
     let more: Vec<usize> = now.iter().zip(&before).map(|(now, before)| now - before).collect();
-    assert_eq!(more, [0, 0, 0, 1, 1], "one login each, and none at the others");
-    // All of one, with nothing secret in it.
+    assert_eq!(more, [0, 0, 0, 1, 1], "expected one login on each viewed worker only");
+    // The describe page hides secret values.
     tui.keys("/plain\r");
     tui.shows(SOON, "/plain");
     tui.keys("d");
-    tui.line(SOON, &["Swarm", "outside: no task's"]);
+    tui.line(SOON, &["Swarm", "standalone container"]);
     tui.line(SOON, &["command", "plain speaks"]);
     tui.line(SOON, &["DB_PASSWORD=<hidden>"]);
     tui.keys("\x1b");
     tui.shows(SOON, "/plain");
     tui.keys("\x1b");
-    // What is lost is said, and comes back by itself.
-    tui.shows(SOON, "Containers of node5");
+    // A lost connection is reported and recovers automatically.
+    tui.shows(SOON, "Containers on node5");
     lab.run(&["cut", "5"]);
-    tui.shows(LATER, "not heard any more");
+    tui.shows(LATER, "no longer updating");
     lab.run(&["heal", "5"]);
-    wait(LATER, "it is heard again", || !tui.screen().contains("not heard any more"));
+    wait(LATER, "the list is updating again", || !tui.screen().contains("no longer updating"));
     lab.docker(5, &["rm", "--force", "plain"]);
-    wait(LATER, "a container that was removed is gone", || !tui.screen().contains("plain"));
-    // The versions of all, whatever they run.
+    wait(LATER, "the removed container disappears", || !tui.screen().contains("plain"));
+    // The versions page covers every node, regardless of its engine version.
     tui.keys(":versions\r");
     tui.line(SOON, &["ENGINE", "KERNEL", "SYSTEM"]);
-    wait(LATER, "all are known", || !tui.screen().contains('?'));
+    wait(LATER, "all versions are loaded", || !tui.screen().contains('?'));
     for (host, version) in lab.versions() {
         let screen = tui.screen();
         let mut rows = screen.lines().skip_while(|line| !line.contains(&version));

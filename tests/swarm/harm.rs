@@ -1,14 +1,14 @@
-//! What of a program's output a terminal would obey, or that hides or moves text.
+//! Detects output that a terminal would interpret, or that hides or reorders text.
 
-/// In every sequence of the tests' own, and in none of skep's.
+/// A marker that distinguishes escape sequences injected by the tests from skep's own.
 const MARK: &str = "7777";
 
-/// The first thing in it that a terminal would obey, or that hides or moves text. Line ends are the
-/// writer's own, as a terminal gets them.
+/// Returns an excerpt around the first control character, invisible character or injected line.
+/// CRLF is allowed because the terminal translates newlines to it.
 pub fn harm(text: &str) -> Option<String> {
     let text = text.replace("\r\n", "\n");
     if let Some(line) = text.lines().find(|l| l.starts_with("pwned")) {
-        return Some(format!("a line of its own: {line:?}"));
+        return Some(format!("injected line: {line:?}"));
     }
     let at = text.char_indices().find(|(_, c)| *c != '\n' && *c != '\t' && is_bad(*c))?.0;
     let from = text[..at].char_indices().rev().nth(40).map_or(0, |(i, _)| i);
@@ -23,7 +23,7 @@ fn is_bad(c: char) -> bool {
             | '\u{e0000}'..='\u{e0fff}')
 }
 
-/// What a full-screen program wrote, without the sequences it may use.
+/// Strips the escape sequences that a full-screen program may legitimately emit.
 pub fn without_own_sequences(raw: &str) -> String {
     let mut out = String::new();
     let mut rest = raw;
@@ -34,7 +34,7 @@ pub fn without_own_sequences(raw: &str) -> String {
             Some('[') => {
                 sequence[1..].find(|c: char| ('\x40'..='\x7e').contains(&c)).map(|i| i + 2)
             }
-            // It asks for the background, and copies an id.
+            // Allow queries for the terminal's background and foreground colors.
             Some(']') if sequence.starts_with("]11;?") || sequence.starts_with("]10;?") => {
                 sequence.find(['\x07', '\\']).map(|i| i + 1)
             }
@@ -43,7 +43,7 @@ pub fn without_own_sequences(raw: &str) -> String {
         };
         let ours = end.map(|end| &sequence[..end]).filter(|s| !s.contains(MARK));
         let Some(ours) = ours else {
-            // Left in, to be found.
+            // Keep an unexpected sequence so that `harm` detects it.
             return out + &rest[at..];
         };
         rest = &sequence[ours.len()..];

@@ -1,4 +1,5 @@
-//! A worker whose hostname means harm: its owner chooses it, and every manager shows it.
+//! Tests a worker with a malicious hostname. The worker's owner controls the name, and every
+//! manager reports it.
 
 use std::{process::Command, time::Duration};
 
@@ -9,27 +10,36 @@ use super::{
     tui::{LATER, SOON, Tui},
 };
 
-/// A title, the clipboard, colours in C0 and C1, DEL, an override of the writing direction and a
-/// zero-width space.
+/// A hostname with sequences that set the title, the clipboard and colors (in C0 and C1 form),
+/// followed by DEL, a bidirectional override and a zero-width space.
 const NAME: &str =
     "evil\u{1b}]0;pwned\u{7}\u{1b}]52;c;cHduZWQ=\u{7}\u{1b}[7777m\u{9b}7777m\u{7f}\u{202e}\u{200b}";
 const NODE: u32 = 5;
 
-/// Gives the node its name back, however the scenario ends.
+/// Restores the node's hostname on drop, even if the scenario panics.
 struct Renamed<'a>(&'a Lab);
 
 impl Renamed<'_> {
-    /// Names the host as its owner could.
+    /// Sets the hostname inside the node's UTS namespace.
     fn to(&self, name: &str) {
         let engine = format!("^dockerd --data-root {}/n{NODE}/data", self.0.path("").display());
         let engine = engine.replace("//", "/");
-        let found = Command::new("pgrep").args(["-f", &engine]).output().expect("pgrep runs");
+        let found =
+            Command::new("pgrep").args(["-f", &engine]).output().expect("failed to run pgrep");
         let pid = String::from_utf8_lossy(&found.stdout).lines().next().map(str::to_owned);
         let write = "printf %s \"$0\" > /proc/sys/kernel/hostname";
         let status = Command::new("nsenter")
-            .args(["--target", &pid.expect("the engine runs"), "--uts", "sh", "-c", write, name])
+            .args([
+                "--target",
+                &pid.expect("dockerd should be running"),
+                "--uts",
+                "sh",
+                "-c",
+                write,
+                name,
+            ])
             .status();
-        assert!(status.expect("nsenter runs").success());
+        assert!(status.expect("failed to run nsenter").success());
     }
 }
 
@@ -45,8 +55,10 @@ pub fn hostname(lab: &Lab) {
         || lab.docker(1, &["node", "inspect", id.trim(), "--format", "{{.Description.Hostname}}"]);
     let renamed = Renamed(lab);
     renamed.to(NAME);
-    // A node tells about itself every twenty seconds.
-    wait(Duration::from_secs(60), "the Swarm knows the name", || listed().contains("pwned"));
+    // A node reports its description every 20 seconds.
+    wait(Duration::from_secs(60), "the Swarm reports the new hostname", || {
+        listed().contains("pwned")
+    });
     let here = format!("node.id=={}", id.trim());
     let script = r"while true; do printf 'hi\033]0;pwned\007\n'; sleep 0.3; done";
     lab.docker(
@@ -100,5 +112,5 @@ pub fn hostname(lab: &Lab) {
     tui.quit();
     lab.docker(1, &["service", "rm", "harm"]);
     drop(renamed);
-    wait(Duration::from_secs(60), "the node has its name back", || listed().trim() == "node5");
+    wait(Duration::from_secs(60), "the hostname is restored", || listed().trim() == "node5");
 }

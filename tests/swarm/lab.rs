@@ -1,4 +1,4 @@
-//! The lab: a real Swarm of 3 managers and 2 workers with mixed engines, on this machine.
+//! Runs a real Swarm on this machine, with three managers, two workers and mixed engine versions.
 
 use std::{
     fs::File,
@@ -10,7 +10,7 @@ use std::{
 
 use rustix::fs::{FlockOperation, flock};
 
-/// Template of an update's state; empty for the moment before the manager has begun it.
+/// A Go template for a service's update state. It is empty until the manager starts the update.
 pub const UPDATE_STATE: &str = "{{with .UpdateStatus}}{{.State}}{{end}}";
 
 pub struct Lab {
@@ -23,36 +23,36 @@ pub struct Lab {
     _claim: File,
 }
 
-/// What runs nodes 1, 2, … if `SKEP_ENGINES` does not say.
+/// The engines of nodes 1, 2, … unless `SKEP_ENGINES` overrides them.
 const ENGINES: &str = "bookworm trixie sid bookworm trixie";
 
-/// A task in one line, as docker tells it when a scenario has failed.
+/// A Go template for the task list that is printed after a scenario fails.
 const TASK: &str =
-    "{{.ID}} {{.Name}} {{.Node}} wanted {{.DesiredState}}, is {{.CurrentState}} {{.Error}}";
+    "{{.ID}} {{.Name}} {{.Node}} desired {{.DesiredState}}, current {{.CurrentState}} {{.Error}}";
 
-/// Swarms of suites that run at the same time on one machine.
+/// The maximum number of labs that can run on one machine at the same time.
 const AT_MOST: u32 = 100;
 
 impl Lab {
-    /// Starts it. Fails, never skips.
+    /// Starts the lab, and panics if that is not possible.
     pub fn up() -> Self {
         let engines = std::env::var("SKEP_ENGINES").unwrap_or_else(|_| ENGINES.into());
         Self::start_up(&engines, None, [3, 2])
     }
 
-    /// A second, smaller one beside it.
+    /// Starts a separate lab with one manager and one worker.
     pub fn second(&self) -> Self {
         self.beside([1, 1])
     }
 
-    /// Another one beside it, of so many managers and workers, all with the first engine.
+    /// Starts a separate lab of `[managers, workers]` nodes that all run this lab's first engine.
     pub fn beside(&self, size: [u32; 2]) -> Self {
         let first = self.engines.split(' ').next().unwrap_or_default();
         Self::start_up(first, Some(self), size)
     }
 
-    /// Lets a node ask for the root certificate and for its own, and connect no more: what comes after
-    /// that in a join never happens.
+    /// Makes the node's join attempts stall. It can fetch the root certificate and its own
+    /// certificate, but all later connections to the manager are dropped.
     pub fn break_joins(&self, node: u32) {
         let netns = format!("--net=/run/netns/{}n{node}", self.bridge);
         let syn = ["-p", "tcp", "--dport", "2377", "--syn"];
@@ -60,12 +60,12 @@ impl Lab {
         for rule in [&["-j", "DROP"][..], &limit] {
             let mut command = Command::new("nsenter");
             command.args([&netns, "iptables", "-I", "OUTPUT"]).args(syn).args(rule);
-            assert!(command.status().expect("nsenter runs").success());
+            assert!(command.status().expect("failed to run nsenter").success());
         }
     }
 
-    /// Each node in turn gets one of the engines; those that had to be unpacked are shared with
-    /// `beside`.
+    /// Starts a lab and assigns `engines` to its nodes round-robin. Unpacked engines are shared
+    /// with `beside`.
     fn start_up(engines: &str, beside: Option<&Self>, [managers, workers]: [u32; 2]) -> Self {
         let mut each = engines.split_whitespace().cycle();
         let all = (0..managers + workers).map_while(|_| each.next()).collect::<Vec<_>>().join(" ");
@@ -79,7 +79,7 @@ impl Lab {
         let out = lab.run(&["up", &managers.to_string(), &workers.to_string()]);
         assert!(
             out.status.success(),
-            "the real Swarm can't start:\n{}{}",
+            "failed to start the Swarm:\n{}{}",
             String::from_utf8_lossy(&out.stdout),
             String::from_utf8_lossy(&out.stderr)
         );
@@ -91,12 +91,12 @@ impl Lab {
         lab
     }
 
-    /// The node's end of its network cable that is on this machine.
+    /// Returns the name of the host side of the node's veth pair.
     pub fn cable(&self, node: u32) -> String {
         format!("{}v{node}", self.bridge)
     }
 
-    /// The engine's version on each node, as the Swarm lists it: `20.10`, `29.7`.
+    /// Returns each node's hostname and engine version, such as `20.10` or `29.7`.
     pub fn versions(&self) -> Vec<(String, String)> {
         let format = "{{.Hostname}} {{.EngineVersion}}";
         let list = self.docker(1, &["node", "ls", "--format", format]);
@@ -108,8 +108,8 @@ impl Lab {
         list.lines().filter_map(of).collect()
     }
 
-    /// A node whose engine tries again to pull an image it can't get, and tells why, where older ones
-    /// reject the task: from 29 on.
+    /// Returns the hostname of a node that runs Engine 29 or later. These engines report a failed
+    /// image pull and retry it, whereas older ones reject the task.
     pub fn retries_pulls(&self) -> Option<String> {
         let retries = |version: &str| {
             version.split('.').next().and_then(|v| v.parse::<u32>().ok()).is_some_and(|v| v >= 29)
@@ -129,12 +129,12 @@ impl Lab {
         command
     }
 
-    /// One of the script's verbs.
+    /// Runs a subcommand of the lab script.
     pub fn run(&self, args: &[&str]) -> Output {
-        self.script().args(args).output().expect("the lab script runs")
+        self.script().args(args).output().expect("failed to run the lab script")
     }
 
-    /// `docker` against a node; its output, which must be a success.
+    /// Runs `docker` against a node and returns its trimmed output. Panics if the command fails.
     pub fn docker(&self, node: u32, args: &[&str]) -> String {
         let out = self.try_docker(node, args);
         let err = String::from_utf8_lossy(&out.stderr);
@@ -147,14 +147,14 @@ impl Lab {
             .env("DOCKER_HOST", self.endpoint(node))
             .args(args)
             .output()
-            .expect("docker runs")
+            .expect("failed to run docker")
     }
 
     pub fn endpoint(&self, node: u32) -> String {
         format!("unix://{}/n{node}/docker.sock", self.dir.display())
     }
 
-    /// Where things of the lab lie.
+    /// Returns the path of `name` in the lab's directory.
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
@@ -163,59 +163,63 @@ impl Lab {
         format!("{}.{node}", self.net)
     }
 
-    /// The same engine over ssh.
+    /// Returns the SSH endpoint of the node's engine.
     pub fn ssh(&self, node: u32) -> String {
         format!("ssh://root@{}{}/n{node}/docker.sock", self.address(node), self.dir.display())
     }
 
-    /// Logins over ssh that a node took so far.
+    /// Returns the number of SSH logins that the node has accepted.
     pub fn logins(&self, node: u32) -> usize {
         let log = std::fs::read_to_string(self.path(&format!("n{node}/sshd.log")));
         log.unwrap_or_default().matches("Accepted publickey").count()
     }
 
-    /// Powers a node on with more arguments for its engine.
+    /// Powers on a node with extra dockerd arguments.
     pub fn start_with(&self, node: u32, arguments: &str) {
         let out = self
             .script()
             .env("DOCKERD_ARGS", arguments)
             .args(["start", &node.to_string()])
             .output();
-        let out = out.expect("the lab script runs");
+        let out = out.expect("failed to run the lab script");
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
     }
 
-    /// The process whose end is the node's.
+    /// Returns the PID of the node's init process. Killing it stops the whole node.
     fn init(&self, node: u32) -> String {
-        let pid =
-            std::fs::read_to_string(self.path(&format!("n{node}/unshare.pid"))).expect("it runs");
-        let child = Command::new("pgrep").args(["-P", pid.trim()]).output().expect("pgrep runs");
+        let pid = std::fs::read_to_string(self.path(&format!("n{node}/unshare.pid")))
+            .expect("the node should be running");
+        let child =
+            Command::new("pgrep").args(["-P", pid.trim()]).output().expect("failed to run pgrep");
         String::from_utf8_lossy(&child.stdout).trim().to_owned()
     }
 
-    /// Kills every process of a node at once; quicker than the script.
+    /// Returns a closure that kills all of the node's processes. It is faster than the lab script.
     pub fn power_off(&self, node: u32) -> impl FnOnce() {
         let init = self.init(node);
         move || {
             let status = Command::new("kill").args(["-9", &init]).status();
-            assert!(status.expect("kill runs").success());
+            assert!(status.expect("failed to run kill").success());
         }
     }
 
-    /// Ends a node's engine as an operator does, and starts it again; the node itself stays.
+    /// Gracefully restarts the node's engine while the node keeps running.
     pub fn restart_engine(&self, node: u32) {
         let engine = format!("^dockerd --data-root {}/n{node}/data", self.dir.display());
         let pid = || {
-            let out = Command::new("pgrep").args(["-f", &engine]).output().expect("pgrep runs");
+            let out =
+                Command::new("pgrep").args(["-f", &engine]).output().expect("failed to run pgrep");
             String::from_utf8_lossy(&out.stdout).lines().next().map(str::to_owned)
         };
-        let old = pid().expect("the engine runs");
-        let read = |name: &str| std::fs::read(format!("/proc/{old}/{name}")).expect("it runs");
+        let old = pid().expect("dockerd should be running");
+        let read = |name: &str| {
+            std::fs::read(format!("/proc/{old}/{name}")).expect("dockerd should be running")
+        };
         let (words, environment) = (read("cmdline"), read("environ"));
         let path = environment.split(|b| *b == 0).find_map(|v| v.strip_prefix(b"PATH="));
-        let path = String::from_utf8_lossy(path.expect("a PATH")).into_owned();
-        Command::new("kill").args(["-TERM", &old]).status().expect("kill runs");
-        wait(Duration::from_secs(30), "the engine has ended", || pid().is_none());
+        let path = String::from_utf8_lossy(path.expect("dockerd should have a PATH")).into_owned();
+        Command::new("kill").args(["-TERM", &old]).status().expect("failed to run kill");
+        wait(Duration::from_secs(30), "the engine has exited", || pid().is_none());
         let words = words.split(|b| *b == 0).filter(|w| !w.is_empty());
         let words: Vec<String> = words.map(|w| String::from_utf8_lossy(w).into_owned()).collect();
         let log = std::fs::File::options().append(true).open(self.path(&format!("n{node}/log")));
@@ -225,23 +229,23 @@ impl Lab {
             .env("PATH", path)
             .stdin(std::process::Stdio::null())
             .stdout(std::process::Stdio::null())
-            .stderr(log.expect("the node's log"))
+            .stderr(log.expect("failed to open the node's log"))
             .spawn()
-            .expect("nsenter runs");
-        // It ends with its node.
+            .expect("failed to run nsenter");
+        // Reap the process when the node shuts down.
         std::thread::spawn(move || engine.wait());
         let socket = self.path(&format!("n{node}/docker.sock"));
-        wait(Duration::from_secs(30), "the engine answers again", || {
+        wait(Duration::from_secs(30), "the engine responds again", || {
             socket.exists() && self.try_docker(node, &["version"]).status.success()
         });
     }
 
-    /// A manager's own clock, as its events count.
+    /// Returns the current time on the node's clock, which its event timestamps use.
     pub fn now(&self, node: u32) -> String {
         self.docker(node, &["info", "--format", "{{.SystemTime}}"])
     }
 
-    /// The nodes that the Swarm itself called down since then, by the events of all managers.
+    /// Returns the nodes that any manager's events have reported as down since `begun`.
     pub fn nodes_lost_since(&self, begun: &str) -> Vec<String> {
         let mut lost = Vec::new();
         for manager in 1..=self.managers {
@@ -260,12 +264,12 @@ impl Lab {
         self.run(&["crash", &node.to_string()]);
     }
 
-    /// Stops a node's engine in the middle of whatever it does: it takes requests and answers none.
+    /// Suspends the node's engine, so that it accepts connections but never responds.
     pub fn freeze(&self, node: u32) {
-        // The engine alone: the processes that hold the node's namespaces must still see it die.
+        // Stop only dockerd. The processes that hold the node's namespaces must still see it exit.
         let engine = format!("^dockerd --data-root {}/n{node}/data", self.dir.display());
         let status = Command::new("pkill").args(["-STOP", "-f", &engine]).status();
-        assert!(status.expect("pkill runs").success());
+        assert!(status.expect("failed to run pkill").success());
     }
 
     pub fn start(&self, node: u32) {
@@ -273,7 +277,7 @@ impl Lab {
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
     }
 
-    /// A service of sleeping containers, ready to use.
+    /// Creates a service whose containers sleep, and waits for it to converge.
     pub fn service(&self, name: &str, replicas: u32, more: &[&str]) {
         let replicas = replicas.to_string();
         let mut args = vec![
@@ -298,12 +302,12 @@ impl Lab {
         self.converged(name, &replicas);
     }
 
-    /// The service that most scenarios work with, and that stays from the first to the last.
+    /// Creates the `web` service, which most scenarios share and which exists for the whole run.
     pub fn web(&self) {
         self.service("web", 3, &["--label", "team=hive", "--env", "DB_PASSWORD=hunter2"]);
     }
 
-    /// Waits until docker says that so many replicas run.
+    /// Waits until Docker reports that all `replicas` of the service are running.
     pub fn converged(&self, name: &str, replicas: &str) {
         let wanted = format!("{replicas}/{replicas}");
         let filter = format!("name={name}");
@@ -313,7 +317,7 @@ impl Lab {
         });
     }
 
-    /// Says what docker knows of it: its nodes, their tasks, and what the engines say that do not stop theirs.
+    /// Prints the nodes and their tasks, and the engine log of any node that failed to stop a task.
     fn tell(&self) {
         let names: Vec<String> =
             (1..=self.managers + self.workers).map(|node| format!("node{node}")).collect();
@@ -323,12 +327,12 @@ impl Lab {
             .map(|manager| [&["node", "ls"][..], &of_nodes].map(|a| self.try_docker(manager, a)));
         let Some([nodes, tasks]) = answers.into_iter().find(|[nodes, _]| nodes.status.success())
         else {
-            return println!("no manager answers");
+            return println!("no manager is responding");
         };
         let tasks = String::from_utf8_lossy(&tasks.stdout).into_owned();
         println!("{}\n{tasks}", String::from_utf8_lossy(&nodes.stdout));
         for (node, name) in (1..).zip(&names) {
-            let stays = format!(" {name} wanted Shutdown, is Running");
+            let stays = format!(" {name} desired Shutdown, current Running");
             if tasks.contains(&stays) {
                 let log = std::fs::read_to_string(self.path(&format!("n{node}/log")));
                 let log = log.unwrap_or_default();
@@ -338,8 +342,9 @@ impl Lab {
         }
     }
 
-    /// Makes it what it was before a scenario failed, as well as it can, so that one failure is one:
-    /// every node on, joined, active, and in its role; no services but `web`.
+    /// Tries to restore the lab after a failed scenario so that later scenarios are not affected.
+    /// Every node ends up running, joined, active and in its original role, and `web` is the only
+    /// service.
     pub fn mend(&self) {
         self.tell();
         let nodes = 1..=self.managers + self.workers;
@@ -369,12 +374,12 @@ impl Lab {
         }
         let has_web = std::panic::catch_unwind(AssertUnwindSafe(|| self.web())).is_ok();
         println!(
-            "        mended: {}",
-            if has_web && self.is_whole() { "whole" } else { "not whole" }
+            "        lab reset: {}",
+            if has_web && self.is_whole() { "healthy" } else { "still unhealthy" }
         );
     }
 
-    /// Joins a node that is in no Swarm, and removes what it left behind in this one.
+    /// Rejoins the node if it has left the Swarm, and removes its stale entries.
     fn rejoin_if_left(&self, node: u32) {
         let told = |on: u32, args: &[&str]| {
             String::from_utf8_lossy(&self.try_docker(on, args).stdout).trim().to_owned()
@@ -430,26 +435,32 @@ impl Drop for Lab {
     }
 }
 
-/// A directory that is this suite's alone while its file is held, and with it the names of a network. That of a
-/// suite which was killed is taken over: the script then ends what it left running.
+/// Locks a lab directory for as long as the returned file is open. The returned number also
+/// reserves a subnet and a bridge name.
+///
+/// The directory of a killed test run is reused, and the lab script stops its leftover processes.
 fn claim() -> (u32, PathBuf, File) {
     for number in 0..AT_MOST {
         let dir = std::env::temp_dir().join(format!("skep-lab-{number}"));
-        std::fs::create_dir_all(&dir).expect("the lab's directory");
-        let owner = File::create(dir.join("owner")).expect("the lab's directory");
-        // A suite in another container sees none of this one's processes, but its locks.
+        std::fs::create_dir_all(&dir).expect("failed to create the lab directory");
+        let owner = File::create(dir.join("owner")).expect("failed to create the lock file");
+        // A test run in another container can't see our processes, but it does see our locks.
         if flock(&owner, FlockOperation::NonBlockingLockExclusive).is_ok() {
             return (number, dir, owner);
         }
     }
-    panic!("{AT_MOST} Swarms run already");
+    panic!("{AT_MOST} labs are already running");
 }
 
-/// Waits until something is so.
+/// Polls until `is_so` returns true. Panics after `limit`.
 pub fn wait(limit: Duration, what: &str, mut is_so: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !is_so() {
-        assert!(begun.elapsed() < limit, "after {} s still not: {what}", limit.as_secs());
+        assert!(
+            begun.elapsed() < limit,
+            "timed out after {} s waiting until {what}",
+            limit.as_secs()
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }

@@ -1,5 +1,5 @@
-//! Logs on a real Swarm: every line has a number, and a checker proves that none is lost, none comes
-//! twice, and each task's are in order.
+//! Tests logs on a real Swarm. Tasks print numbered lines so that the tests can detect lost,
+//! duplicated and reordered lines.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,7 @@ use super::{
     tui::{LATER, SOON},
 };
 
-/// Writes `n=0`, `n=1`, …, a hundred a second, to both outputs by turns.
+/// A shell script that prints `n=0`, `n=1`, … at about 100 lines per second.
 pub const TALK: &str =
     "i=0; while true; do echo n=$i; i=$((i+1)); [ $((i % 10)) = 0 ] && sleep 0.1; done";
 
@@ -46,8 +46,8 @@ pub fn talkers(lab: &Lab, name: &str, replicas: u32, script: &str, more: &[&str]
     lab.docker(1, &args);
 }
 
-/// Lines as skep writes them to a file: each task's numbers follow each other. How many lines, of how
-/// many tasks.
+/// Asserts that each task's line numbers are consecutive in a log file saved by skep. Returns the
+/// number of lines and the number of tasks.
 pub fn numbered(text: &str) -> (usize, usize) {
     let mut by_task: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for line in text.lines() {
@@ -64,7 +64,7 @@ pub fn numbered(text: &str) -> (usize, usize) {
     (by_task.values().map(Vec::len).sum(), by_task.len())
 }
 
-/// `skep logs --follow --json` in the background, its lines by task.
+/// Runs `skep logs --follow --json` in the background and collects the line numbers by task.
 struct Reader {
     child: Child,
     lines: Arc<Mutex<BTreeMap<String, Vec<u64>>>>,
@@ -80,9 +80,9 @@ impl Reader {
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
-            .expect("skep runs");
+            .expect("failed to run skep");
         let lines: Arc<Mutex<BTreeMap<String, Vec<u64>>>> = Arc::default();
-        let out = BufReader::new(child.stdout.take().expect("a pipe"));
+        let out = BufReader::new(child.stdout.take().expect("stdout should be piped"));
         let into = Arc::clone(&lines);
         std::thread::spawn(move || {
             for line in out.lines().map_while(Result::ok) {
@@ -106,7 +106,7 @@ impl Reader {
         self.lines.lock().unwrap().len()
     }
 
-    /// Every task's lines are 0, 1, 2, …; the number of lines.
+    /// Asserts that each task's lines are numbered 0, 1, 2, … and returns the total line count.
     fn check(&self) -> usize {
         let lines = self.lines.lock().unwrap();
         for (task, numbers) in lines.iter() {
@@ -129,37 +129,40 @@ pub fn none_lost(lab: &Lab) {
     talkers(lab, "talk", 6, TALK, &[]);
     lab.converged("talk", "6");
     let reader = Reader::start(lab, 1, &["talk".into()]);
-    wait(LATER, "all tasks are read", || reader.tasks() == 6);
+    wait(LATER, "all tasks have logged", || reader.tasks() == 6);
     std::thread::sleep(Duration::from_secs(5));
-    println!("        {} lines of 6 tasks, none lost, none twice", reader.check());
-    // Tasks replaced while followed.
+    println!("        {} lines from 6 tasks, none lost or duplicated", reader.check());
+    // Replace the tasks while following their logs.
     lab.docker(1, &["service", "update", "--detach", "--force", "talk"]);
-    wait(LATER, "the new tasks are read", || reader.tasks() == 12);
+    wait(LATER, "the new tasks have logged", || reader.tasks() == 12);
     std::thread::sleep(Duration::from_secs(3));
-    println!("        {} lines over an update", reader.check());
-    // A node gone and back: the others go on.
+    println!("        {} lines after an update", reader.check());
+    // Power-cycle a worker. Logs from the other nodes must continue.
     let before = reader.total();
     lab.crash(5);
     std::thread::sleep(Duration::from_secs(4));
-    assert!(reader.total() > before, "the others go on");
+    assert!(reader.total() > before, "logs from the other nodes should continue");
     lab.start(5);
     lab.converged("talk", "6");
     std::thread::sleep(Duration::from_secs(3));
-    println!("        {} lines over a node's power-off", reader.check());
-    // An engine restarted under its streams.
+    println!("        {} lines after a worker power cycle", reader.check());
+    // Restart an engine while its logs are streaming.
     lab.restart_engine(4);
     lab.converged("talk", "6");
     std::thread::sleep(Duration::from_secs(3));
-    println!("        {} lines over an engine's restart", reader.check());
-    // The manager that is read through, gone and back.
+    println!("        {} lines after an engine restart", reader.check());
+    // Power-cycle the connected manager.
     let before = reader.total();
     lab.crash(1);
     lab.start(1);
     let live = Instant::now();
-    wait(LATER, "it goes on after the manager is back", || reader.total() > before + 500);
-    println!("        goes on {:.1} s after the manager is back", live.elapsed().as_secs_f64());
+    wait(LATER, "logs resume after the manager restarts", || reader.total() > before + 500);
+    println!(
+        "        logs resumed {:.1} s after the manager restarted",
+        live.elapsed().as_secs_f64()
+    );
     std::thread::sleep(Duration::from_secs(8));
-    println!("        {} lines over its manager's power-off", reader.check());
+    println!("        {} lines after a manager power cycle", reader.check());
     drop(reader);
     lab.docker(2, &["service", "rm", "talk"]);
 }
@@ -173,12 +176,12 @@ pub fn many_and_fast(lab: &Lab) {
         lab.converged(name, "3");
     }
     let reader = Reader::start(lab, 1, &names);
-    wait(LATER, "all 60 tasks are read", || reader.tasks() == 60);
+    wait(LATER, "all 60 tasks have logged", || reader.tasks() == 60);
     std::thread::sleep(Duration::from_secs(5));
     let lines = reader.check();
-    println!("        {lines} lines of 60 tasks, none lost, none twice");
+    println!("        {lines} lines from 60 tasks, none lost or duplicated");
     drop(reader);
-    // The same on the screen: all marked, written to a file as they come.
+    // Repeat in the TUI by marking all services and using :tee to save their logs.
     let file = std::env::temp_dir().join(format!("skep-tee-{}.log", std::process::id()));
     let mut tui = open(lab, 2);
     tui.on_service("many");
@@ -194,20 +197,20 @@ pub fn many_and_fast(lab: &Lab) {
     let begun = Instant::now();
     tui.keys("?");
     tui.shows(SOON, "any other key closes");
-    println!("        a key is answered after {} ms meanwhile", begun.elapsed().as_millis());
+    println!("        key latency while streaming: {} ms", begun.elapsed().as_millis());
     tui.keys("?");
     tui.quit();
-    let text = std::fs::read_to_string(&file).expect("it was written");
+    let text = std::fs::read_to_string(&file).expect("failed to read the saved log");
     let _ = std::fs::remove_file(&file);
     assert_eq!(numbered(&text).1, 60);
     println!(
-        "        {} lines of 60 tasks on the screen, none lost, none twice",
+        "        {} lines from 60 tasks in the TUI, none lost or duplicated",
         text.lines().count()
     );
     for name in &names {
         lab.docker(1, &["service", "rm", name]);
     }
-    // One at full speed, and an end: all of it is read.
+    // Every line is received from a task that logs a burst at full speed.
     talkers(
         lab,
         "flood",
@@ -218,11 +221,11 @@ pub fn many_and_fast(lab: &Lab) {
     lab.converged("flood", "1");
     let reader = Reader::start(lab, 1, &["flood".into()]);
     let begun = Instant::now();
-    wait(LATER, "all of the flood is read", || reader.total() >= 200_000);
-    println!("        200000 lines of one task in {:.1} s", begun.elapsed().as_secs_f64());
+    wait(LATER, "all lines are received", || reader.total() >= 200_000);
+    println!("        200000 lines from one task in {:.1} s", begun.elapsed().as_secs_f64());
     assert_eq!(reader.check(), 200_000);
     drop(reader);
-    // As fast as docker reads the same, and a closed pipe ends it.
+    // Compare the speed with Docker's, then check that skep exits quietly on a closed pipe.
     let time = |program: &str, args: &[&str]| {
         let begun = Instant::now();
         let done = Command::new(program)
@@ -231,7 +234,7 @@ pub fn many_and_fast(lab: &Lab) {
             .args(args)
             .stdout(Stdio::null())
             .status()
-            .expect("it runs");
+            .expect("failed to run the command");
         assert!(done.success());
         begun.elapsed()
     };
@@ -247,24 +250,24 @@ pub fn many_and_fast(lab: &Lab) {
         .env("DOCKER_HOST", lab.endpoint(1))
         .args(["-c", &format!("{} logs --tail all flood | head -n 3", env!("CARGO_BIN_EXE_skep"))])
         .output()
-        .expect("sh runs");
+        .expect("failed to run sh");
     let text = String::from_utf8_lossy(&out.stdout).into_owned();
     assert!(text.lines().count() == 3 && out.stderr.is_empty(), "{text}{:?}", out.stderr);
     lab.docker(1, &["service", "rm", "flood"]);
 }
 
 pub fn on_screen(lab: &Lab) {
-    // Fails after a while, again and again; says why first.
+    // This service repeatedly logs an error and exits.
     let script = "echo starting; sleep 1; echo 'level=error msg=\"no such table\"' >&2; exit 3";
     talkers(lab, "broken", 1, script, &[]);
-    wait(LATER, "it has failed twice", || {
+    wait(LATER, "the service has failed twice", || {
         let list = lab.docker(1, &["service", "ps", "broken", "--format", "{{.CurrentState}}"]);
         list.lines().filter(|l| l.starts_with("Failed")).count() >= 2
     });
     let mut tui = open(lab, 2);
     tui.on_service("broken");
     tui.keys("l");
-    // The dead tasks' last words, and how they ended.
+    // The log includes the output and exit codes of the failed tasks.
     tui.line(SOON, &["── .1 failed", "exit 3"]);
     tui.shows(SOON, "no such table");
     tui.keys("E");
@@ -276,17 +279,17 @@ pub fn on_screen(lab: &Lab) {
     tui.keys("\x1b");
     tui.keys("2/\r");
     lab.docker(1, &["service", "rm", "broken"]);
-    // A node that is away costs its own lines only, and is named.
+    // When a node goes down, its tasks are reported and logs from other nodes continue.
     talkers(lab, "spread", 4, TALK, &["--constraint", "node.role==worker"]);
     lab.converged("spread", "4");
     tui.on_service("spread");
     tui.keys("l");
     tui.shows(SOON, "n=");
     lab.crash(4);
-    tui.shows(LATER, "can't be read");
+    tui.shows(LATER, "cannot read spread.");
     let last = || tui.screen().lines().rfind(|l| l.contains("n=")).map(str::to_owned);
     let before = last();
-    wait(LATER, "the other node's lines go on", || last() != before);
+    wait(LATER, "logs from the other node continue", || last() != before);
     lab.start(4);
     tui.quit();
     lab.docker(1, &["service", "rm", "spread"]);
@@ -294,14 +297,14 @@ pub fn on_screen(lab: &Lab) {
 }
 
 pub fn the_rest(lab: &Lab) {
-    // A driver that can't be read says so.
+    // A log driver that stores nothing is reported.
     talkers(lab, "mute", 1, "sleep 1000", &["--log-driver", "none"]);
     lab.converged("mute", "1");
     let mut tui = open(lab, 2);
     tui.on_service("mute");
     tui.keys("l");
-    tui.line(SOON, &["mute.1 can't be read", "'none' stores no logs"]);
-    // Lines from before those that were read first.
+    tui.line(SOON, &["cannot read mute.1", "'none' stores no logs"]);
+    // Scrolling past the top loads older lines.
     talkers(
         lab,
         "past",
@@ -320,10 +323,10 @@ pub fn the_rest(lab: &Lab) {
         std::thread::sleep(Duration::from_millis(700));
     }
     tui.keys("g");
-    tui.until(SOON, "the first line of all", |s| {
+    tui.until(SOON, "the cursor is on the first line", |s| {
         s.lines().any(|l| l.contains('›') && l.trim_end_matches(['│', ' ']).ends_with("n=0"))
     });
-    // Whatever a container writes, the terminal's own state stays as it was.
+    // Container output must not change the terminal's state.
     let evil = concat!(
         r"printf '\033[2J\033[Hx\n\033]0;pwned\007\n\033]52;c;aGk=\033\\\n\033P1$r0m\033\\\n\033[?1049l\n\033[?2004l\n",
         r"\033[?1000h\n\033[?25h\n\302\2332J\n\342\200\256drow\n\000\001\010\377\376\n\033[41;1mred\n'; ",

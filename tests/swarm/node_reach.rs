@@ -1,4 +1,4 @@
-//! Every node's engine: directly, through a manager, by dial-stdio, and never the wrong one.
+//! Tests node access: directly over SSH, through a manager, and with dial-stdio.
 
 use std::{
     fs,
@@ -14,7 +14,8 @@ use super::{
     tui::{LATER, SOON},
 };
 
-/// Settings of nodes: each has its socket at a place of its own, as all share this machine's files.
+/// Writes a config file with `general` under `[nodes]` and per-node overrides from `own`, and
+/// returns its path. Each node needs its own socket path because all nodes share one file system.
 pub fn config(ssh: &Ssh, lab: &Lab, general: &str, own: &[(u32, &str)]) -> String {
     let mut text = format!("[nodes]\n{general}\n");
     for node in 1..=5 {
@@ -30,12 +31,12 @@ pub fn config(ssh: &Ssh, lab: &Lab, general: &str, own: &[(u32, &str)]) -> Strin
     file.display().to_string()
 }
 
-/// The nodes as JSON, by host name.
+/// Runs `skep nodes --json` and returns the nodes sorted by hostname.
 fn nodes(ssh: &Ssh, config: &str, endpoint: &str) -> Vec<Value> {
     let (code, text) = ssh.skep(&["--config", config, "-H", endpoint, "nodes", "--json"]);
     let json: Value = serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}"));
     assert_eq!(code, 0, "{text}");
-    let mut nodes = json["nodes"].as_array().expect("a list").clone();
+    let mut nodes = json["nodes"].as_array().expect("nodes should be an array").clone();
     nodes.sort_by_key(|node| node["hostname"].to_string());
     assert_eq!(nodes.len(), 5, "{text}");
     nodes
@@ -53,7 +54,7 @@ fn is_reached(node: &Value, how: &str) {
     assert!(node["disk_total"].as_u64() > node["disk_free"].as_u64(), "{node:#}");
 }
 
-/// Has all nodes' sshd read its config anew, with one line more or less.
+/// Replaces the sshd config that all nodes share and makes them reload it.
 fn sshd(lab: &Lab, text: &str) {
     let config = lab.path("sshd_config");
     fs::write(&config, text).unwrap();
@@ -75,14 +76,14 @@ pub fn by_command(lab: &Lab) {
     }
     ssh.nothing_left();
 
-    // Through the manager: one login there, whatever the number of nodes.
+    // Jumping through the manager needs only one login there, regardless of the number of nodes.
     let through = config(&ssh, lab, "jump = true", &[]);
     let before = lab.logins(1);
     nodes(&ssh, &through, &lab.ssh(1)).iter().for_each(|node| is_reached(node, "ssh"));
     assert_eq!(lab.logins(1), before + 1);
     ssh.nothing_left();
 
-    // A key that may forward nothing, and an sshd that allows one session a connection.
+    // Try a key that forbids forwarding, then an sshd that allows one session per connection.
     let plain = ssh.path("plain");
     keygen(&["-t", "ed25519", "-N", "", "-f", &plain.display().to_string()]);
     let authorized = lab.path("authorized_keys");
@@ -105,7 +106,7 @@ pub fn by_command(lab: &Lab) {
     nodes(&ssh, &all, &lab.endpoint(1))[1..].iter().for_each(|node| is_reached(node, "ssh"));
     sshd(lab, &daemon);
 
-    // Two addresses swapped: neither is used, and both are told.
+    // If two nodes' addresses are swapped, both connections are rejected and reported.
     let (two, three) = (lab.path("n2/docker.sock"), lab.path("n3/docker.sock"));
     let way = |node: u32, socket: &std::path::Path| {
         format!("ssh = \"root@{}\"\nsocket = \"{}\"", lab.address(node), socket.display())
@@ -116,16 +117,16 @@ pub fn by_command(lab: &Lab) {
     for (node, other) in [(&found[1], "node3"), (&found[2], "node2")] {
         let why = node["why"].as_str().unwrap_or_default();
         assert!(node["reach"] == "none" && node["load1"].is_null(), "{node:#}");
-        assert!(why.contains(&format!("another node answers, {other}")), "{why}");
+        assert!(why.contains(&format!("but reached node {other}")), "{why}");
     }
     is_reached(&found[3], "ssh");
 
-    // What is told in 80 columns.
+    // The text output reports the mismatch too.
     let args = ["--config", &swapped, "-H", &lab.endpoint(1), "nodes"];
     let (code, text) = ssh.skep(&args);
-    assert!(code == 0 && text.contains("ENGINE") && text.contains("it is not used"), "{text}");
+    assert!(code == 0 && text.contains("ENGINE") && text.contains("but reached node"), "{text}");
     let (code, text) = ssh.skep(&["-H", &lab.endpoint(1), "nodes", "--login"]);
-    assert!(code == 1 && text.contains("stdin is none"), "{text}");
+    assert!(code == 1 && text.contains("requires stdin to be a terminal"), "{text}");
     ssh.nothing_left();
 }
 
@@ -140,30 +141,30 @@ pub fn on_screen(lab: &Lab) {
         tui.shows(SOON, "skep");
     }
     let now: Vec<usize> = (1..=5).map(|node| lab.logins(node)).collect();
-    assert_eq!(now, before, "no node was looked at");
-    // The list logs in to all, as the config says how; the page has one's facts.
+    assert_eq!(now, before, "other views should not log in to nodes");
+    // The Nodes view logs in to every configured node, and the describe page shows its metrics.
     tui.keys("3");
     tui.shows(SOON, "Nodes 5");
-    wait(SOON, "every node is logged in to", || {
+    wait(SOON, "skep has logged in to every node", || {
         (2..=5).all(|node| lab.logins(node) > before[node as usize - 1])
     });
-    assert_eq!(lab.logins(1), before[0], "the manager itself costs no login");
+    assert_eq!(lab.logins(1), before[0], "the connected manager needs no SSH login");
     tui.keys("/node4\rd");
-    tui.line(SOON, &["reach", "ssh, forwarded socket"]);
+    tui.line(SOON, &["access", "ssh, forwarded socket"]);
     tui.line(SOON, &["memory used", "GiB", "free"]);
     tui.line(SOON, &["disk used", "free"]);
     let begun = Instant::now();
     lab.run(&["cut", "4"]);
-    tui.line(LATER, &["reach", "none:"]);
+    tui.line(LATER, &["access", "none:"]);
     let told = begun.elapsed();
-    println!("        a lost node is told after {:.1} s", told.as_secs_f64());
+    println!("        lost node reported after {:.1} s", told.as_secs_f64());
     assert!(told < Duration::from_secs(15), "{told:?}");
     lab.run(&["heal", "4"]);
-    let back = tui.line(LATER, &["reach", "ssh, forwarded socket"]);
-    println!("        within reach again {:.1} s after the cable", back.as_secs_f64());
-    // The engine alone: the connection stands, and nobody answers over it.
+    let back = tui.line(LATER, &["access", "ssh, forwarded socket"]);
+    println!("        reachable {:.1} s after the network was restored", back.as_secs_f64());
+    // Restart only the engine. The SSH connection stays up while the socket is unresponsive.
     lab.restart_engine(4);
-    tui.line(LATER, &["reach", "ssh, forwarded socket"]);
+    tui.line(LATER, &["access", "ssh, forwarded socket"]);
     tui.line(LATER, &["memory used", "GiB", "free"]);
     let killed = Command::new("kill").args(["-9", &tui.pid().to_string()]).status();
     assert!(killed.unwrap().success());
@@ -192,19 +193,20 @@ pub fn causes(lab: &Lab) {
     create("sick", "node1", &check);
     let mut tui = ssh.open(&["--config", &direct, "-H", &lab.endpoint(1)]);
     tui.shows(SOON, "● live");
-    // Of the manager's own node without another login; of a node that nobody looked at, not at all.
+    // Exact causes are available for the connected manager without a login. For other nodes, they
+    // are available only after the user has viewed the node.
     tui.keys("7");
     tui.line(LATER, &["near", "out of memory"]);
-    tui.line(LATER, &["sick", "health check says: db unreachable"]);
-    tui.line(LATER, &["far", "exit 137, limit 8 MiB"]);
+    tui.line(LATER, &["sick", "check output: db unreachable"]);
+    tui.line(LATER, &["far", "exit 137", "limit", "8 MiB"]);
     tui.keys("3/node4\rd");
-    tui.line(SOON, &["reach", "ssh, forwarded socket"]);
+    tui.line(SOON, &["access", "ssh, forwarded socket"]);
     tui.keys("\x1b");
     tui.shows(SOON, "Nodes 1/5");
     tui.keys("7");
     tui.line(LATER, &["far", "out of memory"]);
     tui.quit();
-    // A look that ends reaches the manager's own node, and others where the config says how.
+    // One-shot commands query the connected manager's engine, and other nodes only if configured.
     let at = lab.endpoint(1);
     for command in ["check", "report"] {
         let look = |config: &[&str]| ssh.skep(&[config, &["-H", &at, command]].concat()).1;
@@ -213,8 +215,8 @@ pub fn causes(lab: &Lab) {
         };
         let own = look(&[]);
         assert!(says(&own, "near", "out of memory"), "{own}");
-        assert!(says(&own, "sick", "health check says: db unreachable"), "{own}");
-        assert!(says(&own, "far", "perhaps at its memory limit"), "{own}");
+        assert!(says(&own, "sick", "check output: db unreachable"), "{own}");
+        assert!(says(&own, "far", "possibly at its memory limit"), "{own}");
         let all = look(&["--config", &direct]);
         assert!(says(&all, "far", "out of memory") && says(&all, "near", "out of memory"), "{all}");
     }

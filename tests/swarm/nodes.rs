@@ -1,4 +1,4 @@
-//! Nodes: plans for them, their loss, and that of a manager in use.
+//! Tests node actions and the loss of a worker or the connected manager.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use super::{
     writes::scale_to,
 };
 
-/// Every write to a node, each checked with docker, and what the guard refuses.
+/// Applies each node action and verifies it with Docker. Unsafe actions must be rejected.
 pub fn nodes(lab: &Lab) {
     let of = |node: &str, what: &str| {
         lab.docker(1, &["node", "inspect", node, "--format", what]).trim().to_owned()
     };
     let create = ["service", "create", "--detach", "--no-resolve-image", "--name"];
-    // Its tasks outlive it by some seconds, and are in the first list.
+    // The tasks of a removed service linger for a few seconds, so skep's first list includes them.
     let command = ["lab/app:1.0", "sleep", "100000"];
     lab.docker(1, &[&create[..], &["gone", "--mode", "global"], &command].concat());
     lab.converged("gone", "5");
@@ -25,7 +25,7 @@ pub fn nodes(lab: &Lab) {
     tui.keys("3");
     let on = |tui: &mut Tui, node: &str| {
         tui.keys(&format!("/\x15{node}\r"));
-        tui.until(SOON, "the cursor is there", |s| {
+        tui.until(SOON, "the node is selected", |s| {
             s.lines().any(|l| l.contains('›') && l.contains(node))
         });
     };
@@ -34,15 +34,15 @@ pub fn nodes(lab: &Lab) {
     tui.shows(SOON, "Plan: drain node4");
     tui.shows(SOON, "+ Availability: drain");
     tui.shows(SOON, "$ docker node update --availability drain node4");
-    assert_eq!(of("node4", "{{.Spec.Availability}}"), "active", "not before it is confirmed");
-    // What ends with it has to be typed.
+    assert_eq!(of("node4", "{{.Spec.Availability}}"), "active", "changed before confirmation");
+    // If the drain would take a service down, the node's name must be typed.
     tui.keys(if tui.screen().contains("type \"node4\"") { "node4\r" } else { "y" });
     tui.shows(LATER, "✓ drain node4");
     assert_eq!(of("node4", "{{.Spec.Availability}}"), "drain");
     let left = lab.docker(1, &["node", "ps", "node4", "--filter", "desired-state=running", "-q"]);
-    assert_eq!(left.trim(), "", "nothing runs there");
+    assert_eq!(left.trim(), "", "the drained node should have no tasks");
     tui.keys("xD");
-    tui.shows(SOON, "its availability is drain already");
+    tui.shows(SOON, "availability is already set to drain");
     tui.keys("A");
     tui.shows(SOON, "Plan: activate node4");
     tui.keys("y");
@@ -81,12 +81,12 @@ pub fn nodes(lab: &Lab) {
     tui.shows(LATER, "✓ demote node4");
     tui.shows(LATER, "managers 3/3");
     tui.keys("x\x1b[3~");
-    tui.shows(SOON, "drain it, run 'docker swarm leave' there");
-    // Two of three are no quorum once one of them goes.
+    tui.shows(SOON, "can't remove a node that is ready");
+    // A demotion leaves two managers, which lose quorum if either one fails.
     on(&mut tui, "node2");
     tui.keys("-");
     tui.shows(SOON, "type \"node2\" to confirm");
-    tui.shows(SOON, "tolerates no further failure");
+    tui.shows(SOON, "One more manager failure would lose quorum");
     tui.keys("\x1b");
     tui.quit();
     managers_back(lab);
@@ -98,9 +98,9 @@ pub fn node_lost(lab: &Lab) {
     lab.crash(5);
     let known =
         || lab.docker(1, &["node", "inspect", "node5", "--format", "{{.Status.State}}"]) == "down";
-    wait(LATER, "the manager knows", known);
+    wait(LATER, "the manager reports the node as down", known);
     let seen = tui.shows(SOON, "nodes 4/5");
-    println!("        lost node seen {} ms after the manager knew", seen.as_millis());
+    println!("        lost node shown {} ms after the manager reported it", seen.as_millis());
     assert!(seen < Duration::from_millis(1_500), "{seen:?}");
     tui.shows(SOON, "node node5 is down");
     tui.line(LATER, &["web", "3/3"]);
@@ -119,23 +119,25 @@ pub fn manager_lost(lab: &Lab) {
     tui.on_service("web");
     lab.crash(3);
     tui.shows(LATER, "✗ lost");
-    tui.shows(SOON, "next try");
-    // Nothing but the loss is on the wall.
-    wall.until(SOON, "the wall says so", |s| {
-        s.contains("next try") && s.contains("nodes 5/5") && !s.contains("converged")
+    tui.shows(SOON, "retry in");
+    // The wall replaces its usual content with the connection failure.
+    wall.until(SOON, "the wall shows the lost connection", |s| {
+        s.contains("retry in") && s.contains("nodes 5/5") && !s.contains("converged")
     });
-    // What was known stays on the screen.
+    // The last known state stays on the screen.
     tui.line(SOON, &["web", "lab/app"]);
     tui.keys("s4\r");
     tui.shows(SOON, "replicas:");
     tui.keys("\x1b");
     lab.start(3);
     let back = tui.shows(LATER, "● live");
-    println!("        live again {} ms after the engine answered", back.as_millis());
-    wall.until(SOON, "the wall lives", |s| s.contains(" live ") && !s.contains("next try"));
+    println!("        reconnected {} ms after the engine started", back.as_millis());
+    wall.until(SOON, "the wall has reconnected", |s| {
+        s.contains(" live ") && !s.contains("retry in")
+    });
     wall.keys("q");
     assert_eq!(wall.ended(SOON), 0);
-    tui.until(SOON, "the cursor is where it was", |s| {
+    tui.until(SOON, "the same service is selected", |s| {
         s.lines().any(|l| l.contains('›') && l.contains("web"))
     });
     tui.quit();
@@ -144,7 +146,7 @@ pub fn manager_lost(lab: &Lab) {
 
 pub fn managers_back(lab: &Lab) {
     wait(LATER, "three managers are reachable", || {
-        // Without a leader there is no answer for a while.
+        // The command fails until a leader is elected.
         let list = lab.try_docker(1, &["node", "ls", "--format", "{{.ManagerStatus}}"]).stdout;
         let list = String::from_utf8_lossy(&list);
         list.lines().filter(|l| *l == "Leader" || *l == "Reachable").count() == 3
@@ -166,14 +168,14 @@ pub fn write_in_flight(lab: &Lab) {
     tui.keys("y");
     tui.shows(SOON, "sending");
     let audit = crate::state_home().join("skep/audit.jsonl");
-    wait(SOON, "it is on its way", || {
+    wait(SOON, "the request has been sent", || {
         let said = std::fs::read_to_string(&audit).unwrap_or_default();
         said.lines().last().is_some_and(|line| line.contains(r#""result":"sent""#))
     });
     lab.crash(3);
     tui.shows(LATER, "outcome unknown");
     lab.start(3);
-    tui.shows(LATER, "not carried out so far");
+    tui.shows(LATER, "not applied yet");
     assert_eq!(replicas(), before);
     tui.quit();
     managers_back(lab);

@@ -1,4 +1,4 @@
-//! The notation of engines: how each writes down the fields of a spec, beside what the fixtures say.
+//! Checks that the fixtures match how each engine version normalizes the fields of a spec.
 
 use std::{
     io::{Read, Write},
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::lab::Lab;
 
-/// A request to the manager on node 1; the status and the answer.
+/// Sends a request to the manager on node 1 and returns the status code and response body.
 fn request(lab: &Lab, method: &str, path: &str, body: &Value) -> (u16, Value) {
     let mut socket = UnixStream::connect(lab.endpoint(1).replace("unix://", "")).unwrap();
     let body = if body.is_null() { String::new() } else { body.to_string() };
@@ -26,7 +26,8 @@ fn request(lab: &Lab, method: &str, path: &str, body: &Value) -> (u16, Value) {
     (status, serde_json::from_str(body).unwrap_or_default())
 }
 
-/// Networks, secrets and configs that the fixtures name: the word for each id, and the id.
+/// Creates the networks, secrets and configs that the fixtures refer to. Returns the placeholder
+/// and real ID of each.
 fn objects(lab: &Lab) -> Vec<(String, String)> {
     let names = ["network-a", "network-b", "secret-a", "secret-b", "config-a", "config-b"];
     let made = names.into_iter().map(|name| {
@@ -48,13 +49,14 @@ fn replaced(value: &Value, pairs: impl Iterator<Item = (String, String)>) -> Val
     serde_json::from_str(&text).unwrap()
 }
 
-/// The engine writes each field down as the fixture of its version has it. SKEP_GOLDEN=1 writes that anew.
+/// The engine stores each field as recorded in the fixture for its version. Set `SKEP_GOLDEN=1` to
+/// regenerate the fixture.
 pub fn as_measured(lab: &Lab) {
     let version = lab.versions().into_iter().find(|(host, _)| host == "node1").unwrap().1;
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join(format!("tests/fixtures/{version}/notation.json"));
     let Ok(text) = std::fs::read_to_string(&path) else {
-        println!("        left out: there is no fixture of engine {version}");
+        println!("        skipped: no fixture for engine {version}");
         return;
     };
     let mut groups: Value = serde_json::from_str(&text).unwrap();
@@ -81,7 +83,7 @@ pub fn as_measured(lab: &Lab) {
             let there = replaced(&there, names);
             number += 1;
             if there != case[1] {
-                wrong.push(format!("{path} {}: {there}, not {}", case[0], case[1]));
+                wrong.push(format!("{path} {}: got {there}, expected {}", case[0], case[1]));
                 case[1] = there;
             }
         }

@@ -1,4 +1,4 @@
-//! Networks, secrets, configs, volumes and stacks of a real Swarm, beside what docker says of them.
+//! Compares skep's model of networks, secrets, configs, volumes and stacks with Docker's output.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use super::{
     scenarios::skep,
 };
 
-/// Two services that use one of everything, and a third on the network of its node.
+/// A stack of two services that share a network, a secret, a config and a volume.
 const STACK: &str = r#"
 version: "3.8"
 services:
@@ -53,7 +53,7 @@ fn connector(lab: &Lab, node: u32) -> Connector {
 }
 
 fn store(lab: &Lab, node: u32) -> Store {
-    runtime().block_on(load_once(connector(lab, node))).expect("it answers").0
+    runtime().block_on(load_once(connector(lab, node))).expect("failed to load the cluster").0
 }
 
 fn inspect(lab: &Lab, node: u32, kind: &str, name: &str) -> Value {
@@ -82,7 +82,7 @@ fn names(lab: &Lab, node: u32, args: &[&str]) -> Vec<String> {
     names
 }
 
-/// Every field of a network, as `docker network inspect` has it.
+/// Asserts that every field of a network matches the output of `docker network inspect`.
 fn same_network(n: &Network, docker: &Value) {
     assert_eq!(n.id.as_str(), text(&docker["Id"]));
     assert_eq!(&*n.name, text(&docker["Name"]));
@@ -90,7 +90,8 @@ fn same_network(n: &Network, docker: &Value) {
     let flags = [n.internal, n.attachable, n.ingress, n.ipv6];
     let said = ["Internal", "Attachable", "Ingress", "EnableIPv6"].map(|f| docker[f] == true);
     assert_eq!(flags, said, "{}", n.name);
-    // A node that takes part in a network tells when it made its own, with its first task there.
+    // A node that is attached to a network reports when it created its local copy, which happens
+    // when the first task starts there.
     let created = Timestamp::parse(text(&docker["Created"]));
     assert!(n.created.is_some() && n.created <= created, "{}: {:?} {created:?}", n.name, n.created);
     assert_eq!(owned(&n.labels), pairs(&docker["Labels"]));
@@ -106,7 +107,7 @@ fn same_network(n: &Network, docker: &Value) {
     assert_eq!(subnets, said, "{}", n.name);
 }
 
-/// Each kind is what docker's own `inspect` says, through the managers of three engines.
+/// Every kind of object matches `docker inspect` on each of the three managers' engines.
 pub fn as_docker_says(lab: &Lab) {
     for (name, content) in [("stack.yml", STACK), ("key.txt", "honey"), ("conf.txt", "hive=1\n")] {
         std::fs::write(lab.path(name), content).unwrap();
@@ -153,19 +154,20 @@ pub fn as_docker_says(lab: &Lab) {
             assert_eq!(owned(&config.labels), pairs(&docker["Spec"]["Labels"]));
             assert_eq!(config.created, Timestamp::parse(text(&docker["CreatedAt"])));
             assert_eq!(config.updated, Timestamp::parse(text(&docker["UpdatedAt"])));
-            // Others may be left by what ran before.
+            // Earlier scenarios may have left other configs behind.
             if &*config.name == "shop_conf" {
                 assert_eq!(config.size, "hive=1\n".len() as u64);
             }
         }
 
-        // What every node has by itself is in no list, and is no network that is gone.
+        // Predefined networks are not listed, but they must not be reported as missing.
         let onhost = store.service_named("onhost").unwrap();
-        let host = store.network(onhost.networks[0].as_str()).expect("it was looked up");
+        let host =
+            store.network(onhost.networks[0].as_str()).expect("the host network should be loaded");
         assert!(host.is_predefined() && &*host.name == "host", "node {node}: {host:?}");
         assert_eq!(store.absent_since(Part::Networks, host.id.as_str()), None);
 
-        // Services and tasks have the addresses that docker tells.
+        // Service and task addresses match Docker's.
         let web = store.service_named("shop_web").unwrap();
         let docker = inspect(lab, node, "service", "shop_web");
         let vips: Vec<(&str, &str)> = web.vips.iter().map(|(n, a)| (n.as_str(), &**a)).collect();
@@ -190,8 +192,8 @@ pub fn as_docker_says(lab: &Lab) {
             .collect();
         assert_eq!(on, ["shop_api", "shop_web"]);
 
-        // The nodes that hold data are those whose engines have the volume.
-        let volume = store.relations().volume("shop_data").expect("services mount it");
+        // The model places the volume on exactly the nodes whose engines have it.
+        let volume = store.relations().volume("shop_data").expect("the volume should be mounted");
         let ours: Vec<&str> =
             store.nodes_with(volume).into_iter().map(|id| store.hostname(id)).collect();
         let has = |node: &u32| {
@@ -214,7 +216,7 @@ pub fn as_docker_says(lab: &Lab) {
     }
 }
 
-/// The engine lets nobody remove what is in use.
+/// The engine refuses to remove an object that is in use.
 pub fn in_use(lab: &Lab) {
     for (kind, name, said) in [
         ("network", "shop_back", "in use"),
@@ -227,30 +229,30 @@ pub fn in_use(lab: &Lab) {
     }
 }
 
-/// A small network fills up, and is told before its last address is given: the figures are exact.
+/// An exhausted network is reported with an exact count of its addresses.
 pub fn full_network(lab: &Lab) {
     lab.docker(1, &["network", "create", "-d", "overlay", "--subnet", "10.202.0.0/28", "tiny"]);
     lab.service("crowd", 4, &["--network", "tiny"]);
     lab.docker(1, &["service", "scale", "--detach", "crowd=13"]);
     let tiny = |store: &Store| store.networks().find(|n| &*n.name == "tiny").cloned().unwrap();
     let mut last = store(lab, 1);
-    wait(Duration::from_secs(60), "all its addresses are given out", || {
+    wait(Duration::from_secs(60), "all addresses are allocated", || {
         last = store(lab, 1);
         let found = last.address_use(&tiny(&last));
         Some(found.used()) == found.capacity && found.tasks > 4
     });
     let crowd = last.service_named("crowd").unwrap();
     let waits = last.tasks_of(&crowd.id).filter(|t| t.is_wanted() && t.attachments.is_empty());
-    assert!(waits.count() > 0, "more are wanted than there is room for");
+    assert!(waits.count() > 0, "some tasks should be waiting for an address");
     let (_, said) = skep(&["-H", &lab.endpoint(3), "snapshot", "--json"]);
     assert!(said.contains("network tiny: 13 of 13 addresses are in use"), "{said}");
     lab.docker(1, &["service", "rm", "crowd"]);
-    wait(Duration::from_secs(60), "its network can be removed", || {
+    wait(Duration::from_secs(60), "the network can be removed", || {
         lab.try_docker(1, &["network", "rm", "tiny"]).status.success()
     });
 }
 
-/// A session without a screen, and the model that it keeps up to date.
+/// A headless session and the model that it updates.
 struct Watching {
     sessions: Sessions,
     store: Store,
@@ -273,11 +275,11 @@ impl Watching {
         Self { sessions: Sessions::start(vec![config], Vec::new()), store: Store::default() }
     }
 
-    /// Waits until the model is so.
+    /// Applies session events until the model satisfies `is_so`.
     async fn until(&mut self, what: &str, is_so: impl Fn(&Store) -> bool) {
         while !is_so(&self.store) {
             let told = tokio::time::timeout(Duration::from_secs(20), self.sessions.told.recv());
-            let told = told.await.unwrap_or_else(|_| panic!("never: {what}"));
+            let told = told.await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
             if let Some(SessionEvent::Cluster(_, Event::Heard(_, deltas, at))) = told {
                 for delta in deltas {
                     self.store.apply(delta, at);
@@ -287,8 +289,7 @@ impl Watching {
     }
 }
 
-/// What another client makes, changes and removes through another manager is in the model within a
-/// second.
+/// Objects created or removed through another manager show up in the model within a second.
 pub fn seen_within_a_second(lab: &Lab) {
     let file = lab.path("key.txt").display().to_string();
     let runtime = runtime();
@@ -298,8 +299,8 @@ pub fn seen_within_a_second(lab: &Lab) {
             store.is_loaded()
                 && [Part::Networks, Part::Secrets, Part::Configs].iter().all(|p| store.lists(*p))
         };
-        skep.until("everything is read", all).await;
-        // What it has just read it reads again two seconds later at most.
+        skep.until("all lists are loaded", all).await;
+        // A list that was just loaded may not be reloaded for up to two seconds.
         tokio::time::sleep(Duration::from_secs(2)).await;
         let has = |kind: &'static str| {
             move |store: &Store| match kind {
@@ -313,32 +314,32 @@ pub fn seen_within_a_second(lab: &Lab) {
             ("config", vec!["create", "fresh", &file]),
             ("network", vec!["create", "-d", "overlay", "fresh"]),
         ] {
-            // A busy machine may be slow once, not three times.
+            // Take the best of three attempts, because a busy machine is occasionally slow.
             let mut best = [Duration::MAX; 2];
             for _ in 0..3 {
                 let begun = Instant::now();
                 lab.docker(1, &[&[kind], &make[..]].concat());
-                skep.until(&format!("{kind} is made"), has(kind)).await;
+                skep.until(&format!("the {kind} is created"), has(kind)).await;
                 best[0] = best[0].min(begun.elapsed());
                 let begun = Instant::now();
                 lab.docker(2, &[kind, "rm", "fresh"]);
                 let gone = has(kind);
-                skep.until(&format!("{kind} is removed"), |s| !gone(s)).await;
+                skep.until(&format!("the {kind} is removed"), |s| !gone(s)).await;
                 best[1] = best[1].min(begun.elapsed());
                 if best.iter().all(|took| *took < Duration::from_secs(1)) {
                     break;
                 }
             }
             let [made, removed] = best;
-            println!("        {kind}: made {made:?}, removed {removed:?}");
+            println!("        {kind}: created {made:?}, removed {removed:?}");
             assert!(made < Duration::from_secs(1) && removed < Duration::from_secs(1), "{kind}");
         }
-        // A manager with a task in it lists it for a while after its end.
+        // A manager that ran a task on a network keeps listing the network briefly after its removal.
         lab.docker(1, &["network", "create", "-d", "overlay", "fresh"]);
         let command = ["lab/app:1.0", "sleep", "1000"];
         let joined = ["service", "create", "-d", "-q", "--mode", "global", "--network", "fresh"];
         lab.docker(1, &[&joined[..], &["--name", "joined"], &command].concat());
-        skep.until("its tasks run", |store| {
+        skep.until("the tasks are running", |store| {
             let id = store.service_named("joined").map(|service| &service.id);
             id.is_some_and(|id| {
                 store.tasks_of(id).filter(|task| store.is_running(task)).count() >= 3
@@ -346,7 +347,7 @@ pub fn seen_within_a_second(lab: &Lab) {
         })
         .await;
         lab.docker(1, &["service", "rm", "joined"]);
-        wait(Duration::from_secs(60), "it can be removed", || {
+        wait(Duration::from_secs(60), "the network can be removed", || {
             lab.try_docker(1, &["network", "rm", "fresh"]).status.success()
         });
         let begun = Instant::now();
@@ -357,7 +358,7 @@ pub fn seen_within_a_second(lab: &Lab) {
     lab.docker(1, &["stack", "rm", "shop"]);
     lab.docker(1, &["service", "rm", "onhost"]);
     lab.docker(1, &["secret", "rm", "loose"]);
-    wait(Duration::from_secs(60), "its networks can be removed", || {
+    wait(Duration::from_secs(60), "the stack's networks are removed", || {
         let left = lab.docker(1, &["network", "ls", "--filter", "name=shop_", "--quiet"]);
         left.is_empty()
     });

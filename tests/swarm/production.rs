@@ -1,4 +1,4 @@
-//! A Swarm as production has it: well, and never at rest. Of what is meant to be so nobody is woken.
+//! Checks that routine operations on a healthy, production-like Swarm raise no false alarms.
 
 use std::{
     collections::HashSet,
@@ -11,19 +11,19 @@ use super::{
     scenarios::skep,
 };
 
-/// From asking for something to docker showing it; slow stops and health checks are meant.
+/// How long an operation may take. Some services deliberately stop or become healthy slowly.
 const SHOWN: Duration = Duration::from_secs(150);
 
-/// How many replicas docker is to show of a service.
+/// The replica count that Docker should report for a healthy service.
 #[derive(Clone, Copy)]
 enum Asked {
-    /// So many, running.
+    /// An exact count, such as `4/4`.
     All(&'static str),
-    /// None: it has done its work, or waits for the next time to do it.
+    /// Any count. The service may be running, finished, or waiting for its next run.
     DoneOrDoing,
 }
 
-/// A service, how it is made, and what docker shows of it when it is well.
+/// The definition of a test service and its expected state.
 struct Service {
     name: &'static str,
     how: &'static [&'static str],
@@ -42,7 +42,7 @@ const fn service(
 
 const STAY: &str = "sleep 100000";
 
-/// Node 3, a manager, is drained: four nodes and two managers take tasks.
+/// The test services. Node 3, a manager, is drained, so tasks run on two managers and two workers.
 const SERVICES: &[Service] = &[
     service("agent", &["--mode", "global", "--network", "host"], Asked::All("4/4"), STAY),
     service(
@@ -97,7 +97,7 @@ fn create(lab: &Lab, service: &Service) {
     if !service.how.contains(&"--stop-grace-period") {
         args.extend(["--stop-grace-period", "1s"]);
     }
-    // Jobs take no settings of updates.
+    // Jobs do not accept update settings.
     if !service.name.starts_with("job") {
         args.extend(["--update-monitor", "2s"]);
     }
@@ -106,7 +106,7 @@ fn create(lab: &Lab, service: &Service) {
     lab.docker(1, &args);
 }
 
-/// Whether docker shows what was asked for: every node ready, every service with all it is to have.
+/// Returns true if every node is ready and every service has its expected replica count.
 fn as_asked(lab: &Lab) -> bool {
     nodes_ready(lab) && services_well(lab)
 }
@@ -129,26 +129,26 @@ fn services_well(lab: &Lab) -> bool {
     })
 }
 
-/// What `skep check` said, over time.
+/// The results of running `skep check` repeatedly.
 #[derive(Default)]
 struct Samples {
-    /// Taken while docker showed what was asked for.
+    /// The number of samples taken while the cluster was converged.
     at_rest: u32,
-    /// Taken while what was asked for was under way.
+    /// The number of samples taken while an operation was in progress.
     in_motion: u32,
-    /// Whether a node or task is taken away, so that something may be told while it is.
+    /// True during a deliberate outage, when alarms are legitimate until the cluster converges.
     harmed: bool,
     false_alarms: Vec<String>,
 }
 
 impl Samples {
-    /// One sample, with docker asked before and after it: in between nothing may come and go.
+    /// Runs `skep check` once. Docker is queried before and after to detect changes in between.
     fn take(&mut self, lab: &Lab, during: &str) {
         let before = (nodes_ready(lab), services_well(lab));
         let (code, text) = skep(&["-H", &lab.endpoint(1), "check"]);
         let after = (nodes_ready(lab), services_well(lab));
         let is_at_rest = before == (true, true) && after == (true, true);
-        // A busy machine may miss heartbeats: that is an outage, and no business of this scenario.
+        // A busy machine may miss heartbeats. That is a real outage, so the sample is discarded.
         let is_meant = before.0 && after.0 && !self.harmed;
         match (is_at_rest, is_meant) {
             (true, _) => self.at_rest += 1,
@@ -156,12 +156,12 @@ impl Samples {
             (false, false) => return,
         }
         if code != 0 {
-            let kind = if is_at_rest { "docker shows what was asked for" } else { "in motion" };
+            let kind = if is_at_rest { "converged" } else { "in progress" };
             self.false_alarms.push(format!("{during} ({kind}): exit {code}\n{}", text.trim_end()));
         }
     }
 
-    /// Samples until it is so, and docker shows what was asked for.
+    /// Takes samples until `is_so` returns true and the cluster has converged.
     fn until(&mut self, lab: &Lab, during: &str, mut is_so: impl FnMut() -> bool) {
         let begun = Instant::now();
         loop {
@@ -171,7 +171,7 @@ impl Samples {
                 println!("        {during}: {:.0} s", begun.elapsed().as_secs_f64());
                 return;
             }
-            assert!(begun.elapsed() < SHOWN, "{during} does not end");
+            assert!(begun.elapsed() < SHOWN, "timed out during {during}");
             std::thread::sleep(Duration::from_millis(500));
         }
     }
@@ -179,14 +179,14 @@ impl Samples {
     fn rest(&mut self, lab: &Lab, seconds: u64) {
         let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(seconds) {
-            self.take(lab, "nothing");
+            self.take(lab, "an idle period");
             std::thread::sleep(Duration::from_millis(500));
         }
     }
 
     fn verdict(self) {
         let Self { at_rest, in_motion, false_alarms, .. } = self;
-        println!("        {at_rest} samples at rest, {in_motion} in motion");
+        println!("        {at_rest} samples while converged, {in_motion} during operations");
         let mut told = HashSet::new();
         for alarm in false_alarms.iter().filter(|alarm| told.insert(alarm.as_str())) {
             println!("        false alarm during {alarm}");
@@ -211,7 +211,7 @@ fn rolling_update(lab: &Lab, samples: &mut Samples, image: &str) {
 
 fn drain(lab: &Lab, samples: &mut Samples) {
     lab.docker(1, &["node", "update", "--availability", "drain", "node5"]);
-    // One agent less is what was asked for as long as it takes.
+    // The cluster does not count as converged here, because the agent has one task fewer.
     let moved = || {
         let left = ["node", "ps", "node5", "--filter", "desired-state=running", "--quiet"];
         lab.docker(1, &left).is_empty()
@@ -219,7 +219,7 @@ fn drain(lab: &Lab, samples: &mut Samples) {
     let begun = Instant::now();
     while !(moved() && lab.docker(5, &["ps", "--quiet"]).is_empty()) {
         samples.take(lab, "a drain");
-        assert!(begun.elapsed() < SHOWN, "the drain does not end");
+        assert!(begun.elapsed() < SHOWN, "timed out during the drain");
     }
     println!("        a drain: {:.0} s", begun.elapsed().as_secs_f64());
     samples.take(lab, "a drained node");
@@ -227,7 +227,7 @@ fn drain(lab: &Lab, samples: &mut Samples) {
     samples.until(lab, "an activation", || true);
 }
 
-/// The tasks of a worker end with its engine, and are started again.
+/// Restarts a worker's engine, which stops its tasks, and waits for them to start again.
 fn engine_restart(lab: &Lab, samples: &mut Samples) {
     samples.harmed = true;
     lab.restart_engine(4);
@@ -248,7 +248,7 @@ fn set_up(lab: &Lab, samples: &mut Samples) {
         let job = lab.docker(1, &["service", "ps", "job", "--format", "{{.CurrentState}}"]);
         job.lines().filter(|l| l.starts_with("Complete")).count() == 3
     };
-    samples.until(lab, "its start", || finished() && begun.elapsed().as_secs() >= 5);
+    samples.until(lab, "startup", || finished() && begun.elapsed().as_secs() >= 5);
 }
 
 fn clean_up(lab: &Lab) {
@@ -260,7 +260,7 @@ fn clean_up(lab: &Lab) {
     lab.converged("web", "3");
 }
 
-/// Each of what an ordinary week brings, once.
+/// Performs each routine operation once.
 pub fn briefly(lab: &Lab) {
     let mut samples = Samples::default();
     set_up(lab, &mut samples);
@@ -272,7 +272,7 @@ pub fn briefly(lab: &Lab) {
     samples.verdict();
 }
 
-/// The same again and again for ten minutes, with more of it.
+/// Repeats the routine operations for ten minutes, and adds redeployments and scaling.
 pub fn ten_minutes(lab: &Lab) {
     let begun = Instant::now();
     let mut samples = Samples::default();

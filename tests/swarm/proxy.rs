@@ -1,4 +1,4 @@
-//! A socket proxy as people run it: haproxy with a rule an endpoint, before a real manager.
+//! Tests skep behind a typical Docker socket proxy: HAProxy with one rule per API endpoint.
 
 use std::{
     net::TcpListener,
@@ -12,7 +12,7 @@ use super::{
     tui::{SOON, Tui},
 };
 
-/// What the rules of such a proxy are about, each a variable of its environment.
+/// The API endpoints that the proxy controls, each through its own environment variable.
 const PARTS: [&str; 10] = [
     "configs", "events", "info", "networks", "nodes", "ping", "secrets", "services", "tasks",
     "version",
@@ -26,7 +26,8 @@ struct Proxy {
 }
 
 impl Proxy {
-    /// Refuses writes and these; hangs up on what is silent for `idle`.
+    /// Starts a proxy that denies writes and the endpoints in `refused`, and closes connections
+    /// that have been inactive for `idle`.
     fn start(lab: &Lab, refused: &[&str], idle: &str) -> Self {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let socket = lab.endpoint(1).replace("unix://", "unix@");
@@ -59,14 +60,14 @@ impl Proxy {
         }
         let out = std::fs::File::create(&log).unwrap();
         let child = command.stdin(Stdio::null()).stderr(out.try_clone().unwrap()).stdout(out);
-        let child = child.spawn().expect("haproxy is installed");
+        let child = child.spawn().expect("failed to run haproxy");
         let listens = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
-        wait(Duration::from_secs(10), "the proxy listens", listens);
-        // As the docker CLI lets it be written.
+        wait(Duration::from_secs(10), "the proxy is listening", listens);
+        // Omit the scheme, which the Docker CLI allows too.
         Self { child, config, log, endpoint: format!("127.0.0.1:{port}") }
     }
 
-    /// Event streams that ended, as its log has them.
+    /// Returns the number of closed event streams in the proxy's log.
     fn ended_streams(&self) -> usize {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         log.lines().filter(|line| line.contains("/events?")).count()
@@ -80,7 +81,7 @@ impl Proxy {
             .args(args)
             .stdin(Stdio::null())
             .output()
-            .expect("skep runs");
+            .expect("failed to run skep");
         let text = [out.stdout, out.stderr].concat();
         let text = String::from_utf8_lossy(&text).into_owned();
         assert!(!text.contains("<html") && !text.contains("administrative"), "{args:?}: {text}");
@@ -96,7 +97,7 @@ impl Drop for Proxy {
     }
 }
 
-/// Each refusal is named, and leaves everything else as it was.
+/// Each denied endpoint is reported by name and does not affect the others.
 pub fn refusals(lab: &Lab) {
     lab.service("proxied", 1, &[]);
     let whole = Proxy::start(lab, &[], "10m");
@@ -109,10 +110,10 @@ pub fn refusals(lab: &Lab) {
         let judged = matches!(part, "nodes" | "tasks");
         let wanted = if judged { 3 } else { ours };
         assert_eq!(code, wanted, "{part}: {said}");
-        let why = format!("{part} unknown: GET /{part} is refused (403 Forbidden)");
+        let why = format!("{part} unknown: GET /{part} is denied (403 Forbidden)");
         assert_eq!(said.contains(&why), part != "ping", "{part}: {said}");
         let (code, text) = proxy.skep(&["snapshot", "--json"]);
-        // Some of what a Swarm lists can't be read.
+        // The snapshot exits with 3 if any of the Swarm's lists is unavailable.
         let wanted = if matches!(part, "info" | "ping") { 0 } else { 3 };
         assert!(code == wanted && text.contains("\"name\": \"proxied\""), "{part}: {text}");
         if judged {
@@ -121,12 +122,12 @@ pub fn refusals(lab: &Lab) {
     }
     let proxy = Proxy::start(lab, &["services"], "10m");
     let (code, said) = proxy.skep(&["check"]);
-    assert!(code == 3 && said.contains("refuses GET /services (403 Forbidden)"), "{said}");
+    assert!(code == 3 && said.contains("denied GET /services (403 Forbidden)"), "{said}");
     lab.docker(1, &["service", "rm", "proxied"]);
 }
 
-/// What is refused is unknown on the screen; writes say why they fail; a stream that is cut for being
-/// silent is opened again without a word.
+/// The TUI shows denied data as unknown, and silently reopens an event stream that the proxy closed
+/// for being idle.
 pub fn on_screen(lab: &Lab) {
     lab.service("proxied", 1, &[]);
     let proxy = Proxy::start(lab, &["info", "nodes", "networks"], "2s");
@@ -135,19 +136,19 @@ pub fn on_screen(lab: &Lab) {
     tui.shows(SOON, "nodes ?");
     let begun = Instant::now();
     while proxy.ended_streams() < 3 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "the proxy cuts silent streams");
+        assert!(begun.elapsed() < Duration::from_secs(60), "the proxy should close idle streams");
         let screen = tui.screen();
         assert!(screen.contains("● live") && !screen.contains("lost"), "{screen}");
         std::thread::sleep(Duration::from_millis(50));
     }
-    // A change while no stream may be open is seen as well.
+    // A change is detected even if it happens between two streams.
     lab.docker(1, &["service", "update", "--detach", "--label-add", "via=proxy", "proxied"]);
     tui.keys("5");
     tui.shows(SOON, "via");
     let screen = tui.screen();
     assert!(!screen.contains("connection"), "{screen}");
     tui.keys("3");
-    tui.shows(SOON, "unknown: GET /nodes is refused (403 Forbidden)");
+    tui.shows(SOON, "unknown: GET /nodes is denied (403 Forbidden)");
     tui.quit();
     lab.docker(1, &["service", "rm", "proxied"]);
 }

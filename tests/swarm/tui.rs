@@ -1,4 +1,4 @@
-//! skep in a pseudo-terminal, driven as by a person: keys in, screen out.
+//! Runs skep in a pseudo-terminal, sends it keys, and reads its screen.
 
 use std::{
     io::{Read, Write},
@@ -13,48 +13,48 @@ use rustix::fs::{Mode, OFlags};
 
 pub struct Tui {
     parser: Arc<Mutex<vt100::Parser>>,
-    /// Everything the program ever wrote.
+    /// All output of the program, including escape sequences.
     raw: Arc<Mutex<Vec<u8>>>,
     writer: Typing,
-    /// Ends when no program has the terminal any more.
+    /// The reader thread, which exits once every process has closed the terminal.
     reading: JoinHandle<()>,
     child: Box<dyn Child + Send + Sync>,
     master: Box<dyn MasterPty + Send>,
 }
 
-/// What is typed; the terminal's own answers go the same way.
+/// The program's input, which carries both keys and the terminal's responses to queries.
 type Typing = Arc<Mutex<Box<dyn Write + Send>>>;
 
-/// Every terminal is asked which kind it is, and answers. Ours does not tell its colours.
+/// The device attributes query, which every terminal answers. This one ignores color queries.
 const ASKED: &[u8] = b"\x1b[c";
 const ANSWER: &[u8] = b"\x1b[?1;2c";
 
 fn cells(n: u16) -> NonZero<u16> {
-    NonZero::new(n).expect("a terminal has cells")
+    NonZero::new(n).expect("the terminal size must not be zero")
 }
 
 pub const SOON: Duration = Duration::from_secs(10);
 pub const LATER: Duration = Duration::from_secs(90);
-/// A plan must have been on the screen for so long before a `y` counts.
+/// How long a plan must be visible before it accepts `y`.
 const READ: Duration = Duration::from_millis(400);
 
 impl Tui {
-    /// skep alone on a terminal.
+    /// Starts skep in a new terminal.
     pub fn start(cols: u16, rows: u16, args: &[&str]) -> Self {
         Self::start_in(cols, rows, args, &[])
     }
 
-    /// The same with more in its environment.
+    /// Starts skep with additional environment variables.
     pub fn start_in(cols: u16, rows: u16, args: &[&str], env: &[(String, String)]) -> Self {
         Self::spawn(cols, rows, env!("CARGO_BIN_EXE_skep"), args, env)
     }
 
-    /// A shell with job control, to run skep from.
+    /// Starts an interactive shell with job control.
     pub fn shell(cols: u16, rows: u16) -> Self {
         Self::spawn(cols, rows, "bash", &["--norc", "--noprofile", "-i"], &[])
     }
 
-    /// A program alone on a terminal.
+    /// Starts `program` in a new terminal.
     pub fn spawn(
         cols: u16,
         rows: u16,
@@ -63,7 +63,7 @@ impl Tui {
         env: &[(String, String)],
     ) -> Self {
         let size = PtySize { cols, rows, pixel_width: 0, pixel_height: 0 };
-        let pair = native_pty_system().openpty(size).expect("a pseudo-terminal");
+        let pair = native_pty_system().openpty(size).expect("failed to open a pseudo-terminal");
         let mut command = CommandBuilder::new(program);
         command.args(args);
         command.env("TERM", "xterm-256color");
@@ -74,11 +74,12 @@ impl Tui {
         for (name, value) in env {
             command.env(name, value);
         }
-        let child = pair.slave.spawn_command(command).expect("skep starts");
+        let child = pair.slave.spawn_command(command).expect("failed to start the program");
         let parser = Arc::new(Mutex::new(vt100::Parser::new(cells(rows), cells(cols), 0)));
         let raw = Arc::new(Mutex::new(Vec::new()));
-        let mut reader = pair.master.try_clone_reader().expect("a reader");
-        let writer = pair.master.take_writer().expect("a writer");
+        let mut reader =
+            pair.master.try_clone_reader().expect("failed to get the terminal's reader");
+        let writer = pair.master.take_writer().expect("failed to get the terminal's writer");
         let writer: Typing = Arc::new(Mutex::new(writer));
         let (p, r, answers) = (Arc::clone(&parser), Arc::clone(&raw), Arc::clone(&writer));
         let reading = std::thread::spawn(move || {
@@ -109,7 +110,7 @@ impl Tui {
         self.parser.lock().unwrap().screen().alternate_screen()
     }
 
-    /// What a program may have changed of the terminal beside its text.
+    /// Returns the terminal modes that a program may have changed.
     pub fn modes(&self) -> [bool; 5] {
         let parser = self.parser.lock().unwrap();
         let screen = parser.screen();
@@ -124,20 +125,20 @@ impl Tui {
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.process_id().expect("it runs")
+        self.child.process_id().expect("the program should be running")
     }
 
-    /// Types text; `\r` is Enter, `\x1b` Esc. Before a `y` alone, the screen is read: a plan takes none
-    /// that comes sooner.
+    /// Types `keys`, where `\r` is Enter and `\x1b` is Esc. A lone `y` is delayed because a plan
+    /// ignores a confirmation that comes too soon.
     pub fn keys(&mut self, keys: &str) {
         if keys == "y" {
             std::thread::sleep(READ);
         }
         let mut writer = self.writer.lock().unwrap();
-        writer.write_all(keys.as_bytes()).expect("the terminal takes keys");
-        writer.flush().expect("the terminal takes keys");
+        writer.write_all(keys.as_bytes()).expect("failed to send keys");
+        writer.flush().expect("failed to send keys");
         drop(writer);
-        // A lone Esc must not run into the next key: read together they are that key with Alt.
+        // Wait until Esc has been read. Otherwise, it would combine with the next key into Alt-key.
         if keys.ends_with('\x1b') {
             let begun = Instant::now();
             std::thread::sleep(Duration::from_millis(100));
@@ -147,7 +148,7 @@ impl Tui {
         }
     }
 
-    /// Bytes that were typed, and that the program has not read yet.
+    /// Returns the number of input bytes that the program has not read yet.
     fn unread(&self) -> Option<u64> {
         let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::CLOEXEC;
         let terminal = rustix::fs::open(self.master.tty_name()?, flags, Mode::empty()).ok()?;
@@ -159,13 +160,13 @@ impl Tui {
         self.claim(cols, rows);
     }
 
-    /// Claims a size that the screen has not.
+    /// Reports a new size to the program without resizing the emulated screen.
     pub fn claim(&self, cols: u16, rows: u16) {
         let size = PtySize { cols, rows, pixel_width: 0, pixel_height: 0 };
-        self.master.resize(size).expect("the terminal resizes");
+        self.master.resize(size).expect("failed to resize the terminal");
     }
 
-    /// Waits until the screen is so; how long that took.
+    /// Waits until the screen satisfies `is_so` and returns the elapsed time.
     pub fn until(&self, limit: Duration, what: &str, is_so: impl Fn(&str) -> bool) -> Duration {
         let begun = Instant::now();
         loop {
@@ -173,24 +174,28 @@ impl Tui {
             if is_so(&screen) {
                 return begun.elapsed();
             }
-            assert!(begun.elapsed() < limit, "after {} s not: {what}\n{screen}", limit.as_secs());
+            assert!(
+                begun.elapsed() < limit,
+                "timed out after {} s waiting until {what}\n{screen}",
+                limit.as_secs()
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// Waits for a text.
+    /// Waits until the screen contains `text`.
     pub fn shows(&self, limit: Duration, text: &str) -> Duration {
-        self.until(limit, &format!("shows {text:?}"), |s| s.contains(text))
+        self.until(limit, &format!("the screen shows {text:?}"), |s| s.contains(text))
     }
 
-    /// Waits until a line has all of these.
+    /// Waits until a single line contains all of `parts`.
     pub fn line(&self, limit: Duration, parts: &[&str]) -> Duration {
-        self.until(limit, &format!("a line with {parts:?}"), |s| {
+        self.until(limit, &format!("a line contains {parts:?}"), |s| {
             s.lines().any(|l| parts.iter().all(|p| l.contains(p)))
         })
     }
 
-    /// Puts the cursor of the Services view on one service.
+    /// Opens the Services view and selects the service `name`.
     pub fn on_service(&mut self, name: &str) {
         self.keys("2");
         self.shows(SOON, " Services ");
@@ -200,19 +205,20 @@ impl Tui {
         });
     }
 
-    /// Waits for the program's end, and for all that it wrote.
+    /// Waits for the program to exit and its output to be read, and returns the exit code.
     pub fn ended(&mut self, limit: Duration) -> u32 {
         let begun = Instant::now();
         loop {
-            if let Some(status) = self.child.try_wait().expect("the child is ours") {
-                // What it wrote last is on its way, for as long as nothing else that it started has the terminal.
+            if let Some(status) = self.child.try_wait().expect("failed to poll the program") {
+                // Drain the remaining output. This needs a timeout because a process that the
+                // program started may keep the terminal open.
                 let ended = Instant::now();
                 while !self.reading.is_finished() && ended.elapsed() < SOON {
                     std::thread::sleep(Duration::from_millis(5));
                 }
                 return status.exit_code();
             }
-            assert!(begun.elapsed() < limit, "it did not end\n{}", self.screen());
+            assert!(begun.elapsed() < limit, "the program did not exit\n{}", self.screen());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -222,7 +228,7 @@ impl Tui {
         self.keys("\x03");
         self.keys("y");
         assert_eq!(self.ended(SOON), 0);
-        assert!(!self.in_alternate_screen(), "the terminal is given back");
+        assert!(!self.in_alternate_screen(), "the terminal should be restored on exit");
     }
 }
 
