@@ -334,7 +334,7 @@ pub fn seen_within_a_second(lab: &Lab) {
             println!("        {kind}: created {made:?}, removed {removed:?}");
             assert!(made < Duration::from_secs(1) && removed < Duration::from_secs(1), "{kind}");
         }
-        // A manager that ran a task on a network keeps listing the network briefly after its removal.
+        // A manager that ran a task on a network still lists it briefly after its removal.
         lab.docker(1, &["network", "create", "-d", "overlay", "fresh"]);
         let command = ["lab/app:1.0", "sleep", "1000"];
         let joined = ["service", "create", "-d", "-q", "--mode", "global", "--network", "fresh"];

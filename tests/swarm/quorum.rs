@@ -44,8 +44,8 @@ pub fn lost(lab: &Lab) {
     tui.line(SOON, &["web", "lab/app"]);
     let screen = tui.screen();
     assert!(!screen.contains("managers 3/3") && !screen.contains("nodes 4/4"), "{screen}");
-    // With all managers configured, the loss is certain immediately. With only one, skep first waits
-    // as long as an election can take.
+    // With all managers configured, the loss is certain immediately. With only one, skep first
+    // waits as long as an election can take.
     let all = hosts(lab, &[1, 2, 3]);
     let begun = Instant::now();
     for (command, wanted) in [("check", 2), ("snapshot", 3), ("report", 3)] {
@@ -179,7 +179,7 @@ pub fn made_anew(big: &Lab) {
     wait(LATER, "Docker assigns a task to the entry", || {
         lab.docker(1, &waits).lines().count() == 2
     });
-    // The lost manager is down, but the task on the node that never joined is not counted as missing.
+    // The lost manager is down. The task on the node that never joined does not count as missing.
     wait(LATER, "the old manager is down", || found(&one, "node-down").is_some());
     let snapshot = || {
         let (_, text) = run(&one, &["snapshot", "--json"]);
