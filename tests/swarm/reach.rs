@@ -1,4 +1,4 @@
-//! Any manager, any way, and never just one: ssh, TLS, contexts, failover, several clusters.
+//! Connectivity scenarios: SSH, TLS, Docker contexts, failover and multiple clusters.
 
 use std::{
     fs,
@@ -16,7 +16,7 @@ use super::{
     tui::{LATER, SOON, Tui},
 };
 
-/// The system's ssh with a config of the suite's own: what a user has in `~/.ssh`.
+/// Wraps the system's `ssh` with a temporary config that stands in for `~/.ssh`.
 pub struct Ssh {
     dir: PathBuf,
 }
@@ -88,7 +88,7 @@ impl Ssh {
         Tui::start_in(120, 40, args, &self.env())
     }
 
-    /// No process and no directory of skep's is left.
+    /// Asserts that skep left no SSH process or runtime directory behind.
     pub fn nothing_left(&self) {
         let left = || {
             let pattern = format!("{}/skep-", self.dir.display());
@@ -105,7 +105,7 @@ impl Ssh {
         let begun = Instant::now();
         while !left().is_empty() {
             let over = begun.elapsed() > Duration::from_secs(3);
-            assert!(!over, "left behind: {}", left());
+            assert!(!over, "skep left processes or files behind: {}", left());
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -125,7 +125,7 @@ fn skep_in(args: &[&str], env: &[(String, String)]) -> (i32, String) {
         .args(args)
         .stdin(Stdio::null())
         .output()
-        .expect("skep runs");
+        .expect("failed to run skep");
     let text =
         String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
     (out.status.code().unwrap_or(-1), text)
@@ -133,7 +133,7 @@ fn skep_in(args: &[&str], env: &[(String, String)]) -> (i32, String) {
 
 pub fn keygen(args: &[&str]) {
     let done = Command::new("ssh-keygen").arg("-q").args(args).status();
-    assert!(done.expect("ssh-keygen runs").success());
+    assert!(done.expect("failed to run ssh-keygen").success());
 }
 
 pub fn by_ssh(lab: &Lab) {
@@ -142,15 +142,15 @@ pub fn by_ssh(lab: &Lab) {
     let (code, text) = ssh.skep(&["-H", &lab.ssh(1), "snapshot"]);
     assert!(code == 0 && text.contains("node5"), "{text}");
     let (code, text) = ssh.skep(&["-H", &format!("ssh://behind{}", socket(3)), "snapshot"]);
-    assert!(code == 0 && text.contains("node5"), "through a jump host: {text}");
+    assert!(code == 0 && text.contains("node5"), "connecting via a jump host failed: {text}");
     let mut tui = ssh.open(&["-H", &lab.ssh(1)]);
     tui.shows(SOON, "● live");
     tui.keys("8");
     tui.shows(SOON, "ssh, forwarded socket");
-    // The managers it knows of and was not told to use.
+    // Managers without a configured endpoint are listed too.
     tui.line(SOON, &["node2", "not configured"]);
     tui.quit();
-    // A key that may forward nothing: dial-stdio it is.
+    // With a key that forbids forwarding, skep falls back to dial-stdio.
     let plain = ssh.path("plain");
     keygen(&["-t", "ed25519", "-N", "", "-f", &plain.display().to_string()]);
     let authorized = lab.path("authorized_keys");
@@ -181,7 +181,7 @@ pub fn by_ssh(lab: &Lab) {
     fs::write(&authorized, before).unwrap();
     fs::write(ssh.path("config"), config).unwrap();
     ssh.nothing_left();
-    // Killed, it leaves nothing either.
+    // Nothing is left behind after SIGKILL either.
     let tui = ssh.open(&["-H", &lab.ssh(1), "-H", &lab.ssh(2)]);
     tui.shows(SOON, "● live");
     let killed = Command::new("kill").args(["-9", &tui.pid().to_string()]).status();
@@ -192,24 +192,24 @@ pub fn by_ssh(lab: &Lab) {
 pub fn asked_before(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let known = fs::read_to_string(ssh.path("known")).unwrap();
-    // Unknown: refused where nobody can be asked, with the command that fixes it.
+    // Without a terminal, an unknown host key is rejected with a hint on how to accept it.
     fs::write(ssh.path("known"), "").unwrap();
     let (code, text) = ssh.skep(&["-H", &lab.ssh(1), "snapshot"]);
-    let fix = format!("run 'ssh root@{}' once", lab.address(1));
-    assert!(code != 0 && text.contains("host key is not known") && text.contains(&fix), "{text}");
-    // On a terminal it is asked for, before the screen is taken.
+    let fix = format!("Run 'ssh root@{}' once", lab.address(1));
+    assert!(code != 0 && text.contains("unknown host key") && text.contains(&fix), "{text}");
+    // On a terminal, ssh prompts before skep enters the alternate screen.
     let mut tui = ssh.open(&["-H", &lab.ssh(1)]);
     tui.shows(SOON, "Are you sure you want to continue connecting");
     assert!(!tui.in_alternate_screen());
     tui.keys("no\r");
     assert_ne!(tui.ended(SOON), 0);
-    assert!(tui.screen().contains("host key is not known"), "{}", tui.screen());
+    assert!(tui.screen().contains("unknown host key"), "{}", tui.screen());
     let mut tui = ssh.open(&["-H", &lab.ssh(1)]);
     tui.shows(SOON, "Are you sure you want to continue connecting");
     tui.keys("yes\r");
     tui.shows(SOON, "● live");
     tui.quit();
-    // Changed: refused at once.
+    // A changed host key is rejected without a prompt.
     let other = ssh.path("other");
     keygen(&["-t", "ed25519", "-N", "", "-f", &other.display().to_string()]);
     let public = fs::read_to_string(ssh.path("other.pub")).unwrap();
@@ -219,7 +219,7 @@ pub fn asked_before(lab: &Lab) {
     let said = tui.screen().replace(['\n', '\r'], "");
     assert!(said.contains("HAS CHANGED") && said.contains("ssh-keygen -f"), "{said}");
     fs::write(ssh.path("known"), known).unwrap();
-    // A key with a passphrase.
+    // An encrypted key needs either an agent or a passphrase prompt.
     let locked = ssh.path("locked");
     fs::copy(lab.path("key"), &locked).unwrap();
     keygen(&["-p", "-N", "open sesame", "-f", &locked.display().to_string()]);
@@ -248,17 +248,17 @@ pub fn cut_link(lab: &Lab) {
         std::thread::sleep(Duration::from_millis(300));
     }
     tui.keys("2");
-    assert_eq!(lab.logins(2), before + 1, "one login, however much is asked");
+    assert_eq!(lab.logins(2), before + 1, "all requests should share one login");
     let begun = Instant::now();
     lab.run(&["cut", "2"]);
     tui.shows(LATER, "✗ lost");
     let told = begun.elapsed();
-    println!("        a cut link is told after {:.1} s", told.as_secs_f64());
+    println!("        connection loss reported after {:.1} s", told.as_secs_f64());
     assert!(told < Duration::from_secs(16), "{told:?}");
     tui.line(SOON, &["web", "lab/app"]);
     lab.run(&["heal", "2"]);
     let back = tui.shows(LATER, "● live");
-    println!("        live again {:.1} s after the cable was plugged in", back.as_secs_f64());
+    println!("        reconnected {:.1} s after the network was restored", back.as_secs_f64());
     assert!(lab.logins(2) <= before + 2, "{} logins", lab.logins(2) - before);
     tui.quit();
     ssh.nothing_left();
@@ -275,25 +275,26 @@ pub fn bad_input(lab: &Lab) {
     let mut env = ssh.env();
     env.push(("DOCKER_CONFIG".into(), dir.display().to_string()));
     let good = lab.endpoint(1);
-    // A host that accepts and stays silent.
+    // This host accepts connections but never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = format!("tcp://{}", silent.local_addr().unwrap());
     let dir_path = format!("unix://{}", dir.display());
     let nobody = format!("ssh://root@{}", lab.address(99));
     let nobody_says = format!("ssh: connect to host {}", lab.address(99));
     for (bad, says) in [
-        (vec!["-c", "nothere"], "context 'nothere': there is none"),
-        (vec!["-c", "broken"], "meta.json: can't be understood"),
+        (vec!["-c", "nothere"], "context 'nothere' not found"),
+        (vec!["-c", "broken"], "meta.json: invalid context file"),
         (vec!["-c", "gone"], "meta.json: No such file"),
-        (vec!["-H", &dir_path], "no socket"),
+        (vec!["-H", &dir_path], "not a socket"),
         (vec!["-H", &nobody], &nobody_says),
-        (vec!["-H", &silent], "no answer to GET /_ping"),
+        (vec!["-H", &silent], "no response to GET /_ping"),
         (vec!["-H", "tcp://[::1]:1"], "tcp://[::1]:1"),
     ] {
         let mut args = vec!["snapshot", "-H", &good];
         args.extend(&bad);
         let (code, text) = skep_in(&args, &env);
-        // A context is a cluster of its own; a further endpoint only one more way to this one.
+        // A context is a separate cluster, so its failure fails the command. An extra endpoint is
+        // only an alternative route to the same cluster.
         let wanted = if bad[0] == "-c" { 3 } else { 0 };
         assert!(
             code == wanted && text.contains(says) && text.contains("node5"),
@@ -301,7 +302,10 @@ pub fn bad_input(lab: &Lab) {
         );
     }
     let (code, text) = skep_in(&["snapshot", "-H", &good, "-H", &good], &env);
-    assert!(code == 3 && text.contains("given twice") && text.contains("node5"), "{code} {text}");
+    assert!(
+        code == 3 && text.contains("duplicate endpoint") && text.contains("node5"),
+        "{code} {text}"
+    );
     for wrong in ["tcp://::1:2375", "ssh://u:secret@h", "ssh://-oProxyCommand=x"] {
         let (code, text) = skep_in(&["snapshot", "-H", wrong], &env);
         assert!(code == 64 && !text.contains("secret"), "{code} {text}");
@@ -309,16 +313,19 @@ pub fn bad_input(lab: &Lab) {
     let (code, text) = ssh.skep(&["-H", &lab.ssh(4), "check"]);
     let offer = format!("skep -H ssh://root@{}", lab.address(1));
     assert!(code == 3 && text.contains("is a worker") && text.contains(&offer), "{code} {text}");
-    // Two clusters of one name: the first stays.
+    // If two clusters have the same name, the first one is used.
     let config = ssh.path("config.toml");
     let cluster =
         |endpoint: &str| format!("[[cluster]]\nname = \"prod\"\nendpoints = [\"{endpoint}\"]\n");
     fs::write(&config, cluster(&good) + &cluster("tcp://127.0.0.1:1")).unwrap();
     let (code, text) = skep_in(&["--config", &config.display().to_string(), "snapshot"], &env);
-    assert!(code == 3 && text.contains("two clusters 'prod'") && text.contains("node5"), "{text}");
+    assert!(
+        code == 3 && text.contains("duplicate cluster 'prod'") && text.contains("node5"),
+        "{text}"
+    );
 }
 
-/// Certificates like those a docker operator makes with openssl.
+/// A certificate authority like the one that a Docker operator creates with OpenSSL.
 struct Pki {
     dir: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -397,7 +404,7 @@ pub fn tls(lab: &Lab) {
     let cases: [(PathBuf, &str); 4] = [
         (
             variant("wrong-ca", &|d| drop(fs::copy(other.dir.join("ca.pem"), d.join("ca.pem")))),
-            "signed by none of our authorities",
+            "signed by an unknown CA",
         ),
         (variant("no-key", &|d| fs::remove_file(d.join("key.pem")).unwrap()), "key.pem is missing"),
         (
@@ -416,7 +423,7 @@ pub fn tls(lab: &Lab) {
         ),
     ];
     for (dir, says) in cases {
-        // Often: the engine's verdict and the first request cross each other on their way.
+        // Repeat the check, because the engine's TLS alert races with the first request.
         let tries = (0..20).map(|_| skep_in(&["snapshot"], &with(&dir)));
         let mut said = String::new();
         for (code, text) in tries {
@@ -429,14 +436,14 @@ pub fn tls(lab: &Lab) {
         }
         print!("        {said}");
     }
-    // The plain port of an engine that speaks TLS, and the engine's own certificate expired.
+    // Connect to the TLS port without TLS, then to an engine whose certificate has expired.
     let (code, text) = skep_in(&["-H", &format!("tcp://{address}:2376"), "snapshot"], &[]);
-    assert!(code == 3 && text.contains("speaks TLS there"), "{text}");
+    assert!(code == 3 && text.contains("the engine requires TLS"), "{text}");
     lab.crash(3);
     lab.start_with(3, &pki.engine_args("late-"));
     let (code, text) = skep_in(&["snapshot"], &with(&pki.dir));
     assert!(code == 3 && text.contains("the engine's certificate has expired"), "{text}");
-    // In the clear: possible, and told all the time.
+    // Plain TCP works, but the header shows a permanent warning.
     lab.crash(3);
     lab.start_with(3, "-H tcp://0.0.0.0:2375 --tls=false");
     managers_back(lab);
@@ -475,7 +482,10 @@ pub fn contexts(lab: &Lab) {
         &format!("host=tcp://127.0.0.1:1,ca={d}/ca.pem,cert={d}/cert.pem,key={d}/key.pem"),
     );
     let (code, text) = skep_in(&["-c", "one", "-c", "two", "snapshot"], &env);
-    assert!(code == 0 && text.matches("NODES").count() == 1, "one Swarm, told once: {text}");
+    assert!(
+        code == 0 && text.matches("NODES").count() == 1,
+        "two contexts for the same Swarm should print it once: {text}"
+    );
     let (code, text) = skep_in(&["contexts"], &env);
     assert!(code == 0, "{text}");
     println!("{}", text.trim_end());
@@ -498,11 +508,11 @@ pub fn contexts(lab: &Lab) {
     ssh.nothing_left();
 }
 
-/// The node named after `● live` in the header.
+/// Returns the number of the connected manager, which follows `● live` in the header.
 fn in_use(tui: &Tui) -> u32 {
     let screen = tui.screen();
     let after = screen.split("● live node").nth(1).unwrap_or_else(|| panic!("not live:\n{screen}"));
-    after.chars().next().and_then(|c| c.to_digit(10)).expect("a node of the lab")
+    after.chars().next().and_then(|c| c.to_digit(10)).expect("the header should name a lab node")
 }
 
 fn leader(lab: &Lab) -> u32 {
@@ -519,20 +529,20 @@ fn leader(lab: &Lab) -> u32 {
                 .unwrap();
         }
     }
-    panic!("there is no leader");
+    panic!("the Swarm has no leader");
 }
 
 pub fn failover(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let leader = leader(lab);
-    // On workers, which stay: it writes a number in each line.
+    // This service logs numbered lines. It runs on workers, which stay up throughout.
     talkers(lab, "numbers", 2, TALK, &["--constraint", "node.role==worker"]);
     lab.converged("numbers", "2");
-    // On workers as well: a new task on the manager that is lost would pause the update.
+    // This one also avoids managers, because a new task on the lost manager would pause the update.
     let slowly = ["--constraint", "node.role==worker", "--update-delay", "3s"];
     talkers(lab, "front", 3, "sleep 100000", &slowly);
     lab.converged("front", "3");
-    // Managers that follow: losing one does not stop the Swarm.
+    // Use the two followers, since losing one does not interrupt the Swarm.
     let two: Vec<u32> = (1..=3).filter(|n| *n != leader).collect();
     for (how, limit) in [("powered off", 5), ("cut off", 5)] {
         let hosts: Vec<String> = two.iter().map(|n| lab.ssh(*n)).collect();
@@ -540,7 +550,7 @@ pub fn failover(lab: &Lab) {
         tui.shows(SOON, "● live");
         tui.line(SOON, &["front", "/3"]);
         let victim = in_use(&tui);
-        // Its log is written to a file meanwhile.
+        // Write the log to a file during the failover.
         let file = ssh.path(&format!("{}.log", how.replace(' ', "-")));
         tui.on_service("numbers");
         tui.keys("l");
@@ -561,31 +571,30 @@ pub fn failover(lab: &Lab) {
         let other = if victim == two[0] { two[1] } else { two[0] };
         tui.shows(LATER, &format!("● live node{other}"));
         let took = begun.elapsed();
-        println!("        {how}: live on another manager after {:.1} s", took.as_secs_f64());
+        println!("        {how}: failed over after {:.1} s", took.as_secs_f64());
         assert!(took < Duration::from_secs(limit), "{took:?}");
-        // Cursor, filter and the follow are where they were.
-        tui.until(SOON, "cursor and filter are kept", |s| {
+        tui.until(SOON, "the cursor and filter are preserved", |s| {
             s.contains("/front") && s.lines().any(|l| l.contains('›') && l.contains("front"))
         });
         tui.keys("8");
-        tui.line(SOON, &[&lab.address(victim), "out"]);
+        tui.line(SOON, &[&lab.address(victim), "unavailable"]);
         tui.keys("5");
-        // Once it has held for a while.
-        tui.shows(LATER, "now through");
+        // The event appears once the new connection has been stable for a while.
+        tui.shows(LATER, "now connected via");
         tui.keys("2");
         if how == "powered off" {
             lab.start(victim);
         } else {
             lab.run(&["heal", &victim.to_string()]);
         }
-        // The Swarm goes on with the update, and skep with following it.
+        // The Swarm continues the update, and skep keeps tracking it.
         tui.shows(LATER, "converged");
         tui.keys("8");
         tui.line(LATER, &[&lab.address(victim), "ready"]);
-        // The log went on through the other manager: no line lost, none twice.
+        // The log continued through the other manager without gaps or duplicates.
         let text = fs::read_to_string(&file).unwrap();
         let (total, _) = numbered(&text);
-        println!("        {total} log lines over it, none lost, none twice");
+        println!("        {total} log lines, none lost or duplicated");
         assert!(total > 500, "{total}");
         tui.quit();
         managers_back(lab);
@@ -595,7 +604,8 @@ pub fn failover(lab: &Lab) {
     ssh.nothing_left();
 }
 
-/// A leader without a cable answers from memory, faster than those that choose a new one, and reaches nobody.
+/// A partitioned leader answers from memory and reports the other managers as unreachable. It
+/// responds faster than they do while they elect a new leader, but skep must not trust it.
 pub fn leader_cut_off(lab: &Lab) {
     let leader = leader(lab);
     let hosts: Vec<String> = (1..=3).map(|n| lab.endpoint(n)).collect();
@@ -604,11 +614,14 @@ pub fn leader_cut_off(lab: &Lab) {
     tui.shows(SOON, "managers 3/3");
     let from_leader = in_use(&tui) == leader;
     lab.run(&["cut", &leader.to_string()]);
-    let took = tui.until(LATER, "what the others know", |s| {
-        assert!(from_leader || !s.contains("managers 1/3"), "it was believed:\n{s}");
+    let took = tui.until(LATER, "the majority's view is shown", |s| {
+        assert!(
+            from_leader || !s.contains("managers 1/3"),
+            "skep trusted the partitioned leader:\n{s}"
+        );
         s.contains("managers 2/3")
     });
-    println!("        told by the others after {:.1} s", took.as_secs_f64());
+    println!("        majority's view shown after {:.1} s", took.as_secs_f64());
     assert_ne!(in_use(&tui), leader);
     lab.run(&["heal", &leader.to_string()]);
     tui.shows(LATER, "managers 3/3");
@@ -617,7 +630,7 @@ pub fn leader_cut_off(lab: &Lab) {
 }
 
 pub fn in_flight(lab: &Lab) {
-    // Twenty of them take three minutes.
+    // Twenty attempts take three minutes.
     let flights = if crate::is_full() { 20 } else { 3 };
     let ssh = Ssh::new(&[lab]);
     let hosts: Vec<String> = (1..=3).map(|n| lab.ssh(n)).collect();
@@ -633,38 +646,39 @@ pub fn in_flight(lab: &Lab) {
             let out = lab.try_docker(witness, &["service", "inspect", "web", "--format", format]);
             String::from_utf8_lossy(&out.stdout).trim().parse::<u64>().ok()
         };
-        let before = forced().expect("the Swarm answers");
+        let before = forced().expect("failed to inspect the service");
         tui.on_service("web");
         tui.keys("f");
         tui.shows(SOON, "Plan: redeploy");
         let off = lab.power_off(victim);
         tui.keys("y");
-        // From before it leaves to after it was taken.
+        // Vary the delay so that the power-off ranges from before the request is sent to after it
+        // is applied.
         std::thread::sleep(Duration::from_micros(3_000 * flight));
         off();
-        // Sometimes it is off before a connection for the write is made.
+        // Sometimes the manager is down before skep can connect for the write.
         let refused = "✗ redeploy web";
-        let told = ["converging", "runs, watching", "converged", "not carried out", refused];
-        tui.until(LATER, "the outcome is told", |s| {
+        let told = ["converging", "verifying, ", "converged", "not applied", refused];
+        tui.until(LATER, "skep connects to another manager", |s| {
             [witness, witness % 3 + 1].iter().any(|node| {
                 s.contains(&format!("● live node{node}"))
                     || s.contains(&format!("● live root@{}", lab.address(*node)))
             })
         });
-        tui.until(LATER, "the outcome is told", |s| {
+        tui.until(LATER, "the outcome is shown", |s| {
             told.iter().any(|t| s.contains(t)) && !s.contains("sending")
         });
         let mut after = None;
-        wait(LATER, "the Swarm answers", || {
+        wait(LATER, "the Swarm responds", || {
             after = forced();
             after.is_some()
         });
         let screen = tui.screen();
-        let says_not = screen.contains("not carried out") || screen.contains(refused);
+        let says_not = screen.contains("not applied") || screen.contains(refused);
         let after = after.unwrap();
         assert!(
             after == before + u64::from(!says_not),
-            "flight {flight}: {before} → {after}\n{screen}"
+            "attempt {flight}: ForceUpdate {before} → {after} contradicts the screen\n{screen}"
         );
         if says_not {
             not += 1
@@ -676,7 +690,7 @@ pub fn in_flight(lab: &Lab) {
         managers_back(lab);
         lab.converged("web", "3");
     }
-    println!("        {flights} in flight: {carried_out} carried out, {not} not, each told so");
+    println!("        {flights} interrupted writes: {carried_out} applied, {not} not applied");
     ssh.nothing_left();
 }
 
@@ -701,7 +715,7 @@ pub fn two_clusters(lab: &Lab) {
     tui.keys(":cluster live\r");
     tui.shows(SOON, "PRODUCTION live");
     tui.on_service("shop");
-    // Production: typed, also where a `y` would do elsewhere.
+    // On a production cluster, even a plan that normally takes `y` requires typing the name.
     tui.keys("s3\r");
     tui.shows(SOON, "type \"shop\" to confirm");
     tui.keys("y");
@@ -722,7 +736,7 @@ pub fn two_clusters(lab: &Lab) {
     tui.keys("\x1b");
     tui.keys("]");
     tui.shows(SOON, "PRODUCTION live");
-    tui.until(SOON, "its cursor is where it was", |s| {
+    tui.until(SOON, "the cursor is preserved", |s| {
         s.contains("/shop") && s.lines().any(|l| l.contains('›') && l.contains("shop"))
     });
     tui.quit();
@@ -764,8 +778,8 @@ pub fn figures(lab: &Lab) {
         docker.as_millis(),
         skep.as_secs_f64() / docker.as_secs_f64()
     );
-    assert!(skep < docker * 3, "{skep:?} against {docker:?}");
-    // What goes over the cable, counted at the bridge's end of it.
+    assert!(skep < docker * 3, "skep took {skep:?}, docker took {docker:?}");
+    // Measure the node's traffic at the bridge end of its veth pair.
     let wire = || -> u64 {
         let read = |what: &str| -> u64 {
             let path = format!("/sys/class/net/{}/statistics/{what}_bytes", lab.cable(2));
@@ -777,7 +791,7 @@ pub fn figures(lab: &Lab) {
         let before = wire();
         std::thread::sleep(Duration::from_secs(20));
         let bytes = (wire() - before) * 3;
-        println!("        over the cable in a minute, {what}: {} KB", bytes / 1_000);
+        println!("        traffic per minute, {what}: {} KB", bytes / 1_000);
         bytes
     };
     let without = minute("without skep");
@@ -786,7 +800,7 @@ pub fn figures(lab: &Lab) {
     let idle = minute("idle");
     lab.docker(1, &["service", "update", "--detach", "--force", "web"]);
     let busy = minute("busy");
-    // What the managers say to each other varies by more than skep asks at rest.
+    // Traffic between managers varies by more than an idle skep adds, so don't compare the totals.
     assert!(without > 0 && idle > 0 && busy > 0);
     tui.quit();
 }

@@ -1,4 +1,4 @@
-//! What is sent for a deploy: docker's writes and skep's, noted on their way to a manager.
+//! Compares the requests that Docker and skep send for a deploy, and tests port and name conflicts.
 
 use std::{
     collections::BTreeMap,
@@ -17,14 +17,14 @@ use super::{
     stacks::{corpus, is_old_cli, skep_stack, with_files, written},
 };
 
-/// A socket before a manager's: each write that goes through is noted, with its path.
+/// A proxy for a manager's socket that records the path and body of each write.
 struct NotingProxy {
     endpoint: String,
     writes: Arc<Mutex<Vec<(String, Value)>>>,
 }
 
 impl NotingProxy {
-    /// Listens as long as the suite runs.
+    /// Starts the proxy, which keeps listening until the suite exits.
     fn start(lab: &Lab) -> Self {
         let path = lab.path("noting.sock");
         let _ = std::fs::remove_file(&path);
@@ -40,7 +40,8 @@ impl NotingProxy {
         Self { endpoint: format!("unix://{}", path.display()), writes }
     }
 
-    /// Objects that were sent since the last call, by kind and name; ids are replaced by names.
+    /// Returns the objects sent since the last call, keyed by request path and name. IDs are
+    /// replaced with names.
     fn objects(&self, lab: &Lab, stack: &str) -> BTreeMap<String, Value> {
         let writes = std::mem::take(&mut *self.writes.lock().unwrap());
         let mut ids = Vec::new();
@@ -60,7 +61,7 @@ impl NotingProxy {
                 text = text.replace(id.as_str(), name);
             }
             let mut body: Value = serde_json::from_str(&text.replace(stack, "STACK")).unwrap();
-            // The CLI sends two references to one secret in any order.
+            // The Docker CLI sends multiple references to the same secret in arbitrary order.
             for list in ["Secrets", "Configs"] {
                 let list = body.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));
                 if let Some(Value::Array(items)) = list {
@@ -75,7 +76,7 @@ impl NotingProxy {
     }
 }
 
-/// Hands on one request, and its answer until that ends.
+/// Forwards a single request and streams the response back.
 fn hand_on(client: UnixStream, manager: &str, noted: &Mutex<Vec<(String, Value)>>) {
     let Ok(mut server) = UnixStream::connect(manager) else { return };
     let mut reader = BufReader::new(client.try_clone().unwrap());
@@ -92,7 +93,7 @@ fn hand_on(client: UnixStream, manager: &str, noted: &Mutex<Vec<(String, Value)>
         if let Some(value) = lower.strip_prefix("content-length:") {
             length = value.trim().parse().unwrap();
         }
-        assert!(!lower.starts_with("transfer-encoding:"), "a body without its length");
+        assert!(!lower.starts_with("transfer-encoding:"), "the proxy requires a Content-Length");
         if !lower.starts_with("connection:") {
             head.push(line);
         }
@@ -112,10 +113,10 @@ fn hand_on(client: UnixStream, manager: &str, noted: &Mutex<Vec<(String, Value)>
     let _ = client.shutdown(Shutdown::Both);
 }
 
-/// For each file of the corpus skep sends, object by object, what docker sends.
+/// For every Compose file in the corpus, skep sends the same objects as Docker.
 pub fn same_writes(lab: &Lab) {
     if is_old_cli() {
-        println!("        left out: the docker CLI here is 20.10, and refuses some of the files");
+        println!("        skipped: Docker CLI 20.10 rejects some of the files");
         return;
     }
     let proxy = NotingProxy::start(lab);
@@ -133,7 +134,7 @@ pub fn same_writes(lab: &Lab) {
         let docker = proxy.objects(lab, &theirs);
         lab.try_docker(1, &["stack", "rm", &theirs]);
 
-        // No name that another scenario uses: a removed network may stay for a while.
+        // Use a name that no other scenario uses, because a removed network can linger.
         let ours = format!("w-{name}");
         let mut args = vec!["-H", &proxy.endpoint, "stack", "deploy", &ours, "--yes"];
         args.extend(["--resolve-image", "never", "--timeout", "0s"]);
@@ -155,8 +156,8 @@ pub fn same_writes(lab: &Lab) {
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }
 
-/// A service that gets another name keeps its port, and a port moves from one service to another: docker can
-/// do neither in one deploy. What can't be is told before anything is written.
+/// A renamed service keeps its port, and a port can move between services. Docker can do neither in
+/// a single deploy. Swapping two ports is impossible and is rejected before any write.
 pub fn ports_change_hands(lab: &Lab) {
     let dir = lab.path("ports");
     std::fs::create_dir_all(&dir).unwrap();
@@ -172,18 +173,21 @@ pub fn ports_change_hands(lab: &Lab) {
     let (code, said) = deploy(&file("1.yml", &[("old", 18201), ("other", 18202)]));
     assert_eq!(code, 0, "{said}");
     let (code, said) = deploy(&file("2.yml", &[("new", 18201), ("other", 18202)]));
-    assert!(code == 0 && said.contains("which takes over port 18201"), "{code} {said}");
+    assert!(
+        code == 0 && said.contains("Port 18201 is down until hands_new takes it over"),
+        "{code} {said}"
+    );
     let (code, said) =
         deploy(&file("3.yml", &[("another", 18202), ("new", 18201), ("other", 18203)]));
     assert_eq!(code, 0, "{said}");
     let swap = file("4.yml", &[("another", 18201), ("new", 18202), ("other", 18203)]);
     let (code, said) = deploy(&swap);
-    assert!(code == 1 && said.contains("nothing was written: service"), "{code} {said}");
+    assert!(code == 1 && said.contains("nothing was applied: service"), "{code} {said}");
     skep_stack(lab, "rm", "hands", &[], &["--yes"]);
 }
 
-/// A network and a service whose names others have: that is told before anything is written. Once a removed stack's
-/// last task has ended, its network's name is free.
+/// A network or service name that is already taken blocks the deploy before any write. A removed
+/// stack's network name becomes available once its last task has stopped.
 pub fn foreign_names(lab: &Lab) {
     let dir = lab.path("names");
     std::fs::create_dir_all(&dir).unwrap();
@@ -198,16 +202,16 @@ pub fn foreign_names(lab: &Lab) {
         ["service", "create", "-d", "--name", "second_web", "lab/app:1.0", "sleep", "9999"];
     lab.docker(1, &by_hand);
     let (code, said) = skep_stack(lab, "plan", "second", &files, &[]);
-    assert!(code == 1 && said.contains("name already, of stack first"), "{code} {said}");
     assert!(
-        said.contains("service second_web: there is one") && said.contains("of no stack"),
-        "{said}"
+        code == 1 && said.contains("network foreign-net already exists in stack first"),
+        "{code} {said}"
     );
+    assert!(said.contains("service second_web already exists outside any stack"), "{said}");
     let (code, said) = deploy();
-    assert!(code == 1 && said.contains("nothing was written"), "{code} {said}");
+    assert!(code == 1 && said.contains("nothing was applied"), "{code} {said}");
 
     lab.docker(1, &["service", "rm", "second_web"]);
-    // Its task ends only after ten seconds.
+    // The stack's task takes ten seconds to stop.
     lab.docker(1, &["stack", "rm", "first"]);
     let (code, said) = deploy();
     assert!(code == 0 && said.contains("✓ create network foreign-net"), "{code} {said}");

@@ -1,4 +1,4 @@
-//! Deploys of stacks: planned, carried out, and compared with what docker does.
+//! Plans and deploys stacks, and compares the results with Docker's.
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +17,7 @@ use super::{
     tui::{LATER, SOON},
 };
 
-/// Files that are deployed by both in every run; the full one takes all.
+/// The Compose files that both Docker and skep deploy in every run. A full run uses all files.
 const DOZEN: [&str; 12] = [
     "anchors",
     "commands",
@@ -33,11 +33,11 @@ const DOZEN: [&str; 12] = [
     "volumes",
 ];
 
-/// Files that the docker CLI 20.10 refuses itself, or merges into what the engine refuses: global jobs, none
-/// of a version, mounts in two files.
+/// Compose files that Docker CLI 20.10 rejects, or merges into a spec that the engine rejects. They
+/// have global jobs, no `version`, and mounts in two files, respectively.
 const NEWER: [&str; 3] = ["jobs", "minimal", "several"];
 
-/// Whether the CLI here is as old as that.
+/// Returns true if the installed Docker CLI is version 20.10.
 pub fn is_old_cli() -> bool {
     let said = std::process::Command::new("docker").arg("--version").output().unwrap();
     String::from_utf8_lossy(&said.stdout).contains("version 20.")
@@ -47,7 +47,7 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/compose")
 }
 
-/// Names of the corpus, each with its files.
+/// Returns the name and Compose files of each stack in the corpus.
 pub fn corpus() -> Vec<(String, Vec<String>)> {
     let files = std::fs::read_dir(folder()).unwrap();
     let mut names: Vec<String> = files
@@ -98,7 +98,8 @@ fn listed(lab: &Lab, kind: &str, name: &str) -> Vec<String> {
     said.split_whitespace().map(str::to_owned).collect()
 }
 
-/// The specs of a stack's services and the networks, secrets and configs it has, ids replaced by names.
+/// Returns the specs of a stack's services, networks, secrets and configs, with IDs replaced by
+/// names.
 fn objects(lab: &Lab, name: &str) -> BTreeMap<String, Value> {
     let mut found = BTreeMap::new();
     let mut names = Vec::new();
@@ -130,7 +131,7 @@ fn objects(lab: &Lab, name: &str) -> BTreeMap<String, Value> {
             text = text.replace(id.as_str(), title);
         }
         let mut spec: Value = serde_json::from_str(&text).unwrap();
-        // The CLI sends two references to one secret in any order.
+        // The Docker CLI sends multiple references to the same secret in arbitrary order.
         for list in ["Secrets", "Configs"] {
             let list = spec.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));
             if let Some(Value::Array(items)) = list {
@@ -139,17 +140,18 @@ fn objects(lab: &Lab, name: &str) -> BTreeMap<String, Value> {
         }
         found.insert(format!("service {}", spec["Name"].as_str().unwrap()), spec);
     }
-    // Stacks of two names are compared.
+    // Replace the stack name so that differently named stacks can be compared.
     let text = serde_json::to_string(&found).unwrap().replace(name, "STACK");
     serde_json::from_str(&text).unwrap()
 }
 
-/// What docker deployed needs no change, whatever the file; what skep deploys is what docker deploys.
+/// For every file in the corpus, the plan is empty after a deploy by Docker, and a deploy by skep
+/// creates the same objects as Docker.
 pub fn as_docker_deploys(lab: &Lab) {
     let mut all = corpus();
     assert!(all.len() >= 43, "{}", all.len());
     if is_old_cli() {
-        println!("        left out, since the docker CLI here is 20.10: {}", NEWER.join(", "));
+        println!("        skipped with Docker CLI 20.10: {}", NEWER.join(", "));
         all.retain(|(name, _)| !NEWER.contains(&name.as_str()));
     }
     let mut wrong = Vec::new();
@@ -160,7 +162,7 @@ pub fn as_docker_deploys(lab: &Lab) {
         if code != 0 {
             wrong.push(format!("{name}: exit {code}\n{said}"));
         }
-        // A removed job leaves its tasks, and so its network, behind.
+        // A removed job leaves its tasks behind, and therefore its network.
         let both = (is_full() && name != "jobs") || DOZEN.contains(&name.as_str());
         let theirs = both.then(|| objects(lab, &stack));
         if theirs.is_none() {
@@ -168,8 +170,8 @@ pub fn as_docker_deploys(lab: &Lab) {
             continue;
         }
         lab.try_docker(1, &["stack", "rm", &stack]);
-        // Under a name of its own: a 20.10 manager lists networks that are gone for a while. It need not
-        // converge: some of the images exist nowhere.
+        // Use a new name, because a 20.10 manager lists removed networks for a while. Don't wait
+        // for convergence, because some of the images don't exist.
         let stack = format!("s-{name}");
         let (code, said) = skep_stack(lab, "deploy", &stack, files, &["--yes", "--timeout", "0s"]);
         if said.contains('✗') {
@@ -192,7 +194,8 @@ pub fn written(dir: &Path, file: &str, text: &str) -> Vec<String> {
     vec![path.to_str().unwrap().to_owned()]
 }
 
-/// An equal deploy leaves the way back, a change writes one service, a failure stops and says where.
+/// An identical deploy preserves the rollback target, a change updates only the affected service,
+/// and a failure stops the deploy and names the failed step.
 pub fn only_differences(lab: &Lab) {
     let dir = lab.path("stack");
     std::fs::create_dir_all(&dir).unwrap();
@@ -210,28 +213,33 @@ pub fn only_differences(lab: &Lab) {
     let api = version("twice_api");
     let (code, said) = skep_stack(lab, "deploy", "twice", &second, &["--yes"]);
     assert!(code == 0 && said.contains("2 running tasks restart"), "{code} {said}");
-    assert_eq!(version("twice_api"), api, "it was not written");
+    assert_eq!(version("twice_api"), api, "an unchanged service should not be updated");
 
-    // Once more, and docker's way back is still there.
+    // After an identical deploy, `docker service rollback` still restores the old image.
     let web = version("twice_web");
     let (code, said) = skep_stack(lab, "deploy", "twice", &second, &["--yes"]);
     assert!(code == 0 && said.contains("nothing to change"), "{code} {said}");
     assert_eq!(version("twice_web"), web);
     lab.docker(1, &["service", "rollback", "-d", "twice_web"]);
     assert!(image().ends_with(":1.0"), "{}", image());
-    // Docker itself loses it.
+    // An identical deploy by Docker overwrites the rollback target.
     docker_deploys(lab, "twice", &second);
     docker_deploys(lab, "twice", &second);
     lab.docker(1, &["service", "rollback", "-d", "twice_web"]);
-    assert!(image().ends_with(":1.1"), "docker keeps the way back by now: {}", image());
+    assert!(
+        image().ends_with(":1.1"),
+        "Docker should overwrite the previous spec on a no-op deploy: {}",
+        image()
+    );
 
-    // What was changed by hand shows, and is reset as docker would.
+    // The plan shows a manual change and reverts it, as Docker would.
     lab.docker(1, &["service", "scale", "-d", "twice_web=4"]);
     let (code, said) = skep_stack(lab, "plan", "twice", &second, &[]);
     assert!(code == 2 && said.contains("replicas 4 → 2"), "{code} {said}");
 
-    // The third of four fails: what is before it stands, what comes after is not sent.
-    let more = "  b-refused: { image: \"lab/app:1.0\", command: sleep 100000, hostname: \"{{.No}}\" }\n  z-last: { image: \"lab/app:1.0\", command: sleep 100000 }\n";
+    // When the engine rejects a step, the later steps are not sent. The invalid template field is
+    // inside a block, where skep's own validation leaves it to the engine.
+    let more = "  b-refused: { image: \"lab/app:1.0\", command: sleep 100000, hostname: \"{{if true}}{{.No}}{{end}}\" }\n  z-last: { image: \"lab/app:1.0\", command: sleep 100000 }\n";
     let third = written(&dir, "third.yml", &text("1.1", more));
     let (code, said) = skep_stack(lab, "deploy", "twice", &third, &["--yes"]);
     assert_eq!(code, 1, "{said}");
@@ -241,13 +249,13 @@ pub fn only_differences(lab: &Lab) {
         "{said}"
     );
     assert!(
-        said.contains("not written:") && said.contains("create service twice_z-last"),
+        said.contains("not applied:") && said.contains("create service twice_z-last"),
         "{said}"
     );
     let there = listed(lab, "service", "twice").len();
     assert_eq!(there, 2);
 
-    // Without a word about the others, pruning takes the typed name or --yes.
+    // Services that are missing from the files are removed only with `--prune`.
     let only = written(
         &dir,
         "only.yml",
@@ -258,14 +266,15 @@ pub fn only_differences(lab: &Lab) {
     let (code, said) = skep_stack(lab, "deploy", "twice", &only, &["--prune", "--yes"]);
     assert!(code == 0 && said.contains("✓ remove twice_web"), "{code} {said}");
     assert_eq!(listed(lab, "service", "twice").len(), 1);
-    // It ends when all is gone, networks as well.
+    // `stack rm` waits until everything is removed, including the networks.
     let (code, said) = skep_stack(lab, "rm", "twice", &[], &["--yes"]);
     assert!(code == 0 && said.contains("✓ remove network twice_default"), "{code} {said}");
     assert!(listed(lab, "network", "twice").is_empty());
     let (code, said) = skep_stack(lab, "rm", "twice", &[], &["--yes"]);
-    assert!(code == 1 && said.contains("there is nothing of a stack twice"), "{code} {said}");
+    assert!(code == 1 && said.contains("no such stack: twice"), "{code} {said}");
 
-    // Docker's own removal ends before its tasks do, and until then there is a network that nobody can join.
+    // `docker stack rm` returns before the tasks stop. Until they do, the network is still listed
+    // but can't be joined.
     let (code, said) = skep_stack(lab, "deploy", "twice", &first, &["--yes"]);
     assert_eq!(code, 0, "{said}");
     lab.docker(1, &["stack", "rm", "twice"]);
@@ -274,8 +283,8 @@ pub fn only_differences(lab: &Lab) {
     skep_stack(lab, "rm", "twice", &[], &["--yes"]);
 }
 
-/// The leader is powered off under a deploy: what is told is true, nothing is sent twice, and the same command
-/// completes it.
+/// Powers off the leader during a deploy. skep must report each step correctly and send nothing
+/// twice, and running the same command again must complete the deploy.
 pub fn leader_lost(lab: &Lab) {
     let dir = lab.path("stack");
     std::fs::create_dir_all(&dir).unwrap();
@@ -290,7 +299,7 @@ pub fn leader_lost(lab: &Lab) {
         let asked = ["node", "inspect", "self", "--format", "{{.ManagerStatus.Leader}}"];
         lab.docker(*node, &asked) == "true"
     };
-    let leader = (1..=3).find(is_leader).expect("a leader");
+    let leader = (1..=3).find(is_leader).expect("the Swarm has no leader");
     let witness = leader % 3 + 1;
     let hosts: Vec<String> = (1..=3).flat_map(|n| ["-H".into(), lab.endpoint(n)]).collect();
     let deploy = || {
@@ -308,7 +317,7 @@ pub fn leader_lost(lab: &Lab) {
     let there = || -> Vec<String> {
         let format = ["service", "ls", "--filter", "name=many_", "--format", "{{.Name}}"];
         let mut names = None;
-        wait(LATER, "the Swarm answers", || {
+        wait(LATER, "the Swarm responds", || {
             let list = lab.try_docker(witness, &format);
             names =
                 list.status.success().then(|| String::from_utf8_lossy(&list.stdout).into_owned());
@@ -318,11 +327,11 @@ pub fn leader_lost(lab: &Lab) {
     };
 
     let off = lab.power_off(leader);
-    let mut first = deploy().spawn().expect("skep runs");
+    let mut first = deploy().spawn().expect("failed to start skep");
     let mut said = BufReader::new(first.stdout.take().unwrap()).lines().map(Result::unwrap);
     let mut lines: Vec<String> = Vec::new();
     while lines.iter().filter(|line| line.starts_with("✓ create service")).count() < 5 {
-        lines.push(said.next().expect("it writes"));
+        lines.push(said.next().expect("skep exited before creating five services"));
     }
     off();
     lines.extend(said);
@@ -337,14 +346,18 @@ pub fn leader_lost(lab: &Lab) {
     };
     let written = of("✓ create service ");
     assert!(written.iter().all(|name| after.contains(name)), "{after:?}\n{text}");
-    let not = told.lines().find_map(|line| line.split_once("not written: ")).map(|(_, rest)| rest);
+    let not = told.lines().find_map(|line| line.split_once("not applied: ")).map(|(_, rest)| rest);
     let not: Vec<&str> = not.map_or(Vec::new(), |names| names.split(", ").collect());
     let is_there = |title: &&str| after.iter().any(|name| title.ends_with(name));
     assert!(!not.iter().any(is_there), "{after:?}\n{text}");
     assert_eq!(code, Some(if written.len() == 20 { 0 } else { 1 }), "{text}");
-    println!("        {} written, {} not, the leader lost between", written.len(), not.len());
+    println!(
+        "        {} applied, {} not applied after losing the leader",
+        written.len(),
+        not.len()
+    );
 
-    let again = deploy().output().expect("skep runs");
+    let again = deploy().output().expect("failed to run skep");
     let text = String::from_utf8_lossy(&again.stdout) + String::from_utf8_lossy(&again.stderr);
     assert!(again.status.success(), "{text}");
     assert!(written.iter().all(|name| !text.contains(&format!("create service {name}"))), "{text}");
@@ -361,7 +374,7 @@ pub fn leader_lost(lab: &Lab) {
     assert_eq!(code, 0, "{said}");
 }
 
-/// The keys of a person: files, plan, answer, the way back as a whole, and the end.
+/// Deploys a stack from the TUI, undoes a failed deploy, and removes the stack.
 pub fn on_the_screen(lab: &Lab) {
     let dir = lab.path("screen stack");
     std::fs::create_dir_all(&dir).unwrap();
@@ -383,7 +396,7 @@ pub fn on_the_screen(lab: &Lab) {
     let first = file("first.yml", "lab/app:1.0", runs);
     let mut tui = open(lab, 1);
 
-    // A new one, with its name.
+    // Deploy a new stack by name.
     tui.keys(&format!(":stack deploy '{first}' keyed\r"));
     tui.shows(LATER, "Plan: deploy keyed");
     tui.shows(SOON, "create");
@@ -392,8 +405,8 @@ pub fn on_the_screen(lab: &Lab) {
     assert!(image().ends_with(":1.0"), "{}", image());
     tui.keys("x");
 
-    // The same files stand there; another one is typed, whose web ends at once: a missing image is
-    // asked for again and again by engine 29.
+    // The prompt offers the previous file. Replace it with one whose `web` exits immediately. A
+    // missing image would not fail, because Engine 29 retries the pull forever.
     let second = file("second.yml", "lab/app:1.1", "false");
     tui.keys("9/\x15keyed\r");
     tui.line(SOON, &["›", "keyed"]);
@@ -404,9 +417,9 @@ pub fn on_the_screen(lab: &Lab) {
     tui.shows(SOON, "1 to update");
     tui.keys("y");
     tui.line(LATER, &["✗", "deploy keyed"]);
-    tui.shows(SOON, "undo the deploy");
+    tui.shows(SOON, "roll back deploy");
 
-    // As a whole, by a plan of its own.
+    // Undo the whole deploy with a single plan.
     tui.keys("\x12");
     tui.shows(LATER, "Plan: undo the deploy of keyed");
     tui.keys("y");
@@ -414,13 +427,17 @@ pub fn on_the_screen(lab: &Lab) {
     assert!(image().ends_with("lab/app:1.0"), "{}", image());
     tui.keys("x");
 
-    // Docker's own words against a file.
+    // Docker's own error is shown for an invalid file. It follows the path and may wrap anywhere.
     let bad = written(&dir, "bad.yml", "version: \"3.8\"\nservices: { web: { include: x } }\n");
     tui.keys(&format!("u\x15'{}'\r", bad[0]));
-    tui.shows(LATER, "Additional property include is not allowed");
+    tui.until(LATER, "Docker's error is shown", |screen| {
+        screen.split_once("bad.yml:").is_some_and(|(_, error)| {
+            "Additional property include is not allowed".split(' ').all(|word| error.contains(word))
+        })
+    });
     tui.keys("\x1b");
 
-    // Its name is typed to remove it.
+    // Removing a stack requires typing its name.
     tui.keys("\x1b[3~");
     tui.shows(LATER, "type \"keyed\" to confirm");
     tui.keys("keyed\r");

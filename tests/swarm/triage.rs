@@ -1,5 +1,5 @@
-//! The Swarm broken in every way the lab can make, and what skep says of it; and healthy Swarms in
-//! motion, of which it must say nothing.
+//! Breaks the Swarm in every way that the lab allows and checks skep's diagnosis. Also checks that
+//! routine changes to a healthy Swarm raise no alarms.
 
 use std::{process::Command, time::Duration};
 
@@ -12,16 +12,16 @@ use super::{
     tui::{LATER, SOON, Tui},
 };
 
-/// From a Swarm that is broken to the finding.
+/// The maximum time between breaking the Swarm and seeing the finding.
 const FOUND: Duration = Duration::from_secs(75);
 
-/// Thresholds small enough for a test.
+/// Shortens the triage thresholds for tests.
 const CONFIG: &str = "[triage]\nstarting = \"4s\"\nstuck = \"4s\"\n";
 
 fn config() -> String {
     let path = crate::state_home().join("triage.toml");
-    std::fs::create_dir_all(crate::state_home()).expect("a directory");
-    std::fs::write(&path, CONFIG).expect("a config file");
+    std::fs::create_dir_all(crate::state_home()).expect("failed to create the state directory");
+    std::fs::write(&path, CONFIG).expect("failed to write the config");
     path.to_string_lossy().into_owned()
 }
 
@@ -32,13 +32,13 @@ pub fn skep(lab: &Lab, node: u32, args: &[&str]) -> (i32, String) {
         .args(["-H", &lab.endpoint(node), "--config", &config()])
         .args(args)
         .output()
-        .expect("skep runs");
+        .expect("failed to run skep");
     let text =
         String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
     (out.status.code().unwrap_or(-1), text)
 }
 
-/// The problems as `skep check --json` tells them, the worst first.
+/// Returns the problems from `skep check --json`, most severe first.
 pub fn problems(lab: &Lab, node: u32) -> Vec<Value> {
     let (_, text) = skep(lab, node, &["check", "--json"]);
     let json: Value = serde_json::from_str(&text).unwrap_or_default();
@@ -49,7 +49,7 @@ pub fn loud(problems: &[Value]) -> Vec<&Value> {
     problems.iter().filter(|p| p["severity"] != "advice").collect()
 }
 
-/// The Swarm is well; what was before has come to rest.
+/// Waits until skep reports nothing more severe than advice.
 pub fn calm(lab: &Lab) {
     let begun = std::time::Instant::now();
     loop {
@@ -57,12 +57,12 @@ pub fn calm(lab: &Lab) {
         if !all.is_empty() && loud(&all).is_empty() {
             return;
         }
-        assert!(begun.elapsed() < LATER, "this is still wrong: {:#?}", loud(&all));
+        assert!(begun.elapsed() < LATER, "problems remain: {:#?}", loud(&all));
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// Waits until the first of all problems is this one.
+/// Waits until the most severe problem matches. An empty `object` or `cause` matches any value.
 pub fn first(lab: &Lab, object: &str, rules: &[&str], cause: &str, says: &str) {
     let mut last = Vec::new();
     let begun = std::time::Instant::now();
@@ -84,7 +84,7 @@ pub fn first(lab: &Lab, object: &str, rules: &[&str], cause: &str, says: &str) {
         }
         assert!(
             begun.elapsed() < FOUND,
-            "{object}: not {rules:?} because of {cause}, saying {says}, but {:#?}",
+            "{object}: expected {rules:?} with cause {cause} and message {says:?}, got {:#?}",
             last.iter().take(3).collect::<Vec<_>>()
         );
         std::thread::sleep(Duration::from_millis(150));
@@ -94,7 +94,7 @@ pub fn first(lab: &Lab, object: &str, rules: &[&str], cause: &str, says: &str) {
 pub fn create(lab: &Lab, name: &str, more: &[&str]) {
     let mut args = vec!["service", "create", "--detach", "--no-resolve-image", "--name", name];
     args.extend(["--stop-grace-period", "1s", "--restart-delay", "1s"]);
-    // Jobs take no settings of updates.
+    // Jobs don't accept update settings.
     if !more.contains(&"replicated-job") {
         args.extend(["--update-monitor", "2s"]);
     }
@@ -106,7 +106,7 @@ pub fn remove(lab: &Lab, name: &str) {
     lab.docker(1, &["service", "rm", name]);
 }
 
-/// A service that does not run: how it is made, and what must be said first of all.
+/// The arguments that create a broken service, and the top problem that skep must report for it.
 struct Broken {
     how: &'static [&'static str],
     rules: &'static [&'static str],
@@ -130,7 +130,7 @@ const SLEEP: [&str; 3] = ["lab/app:1.0", "sleep", "100000"];
 const MEMORY_HOG: &str = "a=$(yes | head -c 200000000); sleep 100";
 
 const ALL: &[(&str, Broken)] = &[
-    ("bad-image", broken(&["no/such:1"], DOWN, "image-missing", "image no/such:1 is not found")),
+    ("bad-image", broken(&["no/such:1"], DOWN, "image-missing", "image no/such:1 not found")),
     (
         "exit",
         broken(&["lab/app:1.0", "sh", "-c", "exit 3"], DOWN, "exit-code", "non-zero exit (3)"),
@@ -141,7 +141,7 @@ const ALL: &[(&str, Broken)] = &[
             &["lab/app:1.0", "sh", "-c", "sleep 100 & exit 0"],
             DOWN,
             "exit-zero",
-            "ends by itself with exit 0",
+            "exits with code 0 and restarts",
         ),
     ),
     (
@@ -155,7 +155,12 @@ const ALL: &[(&str, Broken)] = &[
     ),
     (
         "killed",
-        broken(&["lab/app:1.0", "sh", "-c", "exit 137"], DOWN, "killed", "without a memory limit"),
+        broken(
+            &["lab/app:1.0", "sh", "-c", "exit 137"],
+            DOWN,
+            "killed",
+            "with no memory limit set",
+        ),
     ),
     (
         "terminated",
@@ -182,12 +187,7 @@ const ALL: &[(&str, Broken)] = &[
     ),
     (
         "no-command",
-        broken(
-            &["lab/app:1.0", "/no/such/cmd"],
-            DOWN,
-            "command-failed",
-            "/no/such/cmd is not found",
-        ),
+        broken(&["lab/app:1.0", "/no/such/cmd"], DOWN, "command-failed", "/no/such/cmd not found"),
     ),
     (
         "exit-126",
@@ -239,7 +239,7 @@ const ALL: &[(&str, Broken)] = &[
             ],
             SHORT,
             "no-node-port",
-            "host port 8088 is taken by its own tasks",
+            "host port 8088 is in use by its own tasks",
         ),
     ),
     (
@@ -248,7 +248,7 @@ const ALL: &[(&str, Broken)] = &[
             &["--replicas", "7", "--replicas-max-per-node", "1", SLEEP[0], SLEEP[1], SLEEP[2]],
             SHORT,
             "no-node-max",
-            "1 a node on 5 nodes is 5, not 7",
+            "limit of 1 per node on 5 nodes allows 5 of 7 replicas",
         ),
     ),
     (
@@ -275,7 +275,7 @@ const ALL: &[(&str, Broken)] = &[
             &["--replicas", "12", "--network", "tiny", SLEEP[0], SLEEP[1], SLEEP[2]],
             &["service-down", "service-below"],
             "address-exhaustion",
-            "network tiny has no address left",
+            "network tiny is out of addresses",
         ),
     ),
     (
@@ -293,7 +293,7 @@ const ALL: &[(&str, Broken)] = &[
             &["--restart-condition", "none", "lab/app:1.0", "sh", "-c", "exit 1"],
             DOWN,
             "attempts-used-up",
-            "not started again: its restart policy is none",
+            "not restarted because its restart policy is none",
         ),
     ),
     (
@@ -302,7 +302,7 @@ const ALL: &[(&str, Broken)] = &[
             &["--restart-max-attempts", "2", "lab/app:1.0", "sh", "-c", "exit 1"],
             DOWN,
             "attempts-used-up",
-            "its 2 restart attempts are used up",
+            "all 2 restart attempts are used up",
         ),
     ),
     (
@@ -332,7 +332,7 @@ const ALL: &[(&str, Broken)] = &[
             &["lab/app:1.0", "sh", "-c", "sleep 4; exit 9"],
             DOWN,
             "exit-code",
-            "nothing stays up (1/1 now): task: non-zero exit (9)",
+            "keeps failing (1/1 now): task: non-zero exit (9)",
         ),
     ),
     (
@@ -355,7 +355,7 @@ const ALL: &[(&str, Broken)] = &[
     ),
 ];
 
-/// Each broken service alone, so that what is first of all is told of it.
+/// Creates the broken services one at a time, so that each is the subject of the top problem.
 pub fn broken_services(lab: &Lab) {
     lab.docker(1, &["network", "create", "-d", "overlay", "--subnet", "10.99.0.0/29", "tiny"]);
     calm(lab);
@@ -363,7 +363,7 @@ pub fn broken_services(lab: &Lab) {
     for (name, broken) in ALL {
         let begun = std::time::Instant::now();
         let (cause, says) = match &retries {
-            // No registry can be reached from the lab, and this engine says so.
+            // The lab can't reach any registry, and this engine version reports that as the cause.
             Some(node) if broken.cause == "image-missing" => {
                 let there = format!("node.hostname=={node}");
                 create(lab, name, &[&["--constraint", &there], broken.how].concat());
@@ -378,11 +378,11 @@ pub fn broken_services(lab: &Lab) {
         println!("        {name}: {cause} after {:.1} s", begun.elapsed().as_secs_f64());
         remove(lab, name);
     }
-    wait(LATER, "the network is free", || {
+    wait(LATER, "the network can be removed", || {
         lab.try_docker(1, &["network", "rm", "tiny"]).status.success()
     });
     calm(lab);
-    // Exit codes as monitoring wants them, and a rule alone.
+    // Check the monitoring exit codes, and filtering by rule.
     let (code, text) = skep(lab, 1, &["check"]);
     assert!(code == 0 && text.starts_with("SWARM OK: 5 nodes"), "{code} {text}");
     assert_eq!(skep(lab, 1, &["check", "--only", "no-such-rule"]).0, 64);
@@ -396,7 +396,7 @@ pub fn broken_services(lab: &Lab) {
     remove(lab, "mars");
 }
 
-/// Updates that fail in each of the ways the engine has for it.
+/// Fails an update under each of the engine's failure actions.
 pub fn failing_updates(lab: &Lab) {
     let update = |name: &str, more: &[&str]| {
         let mut args = vec!["service", "update", "--detach", "--no-resolve-image"];
@@ -419,7 +419,7 @@ pub fn failing_updates(lab: &Lab) {
     remove(lab, "pausing");
 
     service("undoing", &["--update-failure-action", "rollback"]);
-    // Where the engine tries for ever to pull it, nothing is rolled back.
+    // An engine that retries the pull forever never rolls back, so use a failing command there.
     let (bad, cause) = match lab.retries_pulls() {
         Some(_) => (["--args", "sh -c 'exit 5'"], "exit-code"),
         None => (["--image", "no/such:2"], "image-missing"),
@@ -430,11 +430,11 @@ pub fn failing_updates(lab: &Lab) {
 
     service("going-on", &["--update-failure-action", "continue", "--update-parallelism", "0"]);
     update("going-on", &["--args", "sh -c 'exit 4'"]);
-    first(lab, "going-on", &["update-endless"], "exit-code", "all its new tasks fail");
+    first(lab, "going-on", &["update-endless"], "exit-code", "all new tasks are failing");
     remove(lab, "going-on");
 
-    // What ran before does not come up any more either. The engine may miss that: then there is
-    // nothing paused to be told.
+    // The previous spec now fails too. The engine sometimes misses that and completes the rollback
+    // instead of pausing it, so retry.
     for _ in 0..3 {
         let ended = doomed_rollback(lab, &update);
         if ended == "rollback_paused" {
@@ -443,19 +443,19 @@ pub fn failing_updates(lab: &Lab) {
             calm(lab);
             return;
         }
-        println!("        the engine itself says {ended}; again");
+        println!("        the engine reported {ended}; retrying");
         remove(lab, "doomed");
         calm(lab);
     }
     panic!("no rollback was paused");
 }
 
-/// A service that fails after an update, and after the rollback as well: the nodes share a directory.
-/// How the engine says that it ended.
+/// Makes both an update and its rollback fail, and returns the final update state. The failure is
+/// triggered by a file in a directory that all nodes share.
 fn doomed_rollback(lab: &Lab, update: &impl Fn(&str, &[&str])) -> String {
     let flag = lab.path("flag");
     let _ = std::fs::remove_dir_all(&flag);
-    std::fs::create_dir_all(&flag).expect("a directory");
+    std::fs::create_dir_all(&flag).expect("failed to create the flag directory");
     let mount = format!("type=bind,source={},target=/flag", flag.display());
     let run = "test -e /flag/broken && exit 6; : > /flag/$HOSTNAME; sleep 100000";
     create(
@@ -479,8 +479,10 @@ fn doomed_rollback(lab: &Lab, update: &impl Fn(&str, &[&str])) -> String {
         ],
     );
     lab.converged("doomed", "2");
-    wait(SOON, "both have looked", || flag.read_dir().is_ok_and(|dir| dir.count() == 2));
-    std::fs::write(flag.join("broken"), "").expect("a file");
+    wait(SOON, "both tasks have checked the flag", || {
+        flag.read_dir().is_ok_and(|dir| dir.count() == 2)
+    });
+    std::fs::write(flag.join("broken"), "").expect("failed to write the flag");
     update("doomed", &["--args", "sh -c 'exit 7'"]);
     let begun = std::time::Instant::now();
     loop {
@@ -493,7 +495,7 @@ fn doomed_rollback(lab: &Lab, update: &impl Fn(&str, &[&str])) -> String {
     }
 }
 
-/// Nodes lost, cut off, drained; what they take along; and what would die with one.
+/// Partitions, drains and crashes nodes, and checks the predicted and reported impact on services.
 pub fn lost_nodes(lab: &Lab) {
     create(
         lab,
@@ -506,50 +508,53 @@ pub fn lost_nodes(lab: &Lab) {
 
     let mut tui = open(lab, 1);
     tui.keys("3/node5\rb");
-    tui.shows(SOON, "What dies with node5?");
-    tui.shows(SOON, "pinned goes down: no other node may run it");
+    tui.shows(SOON, "What if node5 fails?");
+    tui.shows(SOON, "pinned goes down: no other node can run it");
     tui.keys("\x1b");
     lab.run(&["cut", "5"]);
     first(lab, "node5", &["node-down"], "", "pinned is down");
     let all = problems(lab, 1);
     assert_eq!(loud(&all).iter().filter(|p| p["folded_into"].is_null()).count(), 1, "{all:#?}");
     let folded = all.iter().find(|p| p["object"] == "pinned" && p["rule"] == "service-down");
-    assert_eq!(folded.expect("told as well")["folded_into"]["object"], "node5");
+    assert_eq!(
+        folded.expect("the service should be reported too")["folded_into"]["object"],
+        "node5"
+    );
     tui.keys("7");
     tui.line(SOON, &["critical", "node5 is down", "pinned is down"]);
-    tui.shows(SOON, "with it");
-    // Acknowledged, and not any more.
+    tui.shows(SOON, "related");
+    // An acknowledgment survives a restart and can be removed.
     tui.keys("a");
-    tui.line(SOON, &["– known", "node5 is down"]);
+    tui.line(SOON, &["– acked", "node5 is down"]);
     tui.quit();
     let mut tui = open(lab, 1);
     tui.keys("7");
-    tui.line(SOON, &["– known", "node5 is down"]);
+    tui.line(SOON, &["– acked", "node5 is down"]);
     tui.keys("a");
     tui.line(SOON, &["✗ critical", "node5 is down"]);
     lab.run(&["heal", "5"]);
     tui.line(LATER, &["✓ resolved", "node5 is down"]);
     calm(lab);
 
-    // Drained: the pinned one has nowhere to go.
+    // After a drain, the pinned service has no eligible node.
     lab.docker(1, &["node", "update", "--availability", "drain", "node5"]);
     first(
         lab,
         "pinned",
         DOWN,
         "no-node-available",
-        "only node5 meets node.hostname==node5, and takes no tasks (drain)",
+        "only node5 meets node.hostname==node5, but it is unavailable (drain)",
     );
     lab.docker(1, &["node", "update", "--availability", "pause", "node5"]);
-    wait(LATER, "a paused node is advice", || {
+    wait(LATER, "the paused node is reported", || {
         problems(lab, 1).iter().any(|p| p["rule"] == "node-paused" && p["object"] == "node5")
     });
     lab.docker(1, &["node", "update", "--availability", "active", "node5"]);
     calm(lab);
 
-    // A manager: its loss is a lost node, and quorum at risk.
+    // Losing a manager also puts the quorum at risk.
     lab.crash(3);
-    first(lab, "node3", &["node-down"], "", "quorum at risk: one more loss stops the Swarm");
+    first(lab, "node3", &["node-down"], "", "quorum at risk: can't lose another manager");
     let rules: Vec<Value> = problems(lab, 1).iter().map(|p| p["rule"].clone()).collect();
     assert!(rules.contains(&"quorum-risk".into()) && rules.contains(&"manager-unreachable".into()));
     lab.start(3);
@@ -567,7 +572,8 @@ pub fn lost_nodes(lab: &Lab) {
     tui.quit();
 }
 
-/// What must not be seen while `what` goes on, and for a while after; what was seen, if it was.
+/// Watches the screen until `for_secs` seconds after `act` returns true. Returns a description of
+/// the first alarm, if any appears.
 fn alarm_during(
     tui: &Tui,
     what: &str,
@@ -582,12 +588,12 @@ fn alarm_during(
         }
         let screen = tui.screen();
         if ["✗ critical", "! warning", "✓ resolved"].iter().any(|a| screen.contains(*a)) {
-            return Some(format!("an alarm during {what}\n{screen}"));
+            return Some(format!("unexpected alarm during {what}\n{screen}"));
         }
         if done.is_some_and(|at| at.elapsed().as_secs() >= for_secs) {
             return None;
         }
-        assert!(begun.elapsed() < LATER * 3, "{what} does not end\n{screen}");
+        assert!(begun.elapsed() < LATER * 3, "timed out waiting for {what} to finish\n{screen}");
         std::thread::sleep(Duration::from_millis(60));
     }
 }
@@ -598,7 +604,7 @@ fn quiet_during(tui: &Tui, what: &str, for_secs: u64, act: impl FnMut() -> bool)
     }
 }
 
-/// Healthy Swarms in motion: nothing above advice.
+/// Routine changes to a healthy Swarm produce nothing more severe than advice.
 pub fn healthy(lab: &Lab) {
     lab.service("calm", 3, &[]);
     calm(lab);
@@ -628,28 +634,28 @@ pub fn healthy(lab: &Lab) {
     quiet_during(&tui, "a removal", 5, || true);
     tui.quit();
 
-    // An engine that changes its role may lose its own leader for longer than its heartbeats may be
-    // missed, above all on a busy machine: then the Swarm is not healthy, and skep must say so.
+    // During a role change, an engine can lose the leader for longer than the heartbeat timeout,
+    // especially on a busy machine. The alarm is then correct, so verify it and retry.
     for _ in 0..3 {
         managers_back(lab);
         calm(lab);
         let begun = lab.now(1);
         let Some(alarm) = role_changes(lab) else {
             leads_again(lab, 1);
-            // What follows is not about the failures that came of it.
+            // Recreate `web` so that later scenarios don't see the task failures caused here.
             remove(lab, "web");
             lab.web();
             return;
         };
         let lost = lab.nodes_lost_since(&begun);
         assert!(lost.iter().any(|n| alarm.contains(&format!("{n} is down"))), "{alarm}");
-        println!("        the Swarm itself lost {}, and it was told; again", lost.join(", "));
+        println!("        the Swarm really lost {}; retrying", lost.join(", "));
     }
-    panic!("three times a node was lost over a change of its role");
+    panic!("a node was lost during the role change in all three attempts");
 }
 
-/// The leader steps down, and is a manager again: its role is what changes, not its health. The alarm
-/// that was seen, if one was.
+/// Demotes the leader and promotes it again, which should not affect its health. Returns the first
+/// alarm, if any appears.
 fn role_changes(lab: &Lab) -> Option<String> {
     leads_again(lab, 1);
     let mut tui = open(lab, 2);
@@ -657,7 +663,7 @@ fn role_changes(lab: &Lab) -> Option<String> {
     tui.shows(SOON, "advice)");
     lab.docker(2, &["node", "demote", "node1"]);
     let changed = || !matches!(leader(lab, 2).as_deref(), None | Some("node1"));
-    let mut alarm = alarm_during(&tui, "a change of the leader", 5, changed);
+    let mut alarm = alarm_during(&tui, "a leader change", 5, changed);
     let managers = || {
         let list = lab.docker(2, &["node", "ls", "--format", "{{.ManagerStatus}}"]);
         list.lines().filter(|l| *l == "Leader" || *l == "Reachable").count()
@@ -669,23 +675,24 @@ fn role_changes(lab: &Lab) -> Option<String> {
     alarm = alarm.or_else(|| alarm_during(&tui, "a promotion", 5, || managers() == 3));
     if alarm.is_none() {
         tui.keys("5");
-        tui.line(SOON, &["now leads the managers"]);
+        tui.line(SOON, &["became the leader"]);
     }
     tui.quit();
     alarm
 }
 
 fn leader(lab: &Lab, through: u32) -> Option<String> {
-    // Without a leader there is no answer for a while.
+    // The command fails while there is no leader.
     let format = "{{.Hostname}} {{.ManagerStatus}}";
     let list = lab.try_docker(through, &["node", "ls", "--format", format]).stdout;
     let list = String::from_utf8_lossy(&list);
     list.lines().find_map(|l| l.strip_suffix(" Leader").map(str::to_owned))
 }
 
-/// Hands the lead on until it is where it was: later scenarios take managers away by number. By
-/// power, not by roles: an engine of 28.5 that was demoted is refused by older managers
-/// that were promoted (engine's fault; see the rule `role-pending`).
+/// Crashes leaders until `node` is elected, because later scenarios stop managers by number.
+///
+/// This avoids demotion because of an engine bug: older managers that were promoted reject a 28.5
+/// engine that was demoted. See the `role-pending` rule.
 fn leads_again(lab: &Lab, node: u32) {
     let name = format!("node{node}");
     for _ in 0..8 {
@@ -697,24 +704,29 @@ fn leads_again(lab: &Lab, node: u32) {
                 return;
             }
             Some(now) => {
-                let number = now.trim_start_matches("node").parse().expect("a node of the lab");
+                let number = now
+                    .trim_start_matches("node")
+                    .parse()
+                    .expect("the leader should be a lab node");
                 let witness = if number == 1 { 2 } else { 1 };
                 lab.crash(number);
-                wait(LATER, "another leads", || leader(lab, witness).is_some_and(|l| l != now));
+                wait(LATER, "another manager is elected", || {
+                    leader(lab, witness).is_some_and(|l| l != now)
+                });
                 lab.start(number);
             }
             None => {}
         }
     }
-    panic!("{name} does not lead again");
+    panic!("{name} was not reelected");
 }
 
-/// The time line, what led to what, what outlives skep, and the report.
+/// Checks the timeline, its links from changes to failures, its persistence, and the report.
 pub fn time_line(lab: &Lab) {
     lab.service("story", 2, &["--env", "DB_PASSWORD=hunter2"]);
     calm(lab);
     let mut tui = open(lab, 1);
-    // What changed, without the tasks that come and go.
+    // Filter for the image change so that task events don't scroll it away.
     tui.keys("5/image\r");
     lab.docker(
         1,
@@ -736,14 +748,14 @@ pub fn time_line(lab: &Lab) {
         LATER,
         &["story", "image lab/app:1.0 → lab/app:1.1", "env DB_PASSWORD changed (masked)"],
     );
-    tui.line(LATER, &["story", "⇒", "failures from", "image lab/app:1.0 → lab/app:1.1"]);
+    tui.line(LATER, &["story", "⇒", "failures after", "image lab/app:1.0 → lab/app:1.1"]);
     tui.shows(SOON, "failures in the last ");
     tui.keys("\x1b");
     tui.keys("V");
-    tui.shows(SOON, "no passing states");
+    tui.shows(SOON, "only changes");
     tui.keys("V");
     tui.shows(SOON, "only failures");
-    tui.until(SOON, "what is well is left out", |s| !s.contains("→ running"));
+    tui.until(SOON, "successful tasks are hidden", |s| !s.contains("→ running"));
     tui.keys("\x1b");
     tui.keys(">>>>");
     tui.shows(SOON, "last 10m");
@@ -752,12 +764,12 @@ pub fn time_line(lab: &Lab) {
     tui.line(LATER, &["story", "update paused", "exit (3)"]);
     tui.line(SOON, &["changed", "image lab/app:1.0 → lab/app:1.1"]);
     tui.line(LATER, &["cannot reach db"]);
-    // l leads to the end of the task that failed.
+    // `l` opens the end of the failed task's log.
     tui.keys("l");
     tui.shows(SOON, "cannot reach db");
     tui.quit();
 
-    // A restart in the middle of it loses nothing: node events are in no engine's list.
+    // Node events survive a restart of skep, although they can't be rebuilt from any engine list.
     lab.docker(1, &["node", "update", "--label-add", "seen=1", "node4"]);
     let mut tui = open(lab, 1);
     lab.docker(1, &["node", "update", "--availability", "pause", "node4"]);
@@ -784,11 +796,13 @@ pub fn time_line(lab: &Lab) {
         "availability active → pause",
         &engine,
     ] {
-        assert!(text.contains(says), "the report does not say {says}:\n{text}");
+        assert!(text.contains(says), "the report should contain {says:?}:\n{text}");
     }
-    assert!(!text.contains("hunter"), "a secret is in the report");
+    assert!(!text.contains("hunter"), "a secret leaked into the report");
     let dir = crate::state_home().join("skep/timeline");
-    assert!(std::fs::read_dir(dir).expect("a timeline").next().is_some());
+    assert!(
+        std::fs::read_dir(dir).expect("failed to read the timeline directory").next().is_some()
+    );
     remove(lab, "story");
     calm(lab);
 }

@@ -1,4 +1,4 @@
-//! Specs that services had: going back to them, and what differs from the last deploy.
+//! Spec history: rolling back to earlier specs, and detecting drift since the last deploy.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use super::{
     tui::{LATER, SOON},
 };
 
-/// A stack of two services, of which one has this image.
+/// Writes a Compose file with two services and returns its path. `image` is the tag for `web`.
 fn written(lab: &Lab, image: &str) -> String {
     let service = |image: &str, replicas: u32| {
         format!(
@@ -26,7 +26,7 @@ fn image(lab: &Lab) -> String {
     lab.inspect("past_web", "{{.Spec.TaskTemplate.ContainerSpec.Image}}")
 }
 
-/// Back to the third-last spec, also after a deploy that changed nothing and lost the engine's way back.
+/// Rolls back two versions, even after a no-op deploy has overwritten the engine's previous spec.
 pub fn goes_back(lab: &Lab) {
     let deploy = |image: &str| {
         let file = written(lab, image);
@@ -41,9 +41,12 @@ pub fn goes_back(lab: &Lab) {
     deploy("1.2");
     let previous = "{{.PreviousSpec.TaskTemplate.ContainerSpec.Image}}";
     let before = lab.inspect("past_web", previous);
-    assert!(before.ends_with(":1.2"), "docker keeps the way back by now: {before}");
+    assert!(
+        before.ends_with(":1.2"),
+        "Docker should overwrite the previous spec on a no-op deploy: {before}"
+    );
     tui.keys("r");
-    tui.shows(SOON, "the previous spec is equal to this one");
+    tui.shows(SOON, "the previous spec is identical");
     tui.line(SOON, &["›", "lab/app:1.1"]);
     tui.keys("G");
     tui.line(SOON, &["›", "lab/app:1.0"]);
@@ -56,9 +59,9 @@ pub fn goes_back(lab: &Lab) {
     lab.docker(1, &["stack", "rm", "past"]);
 }
 
-/// What was changed by hand since a deploy is told, and a deploy is told from changes by hand.
+/// Manual changes since a deploy are reported as drift, but a later deploy is not.
 pub fn drifts(lab: &Lab) {
-    // Another stack than above: a 20.10 manager lists the network of a removed one for a while.
+    // Use a new stack name, because a 20.10 manager lists a removed stack's network for a while.
     let endpoint = lab.endpoint(1);
     let drift = |more: &[&str]| {
         let args = [&["-H", &endpoint, "stack", "drift", "later"][..], more].concat();
@@ -69,7 +72,7 @@ pub fn drifts(lab: &Lab) {
     let (code, said) = deploy(&written(lab, "1.0"));
     assert_eq!(code, 0, "{said}");
     let (code, said) = drift(&[]);
-    assert!(code == 0 && said.contains("nothing differs since"), "{code} {said}");
+    assert!(code == 0 && said.contains("no changes since then"), "{code} {said}");
     lab.docker(1, &["service", "scale", "-d", "later_web=4"]);
     lab.docker(1, &["service", "update", "-d", "--env-add", "DB_PASSWORD=s3cret", "later_api"]);
     let (code, said) = drift(&[]);
@@ -80,16 +83,16 @@ pub fn drifts(lab: &Lab) {
     assert_eq!((code, &told["stack"], &told["changed"]), (2, &"later".into(), &true.into()));
     assert_eq!(told["changes"][1]["diff"][0]["path"], "Mode.Replicated.Replicas", "{said}");
 
-    // docker's own deploy resets it: from then on that is what was deployed.
+    // A deploy with the Docker CLI becomes the new baseline.
     let file = written(lab, "1.1");
     lab.docker(1, &["stack", "deploy", "--resolve-image", "never", "-c", &file, "later"]);
-    wait(LATER, "the deploy is seen", || drift(&[]).0 == 0);
+    wait(LATER, "the deploy is detected", || drift(&[]).0 == 0);
     let (_, said) = drift(&[]);
     assert!(said.contains("by an unknown user"), "{said}");
     lab.docker(1, &["stack", "rm", "later"]);
 }
 
-/// A whole stack back to its first deploy in one plan, and what somebody did to all its services meanwhile.
+/// A single plan rolls a stack back to its first deploy and reverts manual changes to its services.
 pub fn stack_goes_back(lab: &Lab) {
     let endpoint = lab.endpoint(1);
     let stack = |args: &[&str]| skep(&[&["-H", &endpoint, "stack"], args].concat());
@@ -104,7 +107,7 @@ pub fn stack_goes_back(lab: &Lab) {
     let is_told = |service| said.contains(&format!("{service}: env BAD=1 added"));
     assert!(code == 2 && is_told("whole_api") && is_told("whole_web"), "{code} {said}");
     let (_, said) = stack(&["plan", "whole", "-c", &written(lab, "1.1")]);
-    assert!(said.contains("changed since the last deploy: env BAD=1 added"), "{said}");
+    assert!(said.contains("Reverts changes made since the last deploy: env BAD=1 added"), "{said}");
 
     let mut tui = open(lab, 1);
     tui.keys("9/\x15whole\r");
@@ -127,7 +130,7 @@ pub fn stack_goes_back(lab: &Lab) {
     tui.keys("9/\x15whole\r");
     tui.line(LATER, &["›", "whole"]);
     tui.keys("r");
-    tui.shows(SOON, "api: made again");
+    tui.shows(SOON, "api: recreated");
     tui.keys("\r");
     tui.shows(SOON, "Plan: roll back stack whole");
     tui.keys("y");
@@ -137,7 +140,8 @@ pub fn stack_goes_back(lab: &Lab) {
     lab.docker(1, &["stack", "rm", "whole"]);
 }
 
-/// Tasks that last two seconds each run most of the times that somebody looks.
+/// A crash loop must not count as converged, although tasks that last two seconds are running at
+/// most polls.
 pub fn crash_loop(lab: &Lab) {
     let service = "{ image: \"lab/app:1.0\", command: [sh, -c, \"sleep 2; exit 3\"] }";
     let path = lab.path("loop.yml");
@@ -145,6 +149,6 @@ pub fn crash_loop(lab: &Lab) {
     let (endpoint, file) = (lab.endpoint(1), path.display().to_string());
     let args = ["stack", "deploy", "loop", "-c", &file, "--yes", "--timeout", "60s"];
     let (code, said) = skep(&[&["-H", &endpoint][..], &args].concat());
-    assert!(code == 1 && said.contains("not converged within 1m: loop_web"), "{code} {said}");
+    assert!(code == 1 && said.contains("timed out after 1m waiting for loop_web"), "{code} {said}");
     lab.docker(1, &["stack", "rm", "loop"]);
 }

@@ -1,4 +1,4 @@
-//! Writes to services: scales, images, every field, conflicts, sets.
+//! Changes to services: scaling, image updates, spec edits, conflicts, bulk actions and removal.
 
 use super::{
     lab::{Lab, UPDATE_STATE},
@@ -21,9 +21,9 @@ pub fn scales(lab: &Lab) {
     scale_to(&mut tui, "5");
     tui.shows(SOON, "docker service scale web=5");
     tui.shows(SOON, "2 replicas start");
-    // Enter alone confirms nothing.
+    // Enter does not confirm a plan.
     tui.keys("\r");
-    tui.shows(SOON, "Enter does not confirm");
+    tui.shows(SOON, "Press y to confirm");
     assert_eq!(lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"), "3");
     tui.keys("y");
     tui.line(LATER, &["✓", "scale web 3 → 5", "converged"]);
@@ -33,7 +33,7 @@ pub fn scales(lab: &Lab) {
     scale_to(&mut tui, "0");
     tui.shows(SOON, "all replicas stop");
     tui.keys("y\r");
-    tui.shows(SOON, "that is not it");
+    tui.shows(SOON, "does not match");
     assert_eq!(lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"), "5");
     tui.keys("\x1b");
     tui.shows(SOON, "replicas:");
@@ -48,14 +48,14 @@ pub fn scales(lab: &Lab) {
     tui.keys("y");
     tui.line(LATER, &["✓", "scale web 0 → 2", "converged"]);
     tui.quit();
-    // Nothing but the number was touched.
+    // Only the replica count has changed.
     let after = lab.inspect("web", "{{json .Spec}}");
     assert_eq!(after, before.replace("\"Replicas\":3", "\"Replicas\":2"));
     let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl"))
-        .expect("an audit file");
+        .expect("failed to read the audit file");
     let scaled = |l: &&str| l.contains(r#""action":"scale""#) && l.contains(r#""result":"taken""#);
     assert_eq!(audit.lines().filter(scaled).count(), 3, "{audit}");
-    assert!(!audit.contains("hunter2"), "a secret is in the audit file");
+    assert!(!audit.contains("hunter2"), "a secret leaked into the audit file");
 }
 
 fn set_image(tui: &mut Tui, image: &str) {
@@ -88,21 +88,20 @@ pub fn bad_image(lab: &Lab) {
     tui.on_service("web");
     set_image(&mut tui, "lab/app:9.9-missing");
     tui.keys("y");
-    let (rejected, retried) =
-        ("image lab/app:9.9-missing is not found", "can't reach the registry");
-    tui.until(LATER, "the cause", |s| s.contains(rejected) || s.contains(retried));
-    // An engine that tries again never gives up: the update neither fails nor ends.
+    let (rejected, retried) = ("image lab/app:9.9-missing not found", "can't reach the registry");
+    tui.until(LATER, "the cause is shown", |s| s.contains(rejected) || s.contains(retried));
+    // Engines that retry the pull never give up, so the update neither fails nor completes.
     if tui.screen().contains(rejected) {
         tui.line(LATER, &["✗", "update image of web", "failed"]);
         tui.shows(SOON, "Ctrl-r");
-        // Its log: there is none, and why.
+        // The log view explains why the task has no log.
         tui.keys("\x18");
         tui.shows(SOON, "never had a container: No such image: lab/app:9.9-missing");
     } else {
         tui.line(LATER, &["◐", "update image of web", "converging"]);
         tui.shows(SOON, "failed to resolve");
     }
-    // In a log nothing writes.
+    // Leave the log view, where write actions are unavailable.
     if tui.screen().contains("Logs of web") {
         tui.keys("\x1b");
     }
@@ -124,9 +123,11 @@ pub fn forces(lab: &Lab) {
     tui.shows(SOON, "running tasks are replaced");
     tui.keys("y");
     tui.line(LATER, &["✓", "redeploy web", "converged"]);
-    let after: u32 =
-        lab.inspect("web", "{{.Spec.TaskTemplate.ForceUpdate}}").parse().expect("a number");
-    assert_eq!(after, before.parse::<u32>().expect("a number") + 1);
+    let after: u32 = lab
+        .inspect("web", "{{.Spec.TaskTemplate.ForceUpdate}}")
+        .parse()
+        .expect("invalid ForceUpdate");
+    assert_eq!(after, before.parse::<u32>().expect("invalid ForceUpdate") + 1);
     tui.quit();
 }
 
@@ -137,43 +138,52 @@ pub fn edits_spec(lab: &Lab) {
     tui.keys("u");
     tui.shows(SOON, "Ctrl-e");
     tui.keys("\x05");
-    tui.shows(SOON, "Spec of web");
+    tui.shows(SOON, "Edit web · version");
     tui.shows(SOON, "DB_PASSWORD=<hidden 1>");
-    // Nonsense on a line of its own at the top.
+    // Insert an unknown field as the first line.
     tui.keys("Nonsense: 1\r\x13");
-    tui.shows(SOON, "line 1: 'Nonsense' is not a field");
-    assert_eq!(lab.inspect("web", "{{.Version.Index}}"), version, "nothing was sent");
-    // Ctrl-k to the line's end, and once more to join the next.
+    tui.shows(SOON, "line 1: unknown field 'Nonsense'");
+    assert_eq!(lab.inspect("web", "{{.Version.Index}}"), version, "nothing should be sent");
+    // The first Ctrl-k clears the line, and the second joins it with the next.
     tui.keys("\x1b[H\x0b\x0b\x13");
-    tui.until(SOON, "the slip is mended", |s| !s.contains("is not a field"));
-    // A label: Labels is the second line, `  team: hive` the third.
+    tui.until(SOON, "the error is cleared", |s| !s.contains("unknown field"));
+    // Edit a label. `Labels` is on the second line, and `team: hive` is on the third.
     tui.keys("\x1b[B\x1b[B\x1b[F-edited\x13");
     tui.shows(SOON, "Plan: update web");
     tui.line(SOON, &["+", "team: hive-edited"]);
-    tui.shows(SOON, "no task is touched");
+    tui.shows(SOON, "no tasks are affected");
     tui.shows(SOON, "--label-add team=hive-edited");
     tui.keys("y");
     tui.line(LATER, &["✓", "update web", "converged"]);
     assert_eq!(lab.inspect("web", "{{.Spec.Labels.team}}"), "hive-edited");
     let env = lab.inspect("web", "{{.Spec.TaskTemplate.ContainerSpec.Env}}");
-    assert_eq!(env, "[DB_PASSWORD=hunter2]", "a hidden value went through the editor whole");
+    assert_eq!(env, "[DB_PASSWORD=hunter2]", "the editor should preserve hidden values");
     tui.quit();
 }
 
-/// Env, args, labels, constraints, limits, mounts, ports, networks, secrets, configs, update and
-/// rollback policy: the whole spec replaced by a pasted one (JSON is YAML).
+/// Pastes a whole new spec as JSON, which is valid YAML. It changes the environment, arguments,
+/// labels, constraints, limits, mounts, ports, networks, secrets, configs, and the update and
+/// rollback policies.
 pub fn edits_every_field(lab: &Lab) {
     lab.service("all", 2, &["--env", "API_TOKEN=keep-me"]);
     let network = lab.docker(1, &["network", "create", "--driver", "overlay", "skep-net"]);
     let made = |kind: &str| {
-        std::fs::create_dir_all(crate::state_home()).expect("a directory");
+        std::fs::create_dir_all(crate::state_home()).expect("failed to create the state directory");
         let file = crate::state_home().join("value");
-        std::fs::write(&file, "hush").expect("a file");
-        lab.docker(1, &[kind, "create", &format!("skep-{kind}"), file.to_str().expect("a path")])
+        std::fs::write(&file, "hush").expect("failed to write the value");
+        lab.docker(
+            1,
+            &[
+                kind,
+                "create",
+                &format!("skep-{kind}"),
+                file.to_str().expect("the path should be UTF-8"),
+            ],
+        )
     };
     let (secret, config) = (made("secret"), made("config"));
     let mut spec: serde_json::Value =
-        serde_json::from_str(&lab.inspect("all", "{{json .Spec}}")).expect("a spec");
+        serde_json::from_str(&lab.inspect("all", "{{json .Spec}}")).expect("invalid spec");
     let container = &mut spec["TaskTemplate"]["ContainerSpec"];
     container["Env"] = serde_json::json!(["API_TOKEN=<hidden 1>", "LEVEL=debug"]);
     container["Args"] = serde_json::json!(["sleep", "99999"]);
@@ -199,11 +209,11 @@ pub fn edits_every_field(lab: &Lab) {
     tui.keys("u");
     tui.shows(SOON, "Ctrl-e");
     tui.keys("\x05");
-    tui.shows(SOON, "Spec of all");
-    // Line by line away, then the new one pasted.
+    tui.shows(SOON, "Edit all · version");
+    // Delete every line, then paste the new spec.
     tui.keys(&"\x0b".repeat(300));
     tui.until(SOON, "the editor is empty", |s| !s.contains("TaskTemplate"));
-    let text = serde_json::to_string_pretty(&spec).expect("JSON");
+    let text = serde_json::to_string_pretty(&spec).expect("failed to serialize the spec");
     tui.keys(&format!("\x1b[200~{text}\x1b[201~"));
     tui.shows(SOON, "RollbackConfig");
     tui.keys("\x13");
@@ -225,7 +235,7 @@ pub fn edits_every_field(lab: &Lab) {
     tui.quit();
     spec["TaskTemplate"]["ContainerSpec"]["Env"][0] = "API_TOKEN=keep-me".into();
     let now: serde_json::Value =
-        serde_json::from_str(&lab.inspect("all", "{{json .Spec}}")).expect("a spec");
+        serde_json::from_str(&lab.inspect("all", "{{json .Spec}}")).expect("invalid spec");
     assert_eq!(now, spec);
     lab.docker(1, &["service", "rm", "all"]);
 }
@@ -249,11 +259,19 @@ pub fn conflict(lab: &Lab) {
         ],
     );
     tui.keys("y");
-    tui.shows(SOON, "was changed by someone else");
-    assert_eq!(lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"), "2", "nothing was sent");
+    tui.shows(SOON, "web has changed since it was read");
+    assert_eq!(
+        lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"),
+        "2",
+        "nothing should be applied"
+    );
     tui.keys("y");
     tui.line(LATER, &["✓", "scale web 2 → 3", "converged"]);
-    assert_eq!(lab.inspect("web", "{{.Spec.Labels.by}}"), "someone", "the other's change survived");
+    assert_eq!(
+        lab.inspect("web", "{{.Spec.Labels.by}}"),
+        "someone",
+        "the concurrent change should be preserved"
+    );
     tui.quit();
 }
 
@@ -329,10 +347,13 @@ pub fn marked_set(lab: &Lab) {
 }
 
 pub fn removes(lab: &Lab) {
-    std::fs::create_dir_all(crate::state_home()).expect("a directory");
+    std::fs::create_dir_all(crate::state_home()).expect("failed to create the state directory");
     let file = crate::state_home().join("spare");
-    std::fs::write(&file, "hush").expect("a file");
-    lab.docker(1, &["secret", "create", "old-key", file.to_str().expect("a path")]);
+    std::fs::write(&file, "hush").expect("failed to write the secret");
+    lab.docker(
+        1,
+        &["secret", "create", "old-key", file.to_str().expect("the path should be UTF-8")],
+    );
     lab.service("old-api", 2, &["--secret", "old-key"]);
     let spec = lab.inspect("old-api", "{{json .Spec}}");
     let mut tui = open(lab, 1);
@@ -344,16 +365,16 @@ pub fn removes(lab: &Lab) {
     tui.on_service("old-api");
     tui.keys("\x1b[3~");
     tui.shows(SOON, "docker service rm old-api");
-    tui.shows(SOON, "2 running tasks end");
+    tui.shows(SOON, "2 running tasks stop");
     tui.keys("old-api\r");
     tui.line(LATER, &["✓", "remove old-api"]);
     assert!(!lab.docker(2, &["service", "ls"]).contains("old-api"));
-    // Ctrl-r: a slip of the finger can be undone.
-    tui.shows(SOON, "create old-api again");
+    // Ctrl-r undoes an accidental removal.
+    tui.shows(SOON, "recreate old-api");
     tui.keys("\x12");
     tui.shows(SOON, "Plan");
     tui.keys("y");
-    tui.line(LATER, &["✓", "create old-api again"]);
+    tui.line(LATER, &["✓", "recreate old-api"]);
     lab.converged("old-api", "2");
     assert_eq!(lab.inspect("old-api", "{{json .Spec}}"), spec);
     lab.docker(2, &["service", "rm", "old-api"]);
@@ -361,7 +382,7 @@ pub fn removes(lab: &Lab) {
     tui.keys("x:secrets\r");
     tui.line(SOON, &["old-key"]);
     tui.keys("\x1b[3~");
-    tui.shows(SOON, "the content of the secret is lost");
+    tui.shows(SOON, "The secret's content can't be recovered");
     tui.keys("old-key\r");
     tui.line(LATER, &["✓", "remove secret old-key"]);
     assert!(!lab.docker(2, &["secret", "ls"]).contains("old-key"));
