@@ -1,4 +1,4 @@
-//! Properties of the store, decoders on recorded JSON, lossless writes, and the rules.
+//! Tests the store, the decoders (on recorded JSON), lossless writes, plans and triage rules.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

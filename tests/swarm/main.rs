@@ -1,21 +1,23 @@
-//! The real binary in a pseudo-terminal against a real Swarm of five nodes and three engine versions.
+//! End-to-end tests that run skep in a pseudo-terminal against a real Swarm with five nodes and
+//! three engine versions.
 //!
-//! Needs root on Debian or Ubuntu, and installs what it lacks. Runs when SKEP_SWARM is set, and then
-//! fails rather than skips; `cargo test` alone says that it was skipped. Several suites may run on one
-//! machine at the same time. Words on the command line choose scenarios whose names hold one of them.
+//! The suite requires root on Debian or Ubuntu, and installs any missing packages. It is skipped
+//! unless `SKEP_SWARM` is set, in which case it fails if the Swarm can't start. Several runs can
+//! share one machine. Command-line arguments select the scenarios whose titles contain any of them.
 //!
-//! | variable | |
-//! |---|---|
-//! | `SKEP_SWARM` | `1` runs the suite, `full` also the proofs that take long (the healthy Swarm for ten minutes) |
-//! | `SKEP_HALF` | `1` or `2` runs that half of the scenarios: two of them side by side take half as long, since most of the time is waiting |
-//! | `SKEP_SEED`, `SKEP_CASES` | The seed and the number of cases of the differential test (default: 1, and 30 or 300 with `full`) |
-//! | `SKEP_ENGINES` | the engines of nodes 1, 2, …, from the first again when there are fewer: a Debian suite (`bookworm` 20.10, `trixie` 26.1, `sid` 28.5), or a folder with another dockerd, docker-proxy and runc (29 needs runc 1.2), run by sid's containerd |
+//! Environment variables:
+//!
+//! - `SKEP_SWARM`: `1` runs the suite. `full` adds the slow tests, such as monitoring a healthy
+//!   Swarm for ten minutes.
+//! - `SKEP_HALF`: `1` or `2` runs only that half of the scenarios. Scenarios mostly wait, so
+//!   running both halves in parallel takes half the time.
+//! - `SKEP_SEED`: the seed of the differential test. Defaults to 1.
+//! - `SKEP_CASES`: the number of differential test cases. Defaults to 30, or 300 with `full`.
+//! - `SKEP_ENGINES`: the engines to assign to the nodes, round-robin. Each is either a Debian suite
+//!   (`bookworm` for 20.10, `trixie` for 26.1, `sid` for 28.5) or a directory that contains
+//!   dockerd, docker-proxy and runc, which run with sid's containerd. Engine 29 requires runc 1.2.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a test may panic, and speaks on stdout"
-)]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests may panic and print to stdout")]
 
 mod calm;
 mod causes;
@@ -52,12 +54,12 @@ use std::{
     time::Instant,
 };
 
-/// A state directory of the suite's own.
+/// Returns the temporary state directory of this test run.
 pub fn state_home() -> PathBuf {
     std::env::temp_dir().join(format!("skep-state-{}", std::process::id()))
 }
 
-/// Whether what takes long is wanted too.
+/// Returns true if the slow tests are enabled.
 pub fn is_full() -> bool {
     std::env::var("SKEP_SWARM").is_ok_and(|how| how == "full")
 }
@@ -65,7 +67,7 @@ pub fn is_full() -> bool {
 fn main() -> ExitCode {
     if std::env::var_os("SKEP_SWARM").is_none() {
         println!(
-            "skipped: the real Swarm suite needs root and installs a Docker engine; run it with SKEP_SWARM=1"
+            "skipped: the real-Swarm suite requires root and installs Docker. Set SKEP_SWARM=1 to run it."
         );
         println!("0 passed, 0 failed, {} skipped", scenarios::ALL.len());
         return ExitCode::SUCCESS;
@@ -79,14 +81,14 @@ fn main() -> ExitCode {
         Err(_) => scenarios::ALL.iter().chain(long).collect(),
         Ok("1") => first.iter().collect(),
         Ok("2") => second.iter().chain(long).collect(),
-        Ok(other) => panic!("SKEP_HALF is 1 or 2, not {other}"),
+        Ok(other) => panic!("SKEP_HALF must be 1 or 2, not {other}"),
     };
     for (name, scenario) in half {
         if !wanted.is_empty() && !wanted.iter().any(|w| name.contains(w.as_str())) {
             continue;
         }
         if passed == 0 && failed.is_empty() && *name != scenarios::ALL[0].0 {
-            // Those left out would have made it.
+            // The first scenario normally creates the shared `web` service, but it was skipped.
             lab.web();
         }
         let begun = Instant::now();

@@ -1,4 +1,4 @@
-//! What an operator lives through, in order: later scenarios find the Swarm as earlier ones left it.
+//! The list of scenarios, and the basic ones. Order matters because all scenarios share one Swarm.
 
 use std::{process::Command, time::Duration};
 
@@ -14,152 +14,134 @@ use super::{
 type Scenario = fn(&Lab);
 
 pub const ALL: &[(&str, Scenario)] = &[
-    ("sees nodes and services of three engines", sees_everything),
+    ("cluster: shows nodes and services on all three engine versions", sees_everything),
+    ("quorum: reports the stale entries of a node that rejoined", quorum::joined_again),
+    ("endpoints: each kind of failure has its own message", endpoints),
+    ("cluster: external changes appear within a second", change_from_outside),
+    ("service: scales 3 → 5 → 0 → 2, and requires the name for 0", writes::scales),
+    ("service: updates an image and follows the rollout", writes::updates_image),
+    ("service: explains a missing image and rolls back", writes::bad_image),
+    ("service: forces an update", writes::forces),
+    ("service: edits a spec and reports the line of an error", writes::edits_spec),
+    ("service: updates every field in a single edit", writes::edits_every_field),
+    ("service: a conflict shows a new plan and writes nothing", writes::conflict),
     (
-        "a voter that looks reachable is lost; a host that joined again is advice",
-        quorum::joined_again,
-    ),
-    ("every kind of endpoint has its own words", endpoints),
-    ("a change from outside is seen within a second", change_from_outside),
-    ("scales 3 → 5 → 0 → 2, zero only by typing the name", writes::scales),
-    ("updates an image and follows it", writes::updates_image),
-    ("a bad image fails, shows why, and is rolled back", writes::bad_image),
-    ("forces an update", writes::forces),
-    ("edits a spec; nonsense is refused at its line", writes::edits_spec),
-    ("updates every field at once through the editor", writes::edits_every_field),
-    ("a conflict shows the new plan and sends nothing", writes::conflict),
-    (
-        "jobs and global services are followed, and can't be scaled where docker can't",
+        "service: follows jobs and global services, and rejects unsupported scaling",
         writes::other_modes,
     ),
-    ("scales a marked set", writes::marked_set),
-    ("removes a service by its name, and then what only it used", writes::removes),
-    ("plans: for what the cursor is on, confirmed by who has read them", plans::meant),
-    ("plans: a start-first update that can't go on is told before and after", plans::start_first),
-    ("plans and cards: told as the Swarm goes on, not as it was hoped", plans::stay_true),
-    ("rollouts: one task first, then on, back, or back by itself", rollouts::careful),
-    ("rollouts: of a whole stack, one of whose services fails", rollouts::careful_stack),
-    ("stacks: forty files as docker deploys them", stacks::as_docker_deploys),
-    ("stacks: ports change hands in one deploy", sent::ports_change_hands),
-    ("stacks: names that others have are told, and free once those are gone", sent::foreign_names),
-    ("stacks: engines write specs down as the fixtures say", notation::as_measured),
-    ("stacks: a deploy writes what differs and nothing else", stacks::only_differences),
+    ("service: scales all marked services", writes::marked_set),
+    ("service: removes a service and then its unused secret", writes::removes),
+    ("plans: apply only to the selected service, after confirmation", plans::meant),
+    ("plans: a blocked start-first update is predicted and reported", plans::start_first),
+    ("plans: failures after an accepted change are reported", plans::stay_true),
+    ("rollouts: a canary is promoted, or rolled back manually or automatically", rollouts::careful),
+    ("rollouts: a stack canary handles one failing service", rollouts::careful_stack),
+    ("stacks: the Compose corpus deploys as it does with Docker", stacks::as_docker_deploys),
+    ("stacks: ports move between services in one deploy", sent::ports_change_hands),
+    ("stacks: a name conflict blocks the deploy until it is resolved", sent::foreign_names),
+    ("stacks: stored specs match the fixtures", notation::as_measured),
+    ("stacks: a deploy writes only the objects that changed", stacks::only_differences),
     ("differential: generated plans match the engine", differential::plans_match_the_engine),
-    ("stacks: the leader is powered off under a deploy", stacks::leader_lost),
-    ("versions: back to the third-last, also where the engine has none", versions::goes_back),
-    ("versions: a whole stack back to an earlier deploy", versions::stack_goes_back),
-    ("versions: drift from the last deploy, by skep or by docker", versions::drifts),
-    ("stacks: what crashes again and again never converges", versions::crash_loop),
-    ("stacks: deployed, undone and removed on the screen", stacks::on_the_screen),
-    ("read-only refuses and writes nothing", read_only),
-    ("escape sequences in names and logs do no harm", hostile_text),
-    ("a worker's hostname does no harm, whatever is asked", hostile::hostname),
-    ("tasks of more than 100 KiB are read like any other", large_tasks),
-    ("fits any size, down to 1x1", any_size),
-    ("gives the terminal back on signals and suspends", signals),
+    ("stacks: a deploy can be completed after the leader is lost", stacks::leader_lost),
+    ("versions: rolls back to a spec that the engine no longer has", versions::goes_back),
+    ("versions: rolls back a stack to an earlier deploy", versions::stack_goes_back),
+    ("versions: detects drift since a deploy by skep or Docker", versions::drifts),
+    ("stacks: a crash-looping service never converges", versions::crash_loop),
+    ("stacks: deploys, rolls back and removes from the TUI", stacks::on_the_screen),
+    ("read-only mode rejects all changes", read_only),
+    ("escape sequences in labels and logs are sanitized", hostile_text),
+    ("a malicious worker hostname is sanitized", hostile::hostname),
+    ("tasks larger than 100 KiB are decoded", large_tasks),
+    ("terminal: handles sizes down to 1x1", any_size),
+    ("terminal: is restored on signals and on suspend", signals),
+    ("shell: size, keys, paste and exit code work on each engine", shell::on_each_engine),
     (
-        "shell: the right size, keys, a paste and the exit code on each engine",
-        shell::on_each_engine,
+        "shell: exec supports pipes and reports read-only, paused and ambiguous cases",
+        shell::in_pipes,
     ),
-    ("shell: a command in pipes; read-only, paused and ambiguous are told", shell::in_pipes),
-    ("shell: none is left, also by a skep that is killed", shell::none_left),
-    ("shell: on another node over ssh, and a cable cut under it", shell::across),
-    ("shell: the screen is handed over and taken back whole", shell::on_the_screen),
-    ("shell: an image without one gets a container beside it", shell::beside),
-    // Before nodes are told anew: an exit 137 in such a moment is put down to the engine.
-    ("causes: of two reasons the right one, of its own spec, of its last run", causes::told_right),
-    (
-        "triage: services broken in two dozen ways, each told first with its cause",
-        triage::broken_services,
-    ),
-    ("triage: updates that fail", triage::failing_updates),
-    ("triage: nothing is said of a healthy Swarm in motion", triage::healthy),
-    ("calm: one-shots are done, repeating work waits for its next run", calm::done),
-    ("calm: a start may take as long as its health check", calm::slow_starts),
-    ("production: nobody is woken for what an ordinary week brings", production::briefly),
-    ("triage: the time line, and what outlives skep", triage::time_line),
-    ("triage: nodes lost, cut off, drained, and what dies with them", triage::lost_nodes),
-    ("objects: each kind is what docker's inspect says", objects::as_docker_says),
-    ("objects: what is in use stays", objects::in_use),
-    ("objects: a network fills up, counted to the last address", objects::full_network),
-    (
-        "objects: what another client makes and removes is seen within a second",
-        objects::seen_within_a_second,
-    ),
-    ("nodes: drained, labelled, promoted, demoted, removed, each with its plan", nodes::nodes),
+    ("shell: no process is left behind, even if skep is killed", shell::none_left),
+    ("shell: reaches another node over SSH and handles network loss", shell::across),
+    ("shell: the TUI releases and restores the terminal", shell::on_the_screen),
+    ("shell: starts a debug container if the image has no shell", shell::beside),
+    // This must run before any scenario updates the nodes. An exit code of 137 around the time of a
+    // node update is attributed to an engine restart.
+    ("causes: reports the correct cause when several are plausible", causes::told_right),
+    ("triage: ranks each broken service first and names the cause", triage::broken_services),
+    ("triage: diagnoses failed updates", triage::failing_updates),
+    ("triage: routine changes to a healthy Swarm raise no alarms", triage::healthy),
+    ("calm: completed and periodic services are not reported", calm::done),
+    ("calm: a slow start is not reported while its health check is pending", calm::slow_starts),
+    ("production: routine operations raise no alarms", production::briefly),
+    ("triage: the timeline is recorded and survives a restart", triage::time_line),
+    ("triage: reports the impact of lost, partitioned and drained nodes", triage::lost_nodes),
+    ("objects: every kind matches docker inspect", objects::as_docker_says),
+    ("objects: cannot be removed while in use", objects::in_use),
+    ("objects: a full network is reported with an exact count", objects::full_network),
+    ("objects: external changes appear within a second", objects::seen_within_a_second),
+    ("nodes: drain, label, promote, demote and remove apply as planned", nodes::nodes),
     (
         "drain: the restart policy decides whether a task is replaced",
         drain_restarts::restart_policy_decides_replacement,
     ),
-    ("a node powered off and returned", nodes::node_lost),
-    ("the manager under skep powered off and returned", nodes::manager_lost),
+    ("nodes: reports the loss and recovery of a node", nodes::node_lost),
+    ("nodes: reconnects after the connected manager restarts", nodes::manager_lost),
+    ("nodes: an interrupted write is verified and never resent", nodes::write_in_flight),
+    ("endpoints: dead endpoints are skipped without delay", quorum::dead_endpoints),
+    ("quorum: a loss is reported everywhere until quorum is restored", quorum::lost),
+    ("quorum: recovers after --force-new-cluster", quorum::made_anew),
+    ("ssh: connects by key, jump host, forwarding or dial-stdio, and cleans up", reach::by_ssh),
+    ("ssh: prompts for host keys and passphrases before the TUI starts", reach::asked_before),
+    ("ssh: reports a lost connection and reconnects with one login", reach::cut_link),
+    ("endpoints: reports workers, invalid contexts and invalid endpoints", reach::bad_input),
+    ("proxy: denied requests are reported and do not affect others", proxy::refusals),
+    ("proxy: an idle event stream is reopened silently", proxy::on_screen),
+    ("TLS: verifies connections and explains each kind of failure", reach::tls),
+    ("contexts: uses contexts from docker context create", reach::contexts),
+    ("failover: follows an update after the connected manager is lost", reach::failover),
+    ("failover: ignores a partitioned leader", reach::leader_cut_off),
+    ("failover: reports the correct outcome of interrupted writes", reach::in_flight),
+    ("clusters: an outage in one does not affect another", reach::two_clusters),
     (
-        "a write in flight when its manager goes is read back, never sent twice",
-        nodes::write_in_flight,
-    ),
-    ("a dead endpoint is passed over at once, whatever ails it", quorum::dead_endpoints),
-    ("quorum lost and regained, told everywhere while it lasts", quorum::lost),
-    ("a Swarm made anew owes nothing to what never joined", quorum::made_anew),
-    (
-        "ssh: by key, through a jump host, forwarded or dial-stdio; nothing is left behind",
-        reach::by_ssh,
-    ),
-    ("ssh: host keys and passphrases are asked before the screen, or refused", reach::asked_before),
-    ("ssh: a cut link is told and heals, with one login before and one after", reach::cut_link),
-    (
-        "a worker offers its managers; bad contexts and endpoints are told, the rest goes on",
-        reach::bad_input,
-    ),
-    ("proxy: what haproxy refuses is unknown, the rest goes on", proxy::refusals),
-    ("proxy: a silent event stream that is cut is no lost link", proxy::on_screen),
-    ("TLS: verified, and each thing that can be wrong with it", reach::tls),
-    ("contexts made by docker context create", reach::contexts),
-    ("the manager in use is powered off while an update is followed", reach::failover),
-    ("the leader's cable is cut, and the others are believed", reach::leader_cut_off),
-    ("writes in flight when their manager is powered off are told right", reach::in_flight),
-    ("two clusters: one gone and back, the other stays live", reach::two_clusters),
-    (
-        "within reach: every node's engine, directly, through a manager, by dial-stdio; never the wrong one",
+        "node access: reaches the correct engine directly, via a manager or by dial-stdio",
         node_reach::by_command,
     ),
     (
-        "within reach: a node's page over a cut cable, and killed it leaves nothing",
+        "node access: the node page recovers from outages, and nothing is left behind",
         node_reach::on_screen,
     ),
+    ("node access: confirms OOM kills and shows health check output", node_reach::causes),
     (
-        "within reach: a node's engine says out of memory, and what the health check wrote",
-        node_reach::causes,
-    ),
-    (
-        "within reach: all containers of a node with their logs, those outside marked",
+        "node access: lists containers and logs, and marks non-Swarm containers",
         containers::of_a_node,
     ),
-    ("ssh: what it costs", reach::figures),
-    ("logs: dead tasks with their ends, errors by key, a node away named", logs::on_screen),
-    ("logs: no line lost, none twice, over updates and power-offs", logs::none_lost),
-    ("logs: sixty tasks at once, and one at full speed", logs::many_and_fast),
-    ("logs: unreadable drivers, older lines, lines that mean harm", logs::the_rest),
+    ("ssh: measures the overhead", reach::figures),
+    ("logs: shows failed tasks, jumps to errors and names lost nodes", logs::on_screen),
+    ("logs: no lines are lost or duplicated across updates and outages", logs::none_lost),
+    ("logs: handles 60 tasks at once, and one task at full speed", logs::many_and_fast),
+    ("logs: handles unreadable drivers, older lines and malicious output", logs::the_rest),
 ];
 
-/// Those that take long: they run only if they are asked for.
+/// Slow scenarios, which run only with `SKEP_SWARM=full`.
 pub const LONG: &[(&str, Scenario)] = &[
-    ("stacks: for forty files skep sends what docker sends", sent::same_writes),
-    ("production: a healthy Swarm for ten minutes", production::ten_minutes),
+    ("stacks: sends the same requests as Docker for the Compose corpus", sent::same_writes),
+    ("production: a healthy Swarm raises no alarms for ten minutes", production::ten_minutes),
 ];
 
+/// Starts the TUI against `node` and waits until it is connected.
 pub fn open(lab: &Lab, node: u32) -> Tui {
     let tui = Tui::start(120, 40, &["-H", &lab.endpoint(node)]);
     tui.shows(SOON, "● live");
     tui
 }
 
+/// Runs skep and returns its exit code, and its stdout followed by its stderr.
 pub fn skep(args: &[&str]) -> (i32, String) {
     let out = Command::new(env!("CARGO_BIN_EXE_skep"))
         .env("XDG_STATE_HOME", crate::state_home())
         .env("XDG_CONFIG_HOME", crate::state_home())
         .args(args)
         .output()
-        .expect("skep runs");
+        .expect("failed to run skep");
     let text =
         String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
     (out.status.code().unwrap_or(-1), text)
@@ -182,20 +164,20 @@ fn sees_everything(lab: &Lab) {
         tui.shows(SOON, "3 of 3 running");
         tui.keys("\x1by");
         tui.shows(SOON, "DB_PASSWORD=<hidden>");
-        assert!(!tui.screen().contains("hunter2"), "a secret value is on the screen");
+        assert!(!tui.screen().contains("hunter2"), "the password should be hidden");
         tui.keys("\x1b");
-        // The name goes to the terminal's clipboard (OSC 52).
+        // The name is copied to the terminal's clipboard with OSC 52.
         tui.keys("cn");
         tui.shows(SOON, "copied web");
         let copied = b"\x1b]52;c;d2Vi";
-        // It may follow the frame.
-        tui.until(SOON, "the clipboard was told", |_| {
+        // The escape sequence may arrive after the frame that shows the toast.
+        tui.until(SOON, "the name is sent to the clipboard", |_| {
             tui.raw().windows(copied.len()).any(|w| w == copied)
         });
         tui.quit();
     }
     let (code, text) = skep(&["-H", &lab.endpoint(1), "snapshot", "--json"]);
-    let json: serde_json::Value = serde_json::from_str(&text).expect("snapshot is JSON");
+    let json: serde_json::Value = serde_json::from_str(&text).expect("the snapshot should be JSON");
     assert_eq!(code, 0);
     assert_eq!(json["clusters"][0]["nodes"].as_array().map(Vec::len), Some(5));
     assert_eq!(skep(&["-H", &lab.endpoint(1), "check"]).0, 0);
@@ -208,22 +190,24 @@ fn endpoints(lab: &Lab) {
         (vec!["-H", "tcp://127.0.0.1:9", "check"], 3, "connection refused"),
         (vec!["-H", &lab.endpoint(4), "check"], 3, "this node is a worker"),
         (vec!["-H", &lab.endpoint(4), "check"], 3, &manager),
-        (vec!["-H", "ftp://nonsense", "check"], 64, "not an endpoint"),
+        (vec!["-H", "ftp://nonsense", "check"], 64, "not a valid endpoint"),
         (vec!["--nonsense"], 64, "--nonsense"),
         (vec!["-H", &lab.endpoint(1)], 1, "skep snapshot"),
     ] {
         let (got, text) = skep(&args);
         assert!(got == code && text.contains(says), "{args:?}: exit {got}\n{text}");
     }
-    // A plain tcp:// endpoint, through a relay to a manager's socket.
+    // Test a plain tcp:// endpoint by relaying it to a manager's socket.
     let path = lab.endpoint(1).replace("unix://", "");
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = listener.local_addr().expect("an address").port();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("failed to bind a port");
+    let port = listener.local_addr().expect("failed to get the local address").port();
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let Ok(engine) = std::os::unix::net::UnixStream::connect(&path) else { continue };
-            let (mut a, mut b) =
-                (client.try_clone().expect("clone"), engine.try_clone().expect("clone"));
+            let (mut a, mut b) = (
+                client.try_clone().expect("failed to clone the socket"),
+                engine.try_clone().expect("failed to clone the socket"),
+            );
             let (mut c, mut d) = (engine, client);
             std::thread::spawn(move || std::io::copy(&mut a, &mut c));
             std::thread::spawn(move || std::io::copy(&mut b, &mut d));
@@ -236,17 +220,17 @@ fn endpoints(lab: &Lab) {
 fn change_from_outside(lab: &Lab) {
     let tui = open(lab, 3);
     tui.line(SOON, &["web", "3/3"]);
-    // Asked of another manager than the one skep watches.
+    // Make the change through a manager that skep is not connected to.
     lab.docker(2, &["service", "scale", "--detach", "web=4"]);
     let seen = tui.line(SOON, &["web", "/4"]);
-    println!("        scale from outside seen after {} ms", seen.as_millis());
+    println!("        external scaling seen after {} ms", seen.as_millis());
     assert!(seen < Duration::from_millis(1_500), "{seen:?}");
     tui.line(LATER, &["web", "4/4"]);
     tui.shows(SOON, "replicas 3 → 4");
     tui.line(SOON, &["web.4", "running"]);
     lab.docker(2, &["service", "scale", "--detach", "web=3"]);
     tui.line(LATER, &["web", "3/3"]);
-    // A crash makes no event at all: it is seen by comparing lists.
+    // A crash emits no event on the manager, so skep detects it by comparing task lists.
     let id = lab.docker(
         1,
         &[
@@ -263,14 +247,14 @@ fn change_from_outside(lab: &Lab) {
     let host =
         lab.docker(1, &["inspect", id.lines().next().unwrap_or(""), "--format", "{{.NodeID}}"]);
     let host = lab.docker(1, &["node", "inspect", &host, "--format", "{{.Description.Hostname}}"]);
-    let node: u32 = host.trim_start_matches("node").parse().expect("a node of the lab");
+    let node: u32 = host.trim_start_matches("node").parse().expect("the hostname should be nodeN");
     let container = lab.docker(node, &["ps", "-q", "--filter", "name=web.1."]);
     lab.docker(node, &["kill", &container]);
     let seen = tui.line(SOON, &["web.1", "running → failed"]);
     println!("        crash seen after {} ms", seen.as_millis());
     assert!(seen < Duration::from_millis(1_500), "{seen:?}");
     lab.converged("web", "3");
-    // A drain moves tasks away; the nodes pane and the events tell.
+    // A drain appears in both the nodes pane and the events.
     lab.docker(2, &["node", "update", "--availability", "drain", "node4"]);
     let seen = tui.line(SOON, &["node4", "drain"]);
     println!("        drain seen after {} ms", seen.as_millis());
@@ -290,7 +274,7 @@ fn read_only(lab: &Lab) {
     tui.on_service("web");
     for key in ["s", "u", "r", "f"] {
         tui.keys(key);
-        tui.shows(SOON, "read-only: nothing can be changed");
+        tui.shows(SOON, "read-only: changes are disabled");
     }
     assert!(!tui.screen().contains("Plan"), "{}", tui.screen());
     tui.quit();
@@ -326,13 +310,16 @@ fn hostile_text(lab: &Lab) {
     tui.keys("\x1b");
     tui.keys("l");
     tui.shows(SOON, "Logs of hostile");
-    // Colours are honoured, all else is dropped.
+    // Colors are preserved. Other control sequences are removed or made visible.
     tui.shows(LATER, "red␀nul end rtl");
     tui.shows(SOON, "● live");
-    // Before it takes the screen, skep itself asks the terminal for its background.
+    // Skip the output before the alternate screen, where skep queries the background color.
     let all = tui.raw();
     let taken = b"\x1b[?1049h";
-    let begin = all.windows(taken.len()).position(|w| w == taken).expect("the screen was taken");
+    let begin = all
+        .windows(taken.len())
+        .position(|w| w == taken)
+        .expect("skep should enter the alternate screen");
     let raw = &all[begin..];
     for bad in [&b"\x1b]0;"[..], b"\x07", b"\x1b[31mred", b"\x00", "\u{202e}".as_bytes()] {
         assert!(!raw.windows(bad.len()).any(|w| w == bad), "{bad:?} reached the terminal");
@@ -341,7 +328,7 @@ fn hostile_text(lab: &Lab) {
     lab.docker(1, &["service", "rm", "hostile"]);
 }
 
-/// A dozen variables of 9 KB: each task is larger than what comes at once.
+/// Twelve 9 KB environment variables make each task larger than one chunk of the response.
 fn large_tasks(lab: &Lab) {
     let value = "x{\"[".repeat(2_250);
     let mut more = Vec::new();
@@ -353,8 +340,10 @@ fn large_tasks(lab: &Lab) {
     lab.converged("large", "2");
     let (code, said) = skep(&["-H", &lab.endpoint(1), "snapshot", "--json"]);
     assert_eq!(code, 0, "{said}");
-    let snapshot: serde_json::Value = serde_json::from_str(&said).expect("JSON");
-    let tasks = snapshot["clusters"][0]["tasks"].as_array().expect("tasks").iter();
+    let snapshot: serde_json::Value =
+        serde_json::from_str(&said).expect("the snapshot should be JSON");
+    let tasks =
+        snapshot["clusters"][0]["tasks"].as_array().expect("tasks should be an array").iter();
     let of_it = tasks.filter(|t| t["service"] == "large" && t["state"] == "running").count();
     assert_eq!(of_it, 2, "{said}");
     let mut tui = open(lab, 1);
@@ -375,7 +364,7 @@ fn any_size(lab: &Lab) {
         }
     }
     tui.shows(SOON, "● live");
-    // On a busy machine the last Esc may have run into the next key.
+    // On a busy machine, the last Esc may have combined with the following key.
     tui.keys("1");
     tui.line(SOON, &["web", "3/3"]);
     tui.quit();
@@ -386,23 +375,26 @@ fn signals(lab: &Lab) {
         let mut tui = open(lab, 1);
         assert!(tui.in_alternate_screen());
         let pid = tui.pid().to_string();
-        Command::new("kill").args([&format!("-{signal}"), &pid]).status().expect("kill runs");
+        Command::new("kill")
+            .args([&format!("-{signal}"), &pid])
+            .status()
+            .expect("failed to run kill");
         tui.ended(SOON);
-        assert!(!tui.in_alternate_screen(), "SIG{signal} gives the terminal back");
+        assert!(!tui.in_alternate_screen(), "SIG{signal} should restore the terminal");
     }
-    // Stopping needs a shell that waits: the kernel does not stop an orphan.
+    // Suspending requires a parent shell, because an orphaned process group ignores SIGTSTP.
     let mut tui = Tui::shell(120, 40);
     tui.keys(&format!("{} -H {}\r", env!("CARGO_BIN_EXE_skep"), lab.endpoint(1)));
     tui.shows(SOON, "● live");
     tui.keys("\x1a");
     tui.shows(SOON, "Stopped");
-    assert!(!tui.in_alternate_screen(), "Ctrl-Z gives the terminal back");
+    assert!(!tui.in_alternate_screen(), "Ctrl-Z should restore the terminal");
     tui.keys("fg\r");
     tui.shows(SOON, "● live");
     assert!(tui.in_alternate_screen());
     tui.keys("q");
-    wait(SOON, "the shell has the terminal", || !tui.in_alternate_screen());
-    // Raw mode is off again: the shell echoes.
+    wait(SOON, "skep has restored the terminal", || !tui.in_alternate_screen());
+    // The shell works normally, which shows that raw mode is off.
     tui.keys("echo still-$((40+2))\r");
     tui.shows(SOON, "still-42");
 }
