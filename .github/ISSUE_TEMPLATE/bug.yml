@@ -1,14 +1,14 @@
-name: Something else is broken
-description: A crash, a hang, a key that does nothing, a screen that is drawn wrong
+name: Bug report
+description: Report a crash, a hang, a key that doesn't work or a rendering problem
 body:
   - type: textarea
     id: what
     attributes:
-      label: What you did, what you saw, what you expected
+      label: Steps to reproduce, actual behavior and expected behavior
     validations: { required: true }
   - type: input
     id: versions
     attributes:
       label: Versions
-      description: "`skep --version`, the terminal, ssh or tmux in between, the size of the screen"
+      description: "The output of `skep --version`, your terminal and its size, and whether you use SSH or tmux."
     validations: { required: true }

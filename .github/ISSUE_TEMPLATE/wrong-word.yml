@@ -1,21 +1,21 @@
-name: skep says something that is not so
-description: A false alarm, a wrong cause, a wrong figure, or silence where something is broken
+name: Incorrect diagnosis
+description: Report a false alarm, a wrong cause, a wrong number or a missed problem
 body:
   - type: textarea
     id: said
     attributes:
-      label: What skep said
-      description: The text or a screenshot; `skep report` writes it all down. Names and values in it are yours to remove.
+      label: What skep reported
+      description: Paste the text, a screenshot or the output of `skep report`. Remove any sensitive names and values first.
     validations: { required: true }
   - type: textarea
     id: so
     attributes:
-      label: What is so
-      description: What `docker service ls`, `docker service ps NAME --no-trunc` and `docker node ls` say.
+      label: Actual state of the cluster
+      description: Paste the output of `docker service ls`, `docker service ps NAME --no-trunc` and `docker node ls`.
     validations: { required: true }
   - type: input
     id: versions
     attributes:
       label: Versions
-      description: "`skep --version`, and `docker node ls --format '{{.EngineVersion}}'`"
+      description: "The output of `skep --version` and `docker node ls --format '{{.EngineVersion}}'`"
     validations: { required: true }

@@ -1,4 +1,4 @@
-# The half of .ci/run that needs no root: the suite on a real Swarm runs on a machine of its own.
+# The checks from .ci/run that don't require root. The real-Swarm suite runs on a separate machine.
 name: ci
 on: [push, pull_request]
 permissions:
