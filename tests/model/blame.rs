@@ -114,8 +114,8 @@ fn list_of_failing_nodes_says_at_least_when_task_history_is_full() {
         }
         first(&c).message.clone()
     };
-    assert!(on(2).contains("is not found (on n"), "{}", on(2));
-    assert!(on(4).contains("is not found (on at least n"), "{}", on(4));
+    assert!(on(2).contains("not found (on n"), "{}", on(2));
+    assert!(on(4).contains("not found (on at least n"), "{}", on(4));
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn lost_node_with_pinned_service_suggests_restoring_it_or_labeling_another() {
     (new.node, new.spec) = (None, spec);
     let told = first(&c);
     assert_eq!(told.rule, "node-down");
-    let way = "bring it back, or give another node the label (labels): db may run nowhere else";
+    let way = "bring the node back, or add the label to another node (labels) (db can't run anywhere else)";
     assert_eq!(told.remedies[0], (Remedy::Node, way.into()), "{told:?}");
 }
 
@@ -250,7 +250,10 @@ fn single_failing_service_names_the_dependency_that_was_stopped() {
         assert_eq!(told.remedies.first() == Some(&back), is_stopped, "{told:?}");
         assert_eq!(told.to_scale.is_some(), is_stopped);
         let is_removed = told.message.ends_with("removed");
-        assert_eq!(told.why.ends_with("it may need shop_db: deploy that again"), is_removed);
+        assert_eq!(
+            told.why.ends_with("may depend on shop_db. Try redeploying that service."),
+            is_removed
+        );
         told.message.clone()
     };
     let scaled = |c: &mut Cluster| scale_db(c, 0, -10);
@@ -334,7 +337,7 @@ fn task_evicted_by_a_constraint_counts_as_having_run() {
     old.message = "task rejected by constraint enforcer".into();
     old.err = "assigned node no longer meets constraints".into();
     let told = w.after(60).iter().find(|p| p.object == "db").expect("db should be down").clone();
-    assert!(!told.why.contains("never ran"), "{told:?}");
+    assert!(!told.why.contains("never run"), "{told:?}");
     let before = told.before.as_ref().map(|before| &*before.text);
     assert_eq!(before, Some("n2 label db removed"));
     assert!(told.since.exactly() >= Some(ago(-9)), "{:?}", told.since);
@@ -353,7 +356,7 @@ fn detailed_pull_error_takes_precedence_over_no_such_image() {
     c.tasks.remove(0);
     let told = first(&c);
     assert_eq!(told.cause, Some("image-missing"));
-    assert!(told.why.contains("the registry can't be reached from the node"), "{}", told.why);
+    assert!(told.why.contains("the registry may be unreachable"), "{}", told.why);
     assert_eq!(told.remedies[0].0, Remedy::Describe, "the description shows the reason");
 }
 

@@ -103,7 +103,7 @@ fn service_that_exhausted_its_restart_attempts_is_reported_down() {
         }
         let told = found(&c);
         assert_eq!((told[0].rule, told[0].cause), ("service-down", Some("attempts-used-up")));
-        assert!(told[0].message.contains("its 2 restart attempts are used up"), "{told:?}");
+        assert!(told[0].message.contains("all 2 restart attempts are used up"), "{told:?}");
     }
 }
 
@@ -204,12 +204,12 @@ fn repeated_zero_exits_are_critical_only_for_services_with_ports() {
     let c = ends_again_and_again(RestartCondition::Any, 5, 1);
     let all = found(&c);
     let told = all.iter().find(|p| p.rule == "service-down").unwrap();
-    let want = "web does not stay up: the program ends by itself with exit 0, and is started again";
+    let want = "web keeps exiting: exits with code 0 and restarts";
     assert_eq!((told.cause, &*told.message), (Some("exit-zero"), want));
     assert_eq!(told.severity, Severity::Advice, "the exits may be intentional");
     let folded = told.folded.iter().find(|p| p.rule == "crash-loop").unwrap();
     assert!(
-        folded.message.ends_with("at least 4 ends within 18s, all with exit 0"),
+        folded.message.ends_with("at least 4 exits in 18s, all with exit 0"),
         "{}",
         folded.message
     );
@@ -306,11 +306,11 @@ fn starting_task_gets_a_grace_period() {
         (problem.message.clone(), problem.why.clone())
     };
     let (message, why) = told(TaskCheck::Own(HealthCheck::DEFAULT));
-    assert!(message.ends_with("for the health check to pass"), "{message}");
-    assert!(why.contains("its health check has not passed"), "{why}");
+    assert!(message.ends_with("waiting for the health check"), "{message}");
+    assert!(why.contains("The health check has not passed"), "{why}");
     let (message, why) = told(TaskCheck::OfImage);
     assert!(!message.contains("health"), "{message}");
-    assert!(why.contains("if its image has a health check"), "{why}");
+    assert!(why.contains("a health check defined in the image"), "{why}");
     let (message, why) = told(TaskCheck::Off);
     assert!(!message.contains("health") && !why.contains("health"), "{message}: {why}");
     // The grace period also applies during a forced update.
@@ -359,7 +359,7 @@ fn task_waiting_for_its_predecessor_to_stop_is_not_reported() {
     assert_eq!(said(&updating(1)), []);
     assert_eq!(said(&updating(55)), []);
     let hangs = said(&updating(90));
-    assert!(hangs[0].2.starts_with("agent 4/4: the update does not get on: "), "{hangs:?}");
+    assert!(hangs[0].2.starts_with("agent 4/4: update stuck: "), "{hangs:?}");
 }
 
 #[test]
@@ -611,7 +611,7 @@ fn service_that_failed_initially_recovers_once_its_tasks_stay_up() {
         }
         c.task(1, TaskState::Running, "", age).task(2, TaskState::Running, "", age)
     };
-    assert!(said(&after(1))[0].2.starts_with("web: nothing stays up (2/2 now)"));
+    assert!(said(&after(1))[0].2.starts_with("web keeps failing (2/2 now)"));
     assert_eq!(said(&after(10))[0].0, "crash-loop");
     assert_eq!(said(&after(20)), []);
 }

@@ -155,7 +155,7 @@ fn cause_comes_from_the_nodes_closest_to_being_eligible() {
                 c.tasks[0].err
             );
             if distance(one) == 0 && distance(many) == 0 && one != many {
-                assert!(message.contains("; besides, on "), "{message}");
+                assert!(message.contains("; also, on "), "{message}");
             }
         }
     }
@@ -172,7 +172,7 @@ fn two_reasons_on_the_only_eligible_node_are_both_reported() {
             assert_eq!(cause, rule(*first), "{first:?} and {second:?} on n4 alone: {message}");
             // Only the engine knows about plugins and volumes, and it reports one reason per node.
             if !matches!(second, Reason::Plugin | Reason::Volume) {
-                assert!(message.contains("; besides, on n4 "), "{message}");
+                assert!(message.contains("; also, on n4, "), "{message}");
             }
         }
     }
@@ -185,7 +185,7 @@ fn constraint_that_no_node_meets_is_the_primary_cause() {
     assert_eq!(cause, Some("no-node-constraint"));
     assert_eq!(
         message,
-        "web 0/9: no node meets node.labels.disk==ssd; besides, on every node too little is left to reserve"
+        "web 0/9: no node meets node.labels.disk==ssd; also, on every node, resources are insufficient"
     );
 }
 
@@ -227,11 +227,14 @@ fn generic_resources_count_toward_capacity() {
     assert_eq!(more.cause, Some("no-node-resources"));
     assert_eq!(
         more.message,
-        "more 0/1: no node has 3 NVIDIA-GPU to reserve: at best n1 has 2 left of 2 NVIDIA-GPU"
+        "more 0/1: no node has 3 NVIDIA-GPU to reserve (best: n1 has 2 left of 2 NVIDIA-GPU)"
     );
     let evidence: Vec<&str> = more.evidence.iter().map(|e| &*e.text).collect();
     assert!(
-        evidence.iter().any(|e| e.starts_with("n2: ") && e.ends_with("1 NVIDIA-GPU free, misses 2 NVIDIA-GPU")),
+        evidence
+            .iter()
+            .any(|e| e.starts_with("n2: ")
+                && e.ends_with("1 NVIDIA-GPU free, short by 2 NVIDIA-GPU")),
         "{evidence:?}"
     );
     // Fully reserved generic resources are only advice.
@@ -242,14 +245,10 @@ fn generic_resources_count_toward_capacity() {
     let found = all(&c);
     let full = found.iter().find(|p| p.rule == "capacity-full").expect("capacity-full should fire");
     assert_eq!(full.severity, Severity::Advice);
-    assert!(full.message.starts_with("100 % of NVIDIA-GPU (4 of 4) reserved"), "{}", full.message);
+    assert!(full.message.starts_with("100% of NVIDIA-GPU (4 of 4) reserved"), "{}", full.message);
     let spare =
         found.iter().find(|p| p.rule == "capacity-spare").expect("capacity-spare should fire");
-    assert!(
-        spare.message.contains("4 NVIDIA-GPU reserved there would find no place"),
-        "{}",
-        spare.message
-    );
+    assert!(spare.message.contains("4 NVIDIA-GPU reserved there)"), "{}", spare.message);
 }
 
 #[test]
@@ -266,7 +265,7 @@ fn resource_that_no_node_has_is_reported_as_absent() {
     };
     let c = waits(cluster().manager("n1").node("n2"));
     let found = all(&c);
-    assert_eq!(found[0].message, "train 0/1: no node has NVIDIA-GPU, and 1 is to be reserved");
+    assert_eq!(found[0].message, "train 0/1: no node has NVIDIA-GPU, but 1 is required");
     let evidence: Vec<&str> = found[0].evidence.iter().map(|e| &*e.text).collect();
     assert!(evidence.contains(&"n1: has no NVIDIA-GPU"), "{evidence:?}");
     // The only node that has the resource is drained.
@@ -274,10 +273,7 @@ fn resource_that_no_node_has_is_reported_as_absent() {
     gpus(&mut c.nodes[1], 2);
     c.nodes[1].availability = skep::cluster::Availability::Drain;
     let found = all(&waits(c));
-    assert_eq!(
-        found[0].message,
-        "train 0/1: no node that takes tasks has NVIDIA-GPU, and 1 is to be reserved"
-    );
+    assert_eq!(found[0].message, "train 0/1: no available node has NVIDIA-GPU, but 1 is required");
 }
 
 #[test]
@@ -374,9 +370,9 @@ fn failed_task_is_explained_by_its_own_spec() {
     };
     let told = |c: &Cluster| all(c)[0].message.clone();
     for (err, says) in [
-        ("No such image: shop/api:1.9", "image shop/api:1.9 is not found"),
-        ("pull access denied for shop/api", "refuses n1 the image shop/api:1.9"),
-        ("no matching manifest for linux/arm64", "image shop/api:1.9 is not made for"),
+        ("No such image: shop/api:1.9", "image shop/api:1.9 not found"),
+        ("pull access denied for shop/api", "denied access to shop/api:1.9 on n1"),
+        ("no matching manifest for linux/arm64", "image shop/api:1.9 has the wrong platform for"),
     ] {
         let said = told(&rolled_back(err, TaskState::Rejected));
         assert!(said.contains(says), "{said}");
@@ -384,7 +380,7 @@ fn failed_task_is_explained_by_its_own_spec() {
     let said = told(&rolled_back("task: non-zero exit (137)", TaskState::Failed));
     assert!(
         said.ends_with(
-            "update rolled back: killed (exit 137), perhaps at its memory limit of 8 MiB"
+            "update rolled back: killed (exit 137), possibly at its memory limit of 8 MiB"
         ),
         "{said}"
     );
@@ -427,21 +423,24 @@ fn container_exit_details_are_added_to_the_finding() {
     let oom = ContainerEnd { out_of_memory: true, ..ContainerEnd::default() };
     let found = ended(killed, 8 << 20, &oom);
     assert!(found.message.contains("out of memory at its limit of 8 MiB, 2 times"), "{found:?}");
-    assert!(found.evidence.iter().any(|e| e.text.contains("killed for memory")), "{found:?}");
+    assert!(found.evidence.iter().any(|e| e.text.contains("OOM-killed")), "{found:?}");
     let found = ended(killed, 0, &oom);
-    assert!(found.message.contains("out of memory, without a memory limit"), "{found:?}");
+    assert!(found.message.contains("out of memory with no memory limit set"), "{found:?}");
     let found = ended(killed, 8 << 20, &ContainerEnd::default());
     assert!(
-        found.message.contains("perhaps at its memory limit"),
+        found.message.contains("possibly at its memory limit"),
         "OOM kills can go unreported: {found:?}"
     );
     let unhealthy = "task: non-zero exit (137): dockerexec: unhealthy container";
     let check = ContainerEnd { check: "db unreachable".into(), ..ContainerEnd::default() };
     let found = ended(unhealthy, 0, &check);
-    assert!(found.message.contains("2 times; health check says: db unreachable"), "{found:?}");
+    assert!(found.message.contains("2 times; check output: db unreachable"), "{found:?}");
     let error = ContainerEnd { error: "no device".into(), ..ContainerEnd::default() };
     let found = ended("task: non-zero exit (3)", 0, &error);
-    assert!(found.evidence.iter().any(|e| e.text.ends_with("engine says: no device")), "{found:?}");
+    assert!(
+        found.evidence.iter().any(|e| e.text.ends_with("engine error: no device")),
+        "{found:?}"
+    );
 }
 
 /// Exit details arrive a moment after each crash, and the message must not flicker in between.
@@ -480,7 +479,7 @@ fn global_service_port_conflict_names_the_service_using_the_port() {
     (task.state, task.err) = (TaskState::Pending, "host-mode port already in use on 1 node".into());
     let (cause, message) = cause(&c);
     assert_eq!(cause, Some("no-node-port"), "{message}");
-    assert!(message.contains("host port 9100 is taken by proxy on "), "{message}");
+    assert!(message.contains("host port 9100 is in use by proxy on "), "{message}");
 }
 
 /// A task that ran for a while means that the service was up, regardless of earlier failures.

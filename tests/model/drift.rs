@@ -379,7 +379,7 @@ fn service_removed_since_a_skep_deploy_is_reported() {
     let store = with(cluster(), "shop_web", &past[0].1).store();
     kept.past = &past;
     let deploys = plan::past_deploys(&store, store.relations().stack("shop").unwrap(), &mut kept);
-    assert_eq!(deploys[0].changes.last().map(|said| &**said), Some("api: made again"));
+    assert_eq!(deploys[0].changes.last().map(|said| &**said), Some("api: recreated"));
     assert_eq!(deploys[0].services.last().unwrap().id, None);
 }
 
@@ -405,7 +405,7 @@ fn service_removed_since_a_docker_deploy_is_reported() {
     let told: Vec<_> = drift.services.iter().map(|one| (&*one.name, one.is_gone)).collect();
     assert_eq!(told, [("shop_api", true), ("shop_equal", true)]);
     let deploys = plan::past_deploys(&store, stack, &mut kept);
-    assert_eq!(deploys[0].changes, ["api: made again", "equal: made again"]);
+    assert_eq!(deploys[0].changes, ["api: recreated", "equal: recreated"]);
 }
 
 /// Creating a service in the stack does not count as a deploy of the other services.
@@ -419,7 +419,10 @@ fn service_added_to_a_stack_does_not_hide_other_drift() {
     let mut all = with(with(cluster(), "shop_new", &new), "shop_web", &web);
     all.services[0].created = Some(ago(30));
     let past = [("shop_new", new), ("shop_web", web)];
-    assert_eq!(drift(&all, &past), ["shop_new: made since", "shop_web: env A=1 added"]);
+    assert_eq!(
+        drift(&all, &past),
+        ["shop_new: created since the deploy", "shop_web: env A=1 added"]
+    );
 }
 
 /// The engine reports only one previous spec, and not when that spec was applied.
@@ -609,13 +612,13 @@ fn unfinished_deploy_is_reported_until_the_next_deploy() {
         assert_eq!(drift.is_any(), drift.unfinished.is_some());
         drift.unfinished.map(|one| one.said())
     };
-    let said = "the deploy by ann ended after 1 of 5 writes; perhaps not done: \
+    let said = "the deploy by ann stopped after 1 of 5 changes; possibly not applied: \
                 update shop_api, update shop_db, update shop_log and 1 more";
     assert_eq!(told(unfinished(ago(900))).as_deref(), Some(said));
     assert_eq!(told(unfinished(ago(60))).as_deref(), Some(said), "even if no service was written");
     assert_eq!(told(unfinished(ago(9_000))), None, "a later deploy completed");
     let under_way = UnfinishedDeploy { is_under_way: true, ..unfinished(ago(60)) };
-    let said = "the deploy by ann is under way: 1 of 5 writes made";
+    let said = "the deploy by ann is in progress: 1 of 5 changes applied";
     assert_eq!(told(under_way).as_deref(), Some(said));
 }
 

@@ -569,7 +569,7 @@ fn global_service_without_eligible_nodes_finishes_with_a_note() {
         f.update(&c.store_at(later(second)), later(second));
     }
     assert_eq!((f.phase, f.total), (Phase::Done, 0));
-    assert_eq!(f.note.as_deref(), Some("it runs nowhere: no node may run it"));
+    assert_eq!(f.note.as_deref(), Some("no node is eligible to run the service"));
 }
 
 /// All nodes are unknown for a few seconds after a leader change. During that time, neither their
@@ -682,7 +682,7 @@ fn completed_update_fails_when_its_tasks_crash_loop() {
     assert_eq!(of_stack.phase, Phase::Converging);
     see(&mut f, &crashes, 21);
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("fail again and again")),
+        matches!(&f.phase, Phase::Failed(why) if why.contains("keep failing")),
         "{:?}",
         f.phase
     );
@@ -729,10 +729,14 @@ fn service_whose_tasks_quickly_exit_zero_does_not_converge() {
     let mut works = f.clone();
     see(&mut f, &ending(1, 9), 21);
     assert_eq!(f.phase, Phase::Converging);
-    assert!(f.failing.as_ref().is_some_and(|(_, why)| why.contains("exit 0")), "{:?}", f.failing);
+    assert!(
+        f.failing.as_ref().is_some_and(|(_, why)| why.contains("with code 0")),
+        "{:?}",
+        f.failing
+    );
     see(&mut f, &ending(3, 9), 51);
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("again and again, with code 0")),
+        matches!(&f.phase, Phase::Failed(why) if why.contains("keep exiting with code 0")),
         "{:?}",
         f.phase
     );
@@ -840,8 +844,8 @@ fn update_is_stuck_when_replicas_exceed_capacity() {
         f.stuck
     };
     assert_eq!(stuck(&c, 1), None, "a brief wait is not reported");
-    let why = "it can't go on: 3 replicas are more than the placement allows: 1 a node on 2 nodes is 2; \
-               scale to 2, or make room";
+    let why = "scheduling is blocked: the limit is 1 per node, with 2 eligible nodes; \
+               scale to 2 or add capacity";
     assert_eq!(stuck(&c, 5).as_deref(), Some(why));
     assert_eq!(stuck(&c.clone().node("n3"), 5), None, "the scheduler is about to place it");
     // A task has just been replaced, so the next one is not due until the delay has passed.
@@ -875,21 +879,21 @@ fn scale_is_stuck_when_replicas_exceed_capacity() {
     let mut limited = c.clone();
     limited.last().max_per_node = 1;
     assert_eq!(stuck(&limited, 1), None, "a brief wait is not reported");
-    let why = "it can't go on: 3 replicas are more than the placement allows: 1 a node on 2 nodes is 2; \
-               scale to 2, or make room";
+    let why = "scheduling is blocked: the limit is 1 per node, with 2 eligible nodes; \
+               scale to 2 or add capacity";
     assert_eq!(stuck(&limited, 5).as_deref(), Some(why));
     let mut ported = c.port(8080).update(UpdateState::Completed, "update completed");
     ported.last().ports[0].mode = skep::cluster::PublishMode::Host;
-    let why = "it can't go on: a host-mode port fits once a node: 3 replicas on 2 nodes; scale to 2, \
-               or make room";
+    let why = "scheduling is blocked: host port 8080 allows one task per node, with 2 eligible nodes; \
+               scale to 2 or add capacity";
     assert_eq!(stuck(&ported, 5).as_deref(), Some(why));
     // A paused node keeps its existing task.
     for c in [&mut limited, &mut ported] {
         c.nodes[1].availability = skep::cluster::Availability::Pause;
     }
     assert_eq!(stuck(&ported, 5).as_deref(), Some(why));
-    let why = "it can't go on: 3 replicas are more than the placement allows: 1 a node leaves room for 2; \
-               scale to 2, or make room";
+    let why = "scheduling is blocked: the limit is 1 per node, with 1 eligible node; \
+               scale to 2 or add capacity";
     assert_eq!(stuck(&limited, 5).as_deref(), Some(why));
 }
 
@@ -906,7 +910,7 @@ fn write_with_unknown_outcome_is_watched_for_a_minute() {
         assert!(matches!(f.phase, Phase::Unknown { unchanged: Some(_), .. }), "{:?}", f.phase);
     }
     f.update(&swarm().store(), later(61));
-    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("not carried out")));
+    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("not applied")));
 }
 
 #[test]
@@ -967,7 +971,7 @@ fn unknown_outcome_timeout_starts_at_the_first_read() {
         f.read_back(&found, later(second));
     }
     f.update(&swarm().store(), later(61));
-    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("not carried out")));
+    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("not applied")));
 }
 
 /// The engine does not distinguish absent labels from empty labels, so the spec looks written.

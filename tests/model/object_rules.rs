@@ -330,11 +330,13 @@ fn lack_of_redundancy_is_reported_per_service_and_per_node() {
     assert_eq!((loss.node, loss.loses), (m1.clone(), 3));
     let said = blast(&store, store.node(&m1).unwrap()).sentences();
     assert!(
-        said.iter().any(|s| s == "1 service keeps less than half of its replicas: web"),
+        said.iter().any(|s| s == "1 service drops below half of its replicas: web"),
         "{said:?}"
     );
-    assert!(told(&store, "half-on-one").is_some_and(|said| said.contains("web keeps 1 of 4")));
-    assert!(told(&store, "single-replica").is_some_and(|said| said.contains("db has one replica")));
+    assert!(told(&store, "half-on-one").is_some_and(|said| said.contains("web drops to 1 of 4")));
+    assert!(
+        told(&store, "single-replica").is_some_and(|said| said.contains("db has only one replica"))
+    );
     let mut nightly = cluster().manager("m1").node("n2").service("nightly", 1);
     nightly.last().health_check = false;
     assert!(is_told(&nightly, "single-replica"));

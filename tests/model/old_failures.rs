@@ -116,7 +116,7 @@ fn task_that_outlives_the_failed_tasks_counts_as_stable() {
             said(&c)
         };
         let down = &told(2, 3_600)[0];
-        assert!(down.1 == Severity::Critical && down.2.contains("nothing stays up"), "{down:?}");
+        assert!(down.1 == Severity::Critical && down.2.contains("keeps failing"), "{down:?}");
         for up in 6..20 {
             let after = told(up, 3_600);
             let is_down = after.iter().any(|(rule, ..)| *rule == "service-down");
@@ -249,8 +249,8 @@ fn old_failure_is_not_blamed_after_a_scale_up() {
         assert_eq!(said(&scaled(left, 1)), [], "slots {left:?} kept running");
         let late = said(&scaled(left, 20));
         assert!(
-            late[0].2.contains(": 2 tasks wait in pending")
-                || late[0].2.contains(": 3 tasks wait in pending"),
+            late[0].2.contains(": 2 tasks stuck in pending")
+                || late[0].2.contains(": 3 tasks stuck in pending"),
             "{late:?}"
         );
     }
@@ -375,7 +375,7 @@ fn update_resolves_a_crash_loop_only_once_new_tasks_outlive_the_failed_ones() {
     for failed_since in [0, 1] {
         let told = said(&updated_in_a_loop(failed_since, 3));
         assert!(matches!(told[..], [("crash-loop", Severity::Warning, _)]), "{told:?}");
-        assert!(told[0].2.starts_with("api 3/3 now, too early to tell"), "{told:?}");
+        assert!(told[0].2.starts_with("api 3/3 now, but may still be crash-looping"), "{told:?}");
         assert_eq!(said(&updated_in_a_loop(failed_since, 9)), []);
     }
 }
@@ -403,7 +403,7 @@ fn is_too_early(c: &Cluster) -> bool {
     let told = said(c);
     let is_so = |(rule, severity, message): &(&str, Severity, String)| {
         (*rule, *severity) == ("crash-loop", Severity::Warning)
-            && message.starts_with("api 2/2 now, may fail again")
+            && message.starts_with("api 2/2 now, but may fail again")
     };
     assert!(told.iter().all(is_so), "{told:?}");
     !told.is_empty()

@@ -73,7 +73,7 @@ fn repeated_events_collapse_into_one_row_between_changes() {
     let rows: Vec<&str> = report.lines().filter(|l| l.contains("| web")).collect();
     assert_eq!(rows.len(), 4, "{rows:#?}");
     assert!(rows[0].ends_with("| service | web | image a:1 → a:2 |"), "{}", rows[0]);
-    assert!(rows[1].contains("(900 times until ") && rows[1].contains("this is the last"));
+    assert!(rows[1].contains("(900 times until ") && rows[1].contains("latest shown"));
     assert!(rows[2].ends_with("| service | web | image a:2 → a:3 |"), "{}", rows[2]);
     assert!(rows[3].contains("(600 times until "), "{}", rows[3]);
     assert!(rows[1].starts_with(&format!("| {} |", ago(3_990).date_clock())), "{}", rows[1]);
@@ -89,7 +89,7 @@ fn many_minor_events_do_not_push_a_change_out_of_the_report() {
     store.recall(past);
     let report = report(store);
     assert!(report.contains("image a:1 → a:2"), "{report}");
-    assert!(report.contains("The oldest 1501 rows are left out."), "{report}");
+    assert!(report.contains("The oldest 1501 rows are omitted."), "{report}");
     assert_eq!(report.lines().filter(|l| l.contains("| task |")).count(), 499);
 }
 
@@ -100,19 +100,23 @@ fn finding_includes_its_remedy_and_last_log_lines() {
     let tasks = witnesses(&taken.store, &taken.problems);
     assert_eq!(tasks.len(), 1, "expected one task per problem");
     let told = |taken: &Taken| taken.incident(Since::At(ago(3_600))).markdown();
-    assert!(told(&taken).contains("- to do: read the log: what it wrote last"), "{}", told(&taken));
+    assert!(
+        told(&taken).contains("- next step (view logs): read the task's last output"),
+        "{}",
+        told(&taken)
+    );
     let lines = vec![(ago(11), "no \u{1b}[31mdatabase`".to_owned()), (ago(10), "bye".to_owned())];
     taken.logs.insert(tasks[0].clone(), Ok(lines));
     let said = told(&taken);
     assert!(
         said.contains(
-            "- log of web.1, its last lines:\n  - 14:03:01 `no ␛[31mdatabase'`\n  - 14:03:02 `bye`"
+            "- last log lines of web.1:\n  - 14:03:01 `no ␛[31mdatabase'`\n  - 14:03:02 `bye`"
         ),
         "{said}"
     );
-    taken.logs.insert(tasks[0].clone(), Err("nothing comes from its node".into()));
+    taken.logs.insert(tasks[0].clone(), Err("its node is not responding".into()));
     let said = told(&taken);
-    assert!(said.contains("- log of web.1: can't be read: nothing comes from its node"), "{said}");
+    assert!(said.contains("- logs of web.1 are unavailable: its node is not responding"), "{said}");
 }
 
 /// Unavailable data may hide something worse than a warning, whatever the reason it is unavailable.
@@ -150,7 +154,7 @@ fn unavailable_lists_are_shown_as_unknown_instead_of_zero() {
     assert!(!report.contains("0 of 0") && !report.contains("0 running"), "{report}");
     assert!(report.contains("| services | unknown: 2 of 2 can't be read |"), "{report}");
     let (_, said) = check(&[Ok(taken)], false);
-    assert!(said.contains("1 nodes; services unknown: 2 of 2"), "{said}");
+    assert!(said.contains("1 node; services unknown: 2 of 2"), "{said}");
 }
 
 #[test]
@@ -176,9 +180,9 @@ fn report_date_uses_the_local_clock() {
     let years = 5 * 365 * 24 * 3_600;
     taken.skew = years * 1_000_000_000;
     let (said, ours) = (text(&taken), ago(years).date_clock());
-    assert!(said.contains(&format!("| written | {ours} by skep")), "{said}");
-    assert!(said.contains("| clock | 5y behind the manager's, which tells"), "{said}");
-    assert!(check(&[Ok(taken)], false).1.contains("; clock 5y behind the manager's"));
+    assert!(said.contains(&format!("| generated | {ours} by skep")), "{said}");
+    assert!(said.contains("| clock | local clock is 5y behind; all other times use"), "{said}");
+    assert!(check(&[Ok(taken)], false).1.contains("; local clock is 5y behind"));
 }
 
 #[test]

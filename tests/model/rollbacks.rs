@@ -144,7 +144,7 @@ fn failed_update_is_reconstructed_from_tasks_if_skep_starts_later() {
     Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).image = "lab/app:1.0".into();
     let all = problems(&c.store(), NOW, &Thresholds::default());
     let change = loud(&all)[0].before.clone().unwrap();
-    assert_eq!(change.text, "another spec of the same image lab/app:1.0");
+    assert_eq!(change.text, "spec changed, same image lab/app:1.0");
 }
 
 #[test]

@@ -40,9 +40,9 @@ fn task_is_found_by_any_name_that_docker_prints() {
     }
     assert_eq!(named("db"), Ok("db.1".into()), "the running task should win over the failed one");
     let many = named("web").unwrap_err();
-    assert!(many.starts_with("'web' may be web.1 (task") && many.ends_with(": name one"), "{many}");
-    assert!(named("task0").unwrap_err().contains("may be"), "the prefix matches several IDs");
-    assert_eq!(named("nothing").unwrap_err(), "no task is called 'nothing', and no id begins so");
+    assert!(many.starts_with("'web' is ambiguous. Specify one of: web.1 (task"), "{many}");
+    assert!(named("task0").unwrap_err().contains("is ambiguous"), "the prefix matches several IDs");
+    assert_eq!(named("nothing").unwrap_err(), "no such task: nothing");
 }
 
 #[test]
@@ -51,17 +51,22 @@ fn shell_requires_a_running_task_on_a_reachable_linux_node() {
     let store = swarm.task(1, TaskState::Failed, "boom", 60).store();
     let task = find_task(&store, "web.1").unwrap();
     let why = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
-    assert_eq!(why, "web.1 is not running: it is failed");
+    assert_eq!(why, "web.1 is not running (state: failed)");
     let store = cluster().manager("m1").node("n2").service("web", 2).down("n2", "lost").store();
     let on_lost = store.tasks().find(|task| !store.is_running(task)).unwrap();
     let why = ShellPlan::new(&grant(false), on_lost, Vec::new(), &store).unwrap_err();
-    assert!(why.ends_with("can't be reached: its node n2 is down"), "{why}");
+    assert!(why.ends_with("is unreachable because node n2 is down"), "{why}");
     let mut swarm = cluster().manager("m1").service("web", 1);
     swarm.nodes[0].os = "windows".into();
     let store = swarm.store();
     let task = find_task(&store, "web.1").unwrap();
     let why = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
-    assert!(why.contains("m1, a Windows node") && why.contains("docker exec -it"), "{why}");
+    assert!(
+        why.contains("on a Windows node")
+            && why.contains("docker exec -it")
+            && why.ends_with("on m1"),
+        "{why}"
+    );
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn freed_node_is_reported_when_the_scheduler_does_not_retry() {
     let is_free = |node: &&Node| c.tasks.iter().all(|t| t.node.as_ref() != Some(&node.id));
     let free = c.nodes.iter().find(is_free).unwrap().hostname.clone();
     let told = first(&c);
-    let said = format!("host port 9556 is free on {free}, but the Swarm has not tried again");
+    let said = format!("host port 9556 is free on {free}, but the scheduler has not retried");
     assert!(told.message.ends_with(&said), "{told:?}");
     assert_eq!(told.remedies[0].0, Remedy::Scale);
     // A task that is being stopped still holds the port.
@@ -73,10 +73,10 @@ fn scheduler_gets_time_to_place_a_task_on_a_reactivated_node() {
         old.version += 100;
         w.cluster = w.cluster.clone().task(3, TaskState::Pending, LIMIT, 0);
         w.cluster.tasks[3].node = None;
-        let cause = "one-each 2/3: 1 a node on 2 nodes is 2, not 3";
+        let cause = "one-each 2/3: limit of 1 per node on 2 nodes allows 2 of 3 replicas";
         assert_eq!(w.after(25)[0].message, cause);
         turn(&mut w, Availability::Active);
-        assert_eq!(w.after(1)[0].message, "one-each 2/3: its tasks do not start");
+        assert_eq!(w.after(1)[0].message, "one-each 2/3: tasks are not starting");
         if is_placed {
             let new = &mut w.cluster.tasks[3];
             (new.state, new.node, new.since, new.err) =
@@ -86,7 +86,7 @@ fn scheduler_gets_time_to_place_a_task_on_a_reactivated_node() {
             assert_eq!(over.message, cause);
         } else {
             let told = &w.after(20)[0].message;
-            assert!(told.contains("the manager does not try again"), "{told}");
+            assert!(told.contains("the scheduler has not retried"), "{told}");
         }
     }
 }
@@ -133,5 +133,5 @@ fn task_waiting_for_an_unscheduled_predecessor_is_explained() {
     c.tasks[1].desired = TaskState::Ready;
     let told = first(&c);
     assert_eq!(told.rule, "service-down");
-    assert!(told.why.contains("waits up to a minute for one that never had a node"), "{told:?}");
+    assert!(told.why.contains("waits up to a minute if that task was never scheduled"), "{told:?}");
 }

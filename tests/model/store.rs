@@ -509,7 +509,7 @@ fn service_creation_and_removal_are_journaled_once_with_or_without_events() {
                 listed(&[]),
                 Delta::Unread(Part::Events, "403".into()),
             ],
-            ["created", "some are missing from here on: 403"],
+            ["created", "events may be missing from now on: 403"],
         ),
     ] {
         let mut store = cluster().manager("m1").store();

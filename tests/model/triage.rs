@@ -37,9 +37,9 @@ fn lost_node_groups_the_services_it_affected() {
     assert_eq!(found.iter().map(|p| p.rule).collect::<Vec<_>>(), ["node-down"]);
     assert_eq!(
         found[0].message,
-        "node n4 is down; db is down; 1 service is short of replicas (heartbeat failure), 2 tasks were on it"
+        "node n4 is down; db is down; 1 service is missing replicas (heartbeat failure), 2 tasks were on it"
     );
-    assert_eq!(found[0].brief, " is down; db is down; 1 service is short of replicas");
+    assert_eq!(found[0].brief, " is down; db is down; 1 service is missing replicas");
     let folded: Vec<_> = found[0].folded.iter().map(|p| (p.rule, &*p.object)).collect();
     assert_eq!(folded, [("service-down", "db"), ("service-below", "web")]);
     assert!(found[0].harm > 90, "the node problem should inherit the impact of the outage");
@@ -74,11 +74,11 @@ fn lost_manager_and_quorum_risk_are_one_problem() {
     c.nodes[2].manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     let found = all(&c);
     assert_eq!(found.len(), 1);
-    let said = " is down; quorum at risk: one more loss stops the Swarm";
+    let said = " is down; quorum at risk: can't lose another manager";
     assert!(found[0].message.starts_with(&format!("manager m3{said}")), "{}", found[0].message);
     assert!(found[0].message.contains(" (heartbeat failure), "));
     assert!(found[0].brief.starts_with(said), "{}", found[0].brief);
-    let what = "bring m3 back, or remove it and have another manager join";
+    let what = "bring m3 back, or remove it and add another manager";
     assert_eq!(found[0].remedies[0], (Remedy::Node, what.to_owned()));
     assert!(found[0].remedies.iter().any(|(remedy, _)| *remedy == Remedy::Describe));
     let folded: Vec<_> = found[0].folded.iter().map(|p| p.rule).collect();
@@ -158,7 +158,7 @@ fn start_time_survives_a_restart_of_skep() {
     assert_eq!(problem.since, Began::By(ago(8)), "the manager has pruned the older tasks");
     assert_eq!(problem.since.short(NOW), ">8s");
     let (by, created) = (ago(8).clock(), ago(90).clock());
-    let says = format!("{by}, 8s ago, or earlier; it was created at {created}");
+    let says = format!("{by}, 8s ago, or earlier; the service was created at {created}");
     assert_eq!(unknown_beginning(&store, problem, NOW), says);
     assert_eq!(
         later.take_beginnings(&store, NOW),
@@ -237,7 +237,7 @@ fn advice_from_one_rule_is_grouped_and_listed_last() {
     let found = all(&c);
     let last = found.last().unwrap();
     assert_eq!((last.rule, last.severity, last.folded.len()), ("no-limits", Severity::Advice, 3));
-    assert_eq!(last.message, "a service without a memory limit: 3 (a, b, c)");
+    assert_eq!(last.message, "services without a memory limit: 3 (a, b, c)");
     assert_eq!(last.brief, "", "the group has no single subject");
     assert_eq!(found[0].rule, "node-down");
 }
@@ -349,14 +349,14 @@ fn flapping_service_is_one_problem_until_it_stays_up() {
     let mut w = Watched::new(looping(0));
     let first = w.after(1)[0].clone();
     assert_eq!((first.rule, first.severity), ("service-down", Severity::Critical));
-    assert_eq!(first.message, "web: nothing stays up (0/1 now): task: non-zero exit (3), 3 times");
+    assert_eq!(first.message, "web keeps failing (0/1 now): task: non-zero exit (3), 3 times");
     // A new task runs briefly.
     w.cluster = looping(0).task(1, TaskState::Running, "", 0);
     let up = w.after(1);
     let loud: Vec<_> = up.iter().filter(|p| p.severity > Severity::Advice).collect();
     assert_eq!(loud.len(), 1, "{loud:?}");
     assert!(loud[0].key() == first.key() && loud[0].resolved.is_none());
-    assert!(loud[0].message.starts_with("web: nothing stays up (1/1 now)"), "{loud:?}");
+    assert!(loud[0].message.starts_with("web keeps failing (1/1 now)"), "{loud:?}");
     assert_eq!(loud[0].since, first.since, "the start time should not change");
     // The task has outlived the failed ones, so the service is up but not yet proven stable.
     let on = w.after(3);
@@ -430,7 +430,7 @@ fn resolved_problem_keeps_its_cause() {
     assert!(w.after(1)[0].message.contains("non-zero exit (3)"));
     w.cluster.tasks.clear();
     w.after(1);
-    assert_eq!(w.after(20)[0].message, "web 0/1: its tasks do not start");
+    assert_eq!(w.after(20)[0].message, "web 0/1: tasks are not starting");
     w.cluster = up();
     let over = w.after(20)[0].clone();
     assert!(over.resolved.is_some() && over.message.contains("non-zero exit (3)"), "{over:?}");
@@ -669,16 +669,16 @@ fn blast_radius_lists_affected_services_and_quorum() {
     assert_eq!(
         blast.sentences(),
         [
-            "db goes down: no other node may run it",
-            "1 service ends until started elsewhere: cache",
-            "1 service loses replicas and goes on: web",
+            "db goes down: no other node can run it",
+            "1 service is down until rescheduled: cache",
+            "1 service loses replicas but stays up: web",
         ]
     );
     let mut free = c.clone();
     free.services[1].constraints.clear();
     let store = free.store();
     let said = skep::triage::blast(&store, store.node(&there).unwrap()).sentences();
-    assert!(said.contains(&"each of its tasks fits on another node".to_owned()), "{said:?}");
+    assert!(said.contains(&"all tasks can be rescheduled on other nodes".to_owned()), "{said:?}");
     // Tasks that are not running yet are not lost, but the summary notes that they cannot move.
     let mut failing = c.clone();
     for task in failing.tasks.iter_mut().rev().take(2) {
@@ -688,7 +688,7 @@ fn blast_radius_lists_affected_services_and_quorum() {
     let store = failing.store();
     let lost = skep::triage::blast(&store, store.node(&there).unwrap());
     let said: Vec<_> = lost.hits.iter().map(|h| (&*h.name, h.figures(), h.ends())).collect();
-    let idle = || "1 task there does not run yet".to_owned();
+    let idle = || "1 task is not running yet".to_owned();
     assert_eq!(
         said,
         [
@@ -697,11 +697,14 @@ fn blast_radius_lists_affected_services_and_quorum() {
             ("web", "loses 1 of 4".to_owned(), false)
         ]
     );
-    assert_eq!(lost.sentences()[0], "only this node may run cache, db: they can't start elsewhere");
+    assert_eq!(
+        lost.sentences()[0],
+        "only this node can run cache, db, so they can't be rescheduled"
+    );
     let store = c.store();
     let manager = store.nodes().find(|n| n.is_leader()).unwrap();
     let said = skep::triage::blast(&store, manager).sentences();
-    assert_eq!(said[0], "quorum holds with 2 of 3 managers, and tolerates no further failure");
+    assert_eq!(said[0], "quorum holds with 2 of 3 managers but can't survive another failure");
 }
 
 #[test]

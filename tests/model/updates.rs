@@ -75,7 +75,8 @@ fn update_paused_by_completed_work_is_only_advice() {
                 panic!("{condition} {state}: {said:?}")
             };
             assert_eq!((*rule, *severity), ("update-paused-done", Severity::Advice));
-            let want = format!("migrate: docker shows its update as {state}, but its work is done");
+            let want =
+                format!("migrate: Docker shows the update as {state}, but all tasks completed");
             assert_eq!(*message, want);
         }
     }
@@ -129,8 +130,8 @@ fn stopped_update_is_judged_by_how_its_task_exited() {
 #[test]
 fn update_paused_by_a_drain_does_not_blame_the_spec() {
     let paused = [
-        (UpdateState::Paused, "update-paused", "go on with the update"),
-        (UpdateState::RollbackPaused, "rollback-paused", "go on with the rollback"),
+        (UpdateState::Paused, "update-paused", "resume the update"),
+        (UpdateState::RollbackPaused, "rollback-paused", "resume the rollback"),
     ];
     for (state, rule, go_on) in paused {
         let c = updated(RestartCondition::Any, 5, 1, state);
@@ -139,7 +140,7 @@ fn update_paused_by_a_drain_does_not_blame_the_spec() {
         let all = problems(&c.store(), NOW, &Thresholds::default());
         let told = all.iter().find(|p| p.rule == rule).expect("the pause should be reported");
         assert_eq!((told.severity, told.since.exactly()), (Severity::Warning, Some(ago(120))));
-        assert!(told.why.contains("as by a drain of its node"), "{}", told.why);
+        assert!(told.why.contains("for example by a node drain"), "{}", told.why);
         assert!(told.remedies[0].1.contains(go_on), "{:?}", told.remedies);
     }
 }
@@ -165,7 +166,7 @@ fn rollback_caused_by_completed_work_mentions_the_zero_exit() {
     let mut c = ran(c, 1, TaskState::Complete, 120, true);
     let update = c.last().update.as_mut().unwrap();
     (update.message, update.completed) = ("rollback completed".into(), Some(ago(118)));
-    let want = "migrate 0/1, 1 done: update rolled back, though its work ended with exit 0";
+    let want = "migrate 0/1, 1 done: update rolled back although its tasks exited with code 0";
     assert_eq!(said(&c), [("update-rolled-back", Severity::Warning, want.to_owned())]);
 }
 
@@ -207,7 +208,7 @@ fn slow_crash_loop_keeps_its_severity_between_failures() {
             ("service-down", Severity::Critical),
             "{phase} {said:?}"
         );
-        assert!(said[0].2.starts_with("web: nothing stays up (2/2 now)"), "{phase} {said:?}");
+        assert!(said[0].2.starts_with("web keeps failing (2/2 now)"), "{phase} {said:?}");
     }
 }
 
@@ -223,7 +224,7 @@ fn update_whose_tasks_all_fail_is_reported_in_every_phase_of_the_loop() {
     for phase in 0..6 {
         let all = ended(UpdateState::Completed, phase, 58);
         assert_eq!((all.len(), all[0].0), (1, "update-endless"), "{phase} {all:?}");
-        assert!(all[0].2.contains(": the update ended, and all its new tasks fail"), "{all:?}");
+        assert!(all[0].2.contains(": update completed, but all new tasks are failing"), "{all:?}");
         assert_eq!(ended(UpdateState::Updating, phase, 58)[0].0, "update-endless", "{phase}");
         // After an hour, it is no longer known whether the tasks failed from the start.
         assert_eq!(ended(UpdateState::Completed, phase, 3_600)[0].0, "service-down", "{phase}");
@@ -270,7 +271,7 @@ fn crash_loop_with_tasks_that_run_for_minutes_keeps_its_severity() {
                 first, want,
                 "{replicas} replicas running for {life} s, at {phase}: {said:?}"
             );
-            assert!(said[0].2.starts_with("web: nothing stays up"), "{said:?}");
+            assert!(said[0].2.starts_with("web keeps failing"), "{said:?}");
             let every = match life + 5 {
                 secs @ 0..180 => format!("times, every ~{secs}s"),
                 secs => format!("times, every ~{}m", (secs + 30) / 60),
@@ -473,7 +474,7 @@ fn update_that_cannot_pull_its_image_is_reported_while_old_tasks_run() {
     assert_eq!(updating(20), []);
     let told = updating(40);
     assert_eq!((told[0].0, told[0].1), ("update-stuck", Severity::Warning));
-    let message = "migrate 1/1: the update does not get on: ";
+    let message = "migrate 1/1: update stuck: ";
     assert!(told[0].2.starts_with(message) && told[0].2.contains("registry"), "{told:?}");
 }
 
