@@ -239,7 +239,7 @@ fn unknown_outcome_is_read_back_with_backoff_until_resolved() {
     let mut f = follow();
     f.phase = Phase::unknown("the answer was lost");
     f.read_back(&ReadObject::Gone, later(1));
-    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("was removed")));
+    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("been removed")));
 }
 
 #[test]
@@ -891,6 +891,8 @@ fn scale_is_stuck_when_replicas_exceed_capacity() {
     for c in [&mut limited, &mut ported] {
         c.nodes[1].availability = skep::cluster::Availability::Pause;
     }
+    let why = "scheduling is blocked: host port 8080 allows one task per node, with 1 eligible node; \
+               scale to 2 or add capacity";
     assert_eq!(stuck(&ported, 5).as_deref(), Some(why));
     let why = "scheduling is blocked: the limit is 1 per node, with 1 eligible node; \
                scale to 2 or add capacity";
