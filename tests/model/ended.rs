@@ -7,14 +7,16 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         follow::{Follow, Phase},
-        plan::{Change, Confirm, Document, Plan, ScaleTo},
+        plan::{Change, Confirm, Document, OnFailure, Plan, Risk, ScaleTo},
     },
     cluster::{Mode, NodeState, RestartCondition, TaskState, Timestamp, UpdateState},
     grant::ClusterNo,
 };
 
-use crate::cluster_fixture::Texts;
-use crate::cluster_fixture::{Cluster, NOW, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, cluster},
+    plans::{risks, warns},
+};
 
 const PAUSED: &str = "update paused due to failure or early termination of task ";
 
@@ -76,21 +78,22 @@ fn plan(document: &Document, change: Change, c: &Cluster) -> Plan {
 #[test]
 fn plan_warns_that_a_short_run_stops_the_update() {
     let mut document = document(&replicas(3));
-    let said = |document: &Document, change| {
-        plan(document, change, &one_shot(3)).warnings.texts().join("\n")
+    let early_exit = |document: &Document| {
+        plan(document, Change::Force, &one_shot(3)).warnings.into_iter().find_map(|w| {
+            match w.risk {
+                Risk::EarlyExitFailsUpdate { monitor, then } => Some((monitor.as_secs(), then)),
+                _ => None,
+            }
+        })
     };
-    assert!(said(&document, Change::Force).contains("within 5s"));
-    assert!(said(&document, Change::Force).contains("and the others may not run"));
+    assert_eq!(early_exit(&document), Some((5, OnFailure::Pause)));
     document.spec["UpdateConfig"] = json!({ "Parallelism": 0 });
-    assert!(!said(&document, Change::Force).contains("within"), "all tasks run at once");
+    assert_eq!(early_exit(&document), None, "all tasks run at once");
     document.spec["UpdateConfig"] =
         json!({ "FailureAction": "rollback", "Monitor": 9_000_000_000_u64 });
-    let warned = said(&document, Change::Force);
-    assert!(
-        warned.contains("within 9s") && warned.contains("rolls back and runs the work once more")
-    );
+    assert_eq!(early_exit(&document), Some((9, OnFailure::RollBack)));
     document.spec["UpdateConfig"] = json!({ "FailureAction": "continue" });
-    assert!(!said(&document, Change::Force).contains("within"));
+    assert_eq!(early_exit(&document), None);
 }
 
 #[test]
@@ -103,8 +106,8 @@ fn job_change_stops_running_tasks_and_zero_completions_starts_none() {
         "2 running tasks are stopped; the job runs again: 3 tasks start"
     );
     let zero = plan(&document(&completions(2)), Change::Scale(ScaleTo::Exactly(0)), &job(2, 2));
-    assert_eq!(zero.steps[0].touches, "no task of the job runs");
-    assert!(!zero.warnings.texts().join("\n").contains("runs all of it"), "{:?}", zero.warnings);
+    assert_eq!(zero.steps[0].touches, "the job runs no tasks");
+    assert!(!warns!(zero, Risk::JobRerun { .. }), "{:?}", zero.warnings);
 }
 
 #[test]
@@ -113,22 +116,29 @@ fn scaling_completed_work_to_zero_needs_only_a_simple_confirmation() {
     let done = plan(&document(&replicas(1)), zero(), &one_shot(1));
     assert!(done.warnings.is_empty() && done.confirm == Confirm::Yes, "{:?}", done.warnings);
     let waits = plan(&document(&replicas(1)), zero(), &cron());
-    assert_eq!(waits.warnings.texts(), ["its next run will not start"]);
+    assert_eq!(risks(&waits), [Risk::NextRunCanceled]);
     assert!(waits.confirm == Confirm::Yes);
-    let serves = cluster().manager("m1").service("backup", 1);
+    let serves = cluster().manager("m1").service("work", 1);
     let serves = plan(&document(&replicas(1)), zero(), &serves);
-    assert!(
-        serves.warnings.texts()[0].contains("gone for its users") && serves.confirm != Confirm::Yes
-    );
+    assert_eq!(serves.warnings[0].risk, Risk::AllReplicasStop);
+    assert_ne!(serves.confirm, Confirm::Yes);
+}
+
+#[test]
+fn scaling_an_unloaded_service_to_zero_requires_typed_confirmation() {
+    let zero = Change::Scale(ScaleTo::Exactly(0));
+    let plan = plan(&document(&replicas(1)), zero, &cluster().manager("m1"));
+    assert_eq!(risks(&plan), [Risk::AllReplicasStop]);
+    assert_eq!(plan.confirm, Confirm::Type("work".into()));
 }
 
 #[test]
 fn rejected_rollback_explains_that_the_engine_already_rolled_back() {
     let c = one_shot(1).update(UpdateState::RollbackCompleted, "rollback completed");
     let refused = plan(&document(&replicas(1)), Change::Rollback, &c).refused;
-    assert!(refused[0].contains("the engine rolled its last update back"), "{refused:?}");
+    assert!(refused[0].contains("the last update was already rolled back"), "{refused:?}");
     let refused = plan(&document(&replicas(1)), Change::Rollback, &one_shot(1)).refused;
-    assert!(refused[0].ends_with("it was never updated"), "{refused:?}");
+    assert!(refused[0].ends_with("has never been updated"), "{refused:?}");
 }
 
 /// During a rollback, the engine treats a slot whose task has exited as empty.
@@ -140,16 +150,16 @@ fn rollback_reruns_completed_work_even_if_only_a_label_changes() {
     document.previous = Some(previous);
     let back = plan(&document, Change::Rollback, &one_shot(1));
     assert_eq!(back.steps[0].touches, "1 task starts");
-    assert!(back.warnings.texts().join("\n").contains("the work runs again now: 1 task"));
+    assert!(warns!(back, Risk::OneShotRerun { tasks: 1 }));
     let back = plan(&document, Change::Rollback, &cron());
-    assert_eq!(back.steps[0].touches, "no task is touched", "the next run keeps waiting");
+    assert_eq!(back.steps[0].touches, "no tasks are affected", "the next run keeps waiting");
     let mut previous = document.spec.clone();
     previous["TaskTemplate"]["ContainerSpec"]["Image"] = "api:0".into();
     document.previous = Some(previous);
     document.spec["UpdateConfig"] = json!({ "FailureAction": "rollback" });
     let back = plan(&document, Change::Rollback, &one_shot(1));
-    assert!(back.warnings.texts().join("\n").contains("the work runs again now: 1 task"));
-    assert!(!back.warnings.texts().join("\n").contains("within"), "exits are not monitored");
+    assert!(warns!(back, Risk::OneShotRerun { tasks: 1 }));
+    assert!(!warns!(back, Risk::EarlyExitFailsUpdate { .. }), "exits are not monitored");
 }
 
 fn later(secs: i64) -> Timestamp {
@@ -194,7 +204,7 @@ fn completed_one_shot_is_not_a_failed_update() {
     assert_eq!((f.phase, f.ran), (Phase::Done, true), "with failure action continue");
     let f = followed(3, &paused(updated(one_shot(3), &[1, 3], &TaskState::Complete, "")));
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.starts_with("2 of 3 ran, exit 0; the other is not")),
+        matches!(&f.phase, Phase::Failed(why) if why.starts_with("2 of 3 exited with code 0; the other is not")),
         "{:?}",
         f.phase
     );
@@ -239,7 +249,7 @@ fn successful_run_rolled_back_by_the_engine_is_reported_as_having_run() {
     let c = c.update(UpdateState::RollbackCompleted, "rollback completed");
     let f = followed(1, &c);
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.starts_with("ran, exit 0, but the engine")),
+        matches!(&f.phase, Phase::Failed(why) if why.starts_with("exited with code 0, but the engine")),
         "{:?}",
         f.phase
     );
@@ -299,7 +309,7 @@ fn other_engine_rollbacks_are_not_reported_as_successful_runs() {
     again.last().template = 1;
     let mut again = again.task(1, TaskState::Failed, "task: non-zero exit (3)", -2);
     again.tasks.last_mut().unwrap().created = Some(later(2));
-    assert!(back(again).starts_with("ran, exit 0, but the engine"));
+    assert!(back(again).starts_with("exited with code 0, but the engine"));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use serde_json::json;
 use skep::{
     action::{
         follow::{Follow, Phase},
-        plan::{Change, Confirm, Document, NodeChange, Plan},
+        plan::{Change, Confirm, Document, Impact, NodeChange, OnFailure, Plan, Risk},
     },
     cluster::{
         Availability, Mode, NodeState, Platform, PublishMode, Reachability, Role, TaskState,
@@ -13,8 +13,10 @@ use skep::{
     grant::ClusterNo,
 };
 
-use crate::cluster_fixture::Texts;
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    plans::{risks, warns},
+};
 
 fn document(c: &Cluster, name: &str) -> Document {
     let node = c.nodes.iter().find(|n| &*n.hostname == name).expect("the node should exist");
@@ -46,7 +48,7 @@ fn drain_changes_only_availability_and_describes_the_moving_tasks() {
     assert_eq!(step.after, wished, "other fields, including unknown ones, should be preserved");
     assert_eq!(plan.title, "drain w1");
     assert_eq!(step.command, "docker node update --availability drain w1");
-    assert!(step.touches.contains("on other nodes") || step.touches.contains("another node"));
+    assert!(step.touches.contains("to other nodes") || step.touches.contains("to another node"));
 }
 
 /// The other nodes have enough capacity, but lack the GPU or have a different platform.
@@ -107,7 +109,7 @@ fn draining_the_last_active_node_requires_typing_its_name() {
     }
     let plan = plan(&c, "w1", NodeChange::Availability(Availability::Drain));
     assert_eq!(plan.confirm, Confirm::Type("w1".into()));
-    assert!(plan.warnings.texts()[0].contains("stops for good"), "{:?}", plan.warnings);
+    assert_eq!(plan.warnings[0].risk, Risk::NoOtherNode);
 }
 
 #[test]
@@ -122,7 +124,7 @@ fn demotion_that_would_lose_quorum_is_rejected() {
     lost.manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     let refused = plan(&weak, "m2", demote.clone());
     assert!(refused.is_empty(), "one of two managers is not a quorum");
-    assert!(refused.refused[0].contains("would lose its quorum"), "{:?}", refused.refused);
+    assert!(refused.refused[0].contains("would lose quorum"), "{:?}", refused.refused);
     assert!(!plan(&weak, "m3", demote.clone()).is_empty(), "the lost manager can be demoted");
     let last = plan(&cluster().manager("m1").node("w1"), "m1", demote);
     assert!(last.refused[0].contains("last manager"), "{:?}", last.refused);
@@ -137,7 +139,7 @@ fn plan_all(c: &Cluster, names: &[&str], change: NodeChange) -> Plan {
 fn plan_for_several_nodes_considers_their_combined_effect() {
     let demoted = plan_all(&three(), &["m1", "m2", "m3"], NodeChange::Role(Role::Worker));
     assert_eq!(demoted.steps.len(), 2, "{:?}", demoted.refused);
-    assert_eq!(demoted.refused, ["m3: it is the last manager: promote another one first"]);
+    assert_eq!(demoted.refused, ["m3: can't demote the last manager. Promote another node first"]);
     let promoted = plan_all(&three(), &["w1", "w2"], NodeChange::Role(Role::Manager));
     assert!(promoted.steps[1].touches.contains("managers 4 → 5"), "{:?}", promoted.steps[1]);
     assert!(promoted.warnings.is_empty(), "five is an odd number: {:?}", promoted.warnings);
@@ -170,14 +172,15 @@ fn demotion_is_outdated_if_it_would_leave_fewer_managers_than_shown() {
 #[test]
 fn drain_is_outdated_if_it_would_strand_more_tasks_than_shown() {
     let drain = || NodeChange::Availability(Availability::Drain);
-    let mut c = cluster().manager("m1").manager("m2").node("w1").service("web", 6);
+    let mut c = cluster().manager("m1").manager("m2").node("w1").service("web", 8);
     c.nodes[0].availability = Availability::Drain;
     for (at, task) in c.tasks.iter_mut().enumerate() {
-        task.node = Some(c.nodes[1 + at % 2].id.clone());
+        let node = if [1, 3, 5].contains(&at) { 2 } else { 1 };
+        task.node = Some(c.nodes[node].id.clone());
     }
     let mut shown = plan(&c, "w1", drain());
     shown.ask_typing();
-    assert_eq!(shown.steps[0].touches, "3 tasks stop, and start on other nodes");
+    assert_eq!(shown.steps[0].touches, "3 tasks move to other nodes");
 
     // Ordinary task churn does not invalidate the plan.
     let mut busy = c.clone();
@@ -186,6 +189,13 @@ fn drain_is_outdated_if_it_would_strand_more_tasks_than_shown() {
     busy.tasks.remove(3);
     busy.tasks.remove(0);
     assert!(!shown.is_outdated_by(&plan(&busy, "w1", drain())));
+
+    // The service would now drop below half capacity, which is a new risk.
+    let mut uneven = c.clone();
+    for at in [0, 2] {
+        uneven.tasks[at].node = Some(c.nodes[2].id.clone());
+    }
+    assert!(shown.is_outdated_by(&plan(&uneven, "w1", drain())));
 
     c.nodes[1].availability = Availability::Drain;
     let mut now = plan(&c, "w1", drain());
@@ -197,15 +207,15 @@ fn drain_is_outdated_if_it_would_strand_more_tasks_than_shown() {
 #[test]
 fn only_workers_that_are_not_ready_can_be_removed() {
     let c = three().node("w3").down("w3", "heartbeat failure");
-    assert!(plan(&c, "w1", NodeChange::Remove).refused[0].contains("drain it"));
-    assert!(plan(&c, "m1", NodeChange::Remove).refused[0].contains("demote it first"));
+    assert!(plan(&c, "w1", NodeChange::Remove).refused[0].contains("Drain it"));
+    assert!(plan(&c, "m1", NodeChange::Remove).refused[0].contains("Demote it first"));
     // Like Docker, skep allows removing a node that may still be running, but it warns first.
     let mut unknown = c.clone();
     unknown.nodes.iter_mut().find(|n| &*n.hostname == "w1").unwrap().state = NodeState::Unknown;
     let removal = plan(&unknown, "w1", NodeChange::Remove);
     assert!(removal.refused.is_empty(), "{removal:?}");
     assert_eq!(removal.confirm, Confirm::Type("w1".into()));
-    assert!(removal.warnings.texts().iter().any(|w| w.contains("if it still runs")), "{removal:?}");
+    assert!(warns!(removal, Risk::NodeMayBeRunning(NodeState::Unknown)), "{removal:?}");
     let plan = plan(&c, "w3", NodeChange::Remove);
     assert_eq!(plan.confirm, Confirm::Type("w3".into()));
     assert_eq!(plan.steps[0].command, "docker node rm w3");
@@ -224,7 +234,7 @@ fn label_change_shows_its_flags_and_warns_about_constraints() {
     let labels = [("zone".to_owned(), Some("b c".to_owned()))].into();
     let plan = plan(&c, "w1", NodeChange::Labels(labels));
     assert_eq!(plan.steps[0].command, "docker node update --label-add 'zone=b c' w1");
-    assert!(plan.warnings.texts()[0].contains("web"), "{:?}", plan.warnings);
+    assert_eq!(plan.warnings[0].risk, Risk::ConstraintsViolated { services: vec!["web".into()] });
     assert_eq!(plan.confirm, Confirm::Type("w1".into()));
 }
 
@@ -256,21 +266,24 @@ fn plan_reports_tasks_evicted_by_a_role_or_label_change() {
         let touches = &plan.steps[0].touches;
         assert!(touches.starts_with(nowhere) && !touches.contains("no task"), "{touches}");
         assert_eq!(plan.confirm, Confirm::Type("w1".into()));
-        let all = plan.warnings.texts().join("\n");
-        assert!(all.contains("would not let it run only any more"), "{all}");
-        assert!(all.contains("no other node can take all tasks of only"), "{all}");
+        let (all, only) = (risks(&plan), || vec!["only".to_owned()]);
+        assert!(all.contains(&Risk::ConstraintsViolated { services: only() }), "{all:?}");
+        assert!(
+            all.contains(&Risk::Evicted { impact: Impact::Outage, services: only() }),
+            "{all:?}"
+        );
     }
     let demoted = plan(&bound("node.role==manager", "m2"), "m2", NodeChange::Role(Role::Worker));
-    let moves = "2 tasks stop, and start on other nodes; managers 3 → 2";
+    let moves = "2 tasks move to other nodes; managers 3 → 2";
     assert!(demoted.steps[0].touches.starts_with(moves), "{}", demoted.steps[0].touches);
     let c = bound("node.labels.zone==x", "w1");
     let harmless = plan(&c, "w1", NodeChange::Role(Role::Manager));
-    assert!(harmless.steps[0].touches.starts_with("no task is touched; managers 3 → 4"));
+    assert!(harmless.steps[0].touches.starts_with("no tasks are affected; managers 3 → 4"));
     assert_eq!(harmless.confirm, Confirm::Yes);
     // A paused node keeps its tasks until it is active again.
     let mut paused = c;
     paused.nodes[3].availability = Availability::Pause;
-    assert_eq!(plan(&paused, "w1", relabel("y")).steps[0].touches, "no task is touched");
+    assert_eq!(plan(&paused, "w1", relabel("y")).steps[0].touches, "no tasks are affected");
     paused.nodes[3].labels = vec![("zone".into(), "y".into())];
     let active = plan(&paused, "w1", NodeChange::Availability(Availability::Active));
     assert!(active.steps[0].touches.starts_with(nowhere), "{}", active.steps[0].touches);
@@ -309,7 +322,7 @@ fn plan_reports_tasks_that_a_new_label_lets_start() {
         (task.node, task.state) = (None, TaskState::Pending);
     }
     let touches = plan(&c, "w1", relabel("y")).steps.remove(0).touches;
-    assert_eq!(touches, "1 task of a global service starts; 2 waiting tasks may start there");
+    assert_eq!(touches, "1 task of a global service starts; 2 pending tasks may start here");
 }
 
 /// As with a drain, the change itself succeeds and a note lists the affected services.
@@ -377,8 +390,7 @@ fn drain_counts_only_tasks_that_can_move() {
     let step = plan(&c, "w1", drain.clone()).steps.remove(0);
     assert_eq!(
         step.touches,
-        "3 tasks stop, and start on other nodes; 1 task stops and fits on no other node; \
-         1 task of a global service ends"
+        "3 tasks move to other nodes; 1 task stops and fits on no other node; 1 global task stops"
     );
     // The node's blast radius agrees with the plan.
     let blast = skep::triage::blast(&c.store(), &c.nodes[3]);
@@ -403,7 +415,7 @@ fn drain_counts_only_tasks_that_can_move() {
     let mut early = follow.clone();
     early.update(&c.store_at(NOW), NOW);
     assert_eq!((early.phase, early.done, early.total), (Phase::Done, 3, 3));
-    assert_eq!(early.note.as_deref(), Some("db 0/1: its task fits on no other node"));
+    assert_eq!(early.note.as_deref(), Some("db 0/1: no other node can run its task"));
     let mut db = c.tasks[0].clone();
     db.id = "db-waits".into();
     db.service = c.services[2].id.clone();
@@ -428,7 +440,7 @@ fn drain_respects_replica_limits_host_ports_and_reservations() {
         change(&mut c);
         plan(&c, "w1", drain.clone()).steps.remove(0).touches
     };
-    assert!(said(&|_| ()).starts_with("1 task stops, and starts on another node"));
+    assert!(said(&|_| ()).starts_with("1 task moves to another node"));
     let nowhere = "1 task stops and fits on no other node";
     assert_eq!(said(&|c| c.last().max_per_node = 1), nowhere);
     assert_eq!(
@@ -480,9 +492,9 @@ fn drain_does_not_wait_for_a_task_in_its_restart_delay() {
     let task = &mut c.tasks[0];
     (task.node, task.state, task.desired) = (Some(w1), TaskState::Ready, TaskState::Ready);
     let drain = NodeChange::Availability(Availability::Drain);
-    let waits = "1 task waits there for its next start, and moves then";
+    let waits = "no tasks are running on this node; 1 task moves after its restart delay";
     let mut step = plan(&c, "w1", drain.clone()).steps.remove(0);
-    assert_eq!(step.touches, format!("no task runs there; {waits}"));
+    assert_eq!(step.touches, waits);
     let mut follow = Follow::new(&step, NOW);
     follow.sent(c.nodes[1].version);
     c.nodes[1].availability = Availability::Drain;
@@ -492,7 +504,7 @@ fn drain_does_not_wait_for_a_task_in_its_restart_delay() {
     c.nodes[1].availability = Availability::Active;
     c.services[0].constraints = vec!["node.hostname==w1".into()];
     step = plan(&c, "w1", drain).steps.remove(0);
-    assert_eq!(step.touches, format!("no task runs there; {waits}"));
+    assert_eq!(step.touches, waits);
     assert!(skep::triage::blast(&c.store(), &c.nodes[1]).hits[0].nowhere);
 }
 
@@ -506,7 +518,7 @@ fn drain_stops_the_waiting_task_of_a_global_service() {
     (task.slot, task.node) = (0, Some(w1));
     (task.state, task.desired) = (TaskState::Ready, TaskState::Ready);
     let drain = NodeChange::Availability(Availability::Drain);
-    assert_eq!(plan(&c, "w1", drain).steps[0].touches, "1 task of a global service ends");
+    assert_eq!(plan(&c, "w1", drain).steps[0].touches, "1 global task stops");
 }
 
 /// During the monitor period, the engine counts a new task that stops as a failure.
@@ -526,28 +538,31 @@ fn drain_warns_about_updates_that_it_would_interrupt() {
         }
         (c.tasks[0].created, c.tasks[0].since) = (Some(ago(22)), Some(ago(20)));
         edit(&mut c);
-        let told = plan(&c, "w1", drain()).warnings.texts();
-        told.into_iter().find(|w| w.starts_with("api is being")).unwrap_or_default()
+        let all = risks(&plan(&c, "w1", drain()));
+        all.into_iter().find(|risk| matches!(risk, Risk::UpdateInterrupted { .. }))
     };
     let policy = |action: &str, seconds: u64| json!({ "FailureAction": action, "Monitor": seconds * 1_000_000_000 });
     let as_is = |_: &mut Cluster| ();
-    assert_eq!(said(policy("rollback", 60), &as_is), "api is being updated: this rolls it back");
-    assert_eq!(said(policy("pause", 60), &as_is), "api is being updated: this pauses it");
-    assert_eq!(said(policy("continue", 60), &as_is), "");
-    assert_eq!(said(policy("pause", 15), &as_is), "", "the monitor period has passed");
+    let interrupts = |is_rollback, then, is_certain| {
+        Some(Risk::UpdateInterrupted { service: "api".into(), is_rollback, then, is_certain })
+    };
+    assert_eq!(said(policy("rollback", 60), &as_is), interrupts(false, OnFailure::RollBack, true));
+    assert_eq!(said(policy("pause", 60), &as_is), interrupts(false, OnFailure::Pause, true));
+    assert_eq!(said(policy("continue", 60), &as_is), None);
+    assert_eq!(said(policy("pause", 15), &as_is), None, "the monitor period has passed");
     let starts = |c: &mut Cluster| c.tasks[0].state = TaskState::Starting;
-    assert_eq!(said(json!({}), &starts), "api is being updated: this may pause it");
+    assert_eq!(said(json!({}), &starts), interrupts(false, OnFailure::Pause, false));
     let old = |c: &mut Cluster| c.tasks[0].created = Some(ago(200));
-    assert_eq!(said(policy("rollback", 600), &old), "", "the task predates the update");
+    assert_eq!(said(policy("rollback", 600), &old), None, "the task predates the update");
     let mut tolerant = policy("rollback", 60);
     tolerant["MaxFailureRatio"] = 0.5.into();
-    assert_eq!(said(tolerant.clone(), &as_is), "", "one of the two tasks may fail");
+    assert_eq!(said(tolerant.clone(), &as_is), None, "one of the two tasks may fail");
     tolerant["MaxFailureRatio"] = 0.4.into();
-    assert_eq!(said(tolerant, &as_is), "api is being updated: this may roll it back");
+    assert_eq!(said(tolerant, &as_is), interrupts(false, OnFailure::RollBack, false));
     let back = |c: &mut Cluster| {
         c.last().update.as_mut().unwrap().state = UpdateState::RollbackStarted;
     };
-    assert_eq!(said(policy("rollback", 60), &back), "api is being rolled back: this pauses it");
+    assert_eq!(said(policy("rollback", 60), &back), interrupts(true, OnFailure::Pause, true));
 }
 
 /// Removing a lost node also terminates its tasks that were replaced long ago.
@@ -557,12 +572,17 @@ fn removal_and_label_change_warn_about_updates_that_they_would_interrupt() {
     c.last().spec = json!({ "UpdateConfig": { "Monitor": 60_000_000_000_u64 } }).to_string().into();
     c.tasks[0].created = Some(ago(22));
     c.tasks[0].since = Some(ago(20));
-    let why = "only is being updated: this pauses it".to_owned();
-    assert!(plan(&c, "w1", relabel("y")).warnings.texts().contains(&why));
-    assert!(!plan(&c, "w1", relabel("x")).warnings.texts().contains(&why));
+    let pauses = Risk::UpdateInterrupted {
+        service: "only".into(),
+        is_rollback: false,
+        then: OnFailure::Pause,
+        is_certain: true,
+    };
+    assert!(risks(&plan(&c, "w1", relabel("y"))).contains(&pauses));
+    assert!(!warns!(plan(&c, "w1", relabel("x")), Risk::UpdateInterrupted { .. }));
     c.nodes[3].state = NodeState::Down;
     c.tasks[0].desired = TaskState::Shutdown;
-    assert!(plan(&c, "w1", NodeChange::Remove).warnings.texts().contains(&why));
+    assert!(risks(&plan(&c, "w1", NodeChange::Remove)).contains(&pauses));
 }
 
 #[test]
@@ -631,8 +651,7 @@ fn activation_counts_starting_tasks_and_removal_counts_abandoned_tasks() {
         (task.node, task.desired) = (Some(gone.clone()), TaskState::Shutdown);
     }
     let removed = plan(&c, "w3", NodeChange::Remove);
-    let told = "the Swarm forgets it and gives up 2 tasks that it last reported";
-    assert_eq!(removed.steps[0].touches, told);
+    assert_eq!(removed.steps[0].touches, "the node is removed and 2 tasks are orphaned");
 }
 
 /// An interrupted join leaves a node entry that never ran a task.
@@ -649,7 +668,7 @@ fn node_that_never_finished_joining_is_removed_with_a_simple_confirmation() {
     let never = plan(&c, "w2", NodeChange::Remove);
     assert!(never.warnings.is_empty() && never.refused.is_empty(), "{:?}", never.warnings);
     assert_eq!(never.confirm, Confirm::Yes);
-    assert_eq!(never.steps[0].touches, "the Swarm forgets the entry; nothing ever ran there");
+    assert_eq!(never.steps[0].touches, "the entry is removed; this node never ran any tasks");
 }
 
 #[test]
@@ -660,9 +679,9 @@ fn blast_radius_of_a_down_node_lists_its_last_known_tasks() {
     assert_eq!(on, 1);
     let said = skep::triage::blast(&c.store(), &c.nodes[1]).sentences();
     assert!(
-        said.iter().any(|s| s == "it is down already: 1 task ran there when it was last heard")
+        said.iter().any(|s| s == "already down: 1 task was running when the node was last seen")
     );
-    assert!(!said.iter().any(|s| s.contains("no task runs")), "{said:?}");
+    assert!(!said.iter().any(|s| s.contains("no tasks are running")), "{said:?}");
 }
 
 /// Plans `change` for `w1`, simulates its effect with `edit`, and returns the updated tracker.
@@ -713,7 +732,7 @@ fn removal_succeeds_when_the_node_is_gone_and_relabeling_fails_if_a_label_is_mis
     let f =
         followed(&mut three(), labels, |c| c.nodes[3].labels = vec![("zone".into(), "b".into())]);
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("other labels")),
+        matches!(&f.phase, Phase::Failed(why) if why.contains("labels differ")),
         "{:?}",
         f.phase
     );
@@ -768,9 +787,9 @@ fn drain_warns_that_replacements_will_fail_if_the_current_spec_is_failing() {
         task.node = Some(if is_api && task.slot < 3 { w1.clone() } else { w2.clone() });
     }
     let step = plan(&c, "w1", drain.clone()).steps.remove(0);
-    assert_eq!(step.touches, "2 tasks stop, and those in their place fail");
+    assert_eq!(step.touches, "2 tasks stop and their replacements fail");
     let warnings = skep::triage::blast(&c.store(), &c.nodes[3]).warnings();
-    let told = "api: what starts elsewhere will fail, as its last task did: No such image: api:2";
+    let told = "api: replacement tasks will fail like the last one: No such image: api:2";
     assert_eq!(warnings, [told]);
     // No warning is given for an engine restart, a single failure next to running tasks of the same
     // spec, or a task that failed after running for a while.
@@ -789,7 +808,7 @@ fn drain_warns_that_replacements_will_fail_if_the_current_spec_is_failing() {
             once.tasks[last - 1].since = Some(ago(2));
         }
         let step = plan(&once, "w1", drain.clone()).steps.remove(0);
-        assert!(step.touches.ends_with("start on other nodes"), "{err}: {}", step.touches);
+        assert!(step.touches.ends_with("move to other nodes"), "{err}: {}", step.touches);
     }
     // No warning is given if the slot failed once and has been running since.
     let mut healed = c.clone();
@@ -801,14 +820,14 @@ fn drain_warns_that_replacements_will_fail_if_the_current_spec_is_failing() {
         ..healed.tasks.last().unwrap().clone()
     });
     let step = plan(&healed, "w1", drain).steps.remove(0);
-    assert_eq!(step.touches, "2 tasks stop, and start on other nodes");
+    assert_eq!(step.touches, "2 tasks move to other nodes");
 }
 
 #[test]
 fn promotion_warns_about_a_down_node_and_an_even_manager_count() {
     let plan =
         plan(&three().down("w1", "heartbeat failure"), "w1", NodeChange::Role(Role::Manager));
-    let said = plan.warnings.texts().join("; ");
-    assert!(said.contains("weakens the quorum") && said.contains("an odd number"), "{plan:?}");
+    assert!(warns!(plan, Risk::UnreachableManager(NodeState::Down)), "{plan:?}");
+    assert!(warns!(plan, Risk::EvenManagerCount(4)), "{plan:?}");
     assert_eq!(plan.confirm, Confirm::Type("w1".into()));
 }

@@ -179,12 +179,9 @@ fn type_error_names_the_field_and_its_actual_type() {
         Document::read(&odd).unwrap_err()
     };
     let mode = read("/Spec/Mode/Replicated", json!("x"));
-    assert_eq!(mode, "its Spec.Mode.Replicated is a string, not an object");
-    assert_eq!(
-        read("/Spec/TaskTemplate", json!([])),
-        "its Spec.TaskTemplate is a list, not an object"
-    );
-    assert_eq!(read("/Spec", Value::Null), "its Spec is missing");
+    assert_eq!(mode, "Spec.Mode.Replicated is a string, not an object");
+    assert_eq!(read("/Spec/TaskTemplate", json!([])), "Spec.TaskTemplate is a list, not an object");
+    assert_eq!(read("/Spec", Value::Null), "Spec is missing");
 }
 
 /// Writing an identical spec would overwrite the previous spec and make a rollback impossible.
@@ -197,10 +194,10 @@ fn change_without_effect_is_rejected() {
         (Change::Image("api:1".into()), "already runs"),
         (Change::Image(String::new()), "is empty"),
         (Change::Spec(now()), "nothing was changed"),
-        (Change::Restore(now()), "as it was then"),
+        (Change::Restore(now()), "already has this spec"),
         (Change::Undo(now(), now()), "nothing to undo"),
-        (Change::Undo(other(), now()), "undone already"),
-        (Change::Policy(Box::new(now()["UpdateConfig"].clone())), "policy already"),
+        (Change::Undo(other(), now()), "already been undone"),
+        (Change::Policy(Box::new(now()["UpdateConfig"].clone())), "already has this update policy"),
     ] {
         let refused = change.apply(&document).unwrap_err();
         assert!(refused.contains(why), "{refused}");
@@ -213,11 +210,11 @@ fn change_without_effect_is_rejected() {
 fn invalid_edit_is_reported_with_its_line_number() {
     let original = json!({ "Name": "web", "Mode": { "Global": {} } });
     for (edited, said) in [
-        ("- web", "line 1: a spec is a map"),
-        ("Name: web\nMode: {}", "line 2: a service has exactly one mode"),
+        ("- web", "line 1: the spec must be a map"),
+        ("Name: web\nMode: {}", "line 2: a service must have exactly one mode"),
         (
             "Name: web\nLabels:\n  Mode: x\nMode: {Replicated: {}}",
-            "line 4: the mode of a service can't",
+            "line 4: the mode can't be changed",
         ),
         ("Name: web\nMode: {Global: {}}\nUpdateConfig:\n\n# why\n  Order: first", "line 6: "),
     ] {

@@ -2,14 +2,28 @@
 
 use serde_json::json;
 use skep::{
-    action::plan::{Change, Confirm, Confirmation, Document, NotApproved, Plan, ScaleTo},
-    cluster::{Mode, NodeState, PublishMode, TaskState, UpdateState, template_of},
+    action::plan::{
+        Change, Confirm, Confirmation, Document, NotApproved, Plan, Risk, ScaleTo, Shortage,
+    },
+    cluster::{Limit, Mode, NodeState, PublishMode, TaskState, UpdateState, template_of},
     commands::permit,
     grant::ClusterNo,
 };
 
-use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, cluster};
+
+/// Returns true if a plan has a warning whose [`Risk`] matches the pattern.
+macro_rules! warns {
+    ($plan:expr, $risk:pat $(if $guard:expr)?) => {
+        $plan.warnings.iter().any(|warning| matches!(&warning.risk, $risk $(if $guard)?))
+    };
+}
+pub(crate) use warns;
+
+/// Returns the risks that a plan warns about, most severe first.
+pub fn risks(plan: &Plan) -> Vec<Risk> {
+    plan.warnings.iter().map(|warning| warning.risk.clone()).collect()
+}
 
 fn document(name: &str, replicas: u64) -> Document {
     Document::read(&json!({
@@ -33,8 +47,9 @@ fn plan(change: Change, cluster: &Cluster) -> Plan {
 #[test]
 fn scale_warns_when_replicas_exceed_the_placement_limit() {
     let plan = plan(Change::Scale(ScaleTo::Exactly(5)), &swarm());
+    let why = "the limit is 1 per node, with 2 eligible nodes";
     assert!(
-        plan.warnings.texts().iter().any(|w| w.contains("1 a node on 2 nodes is 2")),
+        warns!(plan, Risk::Unschedulable(s) if s.fitting == 2 && s.to_string() == why),
         "{:?}",
         plan.warnings
     );
@@ -101,7 +116,7 @@ fn nodes_in_unknown_state_cause_no_warning() {
         let mut swarm = swarm();
         swarm.nodes.iter_mut().for_each(|node| node.state = state.clone());
         let plan = plan(Change::Scale(ScaleTo::Exactly(1)), &swarm);
-        plan.warnings.texts().iter().any(|w| w.contains("no node that is ready and active"))
+        warns!(plan, Risk::Unschedulable(Shortage { limit: Limit::Nodes, .. }))
     };
     assert!(warned(NodeState::Down) && !warned(NodeState::Unknown));
 }
@@ -133,16 +148,18 @@ fn plan_warns_before_repeating_a_recent_failure() {
     let mut on_nine = c.clone();
     std::sync::Arc::make_mut(&mut on_nine.tasks[0].spec).image = "api:9".into();
     let to_nine = plan(Change::Image("api:9".into()), &on_nine);
-    let again = "its last task of api:9 failed: No such image: api:9";
-    assert!(to_nine.warnings.texts().iter().any(|w| w == again), "{:?}", to_nine.warnings);
+    let error = "No such image: api:9";
+    let again = Risk::ImageFailedBefore { image: "api:9".into(), error: error.into() };
+    assert!(risks(&to_nine).contains(&again), "{:?}", to_nine.warnings);
     assert_eq!(to_nine.confirm, Confirm::Type("web".into()));
     for change in [Change::Force, Change::Scale(ScaleTo::Exactly(3))] {
         let plan = plan(change, &c);
-        let vain = "what starts will fail, as its last task did: No such image: api:9";
-        assert!(plan.warnings.texts().iter().any(|w| w == vain), "{:?}", plan.warnings);
+        let fails =
+            Risk::NewTasksFail { service: "web".into(), error: error.into(), is_certain: true };
+        assert!(risks(&plan).contains(&fails), "{:?}", plan.warnings);
     }
     let less = plan(Change::Scale(ScaleTo::Exactly(1)), &swarm());
-    assert!(less.warnings.texts().iter().all(|w| !w.contains("will fail")), "{:?}", less.warnings);
+    assert!(!warns!(less, Risk::NewTasksFail { .. }), "{:?}", less.warnings);
 }
 
 /// `docker service scale` keeps running replicas, as long as they stay evenly spread across nodes.
@@ -168,9 +185,9 @@ fn scale_down_counts_the_running_tasks_it_stops() {
     };
     let to = |replicas| Change::Scale(ScaleTo::Exactly(replicas));
     let four = || swarm(&[0, 1, 2, 3], 2);
-    assert_eq!(touches(four(), to(4)), "2 replicas less: no running task ends");
-    assert_eq!(touches(four(), to(3)), "3 replicas less: 1 running task ends");
-    assert_eq!(touches(swarm(&[0, 1, 2], 1), to(3)), "1 replica less: no running task ends");
+    assert_eq!(touches(four(), to(4)), "2 replicas are removed: no running task stops");
+    assert_eq!(touches(four(), to(3)), "3 replicas are removed: 1 running task stops");
+    assert_eq!(touches(swarm(&[0, 1, 2], 1), to(3)), "1 replica is removed: no running task stops");
     assert_eq!(touches(swarm(&[0, 1, 2], 0), to(2)), "1 of 3 replicas stops");
     // A task that is still starting is kept if it is the only one on its node.
     let (mut c, document) = swarm(&[0, 0, 1], 0);
@@ -185,7 +202,8 @@ fn scale_down_counts_the_running_tasks_it_stops() {
     let said = touches((c, document), Change::Spec(Box::new(earlier)));
     assert!(said.starts_with("4 running tasks are replaced"), "{said}");
     assert!(
-        said.ends_with("; 3 replicas less: 2 running tasks end") && !said.contains("start;"),
+        said.ends_with("; 3 replicas are removed: 2 running tasks stop")
+            && !said.contains("start;"),
         "{said}"
     );
 }
@@ -207,7 +225,9 @@ fn rollback_does_not_blame_the_image_for_a_failing_mount() {
         let mut c = c.clone();
         std::sync::Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = template;
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &Change::Rollback, &c.store());
-        (plan.confirm, plan.warnings.texts().iter().any(|w| w.starts_with("the image stays api:1")))
+        let blames =
+            warns!(plan, Risk::RollbackKeepsFailingImage { image, .. } if image == "api:1");
+        (plan.confirm, blames)
     };
     assert_eq!(back(2), (Confirm::Yes, false));
     assert_eq!(back(1), (Confirm::Type("web".into()), true), "a task with the same spec failed");
@@ -233,8 +253,10 @@ fn replicas_that_fit_exactly_cause_no_warning() {
     let warned = |replicas| {
         let change = Change::Scale(ScaleTo::Exactly(replicas));
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &change, &c.store());
-        let about = |what: &str| plan.warnings.texts().iter().any(|w| w.contains(what));
-        (about("a host-mode port fits once a node"), about("reservations leave room"))
+        (
+            warns!(plan, Risk::Unschedulable(Shortage { limit: Limit::Port(80), .. })),
+            warns!(plan, Risk::Unschedulable(Shortage { limit: Limit::Resource { .. }, .. })),
+        )
     };
     assert_eq!(warned(3), (false, false), "3 nodes with 6 GiB in total, 2 GiB reserved");
     assert!(warned(4).0);
@@ -250,7 +272,7 @@ fn only_fixed_host_ports_limit_replicas() {
             { "PublishMode": mode, "PublishedPort": published, "TargetPort": 80 }] });
         let change = Change::Scale(ScaleTo::Exactly(9));
         let plan = Plan::new(ClusterNo(0), &[document], &change, &swarm().store());
-        plan.warnings.texts().iter().any(|w| w.contains("a host-mode port fits once a node"))
+        warns!(plan, Risk::Unschedulable(Shortage { limit: Limit::Port(_), .. }))
     };
     assert!(warned("host", 80));
     assert!(!warned("host", 0) && !warned("ingress", 80));
@@ -260,8 +282,8 @@ fn only_fixed_host_ports_limit_replicas() {
 fn image_update_warns_about_running_update_and_missing_digest() {
     let busy = swarm().update(UpdateState::Updating, "update in progress");
     let plan = plan(Change::Image("api:2".into()), &busy);
-    let all = plan.warnings.texts().join("\n");
-    assert!(all.contains("already running") && all.contains("no digest"), "{all}");
+    assert!(warns!(plan, Risk::UpdateInProgress(UpdateState::Updating)), "{:?}", plan.warnings);
+    assert!(warns!(plan, Risk::ImageNotPinned { .. }), "{:?}", plan.warnings);
 }
 
 #[test]
@@ -272,9 +294,9 @@ fn invalid_changes_are_rejected() {
     assert!(refused(Change::Scale(ScaleTo::By(-3))).contains("below zero"));
     assert!(refused(Change::Scale(ScaleTo::By(999_999))).contains("too many"));
     assert_eq!(refused(Change::Scale(ScaleTo::By(999_998))), "");
-    assert!(refused(Change::Image("Bad Name".into())).contains("can't hold"));
-    assert!(refused(Change::Image("API:1".into())).contains("lower case"));
-    assert!(refused(Change::Image("a".repeat(1 << 20))).contains("at most 255"));
+    assert!(refused(Change::Image("Bad Name".into())).contains("can't contain"));
+    assert!(refused(Change::Image("API:1".into())).contains("lowercase"));
+    assert!(refused(Change::Image("a".repeat(1 << 20))).contains("can't exceed 255"));
     let mut global = document("web", 2);
     global.spec["Mode"] = json!({ "Global": {} });
     let mut store = swarm();
@@ -357,12 +379,12 @@ fn changing_the_tag_drops_the_old_digest() {
         let step = &plan.steps[0];
         assert_eq!(step.after["TaskTemplate"]["ContainerSpec"]["Image"], "api:2");
         assert_eq!(step.command, "docker service update --no-resolve-image --image api:2 web");
-        let said = plan.warnings.texts().join("\n");
-        assert!(said.contains("is left out") && said.contains("no digest"), "{said}");
+        assert!(warns!(plan, Risk::OldDigestDropped { .. }), "{:?}", plan.warnings);
+        assert!(warns!(plan, Risk::ImageNotPinned { .. }), "{:?}", plan.warnings);
     }
     let short = Change::Image("api:2@sha256:0123".into());
     let refused = Plan::new(ClusterNo(0), &[document], &short, &swarm().store());
-    assert!(refused.is_empty() && refused.refused[0].contains("digest must be"));
+    assert!(refused.is_empty() && refused.refused[0].contains("invalid digest"));
 }
 
 /// Returns a service whose tasks hold a host port, a large reservation, or every allowed placement.
@@ -403,7 +425,7 @@ fn start_first_update_warns_when_old_tasks_block_new_ones() {
             &Change::Force,
             &cluster.store(),
         );
-        plan.warnings.texts().iter().any(|w| w.contains("start-first never gets on"))
+        warns!(plan, Risk::StartFirstBlocked { .. })
     };
     for hold in ["port", "reservation", "place"] {
         let (mut cluster, mut document) = holding(hold);
@@ -430,39 +452,50 @@ fn update_warns_it_cannot_finish_when_replicas_exceed_capacity() {
         task.node = node.map(|at: usize| c.nodes[at].id.clone());
     }
     let of = |c: &Cluster, document: &Document, change: &Change| {
-        let plan = Plan::new(ClusterNo(0), std::slice::from_ref(document), change, &c.store());
-        (plan.warnings.texts().join("\n"), plan.steps[0].touches.clone())
+        Plan::new(ClusterNo(0), std::slice::from_ref(document), change, &c.store())
     };
     let three = document("web", 3);
-    let room = "finish: there is room for 2 of 3 tasks; scale to 2 first, or make room";
-    let (said, touches) = of(&c, &three, &Change::Force);
-    assert!(said.contains(&format!("the update can't {room}")), "{said}");
+    let stalls = |plan: &Plan| warns!(plan, Risk::UpdateCannotFinish { .. });
+    let two_fit = |desired, is_certain| Risk::UpdateCannotFinish {
+        is_rollback: false,
+        is_certain,
+        room: 2,
+        desired,
+        can_scale: true,
+    };
+    let plan = of(&c, &three, &Change::Force);
+    let touches = &plan.steps[0].touches;
+    assert!(risks(&plan).contains(&two_fit(3, true)), "{:?}", plan.warnings);
     assert!(touches.starts_with("up to 2 running tasks are replaced, 1 at a time"), "{touches}");
     assert!(!touches.contains("start;") && !touches.contains("starts"), "{touches}");
 
-    let (said, touches) = of(&c.clone().node("n4"), &three, &Change::Force);
-    assert!(!said.contains("finish") && touches.contains("; 1 task starts"), "{said} {touches}");
+    let plan = of(&c.clone().node("n4"), &three, &Change::Force);
+    assert!(!stalls(&plan) && plan.steps[0].touches.contains("; 1 task starts"), "{plan:?}");
 
     // A replica that the same write adds may take the capacity that a replaced task frees.
     let mut more = document("web", 2).spec;
     more["Mode"]["Replicated"]["Replicas"] = 3.into();
     more["TaskTemplate"]["ForceUpdate"] = 1.into();
-    let (said, _) = of(&swarm(), &document("web", 2), &Change::Spec(Box::new(more)));
-    assert!(said.contains(&format!("the update may not {room}")), "{said}");
+    let plan = of(&swarm(), &document("web", 2), &Change::Spec(Box::new(more)));
+    assert!(risks(&plan).contains(&two_fit(3, false)), "{:?}", plan.warnings);
 
     let mut beside = three.clone();
     beside.spec["UpdateConfig"] = json!({ "Order": "start-first" });
-    let (said, _) = of(&c, &beside, &Change::Force);
-    assert!(said.contains("start-first never gets on") && !said.contains("stop-first"), "{said}");
+    let plan = of(&c, &beside, &Change::Force);
+    assert!(
+        warns!(plan, Risk::StartFirstBlocked { stop_first_works: false, .. }),
+        "{:?}",
+        plan.warnings
+    );
 
     // A label change affects no task, and scaling down to the capacity lets the update finish.
     let mut label = three.spec.clone();
     label["Labels"] = json!({ "a": "b" });
-    assert!(!of(&c, &three, &Change::Spec(Box::new(label))).0.contains("finish"));
+    assert!(!stalls(&of(&c, &three, &Change::Spec(Box::new(label)))));
     let mut half_way = c.update(UpdateState::Updating, "update in progress");
     half_way.last().template = 7;
-    let scaled = |to| of(&half_way, &three, &Change::Scale(ScaleTo::Exactly(to))).0;
-    assert!(scaled(4).contains("the update can't finish") && !scaled(2).contains("finish"));
+    let scaled = |to| of(&half_way, &three, &Change::Scale(ScaleTo::Exactly(to)));
+    assert!(risks(&scaled(4)).contains(&two_fit(4, true)) && !stalls(&scaled(2)));
 }
 
 /// The engine stops old tasks even if their replacements can't be scheduled.
@@ -485,13 +518,13 @@ fn update_warns_when_new_tasks_are_unschedulable() {
     let gpus = |n: u64| json!({ "GenericResources": [{ "DiscreteResourceSpec": { "Kind": "gpu", "Value": n } }] });
     let memory = reserve(json!({ "MemoryBytes": 200_u64 << 30 }));
     let plan = plan_of(&c, &memory);
-    let why = "no node has 200 GiB of memory to reserve (at best n";
-    let is_it =
-        |w: &String| w.starts_with(why) && w.ends_with(" has 8 GiB): new tasks will stay pending");
-    assert!(plan.warnings.texts().iter().any(is_it), "{:?}", plan.warnings);
+    let why = "New tasks will stay pending: no node has 200 GiB of memory to reserve (n";
+    let is_expected =
+        |text: String| text.starts_with(why) && text.ends_with(" has the most, 8 GiB of memory).");
+    assert!(plan.warnings.iter().any(|w| is_expected(w.to_string())), "{:?}", plan.warnings);
     assert_eq!(
         plan.steps[0].touches,
-        "1 running task stops, and no new one starts; 1 running task runs on"
+        "1 running task stops and no replacement can start; 1 task keeps running"
     );
     assert_eq!(plan.confirm, Confirm::Yes);
     let at_once = plan_of(&c, &|spec| {
@@ -503,7 +536,7 @@ fn update_warns_when_new_tasks_are_unschedulable() {
         memory(spec);
         spec["UpdateConfig"]["Order"] = "start-first".into();
     });
-    assert_eq!(start_first.steps[0].touches, "2 running tasks run on: none can be replaced");
+    assert_eq!(start_first.steps[0].touches, "no task can be replaced; 2 tasks keep running");
 
     // The tasks of a global service do not wait for each other.
     let mut global = c.clone();
@@ -511,29 +544,33 @@ fn update_warns_when_new_tasks_are_unschedulable() {
     let nowhere = plan_of(&global, &|spec| {
         spec["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.hostname==n9"] });
     });
-    assert_eq!(nowhere.steps[0].touches, "2 running tasks stop, and no new one starts");
+    assert_eq!(nowhere.steps[0].touches, "2 running tasks stop and no replacement can start");
 
     let warned = |c: &Cluster, change: &dyn Fn(&mut serde_json::Value), why: &str| {
         let plan = plan_of(c, change);
         assert!(
-            plan.warnings.texts().iter().any(|w| w.contains(why)),
+            warns!(plan, risk @ Risk::Unschedulable(_) if risk.to_string().contains(why)),
             "{why}: {:?}",
             plan.warnings
         );
     };
     warned(&c, &reserve(json!({ "NanoCPUs": 8_000_000_000_u64 })), "no node has 8 CPU to reserve");
-    warned(&c, &reserve(gpus(2)), "no node has 2 gpu to reserve (at best n2 has 1 gpu)");
-    warned(&c, &reserve(gpus(1)), "reservations leave room for 1 of 2 tasks (gpu): the rest");
+    warned(&c, &reserve(gpus(2)), "no node has 2 gpu to reserve (n2 has the most, 1 gpu)");
+    warned(
+        &c,
+        &reserve(gpus(1)),
+        "1 of 2 tasks can run: the nodes do not have enough unreserved gpu",
+    );
     let windows = |spec: &mut serde_json::Value| {
         spec["TaskTemplate"]["Placement"]["Platforms"] = json!([{ "OS": "windows" }]);
     };
-    warned(&c, &windows, "the image is made for windows, and no node that may run it is");
+    warned(&c, &windows, "no eligible node has the image's platform (windows)");
     // Each node fails a different requirement.
     let both = |spec: &mut serde_json::Value| {
         reserve(gpus(1))(spec);
         spec["TaskTemplate"]["Placement"]["Constraints"] = json!(["node.hostname==n3"]);
     };
-    warned(&c, &both, "no node has 1 gpu to reserve (none is left)");
+    warned(&c, &both, "no node has 1 gpu to reserve.");
 
     // The reservations of the old tasks are released, but those of other services are not.
     c = c.service("other", 2);
@@ -542,9 +579,9 @@ fn update_warns_when_new_tasks_are_unschedulable() {
         std::sync::Arc::make_mut(&mut task.spec).reserved.memory = 4 << 30;
     }
     let fits = plan_of(&c, &reserve(json!({ "MemoryBytes": 4_u64 << 30 })));
-    assert!(fits.warnings.texts().iter().all(|w| !w.contains("reserve")), "{:?}", fits.warnings);
+    assert!(!warns!(fits, Risk::Unschedulable(_)), "{:?}", fits.warnings);
     assert!(fits.steps[0].touches.starts_with("2 running tasks are replaced"));
-    warned(&c, &reserve(json!({ "MemoryBytes": 5_u64 << 30 })), "at best n");
+    warned(&c, &reserve(json!({ "MemoryBytes": 5_u64 << 30 })), "has the most, 4 GiB");
     let label = plan_of(&c, &|spec| spec["Labels"] = json!({ "a": "b" }));
     assert!(label.warnings.is_empty(), "{:?}", label.warnings);
 }
@@ -560,12 +597,23 @@ fn start_first_update_warns_when_no_node_has_spare_capacity() {
         Plan::new(ClusterNo(0), std::slice::from_ref(&document), &Change::Force, &c.store())
     };
     let full = plan(3);
-    let why = "start-first, beside the old tasks: no node has 2.5 CPU to reserve";
-    assert!(full.warnings.texts().iter().any(|w| w.starts_with(why)), "{:?}", full.warnings);
-    assert_eq!(full.steps[0].touches, "2 running tasks run on: none can be replaced");
+    let why = "no node has 2.5 CPU to reserve";
+    assert!(
+        warns!(full, Risk::NoRoomBesideOldTasks(s) if s.to_string().starts_with(why)),
+        "{:?}",
+        full.warnings
+    );
+    assert_eq!(full.steps[0].touches, "no task can be replaced; 2 tasks keep running");
     let free = plan(1);
     assert!(free.steps[0].touches.starts_with("2 running tasks are replaced"));
-    assert!(free.warnings.texts().iter().all(|w| !w.contains("reserve")), "{:?}", free.warnings);
+    assert!(
+        !warns!(
+            free,
+            Risk::NoRoomBesideOldTasks(_) | Risk::Unschedulable(_) | Risk::StartFirstBlocked { .. }
+        ),
+        "{:?}",
+        free.warnings
+    );
 }
 
 #[test]
@@ -651,7 +699,7 @@ fn failure_is_only_a_possibility_while_the_latest_task_runs() {
     for age in [40, 33, 26] {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
     }
-    let said =
-        plan(Change::Force, &c.task(1, TaskState::Running, "", 20)).warnings.texts().join("; ");
-    assert!(said.contains("may fail") && !said.contains("will fail"), "{said}");
+    let plan = plan(Change::Force, &c.task(1, TaskState::Running, "", 20));
+    assert!(warns!(plan, Risk::NewTasksFail { is_certain: false, .. }), "{:?}", plan.warnings);
+    assert!(!warns!(plan, Risk::NewTasksFail { is_certain: true, .. }), "{:?}", plan.warnings);
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use skep::{
-    action::plan::{Change, Confirm, Document, NodeChange, Plan},
+    action::plan::{Change, Confirm, Document, NodeChange, Plan, Risk},
     cluster::{
         Answering, Availability, Delta, Leaderless, Lost, Node, NodeState, Reachability, Role,
         Since, Store, TaskState, Timestamp, UpdateState, UpdateStatus,
@@ -14,7 +14,6 @@ use skep::{
     triage::{Began, Problem, Remedy, Severity, Thresholds, Triage, blast, problems},
 };
 
-use crate::cluster_fixture::Texts;
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 /// Builds a cluster of three managers and a worker, each with its own address.
@@ -93,9 +92,9 @@ fn replaced_voter_is_lost_even_though_it_looks_reachable() {
     let risk = found.iter().find(|p| p.rule == "quorum-risk").expect("quorum-risk should fire");
     assert_eq!(
         risk.message,
-        "quorum at risk: 3 of 4 managers reachable, one more loss stops the Swarm (the old entry id-of-m3 of m3 away)"
+        "quorum at risk: 3 of 4 managers reachable, can't lose another (lost: stale entry id-of-m3 of m3)"
     );
-    assert!(risk.remedies[0].1.starts_with("demote the old entry id-of-m3"), "{:?}", risk.remedies);
+    assert!(risk.remedies[0].1.starts_with("demote stale entry id-of-m3"), "{:?}", risk.remedies);
     let folded = &risk.folded[0];
     assert_eq!((folded.rule, folded.remedies[0].0), ("manager-unreachable", Remedy::Demote));
     for silent in ["node-down", "managers-even", "node-left-behind"] {
@@ -135,25 +134,25 @@ fn plans_account_for_lost_voters() {
     // Demoting `m2` would leave three voters, one of which is lost.
     let refused = plan(&c, 1, demote());
     assert!(!refused.is_empty() && refused.confirm == Confirm::Type("m2".into()));
-    assert!(refused.warnings.texts()[0].contains("2 of 3 managers"), "{:?}", refused.warnings);
+    assert_eq!(refused.warnings[0].risk, Risk::NoFaultTolerance { left: 2, total: 3 });
     // Demoting the old entry restores fault tolerance.
     let mends = plan(&c, 2, demote());
     assert!(mends.warnings.is_empty(), "{:?}", mends.warnings);
-    assert!(mends.steps[0].touches.contains("tolerates one failure"), "{}", mends.steps[0].touches);
+    assert!(mends.steps[0].touches.contains("tolerate one failure"), "{}", mends.steps[0].touches);
     let drained = plan(&c, 1, NodeChange::Availability(Availability::Drain));
-    assert!(
-        drained.warnings.texts()[0].contains("2 of 4 managers are left"),
-        "{:?}",
-        drained.warnings
+    assert_eq!(
+        drained.warnings[0].risk,
+        Risk::ManagerNeededForQuorum { node: "m2".into(), left: 2, total: 4, needed: 3 }
     );
     let promoted = plan(&c, 3, NodeChange::Role(Role::Manager));
     assert!(
-        promoted.steps[0].touches.contains("tolerates one failure"),
+        promoted.steps[0].touches.contains("tolerate one failure"),
         "{}",
         promoted.steps[0].touches
     );
     // Draining a worker gives no quorum warning.
-    assert!(plan(&c, 3, NodeChange::Availability(Availability::Drain)).warnings.is_empty());
+    let worker = plan(&c, 3, NodeChange::Availability(Availability::Drain)).warnings;
+    assert!(worker.iter().all(|w| matches!(w.risk, Risk::Evicted { .. })), "{worker:?}");
 }
 
 #[test]
@@ -176,7 +175,7 @@ fn stale_entry_of_a_rejoined_host_is_only_advice() {
         found.iter().find(|p| p.rule == "node-left-behind").expect("node-left-behind should fire");
     assert_eq!(
         advice.message,
-        "the old entry id-of-w4 of w4 is left behind by a node that is back as id-of-w4-now"
+        "stale entry id-of-w4 of w4 remains after the node rejoined as id-of-w4-now"
     );
     assert_eq!(advice.remedies[0].0, Remedy::Delete);
     // A node that shares only the hostname or only the address is a different machine.
@@ -207,7 +206,7 @@ fn former_manager_without_a_vote_can_be_removed() {
     assert_eq!(c.nodes[2].role, Role::Manager);
     // A manager that still has a vote cannot be removed.
     let voter = down(three(), 2);
-    assert!(self::plan(&voter, 2, NodeChange::Remove).refused[0].contains("demote it first"));
+    assert!(self::plan(&voter, 2, NodeChange::Remove).refused[0].contains("Demote it first"));
 }
 
 #[test]
@@ -283,7 +282,7 @@ fn missing_leader_is_reported_as_lost_quorum_after_the_election_timeout() {
     let late = lost(&store, ago(-13)).expect("an election should have finished by now");
     assert_eq!(
         late.message,
-        "quorum lost, or m1 is cut off: no leader, 1 of 3 managers answers (m1), 2 needed; not asked or silent: 10.0.0.2, 10.0.0.3"
+        "quorum lost, or m1 is isolated: no leader, 1 of 3 managers responds (m1), 2 needed; not contacted or not responding: 10.0.0.2, 10.0.0.3"
     );
     assert_eq!(late.severity, Severity::Critical);
     // The leader was already missing when skep connected.
@@ -305,7 +304,7 @@ fn quorum_is_lost_immediately_if_all_managers_were_queried_and_too_few_respond()
     assert_eq!(found[0].rule, "quorum-lost");
     assert_eq!(
         found[0].message,
-        "quorum lost: no leader, 1 of 3 managers answers (m1), 2 needed; no answer from m2, m3"
+        "quorum lost: no leader, 1 of 3 managers responds (m1), 2 needed; no response from m2, m3"
     );
     // Receiving a node list shows that there is a leader.
     store.apply(Delta::Nodes(three().nodes), NOW);
@@ -341,7 +340,7 @@ fn resolved_problem_keeps_the_quorum_lost_message() {
     let told = Leaderless { since: ago(-20), answering, silent: 1 };
     store.apply(Delta::Leaderless(told), ago(-20));
     triage.look_at_swarm(&store, ago(-20));
-    assert!(triage.problems()[0].message.starts_with("no leader, though 2 of 3"));
+    assert!(triage.problems()[0].message.starts_with("no leader, although 2 of 3"));
     store.apply(Delta::Nodes(three().nodes), ago(-25));
     triage.look_at_swarm(&store, ago(-25));
     let over = &triage.problems()[0];
@@ -364,7 +363,7 @@ fn service_waiting_for_a_leader_is_grouped_under_lost_quorum() {
     for state in [TaskState::Pending, TaskState::Shutdown] {
         let all = found(state.clone(), "");
         let [quorum] = all.as_slice() else { panic!("{state}: {all:?}") };
-        assert!(quorum.message.ends_with("; 1 service is short of replicas"), "{}", quorum.message);
+        assert!(quorum.message.ends_with("; 1 service is missing replicas"), "{}", quorum.message);
         assert!(quorum.folded.iter().any(|p| p.rule == "service-below"), "{state}");
     }
     let all = found(TaskState::Failed, "task: non-zero exit (3)");
@@ -386,7 +385,7 @@ fn node_list_without_a_leader_does_not_count_as_healthy() {
     store.apply(Delta::Nodes(three().nodes), ago(-30));
     assert!(lost(&store, ago(-30)).is_none());
     let mut told = store.journal().iter().map(|entry| &*entry.text);
-    assert!(told.any(|text| text == "a leader again, after at least 30s without one"));
+    assert!(told.any(|text| text == "leader elected after at least 30s without one"));
 }
 
 #[test]
@@ -408,11 +407,11 @@ fn lost_quorum_appears_in_check_snapshot_and_report() {
     taken.titled(None);
     assert!(taken.unlisted().is_some_and(|why| why.contains("quorum lost")));
     let report = taken.incident(Since::At(ago(60))).markdown();
-    assert!(report.contains("| nodes | unknown: the Swarm has no leader |"), "{report}");
-    assert!(report.contains("1 of 3 managers answers"), "{report}");
+    assert!(report.contains("| nodes | unknown: the swarm has no leader |"), "{report}");
+    assert!(report.contains("1 of 3 managers responds"), "{report}");
     // Unknown details are omitted.
     assert!(report.starts_with("# Incident report: unix:///d\n"), "{report}");
-    assert!(report.contains("| swarm | through unix:///d |"), "{report}");
+    assert!(report.contains("| swarm | via unix:///d |"), "{report}");
     assert!(!report.contains("## Versions") && !report.contains("- API"), "{report}");
     let all = [Ok(taken)];
     let (verdict, text) = check(&all, false);

@@ -246,14 +246,14 @@ fn new_service_description_lists_everything_it_uses() {
         [
             "image web:1",
             "port 8090 → 80",
-            "port 5353 → 53/udp, on the nodes of its tasks only",
+            "port 5353 → 53/udp (host mode)",
             "volume data at /data",
             "bind /etc/hosts at /hosts, read-only",
             "network shop_default",
             "secret pw",
             "config cfg",
             "constraint node.role==worker",
-            "is limited to 0.5 CPU and 64 MiB a task",
+            "is limited to 0.5 CPU and 64 MiB per task",
             "env A, DB_PASSWORD",
         ]
     );

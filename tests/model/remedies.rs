@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use serde_json::json;
 use skep::{
-    action::plan::{Change, Confirm, Document, Plan},
+    action::plan::{Change, Confirm, Document, Plan, Risk},
     cluster::{Port, PublishMode, Resources, Subject, TaskState, UpdateState},
     grant::ClusterNo,
     triage::{Began, Problem, Remedy, Severity, Thresholds, problems},
 };
 
-use crate::cluster_fixture::Texts;
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    plans::{risks, warns},
+};
 
 fn first(cluster: &Cluster) -> Arc<Problem> {
     problems(&cluster.store(), NOW, &Thresholds::default()).remove(0)
@@ -80,14 +82,14 @@ fn rollback_plan_reports_an_identical_or_previously_failing_spec() {
     let plan =
         |c: &Cluster, d: Document| Plan::new(ClusterNo(0), &[d], &Change::Rollback, &c.store());
     let back = plan(&c, document("api:1.9"));
-    let says = "the last rollback left this spec: this returns to it, and its tasks failed (task: non-zero exit (7))";
-    assert!(back.warnings.texts().iter().any(|w| w == says), "{:?}", back.warnings);
+    let undoes = Risk::RollbackUndoesRollback { error: Some("task: non-zero exit (7)".into()) };
+    assert!(risks(&back).contains(&undoes), "{:?}", back.warnings);
     let same = document("api:1.8");
     let nothing = plan(&c, same);
-    assert!(nothing.is_empty() && nothing.refused[0].contains("changes nothing"));
+    assert!(nothing.is_empty() && nothing.refused[0].contains("the previous spec is identical"));
     let update = document("api:1.9");
     c.last().update = None;
-    assert!(!plan(&c, update).warnings.texts().iter().any(|w| w.contains("rollback left")));
+    assert!(!warns!(plan(&c, update), Risk::RollbackUndoesRollback { .. }));
 }
 
 #[test]
@@ -95,13 +97,13 @@ fn problem_of_a_service_that_never_ran_starts_at_its_creation() {
     let mut c = failing(TaskState::Rejected, "No such image: api:1.9");
     c.last().created = Some(ago(1_440));
     assert_eq!(first(&c).since, Began::At(ago(1_440)));
-    assert!(first(&c).why.starts_with("it never ran since it was created"), "{}", first(&c).why);
+    assert!(first(&c).why.starts_with("The service has never run."), "{}", first(&c).why);
     for age in [2, 8, 14] {
         c = c.task(1, TaskState::Rejected, "No such image: api:1.9", age);
     }
     let full = first(&c);
     assert_eq!(full.since, Began::At(ago(1_440)), "even when the task history is full");
-    assert!(full.why.starts_with("as far as the manager remembers, it never ran"), "{}", full.why);
+    assert!(full.why.starts_with("The service has never run, according to"), "{}", full.why);
     // This no longer applies once a task has run.
     let ran = c.clone().task(1, TaskState::Failed, "task: non-zero exit (1)", 30);
     assert_ne!(first(&ran).since, Began::At(ago(1_440)));
@@ -184,10 +186,13 @@ fn stuck_start_first_update_suggests_stop_first() {
         assert_eq!(found.rule, "update-stuck", "{found:?}");
         let (remedy, words) = &found.remedies[0];
         assert_eq!(*remedy, Remedy::Update, "{found:?}");
-        assert!(words.starts_with("order stop-first (Ctrl-e: UpdateConfig.Order)"), "{words}");
+        assert_eq!(
+            words,
+            "switch to stop-first to unblock the update (Ctrl-e: UpdateConfig.Order)"
+        );
         let scale = found.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Scale);
         assert!(!scale, "{:?}", found.remedies);
-        assert!(!found.message.contains("fits once a node"), "{}", found.message);
+        assert!(!found.message.contains("one per node"), "{}", found.message);
     }
 }
 
@@ -221,7 +226,7 @@ fn single_restart_attempt_uses_the_singular() {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
     }
     let told = first(&c);
-    assert!(told.message.contains("its one restart attempt is used up"), "{told:?}");
+    assert!(told.message.contains("its only restart attempt is used up"), "{told:?}");
 }
 
 /// The spec stores the limit in bytes.
@@ -232,7 +237,7 @@ fn suggested_memory_limit_is_given_in_bytes() {
     c.last().limits = Resources { memory: 8 << 20, ..Resources::default() };
     let told = first(&c.task(1, TaskState::Failed, "task: non-zero exit (137)", 20));
     let (_, words) = told.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Update).unwrap();
-    assert!(words.ends_with("MemoryBytes: 16777216 is 16 MiB)"), "{words}");
+    assert!(words.ends_with("MemoryBytes, 16777216 for 16 MiB)"), "{words}");
 }
 
 #[test]
@@ -250,15 +255,15 @@ fn rollback_remedy_notes_when_the_problem_predates_the_change() {
     };
     assert_eq!(
         advice(43, 2),
-        "or go back to the spec before",
+        "or restore the previous spec",
         "one earlier failure may be a coincidence"
     );
-    assert_eq!(advice(60, 2), "or go back to the spec before");
+    assert_eq!(advice(60, 2), "or restore the previous spec");
     assert_eq!(
         advice(25, 2),
-        "to an older spec, if one ran well: it failed before the last change, too"
+        "pick an older spec that worked; the failures predate the last change"
     );
-    assert_eq!(advice(60, 1), "to an older spec: the last change left its containers as they were");
+    assert_eq!(advice(60, 1), "pick an older spec; the last change did not affect the containers");
 }
 
 #[test]
@@ -282,8 +287,7 @@ fn rollback_warns_if_the_previous_spec_was_failing_when_replaced() {
             previous: Some(of("api:1.8")),
         };
         let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
-        let said = "tasks of the previous spec were failing when it was replaced (task: non-zero exit (7))";
-        plan.warnings.texts().iter().any(|warning| warning == said)
+        warns!(plan, Risk::RollbackTargetWasFailing { error } if error == "task: non-zero exit (7)")
     };
     assert!(warns(&[40, 50]));
     assert!(!warns(&[40]) && !warns(&[900, 910]));
@@ -318,14 +322,14 @@ fn paused_twice(running: u64) -> Cluster {
 #[test]
 fn rollback_is_not_enough_if_only_tasks_of_an_even_older_spec_run() {
     let problem = first(&paused_twice(1));
-    assert!(problem.why.contains("an earlier update did not finish either"), "{problem:?}");
+    assert!(problem.why.contains("An earlier update also did not finish"), "{problem:?}");
     assert!(
         matches!(problem.since, Began::By(_)),
         "the problem predates the last change: {problem:?}"
     );
     assert_eq!(
         problem.remedies[0],
-        (Remedy::Update, "back to shop/api:1.8, which still runs".into())
+        (Remedy::Update, "go back to shop/api:1.8, which is still running".into())
     );
     assert!(
         !first(&paused_twice(2)).why.contains("earlier update"),
@@ -341,9 +345,9 @@ fn rollback_is_not_enough_if_only_tasks_of_an_even_older_spec_run() {
             "Spec": spec(&["LOG=debug"]), "PreviousSpec": spec(&[]) });
         let documents = [Document::read(&raw).unwrap()];
         let plan = Plan::new(ClusterNo(0), &documents, &Change::Rollback, &c.store());
-        let warns =
-            plan.warnings.texts().iter().any(|w| w.contains("even older spec (shop/api:1.8)"));
-        (warns, plan.confirm)
+        let is_warned =
+            warns!(plan, Risk::RollbackTargetNeverRan { running, .. } if running == "shop/api:1.8");
+        (is_warned, plan.confirm)
     };
     assert_eq!(back(paused_twice(1)), (true, Confirm::Type("web".into())));
     assert_eq!(back(paused_twice(2)), (false, Confirm::Yes));

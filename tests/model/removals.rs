@@ -5,7 +5,7 @@ use skep::{
     action::{
         follow::{Follow, Phase},
         plan::{
-            Blocker, Change, Confirm, Document, Plan, RecordedWrite, Recording, StackObject,
+            Blocker, Change, Confirm, Document, Plan, RecordedWrite, Recording, Risk, StackObject,
             StackPlan, StackWarning, WriteTarget,
         },
     },
@@ -13,8 +13,10 @@ use skep::{
     grant::ClusterNo,
 };
 
-use crate::cluster_fixture::Texts;
-use crate::cluster_fixture::{Cluster, NOW, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, cluster},
+    plans::warns,
+};
 
 fn swarm() -> Cluster {
     let mut swarm = cluster()
@@ -43,12 +45,8 @@ fn service_removal_requires_its_name_and_finishes_when_it_is_gone() {
     let plan = plan(StackObject::Service, "id-of-web");
     assert_eq!((&*plan.title, &plan.confirm), ("remove web", &Confirm::Type("web".into())));
     let step = &plan.steps[0];
-    assert_eq!((&*step.touches, &*step.command), ("2 running tasks end", "docker service rm web"));
-    assert!(
-        plan.warnings.texts().iter().any(|w| w.contains("created again")),
-        "{:?}",
-        plan.warnings
-    );
+    assert_eq!((&*step.touches, &*step.command), ("2 running tasks stop", "docker service rm web"));
+    assert!(warns!(plan, Risk::UndoEndsWithSession), "{:?}", plan.warnings);
 
     let mut follow = Follow::new(step, NOW);
     follow.sent(1);
@@ -62,7 +60,7 @@ fn service_removal_requires_its_name_and_finishes_when_it_is_gone() {
 fn objects_in_use_are_rejected_and_secret_removal_requires_its_name() {
     for (kind, id, why) in [
         (StackObject::Secret, "id-of-key", "service web uses it"),
-        (StackObject::Network, "id-of-mesh", "published ports need it"),
+        (StackObject::Network, "id-of-mesh", "published ports need the ingress network"),
     ] {
         let refused = plan(kind, id);
         assert!(refused.is_empty() && refused.refused[0].contains(why), "{:?}", refused.refused);
@@ -87,7 +85,7 @@ fn missing_secret_is_rejected_and_edited_secret_name_is_resolved() {
         |change: Change| Plan::new(ClusterNo(0), std::slice::from_ref(&web), &change, &store);
     let back = plan(Change::Rollback);
     assert!(
-        back.is_empty() && back.refused[0].contains("secret old is gone"),
+        back.is_empty() && back.refused[0].contains("secret old no longer exists"),
         "{:?}",
         back.refused
     );
@@ -96,7 +94,7 @@ fn missing_secret_is_rejected_and_edited_secret_name_is_resolved() {
     let secret = &edited.steps[0].after["TaskTemplate"]["ContainerSpec"]["Secrets"][0];
     assert_eq!(secret["SecretID"], "id-of-spare");
     let wrong = plan(Change::Spec(Box::new(spec("id-of-key", "nothing"))));
-    assert!(wrong.refused[0].contains("there is no secret nothing"), "{:?}", wrong.refused);
+    assert!(wrong.refused[0].contains("no such secret: nothing"), "{:?}", wrong.refused);
 }
 
 /// The secret was recreated under the same name. Docker would use the new secret too.
@@ -147,10 +145,11 @@ fn removal_warns_about_previous_specs_and_unreadable_services() {
     let raw =
         json!({ "ID": "id-of-spare", "Version": { "Index": 1 }, "Spec": { "Name": "spare" } });
     let document = Document::read_object(StackObject::Secret, &raw).unwrap();
-    let said =
-        Plan::new(ClusterNo(0), &[document], &Change::Remove, &store).warnings.texts().join("; ");
+    let plan = Plan::new(ClusterNo(0), &[document], &Change::Remove, &store);
+    assert!(warns!(plan, Risk::RollbackNeedsObject { kind: "secret" }), "{:?}", plan.warnings);
     assert!(
-        said.contains("can't be rolled back") && said.contains("not all services can be read"),
-        "{said}"
+        warns!(plan, Risk::IncompleteData { lists } if lists == "services"),
+        "{:?}",
+        plan.warnings
     );
 }

@@ -5,13 +5,15 @@ use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Change, Confirm, Document, Plan, ScaleTo},
+    action::plan::{Change, Confirm, Document, OnFailure, Plan, Risk, ScaleTo},
     cluster::{Mode, RestartCondition, RestartPolicy, TaskState, UpdateState},
     grant::ClusterNo,
 };
 
-use crate::cluster_fixture::Texts;
-use crate::cluster_fixture::{Cluster, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, ago, cluster},
+    plans::{risks, warns},
+};
 
 fn document(mode: Value) -> Document {
     Document::read(&json!({
@@ -31,10 +33,10 @@ fn plan(c: &Cluster, document: &Document, change: &Change) -> Plan {
 }
 
 /// Returns the plan's task summary, its warnings, and whether it requires typing the name.
-fn told(c: &Cluster, document: &Document, change: &Change) -> (String, String, bool) {
-    let mut plan = plan(c, document, change);
+fn told(c: &Cluster, document: &Document, change: &Change) -> (String, Vec<Risk>, bool) {
+    let plan = plan(c, document, change);
     let typed = matches!(plan.confirm, Confirm::Type(_));
-    (plan.steps.remove(0).touches, plan.warnings.texts().join("\n"), typed)
+    (plan.steps[0].touches.clone(), risks(&plan), typed)
 }
 
 fn label(document: &Document) -> Change {
@@ -58,13 +60,12 @@ fn completed_one_shot_reruns_only_if_its_template_changes() {
         for change in [Change::Force, Change::Image("shop/api:1.9".into())] {
             let (text, warnings, _) = told(&c, &replicated(1), &change);
             assert_eq!(text, "no running task is replaced; 1 task starts");
-            let again = "the work runs again now: 1 task (the last run ended with exit 0)";
-            assert!(warnings.contains(again), "{warnings}");
+            assert!(warnings.contains(&Risk::OneShotRerun { tasks: 1 }), "{warnings:?}");
         }
         let (text, warnings, _) = told(&c, &replicated(1), &label(&replicated(1)));
-        assert_eq!((text.as_str(), warnings.as_str()), ("no task is touched", ""));
+        assert_eq!((text.as_str(), warnings), ("no tasks are affected", vec![]));
         let (text, warnings, _) = told(&c, &replicated(1), &Change::Scale(ScaleTo::Exactly(2)));
-        assert_eq!((text.as_str(), warnings.as_str()), ("1 replica starts", ""));
+        assert_eq!((text.as_str(), warnings), ("1 replica starts", vec![]));
     }
 }
 
@@ -76,7 +77,7 @@ fn template_change_runs_a_waiting_periodic_task_immediately() {
     (task.desired, task.created) = (TaskState::Ready, Some(ago(3_600)));
     let (text, warnings, _) = told(&c, &replicated(1), &Change::Image("shop/api:1.9".into()));
     assert_eq!(text, "no running task is replaced; 1 task starts");
-    assert!(warnings.contains("1 task waits for the next run, and runs now"), "{warnings}");
+    assert!(warnings.contains(&Risk::ScheduledRunStartsEarly { tasks: 1 }), "{warnings:?}");
 }
 
 #[test]
@@ -103,8 +104,7 @@ fn any_change_to_a_job_reruns_all_of_its_tasks() {
     for (change, runs) in [(label(&job), 3), (scale(5), 5), (scale(2), 2), (Change::Force, 3)] {
         let (text, warnings, _) = told(&c, &job, &change);
         assert_eq!(text, format!("the job runs again: {runs} tasks start"), "{change:?}");
-        let again = "runs all of it again: 3 completed tasks of its last run are not counted";
-        assert!(warnings.contains(again), "{warnings}");
+        assert!(warnings.contains(&Risk::JobRerun { completed: 3 }), "{warnings:?}");
     }
 }
 
@@ -125,17 +125,14 @@ fn any_write_resumes_a_paused_update() {
         let c = c.clone().update(state, "update paused due to failure");
         for change in [label(&replicated(4)), Change::Scale(ScaleTo::Exactly(5))] {
             let (text, warnings, typed) = told(&c, &replicated(4), &change);
-            let resumes =
-                "this resumes the paused update: 2 running tasks of the old spec are replaced";
-            assert_eq!(warnings.contains(resumes), is_paused, "{warnings}");
+            let resumes = Risk::ResumesPausedUpdate { tasks: 2 };
+            assert_eq!(warnings.contains(&resumes), is_paused, "{warnings:?}");
             assert_eq!(text.starts_with("2 running tasks are replaced"), is_paused, "{text}");
             assert_eq!(typed, is_paused);
         }
         let (_, warnings, typed) = told(&c, &replicated(4), &Change::Image("a:3".into()));
-        assert!(
-            !warnings.contains("this resumes") && !typed,
-            "a new image replaces every task: {warnings}"
-        );
+        let resumes = warnings.iter().any(|risk| matches!(risk, Risk::ResumesPausedUpdate { .. }));
+        assert!(!resumes && !typed, "a new image replaces every task: {warnings:?}");
     }
 }
 
@@ -156,7 +153,8 @@ fn early_exit_warning_appears_only_if_it_would_trigger_a_rollback() {
     let warned = |policy: Value| {
         let mut document = replicated(1);
         document.spec["UpdateConfig"] = policy;
-        told(&c, &document, &Change::Force).1.contains("rolls back and runs the work once more")
+        let plan = plan(&c, &document, &Change::Force);
+        warns!(plan, Risk::EarlyExitFailsUpdate { then: OnFailure::RollBack, .. })
     };
     assert!(warned(json!({ "FailureAction": "rollback" })));
     assert!(warned(json!({ "FailureAction": "rollback", "MaxFailureRatio": 0.5 })));
@@ -175,5 +173,5 @@ fn resumed_update_does_not_count_tasks_that_are_already_stopping() {
     c.last().template = 2;
     let c = c.update(UpdateState::Paused, "update paused due to failure");
     let (_, warnings, _) = told(&c, &replicated(2), &label(&replicated(2)));
-    assert!(warnings.contains("1 running task of the old spec is replaced"), "{warnings}");
+    assert!(warnings.contains(&Risk::ResumesPausedUpdate { tasks: 1 }), "{warnings:?}");
 }

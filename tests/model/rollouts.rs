@@ -6,14 +6,16 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         follow::{Follow, Next, Phase},
-        plan::{Change, Document, Plan, ScaleTo},
+        plan::{Change, Document, Plan, Risk, ScaleTo},
     },
     cluster::{FailureAction, TaskState, UpdateConfig, UpdateState, template_of},
     grant::ClusterNo,
 };
 
-use crate::cluster_fixture::Texts;
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    plans::warns,
+};
 
 const WATCH: Duration = Duration::from_secs(300);
 
@@ -85,7 +87,7 @@ fn canary_plan_is_one_write_with_the_policy_in_its_diff() {
     assert_eq!(plan.watch(), None);
     let turned = plan.turned(WATCH, &swarm().store()).unwrap();
     assert_eq!(turned.watch(), Some(WATCH));
-    assert_eq!(turned.title, "update image of web carefully");
+    assert_eq!(turned.title, "update image of web (canary)");
     let [step] = &turned.steps[..] else { panic!("{:?}", turned.steps) };
     // The canary policy keeps the service's update order and tolerates no failures.
     assert_eq!(step.after, spec("api:2", careful()));
@@ -96,10 +98,8 @@ fn canary_plan_is_one_write_with_the_policy_in_its_diff() {
     );
     assert!(step.touches.contains("1 at a time, 5m apart, start-first; on failure: rollback"));
     assert!(step.command.contains("--update-parallelism 1 --update-failure-action rollback"));
-    let said = turned.warnings.texts().join("\n");
-    for text in ["goes on by itself", "change of leader", "keeps this policy"] {
-        assert!(said.contains(text), "{text}: {said}");
-    }
+    assert!(warns!(turned, Risk::CanarySchedule { tasks: 4, watch: WATCH, .. }), "{turned:?}");
+    assert!(warns!(turned, Risk::CanaryPolicyStays), "{turned:?}");
     // Toggling again restores the original plan.
     let back = turned.turned(WATCH, &swarm().store()).unwrap();
     assert_eq!((back.watch(), &back.steps[0].after), (None, &plan.steps[0].after));
@@ -131,11 +131,11 @@ fn change_without_a_canary_option_explains_why() {
     assert!(why(&Change::Force, &job).contains("is a job"));
     let now = spec("api:1", own());
     assert!(why(&Change::Rollback, &now).contains("rollback policy"));
-    assert!(why(&Change::Scale(ScaleTo::Exactly(9)), &now).contains("only updates"));
+    assert!(why(&Change::Scale(ScaleTo::Exactly(9)), &now).contains("requires an update"));
     let mut labelled = now.clone();
     labelled["Labels"] = json!({ "a": "b" });
     assert!(why(&Change::Spec(labelled.into()), &now).contains("nothing to roll out"));
-    assert!(why(&Change::Force, &spec("api:1", careful())).contains("careful one already"));
+    assert!(why(&Change::Force, &spec("api:1", careful())).contains("already has a canary"));
 }
 
 /// Afterward, the service gets the update policy of the restored spec, not of the current spec.
@@ -150,7 +150,7 @@ fn older_spec_can_be_restored_with_a_canary_rollout() {
         &swarm(),
     );
     let turned = back.turned(WATCH, &swarm().store()).unwrap();
-    assert_eq!(turned.title, "roll back web carefully");
+    assert_eq!(turned.title, "roll back web (canary)");
     let after = &turned.steps[0].after;
     assert_eq!(*after, spec("api:0", careful()));
     let follow = Follow::new(&turned.steps[0], ago(130));
@@ -163,7 +163,7 @@ fn older_spec_can_be_restored_with_a_canary_rollout() {
         json!([{ "SecretID": "id-of-key", "SecretName": "key" }]);
     let back = Change::Careful(Box::new(Change::Restore(lost.into())), WATCH);
     let refused = plan(&back, document(after, None), &swarm()).refused;
-    assert!(refused.iter().any(|why| why.contains("secret key is gone")), "{refused:?}");
+    assert!(refused.iter().any(|why| why.contains("secret key no longer exists")), "{refused:?}");
 }
 
 #[test]
@@ -171,8 +171,9 @@ fn canary_plan_warns_about_a_single_replica() {
     let mut one = spec("api:1", own());
     one["Mode"]["Replicated"]["Replicas"] = 1.into();
     let plan = plan(&Change::Force, document(&one, None), &swarm());
-    let said = plan.turned(WATCH, &swarm().store()).unwrap().warnings.texts().join("\n");
-    assert!(said.contains("there is one task") && !said.contains("goes on by itself"), "{said}");
+    let turned = plan.turned(WATCH, &swarm().store()).unwrap();
+    assert!(warns!(turned, Risk::CanaryHasOneTask { .. }), "{turned:?}");
+    assert!(!warns!(turned, Risk::CanarySchedule { .. }), "{turned:?}");
 }
 
 fn followed(c: &Cluster) -> Follow {
@@ -226,7 +227,7 @@ fn canary_can_be_promoted_or_rolled_back_and_promotion_keeps_the_rollback_target
     let follow = followed(&c);
     let middle = document(&spec("api:2", careful()), Some(&spec("api:1", own())));
     let on = plan(&follow.old_policy(&c.store()).unwrap(), middle.clone(), &c);
-    assert_eq!(on.title, "go on at full speed: web");
+    assert_eq!(on.title, "promote canary: web");
     assert_eq!(on.steps[0].after, spec("api:2", own()));
     assert!(on.steps[0].touches.contains("3 running tasks are replaced, 2 at a time"), "{on:?}");
     let back = plan(&follow.way_back().unwrap(), middle, &c);
@@ -235,7 +236,7 @@ fn canary_can_be_promoted_or_rolled_back_and_promotion_keeps_the_rollback_target
 
     let mut next = Follow::new(&on.steps[0], NOW);
     next.succeed(&follow);
-    assert_eq!(next.title, "go on at full speed: update image of web");
+    assert_eq!(next.title, "promote canary: update image of web");
     let after = document(&spec("api:2", own()), Some(&spec("api:2", careful())));
     let back = plan(&next.way_back().unwrap(), after, &c);
     assert_eq!(back.steps[0].after, spec("api:1", own()));
@@ -269,10 +270,7 @@ fn write_during_a_canary_rollout_warns_that_the_rollout_advances() {
     let mut labelled = now.clone();
     labelled["Labels"] = json!({ "a": "b" });
     let plan = plan(&Change::Spec(labelled.into()), document(&now, None), &c);
-    assert!(
-        plan.warnings.texts().iter().any(|w| w.contains("next task is replaced at once")),
-        "{plan:?}"
-    );
+    assert!(warns!(plan, Risk::CanaryAdvances), "{plan:?}");
     assert!(plan.steps[0].touches.contains("3 running tasks are replaced"), "{plan:?}");
 }
 
@@ -281,7 +279,7 @@ fn canary_started_by_someone_else_is_recognized_by_its_policy() {
     let c = under_way(60);
     let mut found = Follow::found(&c.services[0]).unwrap();
     found.update(&c.store_at(NOW), NOW);
-    assert_eq!(found.title, "update web carefully");
+    assert_eq!(found.title, "update web (canary)");
     assert!(matches!(found.careful.as_ref().unwrap().next, Next::At(_)));
     let policy = found.old_policy(&c.store()).unwrap();
     assert_eq!(policy, Change::GoOn(own().into()));
@@ -290,6 +288,7 @@ fn canary_started_by_someone_else_is_recognized_by_its_policy() {
     // A newer spec supersedes the rollout.
     let mut c = c;
     c.last().version = 9;
+    c.last().previous = Some(Arc::clone(&c.last().spec));
     c.last().spec = spec("api:3", own()).to_string().as_str().into();
     found.update(&c.store_at(NOW), NOW);
     assert!(found.is_moot());

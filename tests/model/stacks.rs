@@ -479,14 +479,14 @@ fn rollback_undoes_only_what_the_deploy_wrote() {
         }]
     );
     let said = written.not_as_before(&found);
-    assert_eq!(said[1], "service shop_new (somebody else changed it)");
+    assert_eq!(said[1], "service shop_new (changed by another update)");
 
     // Missing objects count as restored, unless a write to them may still be in flight.
     let found = [ReadObject::Gone, ReadObject::Gone, web(&stored())];
     assert!(!back(&found).has_changes());
     let said = written.not_as_before(&found);
     assert!(
-        said.len() == 1 && said[0].contains("shop_new (its write may still arrive"),
+        said.len() == 1 && said[0].contains("shop_new (the write may still take effect"),
         "{said:?}"
     );
     let mut certain = written.clone();
@@ -598,10 +598,10 @@ fn plan_reports_which_reachable_nodes_have_a_new_image() {
         (plan.images.join("; "), is_missed)
     };
     let both = || vec![on("id-of-m1", &["web:2", "sha256:bb"]), on("id-of-n2", &["web:1"])];
-    let split = "is on m1 already, not on n2 yet: a node pulls it first";
+    let split = "is already on m1 and must be pulled on n2";
     assert_eq!(said("web:2", both()), (format!("web:2 {split}"), false));
     assert_eq!(said("web:2@sha256:bb", both()), (format!("web:2 {split}"), false));
-    let nowhere = "web:3 is not on m1, n2 yet: a node pulls it first";
+    let nowhere = "web:3 must be pulled on m1, n2";
     assert_eq!(said("web:3", both()), (nowhere.into(), true));
     assert_eq!(said("web:3", Vec::new()), (String::new(), true));
     assert_eq!(said("web:1", both()).0, "", "the image is unchanged");
