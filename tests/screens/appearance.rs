@@ -34,9 +34,9 @@ fn theme_preview_is_reverted_by_esc_and_applied_by_enter() {
     assert_ne!(background(&driver), own, "moving the selection should preview the theme");
     driver.keys("<up><up><up><esc>:theme nord<enter>");
     assert_eq!(background(&driver), nord);
-    assert!(driver.screen(120, 40).contains("theme = \"nord\" in the config file keeps it"));
+    assert!(driver.screen(120, 40).contains("set theme = \"nord\" in the config file"));
     driver.keys(":theme nope<enter>");
-    assert!(driver.screen(120, 40).contains("no theme 'nope'"));
+    assert!(driver.screen(120, 40).contains("unknown theme 'nope'"));
     driver.keys("<esc>");
     assert_eq!(background(&driver), nord);
 }
@@ -45,10 +45,10 @@ fn theme_preview_is_reverted_by_esc_and_applied_by_enter() {
 fn palette_lists_recent_commands_and_suggests_the_shortcut() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys(":nodes<enter>");
-    assert!(driver.screen(120, 40).contains("next time, 3 does that"));
+    assert!(driver.screen(120, 40).contains("the shortcut for nodes is 3"));
     driver.keys(":logs shop_db<enter>:");
     let screen = driver.screen(120, 40);
-    let again: Vec<&str> = screen.lines().filter(|l| l.contains(" again ")).collect();
+    let again: Vec<&str> = screen.lines().filter(|l| l.contains(" recent ")).collect();
     assert!(again[0].contains("› logs shop_db") && again[1].contains("nodes"), "{screen}");
     driver.keys("<down><enter>");
     assert!(driver.screen(120, 40).contains("╭ Nodes"));
@@ -159,9 +159,9 @@ fn help_hint_disappears_after_help_is_opened() {
     let path = std::path::PathBuf::from("/state/help-used");
     let opening = Opening { hint: Some(path.clone()), ..Opening::default() };
     let mut driver = Driver::opened(opening, vec![OpenCluster::default()]);
-    assert!(driver.screen(80, 24).contains("every key: ?"));
+    assert!(driver.screen(80, 24).contains("all keys: ?"));
     driver.keys("?<esc>");
-    assert!(!driver.screen(80, 24).contains("every key"));
+    assert!(!driver.screen(80, 24).contains("all keys"));
     let made = driver
         .effects
         .iter()
@@ -178,11 +178,11 @@ fn palette_accepts_node_names() {
     driver.keys("<enter>");
     assert!(driver.screen(120, 40).contains("drain node-4 …"), "{}", driver.screen(120, 40));
     driver.keys("<esc>:blast mgr-1<enter>");
-    assert!(driver.screen(120, 40).contains("What dies with mgr-1?"));
+    assert!(driver.screen(120, 40).contains("What if mgr-1 fails?"));
     driver.keys("<esc>:node mgr-2<enter>");
     assert!(driver.screen(120, 40).contains("node mgr-2"));
     driver.keys("<esc>:demote nobody<enter>");
-    assert!(driver.screen(120, 40).contains("no node 'nobody'"));
+    assert!(driver.screen(120, 40).contains("No such node: nobody"));
     let mut driver = Driver::new(&shop(), true);
     driver.keys(":drain node-4<enter>");
     assert!(driver.screen(120, 40).contains("read-only"));
@@ -198,7 +198,7 @@ fn palette_scale_command_accepts_a_replica_count() {
     }
     let mut driver = Driver::new(&shop(), false);
     for (typed, said) in
-        [("8090", "no service publishes port 8090"), ("foo bar", "no command 'foo'")]
+        [("8090", "no service publishes port 8090"), ("foo bar", "Unknown command: foo")]
     {
         driver.keys(&format!(":{typed}<enter>"));
         assert!(driver.screen(120, 40).contains(said), "{}", driver.screen(120, 40));

@@ -189,7 +189,7 @@ fn unreachable_node_shows_the_reason_and_a_hint() {
     let mut driver = Driver::new(&c, true);
     driver.keys("3ji");
     let node = c.nodes[1].id.clone();
-    assert!(driver.screen(80, 24).contains("Containers of n2 ?"), "{}", driver.screen(80, 24));
+    assert!(driver.screen(80, 24).contains("Containers on n2 ?"), "{}", driver.screen(80, 24));
     let seen = NodeSeen { reach: NodeReach::Reaching, machine: None };
     driver.send(Event::Node(node.clone(), Box::new(seen)));
     assert!(driver.screen(80, 24).contains("connecting to the node"));
@@ -204,14 +204,17 @@ fn unreachable_node_shows_the_reason_and_a_hint() {
     };
     told(&mut driver, "no \u{1b}[2Jroute");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("can't be listed: no ") && screen.contains("say how"), "{screen}");
+    assert!(
+        screen.contains("cannot list containers on n2: no ") && screen.contains("say how"),
+        "{screen}"
+    );
     assert!(!screen.contains('\u{1b}'));
     // Existing rows stay on the screen and are marked as stale.
     listed(&mut driver, &node, &all(&c));
-    assert!(!driver.screen(80, 24).contains("not heard"));
+    assert!(!driver.screen(80, 24).contains("no longer updating"));
     told(&mut driver, "cable cut");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("not heard any more: cable cut") && screen.contains("exporter"));
+    assert!(screen.contains("no longer updating: cable cut") && screen.contains("exporter"));
     listed(&mut driver, &node, &[]);
     assert!(driver.screen(80, 24).contains("no containers"));
     // Unreadable entries are reported. A list from a different node is ignored.
@@ -312,7 +315,7 @@ fn container_page_shows_details_and_masks_secrets() {
     listed(&mut driver, &c.nodes[1].id, &[]);
     driver.send(Event::Raw(token, Err("no such container".into())));
     let screen = driver.screen(100, 60);
-    assert!(screen.contains("it is gone") && screen.contains("no such container"), "{screen}");
+    assert!(screen.contains("removed") && screen.contains("no such container"), "{screen}");
 }
 
 #[test]
@@ -404,7 +407,7 @@ fn container_log_is_read_from_its_own_node() {
     assert_eq!(older, [(of("d2d2"), NOW.shifted(-9_000_000_000), 2)]);
     let why = Some("no such container".to_owned());
     driver.send(Event::LogTrouble(token, of("d2d2"), why));
-    assert!(driver.screen(80, 24).contains("exporter can't be read: no such container"));
+    assert!(driver.screen(80, 24).contains("cannot read exporter: no such container"));
     // Back in the list, the log of an exited container is read to its end instead of followed.
     driver.keys("<esc><esc>");
     listed(&mut driver, &node, &all(&c));
@@ -440,10 +443,10 @@ fn container_page_opens_logs_and_help_and_explains_unavailable_keys() {
     listed(&mut driver, &c.nodes[1].id, &all(&c));
     driver.keys("/exporter<enter>d!");
     let screen = driver.screen(100, 30);
-    assert!(screen.contains("this page is of no task"), "{screen}");
+    assert!(screen.contains("A shell requires a task"), "{screen}");
     driver.keys("D");
     let screen = driver.screen(100, 30);
-    assert!(screen.contains("drain has no key on a page"), "{screen}");
+    assert!(screen.contains("drain is not bound to a key on a page"), "{screen}");
     driver.keys("?");
     assert!(driver.screen(100, 40).contains("Help"), "{}", driver.screen(100, 40));
     driver.keys("<esc>l");
@@ -466,7 +469,7 @@ fn returning_to_the_list_restores_the_selection() {
         rows.into_iter().find(|row| row.contains('›')).unwrap_or_default()
     };
     driver.keys("<esc>");
-    assert!(driver.screen(80, 24).contains("reading …"), "{}", driver.screen(80, 24));
+    assert!(driver.screen(80, 24).contains("loading…"), "{}", driver.screen(80, 24));
     driver.keys("d");
     assert!(
         driver.screen(80, 24).contains("nothing is selected"),

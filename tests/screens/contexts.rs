@@ -76,7 +76,7 @@ fn contexts_are_probed_when_listed_and_opened_with_enter() {
     // A context is opened only once. After that, it behaves like any other open cluster.
     driver.keys(":ctx<enter>");
     assert_eq!(asked(&mut driver), (vec![], vec![2]), "an open cluster should not be probed");
-    assert!(driver.screen(80, 24).contains("open: Enter goes there"));
+    assert!(driver.screen(80, 24).contains("open (Enter to switch)"));
     driver.keys("<enter>[");
     assert_eq!(asked(&mut driver).0, Vec::<usize>::new());
     assert!(header(&driver).contains("prod"), "{}", header(&driver));

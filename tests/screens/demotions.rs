@@ -74,20 +74,23 @@ fn demotion_plan_names_the_failover_manager() {
     let other = line("ssh://m2", "m2", Reach::Ready { round_trip: FAST });
     let mut driver = with_plan(vec![in_use(), other]);
     let screen = driver.screen(80, 24);
-    assert!(flat(&screen).contains("connected to it, and goes on through ssh://m2"), "{screen}");
+    assert!(
+        flat(&screen).contains("connected to this manager and will switch to ssh://m2"),
+        "{screen}"
+    );
     driver.keys("y");
     taken(&mut driver);
     // Someone else promotes the node again immediately. The demotion still counts as applied.
     heard_role(&mut driver, Role::Manager, 5_001);
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("! demote m1") && screen.contains("changed since"), "{screen}");
+    assert!(screen.contains("! demote m1") && screen.contains("superseded"), "{screen}");
 }
 
 #[test]
 fn demotion_without_a_failover_manager_warns_before_and_after() {
     let out = line("ssh://m2", "m2", Reach::Out { why: "no route to host".into() });
     let screen = with_plan(vec![in_use(), out]).screen(80, 24);
-    assert!(flat(&screen).contains("can use no other manager that it was given"), "{screen}");
+    assert!(flat(&screen).contains("will lose its only connection to this Swarm"), "{screen}");
 
     // A second endpoint for the same node is not a failover target.
     let same = line("ssh://m1", "m1", Reach::Ready { round_trip: FAST });

@@ -87,9 +87,9 @@ fn scrolling_up_pauses_events_in_the_clusters_view() {
     driver.connect(0);
     driver.heard([vec![skep::cluster::Delta::Cluster(shop().info())], shop().deltas(1)].concat());
     driver.keys("8<tab><tab><tab>");
-    assert!(!line(&driver.screen(120, 40), "Events of all").contains("PAUSED"));
+    assert!(!line(&driver.screen(120, 40), "All events").contains("PAUSED"));
     driver.keys("k");
     let screen = driver.screen(120, 40);
-    assert!(line(&screen, "Events of all").contains("PAUSED +0"));
+    assert!(line(&screen, "All events").contains("PAUSED +0"));
     assert!(screen.lines().nth(39).unwrap().starts_with(" G follow"), "{screen}");
 }

@@ -194,13 +194,13 @@ fn empty_result_names_the_filter_and_the_searched_fields() {
     ] {
         let (shown, screen) = found(&shop(), view, "zzz");
         assert_eq!(shown, 0);
-        assert!(screen.contains(&format!("{hides}: Esc shows them")), "{screen}");
-        assert!(screen.contains("searched: ") && screen.contains(searched), "{screen}");
+        assert!(screen.contains(&format!("{hides}. Press Esc to show them.")), "{screen}");
+        assert!(screen.contains("Searched: ") && screen.contains(searched), "{screen}");
     }
     // The time range can also hide all events.
     let mut driver = Driver::new(&shop(), true);
     driver.later(3_600);
     driver.keys("5>>>>");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("last 10m hides all 5 events: Esc shows them"), "{screen}");
+    assert!(screen.contains("last 10m hides all 5 events. Press Esc to show them."), "{screen}");
 }

@@ -90,11 +90,11 @@ fn stored_specs_are_offered_when_the_engine_cannot_roll_back() {
     for (width, height) in [(80, 24), (140, 40)] {
         let screen = driver.screen(width, height);
         let rows: Vec<&str> =
-            screen.lines().skip_while(|line| !line.contains("GOING BACK CHANGES")).collect();
+            screen.lines().skip_while(|line| !line.contains("ROLLBACK CHANGES")).collect();
         let line = |image: &str| rows.iter().find(|line| line.contains(image)).map_or("", |l| *l);
-        assert!(screen.contains("the previous spec is equal to this one"), "{screen}");
+        assert!(screen.contains("the previous spec is identical"), "{screen}");
         // A spec that was already rolled back is not preselected.
-        assert!(line("api:1.8").contains("2h") && line("api:1.8").contains("undone"), "{screen}");
+        assert!(line("api:1.8").contains("2h") && line("api:1.8").contains("reverted"), "{screen}");
         assert!(line("api:1.7").contains("› "), "{screen}");
         assert!(line("api:1.7").contains("bob") && line("api:1.7").contains("env"), "{screen}");
         assert!(
@@ -111,9 +111,9 @@ fn stored_specs_are_offered_when_the_engine_cannot_roll_back() {
     assert!(screen.contains("docker service update") && !screen.contains("0ther"), "{screen}");
     // Back in the list, a spec that uses a deleted secret is rejected.
     driver.keys("<esc>");
-    assert!(driver.screen(140, 40).contains("GOING BACK CHANGES"));
+    assert!(driver.screen(140, 40).contains("ROLLBACK CHANGES"));
     driver.keys("G");
-    assert!(driver.screen(80, 24).contains("secret old_password is gone"));
+    assert!(driver.screen(80, 24).contains("secret old_password no longer exists"));
     driver.keys("<enter>");
     assert!(!driver.screen(140, 40).contains("Plan:"), "{}", driver.screen(140, 40));
     driver.keys("gg<enter>");
@@ -139,7 +139,7 @@ fn previous_spec_is_listed_first_and_planned_directly_if_it_is_the_only_one() {
     let older = [known, vec![version(&spec("shop/api:1.7", 3), 6_000, None)]].concat();
     let mut driver = rolled_back(document(&now, Some(before)), older);
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("the spec before") && screen.contains("shop/api:1.7"), "{screen}");
+    assert!(screen.contains("previous spec") && screen.contains("shop/api:1.7"), "{screen}");
     driver.keys("<enter>");
     assert!(driver.screen(120, 40).contains("docker service rollback shop_api"));
 }
@@ -196,7 +196,7 @@ fn failures_are_attributed_to_the_failed_spec_not_the_restored_one() {
     let came_back = told("gg");
     assert!(came_back.contains(" for 4m, by the engine "), "{came_back}");
     let failed = told("j");
-    let said = " for 16s, by root: update; rolled back by the engine; 1 task failed after it";
+    let said = " for 16s, by root: update; rolled back by the engine; 1 task failed afterward";
     assert!(failed.contains(said), "{failed}");
     assert_eq!(
         failed.matches("1 task failed").count(),
@@ -210,8 +210,8 @@ fn rollback_without_an_earlier_spec_explains_why() {
     let now = spec("shop/api:1.9", 3);
     let driver = rolled_back(document(&now, Some(now.clone())), vec![version(&now, 60, None)]);
     let screen = driver.screen(140, 40);
-    assert!(screen.contains("the previous spec is equal to this one"), "{screen}");
-    assert!(screen.contains("skep has seen no other spec"), "{screen}");
+    assert!(screen.contains("the previous spec is identical"), "{screen}");
+    assert!(screen.contains("no earlier spec on record"), "{screen}");
 }
 
 /// The marks help the user pick a deploy that was healthy.
@@ -265,7 +265,7 @@ fn deploys_followed_by_task_failures_are_marked() {
         let said = format!("image → {image}");
         screen.lines().find(|line| line.contains('│') && line.contains(&said)).unwrap_or_default()
     };
-    assert!(line("api:2").contains("2 tasks failed after it"), "{screen}");
+    assert!(line("api:2").contains("2 tasks failed afterward"), "{screen}");
     // The newest healthy deploy is preselected.
     assert!(line("api:1").contains('›') && !line("api:1").contains("failed"), "{screen}");
 }

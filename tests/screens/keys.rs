@@ -131,7 +131,7 @@ impl<'p> Start<'p> {
         }
         // The filter prompt and the start of a range selection appear only in the bottom line.
         let (body, bottom) = body_and_bottom(&driver);
-        body != self.body || ["Enter keep", "a range begins"].iter().any(|s| bottom.contains(s))
+        body != self.body || ["Enter apply", "selection started"].iter().any(|s| bottom.contains(s))
     }
 }
 
@@ -175,7 +175,7 @@ fn offered_and_done(read_only: bool) {
                 if does != listed || (shown && !does) {
                     wrong.push(format!(
                         "{name}, {}: {key} ({}) is {} and does {}",
-                        if read_only { "read-only" } else { "read and write" },
+                        if read_only { "read-only" } else { "read-write" },
                         action.id,
                         if listed { "offered" } else { "not offered" },
                         if does { "something" } else { "nothing" },
@@ -216,7 +216,7 @@ fn log_view_uses_pager_keys() {
     }
     let mut driver = there(log, false);
     driver.keys("s");
-    assert!(driver.screen(160, 50).contains("scale has no key in a log"));
+    assert!(driver.screen(160, 50).contains("scale is not bound to a key in a log"));
 }
 
 /// `e` opens the editor on the selected service, `t` edits node labels, and Ctrl-l redraws any
@@ -242,7 +242,7 @@ fn help_in_the_clusters_view_lists_the_keys_of_that_view() {
     let mut driver = there("8", false);
     driver.keys("?");
     let help = driver.screen(160, 100);
-    assert!(help.contains("Clusters · read and write"), "{help}");
+    assert!(help.contains("Clusters · read-write"), "{help}");
     let keymap = Keymap::default();
     for action in ACTIONS.iter() {
         let line = format!("{:>14}  {}", keymap.shown(action, KeyContext::Clusters), action.words);

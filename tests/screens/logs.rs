@@ -312,7 +312,7 @@ fn switching_logs_reports_that_tee_stopped() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2l:tee b.log<enter><esc>2jl");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains(":tee to b.log has ended"), "{screen}");
+    assert!(screen.contains(":tee to b.log stopped"), "{screen}");
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn range_selection_can_extend_to_the_newest_line() {
         say(&mut driver, token, &tasks[0], &[(5, "first"), (4, "second"), (3, "third")]);
         driver.keys(&format!("g<space>{to_the_end}c"));
         let screen = driver.screen(80, 24);
-        assert!(screen.contains("3 lines were copied with line ends: a shell"), "{screen}");
+        assert!(screen.contains("copied 3 lines; pasting them into a shell"), "{screen}");
     }
 }
 

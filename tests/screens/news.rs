@@ -56,7 +56,7 @@ fn new_node_failure_is_listed_before_older_problems() {
         let screen = driver.screen(width, height);
         assert!(row(&screen, "›").contains("n4 is down"), "{screen}");
         assert!(row(&screen, "›").contains("new 12s"), "{screen}");
-        assert!(screen.contains("(3 to act on, 1 new) "), "{screen}");
+        assert!(screen.contains("(3 active, 1 new) "), "{screen}");
     }
     // The problem that the user is reading stays selected when it stops being new.
     driver.keys("<tab>");
@@ -161,6 +161,6 @@ fn long_cross_cluster_problem_list_updates_immediately_only_for_critical_problem
         driver.heard(now.deltas(list));
         driver.later(secs);
         let screen = driver.screen(120, 40);
-        assert!(screen.contains(&format!("Problems of all {shown} ")), "{shown}: {screen}");
+        assert!(screen.contains(&format!("All problems {shown} ")), "{shown}: {screen}");
     }
 }

@@ -101,11 +101,11 @@ fn node_page_shows_access_status_and_marks_unknown_metrics() {
         let line = screen.lines().any(|line| words.iter().all(|word| line.contains(word)));
         assert!(line, "{words:?}: {screen}");
     };
-    has(&driver, &["reach", "connecting"]);
+    has(&driver, &["access", "connecting"]);
     let why = "ssh://n2: no \u{1b}[2Jroute".to_owned();
     let reach = NodeReach::None { why, hint: "say how to log in".into() };
     driver.send(Event::Node(id(&c, 1), Box::new(NodeSeen { reach, machine: None })));
-    has(&driver, &["reach", "none: ssh://n2: no ", "route"]);
+    has(&driver, &["access", "none: ssh://n2: no ", "route"]);
     has(&driver, &["say how to log in"]);
     assert!(!driver.screen(80, 60).contains('\u{1b}'));
     seen(&mut driver, id(&c, 0), machine("6.1.0"));
@@ -116,13 +116,13 @@ fn node_page_shows_access_status_and_marks_unknown_metrics() {
     has(&driver, &["memory used", "6/8 GiB, 2 GiB free"]);
     has(&driver, &["disk used", "97/100 GiB, 3 GiB free"]);
     // This host reports neither uptime nor pressure.
-    has(&driver, &["up", "?"]);
+    has(&driver, &["uptime", "?"]);
     has(&driver, &["pressure", "cpu ?, memory ?, io ?"]);
     let unread = Some("over tcp only the engine is asked".into());
     let bare = Machine { memory: Some(8 << 30), unread, ..Machine::default() };
     seen(&mut driver, id(&c, 1), bare);
     has(&driver, &["memory used", "? of 8 GiB"]);
-    has(&driver, &["? because", "over tcp"]);
+    has(&driver, &["unavailable", "over tcp"]);
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn versions_page_compares_all_nodes() {
         driver.keys(":versions<enter>");
         assert_eq!(looked_at(&driver).map(|nodes| nodes.len()), Some(reached));
         let screen = driver.screen(80, 30);
-        assert!(screen.contains("? of 5 nodes"), "{screen}");
+        assert!(screen.contains("unknown for 5 nodes"), "{screen}");
         for (at, kernel) in ["6.1.0", "6.1.0", "5.15.0"].into_iter().enumerate() {
             seen(&mut driver, id(&c, at), machine(kernel));
         }
@@ -172,9 +172,9 @@ fn versions_page_compares_all_nodes() {
         has(&["28.5.2", "6.1.0", "Debian 12", "overlay2", " 2 "]);
         has(&["28.5.2", "!5.15.0", "Debian 12", " 1 "]);
         has(&["!20.10.24+dfs…", " ? ", " 1 "]);
-        has(&["most nodes have another one"]);
+        has(&["differs from most nodes"]);
         has(&["   m1 n2"]);
-        has(&["? of 2 nodes"]);
+        has(&["unknown for 2 nodes"]);
         driver.keys("<esc>");
         driver.later(1);
         assert_eq!(

@@ -180,7 +180,7 @@ fn service_short_name_ranks_above_objects_named_after_it() {
         ("cache", "shop_cache config"),
         ("shop", "shop stack"),
         ("web-1", "web-1 node"),
-        ("logs web", "logs shop_web logs of a service"),
+        ("logs web", "logs shop_web view a service's logs"),
     ] {
         let mut driver = Driver::new(&cluster, false);
         driver.keys(&format!(":{typed}"));
@@ -226,12 +226,12 @@ fn zoom_and_history_keys_do_not_leave_views_that_lack_them() {
         driver.keys("z");
         let after = driver.screen(120, 40);
         assert_eq!(after.lines().nth(2), Some(before.as_str()), "{keys}");
-        assert!(after.contains("no pane of the Overview"), "{after}");
+        assert!(after.contains("Only Overview panes can be zoomed"), "{after}");
     }
     // `h` does not toggle task history from a view that shows no tasks.
     let mut driver = driver();
     driver.keys(":configs<enter>h");
-    assert!(driver.screen(120, 40).contains("press 4"));
+    assert!(driver.screen(120, 40).contains("Press 4"));
     driver.keys("4");
     assert!(!driver.screen(120, 40).contains('└'));
 }
@@ -244,7 +244,7 @@ fn leaving_a_stack_clears_the_service_filter() {
     let mut driver = self::driver();
     driver.keys(":tls-1<enter><enter>");
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("no service uses it"), "{screen}");
+    assert!(screen.contains("not used by any service"), "{screen}");
 }
 
 #[test]
@@ -260,10 +260,10 @@ fn reach_page_shows_whether_one_service_can_reach_another() {
     insta::assert_snapshot!("reach", driver.screen(100, 40));
     driver.keys("<esc>:reach shop_web shop_db<enter>");
     let screen = driver.screen(100, 40);
-    assert!(screen.contains("no network in common"), "{screen}");
+    assert!(screen.contains("no shared network"), "{screen}");
     driver.keys("<esc>:reach shop_web nobody<enter>");
     let screen = driver.screen(100, 40);
-    assert!(screen.contains("no service 'nobody'"), "{screen}");
+    assert!(screen.contains("No such service: nobody"), "{screen}");
 }
 
 /// Filters also match attributes that have no column.
@@ -339,7 +339,7 @@ fn compare_shows_the_diff_between_two_configs() {
     // The name is completed, and a config with no other version is reported.
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":compare proxy<enter>");
-    assert!(driver.screen(120, 40).contains("no config of the family of proxy_conf"));
+    assert!(driver.screen(120, 40).contains("proxy_conf has no earlier version"));
     // If one config is unreadable, the reason appears instead of a diff.
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":compare app-1 app-2<enter>x");
@@ -347,7 +347,7 @@ fn compare_shows_the_diff_between_two_configs() {
     driver.send(Event::Raw(old.0, Err("gone \u{1b}[31m".into())));
     driver.send(Event::Raw(new.0, Ok(document("a"))));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("can't be read: gone") && !screen.contains("removed"), "{screen}");
+    assert!(screen.contains("cannot load config: gone") && !screen.contains("removed"), "{screen}");
 }
 
 #[test]
@@ -383,8 +383,8 @@ fn host_network_service_is_reachable_at_its_node_addresses() {
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":reach shop_web shop_db<enter>");
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("at its nodes' own addresses"), "{screen}");
-    assert!(!screen.contains("can't be reached"), "{screen}");
+    assert!(screen.contains("by node address"), "{screen}");
+    assert!(!screen.contains("unreachable"), "{screen}");
 }
 
 #[test]
@@ -419,7 +419,7 @@ fn unreadable_lists_are_shown_as_unknown_not_empty() {
         driver.later(1);
         let screen = driver.screen(160, 40);
         assert!(screen.contains(&format!(" {title} ? ")), "{title}\n{screen}");
-        assert!(screen.contains(&format!("unknown: {why}")), "{title}\n{screen}");
+        assert!(screen.contains(&format!("unavailable: {why}")), "{title}\n{screen}");
         assert!(screen.contains("nodes ?  services ?  tasks ?"), "{title}\n{screen}");
     }
     driver.keys("0");

@@ -78,6 +78,6 @@ fn check_report_and_ui_list_problems_in_the_same_order() {
     assert_eq!(in_front(order(summary, "**critical**")), screen, "{report}");
     driver.keys("8");
     let all = driver.screen(200, 60);
-    let all = all.split("Problems").nth(1).unwrap();
+    let all = all.split("All problems").nth(1).unwrap();
     assert_eq!(order(all, "✗"), screen, "{all}");
 }

@@ -15,7 +15,7 @@ fn log_view_explains_that_the_service_is_scaled_to_zero() {
     let mut driver = Driver::new(&c, true);
     driver.keys("2l");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("web is scaled to 0: there is no log"), "{screen}");
+    assert!(screen.contains("no logs: web is scaled to 0"), "{screen}");
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn job_page_shows_runs_and_no_rollout_section() {
     assert!(driver.screen(120, 60).contains("migrate.1"), "{}", driver.screen(120, 60));
     driver.keys("<esc>jd");
     assert!(
-        driver.screen(120, 60).contains("none: it is to run none"),
+        driver.screen(120, 60).contains("none (no tasks desired)"),
         "{}",
         driver.screen(120, 60)
     );
@@ -89,6 +89,6 @@ fn invalid_image_error_is_not_truncated() {
     driver.answer_documents(vec![document("shop_web", 6)]);
     let screen = driver.screen(80, 24);
     let said = screen.split_whitespace().filter(|w| *w != "│").collect::<Vec<_>>().join(" ");
-    assert!(said.contains("64 hexadecimal digits, which"), "{screen}");
-    assert!(said.contains("' is not"), "{screen}");
+    assert!(said.contains("invalid digest '"), "{screen}");
+    assert!(said.contains("and 64 hexadecimal digits"), "{screen}");
 }

@@ -50,7 +50,11 @@ fn y_is_ignored_until_the_plan_has_been_visible_long_enough() {
     wait(&mut driver, 30);
     driver.press(y());
     assert!(!sent(&driver), "a typed-ahead y should not confirm");
-    assert!(driver.screen(120, 40).contains("too soon"), "{}", driver.screen(120, 40));
+    assert!(
+        driver.screen(120, 40).contains("Review it, then press y"),
+        "{}",
+        driver.screen(120, 40)
+    );
     wait(&mut driver, 399);
     driver.press(y());
     assert!(!sent(&driver), "each y should restart the delay");
@@ -63,12 +67,12 @@ fn y_is_ignored_until_the_plan_has_been_visible_long_enough() {
 #[test]
 fn plan_footer_shows_where_esc_goes() {
     let driver = with_plan();
-    assert!(driver.screen(120, 40).contains("Esc back without a trace"));
+    assert!(driver.screen(120, 40).contains("Esc cancel"));
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>s5<enter>");
     driver.answer_documents(vec![document("shop_api")]);
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("Esc back to the input"), "{screen}");
+    assert!(screen.contains("Esc back to the prompt"), "{screen}");
     driver.keys("<esc>");
     assert!(driver.screen(120, 40).contains("replicas: 5"));
 }
@@ -140,7 +144,7 @@ fn three() -> Cluster {
 fn actions_ignore_marked_rows_hidden_by_a_filter() {
     let mut driver = Driver::new(&three(), false);
     driver.keys("2/api<enter><space>/<c-u>web<enter>");
-    assert!(driver.screen(120, 40).contains("1 marked, hidden"), "{}", driver.screen(120, 40));
+    assert!(driver.screen(120, 40).contains("1 marked but hidden"), "{}", driver.screen(120, 40));
     driver.keys("f");
     assert_eq!(asked(&driver), ["id-of-web"]);
     // Describe and logs use the same target as a write would.
@@ -184,7 +188,7 @@ fn draining_several_nodes_reports_their_combined_impact() {
     driver.answer_documents(nodes.iter().zip(["n2", "n3"]).map(document).collect());
     let screen = driver.screen(120, 40);
     assert_eq!(screen.matches("db goes down").count(), 1, "{screen}");
-    assert!(!screen.contains("goes on"), "{screen}");
+    assert!(!screen.contains("up with fewer replicas"), "{screen}");
 }
 
 #[test]
@@ -200,7 +204,7 @@ fn prompt_and_plan_name_all_marked_services() {
     assert!(screen.contains("2 services: api, db"), "{screen}");
     // The cursor has moved on to web, which is not one of the two marked services.
     driver.keys("<esc><esc>d");
-    assert!(driver.screen(120, 40).contains("2 are marked"), "{}", driver.screen(120, 40));
+    assert!(driver.screen(120, 40).contains("2 rows are marked"), "{}", driver.screen(120, 40));
     driver.keys("kd");
     assert!(driver.screen(120, 40).contains("service db"));
     driver.keys("<esc>l");
@@ -241,13 +245,13 @@ fn long_image_scrolls_in_the_prompt_and_the_diff_shows_the_changed_part() {
     driver.press(KeyEvent::new(KeyCode::Backspace, KeyModifiers::NONE));
     driver.keys("9");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("digest is that of the old tag"), "{screen}");
+    assert!(screen.contains("digest belongs to the old tag"), "{screen}");
     driver.keys("<enter>");
     let mut read = document("api");
     read.spec["TaskTemplate"]["ContainerSpec"]["Image"] = format!("{long}:1.8@{SUM}").into();
     driver.answer_documents(vec![read]);
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("is left out: it is the old image's"), "{screen}");
+    assert!(screen.contains("is removed because it would keep the"), "{screen}");
     assert!(screen.contains("- Image: …") && screen.contains("/api:1.9 "), "{screen}");
     assert!(screen.contains("/api:1.8@sha256:0123"), "{screen}");
 }
@@ -258,7 +262,7 @@ fn image_with_an_invalid_digest_is_rejected() {
     driver.keys("2<home>uapi:1.9@sha256:0123<enter>");
     driver.answer_documents(vec![document("api")]);
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("the digest must be sha256:") && !screen.contains("Plan:"), "{screen}");
+    assert!(screen.contains("invalid digest") && !screen.contains("Plan:"), "{screen}");
 }
 
 #[test]
@@ -317,7 +321,7 @@ fn plan_is_discarded_when_the_endpoint_switches_swarms() {
     driver.heard(vec![Delta::Cluster(other)]);
     let screen = driver.screen(120, 40);
     assert!(!screen.contains("Plan:"), "{screen}");
-    assert!(screen.contains("another Swarm answers here now"), "{screen}");
+    assert!(screen.contains("Now connected to a different Swarm"), "{screen}");
     driver.app.drawn(driver.now);
     wait(&mut driver, 5_000);
     driver.press(y());
@@ -363,7 +367,7 @@ fn prompt_warns_when_the_value_changed_concurrently() {
     driver.heard(cluster.deltas(2));
     driver.keys("<enter>");
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("changed by someone else in the meantime: it is 5 now"), "{screen}");
+    assert!(screen.contains("Changed in the meantime. The value is now 5."), "{screen}");
     assert!(driver.asked_documents().is_none());
     driver.keys("<enter>");
     assert!(driver.asked_documents().is_some(), "a second Enter should proceed");
@@ -382,12 +386,12 @@ fn plan_is_rebuilt_when_its_impact_grows() {
     let mut driver = Driver::new(&idle(false), false);
     driver.keys("2/web<enter>:remove<enter>");
     driver.answer_documents(vec![document("web")]);
-    assert!(driver.screen(120, 40).contains("no task runs"), "{}", driver.screen(120, 40));
+    assert!(driver.screen(120, 40).contains("no tasks are running"), "{}", driver.screen(120, 40));
     driver.heard(idle(true).deltas(2));
     driver.keys("web<enter>");
     let screen = driver.screen(120, 40);
-    assert!(!sent(&driver) && screen.contains("The new plan:"), "{screen}");
-    assert!(screen.contains("2 running tasks end"), "{screen}");
+    assert!(!sent(&driver) && screen.contains("New plan:"), "{screen}");
+    assert!(screen.contains("2 running tasks stop"), "{screen}");
     driver.keys("web<enter>");
     assert!(sent(&driver));
 }
@@ -411,7 +415,7 @@ fn open_plan_is_updated_when_the_swarm_changes() {
     driver.keys("3/n3<enter>D");
     driver.answer_documents(vec![node("n3", "worker")]);
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("1 task stops, and starts on another node"), "{screen}");
+    assert!(screen.contains("1 task moves to another node"), "{screen}");
 
     driver.later(5);
     cluster.nodes[1].availability = Availability::Drain;
@@ -419,7 +423,7 @@ fn open_plan_is_updated_when_the_swarm_changes() {
     driver.heard(cluster.deltas(2));
     let screen = driver.screen(120, 40);
     assert!(screen.contains("has changed since this was planned"), "{screen}");
-    assert!(screen.contains("! no other node is ready and active"), "{screen}");
+    assert!(screen.contains("no other node is ready and active"), "{screen}");
     // The plan now requires the node name, and is not rebuilt again.
     driver.later(5);
     driver.keys("y<c-u>n3<enter>");
@@ -433,7 +437,7 @@ fn plan_that_becomes_impossible_shows_why_and_cannot_be_confirmed() {
     driver.keys("3/m3<enter>-");
     driver.answer_documents(vec![node("m3", "manager")]);
     assert!(
-        driver.screen(120, 40).contains("quorum holds with 2 of 2"),
+        driver.screen(120, 40).contains("would lose quorum (2 of 2 managers reachable)"),
         "{}",
         driver.screen(120, 40)
     );
@@ -444,8 +448,11 @@ fn plan_that_becomes_impossible_shows_why_and_cannot_be_confirmed() {
     cluster.nodes[1].version += 100;
     driver.heard(cluster.deltas(2));
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("✗ m3: the Swarm would lose its quorum"), "{screen}");
-    assert!(!screen.contains("quorum holds") && !screen.contains("to confirm"), "{screen}");
+    assert!(screen.contains("✗ m3: the Swarm would lose quorum"), "{screen}");
+    assert!(
+        !screen.contains("One more manager failure") && !screen.contains("to confirm"),
+        "{screen}"
+    );
     driver.keys("3<enter>m3<enter>");
     assert!(!sent(&driver));
     driver.keys("<esc>");

@@ -87,19 +87,19 @@ fn rolling_out() -> Driver {
 fn tab_toggles_canary_rollout_in_a_plan() {
     let mut driver = planned();
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("Tab: carefully, one task first, watched 5m"), "{screen}");
+    assert!(screen.contains("Tab canary (1 task, 5m)"), "{screen}");
     driver.keys("<tab>");
     insta::assert_snapshot!("careful_plan_80", driver.screen(80, 24));
     insta::assert_snapshot!("careful_plan_140", driver.screen(140, 50));
     driver.keys("<tab>");
-    assert!(driver.screen(80, 24).contains("Tab: carefully"), "{}", driver.screen(80, 24));
+    assert!(driver.screen(80, 24).contains("Tab canary"), "{}", driver.screen(80, 24));
     // A change that can't use a canary has no Tab hint, and pressing Tab explains why.
     driver.keys("<esc><esc>s5<enter>");
     driver.answer_documents(vec![document(&spec("shop/api:1.8", false), 7)]);
-    assert!(!driver.screen(80, 24).contains("Tab:"), "{}", driver.screen(80, 24));
+    assert!(!driver.screen(80, 24).contains("Tab canary"), "{}", driver.screen(80, 24));
     driver.keys("<tab>");
     assert!(
-        driver.screen(80, 24).contains("only updates that replace"),
+        driver.screen(80, 24).contains("requires an update that replaces"),
         "{}",
         driver.screen(80, 24)
     );
@@ -125,7 +125,7 @@ fn canary_card_counts_down_and_offers_next_steps() {
     driver.keys("<c-g>");
     driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
     let screen = driver.screen(140, 50);
-    assert!(screen.contains("Plan: go on at full speed: shop_api"), "{screen}");
+    assert!(screen.contains("Plan: promote canary: shop_api"), "{screen}");
     assert!(screen.contains("3 running tasks are replaced, 2 at a time"), "{screen}");
     driver.keys("<esc><c-r>");
     driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
@@ -152,10 +152,7 @@ fn completed_canary_offers_to_restore_the_update_policy() {
     c.last().version = 101;
     driver.heard(c.deltas(2));
     let screen = driver.screen(80, 24);
-    assert!(
-        screen.contains("converged") && screen.contains("Ctrl-g restore its policy"),
-        "{screen}"
-    );
+    assert!(screen.contains("converged") && screen.contains("Ctrl-g restore policy"), "{screen}");
     driver.keys("<c-g>");
     driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 101)]);
     let screen = driver.screen(80, 24);
@@ -178,8 +175,8 @@ fn card_keeps_tracking_the_rollout_after_switching_to_full_speed() {
     c.last().spec = spec("shop/api:1.9", false).to_string().as_str().into();
     driver.heard(c.deltas(3));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("go on at full speed: update image of shop_api"), "{screen}");
-    assert!(screen.contains("1/4 new, 4 run"), "{screen}");
+    assert!(screen.contains("promote canary: update image of shop_api"), "{screen}");
+    assert!(screen.contains("1/4 new, 4 running"), "{screen}");
 }
 
 /// After a rollback, every running task has the old spec, so none counts as new.
@@ -198,10 +195,10 @@ fn card_counts_old_tasks_after_a_rollback() {
         driver.screen(80, 24)
     };
     let screen = hear(&mut driver, UpdateState::RollbackStarted, Some(2));
-    assert!(screen.contains("rolling back") && screen.contains("3/4 of the old spec"), "{screen}");
+    assert!(screen.contains("rolling back") && screen.contains("3/4 on the old spec"), "{screen}");
     let screen = hear(&mut driver, UpdateState::RollbackCompleted, Some(2));
-    assert!(screen.contains("failed") && screen.contains("3/4 of the old spec"), "{screen}");
+    assert!(screen.contains("failed") && screen.contains("3/4 on the old spec"), "{screen}");
     // The task list may arrive after the service list.
     let screen = hear(&mut driver, UpdateState::RollbackCompleted, None);
-    assert!(screen.contains("4/4 of the old spec") && !screen.contains("/4 new"), "{screen}");
+    assert!(screen.contains("4/4 on the old spec") && !screen.contains("/4 new"), "{screen}");
 }

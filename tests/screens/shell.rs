@@ -69,12 +69,12 @@ fn confirmed_shell_takes_over_the_terminal() {
     driver.send(Event::Shell(token, Box::new(Ok(link("shop_web.2")))));
     assert!(is_handed_over(&driver));
     let said = over(&mut driver, ShellEnd::Exited(Some(7)));
-    assert!(said.contains("shop_web.2: the shell ended, exit code 7"), "{said}");
+    assert!(said.contains("shop_web.2: the shell exited with code 7"), "{said}");
     // The shell's node becomes unreachable.
     let said = over(&mut driver, ShellEnd::Lost("no route".into()));
-    assert!(said.contains("the connection to the shell is lost: no route"), "{said}");
+    assert!(said.contains("lost the connection to the shell: no route"), "{said}");
     let said = news(&mut driver, ShellFact::Left("no route".into()));
-    let left = "what ran in shop_web.2 may still run: no route; skep goes on trying";
+    let left = "processes may still be running in shop_web.2: no route; skep will keep trying";
     assert!(said.contains(left), "{said}");
 }
 
@@ -83,12 +83,12 @@ fn failure_to_record_a_shell_is_reported() {
     let mut driver = on_a_task(false);
     over(&mut driver, ShellEnd::Exited(Some(7)));
     let said = news(&mut driver, ShellFact::Unrecorded("disk full".into()));
-    assert!(said.contains("shop_web.2: not in the audit file: disk full"), "{said}");
+    assert!(said.contains("shop_web.2: can't write to the audit log: disk full"), "{said}");
     let said = news(&mut driver, ShellFact::Unnoted("disk full".into()));
-    assert!(said.contains("it is not noted: disk full"), "{said}");
+    assert!(said.contains("can't save its record: disk full"), "{said}");
     driver.keys("5");
     let events = driver.screen(140, 24);
-    assert!(events.contains("shop_web.2: not in the audit file: disk full"), "{events}");
+    assert!(events.contains("shop_web.2: can't write to the audit log: disk full"), "{events}");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn shell_error_stays_fully_visible_until_a_key_is_pressed() {
     // A transient message covers the error only briefly.
     let (endpoint, round_trip) = ("ssh://m2".to_owned(), std::time::Duration::ZERO);
     driver.send(Event::Link(Generation(2), Link::Live { endpoint, skew: 0, round_trip }));
-    assert!(driver.screen(80, 24).contains("now through ssh://m2") && !whole(&driver));
+    assert!(driver.screen(80, 24).contains("now connected via ssh://m2") && !whole(&driver));
     driver.later(7);
     assert!(whole(&driver), "{}", driver.screen(80, 24));
     driver.keys("j");
@@ -162,7 +162,7 @@ fn shell_is_unavailable_in_read_only_mode() {
     let mut driver = on_a_task(true);
     driver.keys("!");
     let screen = driver.screen(120, 24);
-    assert!(screen.contains("read-only: nothing can be changed from here"), "{screen}");
+    assert!(screen.contains("read-only: changes are disabled"), "{screen}");
     driver.keys("?");
     let help = driver.screen(120, 60);
     assert!(!help.contains("a shell in the task's container"), "{help}");

@@ -209,7 +209,7 @@ fn quitting_warns_about_a_failed_deploy_in_another_cluster() {
     }
     driver.keys("]q");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("failed deploy of shop can be undone"), "{screen}");
+    assert!(screen.contains("If you quit, the failed deploy of shop"), "{screen}");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn one_card_tracks_the_whole_deploy() {
     let mut driver = with_plan();
     driver.keys("y");
     taken(&mut driver, service("shop_api"));
-    assert!(driver.screen(80, 24).contains("1 of 3 written"), "{}", driver.screen(80, 24));
+    assert!(driver.screen(80, 24).contains("1 of 3 applied"), "{}", driver.screen(80, 24));
     // Other actions can't write to a service that the deploy has yet to update.
     let before = writes(&driver);
     driver.keys("2/shop_web<enter>f");
@@ -260,7 +260,10 @@ fn deploy_conflict_produces_a_new_plan() {
     );
     record(&mut driver, Ok(deploy()));
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("shop_api was changed by someone else; 0 of 3 steps"), "{screen}");
+    assert!(
+        screen.contains("shop_api has changed since it was read. Applied 0 of 3 steps"),
+        "{screen}"
+    );
 }
 
 #[test]
@@ -341,11 +344,11 @@ fn long_error_does_not_hide_other_lines_of_the_card() {
     let refused = Outcome::Refused("the engine says a lot about it; ".repeat(9));
     driver.send(Event::Outcome(mail, Box::new(refused)));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("│   written: deploy shop_api"), "{screen}");
+    assert!(screen.contains("│   applied: deploy shop_api"), "{screen}");
     assert!(screen.contains("… 2 more lines"), "{screen}");
     assert!(driver.screen(80, 40).contains("✗ shop_api: update paused"));
     // The card points to a page with the full text.
-    assert!(screen.contains("X read all"), "{screen}");
+    assert!(screen.contains("X show all"), "{screen}");
     driver.keys("X");
     let page = driver.screen(80, 24);
     let text = page.replace('│', " ").split_whitespace().collect::<Vec<_>>().join(" ");
@@ -379,7 +382,7 @@ fn rolling_out() -> Cluster {
 fn stack_deploy_supports_canary_rollout() {
     let mut driver = with_plan();
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("Tab: carefully"), "{screen}");
+    assert!(screen.contains("Tab canary"), "{screen}");
     driver.keys("<tab>");
     check("stack_careful_plan", &driver);
     driver.keys("<tab>");
@@ -425,11 +428,11 @@ fn read_only_mode_shows_stack_plans_but_never_writes() {
     }
     driver.keys(":stack deploy a.yml shop<enter>");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("read-only: nothing can be changed from here"), "{screen}");
+    assert!(screen.contains("read-only: changes are disabled"), "{screen}");
     driver.keys("<esc>:stack plan a.yml shop<enter>");
     record(&mut driver, Ok(deploy()));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("2 to update") && !screen.contains("carry out"), "{screen}");
+    assert!(screen.contains("2 to update") && !screen.contains("y apply"), "{screen}");
     driver.keys("yshop<enter>");
     assert_eq!(writes(&driver), 0);
 }
@@ -453,7 +456,7 @@ fn blocked_deploy_cannot_be_confirmed() {
 
     // Rotating the config unblocks the deploy.
     driver.keys("R");
-    let screen = driver.screen(80, 24);
+    let screen = driver.screen(80, 40);
     assert!(screen.contains("+ config shop_cfg-"), "{screen}");
     driver.keys("y");
     assert_eq!(writes(&driver), 1);
@@ -558,7 +561,7 @@ fn stack_rollback_without_an_earlier_deploy_explains_why() {
         _ => None,
     });
     driver.send(Event::PastDeploys(token.unwrap(), Ok(Vec::new())));
-    assert!(driver.screen(80, 24).contains("no earlier deploy with other specs"));
+    assert!(driver.screen(80, 24).contains("no earlier deploy with different service specs"));
 }
 
 /// No task was running when the removal was planned.
@@ -572,7 +575,7 @@ fn stack_removal_is_replanned_when_tasks_start() {
     driver.heard(shop().deltas(2));
     driver.keys("shop<enter>");
     let screen = driver.screen(120, 40);
-    assert!(writes(&driver) == 0 && screen.contains("The new plan:"), "{screen}");
+    assert!(writes(&driver) == 0 && screen.contains("New plan:"), "{screen}");
     driver.keys("shop<enter>");
     assert_eq!(writes(&driver), 1);
 }
@@ -591,18 +594,19 @@ fn deploy_card_reports_a_failed_audit_write() {
     }
     driver.later(30);
     let screen = driver.screen(120, 40);
-    let is_in_card =
-        |line: &str| line.contains("not in the audit file: disk full") && line.contains('│');
+    let is_in_card = |line: &str| {
+        line.contains("not recorded in the audit file: disk full") && line.contains('│')
+    };
     assert!(screen.lines().any(is_in_card), "{screen}");
 }
 
 #[test]
 fn deploy_write_with_a_lost_response_is_resolved_once() {
     for (version, image, count, learned) in [
-        (8, "shop_api:2", "1 of 3 written", &["taken"][..]),
-        (7, "shop_api:1", "0 of 3 written", &["not carried out"]),
+        (8, "shop_api:2", "1 of 3 applied", &["taken"][..]),
+        (7, "shop_api:1", "0 of 3 applied", &["not carried out"]),
         // Someone else wrote a different spec, either before or after the deploy's write.
-        (9, "shop_api:3", "0 of 3 written", &[]),
+        (9, "shop_api:3", "0 of 3 applied", &[]),
     ] {
         let mut swarm = shop();
         swarm.services.iter_mut().for_each(|service| service.version = 7);
@@ -630,6 +634,6 @@ fn deploy_write_with_a_lost_response_is_resolved_once() {
         assert_eq!(results.collect::<Vec<_>>(), learned);
         let screen = driver.screen(120, 40);
         assert!(screen.contains(count), "{screen}");
-        assert_eq!(screen.contains("it is not known"), learned.is_empty(), "{screen}");
+        assert_eq!(screen.contains("result unknown"), learned.is_empty(), "{screen}");
     }
 }

@@ -43,8 +43,10 @@ fn remedies_are_not_truncated() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7z");
     let screen = driver.screen(80, 24);
-    let from =
-        screen.lines().position(|line| line.contains(" do  ")).expect("a remedy should be shown");
+    let from = screen
+        .lines()
+        .position(|line| line.contains(" actions  "))
+        .expect("a remedy should be shown");
     let to =
         screen.lines().position(|line| line.contains(" seen  ")).expect("evidence should be shown");
     let remedies: Vec<&str> = screen.lines().skip(from).take(to - from).collect();
@@ -59,7 +61,7 @@ fn problem_can_be_acknowledged_and_muted_until_the_mute_expires() {
     assert!(line(&screen, "›").contains("✗ critical") && line(&screen, "›").contains("shop_api"));
     driver.keys("a");
     let screen = driver.screen(120, 40);
-    assert!(line(&screen, "– known").contains("shop_api"));
+    assert!(line(&screen, "– acked").contains("shop_api"));
     assert!(
         line(&screen, " ✗ ").contains("node-5"),
         "the problem strip should show the next problem"
@@ -97,7 +99,7 @@ fn scale_key_on_a_problem_targets_the_stopped_dependency() {
     let mut driver = Driver::new(&c, false);
     driver.keys("7");
     let screen = driver.screen(120, 40);
-    assert!(line(&screen, " do ").contains("s scale: shop_db back to 1"), "{screen}");
+    assert!(line(&screen, " actions ").contains("s scale: shop_db back to 1"), "{screen}");
     driver.keys("s");
     assert!(driver.screen(120, 40).contains("Scale shop_db"), "{}", driver.screen(120, 40));
 }
@@ -153,9 +155,9 @@ fn read_only_mode_hides_remedies_that_write() {
         driver.keys("7");
         driver.screen(120, 40)
     };
-    assert!(offers(false).contains("roll back: or go back"));
+    assert!(offers(false).contains("rollback: or restore"));
     let screen = offers(true);
-    assert!(!screen.contains("roll back") && line(&screen, " do ").contains("logs:"));
+    assert!(!screen.contains("rollback") && line(&screen, " actions ").contains("logs:"));
 }
 
 #[test]
@@ -313,7 +315,7 @@ fn incident_report_is_written_to_a_new_file() {
     assert_eq!(path, folder.join(name));
     assert!(fresh);
     assert!(
-        !driver.screen(80, 24).contains("is written"),
+        !driver.screen(80, 24).contains("saved a report"),
         "success should be reported only after the write"
     );
     let done = driver.effects.iter().find_map(|e| match e {
@@ -326,7 +328,8 @@ fn incident_report_is_written_to_a_new_file() {
     let shown: String =
         screen.lines().rev().take(2).collect::<Vec<_>>().into_iter().rev().collect();
     let shown = shown.split_whitespace().collect::<Vec<_>>().join(" ");
-    let said = format!("the last hour is written to ~/incidents/2026-11-21 checkout down/{name}");
+    let said =
+        format!("saved a report of the last hour to ~/incidents/2026-11-21 checkout down/{name}");
     assert_eq!(shown, said, "{screen}");
     // Once the user has had time to read the message, the next key dismisses it.
     driver.later(1);
@@ -335,8 +338,8 @@ fn incident_report_is_written_to_a_new_file() {
     for says in [
         "# Incident report",
         "### critical: shop\\_api 2/3: update paused",
-        "- to do: ",
-        "- log of shop\\_api.1, its last lines:\n  - 14:03:00 `out of memory`",
+        "- next step (",
+        "- last log lines of shop\\_api.1:\n  - 14:03:00 `out of memory`",
         "## Timeline",
     ] {
         assert!(text.contains(says), "{says}:\n{text}");
@@ -352,7 +355,7 @@ fn slow_log_does_not_block_the_report() {
     driver.keys("R");
     driver.later(1);
     let (_, text, _) = written(&driver).unwrap();
-    assert!(text.contains("- log of shop\\_api.1: can't be read: not read within 5s"), "{text}");
+    assert!(text.contains("- logs of shop\\_api.1 are unavailable: timed out after 5s"), "{text}");
     let reports = driver.effects.iter().filter(|e| matches!(e, Effect::Write { .. })).count();
     assert_eq!(reports, 1);
 }
@@ -416,7 +419,10 @@ fn problems_view_selects_the_worst_and_lists_resolved_problems_last() {
     let screen = driver.screen(80, 24);
     assert!(line(&screen, "›").contains("✓ resolved"), "{screen}");
     assert!(screen.contains("1 resolved)"), "the title should count resolved rows:\n{screen}");
-    assert!(!screen.contains("  do  ") && line(&screen, " over ").contains("since"), "{screen}");
+    assert!(
+        !screen.contains(" actions  ") && line(&screen, " ended ").contains("2s ago"),
+        "{screen}"
+    );
     // Reopening the view from the Overview selects the worst problem again.
     driver.keys("17");
     assert!(line(&driver.screen(80, 24), "›").contains("✗ critical"));
@@ -480,7 +486,7 @@ fn tab_scrolls_the_detail_of_a_problem_and_z_enlarges_it() {
     driver.keys("kz");
     let large = driver.screen(80, 24);
     assert!(
-        large.contains("the same error each time") && !large.contains("STATE"),
+        large.contains("same error each time") && !large.contains("STATE"),
         "the details should fill the screen:\n{large}"
     );
     driver.keys("<esc>");
@@ -538,11 +544,11 @@ fn narrow_problem_row_shows_the_short_form_of_the_cause() {
     driver.keys("7");
     let screen = driver.screen(80, 24);
     let row = line(&screen, "✗ critical");
-    assert!(row.contains("checkout-worker-eu: nothing stays up: exit 3, 8+×"), "{screen}");
+    assert!(row.contains("checkout-worker-eu keeps failing: exit 3, 8+×"), "{screen}");
     let wide = driver.screen(200, 60);
     let row = line(&wide, "✗ critical");
     assert!(
-        row.contains("nothing stays up (0/2 now): task: non-zero exit (3), at least 8 times"),
+        row.contains("keeps failing (0/2 now): task: non-zero exit (3), at least 8 times"),
         "{wide}"
     );
 }

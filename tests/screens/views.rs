@@ -104,7 +104,7 @@ fn scale_plan_is_confirmed_with_y_and_then_tracked() {
     driver.answer_documents(vec![document("shop_api", 3)]);
     check("plan_scale", &driver);
     driver.keys("<enter>");
-    assert!(driver.screen(120, 40).contains("Enter does not confirm"));
+    assert!(driver.screen(120, 40).contains("Press y to confirm"));
     driver.keys("y");
     let taken = Outcome::Taken { version: 1, warnings: vec![] };
     driver.send(Event::Outcome(ServiceId::from("id-of-shop_api").into(), Box::new(taken)));
@@ -120,7 +120,7 @@ fn failed_audit_write_is_shown_until_the_action_is_dismissed() {
     let target: skep::action::plan::Target = ServiceId::from("id-of-shop_api").into();
     let why = "No space left on device (os error 28): /state/audit.jsonl";
     driver.send(Event::Unrecorded(target.clone(), why.into()));
-    let said = "not in the audit file: No space left on device";
+    let said = "not recorded in the audit file: No space left on device";
     let times = |driver: &Driver| driver.screen(120, 40).matches(said).count();
     assert_eq!(
         times(&driver),
@@ -178,7 +178,7 @@ fn editor_changes_survive_a_version_conflict() {
     let outcome = Outcome::Conflict(Box::new(document("shop_api", 4)));
     driver.send(Event::Outcome(ServiceId::from("id-of-shop_api").into(), Box::new(outcome)));
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("The new plan") && screen.contains("back to the editor"), "{screen}");
+    assert!(screen.contains("New plan") && screen.contains("back to the editor"), "{screen}");
     driver.keys("<esc>");
     let screen = driver.screen(120, 40);
     assert!(screen.contains("Mode: dnsrr") && !screen.contains("hunter2"), "{screen}");
@@ -212,7 +212,7 @@ fn action_does_not_complete_while_disconnected() {
 #[test]
 fn unknown_outcome_is_resolved_after_reconnecting() {
     for (replicas, says) in
-        [(5, "converging"), (3, "not carried out so far"), (7, "somebody else has changed")]
+        [(5, "converging"), (3, "not applied yet"), (7, "another update has changed")]
     {
         let mut driver = Driver::new(&shop(), false);
         driver.keys("2/shop_api<enter>s5<enter>");
@@ -230,7 +230,7 @@ fn unknown_outcome_is_resolved_after_reconnecting() {
         assert!(screen.contains(says), "{replicas}: {screen}");
         driver.later(61);
         let late = driver.screen(120, 40);
-        assert_eq!(late.contains("not carried out (conn"), replicas == 3, "{late}");
+        assert_eq!(late.contains("not applied (conn"), replicas == 3, "{late}");
         let writes =
             driver.effects.iter().filter(|e| format!("{e:?}").contains("CarryOut")).count();
         assert_eq!(writes, 1, "the write should not be retried");
@@ -264,10 +264,10 @@ fn help_palette_and_editor_match_snapshots() {
     driver.answer_documents(vec![document("shop_api", 3)]);
     check("editor", &driver);
     driver.keys("Nonsense: 1<enter><c-s>");
-    assert!(driver.screen(120, 40).contains("line 1: 'Nonsense' is not a field"));
+    assert!(driver.screen(120, 40).contains("line 1: unknown field 'Nonsense'"));
     driver.keys("<esc>");
     assert!(
-        driver.screen(120, 40).contains("discard the changes?"),
+        driver.screen(120, 40).contains("Discard changes?"),
         "Esc should ask before discarding edits"
     );
 }
@@ -425,10 +425,10 @@ fn read_only_mode_hides_write_actions() {
     let screen = driver.screen(120, 40);
     assert!(screen.contains(" RO ") && !screen.contains("scale"), "{screen}");
     driver.keys("s");
-    assert!(driver.screen(120, 40).contains("read-only: nothing can be changed"));
+    assert!(driver.screen(120, 40).contains("read-only: changes are disabled"));
     driver.keys("?");
     let help = driver.screen(120, 60);
-    assert!(help.contains("logs of the selection") && !help.contains("scale the selected"));
+    assert!(help.contains("view logs") && !help.contains("scale the selected"));
 }
 
 #[test]

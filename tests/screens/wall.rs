@@ -451,7 +451,7 @@ fn lost_cluster_is_shown_on_every_wall_page() {
     for _ in 0..5 {
         driver.keys("j");
         let page = driver.screen(80, 24);
-        assert!(page.contains("✗ c29 is lost: no route"), "{page}");
+        assert!(page.contains("✗ c29 is offline: no route"), "{page}");
     }
 }
 
