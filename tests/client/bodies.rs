@@ -597,10 +597,10 @@ async fn unreadable_service_stays_in_its_stack_and_nothing_is_marked_unused() {
     ] {
         live.keys(keys).await;
         let text = live.text();
-        assert!(
-            text.contains(said) && !text.contains("no problems") && !text.contains(" live"),
-            "{text}"
-        );
+        // Only the qualified claim is true while a service is unreadable.
+        let claims_health =
+            text.replace("no problems in the available data", "").contains("no problems");
+        assert!(text.contains(said) && !claims_health && !text.contains(" live"), "{text}");
         live.key(KeyCode::Esc, KeyModifiers::NONE).await;
     }
 }

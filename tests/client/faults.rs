@@ -103,7 +103,7 @@ async fn tasks_become_unknown_when_their_requests_stop_being_answered() {
     let text = live.text();
     assert!(!text.contains("● live") && !text.contains("missing"), "{text}");
     live.keys("4").await;
-    live.until("unknown: unix:///").await;
+    live.until("unavailable: unix:///").await;
 }
 
 /// `/info` and events keep working while one list fails. The UI shows the age of the data and the

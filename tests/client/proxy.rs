@@ -95,10 +95,10 @@ async fn every_screen_shows_which_parts_are_unknown() {
     live.until("● live").await;
     live.until("nodes ?").await;
     live.until("managers ?").await;
-    assert!(live.text().contains("unknown: GET /nodes is denied (403"), "{}", live.text());
+    assert!(live.text().contains("unavailable: GET /nodes is denied (403"), "{}", live.text());
     for (keys, says) in [
-        ("3", "unknown: GET /nodes is denied (403 Forbidden)"),
-        ("4", "unknown: GET /tasks is denied (403 Forbidden)"),
+        ("3", "unavailable: GET /nodes is denied (403 Forbidden)"),
+        ("4", "unavailable: GET /tasks is denied (403 Forbidden)"),
         ("7", "nodes and tasks unknown"),
         ("8", "?"),
     ] {
@@ -108,7 +108,7 @@ async fn every_screen_shows_which_parts_are_unknown() {
         assert!(!text.contains("0/0") && !text.contains("loading"), "{keys}: {text}");
     }
     live.keys("2/shop_web\rd").await;
-    live.until("network names are unknown").await;
+    live.until("network names are unavailable").await;
     live.until("can run on").await;
     assert!(!live.text().contains("0 of 0"), "{}", live.text());
 }
@@ -125,7 +125,7 @@ async fn list_denied_after_startup_becomes_unknown() {
         assert!(!live.text().contains("nodes silent"), "{}", live.text());
         live.listen(Duration::from_millis(300)).await;
     }
-    live.until("unknown: GET /nodes is denied").await;
+    live.until("unavailable: GET /nodes is denied").await;
     live.until("● live").await;
 }
 

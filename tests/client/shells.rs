@@ -210,7 +210,7 @@ async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
     tui.keys("clear; echo there-$((40+2))\r");
     tui.shows(SOON, "there-42");
     tui.keys("exit 7\r");
-    tui.shows(SOON, "exit code 7");
+    tui.shows(SOON, "exited with code 7");
     assert!(tui.in_alternate_screen(), "skep should not suspend a second time");
 }
 
