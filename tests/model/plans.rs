@@ -541,9 +541,12 @@ fn update_warns_when_new_tasks_are_unschedulable() {
     // The tasks of a global service do not wait for each other.
     let mut global = c.clone();
     global.last().mode = Mode::Global;
-    let nowhere = plan_of(&global, &|spec| {
-        spec["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.hostname==n9"] });
-    });
+    let mut document = before.clone();
+    document.spec["Mode"] = json!({ "Global": {} });
+    let mut after = document.spec.clone();
+    after["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.hostname==n9"] });
+    let change = Change::Spec(Box::new(after));
+    let nowhere = Plan::new(ClusterNo(0), &[document], &change, &global.store());
     assert_eq!(nowhere.steps[0].touches, "2 running tasks stop and no replacement can start");
 
     let warned = |c: &Cluster, change: &dyn Fn(&mut serde_json::Value), why: &str| {
