@@ -37,8 +37,9 @@ pub struct Stack {
 pub type Stacks = BTreeMap<String, Stack>;
 
 impl Task {
+    /// Returns true if the task is running and will keep running. A job's task is about to exit.
     pub fn is_running(&self) -> bool {
-        self.is_desired() && self.state == "running"
+        self.desired_state == "running" && self.state == "running"
     }
 
     /// Returns true if the scheduler has tried to place the task and found no node.
