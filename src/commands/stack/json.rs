@@ -1,10 +1,9 @@
-//! A plan as JSON. The contract: fields may be added, never renamed.
+//! Formats a stack plan as JSON. The format is stable: fields may be added, but never renamed.
 
 use serde_json::{Value, json};
 
 use crate::action::plan::{StackChange, StackPlan};
 
-/// The whole plan.
 pub fn stack_plan_json(plan: &StackPlan) -> Value {
     json!({
         "stack": plan.stack,

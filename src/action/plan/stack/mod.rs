@@ -1,5 +1,5 @@
-//! The plan of a deploy: which objects of a stack a recorded deploy creates, changes, replaces and
-//! removes, and which of them are as they should be already.
+//! Plans a stack deploy. The plan lists which objects a recorded deploy creates, updates, replaces,
+//! removes or leaves unchanged.
 
 mod blocker;
 mod credentials;
@@ -49,23 +49,20 @@ use crate::{
     grant::ClusterNo,
 };
 
-/// The action on an object.
+/// What a deploy does to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StackAction {
-    /// It is made.
     Create,
-    /// Its spec is changed.
     Update,
-    /// It is removed and made anew, since it can't be changed into what is wanted.
+    /// The object is removed and recreated because it can't be updated in place.
     Replace,
-    /// It is removed.
     Remove,
-    /// It is as it should be, and is not written.
+    /// The object already matches the desired spec.
     Unchanged,
 }
 
 impl StackAction {
-    /// `create`, `update`, `replace`, `remove`, `unchanged`.
+    /// Returns the name of the action as it appears in JSON output.
     pub fn word(self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -77,86 +74,82 @@ impl StackAction {
     }
 }
 
-/// One object's part in a deploy.
+/// The planned change to one object of a stack.
 #[derive(Clone, Debug)]
 pub struct StackChange {
-    /// Its kind.
     pub kind: StackObject,
-    /// Its name.
     pub name: String,
-    /// The action.
     pub action: StackAction,
-    /// The differences in words: `image api:1.8 → 1.9`.
+    /// Descriptions of the differences, such as `image api:1.8 → 1.9`.
     pub words: Vec<String>,
-    /// The same by field.
+    /// The differences, field by field.
     pub fields: Vec<FieldDiff>,
-    /// The same as lines of YAML.
+    /// The differences as a YAML diff.
     pub lines: Vec<DiffLine>,
-    /// Running tasks of a service that are replaced or stopped.
+    /// The number of running tasks that are replaced or stopped. Only set for services.
     pub restarts: Option<u64>,
-    /// The rollout may stall before it reaches all of the tasks in `restarts`.
+    /// Whether the rollout may stall before it reaches all of the tasks in `restarts`.
     pub restarts_is_upper_bound: bool,
-    /// Tasks for which the scheduler finds no node. Only set for a new or changed service.
+    /// The number of tasks that can't be scheduled. Only set for a new or changed service.
     pub unplaced: Option<u64>,
-    /// The effect on its tasks, in words.
+    /// A summary of the effect on the service's tasks.
     pub touches: String,
-    /// Reasons for the restarts, in words.
+    /// Descriptions of the differences that cause tasks to restart.
     pub because: Vec<String>,
-    /// Risks.
     pub warnings: Vec<StackWarning>,
-    /// The spec as it is; null where there is none.
+    /// The current spec, or null if the object does not exist.
     pub before: Value,
-    /// The spec as it will be, in the engine's notation; null where it is removed.
+    /// The new spec as the engine will store it, or null if the object is removed.
     pub after: Value,
-    /// Tasks that a service is to have.
+    /// The desired number of tasks after a service is updated.
     pub(in crate::action::plan) tasks: u64,
-    /// The update policy that the files give a service which can be rolled out carefully; null for the
-    /// engine's own.
+    /// The update policy from the Compose files, or JSON null for the engine's default. This is
+    /// `None` if the service does not support a canary rollout.
     pub(in crate::action::plan) own_policy: Option<Value>,
-    /// The write as it was recorded.
     pub(in crate::action::plan) write: RecordedWrite,
-    /// Whether users lose something by it.
+    /// Whether the change is destructive, and therefore requires a typed confirmation.
     is_dangerous: bool,
-    /// An unchanged service whose tasks do not all run, or that is still being updated.
+    /// Whether an unchanged service is missing tasks or is still being updated.
     is_unconverged: bool,
-    /// An unchanged service that is written only to refresh its registry credentials.
+    /// Whether an unchanged service is written only to refresh its registry credentials.
     refreshes_credentials: bool,
 }
 
-/// The plan of a deploy.
+/// The plan for a stack deploy, rollback or removal.
 #[derive(Clone, Debug)]
 pub struct StackPlan {
     cluster: ClusterNo,
-    /// ID of the Swarm.
+    /// The ID of the Swarm.
     pub swarm: Arc<str>,
-    /// Name of the stack.
+    /// The name of the stack.
     pub stack: String,
-    /// Every object of the stack, in the order in which they are written.
+    /// One entry for each object of the stack, in write order.
     pub changes: Vec<StackChange>,
-    /// Risks of the whole, and what docker says of the files.
+    /// Warnings about the stack as a whole, including Docker's warnings about the Compose files.
     pub warnings: Vec<StackWarning>,
-    /// Nodes within reach that have new images already, and those that have not, in words.
+    /// Descriptions of which reachable nodes already have the new images.
     pub images: Vec<String>,
-    /// Reasons for which the engine would refuse it half way.
+    /// Reasons why the deploy would fail partway through.
     pub impossible: Vec<Blocker>,
-    /// Confirmation it needs.
+    /// The confirmation that is required to apply the plan.
     pub confirm: Confirm,
-    /// The docker command that does the same, and more.
+    /// The closest equivalent Docker command, which may write more than this plan does.
     command: String,
     /// Whether secrets are compared with their files even if nothing else is written.
     checks_secrets: bool,
-    /// The watch time of each task, if it is rolled out carefully.
+    /// How long each task is monitored, if this is a canary rollout.
     watch: Option<Duration>,
-    /// Whether its services are as deployed afterwards: not where only their policies come back.
+    /// Whether the plan counts as a deploy. This is false if it only restores update policies.
     is_deploy: bool,
-    /// The deploy that it undoes.
+    /// The deploy that this plan rolls back, if any.
     pub undone: Option<UndoneDeploy>,
     /// Warnings from earlier versions of this plan, each with the name of its object.
     pub(in crate::action::plan) seen: HashSet<(String, StackWarningKey)>,
 }
 
 impl StackPlan {
-    /// Plans what was recorded, against the objects that the CLI read and the tasks of the store.
+    /// Builds a plan by comparing the recorded writes with the objects that the Docker CLI read.
+    /// The effects on tasks are predicted from `store`.
     pub fn new(cluster: ClusterNo, recording: &Recording, store: &Store) -> Self {
         let recording = &*way_back::with_renewed(recording.without_used(store), store);
         let mut plan = Self {
@@ -240,7 +233,7 @@ impl StackPlan {
         plan
     }
 
-    /// The cluster whose objects it was made from.
+    /// Returns the cluster that the plan was built for.
     pub fn cluster(&self) -> ClusterNo {
         self.cluster
     }
@@ -250,24 +243,24 @@ impl StackPlan {
         self.changes.iter().any(|change| change.action != StackAction::Unchanged)
     }
 
-    /// Whether a config would have to get another content, which only a new one can have.
+    /// Returns true if the content of any config has changed, which requires a new config.
     pub fn changes_contents(&self) -> bool {
         self.changes.iter().any(StackChange::has_other_content)
     }
 
-    /// The watch time of each task, if it is rolled out carefully.
+    /// Returns how long each task is monitored, if this is a canary rollout.
     pub fn watch(&self) -> Option<Duration> {
         self.watch
     }
 
-    /// Number of objects with this action.
+    /// Returns the number of objects with the given action.
     pub fn count(&self, action: StackAction) -> usize {
         self.changes.iter().filter(|change| change.action == action).count()
     }
 }
 
 impl StackChange {
-    /// Whether users lose something by it.
+    /// Returns true if the change is destructive, and therefore requires a typed confirmation.
     pub fn is_dangerous(&self) -> bool {
         self.is_dangerous
     }
@@ -277,14 +270,14 @@ impl StackChange {
         self.action != StackAction::Unchanged || self.refreshes_credentials
     }
 
-    /// Whether a config would have to get another content, which the engine refuses.
+    /// Returns true if this changes the content of a config, which the engine rejects.
     fn has_other_content(&self) -> bool {
         self.kind == StackObject::Config
             && self.action == StackAction::Update
             && self.before["Data"] != self.after["Data"]
     }
 
-    /// Objects that a service had and that the Swarm no longer has.
+    /// Returns a blocker for each object in the service's new spec that no longer exists.
     fn gone(&self, store: &Store) -> Vec<Blocker> {
         if self.kind != StackObject::Service || self.action == StackAction::Unchanged {
             return Vec::new();
@@ -332,7 +325,7 @@ impl StackChange {
     }
 }
 
-/// Returns a write with its spec in the form that the engine stores, and the differences.
+/// Returns the write with its spec as the engine would store it, and the adjustments made.
 fn as_stored(
     write: &RecordedWrite,
     recording: &Recording,
@@ -348,7 +341,7 @@ fn as_stored(
     (write, adjustments)
 }
 
-/// A network, a secret or a config that is removed.
+/// Plans the removal of a network, secret or config.
 fn removed(write: &RecordedWrite, recording: &Recording) -> Option<StackChange> {
     let WriteTarget::Removed(id) = &write.target else { return None };
     let there = recording.read.by_id(write.kind, id)?;
@@ -357,7 +350,7 @@ fn removed(write: &RecordedWrite, recording: &Recording) -> Option<StackChange> 
     Some(change)
 }
 
-/// A network: one that exists is never changed.
+/// Plans the change to a network. An existing network is never updated.
 fn of_network(write: &RecordedWrite, recording: &Recording) -> Option<StackChange> {
     let name = name_of(&write.body);
     let there = recording.read.of(StackObject::Network).find(|network| name_of(network) == name);
@@ -372,7 +365,7 @@ fn of_network(write: &RecordedWrite, recording: &Recording) -> Option<StackChang
     Some(change)
 }
 
-/// A secret: nobody can read what is in it, and only its labels can be changed.
+/// Plans the change to a secret. Its content can't be read, and only its labels can be updated.
 fn of_secret(write: &RecordedWrite, recording: &Recording) -> Option<StackChange> {
     let name = name_of(&write.body);
     let WriteTarget::Existing { id, .. } = &write.target else {
@@ -391,7 +384,7 @@ fn of_secret(write: &RecordedWrite, recording: &Recording) -> Option<StackChange
     Some(change)
 }
 
-/// A config: only its labels can be changed.
+/// Plans the change to a config. Only its labels can be updated.
 fn of_config(write: &RecordedWrite, recording: &Recording) -> Option<StackChange> {
     let name = name_of(&write.body);
     let WriteTarget::Existing { id, .. } = &write.target else {
@@ -401,20 +394,20 @@ fn of_config(write: &RecordedWrite, recording: &Recording) -> Option<StackChange
     let after = recording.noted(&write.body, &before);
     let mut change = StackChange::new(write, name, before, after);
     if change.before["Data"] != change.after["Data"] {
-        change.words = vec!["its content".into()];
+        change.words = vec!["content changed".into()];
         change.warnings.push(StackWarning::ConfigChanged);
     }
     Some(change)
 }
 
 impl Recording {
-    /// A spec as the engine will have it, where it has this one now.
+    /// Returns the submitted spec in the engine's notation, given the current spec `before`.
     fn noted(&self, sent: &Value, before: &Value) -> Value {
         if self.is_way_back { sent.clone() } else { in_notation_of(sent, before) }
     }
 }
 
-/// Puts the names of networks in place of their ids.
+/// Replaces network IDs with network names in descriptions of changes.
 fn name_networks(words: &mut [String], recording: &Recording, store: &Store) {
     let read = recording.read.of(StackObject::Network);
     let read = read.map(|network| (id_of(network), name_of(network)));

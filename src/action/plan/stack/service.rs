@@ -1,4 +1,4 @@
-//! Services in a deploy: specs compared as the engine keeps them, and what becomes of their tasks.
+//! Plans the services of a deploy by comparing normalized specs and predicting the effect on tasks.
 
 use serde_json::{Value, json};
 
@@ -22,6 +22,8 @@ use crate::{
     text::count,
 };
 
+/// Plans the change to a service. Returns `None` if an existing service is missing from the
+/// recording or can't be decoded.
 pub(super) fn of_service(
     write: &RecordedWrite,
     recording: &Recording,
@@ -66,7 +68,8 @@ pub(super) fn of_service(
     let can_be_careful = careful.is_ok() && !has_other_mode;
     let mut words = None;
     if let (Ok(careful), Some(_), false) = (&careful, recording.watch, has_other_mode) {
-        // The policy is the same for all: how tasks are replaced says it.
+        // Leave the canary policy out of the differences. It is the same for every service, and the
+        // task summary already describes it.
         words = Some(differences(&before, &after));
         after = careful.clone();
     }
@@ -135,7 +138,7 @@ pub(super) fn of_service(
     Some(change)
 }
 
-/// Puts the ids of networks that exist in place of their names, as the engine does.
+/// Replaces the names of existing networks with their IDs, as the engine does.
 fn with_ids(spec: &mut Value, recording: &Recording) {
     let networks = spec.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut);
     for one in networks.into_iter().flatten() {
@@ -147,8 +150,8 @@ fn with_ids(spec: &mut Value, recording: &Recording) {
     }
 }
 
-/// An image that the file has not changed, and whose digest no registry told, stays at the digest that it
-/// has: else a registry that is away would restart everything.
+/// Keeps the current digest of an unchanged image that the registry could not resolve. Otherwise, a
+/// registry outage would restart every task.
 fn keep_digest(sent: &mut Value, before: &Value, recording: &Recording) -> Option<StackWarning> {
     let image =
         |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().map(str::to_owned);
@@ -163,19 +166,19 @@ fn keep_digest(sent: &mut Value, before: &Value, recording: &Recording) -> Optio
     Some(StackWarning::DigestKept { image: asked, digest: digest.to_owned(), cause: why.clone() })
 }
 
-/// The platforms of an image, which are told with its digest, stay with it.
+/// Keeps the platforms of an unchanged image. They come from the registry along with the digest.
 fn keep_platforms(sent: &mut Value, before: &Value) {
     let image = |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].clone();
     let platforms = &before["TaskTemplate"]["Placement"]["Platforms"];
     let path = ["TaskTemplate", "Placement", "Platforms"];
     let has_none = path.iter().fold(&*sent, |part, field| &part[field]).is_null();
     if has_none && !platforms.is_null() && image(sent) == image(before) {
-        // The engine refuses a placement that can't have them.
+        // If this fails, the placement is malformed and the engine rejects it anyway.
         let _ = set(sent, &path, platforms.clone());
     }
 }
 
-/// `replicated`, `global`, `replicated-job`, `global-job`.
+/// Returns the service's mode as it is spelled in a Compose file.
 fn mode_of(spec: &Value) -> &'static str {
     let mode = &spec["Mode"];
     let has = |name: &str| mode.get(name).is_some();
@@ -190,16 +193,16 @@ fn mode_of(spec: &Value) -> &'static str {
     }
 }
 
-/// Running tasks that end with their service, in words.
+/// Describes the running tasks that stop when their service is removed.
 fn stops(running: u64) -> String {
     match running {
-        0 => "no running task stops".into(),
+        0 => "no tasks are running".into(),
         n => count(n, "running task stops", "running tasks stop"),
     }
 }
 
-/// Adds the placement of a new service to `change`, and describes the tasks that start. A service
-/// that is recreated passes the `id` of the old one.
+/// Adds the predicted placement of a new service to `change`, and describes the tasks that start.
+/// If the service is being recreated, `id` is the ID of the old service. Otherwise, it is empty.
 fn predict_start(
     change: &mut StackChange,
     id: &str,
@@ -223,6 +226,6 @@ fn predict_start(
             let total = mode["ReplicatedJob"]["TotalCompletions"].as_u64().unwrap_or(1);
             count(total, "task starts", "tasks start")
         }
-        _ => "a task starts on each node that may run it".into(),
+        _ => "a task starts on each eligible node".into(),
     }
 }
