@@ -128,7 +128,7 @@ impl Unread {
     }
 
     /// Describes all unavailable parts in one line, such as
-    /// `nodes unknown: GET /nodes is refused (403 Forbidden)`.
+    /// `nodes unknown: GET /nodes is denied (403 Forbidden)`.
     pub fn sentence(&self) -> Option<String> {
         let one = |(part, cause, why): &(Part, Cause, Arc<str>)| {
             // Stale tasks are discarded. Other stale data stays in the store.

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     cluster::clock_off,
     connect::Choice,
-    text::clean,
+    text::{clean, count},
     triage::{Problem, Severity, Thresholds, rule},
 };
 
@@ -122,10 +122,13 @@ fn head(taken: &Result<Taken, String>, several: bool) -> String {
         Ok(t) => match loud(t).as_slice() {
             [] => {
                 let store = &t.store;
-                let nodes = store.nodes_known().then(|| format!("{} nodes", store.nodes().len()));
+                let nodes =
+                    store.nodes_known().then(|| count(store.nodes().len(), "node", "nodes"));
                 let services = store.services().len();
-                let services = store.services_known().then(|| format!("{services} services"));
-                let tasks = store.running().map(|running| format!("{running} tasks running"));
+                let services =
+                    store.services_known().then(|| count(services, "service", "services"));
+                let tasks =
+                    store.running().map(|running| count(running, "task running", "tasks running"));
                 let known: Vec<String> = [nodes, services, tasks].into_iter().flatten().collect();
                 known.join(", ")
             }

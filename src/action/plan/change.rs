@@ -7,12 +7,11 @@ use serde_json::Value;
 use super::{
     Credentials, NodeChange, StackObject, Step, Target,
     document::{Document, gone, image_of, set, spec_of},
-    effects::removal,
     id_of, image, name_of,
     rebase::rebase,
     rollout::policy::{careful, set_policy, update_policy},
 };
-use crate::cluster::{NodeId, ServiceId, Store, UpdateState};
+use crate::cluster::{NodeId, ServiceId, Store, Subject, UpdateState};
 
 /// The target replica count of a scale operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -219,7 +218,7 @@ impl Change {
             },
             Self::Restore(spec) => has_all(spec, store),
             Self::Undo(written, before) => has_all(&rebase(written, before, &document.spec), store),
-            Self::Remove => removal::refuses(document, store).map_or(Ok(()), Err),
+            Self::Remove => removal_blocker(document, store).map_or(Ok(()), Err),
             _ => Ok(()),
         }
     }
@@ -392,4 +391,24 @@ impl Change {
 pub(super) fn many(steps: &[Step]) -> String {
     let kind = steps.first().map_or("service", |step| step.target.kind());
     format!("{} {kind}s", steps.len())
+}
+
+/// Returns the reason to reject the removal: the object is in use, or it is the ingress network.
+fn removal_blocker(document: &Document, store: &Store) -> Option<String> {
+    if let Target::Object(StackObject::Network, id) = &document.target
+        && store.network(id).is_some_and(|network| network.ingress)
+    {
+        return Some("published ports need the ingress network".into());
+    }
+    let subject = document.target.subject();
+    if matches!(subject, Subject::Service(_)) {
+        return None;
+    }
+    let users = store.users_of(&subject).iter().filter_map(|id| store.service(id));
+    let names: Vec<&str> = users.map(|service| &*service.name).collect();
+    match names.as_slice() {
+        [] => None,
+        [name] => Some(format!("service {name} uses it")),
+        [first, rest @ ..] => Some(format!("services {first} and {} more use it", rest.len())),
+    }
 }

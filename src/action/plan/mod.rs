@@ -19,6 +19,7 @@ mod references;
 mod rollout;
 mod schema;
 mod shell;
+mod shortage;
 mod stack;
 mod target;
 mod validate;
@@ -29,7 +30,6 @@ mod yaml;
 pub use change::{Change, ScaleTo};
 pub use diff::{DiffLine, Mark, specs as diff_specs, texts as text_diff};
 pub use document::{Document, ReadObject};
-pub use effects::placement::Shortage;
 pub(in crate::action) use effects::placement::shortage;
 pub use image::without_old_digest;
 pub use mask::{mask_document, mask_env, mask_text, mask_to_edit};
@@ -40,6 +40,7 @@ use references::follow_names;
 pub use rollout::OwnPolicy;
 pub use rollout::policy::{has_careful_policy, is_careful, replaces_own, update_policy};
 pub use shell::{ApprovedShell, ShellPlan};
+pub use shortage::Shortage;
 use stack::ports_are_free;
 pub(in crate::action) use stack::written_as;
 pub use stack::{
@@ -292,8 +293,15 @@ impl Plan {
                     let risks = (prediction.risks.into_iter())
                         .chain(adjustments.into_iter().map(Risk::FieldAdjusted))
                         .chain(volumes.into_iter().map(Risk::VolumeOptionsIgnored));
-                    plan.warnings
-                        .extend(risks.map(|risk| Warning { object: object.clone(), risk }));
+                    for risk in risks {
+                        // An impact that several drained nodes share is reported once, for the whole plan.
+                        let is_impact = matches!(risk, Risk::Evicted { .. });
+                        match plan.warnings.iter_mut().find(|other| is_impact && other.risk == risk)
+                        {
+                            Some(other) => other.object = None,
+                            None => plan.warnings.push(Warning { object: object.clone(), risk }),
+                        }
+                    }
                     quorum_risk = prediction.quorum_risk;
                     plan.ending += prediction.stops;
                     plan.restarting += prediction.restarts;

@@ -4,18 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::Value;
 
-use super::{
-    Document, Risk,
-    command::word,
-    document::set,
-    effects::{Cause, Prediction, interrupted::interrupted, merge_impacts, predict},
-};
+use super::{Document, command::word, document::set};
 use crate::{
     cluster::{
-        Availability, Delta, Leaving, Manager, Mode, Node, NodeState, Reachability, Role, Service,
-        Store, Task, TaskState, Timestamp, breaks_constraints, eligible, leaving, needed,
+        Availability, Delta, Manager, Node, NodeState, Reachability, Role, Store, Timestamp,
     },
-    text::{count, words},
+    text::words,
 };
 
 /// A change to a node.
@@ -122,97 +116,8 @@ impl NodeChange {
         store.apply(Delta::Nodes(nodes), Timestamp::from(0));
     }
 
-    /// Predicts the effect on the node's tasks and on the Swarm's quorum.
-    pub(super) fn predict(&self, document: &Document, store: &Store) -> Prediction {
-        let mut prediction = Prediction::default();
-        let Some(node) = node(document, store) else {
-            prediction.summary = "effect unknown: the node has not been loaded yet".into();
-            return prediction;
-        };
-        if *self == Self::Remove {
-            prediction = predict_removal(node, store);
-        } else {
-            prediction.leaving = leaving(store, node, self.stopped(node, store));
-            prediction.summary = self.summary(node, &prediction.leaving, store);
-            self.add_node_risks(node, store, &mut prediction);
-            add_service_risks(store, &mut prediction);
-        }
-        prediction.risks.extend(interrupted(node, store, self.stopped(node, store)));
-        prediction
-    }
-
-    fn add_node_risks(&self, node: &Node, store: &Store, prediction: &mut Prediction) {
-        let Prediction { risks, quorum_risk, leaving, .. } = prediction;
-        let quorum = || store.quorum();
-        match self {
-            Self::Availability(Availability::Drain) => {
-                let has_other_node = store.nodes().any(|n| n.id != node.id && is_open(n));
-                if tasks_on(node, store) > 0 && !has_other_node {
-                    risks.push(Risk::NoOtherNode);
-                }
-                // A node is usually drained in order to shut it down.
-                let after = quorum().losing(&node.id);
-                if quorum().keeps(&node.id) && after.spare().is_none() {
-                    risks.push(Risk::ManagerNeededForQuorum {
-                        node: node.hostname.to_string(),
-                        left: after.kept(),
-                        total: after.total(),
-                        needed: after.needed(),
-                    });
-                }
-                return;
-            }
-            Self::Role(Role::Manager) => {
-                risks.extend((!node.is_up()).then(|| Risk::UnreachableManager(node.state.clone())));
-                let total = quorum().total() + 1;
-                *quorum_risk = (total % 2 == 0).then_some(Risk::EvenManagerCount(total));
-            }
-            Self::Role(_) => {
-                let after = quorum().without(&node.id);
-                let (left, total) = (after.kept(), after.total());
-                *quorum_risk =
-                    (after.spare() == Some(0)).then_some(Risk::NoFaultTolerance { left, total });
-                risks.extend(node.is_leader().then_some(Risk::LeaderElection));
-            }
-            Self::Availability(_) | Self::Labels(_) | Self::Remove => {}
-        }
-        let evicted = leaving.iter().filter_map(|tasks| store.service(&tasks.service));
-        let mut services: Vec<String> = evicted.map(|service| service.name.to_string()).collect();
-        services.sort_unstable();
-        risks.extend((!services.is_empty()).then_some(Risk::ConstraintsViolated { services }));
-    }
-
-    fn summary(&self, node: &Node, leaving: &[Leaving], store: &Store) -> String {
-        let tasks = || self.task_summary(node, leaving, store);
-        let quorum = || store.quorum();
-        let managers = quorum().total();
-        match self {
-            Self::Availability(Availability::Drain) => {
-                eviction_summary(leaving, "no tasks are running on this node")
-            }
-            Self::Availability(Availability::Pause) => {
-                "no tasks are affected; new tasks go to other nodes".into()
-            }
-            Self::Availability(_) => format!(
-                "{}; the node accepts new tasks. Tasks that moved away return only when their \
-                 service is redeployed",
-                tasks()
-            ),
-            Self::Role(Role::Manager) => {
-                let spare = (quorum().kept() + 1).checked_sub(needed(managers + 1));
-                format!("{}; managers {managers} → {}: {}", tasks(), managers + 1, tolerance(spare))
-            }
-            Self::Role(_) => {
-                let after = quorum().without(&node.id);
-                let (total, spare) = (after.total(), after.spare());
-                format!("{}; managers {} → {total}: {}", tasks(), total + 1, tolerance(spare))
-            }
-            Self::Labels(_) | Self::Remove => tasks(),
-        }
-    }
-
     /// Returns a copy of `node` with this change applied.
-    fn changed(&self, node: &Node) -> Node {
+    pub(super) fn changed(&self, node: &Node) -> Node {
         let mut after = node.clone();
         match self {
             Self::Availability(to) => after.availability = to.clone(),
@@ -239,36 +144,6 @@ impl NodeChange {
         after
     }
 
-    /// Returns a predicate for the tasks that the Swarm stops on the node. A drain stops all of
-    /// them, and other changes stop those whose constraints no longer hold. A removal also orphans
-    /// tasks that have already been replaced.
-    fn stopped(&self, node: &Node, store: &Store) -> impl Fn(&Task) -> bool {
-        let (after, removes) = (self.changed(node), *self == Self::Remove);
-        let drains = *self == Self::Availability(Availability::Drain);
-        let breaks = |node: &Node, task: &Task| breaks_constraints(store, node, task);
-        move |task| {
-            removes || task.is_wanted() && (drains || breaks(&after, task) && !breaks(node, task))
-        }
-    }
-
-    /// Summarizes the tasks that stop or start because the node meets different constraints.
-    fn task_summary(&self, node: &Node, leaving: &[Leaving], store: &Store) -> String {
-        let (global, waiting) = starting(node, &self.changed(node), store);
-        let mut parts = Vec::new();
-        if !leaving.is_empty() || global + waiting == 0 {
-            parts.push(eviction_summary(leaving, "no tasks are affected"));
-        }
-        if global > 0 {
-            let (one, many) = ("task of a global service starts", "tasks of global services start");
-            parts.push(count(global, one, many));
-        }
-        if waiting > 0 {
-            let (one, many) = ("pending task may start here", "pending tasks may start here");
-            parts.push(count(waiting, one, many));
-        }
-        parts.join("; ")
-    }
-
     /// Returns the equivalent `docker` command.
     pub(super) fn command(&self, name: &str, before: &Value) -> String {
         let name = word(name);
@@ -292,114 +167,8 @@ impl NodeChange {
     }
 }
 
-fn node<'s>(document: &Document, store: &'s Store) -> Option<&'s Node> {
+pub(super) fn node<'s>(document: &Document, store: &'s Store) -> Option<&'s Node> {
     document.target.node().and_then(|id| store.node(id))
-}
-
-fn is_open(node: &Node) -> bool {
-    node.state == NodeState::Ready && node.availability == Availability::Active
-}
-
-fn predict_removal(node: &Node, store: &Store) -> Prediction {
-    if node.never_joined() {
-        let summary = "the entry is removed; this node never ran any tasks".into();
-        return Prediction { summary, ..Prediction::default() };
-    }
-    let summary = match store.tasks_on(&node.id).filter(|t| !t.state.is_terminal()).count() {
-        0 => "the node is removed; any containers on it are left as they are".into(),
-        n => format!("the node is removed and {} orphaned", count(n, "task is", "tasks are")),
-    };
-    Prediction {
-        summary,
-        risks: node
-            .is_up()
-            .then(|| Risk::NodeMayBeRunning(node.state.clone()))
-            .into_iter()
-            .collect(),
-        is_destructive: true,
-        stops: tasks_on(node, store) as u64,
-        ..Prediction::default()
-    }
-}
-
-/// Adds the prediction for each service that has tasks evicted.
-fn add_service_risks(store: &Store, node: &mut Prediction) {
-    let mut risks = Vec::new();
-    for leaving in &node.leaving {
-        let Some(service) = store.service(&leaving.service) else { continue };
-        let prediction = predict(service, Cause::Eviction(leaving), store);
-        node.stops += prediction.stops;
-        node.is_destructive |= prediction.is_destructive;
-        risks.extend(prediction.risks);
-    }
-    node.risks.extend(merge_impacts(risks.into_iter()));
-}
-
-/// Summarizes where evicted tasks go, or returns `if_none` if no task stops.
-fn eviction_summary(leaving: &[Leaving], if_none: &str) -> String {
-    let part = |tasks: fn(&Leaving) -> u64, singular, plural| {
-        let total: u64 = leaving.iter().map(tasks).sum();
-        (total > 0).then(|| count(total, singular, plural))
-    };
-    let stops = [
-        part(Leaving::moves, "task moves to another node", "tasks move to other nodes"),
-        part(
-            |l| l.starts() - l.moves(),
-            "task stops and its replacement fails",
-            "tasks stop and their replacements fail",
-        ),
-        part(
-            |l| l.homeless,
-            "task stops and fits on no other node",
-            "tasks stop and fit on no other node",
-        ),
-        part(
-            |l| l.not_restarted,
-            "task stops and is not replaced",
-            "tasks stop and are not replaced",
-        ),
-        part(|l| if l.global { l.tasks } else { 0 }, "global task stops", "global tasks stop"),
-    ];
-    let mut parts: Vec<String> = stops.into_iter().flatten().collect();
-    if parts.is_empty() {
-        parts.push(if_none.to_owned());
-    }
-    parts.extend(part(
-        |l| l.waiting,
-        "task moves after its restart delay",
-        "tasks move after their restart delay",
-    ));
-    parts.join("; ")
-}
-
-/// Counts the tasks that can start on `node` only once it has changed to `after`. Returns the
-/// number of new global tasks and the number of pending tasks.
-fn starting(node: &Node, after: &Node, store: &Store) -> (usize, usize) {
-    let is_new = |service: &&Service| eligible(service, after) && !eligible(service, node);
-    let waits = |t: &&Task| t.is_wanted() && t.state == TaskState::Pending && t.node.is_none();
-    let (mut global, mut waiting) = (0, 0);
-    for service in store.services().filter(is_new) {
-        if service.mode == Mode::Global {
-            let has_one = |t: &Task| t.service == service.id && t.is_wanted();
-            global += usize::from(!store.tasks_on(&node.id).any(has_one));
-        } else {
-            waiting += store.tasks_of(&service.id).filter(waits).count();
-        }
-    }
-    (global, waiting)
-}
-
-fn tasks_on(node: &Node, store: &Store) -> usize {
-    store.tasks_on(&node.id).filter(|t| t.is_live() && t.is_wanted()).count()
-}
-
-/// Describes how many more managers can fail without losing quorum.
-fn tolerance(spare: Option<usize>) -> String {
-    match spare {
-        None | Some(0) => "the Swarm will tolerate no failures".into(),
-        Some(1) => "the Swarm will tolerate one failure".into(),
-        Some(n) => format!("the Swarm will tolerate {n} failures"),
-    }
 }
 
 /// Parses labels with shell quoting, such as `zone=a disk="fast ssd" rack='r 1' gpu=`.

@@ -132,7 +132,7 @@ impl ShellPlan {
 
     /// Returns the warnings to show before the command runs.
     pub fn warnings(&self) -> Vec<String> {
-        let raw = "container output reaches your terminal unfiltered, as with docker exec";
+        let raw = "Container output reaches your terminal unfiltered, as with docker exec.";
         let Some(image) = &self.beside else { return vec![raw.into()] };
         let or = match self.has_others {
             true => " (or an older local image if it has no shell)",
@@ -140,10 +140,10 @@ impl ShellPlan {
         };
         vec![
             format!(
-                "starts a debug container from {image}{or} as root, sharing the task's processes \
-                 and network. The task's files are in /proc/1/root"
+                "This starts a debug container from {image}{or} as root, sharing the task's processes \
+                 and network. The task's files are in /proc/1/root."
             ),
-            "no image is pulled, and the debug container is removed on exit".into(),
+            "No image is pulled, and the debug container is removed on exit.".into(),
             raw.into(),
         ]
     }

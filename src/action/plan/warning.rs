@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use super::{Adjustment, VolumeChange, effects::placement::Shortage};
+use super::{Adjustment, Shortage, VolumeChange};
 use crate::{
     cluster::{NoRestart, NoRoom, NodeState, UpdateState},
     text::{count, exact, name_list},
@@ -410,7 +410,11 @@ impl Risk {
             }
             Self::UpdatePaused { state, message } => {
                 let action = if *state == UpdateState::Paused { "update" } else { "rollback" };
-                format!("The last {action} is paused: {message}")
+                // Docker's message usually starts with "update paused" or "rollback paused".
+                match message.strip_prefix(&format!("{action} paused")) {
+                    Some(cause) => format!("The last {action} is paused{cause}."),
+                    None => format!("The last {action} is paused: {message}"),
+                }
             }
             Self::UpdateInProgress(state) => format!(
                 "This change supersedes the {} that is in progress.",

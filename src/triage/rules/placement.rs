@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::refusal::{Refusal, host_ports, takes_tasks};
 use crate::{
     cluster::{
-        Node, NodeState, Resource, Subject, amount, asked, supports, unmet, waits_beside_old,
+        Availability, Node, NodeState, Resource, Subject, amount, asked, supports, unmet,
+        waits_beside_old,
     },
     text::count,
     triage::{Remedy, ServiceContext, context::names, error_class::NoNode, rule::Found},
@@ -360,8 +361,13 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Found> {
     let meant = |n: &&&Node| unmet(&spec.constraints, n).is_none() && supports(&spec.platforms, n);
     let out: Vec<&Node> = nodes.iter().filter(meant).copied().collect();
     let how = |n: &Node| {
-        let ready = n.state == NodeState::Ready;
-        (if ready { n.availability.word() } else { n.state.word() }).to_owned()
+        match (&n.state, &n.availability) {
+            (NodeState::Ready, Availability::Pause) => "paused",
+            (NodeState::Ready, Availability::Drain) => "drained",
+            (NodeState::Ready, other) => other.word(),
+            (state, _) => state.word(),
+        }
+        .to_owned()
     };
     let failing = failing(&spec.constraints, &nodes);
     let message = if failing.is_empty() {

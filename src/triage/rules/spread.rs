@@ -187,7 +187,8 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Found> {
     let closed = s.cx.store.node(home).and_then(|node| match (&node.state, &node.availability) {
         (NodeState::Ready, Availability::Active) => None,
         (NodeState::Ready, Availability::Drain) => Some("drained".to_owned()),
-        (NodeState::Ready, paused) => Some(paused.to_string()),
+        (NodeState::Ready, Availability::Pause) => Some("paused".to_owned()),
+        (NodeState::Ready, other) => Some(other.to_string()),
         (state, _) => Some(state.to_string()),
     });
     let mut constraint =

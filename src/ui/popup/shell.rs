@@ -63,7 +63,7 @@ impl ShellBox {
                 lines.push(Line::styled(line, cluster.style(Slot::Warn)));
             }
         }
-        let way_out = "To disconnect, press Enter and type ~. Anything still running is then stopped. \
+        let way_out = "To disconnect, press Enter and type ~. (tilde, period). Anything still running is then stopped. \
              The session is recorded in the audit file.";
         for line in wrap(way_out, width) {
             lines.push(Line::styled(line, cluster.style(Slot::Dim)));

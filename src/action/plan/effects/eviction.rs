@@ -46,7 +46,7 @@ fn impact(leaving: &Leaving) -> Option<Impact> {
 
 /// Combines the [`Risk::Evicted`] entries of several services into one entry per impact, so that
 /// draining a busy node does not produce a warning for each service.
-pub(in crate::action::plan) fn merge_impacts(risks: impl Iterator<Item = Risk>) -> Vec<Risk> {
+pub(super) fn merge_impacts(risks: impl Iterator<Item = Risk>) -> Vec<Risk> {
     let mut by_impact: BTreeMap<Impact, Vec<String>> = BTreeMap::new();
     let mut merged = Vec::new();
     for risk in risks {

@@ -1,6 +1,6 @@
 //! Predicts failures from a service's recent tasks.
 
-use super::{Cause, reruns::of_paused_update};
+use super::{cause::Cause, reruns::of_paused_update};
 use crate::{
     action::plan::Risk,
     cluster::{Service, Store, Task, spec_fails},

@@ -1,31 +1,11 @@
 //! Predicts the effect of removing a service, network, secret or config.
 
-use super::{Prediction, running};
+use super::{Prediction, scaling::running};
 use crate::{
-    action::plan::{Document, Risk, StackObject, Target},
-    cluster::{Service, Store, Subject},
+    action::plan::{Document, Risk, StackObject},
+    cluster::{Service, Store},
     text::{count, quote},
 };
-
-/// Returns the reason to reject the removal: the object is in use, or it is the ingress network.
-pub(in crate::action::plan) fn refuses(document: &Document, store: &Store) -> Option<String> {
-    if let Target::Object(StackObject::Network, id) = &document.target
-        && store.network(id).is_some_and(|network| network.ingress)
-    {
-        return Some("published ports need the ingress network".into());
-    }
-    let subject = document.target.subject();
-    if matches!(subject, Subject::Service(_)) {
-        return None;
-    }
-    let users = store.users_of(&subject).iter().filter_map(|id| store.service(id));
-    let names: Vec<&str> = users.map(|service| &*service.name).collect();
-    match names.as_slice() {
-        [] => None,
-        [name] => Some(format!("service {name} uses it")),
-        [first, rest @ ..] => Some(format!("services {first} and {} more use it", rest.len())),
-    }
-}
 
 pub(super) fn predict(document: &Document, store: &Store) -> Prediction {
     if let Some(service) = document.target.service().and_then(|id| store.service(id)) {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{placement::with_placement_of, running};
+use super::placement::with_placement_of;
 use crate::{
     action::plan::{Document, change::replicas},
     cluster::{Mode, Service, Store, Task, stopped_by_scaling, unmet},
@@ -60,4 +60,9 @@ pub(in crate::action::plan) fn more(from: u64, to: u64, room: u64) -> String {
         (_, 1) => format!("{starts}, 1 stays pending"),
         (_, rest) => format!("{starts}, {rest} stay pending"),
     }
+}
+
+/// Counts the service's running tasks that are not being shut down.
+pub(super) fn running(service: &Service, store: &Store) -> u64 {
+    store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted()).count() as u64
 }

@@ -8,8 +8,7 @@ use super::{
     Prediction,
     placement::{self, with_placement_of},
     reruns::{self, of_paused_update, of_unfinished_update},
-    running,
-    scaling::{empty_slots, fewer, is_excluded, more, stopped},
+    scaling::{empty_slots, fewer, is_excluded, more, running, stopped},
 };
 use crate::{
     action::plan::{Change, Document, Risk, change::replicas},
@@ -32,7 +31,7 @@ pub(in crate::action::plan) struct SpecUpdate<'a> {
 
 impl<'a> SpecUpdate<'a> {
     pub(super) fn replaces_tasks(self) -> bool {
-        super::replaces(self.document, self.after)
+        replaces(self.document, self.after)
     }
 
     pub(super) fn is_rollback(self) -> bool {
@@ -222,7 +221,7 @@ impl<'a> SpecUpdate<'a> {
         if parts.is_empty() {
             return "no tasks are affected".into();
         }
-        parts.extend(current_nodes(service, store).map(|nodes| format!("running on {nodes}")));
+        parts.extend(current_nodes(service, store).map(|nodes| format!("currently on {nodes}")));
         parts.join("; ")
     }
 }
@@ -264,4 +263,10 @@ fn current_nodes(service: &Service, store: &Store) -> Option<String> {
         names.push(format!("{} more", tasks_by_node.len() - MAX_NODES_NAMED));
     }
     (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// Returns true if the new spec makes the orchestrator replace tasks. Only the task template and the
+/// endpoint spec do (swarmkit `orchestrator/task.go`).
+pub(in crate::action::plan) fn replaces(document: &Document, after: &Value) -> bool {
+    ["TaskTemplate", "EndpointSpec"].iter().any(|part| document.spec[part] != after[part])
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Cause, SpecUpdate,
+    SpecUpdate,
+    cause::Cause,
     placement::{room_after, with_placement_of},
-    running,
+    scaling::running,
 };
 use crate::{
     action::plan::Risk,

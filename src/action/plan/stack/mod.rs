@@ -8,6 +8,7 @@ mod images;
 mod made;
 mod network;
 mod notices;
+mod object;
 mod ports;
 mod recording;
 mod rotate;
@@ -22,10 +23,11 @@ mod way_back;
 
 pub use blocker::Blocker;
 pub use credentials::CredentialHasher;
+pub use object::StackObject;
 pub(in crate::action::plan) use ports::ports_are_free;
 pub use recording::{
-    Credentials, ForeignNetwork, KnownObjects, NodeImages, RecordedWrite, Recording, StackObject,
-    WriteTarget, id_of, name_of,
+    Credentials, ForeignNetwork, KnownObjects, NodeImages, RecordedWrite, Recording, WriteTarget,
+    id_of, name_of,
 };
 pub use rotate::Rotation;
 pub use silent::{ignored_silently, unused_networks};

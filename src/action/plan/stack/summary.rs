@@ -1,6 +1,7 @@
 //! The one-line summary of a stack plan and the symbols for its actions.
 
 use super::{StackAction, StackPlan};
+use crate::text::count;
 
 impl StackAction {
     /// Returns the symbol that is shown before an object: `+`, `~`, `±`, `-` or `=`.
@@ -35,8 +36,10 @@ impl StackPlan {
         let counts: Vec<String> =
             counts.filter(|(n, _)| *n > 0).map(|(n, words)| format!("{n} {words}")).collect();
         let restarts: u64 = self.changes.iter().filter_map(|change| change.restarts).sum();
+        let only_removes = self.count(StackAction::Update) + self.count(StackAction::Replace) == 0;
         let tasks = match restarts {
             0 => "no running task restarts".to_owned(),
+            n if only_removes => count(n, "running task stops", "running tasks stop"),
             1 => "1 running task restarts or stops".into(),
             n => format!("{n} running tasks restart or stop"),
         };

@@ -67,7 +67,7 @@ impl Sheet<'_> {
             self.field(
                 "redundancy",
                 format!(
-                    "{node} runs {} of {} tasks. If it fails, {} left until they are rescheduled.",
+                    "{node} runs {} of {} tasks. If it fails, {} left until Swarm reschedules the rest.",
                     loss.loses,
                     loss.loses + loss.keeps,
                     if loss.keeps == 1 { "1 is".into() } else { format!("{} are", loss.keeps) }

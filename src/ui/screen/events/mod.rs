@@ -99,13 +99,13 @@ fn exit_code_first(text: &str) -> String {
     reordered.unwrap_or_else(|| text.to_owned())
 }
 
-/// Summarizes the failures that followed an event, such as `12 failures after 8s`. The summary is
+/// Summarizes the failures that followed an event, such as `12 failures 8s later`. The summary is
 /// shown before the event text, which may be truncated.
 fn led_to(entry: &Entry, effect: &Consequence) -> String {
     let after = text::age(entry.at.age(effect.first));
     match effect.failures {
-        1 => format!("1 failure after {after}"),
-        n => format!("{n} failures after {after}"),
+        1 => format!("1 failure {after} later"),
+        n => format!("{n} failures {after} later"),
     }
 }
 
@@ -341,7 +341,8 @@ impl Events {
             let most = failures(journal, now.shifted(-nanos), now, steps).into_iter().max();
             let rate = f64::from(most.unwrap_or(0)) * steps as f64 / minutes;
             let rate = if rate >= 10.0 { format!("{rate:.0}") } else { format!("{rate:.1}") };
-            format!(" {total} failures in the last {words}, peak {rate}/min")
+            let failures = crate::text::count(total, "failure", "failures");
+            format!(" {failures} in the last {words}, peak {rate}/min")
         };
         let slot = if total == 0 { Slot::Dim } else { Slot::Warn };
         let line = Line::from(vec![

@@ -1,0 +1,13 @@
+//! The reasons why tasks are replaced or moved.
+
+use super::SpecUpdate;
+use crate::cluster::Leaving;
+
+/// The reason why a service's tasks are replaced or moved.
+#[derive(Clone, Copy)]
+pub(super) enum Cause<'a> {
+    /// The service gets a new spec.
+    Update(SpecUpdate<'a>),
+    /// The Swarm stops the service's tasks on one node.
+    Eviction(&'a Leaving),
+}

@@ -1,0 +1,35 @@
+//! The result of predicting a change.
+
+use crate::{
+    action::plan::{Risk, Severity},
+    cluster::Leaving,
+};
+
+/// The predicted effect of a change on one object.
+#[derive(Debug, Default)]
+pub(in crate::action::plan) struct Prediction {
+    /// A one-line description, such as `replaces 3 tasks, 1 at a time, stop-first`.
+    pub summary: String,
+    pub risks: Vec<Risk>,
+    /// The risk to the Swarm's quorum. In a plan for several nodes, only the last one applies.
+    pub quorum_risk: Option<Risk>,
+    /// Requires a typed confirmation even if no risk is a [`Severity::Danger`].
+    pub is_destructive: bool,
+    /// Running tasks that are replaced or stopped.
+    pub restarts: u64,
+    /// The rollout may stall before it reaches all of the tasks in `restarts`.
+    pub restarts_is_upper_bound: bool,
+    /// Tasks for which the scheduler finds no node.
+    pub unplaced: u64,
+    /// Running tasks that stop and get no replacement on the same node or in the same slot.
+    pub stops: u64,
+    /// For a node, the tasks that are evicted from it.
+    pub leaving: Vec<Leaving>,
+}
+
+impl Prediction {
+    pub fn is_dangerous(&self) -> bool {
+        let mut risks = self.risks.iter().chain(&self.quorum_risk);
+        self.is_destructive || risks.any(|risk| risk.severity() == Severity::Danger)
+    }
+}

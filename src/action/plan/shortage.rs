@@ -1,0 +1,98 @@
+//! Describes why the scheduler can place only some of a service's tasks.
+
+use std::fmt;
+
+use crate::{
+    cluster::{Constraint, Limit, Platform, Resource, Room, Service, amount},
+    text::count,
+};
+
+/// One reason why the scheduler can place only some of a service's tasks.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Shortage {
+    pub limit: Limit,
+    /// The number of tasks that this limit allows.
+    pub fitting: u64,
+    /// The number of tasks that need a node.
+    pub desired: u64,
+    /// The number of nodes that meet the constraints.
+    pub nodes: u64,
+    /// The service with its new placement settings.
+    service: Box<Service>,
+}
+
+/// Returns one shortage for each limit in `room`.
+pub(super) fn shortages(room: &Room, service: &Service) -> impl Iterator<Item = Shortage> {
+    room.limits.iter().map(|(limit, fitting)| Shortage {
+        limit: limit.clone(),
+        fitting: *fitting,
+        desired: room.wanted,
+        nodes: room.nodes,
+        service: Box::new(service.clone()),
+    })
+}
+
+impl Shortage {
+    pub(super) fn consequence(&self) -> String {
+        match self.fitting {
+            0 if self.service.mode.is_global() && self.limit == Limit::Nodes => {
+                "The service will run nowhere".into()
+            }
+            0 => "New tasks will stay pending".into(),
+            fitting => format!("Only {fitting} of {} tasks can run", self.desired),
+        }
+    }
+}
+
+/// Formats the cause as a clause, such as `host port 80 is free on 1 of 3 nodes`.
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { fitting, nodes, service, .. } = self;
+        let eligible_nodes = count(*nodes, "eligible node", "eligible nodes");
+        match &self.limit {
+            Limit::Nodes if service.constraints.is_empty() => {
+                f.write_str("no node is ready and active")
+            }
+            Limit::Nodes => {
+                let mut parsed = service.constraints.iter().filter_map(|c| Constraint::parse(c));
+                match parsed.find(|constraint| !constraint.has_known_key()) {
+                    Some(Constraint { key, .. }) => {
+                        write!(f, "the constraint key {key} is unknown and matches no node")
+                    }
+                    None => write!(f, "no active node matches {}", service.constraints.join(", ")),
+                }
+            }
+            Limit::Platform => {
+                let name =
+                    |p: &Platform| format!("{}/{}", p.os, p.arch).trim_matches('/').to_owned();
+                let platforms: Vec<String> = service.platforms.iter().map(name).collect();
+                write!(f, "no eligible node has the image's platform ({})", platforms.join(", "))
+            }
+            Limit::Resource { kind, best, left } if *fitting == 0 => {
+                write!(f, "no node has {} to reserve", amount(kind, service.reserved.of(kind)))?;
+                match left {
+                    0 => Ok(()),
+                    left => write!(f, " ({best} has the most, {})", amount(kind, *left)),
+                }
+            }
+            Limit::Resource { kind, .. } => {
+                let kind = match kind {
+                    Resource::Memory => "memory",
+                    Resource::Cpu => "CPU",
+                    Resource::Generic(kind) => kind,
+                };
+                write!(f, "the nodes do not have enough unreserved {kind}")
+            }
+            Limit::MaxPerNode => {
+                write!(f, "the limit is {} per node, with {eligible_nodes}", service.max_per_node)
+            }
+            Limit::Port(port) if fitting >= nodes => {
+                write!(f, "host port {port} allows one task per node, with {eligible_nodes}")
+            }
+            Limit::Port(port) => {
+                write!(f, "host port {port} is free on {fitting} of {eligible_nodes}")
+            }
+            Limit::Together => f.write_str("too few nodes meet all of the requirements at once"),
+        }
+    }
+}
