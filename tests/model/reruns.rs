@@ -88,7 +88,7 @@ fn redeploy_also_starts_missing_tasks() {
     }
     let (text, ..) = told(&c, &replicated(3), &Change::Force);
     assert!(text.starts_with("2 running tasks are replaced, 1 at a time"), "{text}");
-    assert!(text.contains("; 1 task starts; running on "), "{text}");
+    assert!(text.contains("; 1 task starts; currently on "), "{text}");
 }
 
 #[test]

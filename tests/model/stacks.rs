@@ -243,7 +243,7 @@ fn changes_to_immutable_objects_are_reported() {
         of(StackObject::Network).warnings,
         [StackWarning::NetworkDiffers(vec!["attachable no → yes".into()])]
     );
-    assert_eq!(of(StackObject::Config).words, ["its content"]);
+    assert_eq!(of(StackObject::Config).words, ["content changed"]);
     assert_eq!(of(StackObject::Config).warnings, [StackWarning::ConfigChanged]);
     assert_eq!(of(StackObject::Secret).action, StackAction::Unchanged);
     // The secret is checked before anything is written.

@@ -28,8 +28,8 @@ fn list_and_chart_use_the_time_range_in_the_title() {
         ("", "Events 2 any time", "2 failures in the last 2h"),
         (">", "Events 2/2 last 24h", "2 failures in the last 24h"),
         (">", "Events 2/2 last 6h", "2 failures in the last 6h"),
-        (">", "Events 1/2 last 1h", "1 failures in the last 1h"),
-        (">", "Events 1/2 last 10m", "1 failures in the last 10m"),
+        (">", "Events 1/2 last 1h", "1 failure in the last 1h"),
+        (">", "Events 1/2 last 10m", "1 failure in the last 10m"),
     ] {
         driver.keys(key);
         let screen = driver.screen(120, 40);

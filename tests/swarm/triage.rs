@@ -543,7 +543,7 @@ pub fn lost_nodes(lab: &Lab) {
         "pinned",
         DOWN,
         "no-node-available",
-        "only node5 meets node.hostname==node5, but it is unavailable (drain)",
+        "only node5 meets node.hostname==node5, but it is unavailable (drained)",
     );
     lab.docker(1, &["node", "update", "--availability", "pause", "node5"]);
     wait(LATER, "the paused node is reported", || {
@@ -748,7 +748,7 @@ pub fn time_line(lab: &Lab) {
         LATER,
         &["story", "image lab/app:1.0 → lab/app:1.1", "env DB_PASSWORD changed (masked)"],
     );
-    tui.line(LATER, &["story", "⇒", "failures after", "image lab/app:1.0 → lab/app:1.1"]);
+    tui.line(LATER, &["story", "⇒", "later", "image lab/app:1.0 → lab/app:1.1"]);
     tui.shows(SOON, "failures in the last ");
     tui.keys("\x1b");
     tui.keys("V");
