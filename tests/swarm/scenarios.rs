@@ -156,6 +156,8 @@ fn sees_everything(lab: &Lab) {
         tui.line(SOON, &["web", "3/3", "lab/app:1.0"]);
         tui.keys("3");
         tui.shows(SOON, "Nodes 5");
+        // At the default width, the load and disk columns take the place of the engine version.
+        tui.resize(160, 45);
         for (name, engine) in &lab.versions() {
             tui.line(SOON, &[name, engine, "ready", "active"]);
         }
