@@ -358,7 +358,8 @@ pub fn removes(lab: &Lab) {
     let spec = lab.inspect("old-api", "{{json .Spec}}");
     let mut tui = open(lab, 1);
     tui.keys(":secrets\r/old-key\r");
-    tui.line(SOON, &["old-key"]);
+    // The filter in the title has the name too, so wait for the selected row.
+    tui.line(SOON, &["›old-key"]);
     tui.keys("\x1b[3~");
     tui.shows(SOON, "service old-api uses it");
     tui.keys("\x1b2");
