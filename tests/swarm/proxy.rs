@@ -148,7 +148,7 @@ pub fn on_screen(lab: &Lab) {
     let screen = tui.screen();
     assert!(!screen.contains("connection"), "{screen}");
     tui.keys("3");
-    tui.shows(SOON, "unknown: GET /nodes is denied (403 Forbidden)");
+    tui.shows(SOON, "unavailable: GET /nodes is denied (403 Forbidden)");
     tui.quit();
     lab.docker(1, &["service", "rm", "proxied"]);
 }
