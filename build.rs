@@ -1,35 +1,42 @@
 //! Embeds the Git commit and the build date in the version string.
 
-use std::{path::Path, process::Command};
+use std::{env, path::Path, process::Command};
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rerun-if-env-changed=SOURCE_DATE_EPOCH");
+    let version = env::var("CARGO_PKG_VERSION").unwrap_or_default();
+    // Debug builds omit the commit, because embedding it would rebuild the crate after every commit.
+    let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    let details: Vec<String> =
+        is_release.then(commit).flatten().into_iter().chain(build_date()).collect();
+    let details =
+        if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) };
+    println!("cargo:rustc-env=SKEP_VERSION={version}{details}");
+}
+
+/// Returns the current commit, or `None` if Git is unavailable or this is a source package.
+fn commit() -> Option<String> {
     // Ask Git for the paths, which differ in a worktree. Skip missing files, because they would
     // trigger a rebuild every time.
     for file in ["HEAD", "logs/HEAD"] {
-        let path = said("git", &["rev-parse", "--git-path", file]);
+        let path = output_of("git", &["rev-parse", "--git-path", file]);
         if let Some(path) = path.filter(|path| Path::new(path).exists()) {
             println!("cargo:rerun-if-changed={path}");
         }
     }
-    println!("cargo:rerun-if-env-changed=SOURCE_DATE_EPOCH");
-    let version = std::env::var("CARGO_PKG_VERSION").unwrap_or_default();
-    // The commit is omitted when Git is unavailable or when building from a source package.
-    let commit = said("git", &["rev-parse", "--short=12", "HEAD"]);
-    let changed = said("git", &["status", "--porcelain", "--untracked-files=no"]);
-    let commit = commit.map(|commit| match changed.as_deref() {
-        None | Some("") => commit,
-        Some(_) => format!("{commit}-dirty"),
-    });
-    // Support reproducible builds: https://reproducible-builds.org/specs/source-date-epoch
-    let epoch = std::env::var("SOURCE_DATE_EPOCH").map(|at| format!("--date=@{at}"));
-    let date = said("date", &["--utc", epoch.as_deref().unwrap_or("--date=now"), "+%Y-%m-%d"]);
-    let more: Vec<String> = commit.into_iter().chain(date).collect();
-    let more = if more.is_empty() { String::new() } else { format!(" ({})", more.join(", ")) };
-    println!("cargo:rustc-env=SKEP_VERSION={version}{more}");
+    let commit = output_of("git", &["rev-parse", "--short=12", "HEAD"])?;
+    let changes = output_of("git", &["status", "--porcelain", "--untracked-files=no"]);
+    Some(if changes.is_none_or(|changes| changes.is_empty()) { commit } else { commit + "-dirty" })
 }
 
-fn said(program: &str, args: &[&str]) -> Option<String> {
+/// Returns the build date, honoring <https://reproducible-builds.org/specs/source-date-epoch>.
+fn build_date() -> Option<String> {
+    let epoch = env::var("SOURCE_DATE_EPOCH").map(|seconds| format!("--date=@{seconds}"));
+    output_of("date", &["--utc", epoch.as_deref().unwrap_or("--date=now"), "+%Y-%m-%d"])
+}
+
+fn output_of(program: &str, args: &[&str]) -> Option<String> {
     let output = Command::new(program).args(args).output().ok().filter(|o| o.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
