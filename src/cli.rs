@@ -60,12 +60,12 @@ pub struct Cli {
     pub demo: Option<String>,
     /// The subcommand to run instead of the UI.
     #[command(subcommand)]
-    pub command: Option<Sub>,
+    pub command: Option<CliCommand>,
 }
 
 /// The subcommands that run without the UI.
 #[derive(Debug, Subcommand)]
-pub enum Sub {
+pub enum CliCommand {
     /// Check cluster health (exit 0 OK, 1 warning, 2 critical, 3 unknown)
     Check {
         /// Print JSON
@@ -188,7 +188,7 @@ pub enum Sub {
         orchestrator: Option<String>,
         /// The subcommand.
         #[command(subcommand)]
-        command: StackSub,
+        command: StackCommand,
     },
     /// List Docker contexts and configured clusters with their endpoints and reachability
     Contexts,
@@ -219,7 +219,7 @@ pub enum Sub {
 
 /// The subcommands of `skep stack`. They accept the command lines of `docker stack`.
 #[derive(Debug, Subcommand)]
-pub enum StackSub {
+pub enum StackCommand {
     /// Show what a deploy would change (exit 0 no changes, 2 changes, 1 error)
     #[command(mut_args = allow_explicit_bool)]
     Plan {
@@ -410,7 +410,7 @@ fn allow_explicit_bool(arg: Arg) -> Arg {
 }
 
 /// Rewrites `--demo SUBCOMMAND` so that the subcommand is not parsed as a scenario name.
-pub fn with_demo(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
+pub fn disambiguate_demo_flag(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let cli = Cli::command();
     let mut out: Vec<OsString> = Vec::new();
     for arg in args {
@@ -426,7 +426,7 @@ pub fn with_demo(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
 
 /// Returns the command definition used to generate shell completions. Help topics become
 /// subcommands, because not every shell can complete positional values.
-pub fn for_completion() -> clap::Command {
+pub fn completion_command() -> clap::Command {
     let topics = TOPICS.iter().map(|topic| clap::Command::new(topic.name).about(topic.about));
     let help = clap::Command::new("help").about("Show help on a topic").subcommands(topics);
     Cli::command().mut_subcommand("help", |_| help.disable_help_subcommand(true))
@@ -448,7 +448,9 @@ mod tests {
         let line = "skep -c prod stack plan shop -c a.yml -cb.yml --json";
         let cli = Cli::try_parse_from(line.split(' ')).unwrap();
         assert_eq!(cli.contexts, ["prod"]);
-        let Some(Sub::Stack { command: StackSub::Plan { files, json }, .. }) = cli.command else {
+        let Some(CliCommand::Stack { command: StackCommand::Plan { files, json }, .. }) =
+            cli.command
+        else {
             panic!("{:?}", cli.command)
         };
         assert_eq!(files.files, [PathBuf::from("a.yml"), "b.yml".into()]);
@@ -461,9 +463,9 @@ mod tests {
         assert_eq!(help.matches(" -c, ").count(), 1, "{help}");
     }
 
-    fn parse_stack(line: &str) -> StackSub {
+    fn parse_stack(line: &str) -> StackCommand {
         match Cli::try_parse_from(format!("skep stack {line}").split(' ')).unwrap().command {
-            Some(Sub::Stack { command, .. }) => command,
+            Some(CliCommand::Stack { command, .. }) => command,
             other => panic!("{other:?}"),
         }
     }
@@ -477,13 +479,13 @@ mod tests {
             ("--detach -d=false --rollback-on-failure", [false, false, false, true]),
         ] {
             let line = format!("up -c a.yml,b.yml --orchestrator swarm {flags} shop");
-            let StackSub::Deploy { files, options } = parse_stack(&line) else { panic!() };
+            let StackCommand::Deploy { files, options } = parse_stack(&line) else { panic!() };
             let actual = [options.detach, options.quiet, files.prune, options.rollback_on_failure];
             assert_eq!((actual, files.files.len()), (expected, 2), "{flags}");
         }
         let removal = parse_stack("down --detach=false a b");
         assert!(
-            matches!(removal, StackSub::Rm { names, detach: false, .. } if names == ["a", "b"])
+            matches!(removal, StackCommand::Rm { names, detach: false, .. } if names == ["a", "b"])
         );
         for line in ["list", "ps --no-trunc -qf name=a a", "services a", "config -c a.yml"] {
             parse_stack(line);
@@ -496,7 +498,7 @@ mod tests {
             [("--demo", "story"), ("--demo calm", "calm"), ("--demo stack ls", "story")]
         {
             let args = ["skep"].into_iter().chain(line.split(' ')).map(OsString::from);
-            let cli = Cli::try_parse_from(with_demo(args)).unwrap();
+            let cli = Cli::try_parse_from(disambiguate_demo_flag(args)).unwrap();
             assert_eq!(
                 (cli.demo.as_deref(), cli.command.is_some()),
                 (Some(demo), line.ends_with("ls"))

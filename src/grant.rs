@@ -21,7 +21,7 @@ pub type ShellGrant = Grant<MayRunShells>;
 #[derive(Clone, Debug)]
 pub struct Grant<K> {
     cluster: ClusterNo,
-    typed: bool,
+    typed_confirmation: bool,
     kind: PhantomData<K>,
 }
 
@@ -36,18 +36,18 @@ pub enum MayRunShells {}
 impl<K> Grant<K> {
     /// Creates a grant for `cluster`.
     pub(crate) fn mint(cluster: ClusterNo) -> Self {
-        Self { cluster, typed: false, kind: PhantomData }
+        Self { cluster, typed_confirmation: false, kind: PhantomData }
     }
 
     /// Requires typed confirmation for every plan and shell, as production clusters do.
     #[must_use]
-    pub fn typed(self) -> Self {
-        Self { typed: true, ..self }
+    pub fn typed_confirmation(self) -> Self {
+        Self { typed_confirmation: true, ..self }
     }
 
     /// Returns true if every plan and shell requires typed confirmation.
-    pub fn wants_typing(&self) -> bool {
-        self.typed
+    pub fn requires_typed_confirmation(&self) -> bool {
+        self.typed_confirmation
     }
 
     /// Returns the cluster that this grant applies to.

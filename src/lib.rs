@@ -13,7 +13,7 @@
 //! | [`engine`] | The Docker Engine API client and its request allow-list |
 //! | [`connect`] | Endpoints, Docker contexts, SSH and TLS |
 //! | [`config`] | The config file and themes |
-//! | [`keep`] | Files in the state directory |
+//! | [`state`] | Files in the state directory |
 //! | [`triage`] | Rules that detect problems and their causes |
 //! | [`cluster`] | The in-memory model of a Swarm |
 //! | [`logs`] | The log buffer and log line parsing |
@@ -30,10 +30,10 @@ pub mod connect;
 pub mod demo;
 pub mod engine;
 pub mod grant;
-pub mod keep;
 pub mod logs;
 pub mod recorder;
 pub mod session;
+pub mod state;
 pub mod text;
 pub mod triage;
 pub mod ui;

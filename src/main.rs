@@ -4,16 +4,16 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use skep::{
-    cli::{Cli, with_demo},
+    cli::{Cli, disambiguate_demo_flag},
     commands::{print_usage, run},
-    connect::hold_ssh,
+    connect::run_ssh_holder,
 };
 
 fn main() -> ExitCode {
-    if let Some(code) = hold_ssh(std::env::args_os()) {
+    if let Some(code) = run_ssh_holder(std::env::args_os()) {
         return ExitCode::from(code);
     }
-    ExitCode::from(match Cli::try_parse_from(with_demo(std::env::args_os())) {
+    ExitCode::from(match Cli::try_parse_from(disambiguate_demo_flag(std::env::args_os())) {
         Ok(cli) => run(cli),
         Err(error) => print_usage(&error),
     })

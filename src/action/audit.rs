@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::plan::{ShellPlan, Step, Target};
 use crate::cluster::AuditResult;
 use crate::{
-    keep::{DISK, append_lines},
-    text::clean_json,
+    state::{DISK, append_lines},
+    text::sanitize_json,
 };
 
 /// Version of the line format. Lines written by skep 0.1.0 have the same fields, except `format`.
@@ -18,7 +18,7 @@ const FORMAT: u32 = 1;
 #[derive(Clone, Debug)]
 pub struct Audit {
     path: PathBuf,
-    who: String,
+    user: String,
 }
 
 /// The result of a shell session, as recorded in the audit log.
@@ -35,12 +35,12 @@ pub struct ShellRecord {
 impl Audit {
     /// Creates an audit log that appends to `path`. `who` is the user who runs skep.
     pub fn new(path: PathBuf, who: String) -> Self {
-        Self { path, who }
+        Self { path, user: who }
     }
 
     /// Returns the name of the user who runs skep.
-    pub(super) fn who(&self) -> &str {
-        &self.who
+    pub(super) fn user(&self) -> &str {
+        &self.user
     }
 
     /// Appends a line that records `step` and its result.
@@ -59,10 +59,10 @@ impl Audit {
         let mut line = json!({
             "format": FORMAT,
             "at": jiff::Timestamp::now().to_string(),
-            "who": self.who,
+            "who": self.user,
             "cluster": cluster,
             "version": step.version,
-            "action": step.change.recorded(),
+            "action": step.change.audit_name(),
             "command": step.command,
             "diff": step.audit_diff(),
             "result": result.stored_name(),
@@ -77,17 +77,17 @@ impl Audit {
         self.append(&line)
     }
 
-    /// Appends a copy of the earlier line `sent`, updated with the outcome of that write.
+    /// Appends a copy of the earlier line `sent_line`, updated with the outcome of that write.
     ///
     /// # Errors
     /// See [`Self::record`].
     pub(super) fn record_outcome(
         &self,
-        sent: &Value,
+        sent_line: &Value,
         result: AuditResult,
         detail: &str,
     ) -> Result<(), String> {
-        let mut line = sent.clone();
+        let mut line = sent_line.clone();
         line["at"] = jiff::Timestamp::now().to_string().into();
         line["result"] = result.stored_name().into();
         line["detail"] = detail.into();
@@ -104,27 +104,27 @@ impl Audit {
         &self,
         cluster: &str,
         shell: &ShellPlan,
-        began: &str,
+        started_at: &str,
         end: Option<&ShellRecord>,
     ) -> Result<(), String> {
         let now = jiff::Timestamp::now().to_string();
         let mut line = json!({
             "format": FORMAT,
             "at": now,
-            "who": self.who,
+            "who": self.user,
             "cluster": cluster,
             "action": "shell",
-            "command": shell.shown(),
+            "command": shell.display_command(),
             "task": shell.name,
             "task_id": shell.task.as_str(),
             "service_id": shell.service.as_str(),
             "node": shell.host,
             "node_id": shell.node.as_str(),
             "container": &*shell.container,
-            "began": began,
+            "began": started_at,
             "result": AuditResult::Sent.stored_name(),
         });
-        if let Some(image) = &shell.beside {
+        if let Some(image) = &shell.debug_image {
             line["debug_image"] = image.as_str().into();
         }
         if let Some(end) = end {
@@ -137,7 +137,7 @@ impl Audit {
     }
 
     fn append(&self, line: &Value) -> Result<(), String> {
-        let (path, line) = (self.path.clone(), format!("{}\n", clean_json(&line.to_string())));
+        let (path, line) = (self.path.clone(), format!("{}\n", sanitize_json(&line.to_string())));
         DISK.run(move || append_lines(&path, &line), drop).map_err(|error: io::Error| {
             tracing::error!(%error, "cannot write the audit log");
             error.to_string()

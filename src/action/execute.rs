@@ -4,26 +4,26 @@ use std::time::{Duration, Instant};
 
 use super::{
     audit::Audit,
-    follow::{difference, holds, is_intact, is_only_write},
-    free_ports::once_ports_are_free,
+    follow::{contains_change, describe_difference, is_intact, is_only_write},
     plan::{
-        Approved, Change, Document, NodeChange, NotApproved, ReadObject, StackObject, Step, Target,
-        is_as_written, name_of, written_as,
+        ApprovalError, ApprovedPlan, Change, Document, NodeChange, ReadBack, StackObject, Step,
+        Target, matches_write, name_of, written_spec,
     },
+    port_retry::retry_while_port_in_use,
 };
 use crate::cluster::AuditResult;
 use crate::{
     cluster::StackDeploy,
     engine::{Engine, EngineError},
     grant::{ClusterNo, WriteGrant},
-    keep::{DeployNote, HistoryWriter, Record, Versions},
+    state::{DeployProgressFile, HistoryWriter, Record, SpecHistory},
 };
 
 /// Outcome of a step's write.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// The write was applied, as confirmed by reading the object back.
-    Taken {
+    Applied {
         /// The version after the write.
         version: u64,
         /// Warnings from the engine.
@@ -35,32 +35,32 @@ pub enum Outcome {
     /// of date and nothing was changed.
     Outdated(String),
     /// The write was rejected with this message. Nothing was changed.
-    Refused(String),
+    Rejected(String),
     /// The response was lost, was inconclusive, or contradicts the object's current state.
     Unknown(String),
 }
 
 /// How long to wait for the tasks on a network to stop. This exceeds most stop grace periods.
-const TASKS_END: Duration = Duration::from_secs(90);
+const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long a removed object may remain listed.
-const LISTED_ON: Duration = Duration::from_secs(15);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Progress of a step.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StepEvent {
     /// The write could not be recorded in the audit log, for this reason. It is sent anyway.
-    Unrecorded(String),
+    AuditFailed(String),
     /// The step finished with this outcome.
-    Ended(Outcome),
+    Finished(Outcome),
 }
 
-/// Delays between retries of a failed read. Together they cover a typical leader election.
-const READ_AGAIN: [Duration; 3] =
+/// Delays between retries of a failed read. MultiClusterScreens they cover a typical leader election.
+const READ_RETRY_DELAYS: [Duration; 3] =
     [Duration::from_millis(300), Duration::from_millis(700), Duration::from_secs(2)];
 
 /// Timeout for querying the Swarm ID. A healthy engine responds immediately.
-const GREETS: Duration = Duration::from_secs(1);
+const SWARM_ID_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends the writes of approved plans.
 ///
@@ -72,9 +72,9 @@ pub struct Executor {
     pub(super) audit: Audit,
     cluster: String,
     /// Stores the specs that were written.
-    keeper: Option<HistoryWriter>,
+    history: Option<HistoryWriter>,
     /// Stores a marker for each deploy in progress.
-    versions: Versions,
+    versions: SpecHistory,
 }
 
 impl Executor {
@@ -86,25 +86,25 @@ impl Executor {
             grant: grant.clone(),
             audit,
             cluster,
-            keeper: None,
-            versions: Versions::default(),
+            history: None,
+            versions: SpecHistory::default(),
         }
     }
 
     /// Enables storing written specs with their author, and markers for deploys in progress.
     #[must_use]
-    pub fn keeping(self, keeper: HistoryWriter, versions: Versions) -> Self {
-        Self { keeper: Some(keeper), versions, ..self }
+    pub fn with_history(self, history: HistoryWriter, versions: SpecHistory) -> Self {
+        Self { history: Some(history), versions, ..self }
     }
 
     /// Stores a marker for a deploy that is about to start. A failure is only logged, because the
     /// audit log also records each write.
-    pub(super) fn note_deploy(
+    pub(super) fn mark_deploy_started(
         &self,
         stack: &str,
         deploy: &StackDeploy,
         steps: &[Step],
-    ) -> Option<DeployNote> {
+    ) -> Option<DeployProgressFile> {
         let writes = steps.iter().map(Step::title).collect();
         self.versions.begin_deploy(&self.cluster, stack, deploy, writes).unwrap_or_else(|error| {
             tracing::error!(%error, "cannot record the start of the deploy");
@@ -119,76 +119,78 @@ impl Executor {
 
     /// Applies a plan step by step.
     ///
-    /// `each` receives the outcome of every step, and at most one event per step if the audit log
+    /// `on_event` receives the outcome of every step, and at most one event per step if the audit log
     /// can't be written. If the connection is lost, the write in flight has an unknown outcome and
     /// the remaining steps are not sent.
-    pub async fn carry_out(
+    pub async fn apply(
         &self,
-        approved: &Approved,
-        link_over: impl Future<Output = ()>,
-        mut each: impl FnMut(&Step, StepEvent),
+        approved: &ApprovedPlan,
+        disconnected: impl Future<Output = ()>,
+        mut on_event: impl FnMut(&Step, StepEvent),
     ) {
-        tokio::pin!(link_over);
-        if let Some(why) = self.is_elsewhere(approved.plan().cluster(), "").await {
+        tokio::pin!(disconnected);
+        if let Some(reason) = self.cluster_mismatch(approved.plan().cluster(), "").await {
             for step in &approved.plan().steps {
-                let why = format!("nothing was sent: {why}");
-                if let Err(why) = self.record(step, AuditResult::Rejected, &why) {
-                    each(step, StepEvent::Unrecorded(why));
+                let reason = format!("nothing was sent: {reason}");
+                if let Err(reason) = self.record(step, AuditResult::Rejected, &reason) {
+                    on_event(step, StepEvent::AuditFailed(reason));
                 }
-                each(step, StepEvent::Ended(Outcome::Refused(why)));
+                on_event(step, StepEvent::Finished(Outcome::Rejected(reason)));
             }
             return;
         }
-        let mut lost = false;
+        let mut is_disconnected = false;
         for step in &approved.plan().steps {
-            self.recorded(step, &mut lost, &mut link_over, &mut each).await;
+            self.apply_and_audit(step, &mut is_disconnected, &mut disconnected, &mut on_event)
+                .await;
         }
     }
 
     /// Sends one step, unless the connection is already lost, and records it in the audit log both
     /// before and after.
-    pub(super) async fn recorded(
+    pub(super) async fn apply_and_audit(
         &self,
         step: &Step,
-        lost: &mut bool,
-        mut link_over: impl Future<Output = ()> + Unpin,
-        each: &mut impl FnMut(&Step, StepEvent),
+        is_disconnected: &mut bool,
+        mut disconnected: impl Future<Output = ()> + Unpin,
+        on_event: &mut impl FnMut(&Step, StepEvent),
     ) -> Outcome {
-        let mut unrecorded = false;
-        let mut record = |written: Result<(), String>, each: &mut dyn FnMut(&Step, StepEvent)| {
-            if let Err(why) = written
-                && !std::mem::replace(&mut unrecorded, true)
+        let mut audit_failed = false;
+        let mut record = |written: Result<(), String>,
+                          on_event: &mut dyn FnMut(&Step, StepEvent)| {
+            if let Err(reason) = written
+                && !std::mem::replace(&mut audit_failed, true)
             {
-                each(step, StepEvent::Unrecorded(why));
+                on_event(step, StepEvent::AuditFailed(reason));
             }
         };
-        let outcome = if *lost {
-            Outcome::Refused("nothing was sent: the connection was lost".into())
+        let outcome = if *is_disconnected {
+            Outcome::Rejected("nothing was sent: the connection was lost".into())
         } else {
-            record(self.record(step, AuditResult::Sent, ""), each);
+            record(self.record(step, AuditResult::Sent, ""), on_event);
             tokio::select! {
-                outcome = self.step(step) => outcome,
-                () = &mut link_over => {
-                    *lost = true;
+                outcome = self.apply_step(step) => outcome,
+                () = &mut disconnected => {
+                    *is_disconnected = true;
                     let endpoint = self.endpoint();
                     Outcome::Unknown(format!("{endpoint}: connection lost during the write"))
                 }
             }
         };
         let has_versions =
-            step.target.kind() != StackObject::Network.word() && !step.after.is_null();
+            step.target.kind() != StackObject::Network.as_str() && !step.after.is_null();
         let (result, detail) = match &outcome {
-            Outcome::Taken { version, warnings } if warnings.is_empty() && has_versions => {
+            Outcome::Applied { version, warnings } if warnings.is_empty() && has_versions => {
                 (AuditResult::Applied, format!("version {version}"))
             }
-            Outcome::Taken { warnings, .. } => (AuditResult::Applied, warnings.join("; ")),
+            Outcome::Applied { warnings, .. } => (AuditResult::Applied, warnings.join("; ")),
             Outcome::Conflict(_) => (AuditResult::Conflict, "the write was not retried".into()),
-            Outcome::Outdated(why) => (AuditResult::Conflict, why.clone()),
-            Outcome::Refused(why) => (AuditResult::Rejected, why.clone()),
-            Outcome::Unknown(why) => (AuditResult::Unknown, why.clone()),
+            Outcome::Outdated(reason) => (AuditResult::Conflict, reason.clone()),
+            Outcome::Rejected(reason) => (AuditResult::Rejected, reason.clone()),
+            Outcome::Unknown(reason) => (AuditResult::Unknown, reason.clone()),
         };
-        record(self.record(step, result, &detail), each);
-        each(step, StepEvent::Ended(outcome.clone()));
+        record(self.record(step, result, &detail), on_event);
+        on_event(step, StepEvent::Finished(outcome.clone()));
         outcome
     }
 
@@ -202,26 +204,30 @@ impl Executor {
     }
 
     /// Returns the user that writes are attributed to.
-    pub fn who(&self) -> &str {
-        self.audit.who()
+    pub fn user(&self) -> &str {
+        self.audit.user()
     }
 
     /// Queues a record for storage, if history is enabled.
-    pub(super) fn keep(&self, kept: Record) {
-        if let Some(keeper) = &self.keeper {
-            keeper.keep(&self.cluster, kept, jiff::Timestamp::now().into());
+    pub(super) fn persist(&self, record: Record) {
+        if let Some(history) = &self.history {
+            history.enqueue(&self.cluster, record, jiff::Timestamp::now().into());
         }
     }
 
     /// Returns an error message if the plan belongs to another cluster, or if the endpoint now
     /// serves a different Swarm than the one planned for. An engine that doesn't report its Swarm
     /// ID passes the check.
-    pub(super) async fn is_elsewhere(&self, cluster: ClusterNo, planned: &str) -> Option<String> {
+    pub(super) async fn cluster_mismatch(
+        &self,
+        cluster: ClusterNo,
+        planned: &str,
+    ) -> Option<String> {
         if cluster != self.grant.cluster() {
-            return Some(NotApproved::OtherCluster.to_string());
+            return Some(ApprovalError::WrongCluster.to_string());
         }
         // Proceed on a timeout. If the engine is hung, the write itself will report that.
-        let id = tokio::time::timeout(GREETS, self.engine.swarm_id()).await;
+        let id = tokio::time::timeout(SWARM_ID_TIMEOUT, self.engine.swarm_id()).await;
         let id = id.ok().and_then(Result::ok).unwrap_or_default();
         if self.cluster == self.endpoint() {
             return None;
@@ -233,15 +239,15 @@ impl Executor {
         Some(format!("{} now belongs to a different Swarm ({id})", self.endpoint()))
     }
 
-    async fn step(&self, step: &Step) -> Outcome {
+    async fn apply_step(&self, step: &Step) -> Outcome {
         // The engine doesn't check the version when it removes a service, so compare specs first.
-        if step.change == Change::Remove && is_alone(step) {
+        if step.change == Change::Remove && is_standalone_removal(step) {
             match self.find(step).await {
-                ReadObject::Gone => return removed_by_another(step),
-                ReadObject::There(now)
-                    if step.target.service().is_some() && !step.is_unchanged_in(&now) =>
+                ReadBack::NotFound => return removed_concurrently(step),
+                ReadBack::Found(current)
+                    if step.target.service().is_some() && !step.is_unchanged_in(&current) =>
                 {
-                    return Outcome::Conflict(now);
+                    return Outcome::Conflict(current);
                 }
                 _ => {}
             }
@@ -251,29 +257,34 @@ impl Executor {
         // is then still the one that the user reviewed, so the write is retried with the new version.
         for _ in 0..5 {
             match self.write(step, version).await {
-                Ok(warnings) => return self.taken(step, version, warnings).await,
+                Ok(warnings) => return self.verify_accepted(step, version, warnings).await,
                 Err(error @ EngineError::OutOfSequence) => match self.find(step).await {
-                    ReadObject::There(now) if unchanged(step, &now) => version = now.version,
-                    // A proxy sent the request twice, and the first copy was applied.
-                    ReadObject::There(now) if self.confirms(step, version, &now) => {
-                        return carried_out(now.version, &error);
+                    ReadBack::Found(current) if is_unchanged(step, &current) => {
+                        version = current.version
                     }
-                    ReadObject::There(now) => return Outcome::Conflict(now),
-                    ReadObject::Gone => return removed_by_another(step),
-                    ReadObject::Unreadable(why) => return Outcome::Unknown(not_read(&error, &why)),
+                    // A proxy sent the request twice, and the first copy was applied.
+                    ReadBack::Found(current) if self.confirms(step, version, &current) => {
+                        return applied_despite_error(current.version, &error);
+                    }
+                    ReadBack::Found(current) => return Outcome::Conflict(current),
+                    ReadBack::NotFound => return removed_concurrently(step),
+                    ReadBack::Unreadable(reason) => {
+                        return Outcome::Unknown(unverified_message(&error, &reason));
+                    }
                 },
-                Err(error) if step.after.is_null() && error.misses(step.target.id()) => {
-                    let said = "it had already been removed".to_owned();
-                    let warnings = if is_alone(step) { vec![said] } else { Vec::new() };
-                    return Outcome::Taken { version, warnings };
+                Err(error) if step.after.is_null() && error.is_not_found(step.target.id()) => {
+                    let message = "it had already been removed".to_owned();
+                    let warnings =
+                        if is_standalone_removal(step) { vec![message] } else { Vec::new() };
+                    return Outcome::Applied { version, warnings };
                 }
-                Err(error) if error.leaves_unknown() => {
+                Err(error) if error.is_outcome_unknown() => {
                     return self.read_back(step, version, &error).await;
                 }
-                Err(error) => return self.refused(step, &error).await,
+                Err(error) => return self.classify_rejection(step, &error).await,
             }
         }
-        Outcome::Refused(format!(
+        Outcome::Rejected(format!(
             "update out of sequence: the {} keeps changing",
             step.target.kind()
         ))
@@ -281,32 +292,33 @@ impl Executor {
 
     /// Classifies a rejected write. The plan is outdated if a concurrent change created or removed
     /// the object.
-    async fn refused(&self, step: &Step, error: &EngineError) -> Outcome {
+    async fn classify_rejection(&self, step: &Step, error: &EngineError) -> Outcome {
         let kind = step.target.kind();
         let is_new = matches!(step.target, Target::New(..));
         let is_not_found = matches!(error, EngineError::NotFound { .. });
         if is_new || is_not_found {
             match self.find(step).await {
-                ReadObject::There(_) if is_new => {
-                    let said = format!("the {kind} has been created since the plan was made");
-                    return Outcome::Outdated(said);
+                ReadBack::Found(_) if is_new => {
+                    let message = format!("the {kind} has been created since the plan was made");
+                    return Outcome::Outdated(message);
                 }
-                ReadObject::Gone if !is_new => return removed_by_another(step),
+                ReadBack::NotFound if !is_new => return removed_concurrently(step),
                 _ => {}
             }
         }
-        Outcome::Refused(error.to_string())
+        Outcome::Rejected(error.to_string())
     }
 
     async fn write(&self, step: &Step, version: u64) -> Result<Vec<String>, EngineError> {
         match (&step.target, &step.change) {
             (Target::New(kind, _), change) => {
                 let send = || self.engine.create(kind.path(), &step.after, change.credentials());
-                once_ports_are_free(send).await
+                retry_while_port_in_use(send).await
             }
             (Target::Object(StackObject::Network, id), Change::Remove) => {
-                let limit = if is_alone(step) { LISTED_ON } else { TASKS_END };
-                self.remove_network(id, limit).await.map(|()| Vec::new())
+                let timeout =
+                    if is_standalone_removal(step) { REMOVAL_TIMEOUT } else { TASK_STOP_TIMEOUT };
+                self.remove_network(id, timeout).await.map(|()| Vec::new())
             }
             (target @ (Target::Service(_) | Target::Object(..)), Change::Remove) => {
                 let kind = format!("{}s", target.kind());
@@ -315,11 +327,11 @@ impl Executor {
             (Target::Service(id), change) if change.is_deploy() => {
                 let credentials = change.credentials();
                 let send = || self.engine.deploy_service(id, version, &step.after, credentials);
-                once_ports_are_free(send).await
+                retry_while_port_in_use(send).await
             }
             (Target::Object(kind, id), _) => {
-                let sent = self.engine.update_object(kind.path(), id, version, &step.after);
-                sent.await.map(|()| Vec::new())
+                let request = self.engine.update_object(kind.path(), id, version, &step.after);
+                request.await.map(|()| Vec::new())
             }
             (Target::Service(id), change) => {
                 let rollback = *change == Change::Rollback;
@@ -335,30 +347,32 @@ impl Executor {
         }
     }
 
-    /// Removes a network, retrying for up to `limit` while stopping tasks still use it.
-    async fn remove_network(&self, id: &str, limit: Duration) -> Result<(), EngineError> {
-        let begun = Instant::now();
+    /// Removes a network, retrying for up to `timeout` while stopping tasks still use it.
+    async fn remove_network(&self, id: &str, timeout: Duration) -> Result<(), EngineError> {
+        let started_at = Instant::now();
         loop {
             match self.engine.remove("networks", id).await {
-                Err(EngineError::Refusal { .. }) if begun.elapsed() < limit => {
+                Err(EngineError::Api { .. }) if started_at.elapsed() < timeout => {
                     // Tasks exit by themselves, but a standalone container does not, so don't wait for one.
                     if let Ok(Some(in_use)) = self.engine.network_in_use(id).await {
-                        let (what, said) = (String::new(), in_use.to_string());
-                        return Err(EngineError::Refusal { what, status: 409, said });
+                        let (request, message) = (String::new(), in_use.to_string());
+                        return Err(EngineError::Api { request, status: 409, message });
                     }
-                    tokio::time::sleep(READ_AGAIN[0]).await;
+                    tokio::time::sleep(READ_RETRY_DELAYS[0]).await;
                 }
-                Err(error) if limit == TASKS_END && error.misses(id) => return Ok(()),
+                Err(error) if timeout == TASK_STOP_TIMEOUT && error.is_not_found(id) => {
+                    return Ok(());
+                }
                 removed => return removed,
             }
         }
     }
 
     /// Reads the step's object, retrying long enough to outlast a leader election.
-    async fn find(&self, step: &Step) -> ReadObject {
+    async fn find(&self, step: &Step) -> ReadBack {
         let mut found = find(&self.engine, &step.target).await;
-        for wait in READ_AGAIN {
-            if !matches!(found, ReadObject::Unreadable(_)) {
+        for wait in READ_RETRY_DELAYS {
+            if !matches!(found, ReadBack::Unreadable(_)) {
                 break;
             }
             tokio::time::sleep(wait).await;
@@ -369,150 +383,158 @@ impl Executor {
 
     /// Verifies an accepted write by reading the object back. A success response isn't proof,
     /// because it may have come from a proxy.
-    async fn taken(&self, step: &Step, sent: u64, mut warnings: Vec<String>) -> Outcome {
+    async fn verify_accepted(
+        &self,
+        step: &Step,
+        sent_version: u64,
+        mut warnings: Vec<String>,
+    ) -> Outcome {
         let kind = step.target.kind();
         let mut found = self.find(step).await;
         // A manager keeps listing a removed network until the last task on it has stopped.
         let is_network = matches!(step.target, Target::Object(StackObject::Network, _));
-        let limit = if is_network { TASKS_END } else { LISTED_ON };
-        let begun = Instant::now();
+        let timeout = if is_network { TASK_STOP_TIMEOUT } else { REMOVAL_TIMEOUT };
+        let started_at = Instant::now();
         while step.after.is_null()
-            && matches!(found, ReadObject::There(_))
-            && begun.elapsed() < limit
+            && matches!(found, ReadBack::Found(_))
+            && started_at.elapsed() < timeout
         {
-            tokio::time::sleep(READ_AGAIN[0]).await;
+            tokio::time::sleep(READ_RETRY_DELAYS[0]).await;
             found = self.find(step).await;
         }
         Outcome::Unknown(match found {
-            ReadObject::Gone if step.after.is_null() => {
-                return Outcome::Taken { version: step.version, warnings };
+            ReadBack::NotFound if step.after.is_null() => {
+                return Outcome::Applied { version: step.version, warnings };
             }
-            ReadObject::Gone if matches!(step.target, Target::New(..)) => {
+            ReadBack::NotFound if matches!(step.target, Target::New(..)) => {
                 format!("the write was accepted, but the {kind} does not exist")
             }
-            ReadObject::Gone => {
+            ReadBack::NotFound => {
                 format!("the write was accepted, but the {kind} has since been removed")
             }
-            ReadObject::There(now) if self.confirms(step, sent, &now) => {
-                return Outcome::Taken { version: now.version, warnings };
+            ReadBack::Found(current) if self.confirms(step, sent_version, &current) => {
+                return Outcome::Applied { version: current.version, warnings };
             }
-            ReadObject::There(now)
+            ReadBack::Found(current)
                 if !step.after.is_null()
-                    && now.version > sent
-                    && is_only_write(step, now.previous.as_ref()) =>
+                    && current.version > sent_version
+                    && is_only_write(step, current.previous.as_ref()) =>
             {
-                self.keep_spec(step, &now);
-                let difference = difference(&written_as(step, &now.spec), &now.spec);
+                self.store_spec(step, &current);
+                let difference =
+                    describe_difference(&written_spec(step, &current.spec), &current.spec);
                 warnings.push(format!("The engine stored {} differently: {difference}", step.name));
-                return Outcome::Taken { version: now.version, warnings };
+                return Outcome::Applied { version: current.version, warnings };
             }
-            ReadObject::There(_) if step.after.is_null() => {
+            ReadBack::Found(_) if step.after.is_null() => {
                 format!("the write was accepted, but the {kind} still exists")
             }
-            ReadObject::There(now) if step.is_unchanged_in(&now) => {
+            ReadBack::Found(current) if step.is_unchanged_in(&current) => {
                 format!("the write was accepted, but the {kind} is unchanged")
             }
-            ReadObject::There(now) => format!(
+            ReadBack::Found(current) => format!(
                 "the write was accepted, but another update has changed the {kind} ({})",
-                difference(&step.after, &now.spec)
+                describe_difference(&step.after, &current.spec)
             ),
-            ReadObject::Unreadable(why) => {
-                format!("the write was accepted, but the {kind} can't be read back: {why}")
+            ReadBack::Unreadable(reason) => {
+                format!("the write was accepted, but the {kind} can't be read back: {reason}")
             }
         })
     }
 
     /// Reads the object back to find out whether a write that ended in `error` was applied. Never
     /// resends the write.
-    async fn read_back(&self, step: &Step, sent: u64, error: &EngineError) -> Outcome {
+    async fn read_back(&self, step: &Step, sent_version: u64, error: &EngineError) -> Outcome {
         let kind = step.target.kind();
         match self.find(step).await {
-            ReadObject::There(now) if self.confirms(step, sent, &now) => {
-                carried_out(now.version, error)
+            ReadBack::Found(current) if self.confirms(step, sent_version, &current) => {
+                applied_despite_error(current.version, error)
             }
-            ReadObject::Gone if step.after.is_null() => carried_out(step.version, error),
-            ReadObject::There(_) if step.after.is_null() => {
+            ReadBack::NotFound if step.after.is_null() => {
+                applied_despite_error(step.version, error)
+            }
+            ReadBack::Found(_) if step.after.is_null() => {
                 Outcome::Unknown(format!("{error}; the {kind} still exists"))
             }
             // The write may still arrive, or be pending on a manager that has lost quorum.
-            ReadObject::There(now) if step.is_unchanged_in(&now) => {
+            ReadBack::Found(current) if step.is_unchanged_in(&current) => {
                 Outcome::Unknown(error.to_string())
             }
-            ReadObject::There(_) => Outcome::Unknown(format!(
+            ReadBack::Found(_) => Outcome::Unknown(format!(
                 "{error}; the {kind} has since changed, so check it before you retry"
             )),
-            ReadObject::Gone if matches!(step.target, Target::New(..)) => {
+            ReadBack::NotFound if matches!(step.target, Target::New(..)) => {
                 Outcome::Unknown(format!("{error}; the {kind} does not exist yet"))
             }
-            ReadObject::Gone => {
+            ReadBack::NotFound => {
                 Outcome::Unknown(format!("{error}; the {kind} has since been removed"))
             }
-            ReadObject::Unreadable(why) => Outcome::Unknown(not_read(error, &why)),
+            ReadBack::Unreadable(reason) => Outcome::Unknown(unverified_message(error, &reason)),
         }
     }
 }
 
 impl Executor {
-    /// Returns true if `now` contains the planned change, and if so adds its spec to the history.
-    fn confirms(&self, step: &Step, sent: u64, now: &Document) -> bool {
-        let is_done = is_carried_out(step, sent, now);
-        if is_done {
-            self.keep_spec(step, now);
+    /// Returns true if `current` contains the planned change, and if so adds its spec to the history.
+    fn confirms(&self, step: &Step, sent_version: u64, current: &Document) -> bool {
+        let applied = is_applied(step, sent_version, current);
+        if applied {
+            self.store_spec(step, current);
         }
-        is_done
+        applied
     }
 
     /// Adds the spec that `step` wrote to the history.
-    fn keep_spec(&self, step: &Step, now: &Document) {
-        if let Some(spec) = now.written((self.who(), step.change.word())) {
-            self.keep(Record::Specs(vec![spec]));
+    fn store_spec(&self, step: &Step, current: &Document) {
+        if let Some(spec) = current.to_write_record((self.user(), step.change.history_name())) {
+            self.persist(Record::Specs(vec![spec]));
         }
     }
 }
 
-/// Returns true if `now` is newer than the version `sent` and contains the planned change.
-fn is_carried_out(step: &Step, sent: u64, now: &Document) -> bool {
+/// Returns true if `current` is newer than the version `sent_version` and contains the planned change.
+fn is_applied(step: &Step, sent_version: u64, current: &Document) -> bool {
     !step.after.is_null()
-        && now.version > sent
+        && current.version > sent_version
         && match step.change.is_deploy() {
             true => {
-                let is_service = step.target.kind() == StackObject::Service.word();
-                is_as_written(step, &now.spec) || is_service && is_intact(step, &now.spec)
+                let is_service = step.target.kind() == StackObject::Service.as_str();
+                matches_write(step, &current.spec) || is_service && is_intact(step, &current.spec)
             }
-            false => holds(&step.before, &step.after, &now.spec),
+            false => contains_change(&step.before, &step.after, &current.spec),
         }
 }
 
 /// Returns true if a removal is not part of a stack plan. Removals in stack plans have version 0.
-fn is_alone(step: &Step) -> bool {
+fn is_standalone_removal(step: &Step) -> bool {
     step.version > 0
 }
 
-fn removed_by_another(step: &Step) -> Outcome {
+fn removed_concurrently(step: &Step) -> Outcome {
     Outcome::Outdated(format!("the {} has been removed since it was read", step.target.kind()))
 }
 
-fn carried_out(version: u64, error: &EngineError) -> Outcome {
-    Outcome::Taken { version, warnings: vec![format!("applied despite an error: {error}")] }
+fn applied_despite_error(version: u64, error: &EngineError) -> Outcome {
+    Outcome::Applied { version, warnings: vec![format!("applied despite an error: {error}")] }
 }
 
-fn not_read(error: &EngineError, why: &str) -> String {
-    format!("{error}; could not check whether the change was applied ({why})")
+fn unverified_message(error: &EngineError, reason: &str) -> String {
+    format!("{error}; could not check whether the change was applied ({reason})")
 }
 
 /// Returns true if the object has not changed since the plan was made.
-fn unchanged(step: &Step, now: &Document) -> bool {
+fn is_unchanged(step: &Step, current: &Document) -> bool {
     let same_previous =
-        step.change != Change::Rollback || now.previous.as_ref() == Some(&step.after);
-    now.spec == step.before && same_previous
+        step.change != Change::Rollback || current.previous.as_ref() == Some(&step.after);
+    current.spec == step.before && same_previous
 }
 
 /// Reads an object, distinguishing one that doesn't exist from one that can't be read.
-pub async fn find(engine: &Engine, target: &Target) -> ReadObject {
+pub async fn find(engine: &Engine, target: &Target) -> ReadBack {
     match read(engine, target).await {
-        Ok(document) => ReadObject::There(Box::new(document)),
-        Err(error) if error.misses(target.id()) => ReadObject::Gone,
-        Err(error) => ReadObject::Unreadable(error.to_string()),
+        Ok(document) => ReadBack::Found(Box::new(document)),
+        Err(error) if error.is_not_found(target.id()) => ReadBack::NotFound,
+        Err(error) => ReadBack::Unreadable(error.to_string()),
     }
 }
 
@@ -522,17 +544,17 @@ pub async fn find(engine: &Engine, target: &Target) -> ReadObject {
 /// Fails if the request fails or the response can't be parsed.
 pub async fn read(engine: &Engine, target: &Target) -> Result<Document, EngineError> {
     let kind = format!("{}s", target.kind());
-    let raw = engine.document_of(&kind, target.id()).await?;
+    let raw = engine.inspect_json(&kind, target.id()).await?;
     let document = match target {
-        Target::Service(_) => Document::read(&raw),
-        Target::Node(_) => Document::read_node(&raw),
-        Target::Object(kind, _) => Document::read_object(*kind, &raw),
+        Target::Service(_) => Document::from_service(&raw),
+        Target::Node(_) => Document::from_node(&raw),
+        Target::Object(kind, _) => Document::from_object(*kind, &raw),
         // The engine also matches ID prefixes, so it may have returned a different object.
         Target::New(_, name) if name_of(&raw) != name => {
-            return Err(EngineError::NotFound { said: format!("no {kind} {name}") });
+            return Err(EngineError::NotFound { message: format!("no {kind} {name}") });
         }
-        Target::New(kind, _) => Document::read_object(*kind, &raw),
+        Target::New(kind, _) => Document::from_object(*kind, &raw),
     };
-    let what = format!("GET /{kind}/{}", target.id());
-    document.map_err(|said| EngineError::Refusal { what, status: 200, said })
+    let request = format!("GET /{kind}/{}", target.id());
+    document.map_err(|message| EngineError::Api { request, status: 200, message })
 }

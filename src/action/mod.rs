@@ -7,6 +7,6 @@ pub mod audit;
 mod deploy;
 pub mod execute;
 pub mod follow;
-mod free_ports;
 mod interrupted;
 pub mod plan;
+mod port_retry;

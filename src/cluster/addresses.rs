@@ -13,10 +13,10 @@ use super::{Network, NodeId, Store, Task};
 
 /// The number of IPv4 addresses in use on a network, by owner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AddressUse {
+pub struct AddressUsage {
     pub tasks: u64,
     /// The subset of `tasks` held by tasks that are shutting down.
-    pub leaving: u64,
+    pub stopping: u64,
     /// Virtual IPs of services.
     pub vips: u64,
     /// Addresses that nodes use to reach their tasks, capped at the remaining capacity.
@@ -25,7 +25,7 @@ pub struct AddressUse {
     pub capacity: Option<u64>,
 }
 
-impl AddressUse {
+impl AddressUsage {
     /// Returns a lower bound on the number of addresses in use.
     pub fn used(&self) -> u64 {
         self.tasks + self.vips + self.nodes
@@ -33,43 +33,44 @@ impl AddressUse {
 
     /// Returns the percentage of addresses in use, if the capacity is known.
     pub fn percent(&self) -> Option<u64> {
-        self.capacity.map(|all| (self.used() * 100).checked_div(all).unwrap_or(100))
+        self.capacity.map(|capacity| (self.used() * 100).checked_div(capacity).unwrap_or(100))
     }
 }
 
 impl Store {
     /// Counts the addresses in use on `network`.
-    pub fn address_use(&self, network: &Network) -> AddressUse {
+    pub fn address_usage(&self, network: &Network) -> AddressUsage {
         let services = self.relations().on_network(&network.id);
-        let mut found = AddressUse { capacity: network.addresses(), ..AddressUse::default() };
-        let mut on: HashSet<&NodeId> = HashSet::new();
-        let here = |task: &Task| {
-            let mine = task.attachments.iter().filter(|a| a.network == network.id);
-            mine.filter(|a| a.address.is_ipv4()).count() as u64
+        let mut usage =
+            AddressUsage { capacity: network.address_capacity(), ..AddressUsage::default() };
+        let mut task_nodes: HashSet<&NodeId> = HashSet::new();
+        let count_addresses = |task: &Task| {
+            let attachments = task.attachments.iter().filter(|a| a.network == network.id);
+            attachments.filter(|a| a.address.is_ipv4()).count() as u64
         };
         for id in services {
             let vips = self.service(id).into_iter().flat_map(|service| &service.vips);
-            found.vips +=
+            usage.vips +=
                 vips.filter(|(net, addr)| *net == network.id && is_v4(addr)).count() as u64;
             for task in self.tasks_of(id) {
-                let addresses = here(task);
-                found.tasks += addresses;
-                found.leaving += if task.is_wanted() { 0 } else { addresses };
+                let addresses = count_addresses(task);
+                usage.tasks += addresses;
+                usage.stopping += if task.is_wanted() { 0 } else { addresses };
                 if addresses > 0 {
-                    on.extend(&task.node);
+                    task_nodes.extend(&task.node);
                 }
             }
         }
-        found.nodes = if network.ingress { self.nodes().len() } else { on.len() } as u64;
+        usage.nodes = if network.ingress { self.nodes().len() } else { task_nodes.len() } as u64;
         // Node addresses are assigned last. If none is left for a node, its tasks are rejected.
-        if let Some(all) = found.capacity {
-            found.nodes = found.nodes.min(all.saturating_sub(found.tasks + found.vips));
+        if let Some(capacity) = usage.capacity {
+            usage.nodes = usage.nodes.min(capacity.saturating_sub(usage.tasks + usage.vips));
         }
-        found
+        usage
     }
 
     /// Returns an upper bound on the addresses in use on `network` without scanning any tasks.
-    pub fn address_use_at_most(&self, network: &Network) -> u64 {
+    pub fn max_address_usage(&self, network: &Network) -> u64 {
         let services = self.relations().on_network(&network.id);
         let tasks: u64 = services.iter().map(|id| self.tally(id).all).sum();
         // Allow two VIPs per service, because a spec can list the same network twice.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    Config, ContainerEnd, Drift, Leaderless, Network, Node, Part, Secret, Service, ServiceId, Task,
-    TaskId, Timestamp,
+    Config, ContainerExit, Drift, Leaderless, Network, Node, Secret, Service, ServiceId, StatePart,
+    Task, TaskId, Timestamp,
 };
 
 /// Identifies one task list request. Later requests have larger IDs.
@@ -13,7 +13,7 @@ pub struct ListId(pub u64);
 
 /// The set of tasks that a list request covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum ListScope {
     /// Every task in the Swarm.
     All,
     /// All tasks of these services.
@@ -86,27 +86,27 @@ pub enum Delta {
     Configs(Vec<Config>),
     /// A service references an object that does not exist. The lookup happened after the service
     /// was read.
-    Absent(Part, Arc<str>),
+    Absent(StatePart, Arc<str>),
     /// A part can't be read through this connection, for the given reason.
-    Unread(Part, Arc<str>),
+    Unavailable(StatePart, Arc<str>),
     /// Requests for a part have been failing for the given reason since the given time.
-    Silent(Part, Arc<str>, Timestamp),
+    Unresponsive(StatePart, Arc<str>, Timestamp),
     /// Some items of a part are unreadable. The readable items arrive in a separate delta.
-    Gaps(Part, Arc<str>),
+    Incomplete(StatePart, Arc<str>),
     /// A part was read successfully, which clears any earlier error.
-    Read(Part),
+    Available(StatePart),
     /// Starts a task list.
-    TasksBegin(ListId, Scope),
+    TasksBegin(ListId, ListScope),
     /// One chunk of a task list.
     Tasks(ListId, Vec<Task>),
     /// Some tasks in the list are unreadable, for the given reason.
-    TasksGaps(ListId, Arc<str>),
+    TasksIncomplete(ListId, Arc<str>),
     /// The task list is complete.
     TasksEnd(ListId),
     /// The task list was interrupted.
     TasksAbort(ListId),
     /// Exit details of a task's container, fetched from its node.
-    Ended(TaskId, ContainerEnd),
+    ContainerExited(TaskId, ContainerExit),
     /// The complete list of stacks that have drifted from their last deploy.
     Drifts(Vec<Drift>),
     /// The engine reported an event.

@@ -10,14 +10,14 @@ use super::Timestamp;
 /// This excludes the 10 to 20 s that a manager first waits for the old leader, during which `/info`
 /// hangs. A candidate that starts a tick too early waits up to 10 s for the next round. Across 10
 /// measured elections, the state lasted at most 1.7 s and usually never appeared.
-pub const ELECTION: Duration = Duration::from_secs(12);
+pub const MAX_ELECTION_TIME: Duration = Duration::from_secs(12);
 
 /// The longest time from losing a leader until another manager takes over.
-pub const SUCCESSION: Duration = Duration::from_secs(30);
+pub const MAX_LEADER_FAILOVER_TIME: Duration = Duration::from_secs(30);
 
 /// The response from a manager that has no leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Answering {
+pub struct ManagerReport {
     pub id: Arc<str>,
     /// The manager's hostname.
     pub name: Arc<str>,
@@ -31,15 +31,15 @@ pub struct Leaderless {
     /// The time when the missing leader was first noticed, by the manager's clock.
     pub since: Timestamp,
     /// The managers that responded.
-    pub answering: Vec<Answering>,
+    pub responding: Vec<ManagerReport>,
     /// The number of configured endpoints that did not respond.
-    pub silent: usize,
+    pub unresponsive: usize,
 }
 
 impl Leaderless {
     /// Returns the total number of managers according to the responses, or 0 if none includes it.
     pub fn total(&self) -> usize {
-        self.known().len()
+        self.known_managers().len()
     }
 
     /// Returns the number of managers needed for quorum.
@@ -51,17 +51,19 @@ impl Leaderless {
     ///
     /// Managers that share an address count as one host, because the others are stale entries from
     /// before the host rejoined.
-    pub fn is_certain(&self) -> bool {
-        let answer = self.answering.len();
-        let mut hosts: Vec<&str> = self.known().iter().map(|(_, addr)| &**addr).collect();
+    pub fn is_quorum_lost(&self) -> bool {
+        let responded = self.responding.len();
+        let mut hosts: Vec<&str> = self.known_managers().iter().map(|(_, addr)| &**addr).collect();
         hosts.sort_unstable();
         hosts.dedup();
-        !hosts.is_empty() && answer + self.silent >= hosts.len() && answer < self.needed()
+        !hosts.is_empty()
+            && responded + self.unresponsive >= hosts.len()
+            && responded < self.needed()
     }
 
-    pub(super) fn known(&self) -> &[(Arc<str>, Arc<str>)] {
-        let told = self.answering.iter().max_by_key(|a| a.managers.len());
-        told.map_or(&[], |told| &told.managers)
+    pub(super) fn known_managers(&self) -> &[(Arc<str>, Arc<str>)] {
+        let report = self.responding.iter().max_by_key(|a| a.managers.len());
+        report.map_or(&[], |report| &report.managers)
     }
 }
 

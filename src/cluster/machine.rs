@@ -24,7 +24,7 @@ pub struct Machine {
     /// Total memory in bytes.
     pub memory: Option<u64>,
     /// Memory available to new processes, in bytes.
-    pub available: Option<u64>,
+    pub available_memory: Option<u64>,
     /// Load averages over the last 1, 5 and 15 minutes.
     pub load: Option<[f64; 3]>,
     /// Time since the host booted.
@@ -34,7 +34,7 @@ pub struct Machine {
     /// Size and free space of the file system that holds Docker's root directory.
     pub disk: Option<Disk>,
     /// The reason why the missing details could not be read.
-    pub unread: Option<Arc<str>>,
+    pub read_error: Option<Arc<str>>,
 }
 
 /// Linux pressure stall information (PSI), in percent. Older kernels do not provide it.

@@ -16,51 +16,61 @@ mod object;
 mod quorum;
 mod relations;
 mod scheduling;
-mod secret;
+mod secret_detection;
 mod spec;
 mod store;
 mod time;
-mod unread;
+mod unavailable;
 mod versions;
 
-pub use addresses::AddressUse;
+pub use addresses::AddressUsage;
 pub use attachments::{AttachedContainer, NetworkInUse};
 pub use audit_result::AuditResult;
-pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, Scope};
+pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, ListScope};
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 pub use journal::{
-    Beginning, Consequence, Disruption, DisruptionKind, Entry, Gravity, Journal, Meaning,
-    NodeObservations, Observations, PastChange, Subject, consequences, failures, failures_after,
+    Consequence, Disruption, DisruptionKind, Entry, EntryCategory, EntryLevel, Journal,
+    NodeObservations, Observations, PastChange, ProblemOnset, Subject, consequences, failures,
+    failures_after,
 };
-pub use leaderless::{Answering, ELECTION, Leaderless, SUCCESSION, needed};
+pub use leaderless::{
+    Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, ManagerReport, needed,
+};
 pub use machine::{Disk, Machine, Pressures};
 pub use object::{
-    Attachment, Availability, Config, Container, ContainerEnd, ContainerHealth, ContainerPort,
-    ContainerState, Counts, Drift, EndpointMode, FailureAction, HealthCheck, IMAGE_LABEL, ImageUse,
-    Manager, Membership, Mode, Mount, Network, Node, NodeState, Place, Platform, Port, PublishMode,
-    Reachability, Reference, Resource, Resources, RestartCondition, RestartPolicy, Role,
-    STACK_LABEL, Secret, Service, ServiceDrift, Stack, StackDeploy, Subnet, Task, TaskCheck,
-    TaskSpec, TaskState, UndoneDeploy, UnfinishedDeploy, UpdateConfig, UpdateState, UpdateStatus,
-    Volume, amount, brief_change, family,
+    Attachment, Availability, Config, Container, ContainerExit, ContainerHealth, ContainerPort,
+    ContainerState, Drift, EndpointMode, EngineTaskCounts, FailureAction, HealthCheck, IMAGE_LABEL,
+    ImageUse, Manager, Membership, Mode, Mount, Network, Node, NodeState, Platform, Port,
+    PublishMode, Reachability, Reference, Resource, Resources, RestartCondition, RestartPolicy,
+    Role, RolledBackDeploy, STACK_LABEL, Secret, Service, ServiceDrift, SlotKey, Stack,
+    StackDeploy, Subnet, Task, TaskHealthCheck, TaskSpec, TaskState, UnfinishedDeploy,
+    UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, rotation_base_name,
+    summarize_change,
 };
-pub use quorum::{Lost, Quorum, Voter};
+pub use quorum::{Quorum, VoteLoss, Voter};
 pub use relations::{Publisher, Relations};
 pub use scheduling::{
-    BRIEF, Constraint, Idle, IdleSlots, Leaving, Limit, Loss, NoRestart, NoRoom, OldTasks, Room,
-    Stall, all_without_spare, asked, breaks_constraints, eligible, ended_too_soon, leaving,
-    may_run, no_room_beside, not_spared, older_than_previous, rests, room, running_elsewhere,
-    spec_ends, spec_fails, stalled, stopped_by_scaling, supports, unmet, waits_beside_old,
-    waits_for_node, without_spare,
+    CapacityLimit, Constraint, EARLY_EXIT_THRESHOLD, EvictionImpact, IdleSlots, IdleState,
+    NoRestart, NodeLossImpact, OldTasks, PlacementCapacity, Stall, StartFirstConflict,
+    blocked_replacement, classify_idle_slots, constraint_key_and_value, current_spec_exit,
+    current_spec_failure, exited_prematurely, is_eligible, may_run, placement_capacity,
+    running_elsewhere, services_at_risk, services_at_risk_on, simulate_eviction, stalled_update,
+    start_first_conflict, stopped_by_scaling, supports_platform, task_predating_previous_spec,
+    unmet_constraint, unschedulable_task, violates_constraints, worst_node_loss,
 };
-pub use secret::{HIDDEN, looks_secret};
+pub use secret_detection::{SECRET_PLACEHOLDER, looks_secret};
 pub use spec::{
-    FieldDiff, ROLLED_BACK, SpecInForce, SpecStart, SpecVersion, TemplateParts, UNDONE, changes,
-    deployed_again, differences, endpoint_of, in_notation_of, meaning_of, same_field, same_spec,
-    template_of, with_unit, without_scale, words_of,
+    AUTO_ROLLBACK_ACTION, CurrentSpec, FieldDiff, ROLLBACK_ACTION, SpecStart, SpecVersion,
+    TemplateParts, align_notation, changes, detect_identical_deploy, differences,
+    endpoint_fingerprint, field_label, normalize_spec, same_field, same_spec, template_fingerprint,
+    with_unit, without_scale,
 };
-pub use store::{Kind, Missing, StackProgress, Store, SwarmHealth, Tally, TaskRef, Touched};
-pub use time::{Since, Timestamp, clock_off};
-pub use unread::{Part, Unread};
+pub use store::{
+    DataKind, DirtySet, ServiceProgress, StackProgress, Store, SwarmHealth, Tally, TaskRef,
+};
+pub use time::{Since, Timestamp, describe_clock_skew};
+pub use unavailable::{StatePart, UnavailableParts};
 pub use versions::{
-    SHORT_VERSIONS, VERSION_HEAD, VersionCell, VersionRow, usual_versions, version_matrix,
+    COMPACT_VERSION_WIDTHS, VERSION_HEADINGS, VersionCell, VersionRow, majority_versions,
+    version_matrix,
 };

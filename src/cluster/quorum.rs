@@ -11,7 +11,7 @@ use super::{Leaderless, Node, NodeId, NodeState, Reachability, Store, needed};
 
 /// The reason why a manager's vote does not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lost {
+pub enum VoteLoss {
     /// The leader can't reach the manager.
     Unreachable,
     /// The manager has stopped sending heartbeats.
@@ -25,7 +25,7 @@ pub enum Lost {
 pub struct Voter<'s> {
     pub node: &'s Node,
     /// The reason why the vote does not count, or `None` if it does.
-    pub lost: Option<Lost>,
+    pub lost: Option<VoteLoss>,
 }
 
 /// The voting managers of a Swarm.
@@ -41,7 +41,7 @@ impl<'s> Quorum<'s> {
     }
 
     /// Returns the number of reachable managers.
-    pub fn kept(&self) -> usize {
+    pub fn reachable(&self) -> usize {
         self.voters.iter().filter(|v| v.lost.is_none()).count()
     }
 
@@ -51,8 +51,8 @@ impl<'s> Quorum<'s> {
     }
 
     /// Returns how many more managers the Swarm can lose, or `None` if quorum is already lost.
-    pub fn spare(&self) -> Option<usize> {
-        self.kept().checked_sub(self.needed())
+    pub fn fault_tolerance(&self) -> Option<usize> {
+        self.reachable().checked_sub(self.needed())
     }
 
     /// Returns the lost managers, sorted by hostname.
@@ -68,7 +68,7 @@ impl<'s> Quorum<'s> {
     }
 
     /// Returns true if the node is a manager whose vote counts.
-    pub fn keeps(&self, id: &NodeId) -> bool {
+    pub fn has_active_vote(&self, id: &NodeId) -> bool {
         self.voter(id).is_some_and(|v| v.lost.is_none())
     }
 
@@ -79,18 +79,18 @@ impl<'s> Quorum<'s> {
     }
 
     /// Returns the quorum as it would be if the node went down.
-    pub fn losing(mut self, id: &NodeId) -> Self {
+    pub fn with_node_down(mut self, id: &NodeId) -> Self {
         for voter in self.voters.iter_mut().filter(|v| v.node.id == *id) {
-            voter.lost.get_or_insert(Lost::Down);
+            voter.lost.get_or_insert(VoteLoss::Down);
         }
         self
     }
 
-    /// Treats lost voters that match `excused` as reachable. For example, a manager that is being
+    /// Treats lost voters that match `predicate` as reachable. For example, a manager that is being
     /// demoted should not count as lost.
-    pub fn pardon(mut self, excused: impl Fn(&Voter<'s>) -> bool) -> Self {
+    pub fn treat_as_reachable(mut self, predicate: impl Fn(&Voter<'s>) -> bool) -> Self {
         for voter in self.voters.iter_mut().filter(|v| v.lost.is_some()) {
-            if excused(voter) {
+            if predicate(voter) {
                 voter.lost = None;
             }
         }
@@ -103,18 +103,18 @@ impl Store {
     /// every manager reports it for a few seconds during a leader election.
     pub fn quorum(&self) -> Quorum<'_> {
         let voters = self.nodes().filter(|n| n.manager.is_some());
-        Quorum { voters: voters.map(|node| Voter { node, lost: self.lost_vote(node) }).collect() }
+        Quorum { voters: voters.map(|node| Voter { node, lost: self.vote_loss(node) }).collect() }
     }
 
-    fn lost_vote(&self, node: &Node) -> Option<Lost> {
+    fn vote_loss(&self, node: &Node) -> Option<VoteLoss> {
         let manager = node.manager.as_ref()?;
-        if let Some(new) = self.successor(node) {
-            return Some(Lost::Replaced(new.id.clone()));
+        if let Some(successor) = self.successor(node) {
+            return Some(VoteLoss::Replaced(successor.id.clone()));
         }
         if manager.reachability == Reachability::Unreachable {
-            return Some(Lost::Unreachable);
+            return Some(VoteLoss::Unreachable);
         }
-        (node.state == NodeState::Down).then_some(Lost::Down)
+        (node.state == NodeState::Down).then_some(VoteLoss::Down)
     }
 
     /// Returns the newest node that has replaced `node` because the same host rejoined the Swarm.
@@ -122,35 +122,41 @@ impl Store {
     /// The hostname and the address must both match, because either can be reassigned to another
     /// machine. Two managers with the same Raft address are always the same host.
     pub fn successor(&self, node: &Node) -> Option<&Node> {
-        let raft = node.manager.as_ref().map(|m| &*m.addr);
-        let may_be_old = node.state != NodeState::Ready && !node.addr.is_empty();
+        let raft_addr = node.manager.as_ref().map(|m| &*m.addr);
+        let may_be_stale = node.state != NodeState::Ready && !node.addr.is_empty();
         // Most nodes return here, which avoids a quadratic scan in a Swarm with thousands of nodes.
-        if raft.is_none() && !may_be_old {
+        if raft_addr.is_none() && !may_be_stale {
             return None;
         }
-        let again = |other: &&Node| {
-            let same_raft = raft.is_some() && raft == other.manager.as_ref().map(|m| &*m.addr);
+        let is_successor = |other: &&Node| {
+            let same_raft =
+                raft_addr.is_some() && raft_addr == other.manager.as_ref().map(|m| &*m.addr);
             let same_host =
-                may_be_old && other.addr == node.addr && other.hostname == node.hostname;
+                may_be_stale && other.addr == node.addr && other.hostname == node.hostname;
             (same_raft || same_host) && other.created > node.created
         };
-        self.nodes().filter(again).max_by_key(|n| (n.created, n.id.clone()))
+        self.nodes().filter(is_successor).max_by_key(|n| (n.created, n.id.clone()))
     }
 }
 
 impl Leaderless {
     /// Returns the managers that did not respond or have no known endpoint. Each is identified by
     /// its hostname if it is in `store`, and by its address otherwise.
-    pub fn others(&self, store: &Store) -> Vec<String> {
-        let answers = |id: &str| self.answering.iter().any(|a| &*a.id == id);
-        let taken: Vec<&str> =
-            self.known().iter().filter(|(id, _)| answers(id)).map(|(_, addr)| &**addr).collect();
+    pub fn missing_managers(&self, store: &Store) -> Vec<String> {
+        let has_responded = |id: &str| self.responding.iter().any(|a| &*a.id == id);
+        let responding_addrs: Vec<&str> = self
+            .known_managers()
+            .iter()
+            .filter(|(id, _)| has_responded(id))
+            .map(|(_, addr)| &**addr)
+            .collect();
         let name = |(id, addr): &(Arc<str>, Arc<str>)| {
             let node: Option<&Node> = store.node(&NodeId::from(&**id));
             let host = addr.rsplit_once(':').map_or(&**addr, |(host, _)| host);
             node.map_or(host, |n| &n.hostname).to_owned()
         };
-        let others = self.known().iter().filter(|(_, addr)| !taken.contains(&&**addr));
+        let others =
+            self.known_managers().iter().filter(|(_, addr)| !responding_addrs.contains(&&**addr));
         let mut names: Vec<String> = others.map(name).collect();
         names.sort();
         names.dedup();

@@ -35,11 +35,11 @@ pub struct Relations {
     ports: BTreeMap<(u32, Arc<str>), Vec<Publisher>>,
     images: Vec<ImageUse>,
     stacks: Vec<Stack>,
-    named_before: HashSet<Arc<str>>,
+    previous_references: HashSet<Arc<str>>,
 }
 
 /// Appends `service` unless it was just added. A spec can reference the same object twice.
-fn add(users: &mut Vec<ServiceId>, service: &ServiceId) {
+fn add_user(users: &mut Vec<ServiceId>, service: &ServiceId) {
     if users.last() != Some(service) {
         users.push(service.clone());
     }
@@ -47,16 +47,16 @@ fn add(users: &mut Vec<ServiceId>, service: &ServiceId) {
 
 impl Relations {
     /// Builds the index from the specs of `services`.
-    pub(super) fn of<'s>(services: impl Iterator<Item = &'s Service>) -> Self {
+    pub(super) fn from_services<'s>(services: impl Iterator<Item = &'s Service>) -> Self {
         let mut services: Vec<&Service> = services.collect();
         services.sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));
-        let mut new = Self::default();
+        let mut relations = Self::default();
         let mut volumes: BTreeMap<&str, Volume> = BTreeMap::new();
         let mut images: BTreeMap<(&str, &str), Vec<ServiceId>> = BTreeMap::new();
         let mut stacks: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
         for service in services {
             stacks.entry(service.stack.as_deref().unwrap_or_default()).or_default().push(service);
-            if service.is_unread {
+            if service.is_unreadable {
                 // The spec is unreadable, so there is no way to know what the service uses.
                 continue;
             }
@@ -64,13 +64,13 @@ impl Relations {
             // Publishing a port attaches the service to the ingress network, which appears in its
             // VIPs but not in its spec.
             for network in service.networks.iter().chain(service.vips.iter().map(|(net, _)| net)) {
-                add(new.networks.entry_ref(network).or_default(), id);
+                add_user(relations.networks.entry_ref(network).or_default(), id);
             }
             for secret in &service.secrets {
-                add(new.secrets.entry_ref(&secret.id).or_default(), id);
+                add_user(relations.secrets.entry_ref(&secret.id).or_default(), id);
             }
             for config in &service.configs {
-                add(new.configs.entry_ref(&config.id).or_default(), id);
+                add_user(relations.configs.entry_ref(&config.id).or_default(), id);
             }
             for mount in service.mounts.iter().filter(|m| m.is_named_volume()) {
                 let volume = volumes.entry(&mount.source).or_insert_with(|| Volume {
@@ -86,21 +86,22 @@ impl Relations {
                 if !mount.filesystem.is_empty() {
                     volume.filesystem = mount.filesystem.clone();
                 }
-                add(&mut volume.services, id);
+                add_user(&mut volume.services, id);
             }
             for port in service.ports.iter().filter(|port| port.published > 0) {
                 let (mode, target) = (port.mode.clone(), port.target);
                 let key = (port.published, port.protocol.clone());
                 let publisher = Publisher { service: id.clone(), mode, target };
-                new.ports.entry(key).or_default().push(publisher);
+                relations.ports.entry(key).or_default().push(publisher);
             }
-            new.named_before.extend(service.named_before.iter().cloned());
-            add(images.entry(service.image_parts()).or_default(), id);
+            relations.previous_references.extend(service.previous_references.iter().cloned());
+            add_user(images.entry(service.image_parts()).or_default(), id);
         }
-        new.volumes = volumes.into_values().collect();
-        new.images = images_used(images);
-        new.stacks = stacks.into_iter().map(|(name, services)| stack(name, &services)).collect();
-        new
+        relations.volumes = volumes.into_values().collect();
+        relations.images = images_used(images);
+        relations.stacks =
+            stacks.into_iter().map(|(name, services)| stack(name, &services)).collect();
+        relations
     }
 
     /// Returns the services on `network`. Publishing a port puts a service on the ingress network.
@@ -119,8 +120,8 @@ impl Relations {
     }
 
     /// Returns true if any service would use the object with this ID after a rollback.
-    pub fn is_named_before(&self, id: &str) -> bool {
-        self.named_before.contains(id)
+    pub fn is_used_by_previous_spec(&self, id: &str) -> bool {
+        self.previous_references.contains(id)
     }
 
     /// Returns all volumes that services mount, sorted by name.
@@ -129,19 +130,19 @@ impl Relations {
     }
 
     pub fn volume(&self, name: &str) -> Option<&Volume> {
-        let at = self.volumes.binary_search_by(|volume| (*volume.name).cmp(name)).ok()?;
-        self.volumes.get(at)
+        let index = self.volumes.binary_search_by(|volume| (*volume.name).cmp(name)).ok()?;
+        self.volumes.get(index)
     }
 
     /// Returns each published port with its protocol and publishers, in ascending order.
     pub fn ports(&self) -> impl Iterator<Item = (u32, &str, &[Publisher])> {
-        self.ports.iter().map(|((port, protocol), who)| (*port, &**protocol, &**who))
+        self.ports.iter().map(|((port, protocol), publishers)| (*port, &**protocol, &**publishers))
     }
 
     /// Returns the services that publish `port` with any protocol.
     pub fn publishers(&self, port: u32) -> impl Iterator<Item = &Publisher> {
         let range = (port, Arc::from(""))..(port.saturating_add(1), Arc::from(""));
-        self.ports.range(range).flat_map(|(_, who)| who)
+        self.ports.range(range).flat_map(|(_, publishers)| publishers)
     }
 
     /// Returns each distinct image version in use, sorted by name.
@@ -155,23 +156,21 @@ impl Relations {
     }
 
     pub fn stack(&self, name: &str) -> Option<&Stack> {
-        let at = self.stacks.binary_search_by(|stack| (*stack.name).cmp(name)).ok()?;
-        self.stacks.get(at)
+        let index = self.stacks.binary_search_by(|stack| (*stack.name).cmp(name)).ok()?;
+        self.stacks.get(index)
     }
 }
 
 fn images_used(images: BTreeMap<(&str, &str), Vec<ServiceId>>) -> Vec<ImageUse> {
-    let of = |((repository, version), services): ((&str, &str), Vec<ServiceId>)| ImageUse {
-        repository: repository.into(),
-        version: version.into(),
-        services,
+    let to_image_use = |((repository, version), services): ((&str, &str), Vec<ServiceId>)| {
+        ImageUse { repository: repository.into(), version: version.into(), services }
     };
-    images.into_iter().map(of).collect()
+    images.into_iter().map(to_image_use).collect()
 }
 
 fn stack(name: &str, services: &[&Service]) -> Stack {
     let mut images: BTreeMap<(&str, &str), Vec<ServiceId>> = BTreeMap::new();
-    for service in services.iter().filter(|service| !service.is_unread) {
+    for service in services.iter().filter(|service| !service.is_unreadable) {
         images.entry(service.image_parts()).or_default().push(service.id.clone());
     }
     let all = || services.iter();

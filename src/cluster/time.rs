@@ -2,7 +2,7 @@
 
 use std::{fmt, num::NonZeroI64, time::Duration};
 
-use crate::text::age;
+use crate::text::format_age;
 
 /// A point in time, in nanoseconds since the Unix epoch.
 ///
@@ -15,14 +15,14 @@ use crate::text::age;
 pub struct Timestamp(NonZeroI64);
 
 /// The smallest clock skew that is worth reporting, in nanoseconds.
-const CLOCK_OFF: i64 = 5_000_000_000;
+const MIN_REPORTED_SKEW_NANOS: i64 = 5_000_000_000;
 
 /// Describes the local clock relative to a manager's, such as `5y behind`, or returns `None` if the
 /// difference is negligible. `skew` is the manager's time minus the local time, in nanoseconds.
-pub fn clock_off(skew: i64) -> Option<String> {
-    let way = if skew > 0 { "behind" } else { "ahead" };
-    let by = age(Duration::from_nanos(skew.unsigned_abs()));
-    (skew.abs() >= CLOCK_OFF).then(|| format!("{by} {way}"))
+pub fn describe_clock_skew(skew: i64) -> Option<String> {
+    let direction = if skew > 0 { "behind" } else { "ahead" };
+    let amount = format_age(Duration::from_nanos(skew.unsigned_abs()));
+    (skew.abs() >= MIN_REPORTED_SKEW_NANOS).then(|| format!("{amount} {direction}"))
 }
 
 /// The start of a time range. A relative start is resolved later, because the manager's clock is
@@ -37,10 +37,10 @@ pub enum Since {
 
 impl Since {
     /// Converts the start to an absolute time, given the current time.
-    pub fn before(self, now: Timestamp) -> Timestamp {
+    pub fn resolve(self, now: Timestamp) -> Timestamp {
         match self {
             Self::At(at) => at,
-            Self::Ago(age) => now.shifted(i64::try_from(age.as_nanos()).map_or(i64::MIN, |n| -n)),
+            Self::Ago(age) => now.add_nanos(i64::try_from(age.as_nanos()).map_or(i64::MIN, |n| -n)),
         }
     }
 }
@@ -80,23 +80,23 @@ impl Timestamp {
 
     /// Returns the nanoseconds from `self` to `other`, which are negative if `other` is earlier.
     /// The result can be negated without overflow.
-    pub fn until(self, other: Self) -> i64 {
+    pub fn nanos_until(self, other: Self) -> i64 {
         other.nanos().saturating_sub(self.nanos()).max(-i64::MAX)
     }
 
     /// Returns the time elapsed at `now`, or zero if `self` is in the future.
     pub fn age(self, now: Self) -> Duration {
-        Duration::from_nanos(u64::try_from(self.until(now)).unwrap_or(0))
+        Duration::from_nanos(u64::try_from(self.nanos_until(now)).unwrap_or(0))
     }
 
     /// Adds a signed number of nanoseconds, saturating on overflow.
-    pub fn shifted(self, nanos: i64) -> Self {
+    pub fn add_nanos(self, nanos: i64) -> Self {
         Self::from_nanos(self.nanos().saturating_add(nanos))
     }
 
     /// Adds a duration, saturating on overflow.
-    pub fn later(self, by: Duration) -> Self {
-        self.shifted(i64::try_from(by.as_nanos()).unwrap_or(i64::MAX))
+    pub fn saturating_add(self, duration: Duration) -> Self {
+        self.add_nanos(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX))
     }
 
     fn jiff(self) -> jiff::Timestamp {
@@ -104,30 +104,36 @@ impl Timestamp {
     }
 
     /// Formats the time of day in UTC, such as `14:03:12`.
-    pub fn clock(self) -> String {
+    pub fn format_time(self) -> String {
         self.jiff().strftime("%H:%M:%S").to_string()
     }
 
     /// Formats the time of day in the local time zone, such as `15:03:12`.
-    pub fn local_clock(self) -> String {
+    pub fn format_local_time(self) -> String {
         self.jiff().to_zoned(jiff::tz::TimeZone::system()).strftime("%H:%M:%S").to_string()
     }
 
     /// Returns the most recent occurrence of a time of day at or before `self`. Uses the local time
     /// zone if `local` is true, and UTC otherwise.
-    pub fn last_at(self, hour: i8, minute: i8, second: i8, local: bool) -> Option<Self> {
+    pub fn previous_time_of_day(
+        self,
+        hour: i8,
+        minute: i8,
+        second: i8,
+        local: bool,
+    ) -> Option<Self> {
         let zone = if local { jiff::tz::TimeZone::system() } else { jiff::tz::TimeZone::UTC };
         let now = self.jiff().to_zoned(zone);
         let time = jiff::civil::Time::new(hour, minute, second, 0).ok()?;
-        let mut then = now.with().time(time).build().ok()?;
-        if then > now {
-            then = then.yesterday().ok()?;
+        let mut candidate = now.with().time(time).build().ok()?;
+        if candidate > now {
+            candidate = candidate.yesterday().ok()?;
         }
-        Some(then.timestamp().into())
+        Some(candidate.timestamp().into())
     }
 
     /// Formats the date and time in UTC, such as `2026-11-21 14:03:12Z`.
-    pub fn date_clock(self) -> String {
+    pub fn format_date_time(self) -> String {
         self.jiff().strftime("%Y-%m-%d %H:%M:%SZ").to_string()
     }
 }
@@ -168,7 +174,7 @@ mod tests {
         assert_eq!(Timestamp::parse("nonsense"), None);
         let t = Timestamp::parse("2026-11-21T07:48:45.580120475Z").unwrap();
         assert_eq!(t.secs_and_nanos().1, 580_120_475);
-        assert_eq!(t.clock(), "07:48:45");
+        assert_eq!(t.format_time(), "07:48:45");
         assert_eq!(Timestamp::parse("2026-11-21T09:48:45.580120475+02:00"), Some(t));
     }
 
@@ -181,13 +187,13 @@ mod tests {
     #[test]
     fn epoch_is_stored_as_one_nanosecond() {
         assert_eq!(Timestamp::from_secs(0).nanos(), 1);
-        assert_eq!(Timestamp::from_secs(5).shifted(-5_000_000_000).nanos(), 1);
+        assert_eq!(Timestamp::from_secs(5).add_nanos(-5_000_000_000).nanos(), 1);
     }
 
     #[test]
     fn negating_extreme_values_does_not_overflow() {
         let (first, last) = (Timestamp::from_nanos(i64::MIN), Timestamp::from_nanos(i64::MAX));
-        assert_eq!(last.until(first), -i64::MAX);
+        assert_eq!(last.nanos_until(first), -i64::MAX);
         assert_eq!(first.nanos(), -i64::MAX);
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::text::{clean, shortened};
+use crate::text::{clean, truncate_end};
 
 /// A combination of versions and the nodes that run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,11 +18,11 @@ pub struct VersionRow<'a> {
 pub struct VersionCell<'a> {
     pub version: Option<&'a str>,
     /// True if a majority of nodes run a different version.
-    pub is_odd: bool,
+    pub is_outlier: bool,
 }
 
 /// Returns the majority version of each component, ignoring nodes whose version is unknown.
-pub fn usual_versions<'a>(
+pub fn majority_versions<'a>(
     nodes: impl IntoIterator<Item = [Option<&'a str>; 5]>,
 ) -> [Option<&'a str>; 5] {
     let mut counts: [BTreeMap<&str, usize>; 5] = Default::default();
@@ -34,8 +34,8 @@ pub fn usual_versions<'a>(
         }
     }
     counts.map(|counts| {
-        let all: usize = counts.values().sum();
-        counts.into_iter().find(|(_, count)| count * 2 > all).map(|(version, _)| version)
+        let total: usize = counts.values().sum();
+        counts.into_iter().find(|(_, count)| count * 2 > total).map(|(version, _)| version)
     })
 }
 
@@ -47,16 +47,17 @@ pub fn version_matrix<'a>(
     for (name, versions) in nodes {
         rows.entry(versions).or_default().push(name);
     }
-    let each = rows.iter().flat_map(|(versions, nodes)| nodes.iter().map(|_| *versions));
-    let usual = usual_versions(each);
+    let per_node = rows.iter().flat_map(|(versions, nodes)| nodes.iter().map(|_| *versions));
+    let majority = majority_versions(per_node);
     let mut matrix: Vec<VersionRow<'_>> = rows
         .into_iter()
         .map(|(versions, nodes)| {
-            let mut at = 0;
+            let mut column = 0;
             let cells = versions.map(|version| {
-                let is_odd = version.is_some() && usual[at].is_some() && version != usual[at];
-                at += 1;
-                VersionCell { version, is_odd }
+                let is_outlier =
+                    version.is_some() && majority[column].is_some() && version != majority[column];
+                column += 1;
+                VersionCell { version, is_outlier }
             });
             VersionRow { cells, nodes }
         })
@@ -66,20 +67,21 @@ pub fn version_matrix<'a>(
 }
 
 /// The column headings of the version table.
-pub const VERSION_HEAD: [&str; 6] = ["ENGINE", "KERNEL", "SYSTEM", "STORAGE", "CG", "NODES"];
+pub const VERSION_HEADINGS: [&str; 6] = ["ENGINE", "KERNEL", "SYSTEM", "STORAGE", "CG", "NODES"];
 
 /// The maximum cell widths at which the table fits 80 columns, even if every cell is an outlier.
-pub const SHORT_VERSIONS: [usize; 5] = [13, 16, 18, 8, 2];
+pub const COMPACT_VERSION_WIDTHS: [usize; 5] = [13, 16, 18, 8, 2];
 
 impl VersionRow<'_> {
     /// Returns the text of each cell and whether it is an outlier, followed by the node count.
     /// Outliers are prefixed with `!`, and unknown versions are shown as `?`.
-    pub fn said(&self, longest: [usize; 5]) -> [(String, bool); 6] {
-        let cell = |at: usize| {
-            let cell: &VersionCell<'_> = &self.cells[at];
-            let said =
-                cell.version.map_or("?".into(), |version| shortened(&system(version), longest[at]));
-            (if cell.is_odd { format!("!{said}") } else { said }, cell.is_odd)
+    pub fn format_cells(&self, max_widths: [usize; 5]) -> [(String, bool); 6] {
+        let cell = |column: usize| {
+            let cell: &VersionCell<'_> = &self.cells[column];
+            let text = cell.version.map_or("?".into(), |version| {
+                truncate_end(&short_os_name(version), max_widths[column])
+            });
+            (if cell.is_outlier { format!("!{text}") } else { text }, cell.is_outlier)
         };
         let [a, b, c, d, e] = [0, 1, 2, 3, 4].map(cell);
         [a, b, c, d, e, (self.nodes.len().to_string(), false)]
@@ -87,7 +89,7 @@ impl VersionRow<'_> {
 }
 
 /// Strips boilerplate from an operating system name, leaving text such as `Debian 12`.
-fn system(version: &str) -> String {
+fn short_os_name(version: &str) -> String {
     let version = version.split(" (").next().unwrap_or(version);
     clean(&version.replace(" GNU/Linux", "")).into_owned()
 }
@@ -98,21 +100,21 @@ mod tests {
 
     #[test]
     fn version_that_differs_from_majority_is_an_outlier() {
-        let usual = [Some("28.5"), Some("6.1"), Some("Debian 12"), Some("overlay2"), Some("2")];
+        let majority = [Some("28.5"), Some("6.1"), Some("Debian 12"), Some("overlay2"), Some("2")];
         let old = [Some("20.10"), Some("6.1"), Some("Debian 12"), Some("overlay2"), Some("2")];
         let unknown = [Some("28.5"), None, None, None, None];
-        let nodes = [("a", usual), ("b", old), ("c", usual), ("d", unknown)];
+        let nodes = [("a", majority), ("b", old), ("c", majority), ("d", unknown)];
         let matrix = version_matrix(nodes);
         assert_eq!(matrix[0].nodes, ["a", "c"]);
-        let odd = |name: &str| {
+        let outliers = |name: &str| {
             let row = matrix.iter().find(|row| row.nodes.contains(&name)).unwrap();
-            row.cells.iter().map(|cell| cell.is_odd).collect::<Vec<_>>()
+            row.cells.iter().map(|cell| cell.is_outlier).collect::<Vec<_>>()
         };
-        assert_eq!(odd("b"), [true, false, false, false, false]);
-        assert!(odd("a").iter().chain(&odd("d")).all(|odd| !odd));
-        let split = version_matrix([("a", usual), ("b", old)]);
+        assert_eq!(outliers("b"), [true, false, false, false, false]);
+        assert!(outliers("a").iter().chain(&outliers("d")).all(|outliers| !outliers));
+        let split = version_matrix([("a", majority), ("b", old)]);
         assert!(
-            split.iter().all(|row| row.cells.iter().all(|cell| !cell.is_odd)),
+            split.iter().all(|row| row.cells.iter().all(|cell| !cell.is_outlier)),
             "an even split should have no outliers"
         );
     }

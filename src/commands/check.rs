@@ -3,40 +3,40 @@
 use serde_json::json;
 
 use super::{
-    Taken,
-    fault::{Fault, UNKNOWN, USAGE, fault},
-    output::{complain, print},
+    ClusterSnapshot,
+    error::{CommandError, UNKNOWN, USAGE, error_with_code},
+    output::{print, print_notices},
     read_swarms::read_swarms,
 };
 use crate::{
-    cluster::clock_off,
-    connect::Choice,
-    text::{clean, count},
+    cluster::describe_clock_skew,
+    connect::ClusterSelection,
+    text::{clean, pluralize},
     triage::{Problem, Severity, Thresholds, rule},
 };
 
 /// Checks every Swarm, prints the verdict and returns it as the exit code.
 pub(super) async fn run(
-    choice: Choice,
+    choice: ClusterSelection,
     mut thresholds: Thresholds,
     json: bool,
     only: &[String],
     ignore: &[String],
-) -> Result<u8, Fault> {
+) -> Result<u8, CommandError> {
     for id in only.iter().chain(ignore) {
-        rule(id).ok_or_else(|| fault(USAGE)(format!("unknown rule '{id}'")))?;
+        rule(id).ok_or_else(|| error_with_code(USAGE)(format!("unknown rule '{id}'")))?;
     }
     thresholds.ignore.extend(ignore.iter().cloned());
-    let read = read_swarms(choice.clusters, &thresholds, None).await;
-    complain(&read.notices);
-    let mut all = read.all;
-    for taken in all.iter_mut().flatten().filter(|_| !only.is_empty()) {
-        taken.keep_only(only);
+    let result = read_swarms(choice.clusters, &thresholds, None).await;
+    print_notices(&result.notices);
+    let mut snapshots = result.results;
+    for snapshot in snapshots.iter_mut().flatten().filter(|_| !only.is_empty()) {
+        snapshot.retain_rules(only);
     }
-    all.extend(choice.notices.into_iter().map(Err));
-    let (verdict, text) = check(&all, json);
+    snapshots.extend(choice.notices.into_iter().map(Err));
+    let (verdict, text) = check(&snapshots, json);
     // If the verdict can't be printed, the status is UNKNOWN.
-    print(&text).map_err(|fault| Fault { code: UNKNOWN, ..fault })?;
+    print(&text).map_err(|error| CommandError { code: UNKNOWN, ..error })?;
     Ok(verdict.code())
 }
 
@@ -70,7 +70,7 @@ impl Verdict {
         }
     }
 
-    fn word(self) -> &'static str {
+    fn label(self) -> &'static str {
         match self {
             Self::Ok => "OK",
             Self::Warning => "WARNING",
@@ -82,90 +82,103 @@ impl Verdict {
 
 /// Returns the worst verdict of all clusters and the output to print. The text output is a summary
 /// line, followed by one line per problem.
-pub fn check(all: &[Result<Taken, String>], as_json: bool) -> (Verdict, String) {
-    let verdict = all.iter().map(of_one).max_by_key(|v| v.rank()).unwrap_or(Verdict::Unknown);
+pub fn check(snapshots: &[Result<ClusterSnapshot, String>], as_json: bool) -> (Verdict, String) {
+    let verdict =
+        snapshots.iter().map(cluster_verdict).max_by_key(|v| v.rank()).unwrap_or(Verdict::Unknown);
     if as_json {
-        return (verdict, super::table::json_text(&json_of(all, verdict)));
+        return (verdict, super::table::json_text(&check_json(snapshots, verdict)));
     }
-    let several = all.len() > 1;
-    let heads: Vec<String> = all.iter().map(|taken| head(taken, several)).collect();
-    let mut out = format!("SWARM {}: {}\n", verdict.word(), heads.join("; "));
-    for taken in all.iter().flatten().filter(|t| several || loud(t).len() > 1) {
-        let name = if several { format!("{}: ", clean(&taken.name)) } else { String::new() };
-        for p in loud(taken) {
-            out += &format!("{name}{} {}\n", p.severity.word(), clean(&p.message));
+    let has_multiple = snapshots.len() > 1;
+    let summaries: Vec<String> =
+        snapshots.iter().map(|snapshot| summary(snapshot, has_multiple)).collect();
+    let mut out = format!("SWARM {}: {}\n", verdict.label(), summaries.join("; "));
+    for snapshot in
+        snapshots.iter().flatten().filter(|t| has_multiple || reportable_problems(t).len() > 1)
+    {
+        let name =
+            if has_multiple { format!("{}: ", clean(&snapshot.name)) } else { String::new() };
+        for p in reportable_problems(snapshot) {
+            out += &format!("{name}{} {}\n", p.severity.as_str(), clean(&p.message));
         }
     }
     (verdict, out)
 }
 
 /// Returns the problems to report to monitoring, which excludes advice.
-fn loud(taken: &Taken) -> Vec<&Problem> {
-    taken.problems.iter().map(|p| &**p).filter(|p| p.is_loud()).collect()
+fn reportable_problems(snapshot: &ClusterSnapshot) -> Vec<&Problem> {
+    snapshot.problems.iter().map(|p| &**p).filter(|p| p.needs_attention()).collect()
 }
 
-fn of_one(taken: &Result<Taken, String>) -> Verdict {
-    let Ok(taken) = taken else { return Verdict::Unknown };
-    let known = match taken.problems.iter().map(|p| p.severity).max() {
+fn cluster_verdict(snapshot: &Result<ClusterSnapshot, String>) -> Verdict {
+    let Ok(snapshot) = snapshot else { return Verdict::Unknown };
+    let known = match snapshot.problems.iter().map(|p| p.severity).max() {
         None | Some(Severity::Advice) => Verdict::Ok,
         Some(Severity::Warning) => Verdict::Warning,
         Some(Severity::Critical) => Verdict::Critical,
     };
     // Unreadable nodes, services or tasks may hide a worse problem than the known ones.
-    let may_hide = taken.store.unread().unjudged().map(|_| Verdict::Unknown);
-    may_hide.into_iter().chain([known]).max_by_key(|v| v.rank()).unwrap_or(known)
+    let incomplete = snapshot.store.unavailable().essential_names().map(|_| Verdict::Unknown);
+    incomplete.into_iter().chain([known]).max_by_key(|v| v.rank()).unwrap_or(known)
 }
 
-fn head(taken: &Result<Taken, String>, several: bool) -> String {
-    let said = match taken {
-        Err(why) => return clean(why).into_owned(),
-        Ok(t) => match loud(t).as_slice() {
+fn summary(snapshot: &Result<ClusterSnapshot, String>, has_multiple: bool) -> String {
+    let text = match snapshot {
+        Err(reason) => return clean(reason).into_owned(),
+        Ok(t) => match reportable_problems(t).as_slice() {
             [] => {
                 let store = &t.store;
                 let nodes =
-                    store.nodes_known().then(|| count(store.nodes().len(), "node", "nodes"));
+                    store.nodes_known().then(|| pluralize(store.nodes().len(), "node", "nodes"));
                 let services = store.services().len();
                 let services =
-                    store.services_known().then(|| count(services, "service", "services"));
-                let tasks =
-                    store.running().map(|running| count(running, "task running", "tasks running"));
+                    store.services_known().then(|| pluralize(services, "service", "services"));
+                let tasks = store
+                    .running()
+                    .map(|running| pluralize(running, "task running", "tasks running"));
                 let known: Vec<String> = [nodes, services, tasks].into_iter().flatten().collect();
                 known.join(", ")
             }
-            [one] => clean(&one.message).into_owned(),
-            many => format!("{} problems, worst: {}", many.len(), clean(&many[0].message)),
+            [problem] => clean(&problem.message).into_owned(),
+            problems => {
+                format!("{} problems, worst: {}", problems.len(), clean(&problems[0].message))
+            }
         },
     };
-    let unread = taken.as_ref().ok().and_then(|t| t.store.unread().sentence());
-    let said = match unread {
-        Some(unread) if said.is_empty() => clean(&unread).into_owned(),
-        Some(unread) => format!("{said}; {}", clean(&unread)),
-        None => said,
+    let unavailable = snapshot.as_ref().ok().and_then(|t| t.store.unavailable().summary());
+    let text = match unavailable {
+        Some(unavailable) if text.is_empty() => clean(&unavailable).into_owned(),
+        Some(unavailable) => format!("{text}; {}", clean(&unavailable)),
+        None => text,
     };
-    let off = taken.as_ref().ok().and_then(|t| clock_off(t.skew));
-    let said = off.map_or(said.clone(), |off| {
-        format!("{said}; local clock is {off} (relative to the manager)")
+    let skew = snapshot.as_ref().ok().and_then(|t| describe_clock_skew(t.skew));
+    let text = skew.map_or(text.clone(), |skew| {
+        format!("{text}; local clock is {skew} (relative to the manager)")
     });
-    match taken {
-        Ok(t) if several => format!("{}: {said}", clean(&t.name)),
-        _ => said,
+    match snapshot {
+        Ok(t) if has_multiple => format!("{}: {text}", clean(&t.name)),
+        _ => text,
     }
 }
 
-fn json_of(all: &[Result<Taken, String>], verdict: Verdict) -> serde_json::Value {
+fn check_json(
+    snapshots: &[Result<ClusterSnapshot, String>],
+    verdict: Verdict,
+) -> serde_json::Value {
     let mut problems = Vec::new();
     let mut errors = Vec::new();
-    for taken in all {
-        match taken {
-            Err(why) => errors.push(why.clone()),
-            Ok(t) => problems.extend(super::snapshot::problems(t).into_iter().map(|mut p| {
+    for snapshot in snapshots {
+        match snapshot {
+            Err(reason) => errors.push(reason.clone()),
+            Ok(t) => problems.extend(super::snapshot::problems_json(t).into_iter().map(|mut p| {
                 p["cluster"] = t.name.as_str().into();
                 p
             })),
         }
     }
-    let unknown: Vec<_> = all.iter().flatten().flat_map(super::snapshot::unknown).collect();
-    let mut out = json!({ "status": verdict.word(), "code": verdict.code(), "problems": problems });
+    let unknown: Vec<_> =
+        snapshots.iter().flatten().flat_map(super::snapshot::unknown_parts_json).collect();
+    let mut out =
+        json!({ "status": verdict.label(), "code": verdict.code(), "problems": problems });
     if !unknown.is_empty() {
         out["unknown"] = unknown.into();
     }

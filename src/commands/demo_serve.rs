@@ -1,11 +1,11 @@
 //! `skep demo-serve`: serves the simulated Swarm on a socket, for docker and other clients.
 
-use super::fault::{FAILED, Fault, USAGE, fault};
-use crate::{cli::Sub, demo};
+use super::error::{CommandError, FAILED, USAGE, error_with_code};
+use crate::{cli::CliCommand, demo};
 
 /// Runs the server until the process is stopped.
-pub(super) async fn run(command: &Sub) -> Result<u8, Fault> {
-    let Sub::DemoServe {
+pub(super) async fn run(command: &CliCommand) -> Result<u8, CommandError> {
+    let CliCommand::DemoServe {
         socket,
         scenario,
         nodes,
@@ -33,7 +33,7 @@ pub(super) async fn run(command: &Sub) -> Result<u8, Fault> {
             churn: churn.unwrap_or(0.0),
         }
     });
-    let faults = demo::Faults::parse(faults).map_err(fault(USAGE))?;
+    let faults = demo::Faults::parse(faults).map_err(error_with_code(USAGE))?;
     let options = demo::Options { scenario: scenario.clone(), size, seed: *seed, faults };
-    demo::serve(socket, options).await.map(|()| 0).map_err(fault(FAILED))
+    demo::serve(socket, options).await.map(|()| 0).map_err(error_with_code(FAILED))
 }

@@ -10,50 +10,50 @@ use regex::{Regex, RegexBuilder};
 use serde_json::json;
 
 use super::{
-    fault::{FAILED, Fault, fault},
-    output::{complain, flush_stdout, is_written},
-    read_swarms::ready_all,
+    error::{CommandError, FAILED, error_with_code},
+    output::{check_write, flush_stdout, print_notices},
+    read_swarms::check_all_ready,
 };
 use crate::{
     cluster::{TaskId, Timestamp},
-    connect::{Choice, Connector, Endpoint},
+    connect::{ClusterSelection, Connector, Endpoint},
     logs::ansi,
-    session::{LogLine, LogQuery, LogSaid, read_logs},
-    text::{clean, clean_json, clean_lines},
+    session::{LogEvent, LogLine, LogQuery, read_logs},
+    text::{clean, sanitize_json, sanitize_multiline},
 };
 
 /// Prints logs until they end or stdout is closed.
 pub(super) async fn run(
-    choice: Choice,
+    choice: ClusterSelection,
     query: LogQuery,
     mut printer: LogPrinter,
-) -> Result<u8, Fault> {
+) -> Result<u8, CommandError> {
     let endpoints: Vec<Endpoint> = choice.clusters.into_iter().flat_map(|c| c.endpoints).collect();
-    let mut why = choice.notices.join("; ");
+    let mut reason = choice.notices.join("; ");
     let follow = query.follow;
-    is_written(flush_stdout())?;
+    check_write(flush_stdout())?;
     // Use the first manager that responds, so that a dead one causes no delay.
-    let mut ready = ready_all(endpoints);
-    while let Some(Ok((endpoint, answer))) = ready.join_next().await {
-        if let Err(error) = answer {
-            why = error.to_string();
+    let mut ready = check_all_ready(endpoints);
+    while let Some(Ok((endpoint, result))) = ready.join_next().await {
+        if let Err(error) = result {
+            reason = error.to_string();
             continue;
         }
-        let (said, mut lines) = tokio::sync::mpsc::channel(256);
+        let (event, mut lines) = tokio::sync::mpsc::channel(256);
         let query = query.clone();
-        let reader = tokio::spawn(read_logs(Connector::new(endpoint), query, said));
+        let reader = tokio::spawn(read_logs(Connector::new(endpoint), query, event));
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         // When following, buffer lines briefly so that different tasks can be sorted by time.
-        let mut pause = tokio::time::interval(Duration::from_millis(250));
+        let mut flush_interval = tokio::time::interval(Duration::from_millis(250));
         loop {
-            let goes_on = tokio::select! {
-                said = lines.recv() => match said {
-                    Some(LogSaid::Reading(tasks)) => {
-                        printer.expect(tasks);
+            let write_result = tokio::select! {
+                event = lines.recv() => match event {
+                    Some(LogEvent::Started(tasks)) => {
+                        printer.set_tasks(tasks);
                         Ok(())
                     }
-                    Some(LogSaid::Quiet(task)) => {
-                        printer.quiet(&task);
+                    Some(LogEvent::Idle(task)) => {
+                        printer.mark_idle(&task);
                         if follow {
                             Ok(())
                         } else {
@@ -61,36 +61,36 @@ pub(super) async fn run(
                             printer.print_settled(&mut out).and_then(|()| out.flush())
                         }
                     }
-                    Some(LogSaid::Trouble(text)) => {
-                        complain(&[text]);
+                    Some(LogEvent::Warning(text)) => {
+                        print_notices(&[text]);
                         Ok(())
                     }
-                    Some(LogSaid::Lines(lines)) => {
-                        printer.take(lines);
+                    Some(LogEvent::Lines(lines)) => {
+                        printer.push_lines(lines);
                         if follow { Ok(()) } else { printer.print_settled(&mut out) }
                     }
                     None => break,
                 },
-                _ = pause.tick(), if follow => printer.print(&mut out).and_then(|()| out.flush()),
+                _ = flush_interval.tick(), if follow => printer.print(&mut out).and_then(|()| out.flush()),
             };
             // Stop on any write error, including a closed pipe.
-            if goes_on.is_err() {
-                return is_written(goes_on).map(|()| 0);
+            if write_result.is_err() {
+                return check_write(write_result).map(|()| 0);
             }
         }
         let printed = printer.print(&mut out).and_then(|()| out.flush());
         if printed.is_err() {
-            return is_written(printed).map(|()| 0);
+            return check_write(printed).map(|()| 0);
         }
         drop(out);
         match reader.await {
             // Each unreadable log has already been reported.
-            Ok(Ok(unread)) => return Ok(if unread > 0 { FAILED } else { 0 }),
-            Ok(Err(error)) => why = error,
-            Err(error) => why = error.to_string(),
+            Ok(Ok(unreadable_count)) => return Ok(if unreadable_count > 0 { FAILED } else { 0 }),
+            Ok(Err(error)) => reason = error,
+            Err(error) => reason = error.to_string(),
         }
     }
-    Err(fault(FAILED)(why))
+    Err(error_with_code(FAILED)(reason))
 }
 
 /// Prints log lines from several tasks in timestamp order.
@@ -99,9 +99,9 @@ pub struct LogPrinter {
     json: bool,
     timestamps: bool,
     terminal: bool,
-    held: Vec<LogLine>,
+    buffered: Vec<LogLine>,
     /// The timestamp of the latest line from each task that may still produce more.
-    open: HashMap<TaskId, Option<Timestamp>>,
+    active_tasks: HashMap<TaskId, Option<Timestamp>>,
 }
 
 impl LogPrinter {
@@ -120,24 +120,31 @@ impl LogPrinter {
         terminal: bool,
     ) -> Result<Self, String> {
         let build = |pattern: &str| {
-            let smart = !pattern.chars().any(char::is_uppercase);
-            RegexBuilder::new(pattern).case_insensitive(smart).build().map_err(|e| {
-                let why = e.to_string();
-                format!("--grep: {}", why.lines().last().unwrap_or_default().trim())
+            let ignore_case = !pattern.chars().any(char::is_uppercase);
+            RegexBuilder::new(pattern).case_insensitive(ignore_case).build().map_err(|e| {
+                let reason = e.to_string();
+                format!("--grep: {}", reason.lines().last().unwrap_or_default().trim())
             })
         };
         let grep = grep.map(build).transpose()?;
-        Ok(Self { grep, json, timestamps, terminal, held: Vec::new(), open: HashMap::new() })
+        Ok(Self {
+            grep,
+            json,
+            timestamps,
+            terminal,
+            buffered: Vec::new(),
+            active_tasks: HashMap::new(),
+        })
     }
 
     /// Sets the tasks whose logs will be read.
-    pub fn expect(&mut self, tasks: Vec<TaskId>) {
-        self.open = tasks.into_iter().map(|task| (task, None)).collect();
+    pub fn set_tasks(&mut self, tasks: Vec<TaskId>) {
+        self.active_tasks = tasks.into_iter().map(|task| (task, None)).collect();
     }
 
     /// Marks a task as finished or idle, so that other tasks' lines no longer wait for it.
-    pub fn quiet(&mut self, task: &TaskId) {
-        self.open.remove(task);
+    pub fn mark_idle(&mut self, task: &TaskId) {
+        self.active_tasks.remove(task);
     }
 
     /// Prints the buffered lines whose order is final, because no task can still send an earlier
@@ -147,30 +154,30 @@ impl LogPrinter {
     /// Fails if writing to `out` fails.
     pub fn print_settled(&mut self, out: &mut impl Write) -> io::Result<()> {
         // Once every task has finished, all lines are final.
-        let until = self.open.values().min().copied();
-        let is_settled = |line: &LogLine| until.is_none_or(|until| line.at <= until);
-        if !self.held.first().is_some_and(is_settled) {
+        let cutoff = self.active_tasks.values().min().copied();
+        let is_settled = |line: &LogLine| cutoff.is_none_or(|cutoff| line.at <= cutoff);
+        if !self.buffered.first().is_some_and(is_settled) {
             return Ok(());
         }
-        self.held.sort_by_key(|line| line.at);
-        let later = self.held.split_off(self.held.partition_point(is_settled));
+        self.buffered.sort_by_key(|line| line.at);
+        let later = self.buffered.split_off(self.buffered.partition_point(is_settled));
         self.print(out)?;
-        self.held = later;
+        self.buffered = later;
         Ok(())
     }
 
     /// Buffers the lines that match the filter. All of `lines` must come from the same task.
-    pub fn take(&mut self, lines: Vec<LogLine>) {
+    pub fn push_lines(&mut self, lines: Vec<LogLine>) {
         if let Some(last) = lines.last()
-            && let Some(newest) = self.open.get_mut(&last.task_id)
+            && let Some(newest) = self.active_tasks.get_mut(&last.task_id)
         {
             *newest = (*newest).max(last.at);
         }
-        let wanted = |line: &LogLine| match &self.grep {
+        let matches_filter = |line: &LogLine| match &self.grep {
             None => true,
             Some(regex) => regex.is_match(&String::from_utf8_lossy(&line.text)),
         };
-        self.held.extend(lines.into_iter().filter(wanted));
+        self.buffered.extend(lines.into_iter().filter(matches_filter));
     }
 
     /// Prints all buffered lines in timestamp order.
@@ -179,8 +186,8 @@ impl LogPrinter {
     /// Fails if writing to `out` fails.
     pub fn print(&mut self, out: &mut impl Write) -> io::Result<()> {
         // The sort is stable, so lines with the same timestamp keep their order.
-        self.held.sort_by_key(|line| line.at);
-        for line in std::mem::take(&mut self.held) {
+        self.buffered.sort_by_key(|line| line.at);
+        for line in std::mem::take(&mut self.buffered) {
             let at = line.at.map_or(String::new(), |at| at.to_string());
             if self.json {
                 let object = json!({
@@ -192,7 +199,7 @@ impl LogPrinter {
                     "stream": if line.stderr { "stderr" } else { "stdout" },
                     "text": String::from_utf8_lossy(&line.text),
                 });
-                writeln!(out, "{}", clean_json(&object.to_string()))?;
+                writeln!(out, "{}", sanitize_json(&object.to_string()))?;
                 continue;
             }
             if self.timestamps {
@@ -201,7 +208,7 @@ impl LogPrinter {
             write!(out, "{}@{} | ", clean(&line.task), clean(&line.node))?;
             if self.terminal {
                 let text = String::from_utf8_lossy(&line.text);
-                out.write_all(clean_lines(&ansi::plain(&text)).as_bytes())?;
+                out.write_all(sanitize_multiline(&ansi::strip_escapes(&text)).as_bytes())?;
             } else {
                 out.write_all(&line.text)?;
             }

@@ -17,41 +17,41 @@ use tracing_subscriber::{
 use unicode_width::UnicodeWidthStr;
 
 use super::{
-    fault::{FAILED, Fault, USAGE, fault},
+    error::{CommandError, FAILED, USAGE, error_with_code},
     read_swarms::now,
 };
 use crate::{
     cli::Cli,
     config::state_dir,
-    keep::{DISK, LogFile, private_dir},
-    text::{clean, clean_lines, within},
+    state::{DISK, LogFile, ensure_private_dir},
+    text::{clean, sanitize_multiline, truncate_middle},
 };
 
 /// Prints a command's output to stdout. Fails if the output can't be written.
-pub(super) fn print(text: &str) -> Result<(), Fault> {
+pub(super) fn print(text: &str) -> Result<(), CommandError> {
     let mut out = io::stdout();
     // Sanitize again as a last line of defense, although callers have already done so. Piped output
     // is left unchanged, so that paths stay exact.
-    let written = if out.is_terminal() {
-        out.write_all(clean_lines(text).as_bytes())
+    let result = if out.is_terminal() {
+        out.write_all(sanitize_multiline(text).as_bytes())
     } else {
         out.write_all(text.as_bytes())
     };
-    is_written(written.and_then(|()| flush_stdout()))
+    check_write(result.and_then(|()| flush_stdout()))
 }
 
 /// Prints prose. On a terminal, long lines are word-wrapped with a hanging indent.
-pub(super) fn print_sentences(text: &str) -> Result<(), Fault> {
+pub(super) fn print_wrapped(text: &str) -> Result<(), CommandError> {
     let width = if io::stdout().is_terminal() { crossterm::terminal::size().ok() } else { None };
     // A terminal with an unknown size reports 0 columns.
     let width = width.filter(|(columns, _)| *columns > 0);
-    print(&width.map_or_else(|| text.to_owned(), |(columns, _)| wrapped(text, columns.into())))
+    print(&width.map_or_else(|| text.to_owned(), |(columns, _)| wrap(text, columns.into())))
 }
 
-fn wrapped(text: &str, columns: usize) -> String {
+fn wrap(text: &str, columns: usize) -> String {
     let mut out = String::with_capacity(text.len());
     for line in text.lines() {
-        let indent = line.find(char::is_alphanumeric).map_or(0, |at| line[..at].width());
+        let indent = line.find(char::is_alphanumeric).map_or(0, |index| line[..index].width());
         let mut used = 0;
         for word in line.split_inclusive(' ') {
             let width = word.trim_end().width();
@@ -70,10 +70,10 @@ fn wrapped(text: &str, columns: usize) -> String {
 
 /// Checks the result of writing to stdout. A broken pipe is not an error, because `head` and
 /// `grep -q` close the pipe on purpose.
-pub(super) fn is_written(written: io::Result<()>) -> Result<(), Fault> {
-    match written {
+pub(super) fn check_write(result: io::Result<()>) -> Result<(), CommandError> {
+    match result {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(fault(FAILED)(format!("can't write to stdout: {error}")))
+            Err(error_with_code(FAILED)(format!("can't write to stdout: {error}")))
         }
         _ => Ok(()),
     }
@@ -87,7 +87,7 @@ pub(super) fn flush_stdout() -> io::Result<()> {
 }
 
 /// Prints each notice to stderr on its own line, prefixed with `skep:`.
-pub(super) fn complain(notices: &[String]) {
+pub(super) fn print_notices(notices: &[String]) {
     for notice in notices {
         let _ = writeln!(io::stderr(), "skep: {}", clean(notice));
     }
@@ -95,20 +95,20 @@ pub(super) fn complain(notices: &[String]) {
 
 /// Prints a usage error, or the requested help or version, and returns the exit code.
 pub fn print_usage(error: &clap::Error) -> u8 {
-    let printed = print_clean(error);
+    let printed = print_sanitized(error);
     if !matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
         return USAGE;
     }
-    match is_written(printed.and_then(|()| flush_stdout())) {
+    match check_write(printed.and_then(|()| flush_stdout())) {
         Ok(()) => 0,
-        Err(Fault { lines, code }) => {
-            complain(&lines);
+        Err(CommandError { lines, code }) => {
+            print_notices(&lines);
             code
         }
     }
 }
 
-fn print_clean(error: &clap::Error) -> io::Result<()> {
+fn print_sanitized(error: &clap::Error) -> io::Result<()> {
     let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
     if args.iter().all(|arg| clean(arg) == *arg) {
         return error.print();
@@ -117,39 +117,39 @@ fn print_clean(error: &clap::Error) -> io::Result<()> {
     // Parse the sanitized arguments instead, which produces the same error.
     match Cli::try_parse_from(args.iter().map(|arg| clean(arg).into_owned())) {
         Err(error) => error.print(),
-        Ok(_) => write!(io::stderr(), "{}", clean_lines(&error.to_string())),
+        Ok(_) => write!(io::stderr(), "{}", sanitize_multiline(&error.to_string())),
     }
 }
 
 /// Creates a file that only the user can read. Never overwrites an existing file.
-pub(super) fn write_new(path: &Path, text: &str) -> io::Result<()> {
+pub(super) fn write_new_file(path: &Path, text: &str) -> io::Result<()> {
     let mut options = std::fs::OpenOptions::new();
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let written = options.write(true).create_new(true).open(path)?.write_all(text.as_bytes());
+    let result = options.write(true).create_new(true).open(path)?.write_all(text.as_bytes());
     // Remove a partial file. It would look complete, and it would make a retry fail.
-    written.inspect_err(|_| drop(std::fs::remove_file(path)))
+    result.inspect_err(|_| drop(std::fs::remove_file(path)))
 }
 
 /// Installs a panic hook that prints one line to stderr and writes the details to the log.
-pub(super) fn clean_panics() {
+pub(super) fn install_panic_hook() {
     std::panic::set_hook(Box::new(|info| {
         let (thread, trace) = (std::thread::current(), Backtrace::capture());
         tracing::error!(%info, thread = thread.name(), %trace, "skep panicked");
         let log = tracing::enabled!(tracing::Level::ERROR).then(state_dir);
-        let said = panic_line(&info.to_string(), log.as_deref());
-        let _ = io::stderr().write_all(said.as_bytes());
+        let message = panic_line(&info.to_string(), log.as_deref());
+        let _ = io::stderr().write_all(message.as_bytes());
     }));
 }
 
 /// Formats a panic as one sanitized line. The message may contain text from a Swarm.
 fn panic_line(info: &str, log: Option<&Path>) -> String {
     // `info` starts with `panicked at src/main.rs:1:1:`, followed by the message on the next line.
-    let (place, said) = info.split_once(":\n").unwrap_or(("panicked", info));
+    let (location, message) = info.split_once(":\n").unwrap_or(("panicked", info));
     let log =
         log.map_or(String::new(), |dir| format!(". See the log in {} for details.", dir.display()));
     format!(
         "{}\n",
-        clean(&format!("skep: internal error, please report it: {said} ({place}){log}"))
+        clean(&format!("skep: internal error, please report it: {message} ({location}){log}"))
     )
 }
 
@@ -157,26 +157,28 @@ fn panic_line(info: &str, log: Option<&Path>) -> String {
 /// because bollard logs entire bodies, including secrets, at debug level.
 pub(super) fn log_to_file(level: &str) -> Option<WorkerGuard> {
     let dir = state_dir();
-    DISK.run(|| private_dir(&state_dir()), drop).ok()?;
+    DISK.run(|| ensure_private_dir(&state_dir()), drop).ok()?;
     let (writer, guard) = tracing_appender::non_blocking(LogFile::new(dir, now));
     tracing_subscriber::registry()
         .with(Targets::new().with_target("skep", level.parse::<LevelFilter>().ok()?))
-        .with(tracing_subscriber::fmt::layer().with_writer(move || CleanLog(writer.clone())))
+        .with(
+            tracing_subscriber::fmt::layer().with_writer(move || SanitizingWriter(writer.clone())),
+        )
         .try_init()
         .ok()?;
     Some(guard)
 }
 
 /// The maximum size of a log event in bytes. Events may quote untrusted engine responses.
-const LONGEST_EVENT: usize = 4 << 10;
+const MAX_EVENT_BYTES: usize = 4 << 10;
 
 /// A log writer that turns each event into one sanitized line. Expects one write per event.
-struct CleanLog<W = NonBlocking>(W);
+struct SanitizingWriter<W = NonBlocking>(W);
 
-impl<W: Write> Write for CleanLog<W> {
+impl<W: Write> Write for SanitizingWriter<W> {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(event);
-        let line = within(text.strip_suffix('\n').unwrap_or(&text), LONGEST_EVENT);
+        let line = truncate_middle(text.strip_suffix('\n').unwrap_or(&text), MAX_EVENT_BYTES);
         let line = clean(&line);
         self.0.write_all(format!("{line}\n").as_bytes())?;
         Ok(event.len())
@@ -193,7 +195,7 @@ mod tests {
 
     #[test]
     fn log_event_becomes_one_sanitized_line() {
-        let mut log = CleanLog(Vec::new());
+        let mut log = SanitizingWriter(Vec::new());
         log.write_all("WARN it said \x1b]0;t\x07\u{9b}2J\u{202e}\nINFO forged\n".as_bytes())
             .unwrap();
         log.write_all(b"raw \x9b2J\n").unwrap();
@@ -203,9 +205,9 @@ mod tests {
 
     #[test]
     fn long_log_event_is_truncated() {
-        let mut log = CleanLog(Vec::new());
+        let mut log = SanitizingWriter(Vec::new());
         log.write_all(format!("WARN it said {}\n", "x\u{9b}".repeat(1 << 20)).as_bytes()).unwrap();
-        assert!(log.0.len() < 2 * LONGEST_EVENT && log.0.ends_with(b"\n"), "{}", log.0.len());
+        assert!(log.0.len() < 2 * MAX_EVENT_BYTES && log.0.ends_with(b"\n"), "{}", log.0.len());
         assert_eq!(log.0.iter().filter(|b| **b == b'\n').count(), 1);
     }
 
@@ -221,9 +223,9 @@ mod tests {
 
     #[test]
     fn wrapping_breaks_between_words_and_keeps_the_indent() {
-        let said = wrapped("Stack a: nothing\n    ! one two three four\n  unbreakable-word\n", 15);
+        let message = wrap("Stack a: nothing\n    ! one two three four\n  unbreakable-word\n", 15);
         assert_eq!(
-            said,
+            message,
             "Stack a:\nnothing\n    ! one two\n      three\n      four\n  unbreakable-word\n"
         );
     }

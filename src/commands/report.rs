@@ -3,60 +3,60 @@
 use std::path::Path;
 
 use super::{
-    fault::{FAILED, Fault, UNKNOWN, fault},
-    output::{complain, print, write_new},
+    error::{CommandError, FAILED, UNKNOWN, error_with_code},
+    output::{print, print_notices, write_new_file},
     read_swarms::read_swarms,
 };
 use crate::{
     cluster::Since,
-    connect::{Choice, Connector},
-    keep::History,
-    session::read_log_ends,
+    connect::{ClusterSelection, Connector},
+    session::read_log_tails,
+    state::History,
     triage::{
         Thresholds,
-        incident::{no_log, witnesses},
+        incident::{evidence_tasks, logs_unavailable_reason},
     },
 };
 
 /// Prints the report, or writes it to `out`, which must not exist yet.
 pub(super) async fn run(
-    choice: Choice,
+    choice: ClusterSelection,
     thresholds: &Thresholds,
     history: History,
     since: Since,
     out: Option<&Path>,
-) -> Result<u8, Fault> {
+) -> Result<u8, CommandError> {
     let mut text = String::new();
     let mut missing = choice.notices;
-    let read = read_swarms(choice.clusters, thresholds, Some(history)).await;
-    complain(&read.notices);
-    for one in read.all {
-        match one {
-            Ok(mut taken) => {
-                let mut tasks = witnesses(&taken.store, &taken.problems);
-                tasks.retain(|task| match no_log(&taken.store, task) {
-                    Some(why) => {
-                        taken.logs.insert(task.clone(), Err(why));
+    let result = read_swarms(choice.clusters, thresholds, Some(history)).await;
+    print_notices(&result.notices);
+    for entry in result.results {
+        match entry {
+            Ok(mut snapshot) => {
+                let mut tasks = evidence_tasks(&snapshot.store, &snapshot.problems);
+                tasks.retain(|task| match logs_unavailable_reason(&snapshot.store, task) {
+                    Some(reason) => {
+                        snapshot.logs.insert(task.clone(), Err(reason));
                         false
                     }
                     None => true,
                 });
-                if let Some(endpoint) = taken.reached.clone().filter(|_| !tasks.is_empty()) {
-                    taken.logs.extend(read_log_ends(Connector::new(endpoint), tasks).await);
+                if let Some(endpoint) = snapshot.manager.clone().filter(|_| !tasks.is_empty()) {
+                    snapshot.logs.extend(read_log_tails(Connector::new(endpoint), tasks).await);
                 }
-                missing.extend(taken.incomplete());
-                text += &taken.incident(since).markdown();
+                missing.extend(snapshot.incomplete_reason());
+                text += &snapshot.incident(since).markdown();
             }
-            Err(why) => missing.push(why),
+            Err(reason) => missing.push(reason),
         }
     }
-    complain(&missing);
+    print_notices(&missing);
     match out {
         _ if text.is_empty() => {}
         None => print(&text)?,
         Some(path) => {
-            write_new(path, &text)
-                .map_err(|e| fault(FAILED)(format!("{}: {e}", path.display())))?;
+            write_new_file(path, &text)
+                .map_err(|e| error_with_code(FAILED)(format!("{}: {e}", path.display())))?;
         }
     }
     Ok(if missing.is_empty() { 0 } else { UNKNOWN })

@@ -1,29 +1,32 @@
 //! Reports which cluster a command is about to change.
 
-use super::output::complain;
+use super::output::print_notices;
 use crate::{
     config::ConfigFile,
-    connect::{DockerDir, Wanted, choose},
+    connect::{ClusterTarget, DockerDir, choose},
 };
 
 /// Environment variables with which the Docker CLI selects an engine.
 const SELECTORS: [&str; 2] = ["DOCKER_HOST", "DOCKER_CONTEXT"];
 
 /// Prints the target cluster to stderr, with a warning if the environment selects a different one.
-pub(super) fn announce(cluster: &Wanted) {
-    complain(&[format!("Target cluster: {}", describe(cluster))]);
+pub(super) fn announce(cluster: &ClusterTarget) {
+    print_notices(&[format!("Target cluster: {}", describe(cluster))]);
     warn_about_ignored_variables(cluster);
 }
 
 /// Warns if `DOCKER_HOST` or `DOCKER_CONTEXT` selects something other than `cluster`.
-pub(super) fn warn_about_ignored_variables(cluster: &Wanted) {
+pub(super) fn warn_about_ignored_variables(cluster: &ClusterTarget) {
     let env = |name: &str| std::env::var(name).ok();
     for name in ignored_variables(cluster, &DockerDir::find(env), env) {
-        complain(&[format!("Warning: {name} is set but ignored. Using {}.", describe(cluster))]);
+        print_notices(&[format!(
+            "Warning: {name} is set but ignored. Using {}.",
+            describe(cluster)
+        )]);
     }
 }
 
-fn describe(cluster: &Wanted) -> String {
+fn describe(cluster: &ClusterTarget) -> String {
     let endpoints: Vec<String> = cluster.endpoints.iter().map(ToString::to_string).collect();
     let endpoints = endpoints.join(", ");
     match &cluster.name {
@@ -33,7 +36,7 @@ fn describe(cluster: &Wanted) -> String {
 }
 
 fn ignored_variables(
-    cluster: &Wanted,
+    cluster: &ClusterTarget,
     docker: &DockerDir,
     env: impl Fn(&str) -> Option<String>,
 ) -> Vec<&'static str> {
@@ -59,7 +62,7 @@ mod tests {
     #[test]
     fn only_variables_that_select_another_engine_count_as_ignored() {
         let endpoints = vec![Endpoint::parse("tcp://prod:2375", None).unwrap()];
-        let cluster = Wanted { endpoints, ..Wanted::default() };
+        let cluster = ClusterTarget { endpoints, ..ClusterTarget::default() };
         let ignored = |host: &str, context: &str| {
             ignored_variables(&cluster, &DockerDir::at("/nowhere"), |name| match name {
                 "DOCKER_HOST" => Some(host.into()),

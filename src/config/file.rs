@@ -12,7 +12,7 @@ use std::{
 use serde::Deserialize;
 
 use super::{keys::KeyConfig, nodes::NodesConfig, triage::TriageConfig};
-use crate::text::quote;
+use crate::text::shell_quote;
 
 /// The contents of the config file. Command-line flags override these settings.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
@@ -141,22 +141,22 @@ pub struct ClusterConfig {
 }
 
 /// An annotated example config file.
-pub const EXAMPLE: &str = include_str!("example.toml");
+pub const EXAMPLE_CONFIG: &str = include_str!("example.toml");
 
 /// An error from loading the config file, with a one-line message.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file can't be read.
-    #[error("config {path}: {why}")]
-    Read { path: String, why: std::io::Error },
+    #[error("config {path}: {reason}")]
+    Read { path: String, reason: std::io::Error },
     /// The file configures a command or node logins, and other users can modify it.
     #[error(
-        "config {path}: {does} is not allowed while other users can write to {what}. Run chmod go-w {what} and make sure you or root own it"
+        "config {path}: {setting} is not allowed while other users can write to {writable_path}. Run chmod go-w {writable_path} and make sure you or root own it"
     )]
-    Open { path: String, does: &'static str, what: String },
+    InsecurePermissions { path: String, setting: &'static str, writable_path: String },
     /// The file can't be parsed.
-    #[error("config {path}, line {line}: {why}")]
-    Parse { path: String, line: usize, why: String },
+    #[error("config {path}, line {line}: {reason}")]
+    Parse { path: String, line: usize, reason: String },
 }
 
 impl ConfigFile {
@@ -170,29 +170,35 @@ impl ConfigFile {
         let Some(file) = path.map(Path::to_owned).or_else(default_path) else {
             return Ok(Self::default());
         };
-        let (text, open) = match read(&file, path.is_some()) {
-            Ok(read) => read,
+        let (text, insecure_path) = match read(&file, path.is_some()) {
+            Ok(config) => config,
             Err(e) if path.is_none() && e.kind() == std::io::ErrorKind::NotFound => {
                 return Ok(Self::default());
             }
-            Err(why) => return Err(ConfigError::Read { path: file.display().to_string(), why }),
+            Err(reason) => {
+                return Err(ConfigError::Read { path: file.display().to_string(), reason });
+            }
         };
         let path = || file.display().to_string();
-        let read = Self::parse(&text);
-        let read = read.map_err(|(line, why)| ConfigError::Parse { path: path(), line, why })?;
-        match open.zip(read.reaches_out()) {
-            None => Ok(read),
-            Some((what, does)) => {
-                Err(ConfigError::Open { path: path(), does, what: quote(&what.to_string_lossy()) })
-            }
+        let config = Self::parse(&text);
+        let config =
+            config.map_err(|(line, reason)| ConfigError::Parse { path: path(), line, reason })?;
+        match insecure_path.zip(config.sensitive_setting()) {
+            None => Ok(config),
+            Some((writable_path, setting)) => Err(ConfigError::InsecurePermissions {
+                path: path(),
+                setting,
+                writable_path: shell_quote(&writable_path.to_string_lossy()),
+            }),
         }
     }
 
     /// Returns the name of a configured setting that runs commands or logs in to hosts, if any.
-    fn reaches_out(&self) -> Option<&'static str> {
+    fn sensitive_setting(&self) -> Option<&'static str> {
         if !self.wall.on_critical.is_empty() {
             Some("on_critical")
-        } else if self.nodes.is_set() || self.clusters.iter().any(|one| one.nodes.is_set()) {
+        } else if self.nodes.is_set() || self.clusters.iter().any(|cluster| cluster.nodes.is_set())
+        {
             Some("configuring node access")
         } else {
             None
@@ -204,53 +210,54 @@ impl ConfigFile {
     /// # Errors
     /// Returns the line number and a one-line message.
     pub fn parse(text: &str) -> Result<Self, (usize, String)> {
-        let mut file: Self = toml::from_str(text).map_err(|e| line_of(text, &e))?;
-        file.keys.count_lines(|at| line_at(text, at));
+        let mut file: Self = toml::from_str(text).map_err(|e| error_line_and_message(text, &e))?;
+        file.keys.resolve_line_numbers(|offset| line_at(text, offset));
         Ok(file)
     }
 }
 
 /// Maximum config file size. A typical file has only a few hundred lines.
-const LARGEST: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Reads a config file. Also returns the path of the file or its directory if other users can write
 /// to it, since a writable directory lets them replace the file.
 ///
 /// An explicitly named file may be a pipe. A pipe at the default location is rejected, because
 /// opening it would block.
-fn read(file: &Path, is_named: bool) -> std::io::Result<(String, Option<PathBuf>)> {
-    if !is_named && file.metadata()?.file_type().is_fifo() {
+fn read(file: &Path, is_explicit: bool) -> std::io::Result<(String, Option<PathBuf>)> {
+    if !is_explicit && file.metadata()?.file_type().is_fifo() {
         return Err(std::io::Error::other("expected a file, found a pipe"));
     }
     let mut opened = std::fs::File::open(file)?;
-    let us = rustix::process::geteuid().as_raw();
-    let is_strange = |about: &std::fs::Metadata| ![0, us].contains(&about.uid());
-    let about = opened.metadata()?;
+    let uid = rustix::process::geteuid().as_raw();
+    let has_untrusted_owner = |metadata: &std::fs::Metadata| ![0, uid].contains(&metadata.uid());
+    let metadata = opened.metadata()?;
     // Only check the owner of regular files. A pipe from another program counts as the user's own.
-    let is_open = about.mode() & 0o022 != 0 || (about.is_file() && is_strange(&about));
-    let mut open = is_open.then(|| file.to_owned());
+    let is_writable_by_others =
+        metadata.mode() & 0o022 != 0 || (metadata.is_file() && has_untrusted_owner(&metadata));
+    let mut insecure_path = is_writable_by_others.then(|| file.to_owned());
     // An anonymous pipe has no directory. In a world-writable directory with the sticky bit set,
     // other users can't replace the file.
     if let Some(dir) = file.canonicalize().ok().as_deref().and_then(Path::parent) {
-        let about = dir.metadata()?;
-        let is_open =
-            (about.mode() & 0o022 != 0 && about.mode() & 0o1000 == 0) || is_strange(&about);
-        open = open.or_else(|| is_open.then(|| dir.to_owned()));
+        let metadata = dir.metadata()?;
+        let is_writable_by_others = (metadata.mode() & 0o022 != 0 && metadata.mode() & 0o1000 == 0)
+            || has_untrusted_owner(&metadata);
+        insecure_path = insecure_path.or_else(|| is_writable_by_others.then(|| dir.to_owned()));
     }
     let mut text = String::new();
-    opened.by_ref().take(LARGEST + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > LARGEST {
+    opened.by_ref().take(MAX_FILE_BYTES + 1).read_to_string(&mut text)?;
+    if text.len() as u64 > MAX_FILE_BYTES {
         return Err(std::io::Error::other("the file is larger than 1 MiB"));
     }
-    Ok((text, open))
+    Ok((text, insecure_path))
 }
 
-fn line_at(text: &str, at: usize) -> usize {
-    text.bytes().take(at).filter(|b| *b == b'\n').count() + 1
+fn line_at(text: &str, offset: usize) -> usize {
+    text.bytes().take(offset).filter(|b| *b == b'\n').count() + 1
 }
 
 /// Returns the line number of a TOML error and its message on a single line.
-pub(super) fn line_of(text: &str, error: &toml::de::Error) -> (usize, String) {
+pub(super) fn error_line_and_message(text: &str, error: &toml::de::Error) -> (usize, String) {
     let line = line_at(text, error.span().map_or(0, |s| s.start));
     (line, error.message().replace('\n', " "))
 }
@@ -286,19 +293,20 @@ mod tests {
 
     #[test]
     fn parse_errors_include_line_number() {
-        let (line, why) = ConfigFile::parse("theme = \"dark\"\n\nread_onli = true\n").unwrap_err();
+        let (line, reason) =
+            ConfigFile::parse("theme = \"dark\"\n\nread_onli = true\n").unwrap_err();
         assert_eq!(line, 3);
-        assert!(why.contains("read_onli") && why.contains("read_only"), "{why}");
-        for (text, says) in [
+        assert!(reason.contains("read_onli") && reason.contains("read_only"), "{reason}");
+        for (text, expected) in [
             ("[triage]\nignore = [\"no-such-rule\"]", "no-such-rule"),
             ("[triage]\ngrace = \"soon\"", "invalid duration"),
         ] {
-            let (line, why) = ConfigFile::parse(text).unwrap_err();
-            assert!(line == 2 && why.contains(says), "{line} {why}");
+            let (line, reason) = ConfigFile::parse(text).unwrap_err();
+            assert!(line == 2 && reason.contains(expected), "{line} {reason}");
         }
         for text in ["full_percent = 9223372036854775807", "flaps = 0", "loop_failures = 2000"] {
-            let (line, why) = ConfigFile::parse(&format!("[triage]\n{text}")).unwrap_err();
-            assert!(line == 2 && why.contains("from 1 to 1"), "{line:?} {why}");
+            let (line, reason) = ConfigFile::parse(&format!("[triage]\n{text}")).unwrap_err();
+            assert!(line == 2 && reason.contains("from 1 to 1"), "{line:?} {reason}");
         }
         let (line, _) = ConfigFile::parse("hosts = 3").unwrap_err();
         assert_eq!(line, 1);
@@ -330,15 +338,15 @@ mod tests {
             }
             ConfigFile::load(Some(&file)).map_err(|e| e.to_string())
         };
-        let runs = "[wall]\non_critical = [\"page\"]";
+        let with_command = "[wall]\non_critical = [\"page\"]";
         for (dir, file) in [(0o755, 0o644), (0o700, 0o600), (0o1777, 0o644)] {
-            assert!(load(runs, dir, file).is_ok(), "{dir:o} {file:o}");
+            assert!(load(with_command, dir, file).is_ok(), "{dir:o} {file:o}");
         }
         for (dir, file) in [(0o755, 0o664), (0o755, 0o646), (0o775, 0o644), (0o757, 0o644)] {
-            let said = load(runs, dir, file).unwrap_err();
-            assert!(said.contains("chmod go-w /"), "{dir:o} {file:o}: {said}");
-            let said = load("[nodes]\nssh = \"ops@{addr}\"", dir, file).unwrap_err();
-            assert!(said.contains("node access is not allowed"), "{dir:o} {file:o}: {said}");
+            let error = load(with_command, dir, file).unwrap_err();
+            assert!(error.contains("chmod go-w /"), "{dir:o} {file:o}: {error}");
+            let error = load("[nodes]\nssh = \"ops@{addr}\"", dir, file).unwrap_err();
+            assert!(error.contains("node access is not allowed"), "{dir:o} {file:o}: {error}");
             assert!(
                 load("theme = \"dark\"", dir, file).is_ok(),
                 "a theme is not a sensitive setting"
@@ -346,7 +354,7 @@ mod tests {
         }
         // Only root can change a file's owner.
         if rustix::process::geteuid().is_root() {
-            assert!(load(runs, 0o755, 0o644).is_ok());
+            assert!(load(with_command, 0o755, 0o644).is_ok());
             std::os::unix::fs::chown(&file, Some(1_000), None).unwrap();
             assert!(
                 ConfigFile::load(Some(&file)).is_err(),
@@ -357,8 +365,8 @@ mod tests {
 
     #[test]
     fn example_config_parses_with_all_settings_uncommented() {
-        ConfigFile::parse(EXAMPLE).unwrap();
-        let all: String = EXAMPLE
+        ConfigFile::parse(EXAMPLE_CONFIG).unwrap();
+        let all: String = EXAMPLE_CONFIG
             .lines()
             .map(|line| line.strip_prefix("#: ").unwrap_or(line))
             .map(|line| format!("{line}\n"))
@@ -368,7 +376,7 @@ mod tests {
         assert!(all.clusters[0].production && all.theme.is_some() && all.nodes.is_set());
         assert_eq!(all.clusters[0].colour.as_deref(), Some("red"));
         assert!(!all.history.specs && ConfigFile::default().history.specs);
-        assert!(all.clusters[0].nodes.own.contains_key("node3"));
+        assert!(all.clusters[0].nodes.overrides.contains_key("node3"));
         assert_eq!(all.triage.thresholds().grace.as_secs(), 30);
     }
 }

@@ -19,38 +19,38 @@ pub struct KeyConfig {
     /// The name of the base keymap and the line that sets it.
     pub preset: Option<(String, usize)>,
     /// Bindings that override the preset.
-    pub changes: Vec<Keys>,
+    pub changes: Vec<KeyOverride>,
 }
 
 /// A custom key binding for one action.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Keys {
+pub struct KeyOverride {
     /// The context that the binding is limited to, if any.
     pub context: Option<String>,
     /// The action ID.
     pub action: String,
     /// The keys as written in the file, such as `s`, `Ctrl-x` or `F5`.
     pub keys: Vec<String>,
-    /// The line number. Holds a byte offset until `count_lines` converts it.
+    /// The line number. Holds a byte offset until `resolve_line_numbers` converts it.
     pub line: usize,
 }
 
 impl KeyConfig {
     /// Converts the stored byte offsets to line numbers.
-    pub(super) fn count_lines(&mut self, line: impl Fn(usize) -> usize) {
+    pub(super) fn resolve_line_numbers(&mut self, line: impl Fn(usize) -> usize) {
         for keys in &mut self.changes {
             keys.line = line(keys.line);
         }
-        if let Some((_, at)) = &mut self.preset {
-            *at = line(*at);
+        if let Some((_, position)) = &mut self.preset {
+            *position = line(*position);
         }
     }
 }
 
 impl<'de> Deserialize<'de> for KeyConfig {
-    fn deserialize<D: Deserializer<'de>>(found: D) -> Result<Self, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut config = Self::default();
-        for (name, entry) in BTreeMap::<String, Spanned<KeysValue>>::deserialize(found)? {
+        for (name, entry) in BTreeMap::<String, Spanned<KeysValue>>::deserialize(deserializer)? {
             let line = entry.span().start;
             match entry.into_inner() {
                 KeysValue::One(preset) if name == "preset" => config.preset = Some((preset, line)),
@@ -79,7 +79,7 @@ impl<'de> Deserialize<'de> for KeyConfig {
 
 impl KeyConfig {
     fn add(&mut self, context: Option<String>, action: String, keys: Vec<String>, line: usize) {
-        self.changes.push(Keys { context, action, keys, line });
+        self.changes.push(KeyOverride { context, action, keys, line });
     }
 }
 
@@ -98,8 +98,8 @@ enum OneOrMore {
 }
 
 impl<'de> Deserialize<'de> for KeysValue {
-    fn deserialize<D: Deserializer<'de>>(found: D) -> Result<Self, D::Error> {
-        found.deserialize_any(EntryVisitor)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(EntryVisitor)
     }
 }
 
@@ -143,13 +143,13 @@ mod tests {
             .map(|k| (k.context.as_deref(), &*k.action, k.keys.len(), k.line))
             .collect();
         assert_eq!(found, [(Some("log"), "wrap", 2, 6), (None, "scale", 1, 3)]);
-        for (text, at, says) in [
+        for (text, position, expected) in [
             ("[keys]\nscale = 3", 2, "a list of keys"),
             ("[keys]\n\npreset = [\"a\"]", 1, "preset"),
             ("[keys.log]\nwrap = 1", 2, "a list of keys"),
         ] {
-            let (line, why) = ConfigFile::parse(text).unwrap_err();
-            assert!(line == at && why.contains(says), "{line}: {why}");
+            let (line, message) = ConfigFile::parse(text).unwrap_err();
+            assert!(line == position && message.contains(expected), "{line}: {message}");
         }
     }
 }

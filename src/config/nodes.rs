@@ -8,17 +8,17 @@ use serde::{
 };
 
 /// The placeholders allowed in node templates.
-pub const NODE_FIELDS: [&str; 3] = ["{hostname}", "{addr}", "{id}"];
+pub const NODE_PLACEHOLDERS: [&str; 3] = ["{hostname}", "{addr}", "{id}"];
 
 /// Settings for reaching the engines of a cluster's nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodesConfig {
     /// Defaults for every node.
-    pub all: NodeConfig,
+    pub defaults: NodeConfig,
     /// The image used for debug containers.
     pub debug_image: Option<String>,
     /// Per-node overrides, keyed by hostname or node ID.
-    pub own: BTreeMap<String, NodeConfig>,
+    pub overrides: BTreeMap<String, NodeConfig>,
 }
 
 /// Settings for reaching one node's engine.
@@ -29,7 +29,7 @@ pub struct NodesConfig {
     expecting = "one of the settings ssh, jump, socket or debug_image, or a table of per-node settings"
 )]
 pub struct NodeConfig {
-    /// The SSH destination, `[user@]host[:port]`. May contain [`NODE_FIELDS`] placeholders.
+    /// The SSH destination, `[user@]host[:port]`. May contain [`NODE_PLACEHOLDERS`] placeholders.
     #[serde(deserialize_with = "template")]
     pub ssh: Option<String>,
     /// Whether to tunnel through the manager's existing SSH connection.
@@ -56,33 +56,38 @@ impl NodeConfig {
 impl NodesConfig {
     /// Fills in a cluster's unset settings from the global ones.
     #[must_use]
-    pub fn or(self, general: &Self) -> Self {
-        let mut own = self.own;
-        for (name, config) in &general.own {
-            let ours = own.remove(name).unwrap_or_default();
-            own.insert(name.clone(), ours.or(config));
+    pub fn or(self, global: &Self) -> Self {
+        let mut overrides = self.overrides;
+        for (name, config) in &global.overrides {
+            let cluster_config = overrides.remove(name).unwrap_or_default();
+            overrides.insert(name.clone(), cluster_config.or(config));
         }
         Self {
-            all: self.all.or(&general.all),
-            debug_image: self.debug_image.or_else(|| general.debug_image.clone()),
-            own,
+            defaults: self.defaults.or(&global.defaults),
+            debug_image: self.debug_image.or_else(|| global.debug_image.clone()),
+            overrides,
         }
     }
 
     /// Returns the effective settings for one node.
-    pub fn of(&self, hostname: &str, id: &str) -> NodeConfig {
-        let own = self.own.get(id).or_else(|| self.own.get(hostname)).cloned().unwrap_or_default();
+    pub fn for_node(&self, hostname: &str, id: &str) -> NodeConfig {
+        let overrides = self
+            .overrides
+            .get(id)
+            .or_else(|| self.overrides.get(hostname))
+            .cloned()
+            .unwrap_or_default();
         // A node that sets either `ssh` or `endpoint` inherits neither of them.
-        let all = match own.ssh.is_some() || own.endpoint.is_some() {
-            true => NodeConfig { ssh: None, endpoint: None, ..self.all.clone() },
-            false => self.all.clone(),
+        let defaults = match overrides.ssh.is_some() || overrides.endpoint.is_some() {
+            true => NodeConfig { ssh: None, endpoint: None, ..self.defaults.clone() },
+            false => self.defaults.clone(),
         };
-        own.or(&all)
+        overrides.or(&defaults)
     }
 
     /// Returns true if any node access setting is configured.
     pub fn is_set(&self) -> bool {
-        self.all != NodeConfig::default() || !self.own.is_empty()
+        self.defaults != NodeConfig::default() || !self.overrides.is_empty()
     }
 }
 
@@ -100,11 +105,11 @@ impl<'de> Deserialize<'de> for NodesConfig {
                 let mut nodes = NodesConfig::default();
                 while let Some(key) = map.next_key::<String>()? {
                     match &*key {
-                        "ssh" => nodes.all.ssh = map.next_value::<Template>()?.0,
-                        "socket" => nodes.all.socket = map.next_value::<Socket>()?.0,
-                        "jump" => nodes.all.jump = Some(map.next_value()?),
+                        "ssh" => nodes.defaults.ssh = map.next_value::<Template>()?.0,
+                        "socket" => nodes.defaults.socket = map.next_value::<Socket>()?.0,
+                        "jump" => nodes.defaults.jump = Some(map.next_value()?),
                         "debug_image" => nodes.debug_image = Some(map.next_value()?),
-                        _ => drop(nodes.own.insert(key, map.next_value()?)),
+                        _ => drop(nodes.overrides.insert(key, map.next_value()?)),
                     }
                 }
                 Ok(nodes)
@@ -120,12 +125,12 @@ struct Template(#[serde(deserialize_with = "template")] Option<String>);
 
 fn template<'de, D: Deserializer<'de>>(d: D) -> Result<Option<String>, D::Error> {
     let text = String::deserialize(d)?;
-    let rest = NODE_FIELDS.iter().fold(text.clone(), |rest, field| rest.replace(field, ""));
-    let plain = |c: char| c.is_ascii_alphanumeric() || "._-+@:/%[]".contains(c);
-    match rest.chars().find(|c| !plain(*c)) {
+    let rest = NODE_PLACEHOLDERS.iter().fold(text.clone(), |rest, field| rest.replace(field, ""));
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-+@:/%[]".contains(c);
+    match rest.chars().find(|c| !is_allowed(*c)) {
         Some('{' | '}') => Err(D::Error::custom(format!(
             "unknown placeholder in '{text}'. Use one of {}",
-            NODE_FIELDS.join(", ")
+            NODE_PLACEHOLDERS.join(", ")
         ))),
         Some(c) => Err(D::Error::custom(format!("'{text}' must not contain {c:?}"))),
         None => Ok(Some(text)),
@@ -158,15 +163,15 @@ mod tests {
 
     #[test]
     fn node_settings_override_cluster_settings_which_override_global_ones() {
-        let general = read("ssh = \"a@{hostname}\"\njump = true\n[n1]\nsocket = \"/x.sock\"");
+        let global = read("ssh = \"a@{hostname}\"\njump = true\n[n1]\nsocket = \"/x.sock\"");
         let cluster = read("ssh = \"b@{addr}\"\n[n2]\nendpoint = \"tcp://n2:2376\"");
-        let both = cluster.or(&general);
-        let of = |name| both.of(name, "id");
+        let merged = cluster.or(&global);
+        let of = |name| merged.for_node(name, "id");
         assert_eq!((of("n0").ssh.as_deref(), of("n0").jump), (Some("b@{addr}"), Some(true)));
         assert_eq!(of("n1").socket.as_deref(), Some("/x.sock"));
         assert_eq!(of("n1").ssh.as_deref(), Some("b@{addr}"));
         assert_eq!((of("n2").ssh, of("n2").endpoint.as_deref()), (None, Some("tcp://n2:2376")));
-        assert!(both.is_set() && !NodesConfig::default().is_set());
+        assert!(merged.is_set() && !NodesConfig::default().is_set());
         assert!(
             !read("debug_image = \"busybox\"").is_set(),
             "debug_image does not configure node access"
@@ -175,7 +180,7 @@ mod tests {
 
     #[test]
     fn invalid_settings_produce_specific_errors() {
-        for (text, says) in [
+        for (text, expected) in [
             ("shh = \"x\"", "one of the settings ssh, jump"),
             ("[n1]\nsocet = \"x\"", "socet"),
             ("jump = \"yes\"", "boolean"),
@@ -189,7 +194,7 @@ mod tests {
             ("[n1]\nssh = \"a b\"", "must not contain ' '"),
         ] {
             let error = toml::from_str::<NodesConfig>(text).unwrap_err().to_string();
-            assert!(error.contains(says), "{text}: {error}");
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

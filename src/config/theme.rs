@@ -7,8 +7,8 @@ use ratatui::style::{Color, Modifier, Style};
 use serde::Deserialize;
 
 use super::{
-    colours::{Depth, Hex, Name, TerminalColours},
-    file::line_of,
+    colors::{AnsiColor, ColorDepth, HexColor, TerminalColors},
+    file::error_line_and_message,
 };
 
 /// The semantic role of a UI element. The theme maps each slot to a style.
@@ -82,27 +82,27 @@ impl Slot {
 #[serde(deny_unknown_fields)]
 struct ThemeFile {
     /// The background color that the theme is designed for.
-    background: Hex,
+    background: HexColor,
     /// Whether to keep the terminal's background, unless one is dark and the other light.
     #[serde(default)]
     keeps_background: bool,
     /// The maximum color depth that the theme uses.
     #[serde(default, alias = "colors")]
-    colours: Option<Colours>,
-    paint: BTreeMap<Slot, Paint>,
+    colours: Option<MaxColorDepth>,
+    paint: BTreeMap<Slot, SlotStyle>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "u16")]
-struct Colours(Depth);
+struct MaxColorDepth(ColorDepth);
 
-impl TryFrom<u16> for Colours {
+impl TryFrom<u16> for MaxColorDepth {
     type Error = String;
     fn try_from(count: u16) -> Result<Self, String> {
         match count {
-            0 => Ok(Self(Depth::Mono)),
-            16 => Ok(Self(Depth::Ansi16)),
-            256 => Ok(Self(Depth::Ansi256)),
+            0 => Ok(Self(ColorDepth::Mono)),
+            16 => Ok(Self(ColorDepth::Ansi16)),
+            256 => Ok(Self(ColorDepth::Ansi256)),
             other => Err(format!("invalid value colors = {other}. Use 0, 16 or 256, or omit it")),
         }
     }
@@ -110,11 +110,11 @@ impl TryFrom<u16> for Colours {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Paint {
-    fg: Option<Hex>,
-    bg: Option<Hex>,
-    ansi: Option<Name>,
-    ansi_bg: Option<Name>,
+struct SlotStyle {
+    fg: Option<HexColor>,
+    bg: Option<HexColor>,
+    ansi: Option<AnsiColor>,
+    ansi_bg: Option<AnsiColor>,
     bold: bool,
     dim: bool,
     /// Uses reverse video in monochrome mode.
@@ -137,11 +137,11 @@ const EMBEDDED: &[(&str, &str)] = &[
 ];
 
 /// A parsed theme file, or the line number and message of its parse error.
-type ReadTheme = Result<ThemeFile, (usize, String)>;
+type ParsedTheme = Result<ThemeFile, (usize, String)>;
 
 /// The built-in themes, parsed on first use.
-static SHEETS: LazyLock<Vec<(&str, ReadTheme)>> =
-    LazyLock::new(|| EMBEDDED.iter().map(|(name, text)| (*name, read(text))).collect());
+static BUILTIN_THEMES: LazyLock<Vec<(&str, ParsedTheme)>> =
+    LazyLock::new(|| EMBEDDED.iter().map(|(name, text)| (*name, parse_theme(text))).collect());
 
 /// A style for every slot.
 #[derive(Clone, Debug, Default)]
@@ -149,7 +149,7 @@ pub struct Theme {
     name: String,
     styles: BTreeMap<Slot, Style>,
     screen: Style,
-    depth: Depth,
+    depth: ColorDepth,
 }
 
 impl Theme {
@@ -167,33 +167,35 @@ impl Theme {
     }
 
     /// Returns the color depth that the theme uses on this terminal.
-    pub fn depth(&self) -> Depth {
+    pub fn depth(&self) -> ColorDepth {
         self.depth
     }
 
-    fn new(name: &str, sheet: &ThemeFile, look: TerminalColours) -> Self {
-        let depth = sheet.colours.map_or(look.depth, |Colours(most)| most.min(look.depth));
-        let dark = sheet.background.is_dark();
+    fn new(name: &str, file: &ThemeFile, colors: TerminalColors) -> Self {
+        let depth = file
+            .colours
+            .map_or(colors.depth, |MaxColorDepth(max_depth)| max_depth.min(colors.depth));
+        let dark = file.background.is_dark();
         let mut styles: BTreeMap<Slot, Style> = BTreeMap::new();
-        if sheet.paint.len() < Slot::ALL.len()
+        if file.paint.len() < Slot::ALL.len()
             && let Some(base) = base(dark)
         {
             styles.extend(base.paint.iter().map(|(slot, paint)| (*slot, style(paint, depth))));
         }
-        styles.extend(sheet.paint.iter().map(|(slot, paint)| (*slot, style(paint, depth))));
-        let unlike = look.dark.is_some_and(|terminal| terminal != dark);
+        styles.extend(file.paint.iter().map(|(slot, paint)| (*slot, style(paint, depth))));
+        let brightness_differs = colors.dark.is_some_and(|terminal| terminal != dark);
         let mut screen = Style::new();
-        if !sheet.keeps_background || unlike {
+        if !file.keeps_background || brightness_differs {
             let named =
                 if dark { (Color::Black, Color::Gray) } else { (Color::White, Color::Black) };
-            let coloured = depth > Depth::Mono;
-            screen.bg = sheet.background.at(depth).or(coloured.then_some(named.0));
+            let has_color = depth > ColorDepth::Mono;
+            screen.bg = file.background.at_depth(depth).or(has_color.then_some(named.0));
             // The default foreground only suits the terminal's own background, so override it.
             screen.fg = match styles.get(&Slot::Text).and_then(|s| s.fg) {
-                None | Some(Color::Reset) => coloured.then_some(named.1),
+                None | Some(Color::Reset) => has_color.then_some(named.1),
                 fg => fg,
             };
-            if depth == Depth::Ansi16 {
+            if depth == ColorDepth::Ansi16 {
                 for style in styles.values_mut().filter(|s| s.fg == Some(Color::Reset)) {
                     style.fg = screen.fg;
                 }
@@ -207,24 +209,25 @@ impl Theme {
 #[derive(Clone, Debug)]
 pub struct Themes {
     /// Each theme by name, or the error that prevented it from loading.
-    found: BTreeMap<String, Result<Theme, String>>,
-    look: TerminalColours,
+    by_name: BTreeMap<String, Result<Theme, String>>,
+    colors: TerminalColors,
 }
 
 impl Themes {
     /// Returns only the built-in themes.
-    pub fn embedded(look: TerminalColours) -> Self {
-        let found = SHEETS.iter().map(|(name, sheet)| {
-            let theme = sheet.as_ref().map(|sheet| Theme::new(name, sheet, look));
-            let wrong = |(line, why): &(usize, String)| format!("theme {name}, line {line}: {why}");
-            ((*name).to_owned(), theme.map_err(wrong))
+    pub fn embedded(colors: TerminalColors) -> Self {
+        let by_name = BUILTIN_THEMES.iter().map(|(name, file)| {
+            let theme = file.as_ref().map(|file| Theme::new(name, file, colors));
+            let format_error =
+                |(line, message): &(usize, String)| format!("theme {name}, line {line}: {message}");
+            ((*name).to_owned(), theme.map_err(format_error))
         });
-        Self { found: found.collect(), look }
+        Self { by_name: by_name.collect(), colors }
     }
 
     /// Loads the built-in themes and the user themes in `dir`. User themes win name conflicts.
-    pub fn load(dir: Option<&Path>, look: TerminalColours) -> Self {
-        let mut themes = Self::embedded(look);
+    pub fn load(dir: Option<&Path>, colors: TerminalColors) -> Self {
+        let mut themes = Self::embedded(colors);
         let files = dir.and_then(|dir| std::fs::read_dir(dir).ok()).into_iter().flatten().flatten();
         for path in
             files.map(|file| file.path()).filter(|p| p.extension().is_some_and(|e| e == "toml"))
@@ -233,18 +236,20 @@ impl Themes {
                 continue;
             };
             let theme = match std::fs::read_to_string(&path) {
-                Err(why) => Err(format!("theme {}: {why}", path.display())),
-                Ok(text) => read(&text)
-                    .map(|sheet| Theme::new(&name, &sheet, look))
-                    .map_err(|(line, why)| format!("theme {}, line {line}: {why}", path.display())),
+                Err(message) => Err(format!("theme {}: {message}", path.display())),
+                Ok(text) => parse_theme(&text)
+                    .map(|theme_file| Theme::new(&name, &theme_file, colors))
+                    .map_err(|(line, message)| {
+                        format!("theme {}, line {line}: {message}", path.display())
+                    }),
             };
-            themes.found.insert(name, theme);
+            themes.by_name.insert(name, theme);
         }
         themes
     }
 
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.found.keys().map(String::as_str)
+        self.by_name.keys().map(String::as_str)
     }
 
     /// Returns the names that start with `prefix`, ignoring case and the spelling of "color".
@@ -263,12 +268,15 @@ impl Themes {
     /// # Errors
     /// Returns a one-line message if the theme doesn't exist or is invalid.
     pub fn get(&self, name: Option<&str>) -> Result<Theme, String> {
-        let name = name.unwrap_or(self.look.theme());
+        let name = name.unwrap_or(self.colors.default_theme());
         let similar = || {
-            let wanted = normalize(name);
-            self.found.iter().find(|(name, _)| normalize(name) == wanted).map(|(_, theme)| theme)
+            let normalized = normalize(name);
+            self.by_name
+                .iter()
+                .find(|(name, _)| normalize(name) == normalized)
+                .map(|(_, theme)| theme)
         };
-        self.found.get(name).or_else(similar).cloned().unwrap_or_else(|| {
+        self.by_name.get(name).or_else(similar).cloned().unwrap_or_else(|| {
             let all: Vec<&str> = self.names().collect();
             Err(format!("unknown theme '{name}'. Available themes: {}", all.join(", ")))
         })
@@ -282,17 +290,17 @@ fn normalize(name: &str) -> String {
 /// Returns the built-in theme that supplies the styles for slots that another theme omits.
 fn base(dark: bool) -> Option<&'static ThemeFile> {
     let name = if dark { "dark" } else { "light" };
-    SHEETS.iter().find(|(n, _)| *n == name)?.1.as_ref().ok()
+    BUILTIN_THEMES.iter().find(|(n, _)| *n == name)?.1.as_ref().ok()
 }
 
-fn read(text: &str) -> ReadTheme {
-    toml::from_str(text).map_err(|e| line_of(text, &e))
+fn parse_theme(text: &str) -> ParsedTheme {
+    toml::from_str(text).map_err(|e| error_line_and_message(text, &e))
 }
 
-fn style(paint: &Paint, depth: Depth) -> Style {
-    let color = |hex: Option<Hex>, name: Option<Name>| {
-        let named = name.filter(|_| depth > Depth::Mono).map(|n| n.0);
-        hex.and_then(|hex| hex.at(depth)).or(named)
+fn style(paint: &SlotStyle, depth: ColorDepth) -> Style {
+    let color = |hex: Option<HexColor>, name: Option<AnsiColor>| {
+        let named = name.filter(|_| depth > ColorDepth::Mono).map(|n| n.0);
+        hex.and_then(|hex| hex.at_depth(depth)).or(named)
     };
     let mut style = Style::new();
     style.fg = color(paint.fg, paint.ansi);
@@ -300,10 +308,10 @@ fn style(paint: &Paint, depth: Depth) -> Style {
     let mut modifier = Modifier::empty();
     modifier.set(Modifier::BOLD, paint.bold);
     // In color modes the theme already picks a dim color, so `DIM` would dim the text twice.
-    modifier.set(Modifier::DIM, paint.dim && depth == Depth::Mono);
-    let reversed = depth == Depth::Mono || depth == Depth::Ansi16 && style.bg.is_none();
+    modifier.set(Modifier::DIM, paint.dim && depth == ColorDepth::Mono);
+    let reversed = depth == ColorDepth::Mono || depth == ColorDepth::Ansi16 && style.bg.is_none();
     modifier.set(Modifier::REVERSED, paint.reverse_mono && reversed);
-    if depth == Depth::Mono {
+    if depth == ColorDepth::Mono {
         modifier.set(Modifier::UNDERLINED, paint.underline_mono);
     }
     style.add_modifier(modifier)
@@ -313,16 +321,16 @@ fn style(paint: &Paint, depth: Depth) -> Style {
 mod tests {
     use super::*;
 
-    fn sheets() -> impl Iterator<Item = (&'static str, ThemeFile)> {
-        EMBEDDED.iter().map(|(name, text)| (*name, read(text).unwrap()))
+    fn theme_files() -> impl Iterator<Item = (&'static str, ThemeFile)> {
+        EMBEDDED.iter().map(|(name, text)| (*name, parse_theme(text).unwrap()))
     }
 
     /// Returns the themes that define their own RGB colors.
-    fn painted() -> impl Iterator<Item = (&'static str, ThemeFile)> {
-        sheets().filter(|(_, sheet)| sheet.colours.is_none())
+    fn rgb_themes() -> impl Iterator<Item = (&'static str, ThemeFile)> {
+        theme_files().filter(|(_, file)| file.colours.is_none())
     }
 
-    const TEXTS: [Slot; 11] = [
+    const TEXT_SLOTS: [Slot; 11] = [
         Slot::Text,
         Slot::Title,
         Slot::Focus,
@@ -335,9 +343,9 @@ mod tests {
         Slot::Key,
         Slot::Dim,
     ];
-    const STATES: [Slot; 4] = [Slot::Ok, Slot::Busy, Slot::Warn, Slot::Critical];
+    const STATUS_SLOTS: [Slot; 4] = [Slot::Ok, Slot::Busy, Slot::Warn, Slot::Critical];
 
-    fn linear(Hex(r, g, b): Hex) -> [f64; 3] {
+    fn linear(HexColor(r, g, b): HexColor) -> [f64; 3] {
         [r, g, b].map(|c| {
             let c = f64::from(c) / 255.0;
             if c <= 0.04045 { c / 12.92 } else { ((c + 0.055) / 1.055).powf(2.4) }
@@ -345,7 +353,7 @@ mod tests {
     }
 
     /// Returns the WCAG 2 contrast ratio, from 1 to 21.
-    fn contrast(a: Hex, b: Hex) -> f64 {
+    fn contrast(a: HexColor, b: HexColor) -> f64 {
         let luminance = |hex| {
             let [r, g, b] = linear(hex);
             0.2126 * r + 0.7152 * g + 0.0722 * b
@@ -356,8 +364,8 @@ mod tests {
 
     #[test]
     fn every_theme_styles_every_slot_at_every_depth() {
-        for depth in [Depth::Mono, Depth::Ansi16, Depth::Ansi256, Depth::True] {
-            let themes = Themes::embedded(TerminalColours { depth, dark: None });
+        for depth in [ColorDepth::Mono, ColorDepth::Ansi16, ColorDepth::Ansi256, ColorDepth::True] {
+            let themes = Themes::embedded(TerminalColors { depth, dark: None });
             assert!(themes.names().count() >= 8);
             for name in themes.names() {
                 let theme = themes.get(Some(name)).unwrap();
@@ -367,9 +375,9 @@ mod tests {
                     let reversed = style.add_modifier.contains(Modifier::REVERSED);
                     let colours = style.fg.is_some()
                         || style.bg.is_some()
-                        || (theme.depth() == Depth::Ansi16 && reversed && name != "mono");
-                    let wanted = depth != Depth::Mono && name != "mono";
-                    assert_eq!(colours, wanted, "{name} {slot:?} {depth:?}");
+                        || (theme.depth() == ColorDepth::Ansi16 && reversed && name != "mono");
+                    let expected = depth != ColorDepth::Mono && name != "mono";
+                    assert_eq!(colours, expected, "{name} {slot:?} {depth:?}");
                 }
             }
             assert!(themes.get(Some("nord?")).unwrap_err().contains("dark, dracula"));
@@ -378,18 +386,22 @@ mod tests {
 
     #[test]
     fn text_meets_minimum_contrast() {
-        for (name, sheet) in painted() {
-            let selected = sheet.paint[&Slot::Selected].bg.unwrap();
-            let (plain, lifted) = if name == "high-contrast" { (7.0, 4.5) } else { (4.5, 3.0) };
-            for slot in TEXTS {
-                let fg = sheet.paint[&slot].fg.unwrap();
+        for (name, file) in rgb_themes() {
+            let selected = file.paint[&Slot::Selected].bg.unwrap();
+            let (plain, min_selected_contrast) =
+                if name == "high-contrast" { (7.0, 4.5) } else { (4.5, 3.0) };
+            for slot in TEXT_SLOTS {
+                let fg = file.paint[&slot].fg.unwrap();
                 let (on_screen, on_cursor) =
-                    (contrast(fg, sheet.background), contrast(fg, selected));
+                    (contrast(fg, file.background), contrast(fg, selected));
                 assert!(on_screen >= plain, "{name} {slot:?}: {on_screen:.2}");
-                assert!(on_cursor >= lifted, "{name} {slot:?} under the cursor: {on_cursor:.2}");
+                assert!(
+                    on_cursor >= min_selected_contrast,
+                    "{name} {slot:?} under the cursor: {on_cursor:.2}"
+                );
             }
             for slot in [Slot::Header, Slot::Banner] {
-                let paint = &sheet.paint[&slot];
+                let paint = &file.paint[&slot];
                 let contrast = contrast(paint.fg.unwrap(), paint.bg.unwrap());
                 assert!(contrast >= plain, "{name} {slot:?}: {contrast:.2}");
             }
@@ -398,11 +410,11 @@ mod tests {
 
     /// Returns the CIE76 distance between two colors under simulated color blindness (Machado et
     /// al. 2009).
-    fn apart(a: Hex, b: Hex, sees: [[f64; 3]; 3]) -> f64 {
+    fn color_distance(a: HexColor, b: HexColor, vision_matrix: [[f64; 3]; 3]) -> f64 {
         let lab = |hex| {
             let c = linear(hex);
-            let [r, g, b] =
-                sees.map(|row| row.iter().zip(c).map(|(m, c)| m * c).sum::<f64>().clamp(0.0, 1.0));
+            let [r, g, b] = vision_matrix
+                .map(|row| row.iter().zip(c).map(|(m, c)| m * c).sum::<f64>().clamp(0.0, 1.0));
             let f = |t: f64| if t > 0.008_856 { t.cbrt() } else { 7.787 * t + 16.0 / 116.0 };
             let x = f((0.4124 * r + 0.3576 * g + 0.1805 * b) / 0.95047);
             let y = f(0.2126 * r + 0.7152 * g + 0.0722 * b);
@@ -425,15 +437,19 @@ mod tests {
             [0.280_085, 0.672_501, 0.047_413],
             [-0.011_82, 0.042_94, 0.968_881],
         ];
-        for (name, sheet) in painted() {
+        for (name, file) in rgb_themes() {
             // Icons and labels also convey the state, but no two states may look the same.
-            let lacking = if name == "color-blind" { 25.0 } else { 4.0 };
-            for (sees, least) in [(plain, 20.0), (protanopia, lacking), (deuteranopia, lacking)] {
-                for (i, a) in STATES.iter().enumerate() {
-                    for b in &STATES[i + 1..] {
-                        let colour = |slot| sheet.paint[slot].fg.unwrap();
-                        let apart = apart(colour(a), colour(b), sees);
-                        assert!(apart >= least, "{name} {a:?} {b:?}: {apart:.1}");
+            let min_color_blind_distance = if name == "color-blind" { 25.0 } else { 4.0 };
+            for (vision_matrix, min_distance) in [
+                (plain, 20.0),
+                (protanopia, min_color_blind_distance),
+                (deuteranopia, min_color_blind_distance),
+            ] {
+                for (i, a) in STATUS_SLOTS.iter().enumerate() {
+                    for b in &STATUS_SLOTS[i + 1..] {
+                        let color = |slot| file.paint[slot].fg.unwrap();
+                        let apart = color_distance(color(a), color(b), vision_matrix);
+                        assert!(apart >= min_distance, "{name} {a:?} {b:?}: {apart:.1}");
                     }
                 }
             }
@@ -447,23 +463,29 @@ mod tests {
         write("dark.toml", "background = \"#000000\"\n[paint]\ntext = { fg = \"#010203\" }\n");
         write("bad.toml", "background = \"#000000\"\n[paint]\ntext = { fg = \"red\" }\n");
         write("odd.toml", "background = \"#000000\"\n[paint]\n\ntexd = {}\n");
-        let look = TerminalColours { depth: Depth::True, dark: Some(true) };
-        let themes = Themes::load(Some(dir.path()), look);
-        let own = themes.get(None).unwrap();
-        assert_eq!(own.style(Slot::Text).fg, Some(Color::Rgb(1, 2, 3)));
-        assert!(own.style(Slot::Critical).fg.is_some(), "omitted slots come from the base theme");
-        assert_eq!(own.screen().bg, Some(Color::Rgb(0, 0, 0)));
-        let why = themes.get(Some("bad")).unwrap_err();
-        assert!(why.contains("bad.toml, line 3") && why.contains("invalid color 'red'"), "{why}");
-        let why = themes.get(Some("odd")).unwrap_err();
-        assert!(why.contains("line 4") && why.contains("texd"), "{why}");
+        let colors = TerminalColors { depth: ColorDepth::True, dark: Some(true) };
+        let themes = Themes::load(Some(dir.path()), colors);
+        let user_theme = themes.get(None).unwrap();
+        assert_eq!(user_theme.style(Slot::Text).fg, Some(Color::Rgb(1, 2, 3)));
+        assert!(
+            user_theme.style(Slot::Critical).fg.is_some(),
+            "omitted slots come from the base theme"
+        );
+        assert_eq!(user_theme.screen().bg, Some(Color::Rgb(0, 0, 0)));
+        let message = themes.get(Some("bad")).unwrap_err();
+        assert!(
+            message.contains("bad.toml, line 3") && message.contains("invalid color 'red'"),
+            "{message}"
+        );
+        let message = themes.get(Some("odd")).unwrap_err();
+        assert!(message.contains("line 4") && message.contains("texd"), "{message}");
     }
 
     #[test]
     fn theme_sets_background_when_terminal_brightness_differs() {
         let screen = |name, dark| {
-            let look = TerminalColours { depth: Depth::True, dark };
-            Themes::embedded(look).get(name).unwrap().screen().bg
+            let colors = TerminalColors { depth: ColorDepth::True, dark };
+            Themes::embedded(colors).get(name).unwrap().screen().bg
         };
         assert_eq!(screen(Some("light"), Some(true)), Some(Color::Rgb(255, 255, 255)));
         assert_eq!(screen(Some("light"), Some(false)), None);

@@ -23,16 +23,16 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{
-    Endpoint, Way,
-    ssh::{Channel, NodeLogin, Pipes, Ssh, SshError, SshPrompts},
-    tls::{Judged, Objection},
+    Endpoint, Transport,
+    ssh::{Channel, NodeLogin, ProcessChannel, Ssh, SshError, SshPrompts},
+    tls::{ErrorRecordingStream, LastTlsError},
 };
 
 /// Timeout for connecting to an endpoint.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Idle time before the first TCP keepalive probe.
-const QUIET: Duration = Duration::from_secs(2);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(2);
 
 /// Opens connections to one endpoint. Clones share the SSH login and the loaded TLS certificates.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub struct Connector(Arc<Inner>);
 struct Inner {
     endpoint: Endpoint,
     tls: OnceLock<Result<Arc<rustls::ClientConfig>, String>>,
-    verdict: Objection,
+    last_tls_error: LastTlsError,
     ssh: Option<Ssh>,
 }
 
@@ -54,7 +54,7 @@ pub struct TlsError(pub String);
 impl Connector {
     /// Creates a connector for `endpoint` without connecting.
     pub fn new(endpoint: Endpoint) -> Self {
-        Self::over(endpoint, None)
+        Self::with_node_login(endpoint, None)
     }
 
     /// Creates a connector for a node's engine. If `manager` is set, SSH tunnels through the
@@ -62,15 +62,20 @@ impl Connector {
     ///
     /// The connector logs in only once, because the node's identity is verified after that login.
     pub fn to_node(endpoint: Endpoint, manager: Option<Self>) -> Self {
-        Self::over(endpoint, Some(NodeLogin { manager }))
+        Self::with_node_login(endpoint, Some(NodeLogin { manager }))
     }
 
-    fn over(endpoint: Endpoint, node: Option<NodeLogin>) -> Self {
+    fn with_node_login(endpoint: Endpoint, node: Option<NodeLogin>) -> Self {
         let ssh = match &endpoint {
             Endpoint::Ssh(target) => Some(Ssh::new(target.clone(), node)),
             _ => None,
         };
-        Self(Arc::new(Inner { endpoint, tls: OnceLock::new(), verdict: Objection::default(), ssh }))
+        Self(Arc::new(Inner {
+            endpoint,
+            tls: OnceLock::new(),
+            last_tls_error: LastTlsError::default(),
+            ssh,
+        }))
     }
 
     pub fn endpoint(&self) -> &Endpoint {
@@ -78,29 +83,29 @@ impl Connector {
     }
 
     /// Returns the transport in use.
-    pub fn way(&self) -> Way {
+    pub fn transport(&self) -> Transport {
         match (&self.0.endpoint, &self.0.ssh) {
-            (_, Some(ssh)) => ssh.way(),
-            (Endpoint::Unix(_), _) => Way::Local,
-            (Endpoint::Tls { files, .. }, _) if !files.verify => Way::TlsUnverified,
-            (Endpoint::Tls { .. }, _) => Way::Tls,
-            (endpoint, _) if endpoint.is_plain() => Way::TcpPlain,
-            _ => Way::TcpLocal,
+            (_, Some(ssh)) => ssh.transport(),
+            (Endpoint::Unix(_), _) => Transport::Local,
+            (Endpoint::Tls { files, .. }, _) if !files.verify => Transport::TlsUnverified,
+            (Endpoint::Tls { .. }, _) => Transport::Tls,
+            (endpoint, _) if endpoint.is_unencrypted_remote() => Transport::TcpPlain,
+            _ => Transport::TcpLocal,
         }
     }
 
     /// Takes the TLS error that broke the most recent connection, if any.
-    pub fn verdict(&self) -> Option<String> {
-        self.0.verdict.take()
+    pub fn take_tls_error(&self) -> Option<String> {
+        self.0.last_tls_error.take()
     }
 
-    /// Logs in over SSH, prompting if `ask` allows it. Does nothing for other transports.
+    /// Logs in over SSH, prompting if `prompts` allows it. Does nothing for other transports.
     ///
     /// # Errors
     /// Fails if the SSH login fails or the engine doesn't respond.
-    pub async fn log_in(&self, ask: SshPrompts) -> Result<(), SshError> {
+    pub async fn log_in(&self, prompts: SshPrompts) -> Result<(), SshError> {
         match &self.0.ssh {
-            Some(ssh) => ssh.log_in(ask).await,
+            Some(ssh) => ssh.log_in(prompts).await,
             None => Ok(()),
         }
     }
@@ -141,7 +146,7 @@ impl Connector {
             Ok(stream) => stream.map(TokioIo::new),
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("timed out after {}", crate::text::exact(CONNECT_TIMEOUT)),
+                format!("timed out after {}", crate::text::format_duration_exact(CONNECT_TIMEOUT)),
             )),
         }
     }
@@ -155,28 +160,31 @@ impl Connector {
                 }
                 Err(error) => Err(error),
             },
-            Endpoint::Tcp { host, port } => tcp(host, *port).await.map(Stream::Tcp),
+            Endpoint::Tcp { host, port } => connect_tcp(host, *port).await.map(Stream::Tcp),
             Endpoint::Tls { host, port, files } => {
                 let config = self.0.tls.get_or_init(|| files.load()).clone();
-                let config = config.map_err(|why| io::Error::other(TlsError(why)))?;
+                let config = config.map_err(|reason| io::Error::other(TlsError(reason)))?;
                 let name = ServerName::try_from(host.clone())
                     .map_err(|e| io::Error::other(TlsError(format!("'{host}': {e}"))))?;
-                self.0.verdict.take();
-                let stream = tcp(host, *port).await?;
+                self.0.last_tls_error.take();
+                let stream = connect_tcp(host, *port).await?;
                 let stream = TlsConnector::from(config).connect(name, stream).await?;
-                Ok(Stream::Tls(Box::new(Judged::new(stream, self.0.verdict.clone()))))
+                Ok(Stream::Tls(Box::new(ErrorRecordingStream::new(
+                    stream,
+                    self.0.last_tls_error.clone(),
+                ))))
             }
             Endpoint::Ssh(_) => Err(io::Error::other("SSH endpoints cannot be opened directly")),
         }
     }
 }
 
-async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
+async fn connect_tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true)?;
     // An idle Swarm gets few requests, so rely on TCP keepalive to detect a dead connection.
     sockopt::set_socket_keepalive(&stream, true)?;
-    sockopt::set_tcp_keepidle(&stream, QUIET)?;
+    sockopt::set_tcp_keepidle(&stream, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(&stream, Duration::from_secs(1))?;
     sockopt::set_tcp_keepcnt(&stream, 3)?;
     Ok(stream)
@@ -204,9 +212,9 @@ pub enum Stream {
     /// Plain TCP.
     Tcp(TcpStream),
     /// TCP with TLS.
-    Tls(Box<Judged>),
+    Tls(Box<ErrorRecordingStream>),
     /// The stdin and stdout of an ssh process.
-    Process(Box<Pipes>),
+    Process(Box<ProcessChannel>),
 }
 
 impl Connection for Stream {

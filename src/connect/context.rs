@@ -44,9 +44,9 @@ struct MetaEndpoint {
 impl DockerDir {
     /// Uses `DOCKER_CONFIG` if it is set, and `~/.docker` otherwise.
     pub fn find(env: impl Fn(&str) -> Option<String>) -> Self {
-        let named = env("DOCKER_CONFIG").filter(|v| !v.is_empty()).map(PathBuf::from);
+        let from_env = env("DOCKER_CONFIG").filter(|v| !v.is_empty()).map(PathBuf::from);
         Self(
-            named.or_else(|| {
+            from_env.or_else(|| {
                 directories::BaseDirs::new().map(|dirs| dirs.home_dir().join(".docker"))
             }),
         )
@@ -81,7 +81,7 @@ impl DockerDir {
         let mut found: Vec<_> = entries
             .flatten()
             .filter(|entry| entry.path().is_dir())
-            .map(|entry| read(dir, &entry.path()))
+            .map(|entry| read_context(dir, &entry.path()))
             .collect();
         found.sort_by(|a, b| a.name.cmp(&b.name));
         found
@@ -94,36 +94,39 @@ impl DockerDir {
     pub fn context(&self, name: &str) -> Result<Endpoint, String> {
         let all = self.contexts();
         if let Some(context) = all.iter().find(|c| c.name == name) {
-            return context.endpoint.clone().map_err(|why| format!("context '{name}': {why}"));
+            return context
+                .endpoint
+                .clone()
+                .map_err(|reason| format!("context '{name}': {reason}"));
         }
-        let broken: Vec<_> =
+        let errors: Vec<_> =
             all.iter().filter_map(|c| c.endpoint.as_ref().err()).map(String::as_str).collect();
         let names: Vec<_> =
             all.iter().filter(|c| c.endpoint.is_ok()).map(|c| c.name.as_str()).collect();
-        let there = match (names.is_empty(), broken.is_empty()) {
+        let hint = match (names.is_empty(), errors.is_empty()) {
             (false, _) => format!("Available contexts: {}", names.join(", ")),
             (true, true) => "Create it with 'docker context create'".into(),
-            (true, false) => broken.join("; "),
+            (true, false) => errors.join("; "),
         };
-        Err(format!("context '{name}' not found. {there}"))
+        Err(format!("context '{name}' not found. {hint}"))
     }
 }
 
-fn read(docker: &Path, dir: &Path) -> DockerContext {
+fn read_context(docker: &Path, dir: &Path) -> DockerContext {
     let file = dir.join("meta.json");
     let digest = dir.file_name().unwrap_or_default();
-    let broken = |why: String| DockerContext {
+    let invalid_context = |reason: String| DockerContext {
         name: digest.to_string_lossy().chars().take(12).collect(),
-        endpoint: Err(format!("{}: {why}", file.display())),
+        endpoint: Err(format!("{}: {reason}", file.display())),
     };
     let text = match std::fs::read_to_string(&file) {
         Ok(text) => text,
-        Err(error) => return broken(error.to_string()),
+        Err(error) => return invalid_context(error.to_string()),
     };
     let meta: Meta = match serde_json::from_str(&text) {
         Ok(meta) => meta,
         Err(error) => {
-            return broken(format!(
+            return invalid_context(format!(
                 "invalid context file ({error}). Remove it, or recreate it with 'docker context create'"
             ));
         }

@@ -3,14 +3,14 @@
 use std::{fmt, path::PathBuf, str::FromStr};
 
 use super::tls::TlsFiles;
-use crate::text::{is_host, is_user};
+use crate::text::{is_valid_host, is_valid_user};
 
 /// The socket that dockerd listens on by default.
 pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 /// The default host, matching the Docker CLI.
 const DEFAULT_HOST: &str = "localhost";
 /// The default port. The Docker CLI uses it even when TLS is enabled.
-const PORT: u16 = 2375;
+const DEFAULT_PORT: u16 = 2375;
 /// The default port for `https://`, which the Docker CLI doesn't support, and for an empty endpoint
 /// with TLS.
 const TLS_PORT: u16 = 2376;
@@ -57,16 +57,16 @@ pub enum EndpointError {
     #[error(
         "'{0}' is not a valid endpoint. Use unix:///path/to/docker.sock, tcp://host:port, host:port or ssh://user@host"
     )]
-    Form(String),
+    Malformed(String),
     /// An `fd://` address, which refers to a socket that systemd passes to dockerd.
     #[error("'{0}': only dockerd can use fd://. Use the socket it listens on, as unix:///path")]
-    Descriptor(String),
+    FileDescriptor(String),
     /// A TCP address with a path prefix.
     #[error("'{0}': a path after the port is not supported. Use tcp://host:port")]
-    Prefix(String),
+    PathPrefix(String),
     /// A Windows named pipe.
     #[error("'{0}': named pipes are not supported; use unix://, tcp:// or ssh://")]
-    Pipe(String),
+    NamedPipe(String),
     /// The port is not a number from 1 to 65535.
     #[error(
         "'{0}': the port must be a number from 1 to 65535. Put IPv6 addresses in brackets, as in tcp://[::1]:2375"
@@ -81,7 +81,7 @@ pub enum EndpointError {
     #[error(
         "'{0}': an ssh user or host may contain only letters, digits and . _ - + @ : % (for other names, add an alias to ~/.ssh/config)"
     )]
-    Login(String),
+    InvalidUserOrHost(String),
     /// The socket path contains characters that ssh or the remote shell could interpret.
     #[error("'{0}': the socket path may contain only letters, digits and . _ - + @ /")]
     Path(String),
@@ -105,8 +105,8 @@ impl Endpoint {
     /// Fails if the endpoint is malformed or unsupported.
     pub fn parse(text: &str, tls: Option<&TlsFiles>) -> Result<Self, EndpointError> {
         let text = text.trim();
-        if let Some(shown) = without_password(text) {
-            return Err(EndpointError::Password(shown));
+        if let Some(redacted) = redact_password(text) {
+            return Err(EndpointError::Password(redacted));
         }
         let is_path = text.starts_with('/') || text.starts_with("./");
         let (scheme, rest) = match text.split_once("://") {
@@ -115,25 +115,25 @@ impl Endpoint {
             None if is_path => ("unix", text),
             None => ("tcp", text),
         };
-        let wrong = || EndpointError::Form(text.into());
+        let malformed = || EndpointError::Malformed(text.into());
         match scheme {
-            _ if rest.contains("://") => Err(wrong()),
+            _ if rest.contains("://") => Err(malformed()),
             "unix" if rest.is_empty() => Ok(Self::default_socket()),
             "unix" => Ok(Self::Unix(rest.into())),
             "tcp" | "http" | "https" => {
                 let (host, port) = tcp_address(rest, text)?;
                 let files = tls.cloned().or_else(|| (scheme == "https").then(TlsFiles::system));
                 let secure = scheme == "https" || text.is_empty();
-                let port = port.unwrap_or(if secure { TLS_PORT } else { PORT });
+                let port = port.unwrap_or(if secure { TLS_PORT } else { DEFAULT_PORT });
                 Ok(match files {
                     Some(files) => Self::Tls { host, port, files },
                     None => Self::Tcp { host, port },
                 })
             }
             "ssh" => ssh_target(rest, text).map(Self::Ssh),
-            "npipe" => Err(EndpointError::Pipe(text.into())),
-            "fd" => Err(EndpointError::Descriptor(text.into())),
-            _ => Err(wrong()),
+            "npipe" => Err(EndpointError::NamedPipe(text.into())),
+            "fd" => Err(EndpointError::FileDescriptor(text.into())),
+            _ => Err(malformed()),
         }
     }
 
@@ -143,13 +143,13 @@ impl Endpoint {
     }
 
     /// Returns true if the endpoint uses unencrypted TCP to another host.
-    pub fn is_plain(&self) -> bool {
+    pub fn is_unencrypted_remote(&self) -> bool {
         matches!(self, Self::Tcp { host, .. } if !is_loopback(host))
     }
 
     /// Returns a similar endpoint on `host` to suggest to the user, or `None` if `host` is invalid.
     pub fn on_host(&self, host: &str) -> Option<Self> {
-        let host = Some(host).filter(|h| is_host(h))?.to_owned();
+        let host = Some(host).filter(|h| is_valid_host(h))?.to_owned();
         Some(match self {
             Self::Unix(_) => Self::Ssh(SshTarget { user: None, host, port: None, socket: None }),
             Self::Tcp { port, .. } => Self::Tcp { host, port: *port },
@@ -161,9 +161,10 @@ impl Endpoint {
 
 /// Returns `text` with its credentials redacted, or `None` if it has no password. A password can
 /// contain any character, so everything between the scheme and the last `@` is removed.
-fn without_password(text: &str) -> Option<String> {
-    let is_scheme = |at: &usize| text[..*at].chars().all(|c| c.is_ascii_alphanumeric());
-    let (scheme, rest) = text.split_at(text.find("://").filter(is_scheme).map_or(0, |at| at + 3));
+fn redact_password(text: &str) -> Option<String> {
+    let is_scheme = |index: &usize| text[..*index].chars().all(|c| c.is_ascii_alphanumeric());
+    let (scheme, rest) =
+        text.split_at(text.find("://").filter(is_scheme).map_or(0, |index| index + 3));
     let host = rest.rsplit_once('@')?.1;
     let authority = rest.split('/').next().unwrap_or(rest);
     let has_password = match authority.rsplit_once('@') {
@@ -182,7 +183,7 @@ fn is_loopback(host: &str) -> bool {
 fn tcp_address(rest: &str, text: &str) -> Result<(String, Option<u16>), EndpointError> {
     let address = rest.trim_end_matches('/');
     if address.contains('/') {
-        return Err(EndpointError::Prefix(text.into()));
+        return Err(EndpointError::PathPrefix(text.into()));
     }
     let address = address.strip_suffix(':').filter(|a| !a.ends_with(':')).unwrap_or(address);
     match address.strip_prefix(':') {
@@ -195,11 +196,11 @@ fn tcp_address(rest: &str, text: &str) -> Result<(String, Option<u16>), Endpoint
 /// Parses `[user@]host[:port][/path]`, rejecting anything that ssh could mistake for an option.
 fn ssh_target(rest: &str, text: &str) -> Result<SshTarget, EndpointError> {
     let (authority, socket) = match rest.find('/') {
-        Some(at) => (&rest[..at], Some(&rest[at..]).filter(|p| *p != "/")),
+        Some(index) => (&rest[..index], Some(&rest[index..]).filter(|p| *p != "/")),
         None => (rest, None),
     };
-    let plain = |c: char| c.is_ascii_alphanumeric() || "._-+@/".contains(c);
-    if socket.is_some_and(|path| !path.chars().all(plain)) {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-+@/".contains(c);
+    if socket.is_some_and(|path| !path.chars().all(is_allowed)) {
         return Err(EndpointError::Path(text.into()));
     }
     let (user, address) = match authority.rsplit_once('@') {
@@ -207,8 +208,8 @@ fn ssh_target(rest: &str, text: &str) -> Result<SshTarget, EndpointError> {
         None => (None, authority),
     };
     let (host, port) = host_and_port(address, text)?;
-    if !is_host(&host) || user.is_some_and(|user| !is_user(user)) {
-        return Err(EndpointError::Login(text.into()));
+    if !is_valid_host(&host) || user.is_some_and(|user| !is_valid_user(user)) {
+        return Err(EndpointError::InvalidUserOrHost(text.into()));
     }
     Ok(SshTarget { user: user.map(str::to_owned), host, port, socket: socket.map(str::to_owned) })
 }
@@ -218,11 +219,11 @@ fn host_and_port(part: &str, text: &str) -> Result<(String, Option<u16>), Endpoi
     let (host, port) = match part.strip_prefix('[') {
         Some(inner) => {
             let (host, rest) =
-                inner.split_once(']').ok_or_else(|| EndpointError::Form(text.into()))?;
+                inner.split_once(']').ok_or_else(|| EndpointError::Malformed(text.into()))?;
             match rest.strip_prefix(':') {
                 Some(port) => (host, Some(port)),
                 None if rest.is_empty() => (host, None),
-                None => return Err(EndpointError::Form(text.into())),
+                None => return Err(EndpointError::Malformed(text.into())),
             }
         }
         None if part.matches(':').count() > 1 => return Err(EndpointError::Port(text.into())),
@@ -231,16 +232,16 @@ fn host_and_port(part: &str, text: &str) -> Result<(String, Option<u16>), Endpoi
             None => (part, None),
         },
     };
-    let odd = |c: char| c.is_whitespace() || c.is_control() || "[]@/?#\\".contains(c);
+    let is_forbidden = |c: char| c.is_whitespace() || c.is_control() || "[]@/?#\\".contains(c);
     // The `%` before the zone of a link-local address is URL-encoded.
     let host = host.replace("%25", "%");
-    if host.is_empty() || host.contains(odd) {
-        return Err(EndpointError::Form(text.into()));
+    if host.is_empty() || host.contains(is_forbidden) {
+        return Err(EndpointError::Malformed(text.into()));
     }
-    let number = |p: &str| p.parse().ok().filter(|p| *p != 0);
+    let parse_port = |p: &str| p.parse().ok().filter(|p| *p != 0);
     let port = match port {
         None => None,
-        Some(p) => Some(number(p).ok_or_else(|| EndpointError::Port(text.into()))?),
+        Some(p) => Some(parse_port(p).ok_or_else(|| EndpointError::Port(text.into()))?),
     };
     Ok((host, port))
 }
@@ -281,7 +282,7 @@ mod tests {
 
     #[test]
     fn parses_docker_host_formats_and_rejects_invalid_ones() {
-        for (text, shown) in [
+        for (text, expected) in [
             ("unix:///var/run/docker.sock", "unix:///var/run/docker.sock"),
             ("", "unix:///var/run/docker.sock"),
             ("unix://", "unix:///var/run/docker.sock"),
@@ -311,14 +312,17 @@ mod tests {
         ] {
             assert_eq!(
                 text.parse::<Endpoint>().map(|e| e.to_string()),
-                Ok(shown.into()),
+                Ok(expected.into()),
                 "{text:?}"
             );
         }
         let tls = TlsFiles::system();
-        for (text, shown) in [("", "tcp://localhost:2376"), ("tcp://m", "tcp://m:2375")] {
-            let read = Endpoint::parse(text, Some(&tls)).unwrap();
-            assert!(matches!(read, Endpoint::Tls { .. }) && read.to_string() == shown, "{read}");
+        for (text, expected) in [("", "tcp://localhost:2376"), ("tcp://m", "tcp://m:2375")] {
+            let parsed = Endpoint::parse(text, Some(&tls)).unwrap();
+            assert!(
+                matches!(parsed, Endpoint::Tls { .. }) && parsed.to_string() == expected,
+                "{parsed}"
+            );
         }
         for text in [
             "tcp://h:0",
@@ -359,7 +363,7 @@ mod tests {
 
     #[test]
     fn password_is_rejected_and_redacted() {
-        for (text, shown) in [
+        for (text, expected) in [
             ("ssh://u:secret@h", "ssh://…@h"),
             ("ssh://u:secret/secret@h:22/run/docker.sock", "ssh://…@h:22/run/docker.sock"),
             ("tcp://u:secret@127.0.0.1:1", "tcp://…@127.0.0.1:1"),
@@ -373,7 +377,7 @@ mod tests {
             ("other://u:secret@h", "other://…@h"),
         ] {
             let error = text.parse::<Endpoint>().unwrap_err();
-            assert_eq!(error, EndpointError::Password(shown.into()), "{text}");
+            assert_eq!(error, EndpointError::Password(expected.into()), "{text}");
         }
         for text in ["unix:///run/a:b@c.sock", "ssh://u@h:22/run/a@b.sock", "ssh://[::1]:22/a@b"] {
             assert_eq!(text.parse::<Endpoint>().map(|e| e.to_string()), Ok(text.into()));
@@ -382,14 +386,14 @@ mod tests {
 
     #[test]
     fn on_host_suggests_similar_endpoint_for_valid_hosts_only() {
-        let offer = |text: &str| {
+        let suggest = |text: &str| {
             let endpoint = text.parse::<Endpoint>().unwrap();
             assert_eq!(endpoint.on_host("m;reboot"), None);
             assert_eq!(endpoint.on_host("-oProxyCommand=x"), None);
             endpoint.on_host("10.0.0.1").unwrap().to_string()
         };
-        assert_eq!(offer("ssh://root@w:22/x.sock"), "ssh://root@10.0.0.1:22");
-        assert_eq!(offer("unix:///x.sock"), "ssh://10.0.0.1");
-        assert_eq!(offer("tcp://w:99"), "tcp://10.0.0.1:99");
+        assert_eq!(suggest("ssh://root@w:22/x.sock"), "ssh://root@10.0.0.1:22");
+        assert_eq!(suggest("unix:///x.sock"), "ssh://10.0.0.1");
+        assert_eq!(suggest("tcp://w:99"), "tcp://10.0.0.1:99");
     }
 }

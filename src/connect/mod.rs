@@ -1,28 +1,28 @@
 //! Connects to Docker Engines over a local socket, TCP, TLS or the system's `ssh`.
 //!
-//! [`choose()`] selects the clusters to open, an [`Endpoint`] is the address of one engine, and a
+//! [`selection()`] selects the clusters to open, an [`Endpoint`] is the address of one engine, and a
 //! [`Connector`] opens byte streams to it. skep's own HTTP client and bollard share the same
 //! connector, so the layers above this module don't depend on the transport.
 
-mod choose;
 mod connector;
 mod context;
 mod endpoint;
 mod node_endpoint;
+mod selection;
 mod socket_dir;
 mod ssh;
 mod ssh_config;
 mod ssh_holder;
 mod tls;
-mod way;
+mod transport;
 
-pub use choose::{Choice, Unopened, Wanted, choose, unopened};
 pub use connector::{Connector, Stream, TlsError};
 pub use context::{DockerContext, DockerDir};
 pub use endpoint::{Endpoint, EndpointError, SshTarget};
 pub use node_endpoint::{NodeAddress, NodeRoute, NodeSettings, node_route};
-pub use socket_dir::{private_dir, private_dirs};
+pub use selection::{ClusterSelection, ClusterTarget, UnopenedCluster, choose, unopened_clusters};
+pub use socket_dir::{create_private_dir, private_dirs};
 pub use ssh::{SshError, SshPrompts};
-pub use ssh_holder::hold_ssh;
-pub use tls::{TlsFiles, trouble as tls_trouble};
-pub use way::Way;
+pub use ssh_holder::run_ssh_holder;
+pub use tls::{TlsFiles, describe_error as tls_trouble};
+pub use transport::Transport;

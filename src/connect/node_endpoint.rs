@@ -2,8 +2,8 @@
 
 use super::{Endpoint, SshTarget, tls::TlsFiles};
 use crate::{
-    config::{NODE_FIELDS, NodesConfig},
-    text::is_host,
+    config::{NODE_PLACEHOLDERS, NodesConfig},
+    text::is_valid_host,
 };
 
 /// The node access settings of a cluster.
@@ -25,12 +25,13 @@ pub struct NodeAddress {
 }
 
 impl NodeAddress {
-    /// Creates a node address. Prefers the host in `raft`, the address at which other nodes reach a
-    /// manager, and falls back to `joined`, the address that the node joined from.
-    pub fn new(id: &str, hostname: &str, raft: Option<&str>, joined: &str) -> Self {
-        let host = raft.and_then(|raft| raft.rsplit_once(':')).map(|(host, _)| host);
-        let host = host.map(|host| host.trim_matches(['[', ']'])).filter(|host| is_host(host));
-        let addr = host.unwrap_or(joined).to_owned();
+    /// Creates a node address. Prefers the host in `raft_addr`, the address at which other nodes reach a
+    /// manager, and falls back to `join_addr`, the address that the node joined from.
+    pub fn new(id: &str, hostname: &str, raft_addr: Option<&str>, join_addr: &str) -> Self {
+        let host = raft_addr.and_then(|raft_addr| raft_addr.rsplit_once(':')).map(|(host, _)| host);
+        let host =
+            host.map(|host| host.trim_matches(['[', ']'])).filter(|host| is_valid_host(host));
+        let addr = host.unwrap_or(join_addr).to_owned();
         Self { id: id.to_owned(), hostname: hostname.to_owned(), addr }
     }
 }
@@ -52,23 +53,23 @@ pub fn node_route(
     node: &NodeAddress,
     manager: &Endpoint,
 ) -> Result<NodeRoute, String> {
-    let config = settings.config.of(&node.hostname, &node.id);
+    let config = settings.config.for_node(&node.hostname, &node.id);
     if let Some(text) = &config.endpoint {
         let endpoint = Endpoint::parse(text, settings.tls.as_ref()).map_err(|e| e.to_string())?;
         let jump = config.jump.unwrap_or(false) && is_ssh(&endpoint) && is_ssh(manager);
         return Ok(NodeRoute { endpoint, jump });
     }
-    let (template, over_manager) = match (&config.ssh, manager) {
+    let (template, jump_by_default) = match (&config.ssh, manager) {
         (Some(template), _) => (template.clone(), false),
-        (None, Endpoint::Ssh(target)) => (as_manager(target, node), true),
-        (None, _) => (address_field(node).to_owned(), false),
+        (None, Endpoint::Ssh(target)) => (template_from_manager(target, node), true),
+        (None, _) => (address_placeholder(node).to_owned(), false),
     };
-    let mut text = fill(template.strip_prefix("ssh://").unwrap_or(&template), node)?;
+    let mut text = expand_template(template.strip_prefix("ssh://").unwrap_or(&template), node)?;
     if let Some(socket) = config.socket.as_deref().filter(|_| !text.contains('/')) {
-        text += &fill(socket, node)?;
+        text += &expand_template(socket, node)?;
     }
     let endpoint = format!("ssh://{text}").parse::<Endpoint>().map_err(|e| e.to_string())?;
-    let jump = config.jump.unwrap_or(over_manager) && is_ssh(manager);
+    let jump = config.jump.unwrap_or(jump_by_default) && is_ssh(manager);
     Ok(NodeRoute { endpoint, jump })
 }
 
@@ -77,30 +78,30 @@ fn is_ssh(endpoint: &Endpoint) -> bool {
 }
 
 /// Returns an SSH template that reuses the manager's user and port.
-fn as_manager(manager: &SshTarget, node: &NodeAddress) -> String {
+fn template_from_manager(manager: &SshTarget, node: &NodeAddress) -> String {
     let user = manager.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
     let port = manager.port.map(|port| format!(":{port}")).unwrap_or_default();
-    format!("{user}{}{port}", address_field(node))
+    format!("{user}{}{port}", address_placeholder(node))
 }
 
-fn address_field(node: &NodeAddress) -> &'static str {
+fn address_placeholder(node: &NodeAddress) -> &'static str {
     if node.addr.is_empty() { "{hostname}" } else { "{addr}" }
 }
 
 /// Fills in the placeholders of `template`. The node supplies the values, so each must be a valid
 /// hostname or IP address.
-fn fill(template: &str, node: &NodeAddress) -> Result<String, String> {
+fn expand_template(template: &str, node: &NodeAddress) -> Result<String, String> {
     let mut text = template.to_owned();
-    let named = ["hostname", "address", "ID"];
+    let field_names = ["hostname", "address", "ID"];
     for ((field, value), name) in
-        NODE_FIELDS.iter().zip([&node.hostname, &node.addr, &node.id]).zip(named)
+        NODE_PLACEHOLDERS.iter().zip([&node.hostname, &node.addr, &node.id]).zip(field_names)
     {
         if !text.contains(field) {
             continue;
         }
-        if !is_host(value) {
-            let said = if value.is_empty() { "is unknown" } else { "is not a valid host" };
-            return Err(format!("cannot build an ssh address: the node's {name} {said}"));
+        if !is_valid_host(value) {
+            let problem = if value.is_empty() { "is unknown" } else { "is not a valid host" };
+            return Err(format!("cannot build an ssh address: the node's {name} {problem}"));
         }
         let bare = text.replace(&format!("[{field}]"), field);
         let value = if value.contains(':') { format!("[{value}]") } else { value.clone() };
@@ -151,17 +152,17 @@ mod tests {
 
     #[test]
     fn node_address_prefers_valid_raft_address() {
-        let addr = |raft, joined| NodeAddress::new("i", "h", raft, joined).addr;
+        let addr = |raft_addr, join_addr| NodeAddress::new("i", "h", raft_addr, join_addr).addr;
         assert_eq!(addr(Some("10.0.0.3:2377"), "1.2.3.4"), "10.0.0.3");
         assert_eq!(addr(Some("[fe80::1]:2377"), ""), "fe80::1");
         assert_eq!(addr(None, "1.2.3.4"), "1.2.3.4");
         assert_eq!(addr(Some("$(reboot):1"), "1.2.3.4"), "1.2.3.4");
-        let six = NodeAddress { addr: "fe80::1".into(), ..node() };
+        let ipv6_node = NodeAddress { addr: "fe80::1".into(), ..node() };
         let settings = NodeSettings {
             config: toml::from_str("ssh = \"u@{addr}:22\"").unwrap(),
             ..NodeSettings::default()
         };
-        let found = node_route(&settings, &six, &Endpoint::default_socket()).unwrap();
+        let found = node_route(&settings, &ipv6_node, &Endpoint::default_socket()).unwrap();
         assert_eq!(found.endpoint.to_string(), "ssh://u@[fe80::1]:22");
     }
 

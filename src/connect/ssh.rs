@@ -20,30 +20,30 @@ use tokio::{
 };
 
 use super::{
-    Connector, Way,
+    Connector, Transport,
     endpoint::{DEFAULT_SOCKET, SshTarget},
-    socket_dir::{own_program, private_dir},
+    socket_dir::{create_private_dir, current_executable},
     ssh_config::accepts_new_host_keys,
-    ssh_holder::HOLD,
+    ssh_holder::HOLDER_SUBCOMMAND,
 };
-use crate::text::{clean, quote};
+use crate::text::{clean, shell_quote};
 
 /// Timeout for a non-interactive login.
-const LOGIN: Duration = Duration::from_secs(12);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(12);
 /// Timeout for the engine's first response on a new channel.
-const FIRST_WORD: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a remote command.
 const COMMAND: Duration = Duration::from_secs(6);
 /// Maximum number of bytes read from each output stream of a remote command.
-const OUTPUT: u64 = 64 << 10;
+const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 /// Limits concurrent remote commands. Each costs one local process and several remote ones.
-static COMMANDS: Semaphore = Semaphore::const_new(8);
+static COMMAND_PERMITS: Semaphore = Semaphore::const_new(8);
 /// Maximum number of lines captured from ssh's stderr.
-const WORDS: usize = 30;
+const MAX_STDERR_LINES: usize = 30;
 
 /// Options for a session that uses the ControlMaster and fails if the master is gone. Without
 /// `ClearAllForwardings`, each session asks the master to open the forwards in the user's config.
-const THROUGH: [&str; 10] = [
+const MULTIPLEX_OPTIONS: [&str; 10] = [
     "-o",
     "ClearAllForwardings=yes",
     "-o",
@@ -76,17 +76,17 @@ enum Route {
 
 /// An SSH failure with a one-line message.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{said}")]
+#[error("{message}")]
 pub struct SshError {
-    said: String,
+    message: String,
     /// Whether an interactive login might succeed.
-    pub answerable: bool,
+    pub needs_prompt: bool,
 }
 
 impl SshError {
     /// Returns true if sshd dropped the connection because of too many concurrent logins.
-    pub fn is_busy(&self) -> bool {
-        self.said.contains("kex_exchange_identification")
+    pub fn is_throttled(&self) -> bool {
+        self.message.contains("kex_exchange_identification")
     }
 }
 
@@ -120,7 +120,7 @@ struct Master {
     dir: PathBuf,
     holder: Child,
     /// The holder process stops the master when this pipe closes.
-    _leash: Option<ChildStdin>,
+    _lifeline: Option<ChildStdin>,
 }
 
 impl Master {
@@ -131,7 +131,7 @@ impl Master {
 
 /// A channel backed by an `ssh … docker system dial-stdio` process.
 #[derive(Debug)]
-pub struct Pipes {
+pub struct ProcessChannel {
     /// Killed on drop.
     child: Child,
     pub(super) stdin: ChildStdin,
@@ -141,7 +141,7 @@ pub struct Pipes {
 /// A byte stream to the engine over SSH.
 pub(super) enum Channel {
     Socket(UnixStream),
-    Process(Box<Pipes>),
+    Process(Box<ProcessChannel>),
 }
 
 impl Ssh {
@@ -157,58 +157,66 @@ impl Ssh {
 
     /// Runs a command on the remote host and returns its stdout, regardless of its exit status.
     pub async fn run(&self, command: &str) -> Result<String, SshError> {
-        let (dir, _) = self.ready(SshPrompts::Never).await?;
-        let _turn = COMMANDS.acquire().await;
-        let mut ssh = self.through(&dir);
+        let (dir, _) = self.ensure_master(SshPrompts::Never).await?;
+        let _turn = COMMAND_PERMITS.acquire().await;
+        let mut ssh = self.multiplexed_command(&dir);
         // Quote the command so that any login shell passes it to `sh` as a single argument.
-        ssh.arg("-T").args(self.address()).arg(format!("exec sh -c {}", quote(command)));
+        ssh.arg("-T")
+            .args(self.destination_args())
+            .arg(format!("exec sh -c {}", shell_quote(command)));
         ssh.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-        let mut child = ssh.spawn().map_err(|e| plain(format!("cannot start ssh: {e}")))?;
+        let mut child = ssh.spawn().map_err(|e| ssh_error(format!("cannot start ssh: {e}")))?;
         let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
-            return Err(plain("cannot open pipes to ssh".into()));
+            return Err(ssh_error("cannot open pipes to ssh".into()));
         };
-        let (mut stdout, mut stderr) = (stdout.take(OUTPUT), stderr.take(OUTPUT));
-        let (mut said, mut words) = (Vec::new(), Vec::new());
-        let read =
-            async { tokio::join!(stdout.read_to_end(&mut said), stderr.read_to_end(&mut words)).0 };
+        let (mut stdout, mut stderr) =
+            (stdout.take(MAX_OUTPUT_BYTES), stderr.take(MAX_OUTPUT_BYTES));
+        let (mut output, mut error_output) = (Vec::new(), Vec::new());
+        let read = async {
+            tokio::join!(stdout.read_to_end(&mut output), stderr.read_to_end(&mut error_output)).0
+        };
         match tokio::time::timeout(COMMAND, read).await {
-            Ok(Ok(_)) if !said.is_empty() => Ok(String::from_utf8_lossy(&said).into_owned()),
+            Ok(Ok(_)) if !output.is_empty() => Ok(String::from_utf8_lossy(&output).into_owned()),
             Ok(_) => {
-                let words = String::from_utf8_lossy(&words);
+                let error_output = String::from_utf8_lossy(&error_output);
                 // Use the first line. Later lines come from ssh's failed attempt to connect without
                 // the master.
-                let why = words.lines().map(str::trim).find(|line| !line.is_empty());
-                Err(plain(format!("cannot run a command over ssh: {}", why.unwrap_or("no output"))))
+                let reason = error_output.lines().map(str::trim).find(|line| !line.is_empty());
+                Err(ssh_error(format!(
+                    "cannot run a command over ssh: {}",
+                    reason.unwrap_or("no output")
+                )))
             }
-            Err(_) => {
-                Err(plain(format!("the command timed out after {}", crate::text::exact(COMMAND))))
-            }
+            Err(_) => Err(ssh_error(format!(
+                "the command timed out after {}",
+                crate::text::format_duration_exact(COMMAND)
+            ))),
         }
     }
 
-    /// Returns the transport, or the generic [`Way::Ssh`] if the route hasn't been detected yet.
-    pub fn way(&self) -> Way {
+    /// Returns the transport, or the generic [`Transport::Ssh`] if the route hasn't been detected yet.
+    pub fn transport(&self) -> Transport {
         match *self.route.borrow() {
-            None => Way::Ssh,
-            Some(Route::Forward) => Way::SshSocket,
-            Some(Route::Stdio) => Way::SshStdio,
+            None => Transport::Ssh,
+            Some(Route::Forward) => Transport::SshSocket,
+            Some(Route::Stdio) => Transport::SshStdio,
         }
     }
 
     /// Logs in if necessary and detects the route to the engine.
-    pub async fn log_in(&self, ask: SshPrompts) -> Result<(), SshError> {
-        self.ready(ask).await.map(drop)
+    pub async fn log_in(&self, prompts: SshPrompts) -> Result<(), SshError> {
+        self.ensure_master(prompts).await.map(drop)
     }
 
     /// Opens a channel to the engine, logging in first if necessary.
     pub async fn dial(&self) -> Result<Channel, SshError> {
-        let (dir, way) = self.ready(SshPrompts::Never).await?;
-        match way {
+        let (dir, route) = self.ensure_master(SshPrompts::Never).await?;
+        match route {
             Route::Forward => {
                 let stream = UnixStream::connect(dir.join("engine")).await;
                 stream
                     .map(Channel::Socket)
-                    .map_err(|e| plain(format!("cannot connect to the forwarded socket: {e}")))
+                    .map_err(|e| ssh_error(format!("cannot connect to the forwarded socket: {e}")))
             }
             Route::Stdio => {
                 self.spawn_stdio(&dir, Stdio::null()).map(|c| Channel::Process(Box::new(c)))
@@ -217,50 +225,52 @@ impl Ssh {
     }
 
     /// Starts the master if necessary. Returns its socket directory and the route to the engine.
-    async fn ready(&self, ask: SshPrompts) -> Result<(PathBuf, Route), SshError> {
-        let mut held = self.master.lock().await;
-        let alive = held.as_mut().is_some_and(Master::is_alive);
-        if !alive && held.is_some() && self.node.is_some() {
-            return Err(plain("the ssh connection to the node was lost".into()));
+    async fn ensure_master(&self, prompts: SshPrompts) -> Result<(PathBuf, Route), SshError> {
+        let mut guard = self.master.lock().await;
+        let alive = guard.as_mut().is_some_and(Master::is_alive);
+        if !alive && guard.is_some() && self.node.is_some() {
+            return Err(ssh_error("the ssh connection to the node was lost".into()));
         }
         if !alive {
             // Dropping the old master makes its holder process remove the directory.
-            *held = None;
-            let master = self.start(ask).await?;
+            *guard = None;
+            let master = self.start(prompts).await?;
             let dir = master.dir.clone();
-            *held = Some(master);
+            *guard = Some(master);
             // A new master has no forwards, so set up the socket forward again.
-            let known = *self.route.borrow();
-            if known == Some(Route::Forward) && !self.forward(&dir).await {
+            let cached_route = *self.route.borrow();
+            if cached_route == Some(Route::Forward) && !self.forward(&dir).await {
                 self.route.send_replace(None);
             }
         }
-        let Some(master) = held.as_ref() else { return Err(plain("ssh did not start".into())) };
-        let dir = master.dir.clone();
-        let known = *self.route.borrow();
-        let way = match known {
-            Some(way) => way,
-            None => self.decide(&dir).await?,
+        let Some(master) = guard.as_ref() else {
+            return Err(ssh_error("ssh did not start".into()));
         };
-        self.route.send_replace(Some(way));
-        Ok((dir, way))
+        let dir = master.dir.clone();
+        let cached_route = *self.route.borrow();
+        let route = match cached_route {
+            Some(route) => route,
+            None => self.detect_route(&dir).await?,
+        };
+        self.route.send_replace(Some(route));
+        Ok((dir, route))
     }
 
     /// Starts the master and waits until it is logged in.
-    async fn start(&self, ask: SshPrompts) -> Result<Master, SshError> {
-        let host_key_checking = match ask {
-            _ if accepts_new_host_keys(&self.address()).await => "accept-new",
+    async fn start(&self, prompts: SshPrompts) -> Result<Master, SshError> {
+        let host_key_checking = match prompts {
+            _ if accepts_new_host_keys(&self.destination_args()).await => "accept-new",
             SshPrompts::Terminal => "ask",
             SshPrompts::Never => "yes",
         };
-        let dir = private_dir()
-            .map_err(|e| plain(format!("cannot create a directory for the ssh socket: {e}")))?;
-        let mut command = Command::new(own_program().map_err(|e| plain(e.to_string()))?);
-        command.arg0("skep").arg(HOLD).arg(&dir);
-        if ask == SshPrompts::Terminal {
+        let dir = create_private_dir()
+            .map_err(|e| ssh_error(format!("cannot create a directory for the ssh socket: {e}")))?;
+        let mut command = Command::new(current_executable().map_err(|e| ssh_error(e.to_string()))?);
+        command.arg0("skep").arg(HOLDER_SUBCOMMAND).arg(&dir);
+        if prompts == SshPrompts::Terminal {
             command.arg("--terminal");
         }
-        command.arg("--").args(self.options(&dir));
+        command.arg("--").args(self.control_socket_args(&dir));
         command.args(["-M", "-N", "-o", "ControlMaster=yes", "-o", "ControlPersist=no"]);
         // These settings detect a dead connection after 4 + 4 + 4 seconds of silence.
         command.args(["-o", "ServerAliveInterval=4", "-o", "ServerAliveCountMax=2"]);
@@ -268,23 +278,24 @@ impl Ssh {
         command.args(["-o", "RemoteCommand=none", "-o", "PermitLocalCommand=no"]);
         command.args(["-o", "ForwardAgent=no", "-o", "ForwardX11=no"]);
         command.arg("-o").arg(format!("StrictHostKeyChecking={host_key_checking}"));
-        if ask == SshPrompts::Never {
+        if prompts == SshPrompts::Never {
             command.args(["-o", "BatchMode=yes"]);
         }
         if let Some(proxy) = self.proxy().await? {
             command.arg("-o").arg(proxy);
         }
-        command.args(self.address());
+        command.args(self.destination_args());
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut holder = command.spawn().map_err(|e| {
             let _ = std::fs::remove_dir_all(&dir);
-            plain(format!("cannot start ssh: {e}"))
+            ssh_error(format!("cannot start ssh: {e}"))
         })?;
-        let leash = holder.stdin.take();
-        let words = holder.stderr.take().map(|pipe| listen(pipe, ask));
-        let mut master = Master { dir, holder, _leash: leash };
+        let lifeline = holder.stdin.take();
+        let stderr_lines = holder.stderr.take().map(|pipe| capture_stderr(pipe, prompts));
+        let mut master = Master { dir, holder, _lifeline: lifeline };
         let socket = master.dir.join("ctl");
-        let patience = if ask == SshPrompts::Terminal { Duration::from_secs(600) } else { LOGIN };
+        let timeout =
+            if prompts == SshPrompts::Terminal { Duration::from_secs(600) } else { LOGIN_TIMEOUT };
         let logged_in = async {
             // The control socket appearing is the only sign that ssh has logged in.
             while !socket.exists() {
@@ -294,15 +305,15 @@ impl Ssh {
         tokio::select! {
             biased;
             _ = master.holder.wait() => {
-                let words = match words {
-                    Some(words) => words.await.unwrap_or_default(),
+                let stderr_lines = match stderr_lines {
+                    Some(stderr_lines) => stderr_lines.await.unwrap_or_default(),
                     None => Vec::new(),
                 };
-                Err(explain(&words, &self.target))
+                Err(error_from_stderr(&stderr_lines, &self.target))
             }
             () = logged_in => Ok(master),
-            () = tokio::time::sleep(patience) => {
-                Err(plain(format!("login timed out after {}", crate::text::exact(patience))))
+            () = tokio::time::sleep(timeout) => {
+                Err(ssh_error(format!("login timed out after {}", crate::text::format_duration_exact(timeout))))
             }
         }
     }
@@ -312,12 +323,12 @@ impl Ssh {
     async fn proxy(&self) -> Result<Option<String>, SshError> {
         let manager = self.node.as_ref().and_then(|node| node.manager.as_ref());
         let Some(manager) = manager.and_then(Connector::ssh) else { return Ok(None) };
-        let (dir, _) = Box::pin(manager.ready(SshPrompts::Never)).await?;
+        let (dir, _) = Box::pin(manager.ensure_master(SshPrompts::Never)).await?;
         let control = dir.join("ctl").display().to_string();
-        let mut words = vec!["ssh".to_owned(), "-S".into(), control];
-        words.extend(THROUGH.map(str::to_owned));
-        words.extend(manager.address());
-        let line: Vec<String> = words.iter().map(|w| quote(w).replace('%', "%%")).collect();
+        let mut args = vec!["ssh".to_owned(), "-S".into(), control];
+        args.extend(MULTIPLEX_OPTIONS.map(str::to_owned));
+        args.extend(manager.destination_args());
+        let line: Vec<String> = args.iter().map(|w| shell_quote(w).replace('%', "%%")).collect();
         // `-W` is an option, so it must come before the host.
         let (options, host) = line.split_at(line.len() - 2);
         let line = format!("{} -W '[%h]:%p' {}", options.join(" "), host.join(" "));
@@ -326,35 +337,41 @@ impl Ssh {
 
     /// Detects which route the remote host allows. A forwarded socket is cheaper, but `dial-stdio`
     /// only needs the Docker CLI on the remote host.
-    async fn decide(&self, dir: &Path) -> Result<Route, SshError> {
+    async fn detect_route(&self, dir: &Path) -> Result<Route, SshError> {
         if self.forward(dir).await
             && let Ok(stream) = UnixStream::connect(dir.join("engine")).await
-            && answers(stream).await
+            && responds_to_ping(stream).await
         {
             return Ok(Route::Forward);
         }
         let mut channel = self.spawn_stdio(dir, Stdio::piped())?;
         let stderr = channel.child.stderr.take();
-        let both = tokio::io::join(&mut channel.stdout, &mut channel.stdin);
-        if answers(both).await {
+        let stream = tokio::io::join(&mut channel.stdout, &mut channel.stdin);
+        if responds_to_ping(stream).await {
             return Ok(Route::Stdio);
         }
-        let mut said = String::new();
+        let mut error_output = String::new();
         if let Some(stderr) = stderr {
             let read = stderr.take(4_096);
             tokio::pin!(read);
-            let _ =
-                tokio::time::timeout(Duration::from_millis(500), read.read_to_string(&mut said))
-                    .await;
+            let _ = tokio::time::timeout(
+                Duration::from_millis(500),
+                read.read_to_string(&mut error_output),
+            )
+            .await;
         }
-        let said =
-            said.lines().map(str::trim).filter(|l| !l.is_empty()).collect::<Vec<_>>().join("; ");
-        Err(plain(format!(
+        let error_output = error_output
+            .lines()
+            .map(str::trim)
+            .filter(|l| !l.is_empty())
+            .collect::<Vec<_>>()
+            .join("; ");
+        Err(ssh_error(format!(
             "logged in, but the engine did not respond: {}. Check the socket path and that {} can access Docker on that host",
-            if said.is_empty() {
+            if error_output.is_empty() {
                 "tried socket forwarding and 'docker system dial-stdio'"
             } else {
-                &said
+                &error_output
             },
             self.target.user.as_deref().unwrap_or("this user"),
         )))
@@ -367,40 +384,40 @@ impl Ssh {
         // `-O forward` also requests every forward in the user's config, and `ClearAllForwardings`
         // would clear our `-L` too. The request only talks to the master, so it needs no config.
         let mut command = Command::new("ssh");
-        command.args(["-F", "/dev/null"]).args(self.options(dir));
-        command.args(["-O", "forward", "-L", &forward]).args(self.address());
+        command.args(["-F", "/dev/null"]).args(self.control_socket_args(dir));
+        command.args(["-O", "forward", "-L", &forward]).args(self.destination_args());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         dir.join("engine").exists() || command.status().await.is_ok_and(|status| status.success())
     }
 
-    fn spawn_stdio(&self, dir: &Path, stderr: Stdio) -> Result<Pipes, SshError> {
-        let mut command = self.through(dir);
-        command.arg("-T").args(self.address()).arg("docker");
+    fn spawn_stdio(&self, dir: &Path, stderr: Stdio) -> Result<ProcessChannel, SshError> {
+        let mut command = self.multiplexed_command(dir);
+        command.arg("-T").args(self.destination_args()).arg("docker");
         if let Some(socket) = &self.target.socket {
             // The remote shell interprets this path. Its characters were validated during parsing.
             command.arg("-H").arg(format!("unix://{socket}"));
         }
         command.args(["system", "dial-stdio"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr).kill_on_drop(true);
-        let mut child = command.spawn().map_err(|e| plain(format!("cannot start ssh: {e}")))?;
+        let mut child = command.spawn().map_err(|e| ssh_error(format!("cannot start ssh: {e}")))?;
         match (child.stdin.take(), child.stdout.take()) {
-            (Some(stdin), Some(stdout)) => Ok(Pipes { child, stdin, stdout }),
-            _ => Err(plain("cannot open pipes to ssh".into())),
+            (Some(stdin), Some(stdout)) => Ok(ProcessChannel { child, stdin, stdout }),
+            _ => Err(ssh_error("cannot open pipes to ssh".into())),
         }
     }
 
     /// Builds an ssh command that uses the master and fails if the master is gone.
-    fn through(&self, dir: &Path) -> Command {
+    fn multiplexed_command(&self, dir: &Path) -> Command {
         let mut command = Command::new("ssh");
-        command.args(self.options(dir)).args(THROUGH);
+        command.args(self.control_socket_args(dir)).args(MULTIPLEX_OPTIONS);
         command
     }
 
-    fn options(&self, dir: &Path) -> [std::ffi::OsString; 2] {
+    fn control_socket_args(&self, dir: &Path) -> [std::ffi::OsString; 2] {
         ["-S".into(), dir.join("ctl").into()]
     }
 
-    fn address(&self) -> Vec<String> {
+    fn destination_args(&self) -> Vec<String> {
         let mut args = Vec::new();
         if let Some(user) = &self.target.user {
             args.extend(["-l".into(), user.clone()]);
@@ -413,33 +430,37 @@ impl Ssh {
     }
 }
 
-fn plain(said: String) -> SshError {
-    SshError { said, answerable: false }
+fn ssh_error(message: String) -> SshError {
+    SshError { message, needs_prompt: false }
 }
 
 /// Captures ssh's stderr. During an interactive login, also echoes it to the user.
-fn listen(pipe: tokio::process::ChildStderr, ask: SshPrompts) -> JoinHandle<Vec<String>> {
+fn capture_stderr(
+    pipe: tokio::process::ChildStderr,
+    prompts: SshPrompts,
+) -> JoinHandle<Vec<String>> {
     tokio::spawn(async move {
         let mut lines = BufReader::new(pipe).lines();
-        let mut words = Vec::new();
+        let mut stderr_lines = Vec::new();
         while let Ok(Some(line)) = lines.next_line().await {
             tracing::debug!(line, "ssh");
-            if ask == SshPrompts::Terminal && words.len() < WORDS {
+            if prompts == SshPrompts::Terminal && stderr_lines.len() < MAX_STDERR_LINES {
                 let _ = writeln!(io::stderr(), "{}", clean(&line));
             }
-            if words.len() < WORDS {
-                words.push(line);
+            if stderr_lines.len() < MAX_STDERR_LINES {
+                stderr_lines.push(line);
             }
         }
-        words
+        stderr_lines
     })
 }
 
 /// Turns ssh's stderr into a one-line error with a hint.
-fn explain(words: &[String], target: &SshTarget) -> SshError {
-    let has = |needle: &str| words.iter().any(|w| w.contains(needle));
-    let find =
-        |needle: &str| words.iter().find(|w| w.contains(needle)).map(|w| w.trim().to_owned());
+fn error_from_stderr(stderr_lines: &[String], target: &SshTarget) -> SshError {
+    let has = |needle: &str| stderr_lines.iter().any(|w| w.contains(needle));
+    let find = |needle: &str| {
+        stderr_lines.iter().find(|w| w.contains(needle)).map(|w| w.trim().to_owned())
+    };
     let login = match (&target.user, target.port) {
         (Some(user), Some(port)) => format!("ssh -p {port} {user}@{}", target.host),
         (Some(user), None) => format!("ssh {user}@{}", target.host),
@@ -449,33 +470,37 @@ fn explain(words: &[String], target: &SshTarget) -> SshError {
     if has("REMOTE HOST IDENTIFICATION HAS CHANGED") {
         let fix =
             find("ssh-keygen -f").unwrap_or_else(|| format!("ssh-keygen -R '{}'", target.host));
-        return plain(format!(
+        return ssh_error(format!(
             "the host key HAS CHANGED. Someone may be intercepting the connection. If you expected this, run {fix}, then {login}"
         ));
     }
     if has("Host key verification failed") || has("host key is known for") {
         // "No ED25519 host key is known for n2 and you have requested strict checking."
-        let which = find("host key is known for");
-        let which = which.and_then(|w| Some(format!(" ({})", w.split(" and you have ").next()?)));
-        let which = which.unwrap_or_default();
+        let detail = find("host key is known for");
+        let detail = detail.and_then(|w| Some(format!(" ({})", w.split(" and you have ").next()?)));
+        let detail = detail.unwrap_or_default();
         return SshError {
-            said: format!("unknown host key{which}. Run '{login}' once and verify the fingerprint"),
-            answerable: true,
+            message: format!(
+                "unknown host key{detail}. Run '{login}' once and verify the fingerprint"
+            ),
+            needs_prompt: true,
         };
     }
-    if let Some(said) = find("Permission denied") {
+    if let Some(message) = find("Permission denied") {
         return SshError {
-            said: format!("{said}: load the key with ssh-add, or try '{login}'"),
-            answerable: true,
+            message: format!("{message}: load the key with ssh-add, or try '{login}'"),
+            needs_prompt: true,
         };
     }
     // The last line holds the error. Earlier lines only report progress.
-    let said = words.iter().rev().map(|w| w.trim()).find(|w| !w.is_empty());
-    plain(said.map_or_else(|| format!("ssh exited without output. Try '{login}'"), str::to_owned))
+    let message = stderr_lines.iter().rev().map(|w| w.trim()).find(|w| !w.is_empty());
+    ssh_error(
+        message.map_or_else(|| format!("ssh exited without output. Try '{login}'"), str::to_owned),
+    )
 }
 
 /// Returns true if a ping sent over `stream` gets an HTTP response.
-async fn answers(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite) -> bool {
+async fn responds_to_ping(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite) -> bool {
     tokio::pin!(stream);
     let ping = async {
         let request = b"GET /_ping HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n";
@@ -485,5 +510,5 @@ async fn answers(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite) -> b
         stream.read_exact(&mut first).await?;
         io::Result::Ok(first)
     };
-    matches!(tokio::time::timeout(FIRST_WORD, ping).await, Ok(Ok(first)) if &first == b"HTTP/")
+    matches!(tokio::time::timeout(PING_TIMEOUT, ping).await, Ok(Ok(first)) if &first == b"HTTP/")
 }

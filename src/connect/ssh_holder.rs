@@ -11,27 +11,27 @@ use tokio::{
 };
 
 /// The hidden subcommand that starts the helper: `hold-ssh DIR [--terminal] -- SSH_ARGS...`.
-pub(super) const HOLD: &str = "hold-ssh";
+pub(super) const HOLDER_SUBCOMMAND: &str = "hold-ssh";
 
 /// How long ssh has to exit after SIGTERM before it is killed.
-const GRACE: Duration = Duration::from_millis(500);
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_millis(500);
 
 /// Runs the helper and returns its exit code, or returns `None` if `args` don't select the helper.
 ///
 /// There is one helper per connection, so call this before anything that uses much memory, such as
 /// parsing the command line.
-pub fn hold_ssh(args: impl Iterator<Item = OsString>) -> Option<u8> {
+pub fn run_ssh_holder(args: impl Iterator<Item = OsString>) -> Option<u8> {
     let mut args = args.skip(1);
-    args.next().filter(|word| word == HOLD)?;
+    args.next().filter(|arg| arg == HOLDER_SUBCOMMAND)?;
     let dir = args.next()?;
-    let is_asking = args.next()? == "--terminal";
-    let args: Vec<OsString> = args.skip(usize::from(is_asking)).collect();
+    let is_interactive = args.next()? == "--terminal";
+    let args: Vec<OsString> = args.skip(usize::from(is_interactive)).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    Some(runtime.block_on(hold(Path::new(&dir), is_asking, &args)))
+    Some(runtime.block_on(run_master(Path::new(&dir), is_interactive, &args)))
 }
 
 /// Runs `ssh` with `args` until either ssh or skep exits. Returns ssh's exit code.
-async fn hold(dir: &Path, terminal: bool, args: &[OsString]) -> u8 {
+async fn run_master(dir: &Path, terminal: bool, args: &[OsString]) -> u8 {
     let mut command = Command::new("ssh");
     command.args(args).stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true);
     if !terminal {
@@ -40,7 +40,7 @@ async fn hold(dir: &Path, terminal: bool, args: &[OsString]) -> u8 {
         command.env("SSH_ASKPASS_REQUIRE", "never");
     }
     let code = match command.spawn() {
-        Ok(child) => held(child).await,
+        Ok(child) => supervise(child).await,
         Err(error) => {
             use std::io::Write;
             let _ = writeln!(std::io::stderr(), "cannot start ssh: {error}");
@@ -52,17 +52,17 @@ async fn hold(dir: &Path, terminal: bool, args: &[OsString]) -> u8 {
 }
 
 /// Opens stdin, the pipe from skep, for async reads that don't need a dedicated thread.
-fn leash() -> io::Result<pipe::Receiver> {
+fn parent_pipe() -> io::Result<pipe::Receiver> {
     pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)
 }
 
-async fn held(mut child: tokio::process::Child) -> u8 {
-    let gone = async {
-        let Ok(mut leash) = leash() else { return };
-        let mut byte = [0; 16];
-        while matches!(leash.read(&mut byte).await, Ok(n) if n > 0) {}
+async fn supervise(mut child: tokio::process::Child) -> u8 {
+    let parent_exited = async {
+        let Ok(mut pipe) = parent_pipe() else { return };
+        let mut buffer = [0; 16];
+        while matches!(pipe.read(&mut buffer).await, Ok(n) if n > 0) {}
     };
-    let signalled = async {
+    let signaled = async {
         let signals = [SignalKind::terminate(), SignalKind::hangup(), SignalKind::interrupt()];
         let [Ok(mut term), Ok(mut hup), Ok(mut int)] = signals.map(signal) else {
             return std::future::pending().await;
@@ -77,15 +77,15 @@ async fn held(mut child: tokio::process::Child) -> u8 {
         status = child.wait() => {
             return status.ok().and_then(|s| s.code()).and_then(|c| u8::try_from(c).ok()).unwrap_or(255);
         }
-        () = gone => {}
-        () = signalled => {}
+        () = parent_exited => {}
+        () = signaled => {}
     }
     if let Some(pid) =
         child.id().and_then(|id| i32::try_from(id).ok()).and_then(rustix::process::Pid::from_raw)
     {
         let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
     }
-    if tokio::time::timeout(GRACE, child.wait()).await.is_err() {
+    if tokio::time::timeout(SHUTDOWN_GRACE_PERIOD, child.wait()).await.is_err() {
         let _ = child.kill().await;
     }
     0

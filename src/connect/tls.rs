@@ -51,11 +51,11 @@ impl TlsFiles {
             .with_safe_default_protocol_versions()
             .map_err(|e| e.to_string())?;
         let builder = if self.verify {
-            builder.with_root_certificates(self.authorities()?)
+            builder.with_root_certificates(self.root_certificates()?)
         } else {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(Unverified(provider)))
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(NoVerification(provider)))
         };
-        let config = match self.identity()? {
+        let config = match self.client_identity()? {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => builder
                 .with_client_auth_cert(chain, key)
@@ -68,7 +68,7 @@ impl TlsFiles {
         self.dir.as_ref().map(|d| d.join(name)).filter(|p| p.exists())
     }
 
-    fn authorities(&self) -> Result<RootCertStore, String> {
+    fn root_certificates(&self) -> Result<RootCertStore, String> {
         let mut roots = RootCertStore::empty();
         let Some(path) = self.file("ca.pem") else {
             if let Some(dir) = self.dir.as_deref().filter(|dir| !dir.is_dir()) {
@@ -88,13 +88,13 @@ impl TlsFiles {
             }
             return Ok(roots);
         };
-        for cert in certificates(&path)? {
+        for cert in read_certificates(&path)? {
             roots.add(cert).map_err(|e| format!("{}: {e}", path.display()))?;
         }
         Ok(roots)
     }
 
-    fn identity(
+    fn client_identity(
         &self,
     ) -> Result<Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>, String> {
         let Some(dir) = &self.dir else { return Ok(None) };
@@ -103,7 +103,7 @@ impl TlsFiles {
             (Some(_), None) => Err(format!("{} is missing", dir.join("key.pem").display())),
             (None, Some(_)) => Err(format!("{} is missing", dir.join("cert.pem").display())),
             (Some(cert), Some(key)) => {
-                let chain = certificates(&cert)?;
+                let chain = read_certificates(&cert)?;
                 let key = PrivateKeyDer::from_pem_file(&key)
                     .map_err(|e| format!("{}: {e}", key.display()))?;
                 Ok(Some((chain, key)))
@@ -112,19 +112,19 @@ impl TlsFiles {
     }
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let wrong = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let file_error = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
     let certs: Result<Vec<_>, _> =
-        CertificateDer::pem_file_iter(path).map_err(|e| wrong(&e))?.collect();
-    let certs = certs.map_err(|e| wrong(&e))?;
-    if certs.is_empty() { Err(wrong(&"no certificates found")) } else { Ok(certs) }
+        CertificateDer::pem_file_iter(path).map_err(|e| file_error(&e))?.collect();
+    let certs = certs.map_err(|e| file_error(&e))?;
+    if certs.is_empty() { Err(file_error(&"no certificates found")) } else { Ok(certs) }
 }
 
 /// Returns a user-facing message if `error` wraps a TLS error.
-pub fn trouble(error: &io::Error) -> Option<String> {
+pub fn describe_error(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
-        rustls::Error::InvalidCertificate(why) => match why {
+        rustls::Error::InvalidCertificate(reason) => match reason {
             CertificateError::UnknownIssuer => {
                 "the engine's certificate is signed by an unknown CA. Check that ca.pem exists and matches this engine".into()
             }
@@ -137,7 +137,7 @@ pub fn trouble(error: &io::Error) -> Option<String> {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 "the engine's certificate does not match this hostname. Use the name it was issued for".into()
             }
-            why => format!("the engine's certificate can't be trusted: {why:?}"),
+            reason => format!("the engine's certificate can't be trusted: {reason:?}"),
         },
         rustls::Error::AlertReceived(alert) => {
             use rustls::AlertDescription as Alert;
@@ -159,17 +159,17 @@ pub fn trouble(error: &io::Error) -> Option<String> {
 
 /// The most recent TLS error, shared between a connector and its streams.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Objection(Arc<Mutex<Option<String>>>);
+pub(super) struct LastTlsError(Arc<Mutex<Option<String>>>);
 
-impl Objection {
+impl LastTlsError {
     /// Takes the error message, leaving `None` in its place.
     pub fn take(&self) -> Option<String> {
         self.0.lock().ok()?.take()
     }
 
-    fn note(&self, said: String) {
-        if let Ok(mut verdict) = self.0.lock() {
-            *verdict = Some(said);
+    fn record(&self, message: String) {
+        if let Ok(mut last_error) = self.0.lock() {
+            *last_error = Some(message);
         }
     }
 }
@@ -180,14 +180,14 @@ impl Objection {
 /// handshake. If the rejection arrives before the first request is sent, the HTTP client only
 /// reports a closed connection.
 #[derive(Debug)]
-pub struct Judged {
+pub struct ErrorRecordingStream {
     pub(super) stream: TlsStream<TcpStream>,
-    verdict: Objection,
+    last_error: LastTlsError,
 }
 
-impl Judged {
-    pub(super) fn new(stream: TlsStream<TcpStream>, verdict: Objection) -> Self {
-        Self { stream, verdict }
+impl ErrorRecordingStream {
+    pub(super) fn new(stream: TlsStream<TcpStream>, last_error: LastTlsError) -> Self {
+        Self { stream, last_error }
     }
 
     pub(super) fn poll_read(
@@ -197,9 +197,9 @@ impl Judged {
     ) -> Poll<io::Result<()>> {
         let read = Pin::new(&mut self.stream).poll_read(cx, buf);
         if let Poll::Ready(Err(error)) = &read
-            && let Some(said) = trouble(error)
+            && let Some(message) = describe_error(error)
         {
-            self.verdict.note(said);
+            self.last_error.record(message);
         }
         read
     }
@@ -207,9 +207,9 @@ impl Judged {
 
 /// A verifier that accepts any server certificate, for contexts with `skip-tls-verify`.
 #[derive(Debug)]
-struct Unverified(Arc<CryptoProvider>);
+struct NoVerification(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Unverified {
+impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

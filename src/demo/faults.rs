@@ -73,11 +73,15 @@ impl Faults {
         let mut faults = Self { started: Some(Instant::now()), ..Self::default() };
         for text in list {
             match text.split_once('=').map_or((text.as_str(), None), |(n, v)| (n, Some(v))) {
-                ("delay", Some(ms)) => faults.delay = millis("delay", ms)?,
-                ("deny", Some(part)) => faults.deny.push(timed("deny", part)?),
-                ("silent", Some(part)) => faults.silent_on.push(timed("silent", part)?),
+                ("delay", Some(ms)) => faults.delay = parse_millis("delay", ms)?,
+                ("deny", Some(segment)) => faults.deny.push(parse_timed_fault("deny", segment)?),
+                ("silent", Some(segment)) => {
+                    faults.silent_on.push(parse_timed_fault("silent", segment)?)
+                }
                 ("trickle", None) => faults.trickle = true,
-                ("cut-events", Some(ms)) => faults.cut_events = Some(millis("cut-events", ms)?),
+                ("cut-events", Some(ms)) => {
+                    faults.cut_events = Some(parse_millis("cut-events", ms)?)
+                }
                 ("silent-logs", Some(node)) => faults.silent_logs = Some(node.to_owned()),
                 ("broken-logs", Some(node)) => faults.broken_logs = Some(node.to_owned()),
                 ("cut", None) => faults.cut = true,
@@ -105,32 +109,32 @@ impl Faults {
     }
 
     /// Returns true if requests with this first path segment should currently hang.
-    pub fn is_silent_on(&self, part: &str) -> bool {
-        self.is_among(&self.silent_on, part)
+    pub fn is_silent_on(&self, segment: &str) -> bool {
+        self.is_active(&self.silent_on, segment)
     }
 
     /// Returns true if requests with this first path segment should currently be rejected.
-    pub fn denies(&self, part: &str) -> bool {
-        self.is_among(&self.deny, part)
+    pub fn denies(&self, segment: &str) -> bool {
+        self.is_active(&self.deny, segment)
     }
 
-    fn is_among(&self, parts: &[(String, Range<Duration>)], part: &str) -> bool {
+    fn is_active(&self, rules: &[(String, Range<Duration>)], segment: &str) -> bool {
         let elapsed = self.started.map(|at| at.elapsed()).unwrap_or_default();
-        parts.iter().any(|(faulty, when)| faulty == part && when.contains(&elapsed))
+        rules.iter().any(|(faulty, when)| faulty == segment && when.contains(&elapsed))
     }
 }
 
 /// Parses `PART`, `PART@FROM` or `PART@FROM-UNTIL`, with times in milliseconds since startup.
-fn timed(fault: &str, text: &str) -> Result<(String, Range<Duration>), String> {
-    let (part, when) = text.split_once('@').unwrap_or((text, "0"));
+fn parse_timed_fault(fault: &str, text: &str) -> Result<(String, Range<Duration>), String> {
+    let (segment, when) = text.split_once('@').unwrap_or((text, "0"));
     let (from, until) = match when.split_once('-') {
-        Some((from, until)) => (from, millis(fault, until)?),
+        Some((from, until)) => (from, parse_millis(fault, until)?),
         None => (when, Duration::MAX),
     };
-    Ok((part.to_lowercase(), millis(fault, from)?..until))
+    Ok((segment.to_lowercase(), parse_millis(fault, from)?..until))
 }
 
-fn millis(fault: &str, ms: &str) -> Result<Duration, String> {
+fn parse_millis(fault: &str, ms: &str) -> Result<Duration, String> {
     let ms =
         ms.parse().map_err(|_| format!("fault {fault}={ms}: expected a number of milliseconds"))?;
     Ok(Duration::from_millis(ms))

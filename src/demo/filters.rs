@@ -39,12 +39,12 @@ impl Filters {
     }
 
     /// Returns true if the filter is not set or `test` accepts one of its values.
-    pub fn passes(&self, name: &str, test: impl Fn(&str) -> bool) -> bool {
+    pub fn matches(&self, name: &str, test: impl Fn(&str) -> bool) -> bool {
         self.get(name).is_none_or(|values| values.iter().any(|v| test(v)))
     }
 
     /// Returns true if `labels` has every label in the filter, each given as `key` or `key=value`.
-    pub fn labels(&self, name: &str, labels: &Value) -> bool {
+    pub fn matches_labels(&self, name: &str, labels: &Value) -> bool {
         self.get(name).is_none_or(|values| {
             values.iter().all(|v| match v.split_once('=') {
                 Some((key, value)) => labels[key] == value,

@@ -4,7 +4,6 @@
 //! skep connects through the socket as it would to any engine. The real `docker` CLI also works
 //! against it, and a test suite compares the output of the two clients.
 
-mod about;
 mod containers;
 mod faults;
 mod filters;
@@ -18,6 +17,7 @@ mod render;
 mod sim;
 mod story;
 mod streams;
+mod system_info;
 mod update;
 mod updater;
 
@@ -35,7 +35,7 @@ use sim::Sim;
 /// Interval between simulation steps.
 const TICK: Duration = Duration::from_millis(50);
 /// Maximum time that readers may delay a simulation step.
-const LATEST: Duration = Duration::from_secs(1);
+const MAX_TICK_DELAY: Duration = Duration::from_secs(1);
 
 /// The size of a generated Swarm.
 #[derive(Clone, Copy, Debug)]
@@ -87,7 +87,7 @@ impl Shared {
         self.sim.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note_request(&self, line: String) {
+    fn record_request(&self, line: String) {
         let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
         if requests.len() < 100_000 {
             requests.push(line);
@@ -161,7 +161,9 @@ async fn run_clock(shared: Shared) {
         let sim = match shared.sim.try_write() {
             Ok(sim) => Some(sim),
             Err(TryLockError::Poisoned(error)) => Some(error.into_inner()),
-            Err(TryLockError::WouldBlock) => (last.elapsed() >= LATEST).then(|| shared.sim_mut()),
+            Err(TryLockError::WouldBlock) => {
+                (last.elapsed() >= MAX_TICK_DELAY).then(|| shared.sim_mut())
+            }
         };
         if let Some(mut sim) = sim {
             sim.advance(last.elapsed());
@@ -172,8 +174,8 @@ async fn run_clock(shared: Shared) {
 
 /// Binds `socket`, replacing a stale socket file. Fails if another process is listening on it.
 fn bind(socket: &Path) -> Result<tokio::net::UnixListener, String> {
-    if let Ok(about) = socket.symlink_metadata() {
-        if !about.file_type().is_socket() {
+    if let Ok(metadata) = socket.symlink_metadata() {
+        if !metadata.file_type().is_socket() {
             return Err(format!("{}: file exists and is not a socket", socket.display()));
         }
         if std::os::unix::net::UnixStream::connect(socket).is_ok() {
@@ -189,7 +191,7 @@ fn bind(socket: &Path) -> Result<tokio::net::UnixListener, String> {
 /// # Errors
 /// Fails if the scenario is unknown or the socket can't be created.
 pub async fn start(scenario: &str) -> Result<Demo, String> {
-    let dir = own_dir()?;
+    let dir = create_temp_dir()?;
     let options =
         Options { scenario: scenario.to_owned(), size: None, seed: 1, faults: Faults::default() };
     let mut demo = Demo::start(&dir.join("docker.sock"), options)?;
@@ -198,20 +200,20 @@ pub async fn start(scenario: &str) -> Result<Demo, String> {
 }
 
 /// Creates a temporary directory that only the current user can access.
-fn own_dir() -> Result<PathBuf, String> {
-    let mut maker = std::fs::DirBuilder::new();
-    std::os::unix::fs::DirBuilderExt::mode(&mut maker, 0o700);
+fn create_temp_dir() -> Result<PathBuf, String> {
+    let mut builder = std::fs::DirBuilder::new();
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     // Unix socket paths are limited to about 100 bytes.
     let base =
         Some(std::env::temp_dir()).filter(|base| base.is_dir() && base.as_os_str().len() <= 64);
     let base = base.unwrap_or_else(|| "/tmp".into());
-    let mut tried = 0;
+    let mut attempt = 0;
     loop {
-        let name = format!("skep-demo-{}-{tried}", std::process::id());
+        let name = format!("skep-demo-{}-{attempt}", std::process::id());
         let dir = base.join(name);
-        match maker.create(&dir) {
+        match builder.create(&dir) {
             Ok(()) => return Ok(dir),
-            Err(error) if error.kind() == ErrorKind::AlreadyExists && tried < 99 => tried += 1,
+            Err(error) if error.kind() == ErrorKind::AlreadyExists && attempt < 99 => attempt += 1,
             Err(error) => return Err(format!("{}: {error}", dir.display())),
         }
     }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::sim::{Fate, MS, Nanos, SECOND, Sim, SimService, SimState, SimTask};
+use super::sim::{ImageBehavior, MS, Nanos, SECOND, Sim, SimService, SimState, SimTask};
 
 /// Number of finished tasks retained per slot.
-const HISTORY: usize = 5;
+const TASK_HISTORY_LIMIT: usize = 5;
 
 pub(super) fn mode_of(spec: &Value) -> &str {
     spec["Mode"].as_object().and_then(|m| m.keys().next()).map_or("Replicated", |k| k.as_str())
@@ -38,12 +38,12 @@ impl SimService {
 
 impl SimTask {
     /// Returns true if the task's desired state is `running` or earlier.
-    pub fn is_wanted(&self) -> bool {
+    pub fn should_run(&self) -> bool {
         self.desired <= SimState::Running
     }
 
     /// Returns true if the task is in a terminal state.
-    pub fn is_over(&self) -> bool {
+    pub fn is_terminal(&self) -> bool {
         self.state > SimState::Running
     }
 }
@@ -66,26 +66,26 @@ impl Sim {
 
     fn reconcile_replicated(&mut self, id: &str) {
         let service = &self.services[id];
-        let wanted = replicas(&service.spec);
+        let desired = replicas(&service.spec);
         // The updater creates the tasks for the slots that it is replacing.
         let busy: Vec<u64> = service.update.as_ref().map(|u| u.slots()).unwrap_or_default();
-        let mut have = std::collections::HashSet::new();
+        let mut occupied = std::collections::HashSet::new();
         let mut extra = Vec::new();
         for number in &service.tasks {
             let task = &self.tasks[number];
-            if task.slot > wanted {
-                if task.is_wanted() || task.is_over() {
+            if task.slot > desired {
+                if task.should_run() || task.is_terminal() {
                     extra.push(*number);
                 }
-            } else if task.is_wanted() {
-                have.insert(task.slot);
+            } else if task.should_run() {
+                occupied.insert(task.slot);
             }
         }
         for number in extra {
-            self.retire(number, SimState::Remove);
+            self.stop_task(number, SimState::Remove);
         }
-        for slot in 1..=wanted {
-            if !have.contains(&slot) && !busy.contains(&slot) && self.may_restart(id, slot) {
+        for slot in 1..=desired {
+            if !occupied.contains(&slot) && !busy.contains(&slot) && self.may_restart(id, slot) {
                 self.create(id, slot, None, 0);
             }
         }
@@ -95,27 +95,27 @@ impl Sim {
         let nodes: Vec<String> = self
             .nodes
             .values()
-            .filter(|n| self.fits(&self.services[id], n))
+            .filter(|n| self.is_eligible(&self.services[id], n))
             .map(|n| n.id.clone())
             .collect();
         let service = &self.services[id];
         let busy = service.update.as_ref().is_some_and(|u| !u.slots().is_empty());
         let tasks: Vec<u64> = service.tasks.clone();
-        let mut have = std::collections::HashSet::new();
+        let mut occupied = std::collections::HashSet::new();
         for number in tasks {
             let task = &self.tasks[&number];
             let Some(node) = task.node.clone() else { continue };
-            if !task.is_wanted() {
+            if !task.should_run() {
                 continue;
             }
             if nodes.contains(&node) {
-                have.insert(node);
+                occupied.insert(node);
             } else {
-                self.retire(number, SimState::Shutdown);
+                self.stop_task(number, SimState::Shutdown);
             }
         }
         for node in nodes {
-            if !have.contains(&node) && !busy {
+            if !occupied.contains(&node) && !busy {
                 self.create(id, 0, Some(node), 0);
             }
         }
@@ -125,18 +125,19 @@ impl Sim {
         let service = &self.services[id];
         let job = &service.spec["Mode"]["ReplicatedJob"];
         let total = job["TotalCompletions"].as_u64().unwrap_or(1);
-        let at_once = job["MaxConcurrent"].as_u64().unwrap_or(1);
-        let mine = || service.tasks.iter().map(|n| &self.tasks[n]);
-        let done = mine().filter(|t| t.state == SimState::Complete).count() as u64;
-        let running = mine().filter(|t| !t.is_over()).count() as u64;
-        let used: std::collections::HashSet<u64> = mine()
-            .filter(|t| !t.is_over() || t.state == SimState::Complete)
+        let max_concurrent = job["MaxConcurrent"].as_u64().unwrap_or(1);
+        let service_tasks = || service.tasks.iter().map(|n| &self.tasks[n]);
+        let done = service_tasks().filter(|t| t.state == SimState::Complete).count() as u64;
+        let running = service_tasks().filter(|t| !t.is_terminal()).count() as u64;
+        let used: std::collections::HashSet<u64> = service_tasks()
+            .filter(|t| !t.is_terminal() || t.state == SimState::Complete)
             .map(|t| t.slot)
             .collect();
-        let want = at_once.saturating_sub(running).min(total.saturating_sub(done + running));
+        let to_create =
+            max_concurrent.saturating_sub(running).min(total.saturating_sub(done + running));
         let free: Vec<u64> = (1..=total)
             .filter(|s| !used.contains(s))
-            .take(usize::try_from(want).unwrap_or(0))
+            .take(usize::try_from(to_create).unwrap_or(0))
             .collect();
         for slot in free {
             self.create(id, slot, None, 0);
@@ -153,10 +154,10 @@ impl Sim {
 
     /// Creates a task that waits in the `ready` state until `delay` has passed, as after a restart.
     pub fn create(&mut self, service: &str, slot: u64, node: Option<String>, delay: Nanos) -> u64 {
-        let (id, version, number) = (self.id(), self.bump(), self.next_task);
+        let (id, version, number) = (self.id(), self.next_version(), self.next_task);
         self.next_task += 1;
-        let addresses = self.attach(service);
-        let of = &self.services[service];
+        let addresses = self.allocate_addresses(service);
+        let owner = &self.services[service];
         let task = SimTask {
             id: id.clone(),
             version,
@@ -173,17 +174,17 @@ impl Sim {
             err: String::new(),
             exit: 0,
             container: None,
-            template: Arc::clone(&of.template),
+            template: Arc::clone(&owner.template),
             addresses,
-            image: of.image().to_owned(),
+            image: owner.image().to_owned(),
             start_at: self.now + delay,
         };
         self.tasks.insert(number, task);
         self.task_ids.insert(id, number);
-        if let Some(of) = self.services.get_mut(service) {
-            of.tasks.push(number);
+        if let Some(owner) = self.services.get_mut(service) {
+            owner.tasks.push(number);
         }
-        self.timer(40 * MS, number);
+        self.schedule_step(40 * MS, number);
         number
     }
 
@@ -200,22 +201,22 @@ impl Sim {
 
     /// Sets a task's state, releasing its addresses if the state is terminal.
     pub fn set_state(&mut self, number: u64, state: SimState, message: &'static str) {
-        let (index, now) = (self.bump(), self.now);
+        let (index, now) = (self.next_version(), self.now);
         let Some(mut task) = self.tasks.remove(&number) else { return };
-        let was_over = task.is_over();
+        let was_terminal = task.is_terminal();
         task.state = state;
         task.message = message;
         task.version = index;
         task.since = now;
         task.updated = now;
-        if task.is_over() && !was_over {
-            self.detach(&task.addresses);
+        if task.is_terminal() && !was_terminal {
+            self.release_addresses(&task.addresses);
         }
         self.tasks.insert(number, task);
     }
 
     fn set_desired(&mut self, number: u64, desired: SimState) {
-        let (index, now) = (self.bump(), self.now);
+        let (index, now) = (self.next_version(), self.now);
         if let Some(task) = self.tasks.get_mut(&number) {
             task.desired = desired;
             task.version = index;
@@ -227,13 +228,13 @@ impl Sim {
     fn step(&mut self, number: u64) {
         let Some(task) = self.tasks.get(&number) else { return };
         let reachable = task.node.as_ref().is_none_or(|n| self.nodes[n].up);
-        if task.is_over() {
+        if task.is_terminal() {
             if task.desired == SimState::Remove {
-                self.forget(number);
+                self.delete_task(number);
             }
             return;
         }
-        if !task.is_wanted() {
+        if !task.should_run() {
             if reachable {
                 let was_running = task.state == SimState::Running;
                 self.set_state(number, SimState::Shutdown, "shutdown");
@@ -243,9 +244,9 @@ impl Sim {
                     task.exit = 143;
                 }
                 if self.tasks[&number].desired == SimState::Remove {
-                    self.timer(200 * MS, number);
+                    self.schedule_step(200 * MS, number);
                 }
-                self.touch(number);
+                self.mark_service_dirty(number);
             }
             return;
         }
@@ -256,42 +257,42 @@ impl Sim {
             SimState::New | SimState::Pending => self.place(number),
             SimState::Assigned => {
                 self.set_state(number, SimState::Accepted, "accepted");
-                self.timer(30 * MS, number);
+                self.schedule_step(30 * MS, number);
             }
             SimState::Accepted => self.prepare(number),
-            SimState::Preparing => self.prepared(number),
+            SimState::Preparing => self.finish_preparing(number),
             SimState::Ready => {
                 let wait = task.start_at - self.now;
                 if wait > 0 {
-                    self.timer(wait, number);
+                    self.schedule_step(wait, number);
                 } else {
                     self.set_desired(number, SimState::Running);
                     self.set_state(number, SimState::Starting, "starting");
-                    self.timer(250 * MS, number);
+                    self.schedule_step(250 * MS, number);
                 }
             }
             SimState::Starting => {
                 self.set_state(number, SimState::Running, "started");
-                let container = self.hex();
+                let container = self.new_container_id();
                 let now = self.now;
-                let fate = self.fate(number);
+                let behavior = self.image_behavior(number);
                 if let Some(task) = self.tasks.get_mut(&number) {
                     task.container = Some(container);
                     task.started = now;
                 }
-                if let Fate::Exit(after, _) = fate {
-                    self.timer(after, number);
+                if let ImageBehavior::Exit(after, _) = behavior {
+                    self.schedule_step(after, number);
                 }
-                self.touch(number);
+                self.mark_service_dirty(number);
             }
             SimState::Running => {
-                if let Fate::Exit(after, code) = self.fate(number)
+                if let ImageBehavior::Exit(after, code) = self.image_behavior(number)
                     && self.now - self.tasks[&number].started >= after
                 {
                     if code == 0 {
                         self.set_state(number, SimState::Complete, "finished");
                         self.set_desired(number, SimState::Shutdown);
-                        self.touch(number);
+                        self.mark_service_dirty(number);
                     } else {
                         let err = format!("task: non-zero exit ({code})");
                         self.fail(number, SimState::Failed, code, &err);
@@ -302,16 +303,16 @@ impl Sim {
         }
     }
 
-    fn fate(&self, number: u64) -> Fate {
+    fn image_behavior(&self, number: u64) -> ImageBehavior {
         let image = self.tasks[&number].image.split('@').next().unwrap_or("");
-        if let Some(fate) = self.fates.get(image) {
-            return fate.clone();
+        if let Some(behavior) = self.image_behaviors.get(image) {
+            return behavior.clone();
         }
         let tag = image.rsplit_once(':').map_or("", |(_, tag)| tag);
         if ["missing", "broken", "nope", "doesnotexist"].contains(&tag) {
-            return Fate::NoImage;
+            return ImageBehavior::NoImage;
         }
-        Fate::Fine
+        ImageBehavior::RunForever
     }
 
     /// Assigns a task to a node.
@@ -321,7 +322,7 @@ impl Sim {
             task.err.clear();
         }
         self.set_state(number, SimState::Assigned, "scheduler assigned task to node");
-        self.timer(40 * MS, number);
+        self.schedule_step(40 * MS, number);
     }
 
     fn prepare(&mut self, number: u64) {
@@ -330,16 +331,16 @@ impl Sim {
         let image = task.image.clone();
         let node = task.node.clone().unwrap_or_default();
         let pulled = self.nodes.get_mut(&node).is_none_or(|n| !n.images.insert(image));
-        self.timer(if pulled { 150 * MS } else { 900 * MS }, number);
+        self.schedule_step(if pulled { 150 * MS } else { 900 * MS }, number);
     }
 
-    fn prepared(&mut self, number: u64) {
-        if let Fate::NoImage = self.fate(number) {
+    fn finish_preparing(&mut self, number: u64) {
+        if let ImageBehavior::NoImage = self.image_behavior(number) {
             let err = format!("No such image: {}", self.tasks[&number].image);
             return self.fail(number, SimState::Rejected, 0, &err);
         }
         self.set_state(number, SimState::Ready, "prepared");
-        self.timer(40 * MS, number);
+        self.schedule_step(40 * MS, number);
     }
 
     /// Fails a task and creates a replacement that waits for the restart delay.
@@ -354,16 +355,19 @@ impl Sim {
         task.err = err.to_owned();
         task.exit = exit;
         let (service, slot, node) = (task.service.clone(), task.slot, task.node.clone());
-        let of_update =
+        let is_updating =
             self.services[&service].update.as_ref().is_some_and(|u| u.slots().contains(&slot));
-        if let Some(of) = self.services.get_mut(&service) {
-            *of.attempts.entry(slot).or_default() += 1;
+        if let Some(owner) = self.services.get_mut(&service) {
+            *owner.attempts.entry(slot).or_default() += 1;
         }
         let spec = &self.services[&service].spec;
         let delay = spec["TaskTemplate"]["RestartPolicy"]["Delay"].as_i64().unwrap_or(5 * SECOND);
         let mode = mode_of(spec);
-        let still_wanted = mode != "Replicated" || slot <= replicas(spec);
-        if still_wanted && mode != "ReplicatedJob" && self.may_restart(&service, slot) && !of_update
+        let needs_replacement = mode != "Replicated" || slot <= replicas(spec);
+        if needs_replacement
+            && mode != "ReplicatedJob"
+            && self.may_restart(&service, slot)
+            && !is_updating
         {
             let node = if slot == 0 { node } else { None };
             self.create(&service, slot, node, delay.max(1));
@@ -372,15 +376,15 @@ impl Sim {
     }
 
     /// Stops a task by setting its desired state, which must be `Shutdown` or `Remove`.
-    pub fn retire(&mut self, number: u64, desired: SimState) {
+    pub fn stop_task(&mut self, number: u64, desired: SimState) {
         if self.tasks[&number].desired == desired {
             return;
         }
         self.set_desired(number, desired);
-        self.timer(200 * MS, number);
+        self.schedule_step(200 * MS, number);
     }
 
-    fn forget(&mut self, number: u64) {
+    fn delete_task(&mut self, number: u64) {
         if let Some(task) = self.tasks.remove(&number) {
             self.task_ids.remove(&task.id);
             if let Some(service) = self.services.get_mut(&task.service) {
@@ -393,17 +397,17 @@ impl Sim {
     pub fn remove_service(&mut self, id: &str) {
         let tasks = self.services.get(id).map(|s| s.tasks.clone()).unwrap_or_default();
         for number in tasks {
-            let running = self.tasks.get_mut(&number).filter(|task| !task.is_over());
+            let running = self.tasks.get_mut(&number).filter(|task| !task.is_terminal());
             let addresses = running.map(|task| std::mem::take(&mut task.addresses));
-            self.detach(&addresses.unwrap_or_default());
-            self.forget(number);
+            self.release_addresses(&addresses.unwrap_or_default());
+            self.delete_task(number);
         }
         self.services.remove(id);
         self.dirty.remove(id);
     }
 
     /// Marks the task's service as needing reconciliation.
-    pub fn touch(&mut self, number: u64) {
+    pub fn mark_service_dirty(&mut self, number: u64) {
         let service = self.tasks[&number].service.clone();
         self.dirty.insert(service);
     }
@@ -416,25 +420,26 @@ impl Sim {
             std::collections::HashMap::new();
         for number in &service.tasks {
             let task = &self.tasks[number];
-            if task.is_over() && task.state != SimState::Complete {
+            if task.is_terminal() && task.state != SimState::Complete {
                 let node = if task.slot == 0 { task.node.as_deref() } else { None };
                 dead.entry((task.slot, node)).or_default().push((task.created, *number));
             }
         }
         let mut gone = Vec::new();
-        for mut slot in dead.into_values().filter(|s| s.len() > HISTORY) {
+        for mut slot in dead.into_values().filter(|s| s.len() > TASK_HISTORY_LIMIT) {
             slot.sort_unstable();
-            gone.extend(slot[..slot.len() - HISTORY].iter().map(|(_, n)| *n));
+            gone.extend(slot[..slot.len() - TASK_HISTORY_LIMIT].iter().map(|(_, n)| *n));
         }
         for number in gone {
-            self.forget(number);
+            self.delete_task(number);
         }
     }
 
     /// Returns the tasks on `node` that are not in a terminal state.
     fn unfinished_on(&self, node: &str) -> Vec<u64> {
-        let here = self.tasks.iter();
-        here.filter(|(_, t)| t.node.as_deref() == Some(node) && !t.is_over())
+        let tasks = self.tasks.iter();
+        tasks
+            .filter(|(_, t)| t.node.as_deref() == Some(node) && !t.is_terminal())
             .map(|(n, _)| *n)
             .collect()
     }
@@ -465,11 +470,11 @@ impl Sim {
         let node = &self.nodes[id];
         let usable = node.up && node.spec["Availability"] != "drain";
         for number in self.unfinished_on(id) {
-            if !usable && self.tasks[&number].is_wanted() {
-                self.retire(number, SimState::Shutdown);
+            if !usable && self.tasks[&number].should_run() {
+                self.stop_task(number, SimState::Shutdown);
             }
             // A node that comes back reports the current state of its tasks.
-            self.timer(300 * MS, number);
+            self.schedule_step(300 * MS, number);
         }
         let all: Vec<String> = self.services.keys().cloned().collect();
         self.dirty.extend(all);

@@ -9,7 +9,7 @@ use super::sim::{SECOND, Sim, SimNode, SimService, SimState};
 
 /// In a Swarm with more nodes than this, only a random sample is compared. The best node in the
 /// sample is good enough, and it keeps the simulation cheap with thousands of nodes.
-const SAMPLE: usize = 64;
+const SAMPLE_SIZE: usize = 64;
 
 impl Sim {
     /// Assigns a task to a node, or leaves it pending with an error if no node is eligible.
@@ -20,35 +20,37 @@ impl Sim {
         }
         let service = &self.services[&task.service];
         let mut load: HashMap<&str, u64> = HashMap::new();
-        for other in service.tasks.iter().map(|n| &self.tasks[n]).filter(|t| t.is_wanted()) {
+        for other in service.tasks.iter().map(|n| &self.tasks[n]).filter(|t| t.should_run()) {
             if let Some(node) = &other.node {
                 *load.entry(node).or_default() += 1;
             }
         }
-        let per_node =
+        let max_per_node =
             service.spec["TaskTemplate"]["Placement"]["MaxReplicas"].as_u64().unwrap_or(0);
-        let here = |n: &SimNode| load.get(n.id.as_str()).copied().unwrap_or(0);
-        let may = |n: &&SimNode| self.fits(service, n) && (per_node == 0 || here(n) < per_node);
+        let tasks_on = |n: &SimNode| load.get(n.id.as_str()).copied().unwrap_or(0);
+        let is_candidate = |n: &&SimNode| {
+            self.is_eligible(service, n) && (max_per_node == 0 || tasks_on(n) < max_per_node)
+        };
         let best = |nodes: &mut dyn Iterator<Item = &SimNode>| {
             nodes
                 .min_by(|a, b| {
-                    let key = |n: &SimNode| (here(n), n.images.len());
+                    let key = |n: &SimNode| (tasks_on(n), n.images.len());
                     key(a).cmp(&key(b)).then_with(|| a.hostname.cmp(&b.hostname))
                 })
                 .map(|n| n.id.clone())
         };
-        let sample = if self.nodes.len() > SAMPLE {
+        let sample = if self.nodes.len() > SAMPLE_SIZE {
             let mut rng = fastrand::Rng::with_seed(self.index);
-            let picked = (0..SAMPLE).filter_map(|_| {
+            let picked = (0..SAMPLE_SIZE).filter_map(|_| {
                 self.node_ids.get(rng.usize(..self.node_ids.len())).map(|id| &self.nodes[id])
             });
-            best(&mut picked.filter(may))
+            best(&mut picked.filter(is_candidate))
         } else {
             None
         };
-        match sample.or_else(|| best(&mut self.nodes.values().filter(may))) {
+        match sample.or_else(|| best(&mut self.nodes.values().filter(is_candidate))) {
             Some(node) => self.assign(number, node),
-            None => self.leave_pending(number, per_node > 0),
+            None => self.leave_pending(number, max_per_node > 0),
         }
     }
 
@@ -64,13 +66,13 @@ impl Sim {
             if let Some(task) = self.tasks.get_mut(&number) {
                 task.err = err;
             }
-            self.touch(number);
+            self.mark_service_dirty(number);
         }
-        self.timer(SECOND, number);
+        self.schedule_step(SECOND, number);
     }
 
     /// Returns true if the node is available and satisfies the service's constraints.
-    pub fn fits(&self, service: &SimService, node: &SimNode) -> bool {
+    pub fn is_eligible(&self, service: &SimService, node: &SimNode) -> bool {
         if !node.up || node.spec["Availability"] != "active" {
             return false;
         }
@@ -83,7 +85,7 @@ impl Sim {
                     None => return true,
                 },
             };
-            let have = match key {
+            let actual = match key {
                 "node.hostname" => node.hostname.as_str(),
                 "node.id" => node.id.as_str(),
                 "node.role" => node.spec["Role"].as_str().unwrap_or(""),
@@ -92,7 +94,7 @@ impl Sim {
                     .and_then(|l| node.spec["Labels"][l].as_str())
                     .unwrap_or(""),
             };
-            (have == value) == equal
+            (actual == value) == equal
         })
     }
 }

@@ -79,8 +79,8 @@ pub(super) fn node(node: &SimNode) -> Value {
 
 /// Returns a service's virtual IPs as JSON, or `None` if it has none.
 fn virtual_ips(service: &SimService) -> Option<Value> {
-    let of = |(id, addr): &(String, String)| json!({ "NetworkID": id, "Addr": addr });
-    (!service.vips.is_empty()).then(|| service.vips.iter().map(of).collect())
+    let to_json = |(id, addr): &(String, String)| json!({ "NetworkID": id, "Addr": addr });
+    (!service.vips.is_empty()).then(|| service.vips.iter().map(to_json).collect())
 }
 
 pub(super) fn service(sim: &Sim, service: &SimService, status: bool) -> Value {
@@ -110,16 +110,16 @@ pub(super) fn service(sim: &Sim, service: &SimService, status: bool) -> Value {
         out["UpdateStatus"] = update.clone();
     }
     if status {
-        let mine = || service.tasks.iter().map(|n| &sim.tasks[n]);
+        let service_tasks = || service.tasks.iter().map(|n| &sim.tasks[n]);
         // A real engine also counts running tasks on nodes that are down (verified by testing).
-        let running = mine().filter(|t| t.state == SimState::Running).count();
-        let complete = mine().filter(|t| t.state == SimState::Complete).count();
+        let running = service_tasks().filter(|t| t.state == SimState::Running).count();
+        let complete = service_tasks().filter(|t| t.state == SimState::Complete).count();
         let desired = match mode_of(&service.spec) {
             "Replicated" => replicas(&service.spec),
             "ReplicatedJob" => {
                 service.spec["Mode"]["ReplicatedJob"]["MaxConcurrent"].as_u64().unwrap_or(1)
             }
-            _ => mine().filter(|t| t.desired <= SimState::Running).count() as u64,
+            _ => service_tasks().filter(|t| t.desired <= SimState::Running).count() as u64,
         };
         out["ServiceStatus"] =
             json!({ "RunningTasks": running, "DesiredTasks": desired, "CompletedTasks": complete });
@@ -157,7 +157,7 @@ pub(super) fn task(out: &mut String, task: &SimTask) {
     }
     *out += r#","Status":{"Timestamp":""#;
     write_time(out, task.since);
-    out.extend([r#"","State":""#, task.state.word(), r#"","Message":"#]);
+    out.extend([r#"","State":""#, task.state.as_str(), r#"","Message":"#]);
     text(out, task.message);
     if !task.err.is_empty() {
         *out += r#","Err":"#;
@@ -167,11 +167,11 @@ pub(super) fn task(out: &mut String, task: &SimTask) {
         let _ = write!(
             out,
             r#","ContainerStatus":{{"ContainerID":"{container}","PID":{},"ExitCode":{}}}"#,
-            if task.is_over() { 0 } else { 4242 },
+            if task.is_terminal() { 0 } else { 4242 },
             task.exit,
         );
     }
-    out.extend([r#","PortStatus":{}},"DesiredState":""#, task.desired.word(), "\""]);
+    out.extend([r#","PortStatus":{}},"DesiredState":""#, task.desired.as_str(), "\""]);
     for (at, address) in task.addresses.iter().enumerate() {
         *out += if at == 0 { r#","NetworksAttachments":["# } else { "," };
         let parts = [r#"{"Network":"#, &*address.network, r#","Addresses":[""#, &address.text];
@@ -190,8 +190,8 @@ mod tests {
     fn time_formatting_matches_jiff() {
         let mut rng = fastrand::Rng::with_seed(1);
         for at in (0..2_000).map(|_| rng.i64(-SECOND * 4_000_000_000..SECOND * 8_000_000_000)) {
-            let library = jiff::Timestamp::from_nanosecond(i128::from(at)).unwrap();
-            assert_eq!(time(at), library.to_string());
+            let expected = jiff::Timestamp::from_nanosecond(i128::from(at)).unwrap();
+            assert_eq!(time(at), expected.to_string());
         }
         assert_eq!(time(1_763_713_737_730_669_150), "2025-11-21T08:28:57.73066915Z");
     }

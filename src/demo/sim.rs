@@ -21,7 +21,7 @@ pub(super) const SECOND: Nanos = 1_000_000_000;
 pub(super) const MS: Nanos = 1_000_000;
 
 /// Number of past events that the daemon retains for `since` queries.
-const EVENTS_KEPT: usize = 256;
+const MAX_EVENTS: usize = 256;
 
 pub(super) struct SimNode {
     pub id: String,
@@ -82,7 +82,7 @@ pub(super) enum SimState {
 
 impl SimState {
     /// Returns the state's name in the Engine API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::New => "new",
             Self::Pending => "pending",
@@ -128,9 +128,9 @@ pub(super) struct SimTask {
 
 /// How containers of an image behave.
 #[derive(Clone, Debug)]
-pub(super) enum Fate {
+pub(super) enum ImageBehavior {
     /// The container runs indefinitely.
-    Fine,
+    RunForever,
     /// The image does not exist.
     NoImage,
     /// The container exits after the given time with the given exit code.
@@ -164,15 +164,15 @@ pub(super) struct Sim {
     pub timers: BinaryHeap<Reverse<(Nanos, u64)>>,
     pub dirty: HashSet<String>,
     /// Container behavior by image. Images that aren't listed run indefinitely.
-    pub fates: HashMap<String, Fate>,
+    pub image_behaviors: HashMap<String, ImageBehavior>,
     pub story: Vec<Scene>,
-    pub story_began: Nanos,
+    pub story_started_at: Nanos,
     pub story_length: Nanos,
     pub story_next: usize,
     /// Number of tasks to fail per second.
     pub churn: f64,
     /// Failures that are due but haven't happened yet, carried over to the next step.
-    pub churn_owed: f64,
+    pub pending_failures: f64,
 }
 
 impl Sim {
@@ -199,27 +199,27 @@ impl Sim {
             publish: broadcast::channel(1024).0,
             timers: BinaryHeap::new(),
             dirty: HashSet::new(),
-            fates: HashMap::new(),
+            image_behaviors: HashMap::new(),
             story: Vec::new(),
-            story_began: now,
+            story_started_at: now,
             story_length: 0,
             story_next: 0,
             churn: 0.0,
-            churn_owed: 0.0,
+            pending_failures: 0.0,
         };
         sim.cluster_id = sim.id();
         sim
     }
 
-    /// Advances the simulation by `passed`, in steps small enough that no state is skipped.
-    pub fn advance(&mut self, passed: Duration) {
-        let mut left = i64::try_from(passed.as_nanos()).unwrap_or(0).min(60 * SECOND);
-        while left > 0 {
-            let step = left.min(50 * MS);
-            left -= step;
+    /// Advances the simulation by `elapsed`, in steps small enough that no state is skipped.
+    pub fn advance(&mut self, elapsed: Duration) {
+        let mut remaining = i64::try_from(elapsed.as_nanos()).unwrap_or(0).min(60 * SECOND);
+        while remaining > 0 {
+            let step = remaining.min(50 * MS);
+            remaining -= step;
             self.now += step;
             self.play_story();
-            self.make_churn(step);
+            self.apply_churn(step);
             self.run_timers();
             self.run_updates();
             self.reconcile();
@@ -227,7 +227,7 @@ impl Sim {
     }
 
     fn play_story(&mut self) {
-        let at = self.now - self.story_began;
+        let at = self.now - self.story_started_at;
         while let Some((when, change)) = self.story.get(self.story_next).copied() {
             if at < when {
                 return;
@@ -236,18 +236,18 @@ impl Sim {
             change(self);
         }
         if self.story_length > 0 && at >= self.story_length {
-            self.story_began = self.now;
+            self.story_started_at = self.now;
             self.story_next = 0;
         }
     }
 
-    fn make_churn(&mut self, step: Nanos) {
+    fn apply_churn(&mut self, step: Nanos) {
         if self.churn <= 0.0 || self.tasks.is_empty() {
             return;
         }
-        self.churn_owed += self.churn * step as f64 / SECOND as f64;
+        self.pending_failures += self.churn * step as f64 / SECOND as f64;
         let mut tries = 0;
-        while self.churn_owed >= 1.0 && tries < 10_000 {
+        while self.pending_failures >= 1.0 && tries < 10_000 {
             tries += 1;
             let number = self.rng.u64(1..self.next_task);
             if self
@@ -255,7 +255,7 @@ impl Sim {
                 .get(&number)
                 .is_some_and(|t| t.state == SimState::Running && t.desired == SimState::Running)
             {
-                self.churn_owed -= 1.0;
+                self.pending_failures -= 1.0;
                 self.fail(number, SimState::Failed, 1, "task: non-zero exit (1)");
             }
         }
@@ -268,18 +268,18 @@ impl Sim {
     }
 
     /// Generates a container ID of 64 hex digits.
-    pub fn hex(&mut self) -> String {
+    pub fn new_container_id(&mut self) -> String {
         (0..4).map(|_| format!("{:016x}", self.rng.u64(..))).collect()
     }
 
     /// Increments and returns the version index.
-    pub fn bump(&mut self) -> u64 {
+    pub fn next_version(&mut self) -> u64 {
         self.index += 1;
         self.index
     }
 
     /// Schedules the task's next step to run after a delay.
-    pub fn timer(&mut self, after: Nanos, task: u64) {
+    pub fn schedule_step(&mut self, after: Nanos, task: u64) {
         // Add jitter to mimic real machines.
         let jitter = self.rng.i64(0..=after / 4 + 1);
         self.timers.push(Reverse((self.now + after + jitter, task)));
@@ -296,7 +296,7 @@ impl Sim {
             "timeNano": self.now,
         })
         .to_string();
-        if self.events.len() == EVENTS_KEPT {
+        if self.events.len() == MAX_EVENTS {
             self.events.pop_front();
         }
         self.events.push_back((self.now, line.clone()));
@@ -305,7 +305,7 @@ impl Sim {
     }
 
     /// Finds a service by ID, name or unique ID prefix.
-    pub fn service_named(&self, name: &str) -> Option<&SimService> {
+    pub fn find_service(&self, name: &str) -> Option<&SimService> {
         self.services.get(name).or_else(|| {
             let by_name = self.services.values().find(|s| s.spec["Name"] == name);
             by_name.or_else(|| {
@@ -316,12 +316,12 @@ impl Sim {
     }
 
     /// Finds a node by ID or hostname.
-    pub fn node_named(&self, name: &str) -> Option<&SimNode> {
+    pub fn find_node(&self, name: &str) -> Option<&SimNode> {
         self.nodes.get(name).or_else(|| self.nodes.values().find(|n| n.hostname == name))
     }
 
     /// Finds a task by ID or ID prefix.
-    pub fn task_named(&self, id: &str) -> Option<&SimTask> {
+    pub fn find_task(&self, id: &str) -> Option<&SimTask> {
         self.task_ids.get(id).and_then(|n| self.tasks.get(n)).or_else(|| {
             if id.len() < 6 {
                 return None;
@@ -332,7 +332,7 @@ impl Sim {
 
     /// Powers a node off or on.
     pub fn set_node_up(&mut self, hostname: &str, up: bool) {
-        let (index, now) = (self.bump(), self.now);
+        let (index, now) = (self.next_version(), self.now);
         let Some(node) = self.nodes.values_mut().find(|n| n.hostname == hostname) else { return };
         if node.up == up {
             return;

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::{
     Options,
-    generated::by_numbers,
+    generated::generate_swarm,
     objects::ObjectKind,
-    sim::{Fate, Nanos, SECOND, Sim, SimNode, SimState},
+    sim::{ImageBehavior, Nanos, SECOND, Sim, SimNode, SimState},
 };
 
 pub(super) const DAY: Nanos = 86_400 * SECOND;
@@ -21,12 +21,12 @@ pub(super) fn build(options: &Options) -> Result<Sim, String> {
     let now = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(0);
     let mut sim = Sim::new(now, options.seed);
     match (options.size, options.scenario.as_str()) {
-        (Some(size), _) => by_numbers(&mut sim, size),
+        (Some(size), _) => generate_swarm(&mut sim, size),
         (None, "story") => {
-            shop(&mut sim);
-            tell(&mut sim);
+            build_shop(&mut sim);
+            schedule_story(&mut sim);
         }
-        (None, "calm") => shop(&mut sim),
+        (None, "calm") => build_shop(&mut sim),
         (None, other) => {
             return Err(format!("unknown scenario '{other}'. Available scenarios: story, calm"));
         }
@@ -36,7 +36,7 @@ pub(super) fn build(options: &Options) -> Result<Sim, String> {
 
 impl Sim {
     pub fn add_node(&mut self, name: &str, addr: &str, manager: bool, leader: bool, labels: Value) {
-        let (id, version) = (self.id(), self.bump());
+        let (id, version) = (self.id(), self.next_version());
         let role = if manager { "manager" } else { "worker" };
         let node = SimNode {
             id: id.clone(),
@@ -77,22 +77,22 @@ impl Sim {
         let nodes: Vec<String> = self
             .nodes
             .values()
-            .filter(|n| self.fits(&self.services[id], n))
+            .filter(|n| self.is_eligible(&self.services[id], n))
             .map(|n| n.id.clone())
             .collect();
         for (i, number) in numbers.into_iter().enumerate() {
-            let container = self.hex();
+            let container = self.new_container_id();
             let at = self.now - age + (i as i64 % 60) * SECOND / 3;
             if nodes.is_empty() {
                 continue;
             }
             // Start each service on a different node to spread the load.
-            let place = nodes[(i + self.services.len()) % nodes.len()].clone();
+            let node_id = nodes[(i + self.services.len()) % nodes.len()].clone();
             let Some(task) = self.tasks.get_mut(&number).filter(|t| t.state == SimState::New)
             else {
                 continue;
             };
-            let place = task.node.get_or_insert(place).clone();
+            let node_id = task.node.get_or_insert(node_id).clone();
             task.state = if job { SimState::Complete } else { SimState::Running };
             task.desired = if job { SimState::Shutdown } else { SimState::Running };
             task.message = if job { "finished" } else { "started" };
@@ -102,21 +102,21 @@ impl Sim {
             task.started = at;
             task.container = Some(container);
             let image = task.image.clone();
-            if let Some(node) = self.nodes.get_mut(&place) {
+            if let Some(node) = self.nodes.get_mut(&node_id) {
                 node.images.insert(image);
             }
         }
     }
 
     fn set_image(&mut self, name: &str, image: &str) {
-        let Some(service) = self.service_named(name) else { return };
+        let Some(service) = self.find_service(name) else { return };
         let (id, mut spec) = (service.id.clone(), service.spec.clone());
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
         self.update_service(&id, spec, false);
     }
 
     fn roll_back(&mut self, name: &str) {
-        let Some(service) = self.service_named(name) else { return };
+        let Some(service) = self.find_service(name) else { return };
         let id = service.id.clone();
         if let Some(previous) = service.previous.clone() {
             self.update_service(&id, previous, true);
@@ -125,7 +125,7 @@ impl Sim {
 }
 
 /// The parameters from which [`spec`] builds a service spec.
-pub(super) struct Shape<'a> {
+pub(super) struct ServiceParams<'a> {
     pub stack: &'a str,
     pub name: &'a str,
     pub image: &'a str,
@@ -142,7 +142,7 @@ pub(super) struct Shape<'a> {
 }
 
 /// Defaults for a service with no ports, constraints or attached resources.
-pub(super) const PLAIN: Shape<'_> = Shape {
+pub(super) const DEFAULT_PARAMS: ServiceParams<'_> = ServiceParams {
     stack: "",
     name: "",
     image: "",
@@ -158,35 +158,35 @@ pub(super) const PLAIN: Shape<'_> = Shape {
 };
 
 /// Builds a service spec in API format.
-pub(super) fn spec(sim: &Sim, shape: &Shape<'_>) -> Value {
-    let name = if shape.stack.is_empty() {
-        shape.name.to_owned()
+pub(super) fn spec(sim: &Sim, params: &ServiceParams<'_>) -> Value {
+    let name = if params.stack.is_empty() {
+        params.name.to_owned()
     } else {
-        format!("{}_{}", shape.stack, shape.name)
+        format!("{}_{}", params.stack, params.name)
     };
     let mut labels = json!({});
-    if !shape.stack.is_empty() {
-        labels["com.docker.stack.namespace"] = shape.stack.into();
-        labels["com.docker.stack.image"] = shape.image.into();
+    if !params.stack.is_empty() {
+        labels["com.docker.stack.namespace"] = params.stack.into();
+        labels["com.docker.stack.image"] = params.image.into();
     }
     let mut spec = json!({
         "Name": name,
         "Labels": labels,
         "TaskTemplate": {
-            "ContainerSpec": { "Image": shape.image, "Env": shape.env, "Init": false, "Isolation": "default" },
+            "ContainerSpec": { "Image": params.image, "Env": params.env, "Init": false, "Isolation": "default" },
             "Resources": {
-                "Limits": { "MemoryBytes": shape.memory },
-                "Reservations": { "NanoCPUs": 250_000_000, "MemoryBytes": shape.memory / 2 },
+                "Limits": { "MemoryBytes": params.memory },
+                "Reservations": { "NanoCPUs": 250_000_000, "MemoryBytes": params.memory / 2 },
             },
             "RestartPolicy": { "Condition": "any", "Delay": 4_000_000_000_i64, "MaxAttempts": 0 },
-            "Placement": { "Constraints": shape.constraints },
-            "Networks": shape.networks.iter()
-                .map(|name| json!({ "Target": sim.object_named(ObjectKind::Network, name), "Aliases": [shape.name] }))
+            "Placement": { "Constraints": params.constraints },
+            "Networks": params.networks.iter()
+                .map(|name| json!({ "Target": sim.object_id_by_name(ObjectKind::Network, name), "Aliases": [params.name] }))
                 .collect::<Vec<_>>(),
             "ForceUpdate": 0,
             "Runtime": "container",
         },
-        "Mode": shape.mode,
+        "Mode": params.mode,
         "UpdateConfig": { "Parallelism": 1, "Delay": 2_000_000_000_i64, "FailureAction": "pause",
             "Monitor": 4_000_000_000_i64, "MaxFailureRatio": 0, "Order": "stop-first" },
         "RollbackConfig": { "Parallelism": 1, "FailureAction": "pause", "Monitor": 2_000_000_000_i64,
@@ -195,22 +195,22 @@ pub(super) fn spec(sim: &Sim, shape: &Shape<'_>) -> Value {
     });
     let container = &mut spec["TaskTemplate"]["ContainerSpec"];
     let file = |name: &str| json!({ "Name": name, "UID": "0", "GID": "0", "Mode": 292 });
-    let uses = |kind, names: &[&str], key: &str| -> Vec<Value> {
-        let of = |name: &&str| json!({ "File": file(name), format!("{key}ID"): sim.object_named(kind, name), format!("{key}Name"): name });
-        names.iter().map(of).collect()
+    let references = |kind, names: &[&str], key: &str| -> Vec<Value> {
+        let to_json = |name: &&str| json!({ "File": file(name), format!("{key}ID"): sim.object_id_by_name(kind, name), format!("{key}Name"): name });
+        names.iter().map(to_json).collect()
     };
-    if !shape.secrets.is_empty() {
-        container["Secrets"] = uses(ObjectKind::Secret, shape.secrets, "Secret").into();
+    if !params.secrets.is_empty() {
+        container["Secrets"] = references(ObjectKind::Secret, params.secrets, "Secret").into();
     }
-    if !shape.configs.is_empty() {
-        container["Configs"] = uses(ObjectKind::Config, shape.configs, "Config").into();
+    if !params.configs.is_empty() {
+        container["Configs"] = references(ObjectKind::Config, params.configs, "Config").into();
     }
-    if !shape.volumes.is_empty() {
-        let of =
+    if !params.volumes.is_empty() {
+        let to_json =
             |(name, at): &(&str, &str)| json!({ "Type": "volume", "Source": name, "Target": at });
-        container["Mounts"] = shape.volumes.iter().map(of).collect();
+        container["Mounts"] = params.volumes.iter().map(to_json).collect();
     }
-    if let Some((published, target)) = shape.port {
+    if let Some((published, target)) = params.port {
         spec["EndpointSpec"]["Ports"] = json!([
             { "Protocol": "tcp", "TargetPort": target, "PublishedPort": published, "PublishMode": "ingress" }
         ]);
@@ -219,7 +219,7 @@ pub(super) fn spec(sim: &Sim, shape: &Shape<'_>) -> Value {
 }
 
 /// Creates the networks, secrets and configs of the demo shop.
-fn shared(sim: &mut Sim) {
+fn add_shop_resources(sim: &mut Sim) {
     let created = sim.now - 90 * DAY;
     let ingress = json!([{ "Subnet": "10.0.0.0/24", "Gateway": "10.0.0.1" }]);
     sim.add_network(
@@ -227,15 +227,15 @@ fn shared(sim: &mut Sim) {
         created,
     );
     let labels = |stack: &str| json!({ "com.docker.stack.namespace": stack });
-    for (stack, name, more) in [
+    for (stack, name, options) in [
         ("shop", "shop_net", json!({})),
         ("edge", "edge_public", json!({ "Attachable": true })),
         ("mon", "mon_net", json!({ "Options": { "encrypted": "" } })),
     ] {
-        let mut asked = more;
-        asked["Name"] = name.into();
-        asked["Labels"] = labels(stack);
-        sim.add_network(&asked, created);
+        let mut request = options;
+        request["Name"] = name.into();
+        request["Labels"] = labels(stack);
+        sim.add_network(&request, created);
     }
     sim.add_local_networks(created);
     for (stack, name, age) in
@@ -256,7 +256,7 @@ fn shared(sim: &mut Sim) {
 }
 
 /// Creates a small, healthy web shop on three managers and three workers.
-fn shop(sim: &mut Sim) {
+fn build_shop(sim: &mut Sim) {
     for (i, name) in ["mgr-1", "mgr-2", "mgr-3"].into_iter().enumerate() {
         sim.add_node(name, &format!("10.0.8.{}", i + 1), true, i == 0, json!({}));
     }
@@ -264,11 +264,11 @@ fn shop(sim: &mut Sim) {
         let disk = if i == 2 { json!({ "disk": "ssd" }) } else { json!({}) };
         sim.add_node(name, &format!("10.0.8.{}", i + 4), false, false, disk);
     }
-    shared(sim);
+    add_shop_resources(sim);
     let replicated = |n: u64| json!({ "Replicated": { "Replicas": n } });
     let mib = 1 << 20;
-    let shapes = [
-        Shape {
+    let services = [
+        ServiceParams {
             stack: "shop",
             name: "web",
             image: "shop/web:2.2",
@@ -278,9 +278,9 @@ fn shop(sim: &mut Sim) {
             memory: 128 * mib,
             networks: &["shop_net", "edge_public"],
             configs: &["shop_proxy_conf-2"],
-            ..PLAIN
+            ..DEFAULT_PARAMS
         },
-        Shape {
+        ServiceParams {
             stack: "shop",
             name: "api",
             image: "shop/api:1.8",
@@ -290,9 +290,9 @@ fn shop(sim: &mut Sim) {
             memory: 256 * mib,
             networks: &["shop_net"],
             secrets: &["shop_db_password"],
-            ..PLAIN
+            ..DEFAULT_PARAMS
         },
-        Shape {
+        ServiceParams {
             stack: "shop",
             name: "worker",
             image: "shop/worker:3.1",
@@ -301,9 +301,9 @@ fn shop(sim: &mut Sim) {
             memory: 128 * mib,
             networks: &["shop_net"],
             secrets: &["shop_db_password"],
-            ..PLAIN
+            ..DEFAULT_PARAMS
         },
-        Shape {
+        ServiceParams {
             stack: "shop",
             name: "db",
             image: "postgres:16",
@@ -314,9 +314,9 @@ fn shop(sim: &mut Sim) {
             networks: &["shop_net"],
             secrets: &["shop_db_password"],
             volumes: &[("shop_db_data", "/var/lib/postgresql/data")],
-            ..PLAIN
+            ..DEFAULT_PARAMS
         },
-        Shape {
+        ServiceParams {
             stack: "edge",
             name: "proxy",
             image: "edge/proxy:1.27",
@@ -325,9 +325,9 @@ fn shop(sim: &mut Sim) {
             constraints: &["node.role==manager"],
             networks: &["edge_public"],
             secrets: &["edge_tls-2"],
-            ..PLAIN
+            ..DEFAULT_PARAMS
         },
-        Shape {
+        ServiceParams {
             stack: "mon",
             name: "agent",
             image: "mon/agent:0.9",
@@ -335,30 +335,30 @@ fn shop(sim: &mut Sim) {
             networks: &["mon_net"],
             configs: &["mon_agent_conf"],
             volumes: &[("mon_agent_state", "/var/lib/agent")],
-            ..PLAIN
+            ..DEFAULT_PARAMS
         },
-        Shape {
+        ServiceParams {
             name: "backup",
             image: "tools/backup:5",
             mode: json!({ "ReplicatedJob": { "MaxConcurrent": 1, "TotalCompletions": 3 } }),
             env: &["TARGET=s3://hive"],
             networks: &["host"],
-            ..PLAIN
+            ..DEFAULT_PARAMS
         },
     ];
-    for (i, shape) in shapes.iter().enumerate() {
+    for (i, params) in services.iter().enumerate() {
         let age = [12 * DAY, 3 * DAY, 40 * DAY, 40 * DAY, 40 * DAY, 20 * DAY, DAY / 4][i];
-        let spec = spec(sim, shape);
+        let spec = spec(sim, params);
         sim.add_service(spec, age);
     }
-    sim.fates.insert("tools/backup:5".into(), Fate::Exit(20 * SECOND, 0));
+    sim.image_behaviors.insert("tools/backup:5".into(), ImageBehavior::Exit(20 * SECOND, 0));
 }
 
 /// Schedules the story: a successful deploy, a bad image that pauses an update, a crash loop, and a
 /// node that goes down and comes back. Everything then recovers and the story repeats.
-fn tell(sim: &mut Sim) {
-    sim.fates.insert("shop/api:1.9".into(), Fate::Exit(SECOND * 3 / 2, 1));
-    sim.fates.insert("shop/api:1.10".into(), Fate::Exit(SECOND * 3 / 2, 1));
+fn schedule_story(sim: &mut Sim) {
+    sim.image_behaviors.insert("shop/api:1.9".into(), ImageBehavior::Exit(SECOND * 3 / 2, 1));
+    sim.image_behaviors.insert("shop/api:1.10".into(), ImageBehavior::Exit(SECOND * 3 / 2, 1));
     sim.story = vec![
         (3 * SECOND, |sim| {
             let image = if image_of(sim, "shop_web") == "shop/web:2.2" {
@@ -370,9 +370,10 @@ fn tell(sim: &mut Sim) {
         }),
         (8 * SECOND, |sim| sim.set_image("shop_api", "shop/api:1.9")),
         (16 * SECOND, |sim| {
-            sim.fates.insert("shop/worker:3.1".into(), Fate::Exit(2 * SECOND, 1));
+            sim.image_behaviors
+                .insert("shop/worker:3.1".into(), ImageBehavior::Exit(2 * SECOND, 1));
             let running: Vec<u64> = sim
-                .service_named("shop_worker")
+                .find_service("shop_worker")
                 .map(|s| s.tasks.clone())
                 .unwrap_or_default()
                 .into_iter()
@@ -385,7 +386,7 @@ fn tell(sim: &mut Sim) {
         (40 * SECOND, |sim| sim.set_node_up("node-5", false)),
         (80 * SECOND, |sim| sim.set_node_up("node-5", true)),
         (100 * SECOND, |sim| {
-            sim.fates.remove("shop/worker:3.1");
+            sim.image_behaviors.remove("shop/worker:3.1");
         }),
         (120 * SECOND, |sim| {
             if image_of(sim, "shop_api") == "shop/api:1.9" {
@@ -397,5 +398,5 @@ fn tell(sim: &mut Sim) {
 }
 
 fn image_of(sim: &Sim, name: &str) -> String {
-    sim.service_named(name).map_or(String::new(), |s| s.image().to_owned())
+    sim.find_service(name).map_or(String::new(), |s| s.image().to_owned())
 }

@@ -5,11 +5,11 @@ use super::sim::Nanos;
 /// A rolling update in progress.
 pub(super) struct Update {
     /// Slots (or nodes of a global service) still on the old template.
-    pub(super) waiting: Vec<SimPlace>,
+    pub(super) waiting: Vec<SimSlot>,
     /// Slots being replaced, with their new task.
-    pub(super) current: Vec<(SimPlace, u64)>,
+    pub(super) current: Vec<(SimSlot, u64)>,
     /// New running tasks, each with the time at which its monitoring period ends.
-    pub(super) watched: Vec<(u64, Nanos)>,
+    pub(super) monitored: Vec<(u64, Nanos)>,
     pub(super) next_at: Nanos,
     pub(super) total: usize,
     pub(super) failed: usize,
@@ -17,7 +17,7 @@ pub(super) struct Update {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct SimPlace {
+pub(super) struct SimSlot {
     pub(super) slot: u64,
     pub(super) node: Option<String>,
 }

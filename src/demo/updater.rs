@@ -7,34 +7,34 @@ use super::{
     orchestrator::{mode_of, replicas, template_text},
     render::time,
     sim::{Nanos, SECOND, Sim, SimState},
-    update::{SimPlace, Update},
+    update::{SimSlot, Update},
 };
 
-struct Policy {
-    at_once: usize,
+struct UpdatePolicy {
+    parallelism: usize,
     delay: Nanos,
     monitor: Nanos,
-    action: String,
-    ratio: f64,
+    failure_action: String,
+    max_failure_ratio: f64,
     start_first: bool,
 }
 
-fn policy(spec: &Value, rollback: bool) -> Policy {
+fn policy(spec: &Value, rollback: bool) -> UpdatePolicy {
     let config = &spec[if rollback { "RollbackConfig" } else { "UpdateConfig" }];
     let monitor = config["Monitor"].as_i64().filter(|m| *m > 0).unwrap_or(5 * SECOND);
-    Policy {
-        at_once: match config["Parallelism"].as_u64().unwrap_or(1) {
+    UpdatePolicy {
+        parallelism: match config["Parallelism"].as_u64().unwrap_or(1) {
             0 => usize::MAX,
             n => usize::try_from(n).unwrap_or(usize::MAX),
         },
         delay: config["Delay"].as_i64().unwrap_or(0),
         monitor,
-        action: config["FailureAction"]
+        failure_action: config["FailureAction"]
             .as_str()
             .filter(|a| !a.is_empty())
             .unwrap_or("pause")
             .to_owned(),
-        ratio: config["MaxFailureRatio"].as_f64().unwrap_or(0.0),
+        max_failure_ratio: config["MaxFailureRatio"].as_f64().unwrap_or(0.0),
         start_first: config["Order"] == "start-first",
     }
 }
@@ -42,17 +42,17 @@ fn policy(spec: &Value, rollback: bool) -> Policy {
 impl Sim {
     /// Sets a new spec, as `POST /services/{id}/update` does, and starts its rollout.
     pub fn update_service(&mut self, id: &str, spec: Value, rollback: bool) {
-        let (index, now) = (self.bump(), self.now);
-        let Some(had) = self.services.get_mut(id).map(|s| std::mem::take(&mut s.vips)) else {
+        let (index, now) = (self.next_version(), self.now);
+        let Some(old_vips) = self.services.get_mut(id).map(|s| std::mem::take(&mut s.vips)) else {
             return;
         };
-        let vips = self.vips(&spec, &had);
+        let vips = self.vips(&spec, &old_vips);
         let Some(service) = self.services.get_mut(id) else { return };
         service.vips = vips;
         let old = std::mem::replace(&mut service.spec, spec);
         let template = template_text(&service.spec);
-        let has_other_ports = old["EndpointSpec"] != service.spec["EndpointSpec"];
-        let replaces = template != service.template || has_other_ports;
+        let endpoint_changed = old["EndpointSpec"] != service.spec["EndpointSpec"];
+        let replaces_tasks = template != service.template || endpoint_changed;
         service.template = template;
         service.version = index;
         service.updated = now;
@@ -62,52 +62,53 @@ impl Sim {
         let attributes = attributes(&old, &service.spec);
         service.previous = Some(old);
         let name = service.name().to_owned();
-        if (replaces || unfinished) && mode_of(&service.spec) != "ReplicatedJob" {
-            self.begin_update(id, rollback);
-            if !has_other_ports {
-                self.keep_current(id);
+        if (replaces_tasks || unfinished) && mode_of(&service.spec) != "ReplicatedJob" {
+            self.start_update(id, rollback);
+            if !endpoint_changed {
+                self.skip_up_to_date_slots(id);
             }
         }
-        let mut told = json!({ "name": name });
+        let mut event_attributes = json!({ "name": name });
         for (key, value) in attributes {
-            told[key] = value.into();
+            event_attributes[key] = value.into();
         }
-        self.event("service", "update", id, told);
+        self.event("service", "update", id, event_attributes);
         self.dirty.insert(id.to_owned());
     }
 
     /// Removes slots that already run the new template from the update's queue.
-    fn keep_current(&mut self, id: &str) {
+    fn skip_up_to_date_slots(&mut self, id: &str) {
         let Some(service) = self.services.get_mut(id) else { return };
         let Some(update) = &mut service.update else { return };
         let tasks = service.tasks.iter().filter_map(|number| self.tasks.get(number));
         let current: Vec<_> =
-            tasks.filter(|t| t.is_wanted() && t.template == service.template).collect();
-        update.waiting.retain(|place| {
-            let is_there = |node: &String| current.iter().any(|t| t.node.as_ref() == Some(node));
-            !match &place.node {
-                Some(node) => is_there(node),
-                None => current.iter().any(|t| t.slot == place.slot),
+            tasks.filter(|t| t.should_run() && t.template == service.template).collect();
+        update.waiting.retain(|target| {
+            let is_up_to_date =
+                |node: &String| current.iter().any(|t| t.node.as_ref() == Some(node));
+            !match &target.node {
+                Some(node) => is_up_to_date(node),
+                None => current.iter().any(|t| t.slot == target.slot),
             }
         });
     }
 
-    fn begin_update(&mut self, id: &str, rollback: bool) {
+    fn start_update(&mut self, id: &str, rollback: bool) {
         let service = &self.services[id];
         let mut waiting = Vec::new();
         if mode_of(&service.spec) == "Global" {
-            for node in self.nodes.values().filter(|n| self.fits(service, n)) {
-                waiting.push(SimPlace { slot: 0, node: Some(node.id.clone()) });
+            for node in self.nodes.values().filter(|n| self.is_eligible(service, n)) {
+                waiting.push(SimSlot { slot: 0, node: Some(node.id.clone()) });
             }
         } else {
-            waiting.extend((1..=replicas(&service.spec)).map(|slot| SimPlace { slot, node: None }));
+            waiting.extend((1..=replicas(&service.spec)).map(|slot| SimSlot { slot, node: None }));
         }
         waiting.reverse();
         let update = Update {
             total: waiting.len(),
             waiting,
             current: Vec::new(),
-            watched: Vec::new(),
+            monitored: Vec::new(),
             next_at: self.now,
             failed: 0,
             rollback,
@@ -123,8 +124,8 @@ impl Sim {
         }
     }
 
-    fn set_status(&mut self, id: &str, state: &str, message: &str, over: bool) {
-        let (index, now) = (self.bump(), self.now);
+    fn set_status(&mut self, id: &str, state: &str, message: &str, is_complete: bool) {
+        let (index, now) = (self.next_version(), self.now);
         let Some(service) = self.services.get_mut(id) else { return };
         let old = service.update_status.as_ref().map_or(Value::Null, |s| s["State"].clone());
         let started = service
@@ -132,7 +133,7 @@ impl Sim {
             .as_ref()
             .map_or_else(|| time(now).into(), |s| s["StartedAt"].clone());
         let mut status = json!({ "State": state, "StartedAt": started, "Message": message });
-        if over {
+        if is_complete {
             status["CompletedAt"] = time(now).into();
         }
         service.update_status = Some(status);
@@ -153,8 +154,8 @@ impl Sim {
             let Some(mut update) = self.services.get_mut(&id).and_then(|s| s.update.take()) else {
                 continue;
             };
-            let goes_on = self.run_update(&id, &mut update);
-            if goes_on && let Some(service) = self.services.get_mut(&id) {
+            let in_progress = self.run_update(&id, &mut update);
+            if in_progress && let Some(service) = self.services.get_mut(&id) {
                 service.update = Some(update);
             }
         }
@@ -163,54 +164,54 @@ impl Sim {
     /// Advances one update. Returns false once it has ended.
     fn run_update(&mut self, id: &str, update: &mut Update) -> bool {
         let policy = policy(&self.services[id].spec, update.rollback);
-        let mut blamed = None;
+        let mut failed_task = None;
         // Start monitoring new tasks that are running, and count those that failed.
         let current = std::mem::take(&mut update.current);
-        for (place, number) in current {
+        for (target, number) in current {
             match self.tasks.get(&number).map(|t| t.state) {
                 Some(SimState::Running) => {
-                    update.watched.push((number, self.now + policy.monitor));
+                    update.monitored.push((number, self.now + policy.monitor));
                     if policy.start_first {
-                        self.stop_old(id, &place, number);
+                        self.stop_old(id, &target, number);
                     }
                     update.next_at = self.now + policy.delay;
                 }
                 Some(state) if state > SimState::Running => {
-                    blamed = Some(number);
+                    failed_task = Some(number);
                     update.failed += 1;
                     update.next_at = self.now + policy.delay;
                 }
-                Some(_) => update.current.push((place, number)),
+                Some(_) => update.current.push((target, number)),
                 None => {}
             }
         }
         let now = self.now;
-        let mut failed_watched = Vec::new();
-        update.watched.retain(|(number, until)| {
+        let mut failed_monitored = Vec::new();
+        update.monitored.retain(|(number, until)| {
             let state = self.tasks.get(number).map(|t| t.state);
             if state.is_some_and(|s| s == SimState::Failed || s == SimState::Rejected) {
-                failed_watched.push(*number);
+                failed_monitored.push(*number);
                 return false;
             }
             now < *until
         });
-        update.failed += failed_watched.len();
-        blamed = blamed.or(failed_watched.first().copied());
-        if let Some(number) = blamed
-            && update.failed as f64 > policy.ratio * update.total as f64
-            && policy.action != "continue"
+        update.failed += failed_monitored.len();
+        failed_task = failed_task.or(failed_monitored.first().copied());
+        if let Some(number) = failed_task
+            && update.failed as f64 > policy.max_failure_ratio * update.total as f64
+            && policy.failure_action != "continue"
         {
-            return self.update_failed(id, update, &policy.action, number);
+            return self.update_failed(id, update, &policy.failure_action, number);
         }
-        while update.current.len() < policy.at_once && self.now >= update.next_at {
-            let Some(place) = update.waiting.pop() else { break };
+        while update.current.len() < policy.parallelism && self.now >= update.next_at {
+            let Some(target) = update.waiting.pop() else { break };
             if !policy.start_first {
-                self.stop_old(id, &place, 0);
+                self.stop_old(id, &target, 0);
             }
-            let number = self.create(id, place.slot, place.node.clone(), 0);
-            update.current.push((place, number));
+            let number = self.create(id, target.slot, target.node.clone(), 0);
+            update.current.push((target, number));
         }
-        if update.waiting.is_empty() && update.current.is_empty() && update.watched.is_empty() {
+        if update.waiting.is_empty() && update.current.is_empty() && update.monitored.is_empty() {
             let (state, message) = if update.rollback {
                 ("rollback_completed", "rollback completed")
             } else {
@@ -223,42 +224,48 @@ impl Sim {
         true
     }
 
-    fn update_failed(&mut self, id: &str, update: &Update, action: &str, number: u64) -> bool {
+    fn update_failed(
+        &mut self,
+        id: &str,
+        update: &Update,
+        failure_action: &str,
+        number: u64,
+    ) -> bool {
         let task = self.tasks.get(&number).map_or(String::new(), |t| t.id.clone());
-        let why = format!("due to failure or early termination of task {task}");
+        let reason = format!("due to failure or early termination of task {task}");
         self.dirty.insert(id.to_owned());
         if update.rollback {
-            self.set_status(id, "rollback_paused", &format!("rollback paused {why}"), false);
+            self.set_status(id, "rollback_paused", &format!("rollback paused {reason}"), false);
             return false;
         }
-        if action == "rollback"
+        if failure_action == "rollback"
             && let Some(previous) = self.services[id].previous.clone()
         {
             let Some(service) = self.services.get_mut(id) else { return false };
             // Like the engine, discard the failed spec after an automatic rollback.
             (service.spec, service.previous) = (previous, None);
             service.template = template_text(&service.spec);
-            self.begin_update(id, true);
-            self.set_status(id, "rollback_started", &format!("update rolled back {why}"), false);
+            self.start_update(id, true);
+            self.set_status(id, "rollback_started", &format!("update rolled back {reason}"), false);
             return false;
         }
-        self.set_status(id, "paused", &format!("update paused {why}"), false);
+        self.set_status(id, "paused", &format!("update paused {reason}"), false);
         false
     }
 
-    fn stop_old(&mut self, id: &str, place: &SimPlace, new: u64) {
+    fn stop_old(&mut self, id: &str, target: &SimSlot, new: u64) {
         let old: Vec<u64> = self.services[id]
             .tasks
             .iter()
             .copied()
             .filter(|n| {
                 let task = &self.tasks[n];
-                let here = place.node.is_none() || task.node == place.node;
-                *n != new && task.slot == place.slot && here && task.is_wanted()
+                let on_target_node = target.node.is_none() || task.node == target.node;
+                *n != new && task.slot == target.slot && on_target_node && task.should_run()
             })
             .collect();
         for number in old {
-            self.retire(number, SimState::Shutdown);
+            self.stop_task(number, SimState::Shutdown);
         }
     }
 }

@@ -8,7 +8,7 @@ use super::{
     client::Engine,
     error::Result,
     gate::Limits,
-    lists::{encode, encode_text},
+    lists::{encode_json, percent_encode},
 };
 use crate::cluster::{AttachedContainer, NetworkInUse};
 
@@ -24,7 +24,8 @@ impl Engine {
     /// Fails if the tasks can't be listed.
     pub async fn network_in_use(&self, id: &str) -> Result<Option<NetworkInUse>> {
         // The Swarm has a hidden task for each such container, which is listed only with this filter.
-        let filters = encode(&json!({ "runtime": ["attachment"], "desired-state": ["running"] }));
+        let filters =
+            encode_json(&json!({ "runtime": ["attachment"], "desired-state": ["running"] }));
         let tasks = self.json(&format!("/tasks?filters={filters}")).await?;
         let attached: Vec<(&Value, &str, &Value)> = items(&tasks)
             .filter_map(|task| {
@@ -38,12 +39,12 @@ impl Engine {
         let network = link["Network"]["Spec"]["Name"].as_str().unwrap_or(id).to_owned();
 
         // A manager knows container names only while one of its own containers uses the network.
-        let path = format!("/networks/{}?verbose=true", encode_text(id));
+        let path = format!("/networks/{}?verbose=true", percent_encode(id));
         let details = self.json(&path).await.unwrap_or_default();
         let mut containers = Vec::new();
         for (task, container, link) in attached.iter().take(MAX_CONTAINERS) {
             let node_id = task["NodeID"].as_str().unwrap_or_default();
-            let node = self.json(&format!("/nodes/{}", encode_text(node_id))).await;
+            let node = self.json(&format!("/nodes/{}", percent_encode(node_id))).await;
             let node = node.unwrap_or_default();
             let short_id = || container.chars().take(SHORT_ID_LEN).collect();
             containers.push(AttachedContainer {
@@ -56,8 +57,9 @@ impl Engine {
     }
 
     async fn json(&self, path: &str) -> Result<Value> {
-        let body = self.get(path, TIMEOUT, Limits::WHOLE).await?.whole().await?;
-        serde_json::from_slice(&body).map_err(|error| self.garbage(path, &error.to_string()))
+        let body = self.get(path, TIMEOUT, Limits::BUFFERED).await?.read_body().await?;
+        serde_json::from_slice(&body)
+            .map_err(|error| self.invalid_response(path, &error.to_string()))
     }
 }
 

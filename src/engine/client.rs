@@ -11,10 +11,10 @@ use hyper::Method;
 
 use super::{
     error::{EngineError, Result},
-    gate::{Answer, Cost, Gate, Limits},
+    gate::{EngineResponse, Gate, Limits, Traffic},
 };
 use crate::{
-    connect::{Connector, Endpoint, SshPrompts, Way},
+    connect::{Connector, Endpoint, SshPrompts, Transport},
     grant::{ShellGrant, WriteGrant},
 };
 
@@ -26,7 +26,7 @@ pub(super) const API_MAX: &str = "1.55";
 
 /// The time and bandwidth that one response consumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Price {
+pub struct ResponseCost {
     /// Time from sending the request to receiving the headers. This approximates the load on the
     /// engine, which builds the whole response before it sends the first byte.
     pub time: Duration,
@@ -71,13 +71,13 @@ impl Engine {
     pub(super) async fn log_in(&self) -> Result<()> {
         self.gate.connector().log_in(SshPrompts::Never).await.map_err(|error| EngineError::Ssh {
             endpoint: self.endpoint().to_string(),
-            said: error.to_string(),
+            message: error.to_string(),
         })
     }
 
     /// Returns the transport used to reach the engine.
-    pub fn way(&self) -> Way {
-        self.gate.connector().way()
+    pub fn transport(&self) -> Transport {
+        self.gate.connector().transport()
     }
 
     /// Returns the API version in use.
@@ -86,40 +86,40 @@ impl Engine {
     }
 
     /// Returns the cumulative cost of all requests sent so far.
-    pub fn cost(&self) -> Cost {
-        self.gate.cost()
+    pub fn cost(&self) -> Traffic {
+        self.gate.traffic()
     }
 
     /// Sends a GET request. `path` must start with `/` and must not include an API version.
     pub(super) async fn get(
         &self,
         path: &str,
-        deadline: Duration,
+        timeout: Duration,
         limits: Limits,
-    ) -> Result<Answer> {
-        self.gate.send(Method::GET, path, None, deadline, limits).await
+    ) -> Result<EngineResponse> {
+        self.gate.send(Method::GET, path, None, timeout, limits).await
     }
 
     /// Sends a POST request with a JSON body. The gate rejects the request without a grant.
-    pub(super) async fn post(&self, path: &str, body: Bytes, deadline: Duration) -> Result<Bytes> {
-        let sent = self.gate.send(Method::POST, path, Some(body), deadline, Limits::WHOLE);
-        sent.await?.whole().await
+    pub(super) async fn post(&self, path: &str, body: Bytes, timeout: Duration) -> Result<Bytes> {
+        let request = self.gate.send(Method::POST, path, Some(body), timeout, Limits::BUFFERED);
+        request.await?.read_body().await
     }
 
     /// Like [`Engine::post`], but also sends registry credentials.
-    pub(super) async fn post_with(
+    pub(super) async fn post_with_auth(
         &self,
         path: &str,
         body: Bytes,
         credentials: Option<&str>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Bytes> {
-        self.gate.post_with(path, body, credentials, deadline).await?.whole().await
+        self.gate.post_with_credentials(path, body, credentials, timeout).await?.read_body().await
     }
 
     /// Sends a DELETE request. The gate rejects the request without a grant.
-    pub(super) async fn delete(&self, path: &str, deadline: Duration) -> Result<()> {
-        let sent = self.gate.send(Method::DELETE, path, None, deadline, Limits::WHOLE);
-        sent.await?.whole().await.map(drop)
+    pub(super) async fn delete(&self, path: &str, timeout: Duration) -> Result<()> {
+        let request = self.gate.send(Method::DELETE, path, None, timeout, Limits::BUFFERED);
+        request.await?.read_body().await.map(drop)
     }
 }

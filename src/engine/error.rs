@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::{
-    cluster::Answering,
-    text::{brief, quote},
+    cluster::ManagerReport,
+    text::{shell_quote, truncate_message},
 };
 
 pub type Result<T> = std::result::Result<T, EngineError>;
@@ -23,105 +23,107 @@ pub enum EngineError {
     Permission { endpoint: String },
     /// Nothing is listening at the endpoint.
     #[error("{endpoint}: connection refused. Check that dockerd is running")]
-    Refused { endpoint: String },
+    ConnectionRefused { endpoint: String },
     /// Connecting failed for another reason.
-    #[error("{endpoint}: can't connect: {why}. Check the address and the network")]
-    Unreachable { endpoint: String, why: String },
+    #[error("{endpoint}: can't connect: {reason}. Check the address and the network")]
+    Unreachable { endpoint: String, reason: String },
     /// The SSH connection failed.
-    #[error("{endpoint}: {said}")]
-    Ssh { endpoint: String, said: String },
+    #[error("{endpoint}: {message}")]
+    Ssh { endpoint: String, message: String },
     /// The engine on a node is not accessible.
-    #[error("{said}")]
-    OutOfReach { said: String },
+    #[error("{message}")]
+    NodeInaccessible { message: String },
     /// The TLS connection failed.
-    #[error("{endpoint}: TLS: {said}")]
-    Tls { endpoint: String, said: String },
+    #[error("{endpoint}: TLS: {message}")]
+    Tls { endpoint: String, message: String },
     /// The connection was lost during a request.
-    #[error("{endpoint}: connection lost: {why}")]
-    Broken { endpoint: String, why: String },
+    #[error("{endpoint}: connection lost: {reason}")]
+    ConnectionLost { endpoint: String, reason: String },
     /// The peer closed the connection before the first request.
     #[error("{endpoint}: connection lost: closed by the peer before any request was sent")]
-    Unasked { endpoint: String },
+    ClosedBeforeRequest { endpoint: String },
     /// The request timed out.
-    #[error("{endpoint}: no response to {what} within {}. The engine may be hung or the network down", crate::text::span(*.after))]
-    Timeout { endpoint: String, what: String, after: Duration },
+    #[error("{endpoint}: no response to {request} within {}. The engine may be hung or the network down", crate::text::format_duration(*.after))]
+    Timeout { endpoint: String, request: String, after: Duration },
     /// The response did not come from a Docker Engine.
-    #[error("{endpoint}: this is not a Docker Engine: {why}")]
-    Garbage { endpoint: String, why: String },
+    #[error("{endpoint}: this is not a Docker Engine: {reason}")]
+    NotDocker { endpoint: String, reason: String },
     /// The engine is not part of a Swarm.
     #[error(
-        "{endpoint}: this engine is not part of a Swarm. Run 'docker swarm init' on it, or point skep at a manager with -H ({said})"
+        "{endpoint}: this engine is not part of a Swarm. Run 'docker swarm init' on it, or point skep at a manager with -H ({message})"
     )]
-    NotSwarm { endpoint: String, said: String },
+    NotSwarm { endpoint: String, message: String },
     /// The engine was in a Swarm until recently. Engines also report this during a restart.
-    #[error("{endpoint}: the engine is stopping, starting, or has left the Swarm ({said})")]
-    LeftSwarm { endpoint: String, said: String },
+    #[error("{endpoint}: the engine is stopping, starting, or has left the Swarm ({message})")]
+    LeftSwarm { endpoint: String, message: String },
     /// A load balancer or proxy alternates between engines of different Swarms.
     #[error(
-        "{endpoint}: this address leads to two different Swarms, {one} and {other}. Pass the address of a manager with -H"
+        "{endpoint}: this address leads to two different Swarms, {first} and {second}. Pass the address of a manager with -H"
     )]
-    TwoSwarms { endpoint: String, one: String, other: String },
+    TwoSwarms { endpoint: String, first: String, second: String },
     /// The node is a worker.
-    #[error("{endpoint}: this node is a worker and can't see the Swarm. Point skep at a manager: {}", managers_line(.managers, .offer))]
-    Worker { endpoint: String, managers: Vec<String>, offer: Vec<String> },
+    #[error("{endpoint}: this node is a worker and can't see the Swarm. Point skep at a manager: {}", managers_line(.managers, .suggested_endpoints))]
+    Worker { endpoint: String, managers: Vec<String>, suggested_endpoints: Vec<String> },
     /// The Swarm is autolocked.
-    #[error("{endpoint}: the Swarm is locked. Run 'docker swarm unlock' on that node ({said})")]
-    Locked { endpoint: String, said: String },
+    #[error("{endpoint}: the Swarm is locked. Run 'docker swarm unlock' on that node ({message})")]
+    Locked { endpoint: String, message: String },
     /// The node's Swarm certificates have expired.
     #[error(
-        "{endpoint}: the Swarm's certificates have expired. Leave the Swarm and join again ({said})"
+        "{endpoint}: the Swarm's certificates have expired. Leave the Swarm and join again ({message})"
     )]
-    CertsExpired { endpoint: String, said: String },
+    CertsExpired { endpoint: String, message: String },
     /// The manager can't reach a majority of the managers.
     #[error(
         "{endpoint}: no quorum: {}. If the other managers have a leader, this one is cut off. Otherwise, bring managers back online",
-        .said.trim_end_matches('.')
+        .message.trim_end_matches('.')
     )]
     NoQuorum {
         endpoint: String,
-        said: String,
+        message: String,
         /// The state of the managers, if it was queried.
-        told: Option<Box<Answering>>,
+        managers: Option<Box<ManagerReport>>,
     },
     /// The engine supports only older API versions.
     #[error(
-        "{endpoint}: engine too old: it supports API {theirs}, but skep needs {ours} (Docker 20.10) or newer"
+        "{endpoint}: engine too old: it supports API {engine_version}, but skep needs {skep_version} (Docker 20.10) or newer"
     )]
-    TooOld { endpoint: String, theirs: String, ours: &'static str },
+    TooOld { endpoint: String, engine_version: String, skep_version: &'static str },
     /// The engine supports only newer API versions.
     #[error(
-        "{endpoint}: engine too new: it requires API {theirs} or newer, but skep supports up to {ours}. Update skep"
+        "{endpoint}: engine too new: it requires API {engine_version} or newer, but skep supports up to {skep_version}. Update skep"
     )]
-    TooNew { endpoint: String, theirs: String, ours: &'static str },
+    TooNew { endpoint: String, engine_version: String, skep_version: &'static str },
     /// The service changed since it was read.
     #[error("update out of sequence: the object has changed since it was read")]
     OutOfSequence,
     /// The object does not exist.
-    #[error("{said}")]
-    NotFound { said: String },
+    #[error("{message}")]
+    NotFound { message: String },
     /// skep failed while processing the response, which is a bug.
     #[error(
-        "{endpoint}: failed to process the response ({why}). This is a bug in skep. Please report it, and see the log file for details"
+        "{endpoint}: failed to process the response ({reason}). This is a bug in skep. Please report it, and see the log file for details"
     )]
-    Internal { endpoint: String, why: String },
+    Internal { endpoint: String, reason: String },
     /// A socket proxy or an authorization plugin blocks this request.
-    #[error("{endpoint} denied {what} ({said}): blocked by a proxy or an authorization plugin")]
-    Forbidden { endpoint: String, what: String, said: String },
+    #[error(
+        "{endpoint} denied {request} ({message}): blocked by a proxy or an authorization plugin"
+    )]
+    Forbidden { endpoint: String, request: String, message: String },
     /// A proxy or an authorization plugin blocks every request of the initial probe.
-    #[error("{endpoint} denied every request ({said}): {}", refuses_all(.said))]
-    RefusesAll { endpoint: String, said: String },
+    #[error("{endpoint} denied every request ({message}): {}", all_forbidden_hint(.message))]
+    AllForbidden { endpoint: String, message: String },
     /// A response below status 500 that did not come from the engine, such as a proxy's redirect.
-    #[error("{endpoint}: the response to {what} came from a proxy, not the engine: {said}")]
-    Elsewhere { endpoint: String, what: String, said: String },
+    #[error("{endpoint}: the response to {request} came from a proxy, not the engine: {message}")]
+    ProxyResponse { endpoint: String, request: String, message: String },
     /// The response is larger than any real Swarm would produce.
-    #[error("{endpoint}: the response to {what} is too large ({has})")]
-    TooLarge { endpoint: String, what: String, has: String },
+    #[error("{endpoint}: the response to {request} is too large ({excess})")]
+    TooLarge { endpoint: String, request: String, excess: String },
     /// Any other error response, with the engine's message.
-    #[error("{}the engine returned {status}: {said}", asked(.what))]
-    Refusal { what: String, status: u16, said: String },
+    #[error("{}the engine returned {status}: {message}", request_prefix(.request))]
+    Api { request: String, status: u16, message: String },
     /// A log stream ended with an error message from the engine.
-    #[error("{said}")]
-    LogBroke { said: String },
+    #[error("{message}")]
+    LogStream { message: String },
     /// The request was blocked because the connection is read-only.
     #[error("read-only: {method} {path} was not sent")]
     ReadOnly { method: String, path: String },
@@ -129,15 +131,18 @@ pub enum EngineError {
 
 /// Returns a message prefix that names a read request. Writes need none, because their errors are
 /// shown next to the action.
-fn asked(what: &str) -> String {
-    if what.starts_with("GET ") { format!("{what}: ") } else { String::new() }
+fn request_prefix(request: &str) -> String {
+    if request.starts_with("GET ") { format!("{request}: ") } else { String::new() }
 }
 
-fn managers_line(managers: &[String], offer: &[String]) -> String {
+fn managers_line(managers: &[String], suggested_endpoints: &[String]) -> String {
     if managers.is_empty() {
         return "none reported".into();
     }
-    let flags: String = offer.iter().map(|endpoint| format!(" -H {}", quote(endpoint))).collect();
+    let flags: String = suggested_endpoints
+        .iter()
+        .map(|endpoint| format!(" -H {}", shell_quote(endpoint)))
+        .collect();
     if flags.is_empty() {
         return managers.join(", ");
     }
@@ -145,8 +150,8 @@ fn managers_line(managers: &[String], offer: &[String]) -> String {
 }
 
 /// Returns a hint for an endpoint that denies every request.
-fn refuses_all(said: &str) -> &'static str {
-    if said.starts_with("401") || said.starts_with("407") {
+fn all_forbidden_hint(message: &str) -> &'static str {
+    if message.starts_with("401") || message.starts_with("407") {
         "a proxy requires a login, and skep has no credentials. Allow skep's reads in the proxy, or pass the engine's own address with -H"
     } else {
         "blocked by a proxy or an authorization plugin. Allow skep's reads there, or pass the engine's own address with -H"
@@ -156,16 +161,16 @@ fn refuses_all(said: &str) -> &'static str {
 impl EngineError {
     /// Returns true if the problem is with the connection or the manager, so that reconnecting may
     /// help. Other errors affect only one request.
-    pub fn is_connection(&self) -> bool {
+    pub fn is_connection_error(&self) -> bool {
         !matches!(
             self,
             Self::OutOfSequence
                 | Self::NotFound { .. }
                 | Self::Forbidden { .. }
-                | Self::Elsewhere { .. }
+                | Self::ProxyResponse { .. }
                 | Self::TooLarge { .. }
-                | Self::Refusal { .. }
-                | Self::LogBroke { .. }
+                | Self::Api { .. }
+                | Self::LogStream { .. }
                 | Self::ReadOnly { .. }
         )
     }
@@ -174,34 +179,34 @@ impl EngineError {
     ///
     /// This holds for anything but a definite rejection, because a proxy, or a manager that
     /// forwards the write to the leader, may lose the response.
-    pub fn leaves_unknown(&self) -> bool {
+    pub fn is_outcome_unknown(&self) -> bool {
         match self {
-            Self::Broken { .. }
-            | Self::Unasked { .. }
+            Self::ConnectionLost { .. }
+            | Self::ClosedBeforeRequest { .. }
             | Self::Timeout { .. }
             | Self::NoQuorum { .. }
-            | Self::Garbage { .. }
+            | Self::NotDocker { .. }
             | Self::TooLarge { .. }
-            | Self::Elsewhere { .. }
+            | Self::ProxyResponse { .. }
             | Self::Internal { .. } => true,
             // The connection may have failed after the request was sent.
             Self::Tls { .. } => true,
             // With 408 or 429, a proxy may have given up while forwarding the request, or may have
             // forwarded it twice.
-            Self::Refusal { status, said, .. } => match status {
+            Self::Api { status, message, .. } => match status {
                 408 | 429 => true,
                 // Status 0 means that the request was never sent.
                 0 | 400..500 => false,
-                _ => !is_clear_refusal(said),
+                _ => !is_definite_rejection(message),
             },
             // The request was rejected or never sent. There is no wildcard, so that a new variant
             // must be classified explicitly.
             Self::NoSocket { .. }
             | Self::Permission { .. }
-            | Self::Refused { .. }
+            | Self::ConnectionRefused { .. }
             | Self::Unreachable { .. }
             | Self::Ssh { .. }
-            | Self::OutOfReach { .. }
+            | Self::NodeInaccessible { .. }
             | Self::NotSwarm { .. }
             | Self::LeftSwarm { .. }
             | Self::TwoSwarms { .. }
@@ -212,29 +217,29 @@ impl EngineError {
             | Self::TooNew { .. }
             | Self::NotFound { .. }
             | Self::Forbidden { .. }
-            | Self::RefusesAll { .. }
-            | Self::LogBroke { .. }
+            | Self::AllForbidden { .. }
+            | Self::LogStream { .. }
             | Self::ReadOnly { .. }
             | Self::OutOfSequence => false,
         }
     }
 
     /// Returns true if the peer closed the connection before the first request.
-    pub fn is_unasked(&self) -> bool {
-        matches!(self, Self::Unasked { .. })
+    pub fn is_closed_before_request(&self) -> bool {
+        matches!(self, Self::ClosedBeforeRequest { .. })
     }
 
     /// Returns true if the engine reported that no object has this ID or name. The leading space
     /// excludes a gateway's 404, which would mention the ID only as part of a path.
-    pub fn misses(&self, id: &str) -> bool {
-        matches!(self, Self::NotFound { said } if said.contains(&format!(" {id}")))
+    pub fn is_not_found(&self, id: &str) -> bool {
+        matches!(self, Self::NotFound { message } if message.contains(&format!(" {id}")))
     }
 
     /// Returns true if the engine reported that a container or exec instance does not exist (moby
     /// `daemon/errors.go`).
-    pub fn misses_container(&self) -> bool {
-        let words = ["No such container", "No such exec instance"];
-        matches!(self, Self::NotFound { said } if words.iter().any(|words| said.contains(words)))
+    pub fn is_container_not_found(&self) -> bool {
+        let patterns = ["No such container", "No such exec instance"];
+        matches!(self, Self::NotFound { message } if patterns.iter().any(|patterns| message.contains(patterns)))
     }
 
     /// Returns true if the request timed out.
@@ -249,30 +254,33 @@ impl EngineError {
 
     /// Reinterprets the error for an engine that is known to have been a manager.
     #[must_use]
-    pub fn of_manager(self) -> Self {
+    pub fn for_former_manager(self) -> Self {
         match self {
-            Self::NotSwarm { endpoint, said } => Self::LeftSwarm { endpoint, said },
+            Self::NotSwarm { endpoint, message } => Self::LeftSwarm { endpoint, message },
             other => other,
         }
     }
 
     /// Returns true if the error makes only one resource list unavailable, because that list is
     /// forbidden or too large.
-    pub fn costs_a_part(&self) -> bool {
+    pub fn affects_one_list(&self) -> bool {
         self.is_forbidden() || matches!(self, Self::TooLarge { .. })
     }
 
     /// Returns a short form of the error, such as `GET /nodes is denied (403 Forbidden)`.
     pub fn brief(&self) -> String {
         match self {
-            Self::Forbidden { what, said, .. } => format!("{what} is denied ({said})"),
-            Self::Timeout { endpoint, what, after } => {
-                format!("{endpoint}: no response to {what} within {}", crate::text::span(*after))
+            Self::Forbidden { request, message, .. } => format!("{request} is denied ({message})"),
+            Self::Timeout { endpoint, request, after } => {
+                format!(
+                    "{endpoint}: no response to {request} within {}",
+                    crate::text::format_duration(*after)
+                )
             }
-            Self::TooLarge { what, has, .. } => {
-                format!("the response to {what} is too large ({has})")
+            Self::TooLarge { request, excess, .. } => {
+                format!("the response to {request} is too large ({excess})")
             }
-            Self::Garbage { why, .. } => why.clone(),
+            Self::NotDocker { reason, .. } => reason.clone(),
             other => other.to_string(),
         }
     }
@@ -285,7 +293,7 @@ impl EngineError {
 
 /// Returns true if a server error definitely rejects the request. SwarmKit returns these gRPC codes
 /// before it proposes a change (`manager/controlapi`), and the engine reports some of them as 500.
-fn is_clear_refusal(said: &str) -> bool {
+fn is_definite_rejection(message: &str) -> bool {
     const CODES: [&str; 9] = [
         "InvalidArgument",
         "NotFound",
@@ -297,9 +305,9 @@ fn is_clear_refusal(said: &str) -> bool {
         "OutOfRange",
         "ResourceExhausted",
     ];
-    let code = said.split_once("code = ").map(|(_, rest)| rest);
+    let code = message.split_once("code = ").map(|(_, rest)| rest);
     let code = code.and_then(|rest| rest.split_whitespace().next());
-    code.is_some_and(|code| CODES.contains(&code)) || is_rejected_spec(said)
+    code.is_some_and(|code| CODES.contains(&code)) || is_rejected_spec(message)
 }
 
 /// Returns true if the message of a 500 response means that the engine rejected the request before
@@ -314,66 +322,80 @@ fn is_rejected_spec(message: &str) -> bool {
 }
 
 /// Converts an HTTP error response to an error. HTML bodies come from proxies and are never shown.
-pub(super) fn refused(endpoint: &str, what: String, status: u16, body: &[u8]) -> EngineError {
+pub(super) fn from_response(
+    endpoint: &str,
+    request: String,
+    status: u16,
+    body: &[u8],
+) -> EngineError {
     #[derive(serde::Deserialize)]
-    struct Said {
+    struct ErrorBody {
         message: String,
     }
-    let words = serde_json::from_slice::<Said>(body).map(|said| brief(&said.message).into_owned());
+    let parsed = serde_json::from_slice::<ErrorBody>(body)
+        .map(|message| truncate_message(&message.message).into_owned());
     let code = hyper::StatusCode::from_u16(status).ok();
     let reason = code.and_then(|code| code.canonical_reason()).unwrap_or("no reason given");
-    let is_page = body.trim_ascii_start().starts_with(b"<");
+    let is_html = body.trim_ascii_start().starts_with(b"<");
     // A proxy may hide paths that it doesn't allow. For a write, these statuses could also come
     // from a later hop, so only reads count.
     let is_hidden =
-        words.is_err() && what.starts_with("GET ") && matches!(status, 404 | 407 | 410 | 451);
+        parsed.is_err() && request.starts_with("GET ") && matches!(status, 404 | 407 | 410 | 451);
     if matches!(status, 401 | 403 | 405) || is_hidden {
-        let said = words.unwrap_or_else(|_| format!("{status} {reason}"));
-        return EngineError::Forbidden { endpoint: endpoint.into(), what, said };
+        let message = parsed.unwrap_or_else(|_| format!("{status} {reason}"));
+        return EngineError::Forbidden { endpoint: endpoint.into(), request, message };
     }
-    let is_engine = words.is_ok();
-    let said = match (words, status) {
-        (Ok(words), _) => words,
-        (Err(_), 502..=504) if is_page || body.is_empty() => {
+    let is_from_engine = parsed.is_ok();
+    let message = match (parsed, status) {
+        (Ok(parsed), _) => parsed,
+        (Err(_), 502..=504) if is_html || body.is_empty() => {
             format!("{reason}: the proxy got no response from the engine")
         }
-        (Err(_), _) if is_page || body.is_empty() => reason.into(),
+        (Err(_), _) if is_html || body.is_empty() => reason.into(),
         (Err(_), _) => String::from_utf8_lossy(&body[..body.len().min(200)]).trim().to_owned(),
     };
-    match from_status(endpoint, &what, status, said) {
-        EngineError::Refusal { said, .. } | EngineError::NotFound { said }
-            if !is_engine && status < 500 =>
+    match from_status(endpoint, &request, status, message) {
+        EngineError::Api { message, .. } | EngineError::NotFound { message }
+            if !is_from_engine && status < 500 =>
         {
-            let said = format!("{status} {said}");
-            EngineError::Elsewhere { endpoint: endpoint.into(), what, said }
+            let message = format!("{status} {message}");
+            EngineError::ProxyResponse { endpoint: endpoint.into(), request, message }
         }
         error => error,
     }
 }
 
 /// Classifies an HTTP error by the engine's message (see moby `daemon/cluster/errors.go`).
-pub(super) fn from_status(endpoint: &str, what: &str, status: u16, said: String) -> EngineError {
+pub(super) fn from_status(
+    endpoint: &str,
+    request: &str,
+    status: u16,
+    message: String,
+) -> EngineError {
     let endpoint = endpoint.to_owned();
-    let has = |needle: &str| said.contains(needle);
-    if has("update out of sequence") {
+    let contains = |needle: &str| message.contains(needle);
+    if contains("update out of sequence") {
         EngineError::OutOfSequence
-    } else if has("is encrypted and needs to be unlocked") {
-        EngineError::Locked { endpoint, said }
-    } else if has("certificates have expired") {
-        EngineError::CertsExpired { endpoint, said }
-    } else if has("HTTP request to an HTTPS server") {
-        let said = "the engine requires TLS. Set DOCKER_TLS_VERIFY=1 or use https://".into();
-        EngineError::Tls { endpoint, said }
-    } else if has("does not have a leader") || (has("DeadlineExceeded") && status == 500) {
-        EngineError::NoQuorum { endpoint, said, told: None }
-    } else if has("Worker nodes can't be used") {
-        EngineError::Worker { endpoint, managers: Vec::new(), offer: Vec::new() }
-    } else if has("This node is not a swarm manager") || has("This node is not part of a swarm") {
-        EngineError::NotSwarm { endpoint, said }
+    } else if contains("is encrypted and needs to be unlocked") {
+        EngineError::Locked { endpoint, message }
+    } else if contains("certificates have expired") {
+        EngineError::CertsExpired { endpoint, message }
+    } else if contains("HTTP request to an HTTPS server") {
+        let message = "the engine requires TLS. Set DOCKER_TLS_VERIFY=1 or use https://".into();
+        EngineError::Tls { endpoint, message }
+    } else if contains("does not have a leader") || (contains("DeadlineExceeded") && status == 500)
+    {
+        EngineError::NoQuorum { endpoint, message, managers: None }
+    } else if contains("Worker nodes can't be used") {
+        EngineError::Worker { endpoint, managers: Vec::new(), suggested_endpoints: Vec::new() }
+    } else if contains("This node is not a swarm manager")
+        || contains("This node is not part of a swarm")
+    {
+        EngineError::NotSwarm { endpoint, message }
     } else if status == 404 {
-        EngineError::NotFound { said }
+        EngineError::NotFound { message }
     } else {
-        EngineError::Refusal { what: what.into(), status, said }
+        EngineError::Api { request: request.into(), status, message }
     }
 }
 
@@ -386,22 +408,25 @@ mod tests {
         let worker = EngineError::Worker {
             endpoint: "tcp://w".into(),
             managers: vec!["10.0.0.1:2377".into()],
-            offer: vec!["tcp://10.0.0.1:2375".into(), "ssh://m/a b".into()],
+            suggested_endpoints: vec!["tcp://10.0.0.1:2375".into(), "ssh://m/a b".into()],
         };
-        let said = worker.to_string();
-        assert!(said.ends_with("try: skep -H tcp://10.0.0.1:2375 -H 'ssh://m/a b'"), "{said}");
+        let message = worker.to_string();
+        assert!(
+            message.ends_with("try: skep -H tcp://10.0.0.1:2375 -H 'ssh://m/a b'"),
+            "{message}"
+        );
     }
 
     #[test]
     fn timeout_is_shown_in_whole_seconds() {
-        let late = EngineError::Timeout {
+        let timeout = EngineError::Timeout {
             endpoint: "unix:///x".into(),
-            what: "GET /nodes (the rest of it)".into(),
+            request: "GET /nodes (the rest of it)".into(),
             after: Duration::from_nanos(14_113_872_919),
         };
-        let said = "unix:///x: no response to GET /nodes (the rest of it) within 14s";
-        assert_eq!(late.brief(), said);
-        assert!(late.to_string().starts_with(&format!("{said}.")), "{late}");
+        let message = "unix:///x: no response to GET /nodes (the rest of it) within 14s";
+        assert_eq!(timeout.brief(), message);
+        assert!(timeout.to_string().starts_with(&format!("{message}.")), "{timeout}");
     }
 
     #[test]
@@ -420,11 +445,11 @@ mod tests {
             (408, "Request Time-out"),
             (429, "Too Many Requests"),
         ];
-        for (status, said) in unknown {
-            let error = from_status("unix:///x", "POST /x", status, said.into());
-            assert!(error.leaves_unknown(), "{status} {said}: {error:?}");
+        for (status, message) in unknown {
+            let error = from_status("unix:///x", "POST /x", status, message.into());
+            assert!(error.is_outcome_unknown(), "{status} {message}: {error:?}");
         }
-        let clear = [
+        let rejected = [
             (500, "rpc error: code = Unknown desc = raft: raft message is too large"),
             (500, "network back not found"),
             (500, "Invalid subnet x : invalid CIDR address: x"),
@@ -437,9 +462,9 @@ mod tests {
             (409, "rpc error: code = AlreadyExists desc = no"),
             (503, "This node is not a swarm manager. …"),
         ];
-        for (status, said) in clear {
-            let error = from_status("unix:///x", "POST /x", status, said.into());
-            assert!(!error.leaves_unknown(), "{status} {said}: {error:?}");
+        for (status, message) in rejected {
+            let error = from_status("unix:///x", "POST /x", status, message.into());
+            assert!(!error.is_outcome_unknown(), "{status} {message}: {error:?}");
         }
     }
 }

@@ -7,20 +7,20 @@ use serde_json::json;
 use super::{
     client::Engine,
     error::Result,
-    gate::{Answer, Limits},
-    lists::encode,
+    gate::{EngineResponse, Limits},
+    lists::encode_json,
     wire::decode_event,
 };
 use crate::cluster::{EngineEvent, Timestamp};
 
 /// The timeout for the response headers, which the engine sends before any event occurs.
-const DEADLINE: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of one event. A longer line means that the stream is invalid.
-const LINE_LIMIT: usize = 4 << 20;
+const MAX_EVENT_BYTES: usize = 4 << 20;
 
 /// An open stream of engine events.
 pub struct EventStream {
-    answer: Box<Answer>,
+    response: Box<EngineResponse>,
     reader: EventReader,
 }
 
@@ -34,11 +34,11 @@ impl Engine {
     /// The stream has no idle timeout because long silences are normal. The regular list requests
     /// detect an unresponsive engine.
     pub async fn events(&self, since: Timestamp) -> Result<EventStream> {
-        let filters = encode(&json!({ "scope": ["swarm"] }));
+        let filters = encode_json(&json!({ "scope": ["swarm"] }));
         let (secs, nanos) = since.secs_and_nanos();
         let path = format!("/events?since={secs}.{nanos:09}&filters={filters}");
-        let answer = Box::new(self.get(&path, DEADLINE, Limits::STREAM).await?);
-        Ok(EventStream { answer, reader: EventReader::default() })
+        let response = Box::new(self.get(&path, HEADER_TIMEOUT, Limits::STREAM).await?);
+        Ok(EventStream { response, reader: EventReader::default() })
     }
 }
 
@@ -46,8 +46,11 @@ impl EventStream {
     /// Returns the next batch of events, or `None` if the engine closed the stream. This method is
     /// cancel safe.
     pub async fn next(&mut self) -> Result<Option<Vec<EngineEvent>>> {
-        let Some(bytes) = self.answer.piece().await? else { return Ok(None) };
-        self.reader.feed(&bytes).map(Some).map_err(|why| self.answer.garbage(why))
+        let Some(bytes) = self.response.next_chunk().await? else { return Ok(None) };
+        self.reader
+            .feed(&bytes)
+            .map(Some)
+            .map_err(|reason| self.response.invalid_response_error(reason))
     }
 }
 
@@ -61,11 +64,11 @@ impl EventReader {
         let mut scanned = buffer.len();
         buffer.extend_from_slice(bytes);
         let mut events = Vec::new();
-        let mut used = 0;
+        let mut consumed = 0;
         while let Some(end) = buffer[scanned..].iter().position(|b| *b == b'\n') {
-            let line = &buffer[used..scanned + end];
-            used = scanned + end + 1;
-            scanned = used;
+            let line = &buffer[consumed..scanned + end];
+            consumed = scanned + end + 1;
+            scanned = consumed;
             if line.iter().all(u8::is_ascii_whitespace) {
                 continue;
             }
@@ -74,7 +77,7 @@ impl EventReader {
                 Err(error) => tracing::warn!(error, "failed to decode an event"),
             }
         }
-        buffer.drain(..used);
-        if buffer.len() > LINE_LIMIT { Err("event is too large".into()) } else { Ok(events) }
+        buffer.drain(..consumed);
+        if buffer.len() > MAX_EVENT_BYTES { Err("event is too large".into()) } else { Ok(events) }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::text::brief;
+use crate::text::truncate_message;
 
 /// Parses a JSON array of objects while buffering at most one incomplete element. A 250 MB task
 /// list needs only a few hundred KiB of memory.
@@ -10,43 +10,43 @@ use crate::text::brief;
 /// Elements that lie entirely within one chunk are parsed in place. An element that spans chunks is
 /// buffered, and each of its bytes is scanned only once to find its end.
 #[derive(Debug, Default)]
-pub struct Pieces {
-    state: At,
+pub struct ArrayParser {
+    state: ParserState,
     /// The bytes of an element that continues in the next chunk.
-    begun: Vec<u8>,
+    partial: Vec<u8>,
     /// The scanner state at the end of the buffered bytes.
-    span: EndFinder,
-    gaps: Gaps,
+    end_finder: EndFinder,
+    decode_errors: DecodeErrors,
 }
 
 /// A summary of the list elements that failed to decode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Gaps {
+pub struct DecodeErrors {
     pub count: u64,
     /// The error for the first such element.
-    pub example: Option<Arc<str>>,
+    pub first_error: Option<Arc<str>>,
     /// The names of the first few such elements, where the name was readable.
     pub names: Vec<Arc<str>>,
 }
 
-impl Gaps {
-    fn note(&mut self, error: &serde_json::Error) {
+impl DecodeErrors {
+    fn record(&mut self, error: &serde_json::Error) {
         if self.count == 0 {
             tracing::warn!(%error, "failed to decode a list element");
         }
         self.count += 1;
-        self.example.get_or_insert_with(|| brief(&error.to_string()).into());
+        self.first_error.get_or_insert_with(|| truncate_message(&error.to_string()).into());
     }
 
     fn append(&mut self, other: Self) {
         self.count += other.count;
-        self.example = self.example.take().or(other.example);
+        self.first_error = self.first_error.take().or(other.first_error);
         self.names.extend(other.names);
     }
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Clone, Copy)]
-enum At {
+enum ParserState {
     #[default]
     Start,
     Inside,
@@ -54,19 +54,19 @@ enum At {
 }
 
 /// The maximum size of one element. A larger element makes the response invalid.
-const ELEMENT_LIMIT: usize = 16 << 20;
+const MAX_ELEMENT_BYTES: usize = 16 << 20;
 /// The buffer capacity retained for the next incomplete element.
-const KEPT_ROOM: usize = 1 << 20;
+const RETAINED_CAPACITY: usize = 1 << 20;
 
 /// A callback that parses the element at the start of the text and returns its length in bytes.
 trait ReadElement: FnMut(&str) -> Result<usize, serde_json::Error> {}
 impl<F: FnMut(&str) -> Result<usize, serde_json::Error>> ReadElement for F {}
 
-impl Pieces {
+impl ArrayParser {
     /// Consumes `bytes` and calls `read` at the start of each object. `read` returns the object's
     /// length.
     ///
-    /// Elements that are malformed or are not objects are skipped and counted in [`Pieces::gaps`].
+    /// Elements that are malformed or are not objects are skipped and counted in [`ArrayParser::decode_errors`].
     /// Invalid UTF-8 is replaced with U+FFFD.
     ///
     /// # Errors
@@ -77,71 +77,75 @@ impl Pieces {
         bytes: &[u8],
         mut read: impl FnMut(&str) -> Result<usize, serde_json::Error>,
     ) -> Result<(), String> {
-        let rest = self.end_begun(bytes, &mut read)?;
-        self.walk(rest, &mut read)
+        let rest = self.complete_partial(bytes, &mut read)?;
+        self.parse_chunk(rest, &mut read)
     }
 
     /// Extends the buffered element and parses it if `bytes` completes it. Returns the remaining
     /// bytes.
-    fn end_begun<'b>(
+    fn complete_partial<'b>(
         &mut self,
         bytes: &'b [u8],
         read: &mut impl ReadElement,
     ) -> Result<&'b [u8], String> {
-        if self.begun.is_empty() {
+        if self.partial.is_empty() {
             return Ok(bytes);
         }
-        let end = self.span.end(bytes);
-        let (of_it, rest) = bytes.split_at(end.unwrap_or(bytes.len()));
-        self.begun.extend_from_slice(of_it);
-        if self.begun.len() > ELEMENT_LIMIT {
+        let end = self.end_finder.end(bytes);
+        let (head, rest) = bytes.split_at(end.unwrap_or(bytes.len()));
+        self.partial.extend_from_slice(head);
+        if self.partial.len() > MAX_ELEMENT_BYTES {
             return Err("list element is too large".into());
         }
         if end.is_some() {
-            if let Err(error) = read_object(&String::from_utf8_lossy(&self.begun), read) {
-                self.gaps.note(&error);
+            if let Err(error) = read_object(&String::from_utf8_lossy(&self.partial), read) {
+                self.decode_errors.record(&error);
             }
-            self.begun.clear();
-            self.begun.shrink_to(KEPT_ROOM);
+            self.partial.clear();
+            self.partial.shrink_to(RETAINED_CAPACITY);
         }
         Ok(rest)
     }
 
     /// Parses all complete elements in `bytes` and buffers a trailing incomplete one.
-    fn walk(&mut self, bytes: &[u8], read: &mut impl ReadElement) -> Result<(), String> {
+    fn parse_chunk(&mut self, bytes: &[u8], read: &mut impl ReadElement) -> Result<(), String> {
         // Validate UTF-8 once for the whole chunk instead of once per string.
-        let text = text_of(bytes);
-        let mut at = 0;
-        while let Some(byte) = bytes.get(at) {
+        let text = valid_utf8_prefix(bytes);
+        let mut offset = 0;
+        while let Some(byte) = bytes.get(offset) {
             match (self.state, byte) {
                 (_, b' ' | b'\n' | b'\r' | b'\t') => {}
-                (At::Start, b'[') => self.state = At::Inside,
-                (At::Inside, first) if begins_value(*first) => {
-                    match self.element(&bytes[at..], text.get(at..).unwrap_or(""), read)? {
+                (ParserState::Start, b'[') => self.state = ParserState::Inside,
+                (ParserState::Inside, first) if starts_value(*first) => {
+                    match self.parse_element(
+                        &bytes[offset..],
+                        text.get(offset..).unwrap_or(""),
+                        read,
+                    )? {
                         Some(length) => {
-                            at += length;
+                            offset += length;
                             continue;
                         }
                         None => return Ok(()),
                     }
                 }
-                (At::Inside, b']') => self.state = At::End,
-                (At::Inside, b',') => {}
-                (At::Start, other) => {
+                (ParserState::Inside, b']') => self.state = ParserState::End,
+                (ParserState::Inside, b',') => {}
+                (ParserState::Start, other) => {
                     return Err(format!("expected a JSON array, found {:?}", *other as char));
                 }
                 (_, other) => {
                     return Err(format!("unexpected {:?} in JSON array", *other as char));
                 }
             }
-            at += 1;
+            offset += 1;
         }
         Ok(())
     }
 
     /// Parses the element at the start of `bytes` and returns its length. If the element is
     /// incomplete, buffers it and returns `None`. `text` is the valid UTF-8 prefix of `bytes`.
-    fn element(
+    fn parse_element(
         &mut self,
         bytes: &[u8],
         text: &str,
@@ -151,47 +155,47 @@ impl Pieces {
             Ok(length) => return Ok(Some(length.max(1))),
             Err(error) => error,
         };
-        let mut span = EndFinder::of(bytes);
-        let Some(length) = span.end(bytes) else {
-            if bytes.len() > ELEMENT_LIMIT {
+        let mut end_finder = EndFinder::new(bytes);
+        let Some(length) = end_finder.end(bytes) else {
+            if bytes.len() > MAX_ELEMENT_BYTES {
                 return Err("list element is too large".into());
             }
-            self.begun.extend_from_slice(bytes);
-            self.span = span;
+            self.partial.extend_from_slice(bytes);
+            self.end_finder = end_finder;
             return Ok(None);
         };
         if length > text.len() {
             match read_object(&String::from_utf8_lossy(&bytes[..length]), read) {
                 Ok(_) => return Ok(Some(length)),
-                Err(of_it) => error = of_it,
+                Err(lossy_error) => error = lossy_error,
             }
         }
-        self.gaps.note(&error);
+        self.decode_errors.record(&error);
         Ok(Some(length))
     }
 
     /// Returns a summary of the elements that have failed to decode.
-    pub fn gaps(&self) -> &Gaps {
-        &self.gaps
+    pub fn decode_errors(&self) -> &DecodeErrors {
+        &self.decode_errors
     }
 
     /// Adopts the state of `other`, which parsed the input that follows, and merges its errors.
-    pub fn go_on_as(&mut self, other: Self) {
-        let mut gaps = std::mem::take(&mut self.gaps);
+    pub fn continue_from(&mut self, other: Self) {
+        let mut gaps = std::mem::take(&mut self.decode_errors);
         *self = other;
-        gaps.append(std::mem::take(&mut self.gaps));
-        self.gaps = gaps;
+        gaps.append(std::mem::take(&mut self.decode_errors));
+        self.decode_errors = gaps;
     }
 
     /// Creates a parser that starts between two elements of an array.
-    pub fn inside() -> Self {
-        Self { state: At::Inside, ..Self::default() }
+    pub fn mid_array() -> Self {
+        Self { state: ParserState::Inside, ..Self::default() }
     }
 
-    /// Returns true if the parser is between two elements, the state that [`Pieces::inside`]
+    /// Returns true if the parser is between two elements, the state that [`ArrayParser::mid_array`]
     /// assumes.
-    pub fn is_between(&self) -> bool {
-        self.state == At::Inside && self.begun.is_empty()
+    pub fn is_between_elements(&self) -> bool {
+        self.state == ParserState::Inside && self.partial.is_empty()
     }
 
     /// Checks that the whole array has been parsed.
@@ -199,17 +203,17 @@ impl Pieces {
     /// # Errors
     /// Fails if the closing bracket has not been seen.
     pub fn finish(&self) -> Result<(), String> {
-        if self.state == At::End { Ok(()) } else { Err("the list is truncated".into()) }
+        if self.state == ParserState::End { Ok(()) } else { Err("the list is truncated".into()) }
     }
 }
 
 /// Returns true if a JSON value can start with this byte.
-fn begins_value(first: u8) -> bool {
+fn starts_value(first: u8) -> bool {
     matches!(first, b'{' | b'[' | b'"' | b'-' | b'0'..=b'9' | b't' | b'f' | b'n')
 }
 
 /// Returns the longest prefix of `bytes` that is valid UTF-8.
-fn text_of(bytes: &[u8]) -> &str {
+fn valid_utf8_prefix(bytes: &[u8]) -> &str {
     str::from_utf8(bytes)
         .unwrap_or_else(|error| str::from_utf8(&bytes[..error.valid_up_to()]).unwrap_or_default())
 }
@@ -234,34 +238,34 @@ struct EndFinder {
     in_string: bool,
     escaped: bool,
     /// Whether the value is a number, `true`, `false`, or `null`, which end only at a delimiter.
-    is_word: bool,
+    is_literal: bool,
 }
 
 impl EndFinder {
     /// Creates a scanner for the value at the start of `bytes`.
-    fn of(bytes: &[u8]) -> Self {
-        let is_word = !matches!(bytes.first(), Some(b'{' | b'[' | b'"'));
-        Self { is_word, ..Self::default() }
+    fn new(bytes: &[u8]) -> Self {
+        let is_literal = !matches!(bytes.first(), Some(b'{' | b'[' | b'"'));
+        Self { is_literal, ..Self::default() }
     }
 
     /// Returns the offset just past the end of the value, or `None` if it continues beyond `bytes`.
     fn end(&mut self, bytes: &[u8]) -> Option<usize> {
-        if self.is_word {
-            let ends =
+        if self.is_literal {
+            let is_delimiter =
                 |byte: &u8| matches!(byte, b',' | b']' | b'}' | b' ' | b'\n' | b'\r' | b'\t');
-            return bytes.iter().position(ends);
+            return bytes.iter().position(is_delimiter);
         }
-        let mut at = 0;
-        while let Some(byte) = bytes.get(at) {
+        let mut offset = 0;
+        while let Some(byte) = bytes.get(offset) {
             if self.escaped {
                 self.escaped = false;
             } else if self.in_string {
                 // Strings make up most of a task, so skip ahead to the next quote or backslash.
-                at += memchr::memchr2(b'"', b'\\', &bytes[at..])?;
-                if bytes[at] == b'"' {
+                offset += memchr::memchr2(b'"', b'\\', &bytes[offset..])?;
+                if bytes[offset] == b'"' {
                     self.in_string = false;
                     if self.depth == 0 {
-                        return Some(at + 1);
+                        return Some(offset + 1);
                     }
                 } else {
                     self.escaped = true;
@@ -273,13 +277,13 @@ impl EndFinder {
                     b'}' | b']' => {
                         self.depth = self.depth.saturating_sub(1);
                         if self.depth == 0 {
-                            return Some(at + 1);
+                            return Some(offset + 1);
                         }
                     }
                     _ => {}
                 }
             }
-            at += 1;
+            offset += 1;
         }
         None
     }
@@ -296,7 +300,7 @@ mod tests {
     }
 
     /// Appends the raw JSON of one element to `out` and returns its length.
-    fn take(element: &str, out: &mut Vec<String>) -> Result<usize, serde_json::Error> {
+    fn collect_element(element: &str, out: &mut Vec<String>) -> Result<usize, serde_json::Error> {
         let mut read =
             serde_json::Deserializer::from_str(element).into_iter::<&serde_json::value::RawValue>();
         let text = read.next().ok_or_else(eof)??.get().to_owned();
@@ -305,12 +309,12 @@ mod tests {
     }
 
     fn split(json: &str, chunk: usize) -> Result<Vec<String>, String> {
-        let mut pieces = Pieces::default();
+        let mut parser = ArrayParser::default();
         let mut out = Vec::new();
         for bytes in json.as_bytes().chunks(chunk) {
-            pieces.feed(bytes, |element| take(element, &mut out))?;
+            parser.feed(bytes, |element| collect_element(element, &mut out))?;
         }
-        pieces.finish().map(|()| out)
+        parser.finish().map(|()| out)
     }
 
     #[test]
@@ -338,37 +342,37 @@ mod tests {
             let element = |(i, size): (usize, &u32)| {
                 let length = (1_usize << size) - salt % (1 << size).min(700);
                 // Include quotes, brackets, and escapes that could be mistaken for the end.
-                let odd = r#"}\"]{x\\,["#;
-                let text = odd.repeat(length / odd.len() + 2);
-                let text = format!("{}é", &text[(i + salt) % odd.len()..][..length]);
+                let unusual = r#"}\"]{x\\,["#;
+                let text = unusual.repeat(length / unusual.len() + 2);
+                let text = format!("{}é", &text[(i + salt) % unusual.len()..][..length]);
                 serde_json::json!({ "i": i, "text": text, "in": [{ "deep": {} }] }).to_string()
             };
             let elements: Vec<String> = sizes.iter().enumerate().map(element).collect();
             // Mix in values of similar size that are not objects.
-            let odd = elements.iter().zip(&sizes).flat_map(|(element, size)| [
+            let unusual = elements.iter().zip(&sizes).flat_map(|(element, size)| [
                 serde_json::json!(element).to_string(),
                 format!("[{element},{size}]"),
                 ["null", "-17.5e-3", "true"][*size as usize % 3].to_owned(),
             ]);
-            let odd: Vec<String> = odd.collect();
+            let unusual: Vec<String> = unusual.collect();
             let mixed: Vec<&str> = elements.iter().enumerate()
-                .flat_map(|(i, e)| [&**e, &*odd[(i + salt) % odd.len()]]).collect();
+                .flat_map(|(i, e)| [&**e, &*unusual[(i + salt) % unusual.len()]]).collect();
             let json = format!(" [{}]\n", mixed.join(" ,\n"));
             // Limit the test to about 100,000 chunks so that large inputs stay fast.
-            let least = json.len() / 100_000 + 1;
-            let mut pieces = Pieces::default();
+            let min_chunk_size = json.len() / 100_000 + 1;
+            let mut parser = ArrayParser::default();
             let (mut rest, mut read) = (json.as_bytes(), Vec::new());
             for size in chunks.iter().cycle() {
-                let (chunk, more) = rest.split_at((1_usize << size).max(least).min(rest.len()));
-                pieces.feed(chunk, |element| take(element, &mut read)).expect("a list");
+                let (chunk, more) = rest.split_at((1_usize << size).max(min_chunk_size).min(rest.len()));
+                parser.feed(chunk, |element| collect_element(element, &mut read)).expect("a list");
                 rest = more;
                 if rest.is_empty() {
                     break;
                 }
             }
-            prop_assert_eq!(pieces.finish(), Ok(()));
+            prop_assert_eq!(parser.finish(), Ok(()));
             prop_assert!(read == elements, "{} elements of {}", read.len(), elements.len());
-            prop_assert_eq!(pieces.gaps().count, elements.len() as u64);
+            prop_assert_eq!(parser.decode_errors().count, elements.len() as u64);
         }
     }
 
@@ -380,24 +384,32 @@ mod tests {
             assert_eq!(split(json, chunk), whole, "chunks of {chunk}");
         }
         let json = r#"[{"a":1},{"b":tru},{"c":"x}"},{"d":nope},{}]"#;
-        let mut pieces = Pieces::default();
-        pieces.feed(json.as_bytes(), |element| take(element, &mut Vec::new())).expect("a list");
-        assert_eq!(pieces.gaps().count, 2);
-        assert!(pieces.gaps().example.as_deref().is_some_and(|why| why.contains("expected")));
+        let mut parser = ArrayParser::default();
+        parser
+            .feed(json.as_bytes(), |element| collect_element(element, &mut Vec::new()))
+            .expect("a list");
+        assert_eq!(parser.decode_errors().count, 2);
+        assert!(
+            parser
+                .decode_errors()
+                .first_error
+                .as_deref()
+                .is_some_and(|error| error.contains("expected"))
+        );
     }
 
-    fn gaps_of(json: &str, chunk: usize) -> Result<(Vec<String>, Gaps), String> {
-        let mut pieces = Pieces::default();
+    fn split_with_errors(json: &str, chunk: usize) -> Result<(Vec<String>, DecodeErrors), String> {
+        let mut parser = ArrayParser::default();
         let mut out = Vec::new();
         for bytes in json.as_bytes().chunks(chunk) {
-            pieces.feed(bytes, |element| take(element, &mut out))?;
+            parser.feed(bytes, |element| collect_element(element, &mut out))?;
         }
-        pieces.finish().map(|()| (out, pieces.gaps().clone()))
+        parser.finish().map(|()| (out, parser.decode_errors().clone()))
     }
 
     #[test]
     fn non_object_element_is_skipped_and_counted() {
-        for (odd, kind) in [
+        for (unusual, kind) in [
             ("null", "null"),
             ("true", "a boolean"),
             ("false", "a boolean"),
@@ -409,16 +421,20 @@ mod tests {
             (r#"[[1,"]"],{"a":[]}]"#, "an array"),
         ] {
             for json in [
-                format!(r#"[{{"a":1}},{odd},{{"b":2}}]"#),
-                format!("[{odd} ,{{\"a\":1}}\n,{odd},{{\"b\":2}}, {odd}]\n"),
+                format!(r#"[{{"a":1}},{unusual},{{"b":2}}]"#),
+                format!("[{unusual} ,{{\"a\":1}}\n,{unusual},{{\"b\":2}}, {unusual}]\n"),
             ] {
-                let whole = gaps_of(&json, 1000).expect("a list");
+                let whole = split_with_errors(&json, 1000).expect("a list");
                 assert_eq!(whole.0, [r#"{"a":1}"#, r#"{"b":2}"#], "{json}");
                 assert_eq!(whole.1.count, if json.ends_with('\n') { 3 } else { 1 }, "{json}");
-                let said = format!("expected an object, found {kind}");
-                assert_eq!(whole.1.example.as_deref(), Some(&*said), "{json}");
+                let expected = format!("expected an object, found {kind}");
+                assert_eq!(whole.1.first_error.as_deref(), Some(&*expected), "{json}");
                 for chunk in 1..json.len() {
-                    assert_eq!(gaps_of(&json, chunk).as_ref(), Ok(&whole), "{json} by {chunk}");
+                    assert_eq!(
+                        split_with_errors(&json, chunk).as_ref(),
+                        Ok(&whole),
+                        "{json} by {chunk}"
+                    );
                 }
             }
         }
@@ -429,11 +445,11 @@ mod tests {
         let json =
             [&b"[{\"a\":\"x\xff\xc3\"},{\"b\":\"\xc3\xa9\"},{\"c\":tru},{\"d\":1}]"[..]].concat();
         let read = |chunk: usize| {
-            let (mut pieces, mut out) = (Pieces::default(), Vec::new());
+            let (mut parser, mut out) = (ArrayParser::default(), Vec::new());
             for bytes in json.chunks(chunk) {
-                pieces.feed(bytes, |element| take(element, &mut out)).expect("a list");
+                parser.feed(bytes, |element| collect_element(element, &mut out)).expect("a list");
             }
-            (out, pieces.gaps().count)
+            (out, parser.decode_errors().count)
         };
         let expected = ["{\"a\":\"x\u{fffd}\u{fffd}\"}", r#"{"b":"é"}"#, r#"{"d":1}"#];
         for chunk in 1..=json.len() {
@@ -443,13 +459,17 @@ mod tests {
 
     #[test]
     fn oversized_element_is_rejected() {
-        let mut pieces = Pieces::default();
+        let mut parser = ArrayParser::default();
         let chunk = vec![b'x'; 1 << 20];
-        pieces.feed(b"[{\"a\":\"", |_| Err(eof())).expect("an incomplete element is not an error");
-        let fed = (0..64).take_while(|_| pieces.feed(&chunk, |_| Err(eof())).is_ok()).count();
-        assert_eq!(fed, (ELEMENT_LIMIT >> 20) - 1, "should fail once the element exceeds 16 MiB");
-        let at_once = [b"[{\"a\":\"".to_vec(), vec![b'x'; ELEMENT_LIMIT]].concat();
-        assert!(Pieces::default().feed(&at_once, |_| Err(eof())).is_err());
+        parser.feed(b"[{\"a\":\"", |_| Err(eof())).expect("an incomplete element is not an error");
+        let fed = (0..64).take_while(|_| parser.feed(&chunk, |_| Err(eof())).is_ok()).count();
+        assert_eq!(
+            fed,
+            (MAX_ELEMENT_BYTES >> 20) - 1,
+            "should fail once the element exceeds 16 MiB"
+        );
+        let single_chunk = [b"[{\"a\":\"".to_vec(), vec![b'x'; MAX_ELEMENT_BYTES]].concat();
+        assert!(ArrayParser::default().feed(&single_chunk, |_| Err(eof())).is_err());
     }
 
     #[test]

@@ -8,28 +8,28 @@ use futures_util::FutureExt;
 use super::{
     client::Engine,
     error::{EngineError, Result},
-    gate::{Answer, Limits},
-    lists::encode_text,
+    gate::{EngineResponse, Limits},
+    lists::percent_encode,
 };
 use crate::{
     cluster::{ContainerId, TaskId, Timestamp},
-    text::brief,
+    text::truncate_message,
 };
 
 /// Timeout for opening a log. The engine may have to contact the task's node before it responds.
-const DEADLINE: Duration = Duration::from_secs(30);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum line length in bytes. Longer lines are truncated.
-const LINE_LIMIT: usize = 1 << 20;
+const MAX_LINE_LEN: usize = 1 << 20;
 /// Suffix appended to a truncated line.
-const CUT: &[u8] = " … line truncated at 1 MiB".as_bytes();
+const TRUNCATION_SUFFIX: &[u8] = " … line truncated at 1 MiB".as_bytes();
 /// The engine splits long lines into chunks of this size.
-const PART: usize = 16 << 10;
+const LINE_CHUNK_LEN: usize = 16 << 10;
 
 /// Maximum size of a valid frame in bytes.
-const FRAME_LIMIT: usize = 4 << 20;
+const MAX_FRAME_LEN: usize = 4 << 20;
 
 /// Maximum number of bytes to read in one batch.
-const AT_ONCE: usize = 256 << 10;
+const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// The stream that a log line came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,19 +63,19 @@ pub struct LogRequest {
 
 /// An open log that yields lines as they arrive.
 pub struct LogStream {
-    answer: Answer,
+    response: EngineResponse,
     reader: LogReader,
     /// An error that is held back until the lines received before it have been returned.
-    broken: Option<EngineError>,
+    pending_error: Option<EngineError>,
 }
 
 /// An error that prevents further decoding of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LogFault {
+pub enum LogDecodeError {
     /// The bytes are not a valid log stream.
-    Garbage(&'static str),
+    Malformed(&'static str),
     /// The engine sent an error message in the stream.
-    Said(String),
+    Engine(String),
 }
 
 /// An incremental decoder that turns the engine's frames into lines.
@@ -86,13 +86,13 @@ pub struct LogReader {
     raw: BytesMut,
     partial: [Vec<u8>; 2],
     /// For stdout and stderr, whether the rest of an overlong line is being discarded.
-    is_cut: [bool; 2],
+    is_truncated: [bool; 2],
 }
 
 impl Engine {
     /// Opens a task's log. The manager fetches the log from the task's node.
     pub async fn task_logs(&self, task: &TaskId, request: LogRequest) -> Result<LogStream> {
-        self.logs(&format!("/tasks/{}/logs", encode_text(task.as_str())), request).await
+        self.logs(&format!("/tasks/{}/logs", percent_encode(task.as_str())), request).await
     }
 
     /// Opens the log of a container that runs on this engine.
@@ -101,7 +101,7 @@ impl Engine {
         container: &ContainerId,
         request: LogRequest,
     ) -> Result<LogStream> {
-        let path = format!("/containers/{}/logs", encode_text(container.as_str()));
+        let path = format!("/containers/{}/logs", percent_encode(container.as_str()));
         self.logs(&path, request).await
     }
 
@@ -115,8 +115,8 @@ impl Engine {
             "{path}?stdout=1&stderr=1&timestamps=1&tail={tail}&follow={}{since}",
             u8::from(request.follow),
         );
-        let answer = self.get(&path, DEADLINE, Limits::STREAM).await?;
-        Ok(LogStream { answer, reader: LogReader::default(), broken: None })
+        let response = self.get(&path, OPEN_TIMEOUT, Limits::STREAM).await?;
+        Ok(LogStream { response, reader: LogReader::default(), pending_error: None })
     }
 }
 
@@ -125,40 +125,42 @@ impl LogStream {
     ///
     /// A log may be idle indefinitely, so there is no timeout. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<Vec<LogFrame>>> {
-        if let Some(error) = self.broken.take() {
+        if let Some(error) = self.pending_error.take() {
             return Err(error);
         }
-        let Some(bytes) = self.answer.piece().await? else {
+        let Some(bytes) = self.response.next_chunk().await? else {
             let rest = self.reader.finish();
             return Ok((!rest.is_empty()).then_some(rest));
         };
-        let mut read = bytes.len();
-        let (mut lines, mut fault) = self.reader.feed(&bytes);
+        let mut bytes_read = bytes.len();
+        let (mut lines, mut decode_error) = self.reader.feed(&bytes);
         // The engine sends each line separately, so batch everything that has already arrived.
-        while read < AT_ONCE && fault.is_none() {
-            match self.answer.piece().now_or_never() {
+        while bytes_read < MAX_BATCH_BYTES && decode_error.is_none() {
+            match self.response.next_chunk().now_or_never() {
                 Some(Ok(Some(more))) => {
-                    read += more.len();
-                    let (found, ended) = self.reader.feed(&more);
-                    lines.extend(found);
-                    fault = ended;
+                    bytes_read += more.len();
+                    let (new_lines, new_error) = self.reader.feed(&more);
+                    lines.extend(new_lines);
+                    decode_error = new_error;
                 }
                 Some(Err(error)) => {
-                    self.broken = Some(error);
+                    self.pending_error = Some(error);
                     break;
                 }
                 Some(Ok(None)) | None => break,
             }
         }
-        if let Some(fault) = fault {
-            let error = match fault {
-                LogFault::Garbage(why) => self.answer.garbage(why.into()),
-                LogFault::Said(said) => EngineError::LogBroke { said },
+        if let Some(decode_error) = decode_error {
+            let error = match decode_error {
+                LogDecodeError::Malformed(reason) => {
+                    self.response.invalid_response_error(reason.into())
+                }
+                LogDecodeError::Engine(message) => EngineError::LogStream { message },
             };
             if lines.is_empty() {
                 return Err(error);
             }
-            self.broken = Some(error);
+            self.pending_error = Some(error);
         }
         Ok(Some(lines))
     }
@@ -166,11 +168,11 @@ impl LogStream {
 
 impl LogReader {
     /// Decodes `bytes` and returns the completed lines, along with any error that ends the log.
-    pub fn feed(&mut self, bytes: &[u8]) -> (Vec<LogFrame>, Option<LogFault>) {
+    pub fn feed(&mut self, bytes: &[u8]) -> (Vec<LogFrame>, Option<LogDecodeError>) {
         self.raw.extend_from_slice(bytes);
         let mut lines = Vec::new();
-        let fault = self.read(&mut lines).err();
-        (lines, fault)
+        let error = self.read(&mut lines).err();
+        (lines, error)
     }
 
     /// Returns any unterminated lines that remain at the end of the stream.
@@ -178,8 +180,8 @@ impl LogReader {
         let mut rest = Vec::new();
         if self.framed.is_none() {
             // The input was too short to be a frame, so treat it as raw text.
-            let all = self.raw.split();
-            self.take(0, &all, &mut rest);
+            let bytes = self.raw.split();
+            self.split_lines(0, &bytes, &mut rest);
         }
         for stream in 0..self.partial.len() {
             if !self.partial[stream].is_empty() {
@@ -190,7 +192,7 @@ impl LogReader {
         rest
     }
 
-    fn read(&mut self, lines: &mut Vec<LogFrame>) -> std::result::Result<(), LogFault> {
+    fn read(&mut self, lines: &mut Vec<LogFrame>) -> std::result::Result<(), LogDecodeError> {
         if self.framed.is_none() {
             // A frame starts with a stream number and three zero bytes, which text never does.
             if self.raw.len() < 4 {
@@ -199,19 +201,19 @@ impl LogReader {
             self.framed = Some(self.raw[0] <= 3 && self.raw[1..4] == [0, 0, 0]);
         }
         if self.framed == Some(false) {
-            let all = self.raw.split();
-            self.take(0, &all, lines);
+            let bytes = self.raw.split();
+            self.split_lines(0, &bytes, lines);
             return Ok(());
         }
         while self.raw.len() >= 8 {
             let kind = self.raw[0];
             if kind > 3 || self.raw[1..4] != [0, 0, 0] {
-                return Err(LogFault::Garbage("a log frame has no valid header"));
+                return Err(LogDecodeError::Malformed("a log frame has no valid header"));
             }
             let length = u32::from_be_bytes([self.raw[4], self.raw[5], self.raw[6], self.raw[7]]);
             let length = usize::try_from(length).unwrap_or(usize::MAX);
-            if length > FRAME_LIMIT {
-                return Err(LogFault::Garbage("a log frame is larger than 4 MiB"));
+            if length > MAX_FRAME_LEN {
+                return Err(LogDecodeError::Malformed("a log frame is larger than 4 MiB"));
             }
             if self.raw.len() < 8 + length {
                 break;
@@ -220,11 +222,13 @@ impl LogReader {
             let payload = self.raw.split_to(length);
             match kind {
                 3 => {
-                    let said = String::from_utf8_lossy(&payload);
-                    return Err(LogFault::Said(brief(said.trim()).into_owned()));
+                    let message = String::from_utf8_lossy(&payload);
+                    return Err(LogDecodeError::Engine(
+                        truncate_message(message.trim()).into_owned(),
+                    ));
                 }
-                2 => self.take(1, &payload, lines),
-                _ => self.take(0, &payload, lines),
+                2 => self.split_lines(1, &payload, lines),
+                _ => self.split_lines(0, &payload, lines),
             }
         }
         Ok(())
@@ -234,54 +238,56 @@ impl LogReader {
     ///
     /// The engine splits a long line into 16 KiB frames, each with its own timestamp. A frame that
     /// does not end in a newline continues in the next frame of the same stream.
-    fn take(&mut self, stream: usize, bytes: &[u8], lines: &mut Vec<LogFrame>) {
-        let continuing = self.is_cut[stream] || !self.partial[stream].is_empty();
-        let bytes = if continuing && self.framed == Some(true) { strip_time(bytes) } else { bytes };
-        for piece in bytes.split_inclusive(|b| *b == b'\n') {
-            let (piece, ends) = match piece.strip_suffix(b"\n") {
-                Some(piece) => (piece, true),
-                None => (piece, false),
+    fn split_lines(&mut self, stream: usize, bytes: &[u8], lines: &mut Vec<LogFrame>) {
+        let continuing = self.is_truncated[stream] || !self.partial[stream].is_empty();
+        let bytes =
+            if continuing && self.framed == Some(true) { strip_timestamp(bytes) } else { bytes };
+        for segment in bytes.split_inclusive(|b| *b == b'\n') {
+            let (segment, ends_line) = match segment.strip_suffix(b"\n") {
+                Some(segment) => (segment, true),
+                None => (segment, false),
             };
-            if self.is_cut[stream] {
-                self.is_cut[stream] = !ends;
+            if self.is_truncated[stream] {
+                self.is_truncated[stream] = !ends_line;
                 continue;
             }
             let partial = &mut self.partial[stream];
-            let room = LINE_LIMIT - partial.len();
-            partial.extend_from_slice(&piece[..piece.len().min(room)]);
-            let is_cut = piece.len() > room;
-            if ends || is_cut {
+            let remaining = MAX_LINE_LEN - partial.len();
+            partial.extend_from_slice(&segment[..segment.len().min(remaining)]);
+            let is_truncated = segment.len() > remaining;
+            if ends_line || is_truncated {
                 let mut text = std::mem::take(partial);
                 while text.last() == Some(&b'\r') {
                     text.pop();
                 }
-                if is_cut {
-                    text.extend_from_slice(CUT);
+                if is_truncated {
+                    text.extend_from_slice(TRUNCATION_SUFFIX);
                 }
                 lines.push(self.frame(stream, text));
-                self.is_cut[stream] = is_cut && !ends;
+                self.is_truncated[stream] = is_truncated && !ends_line;
             }
         }
     }
 
     fn frame(&self, stream: usize, text: Vec<u8>) -> LogFrame {
         let output = [Output::Stdout, Output::Stderr, Output::Engine][stream.min(2)];
-        let (at, skip) = leading_time(&text);
+        let (at, skip) = leading_timestamp(&text);
         let text = &text[skip..];
         let is_framed = self.framed == Some(true);
-        let text = if is_framed || at.is_none() { text.to_vec() } else { joined(text) };
+        let text =
+            if is_framed || at.is_none() { text.to_vec() } else { strip_inner_timestamps(text) };
         LogFrame { at, output, text }
     }
 }
 
 /// Removes the timestamps that the engine inserts every 16 KiB in a long TTY line. TTY output has
 /// no frames to mark these positions.
-fn joined(text: &[u8]) -> Vec<u8> {
+fn strip_inner_timestamps(text: &[u8]) -> Vec<u8> {
     let mut line = Vec::with_capacity(text.len());
     let mut rest = text;
-    while let Some((part, more)) = rest.split_at_checked(PART) {
+    while let Some((part, more)) = rest.split_at_checked(LINE_CHUNK_LEN) {
         line.extend_from_slice(part);
-        rest = strip_time(more);
+        rest = strip_timestamp(more);
         if rest.len() == more.len() {
             break;
         }
@@ -291,15 +297,15 @@ fn joined(text: &[u8]) -> Vec<u8> {
 }
 
 /// Parses a line's leading timestamp and returns it with its length, including the space after it.
-fn leading_time(text: &[u8]) -> (Option<Timestamp>, usize) {
+fn leading_timestamp(text: &[u8]) -> (Option<Timestamp>, usize) {
     let space = text.iter().take(40).position(|b| *b == b' ');
     let word = &text[..space.unwrap_or(text.len())];
     let at = std::str::from_utf8(word).ok().and_then(Timestamp::parse);
     (at, if at.is_some() { word.len() + usize::from(space.is_some()) } else { 0 })
 }
 
-fn strip_time(bytes: &[u8]) -> &[u8] {
-    &bytes[leading_time(bytes).1..]
+fn strip_timestamp(bytes: &[u8]) -> &[u8] {
+    &bytes[leading_timestamp(bytes).1..]
 }
 
 #[cfg(test)]
@@ -319,10 +325,13 @@ mod tests {
         let mut lines = Vec::new();
         for _ in 0..100 {
             lines.extend(reader.feed(&framed(&format!("{TIME}{}", "x".repeat(100_000)))).0);
-            assert!(reader.partial[0].len() <= LINE_LIMIT);
+            assert!(reader.partial[0].len() <= MAX_LINE_LEN);
         }
         assert_eq!(lines.len(), 1);
-        assert!(lines[0].text.ends_with(CUT) && lines[0].text.len() <= LINE_LIMIT + CUT.len());
+        assert!(
+            lines[0].text.ends_with(TRUNCATION_SUFFIX)
+                && lines[0].text.len() <= MAX_LINE_LEN + TRUNCATION_SUFFIX.len()
+        );
         lines.extend(reader.feed(&framed(&format!("{TIME}its end\n"))).0);
         lines.extend(reader.feed(&framed(&format!("{TIME}the next\n"))).0);
         assert_eq!(lines.len(), 2);
@@ -335,11 +344,12 @@ mod tests {
     #[test]
     fn long_tty_line_has_inner_timestamps_removed() {
         let line = "Z".repeat(50_000);
-        let parts = line.as_bytes().chunks(PART).map(|part| [TIME.as_bytes(), part].concat());
+        let parts =
+            line.as_bytes().chunks(LINE_CHUNK_LEN).map(|part| [TIME.as_bytes(), part].concat());
         let sent =
             [parts.collect::<Vec<_>>().concat(), format!("\r\n{TIME}next\r\n").into()].concat();
-        let (lines, fault) = LogReader::default().feed(&sent);
-        assert_eq!(fault, None);
+        let (lines, error) = LogReader::default().feed(&sent);
+        assert_eq!(error, None);
         let texts: Vec<_> = lines.iter().map(|l| String::from_utf8_lossy(&l.text)).collect();
         assert!(
             texts == [&*line, "next"],

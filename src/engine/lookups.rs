@@ -19,13 +19,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::{
     client::Engine,
     error::{EngineError, Result},
-    gate::{Gate, Limits, versionless},
-    lists::encode_text,
+    gate::{Gate, Limits, strip_api_version},
+    lists::percent_encode,
 };
 use crate::cluster::{Network, NetworkId, Timestamp};
 
 /// Timeout for the response headers of optional lookups.
-const DEADLINE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Engine {
     /// Looks up a network that is missing from the network list. Returns `None` if it does not
@@ -36,10 +36,10 @@ impl Engine {
     /// # Errors
     /// Returns an error if the network cannot be read.
     pub async fn unlisted_network(&self, id: &NetworkId) -> Result<Option<Network>> {
-        let (docker, path) = (self.bollard()?, encode_text(id.as_str()));
-        let found = match self.heard(id, docker.inspect_network(&path, None).await) {
-            Ok(found) => found,
-            Err(error) if error.misses(id.as_str()) => return Ok(None),
+        let (docker, path) = (self.bollard()?, percent_encode(id.as_str()));
+        let network = match self.map_bollard_error(id, docker.inspect_network(&path, None).await) {
+            Ok(network) => network,
+            Err(error) if error.is_not_found(id.as_str()) => return Ok(None),
             Err(error) => return Err(error),
         };
         let pairs = |map: Option<HashMap<String, String>>| {
@@ -49,33 +49,34 @@ impl Engine {
         let text = |text: Option<String>| text.unwrap_or_default().into();
         Ok(Some(Network {
             id: id.clone(),
-            name: text(found.name),
-            driver: text(found.driver),
-            scope: text(found.scope),
+            name: text(network.name),
+            driver: text(network.driver),
+            scope: text(network.scope),
             subnets: Vec::new(),
-            ipv6: found.enable_ipv6.unwrap_or_default(),
-            internal: found.internal.unwrap_or_default(),
-            attachable: found.attachable.unwrap_or_default(),
-            ingress: found.ingress.unwrap_or_default(),
-            options: pairs(found.options),
-            labels: pairs(found.labels),
-            created: found.created.and_then(|at| Timestamp::parse(&at.to_string())),
+            ipv6: network.enable_ipv6.unwrap_or_default(),
+            internal: network.internal.unwrap_or_default(),
+            attachable: network.attachable.unwrap_or_default(),
+            ingress: network.ingress.unwrap_or_default(),
+            options: pairs(network.options),
+            labels: pairs(network.labels),
+            created: network.created.and_then(|at| Timestamp::parse(&at.to_string())),
         }))
     }
 
     /// Converts a bollard error into the gate error that it wraps, or else into a decoding error.
-    fn heard<T>(
+    fn map_bollard_error<T>(
         &self,
         id: &NetworkId,
-        answer: std::result::Result<T, bollard::errors::Error>,
+        result: std::result::Result<T, bollard::errors::Error>,
     ) -> Result<T> {
-        answer.map_err(|error| {
+        result.map_err(|error| {
             if let bollard::errors::Error::IOError { err } = &error
-                && let Some(ours) = err.get_ref().and_then(|e| e.downcast_ref::<EngineError>())
+                && let Some(engine_error) =
+                    err.get_ref().and_then(|e| e.downcast_ref::<EngineError>())
             {
-                return ours.clone();
+                return engine_error.clone();
             }
-            self.garbage(&format!("/networks/{id}"), &error.to_string())
+            self.invalid_response(&format!("/networks/{id}"), &error.to_string())
         })
     }
 
@@ -85,17 +86,22 @@ impl Engine {
         let transport = move |request: BollardRequest| {
             let gate = gate.clone();
             let (parts, _) = request.into_parts();
-            Box::pin(async move { through(&gate, &parts).await.map_err(io_error) })
+            Box::pin(async move { send_through_gate(&gate, &parts).await.map_err(io_error) })
                 as Pin<Box<dyn Future<Output = _> + Send>>
         };
         let version = ClientVersion { major_version: 1, minor_version: 41 };
         // The gate's timeouts are shorter, so bollard's timeout never fires.
-        let patience = Duration::from_secs(60).as_secs();
-        Docker::connect_with_custom_transport(transport, Some("http://docker"), patience, &version)
-            .map_err(|e| EngineError::Internal {
-                endpoint: self.endpoint().to_string(),
-                why: e.to_string(),
-            })
+        let timeout_secs = Duration::from_secs(60).as_secs();
+        Docker::connect_with_custom_transport(
+            transport,
+            Some("http://docker"),
+            timeout_secs,
+            &version,
+        )
+        .map_err(|e| EngineError::Internal {
+            endpoint: self.endpoint().to_string(),
+            reason: e.to_string(),
+        })
     }
 }
 
@@ -105,32 +111,32 @@ fn io_error(error: EngineError) -> bollard::errors::Error {
 
 /// Sends a bollard request through the gate. Only reads are allowed, so there is no body. The gate
 /// adds the API version, which bollard never sends.
-async fn through(gate: &Gate, request: &Parts) -> Result<Response<Incoming>> {
+async fn send_through_gate(gate: &Gate, request: &Parts) -> Result<Response<Incoming>> {
     let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
-    let path = versionless(path);
+    let path = strip_api_version(path);
     if request.method != Method::GET {
         let method = request.method.to_string();
         return Err(EngineError::ReadOnly { method, path: path.into() });
     }
-    let answer = gate.send(Method::GET, path, None, DEADLINE, Limits::OPTIONAL).await?;
-    let body = answer.whole().await?;
-    handed_on(body).await.map_err(|error| EngineError::Internal {
+    let response = gate.send(Method::GET, path, None, TIMEOUT, Limits::OPTIONAL).await?;
+    let body = response.read_body().await?;
+    into_hyper_response(body).await.map_err(|error| EngineError::Internal {
         endpoint: gate.connector().endpoint().to_string(),
-        why: error.to_string(),
+        reason: error.to_string(),
     })
 }
 
 /// Wraps `body` in a hyper response by replaying it over an in-memory pipe.
-async fn handed_on(body: Bytes) -> std::result::Result<Response<Incoming>, hyper::Error> {
-    let (here, mut there) = tokio::io::duplex(64 << 10);
-    let (mut sender, connection) = http1::handshake(TokioIo::new(here)).await?;
+async fn into_hyper_response(body: Bytes) -> std::result::Result<Response<Incoming>, hyper::Error> {
+    let (client, mut server) = tokio::io::duplex(64 << 10);
+    let (mut sender, connection) = http1::handshake(TokioIo::new(client)).await?;
     tokio::spawn(connection);
     tokio::spawn(async move {
         // The request is small enough to arrive in a single read.
-        let _ = there.read(&mut [0; 1024]).await;
+        let _ = server.read(&mut [0; 1024]).await;
         let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
-        let _ = there.write_all(head.as_bytes()).await;
-        let _ = there.write_all(&body).await;
+        let _ = server.write_all(head.as_bytes()).await;
+        let _ = server.write_all(&body).await;
     });
     sender.send_request(Request::new(Empty::<Bytes>::new())).await
 }

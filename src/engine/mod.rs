@@ -16,7 +16,7 @@ mod lists;
 mod logs;
 mod lookups;
 mod node;
-mod parallel_lists;
+mod parallel_task_reader;
 mod probe;
 mod relay;
 mod shell;
@@ -25,22 +25,22 @@ mod transport_error;
 mod wire;
 mod writes;
 
-pub use client::{Engine, Price};
+pub use client::{Engine, ResponseCost};
 pub use error::{EngineError, Result};
 pub use events::{EventReader, EventStream};
-pub use gate::{Cost, READS, SHELL, WRITES};
-pub use json_array::Gaps;
-pub use lists::{SOME_TASKS, TaskList};
-pub use logs::{LogFault, LogFrame, LogReader, LogRequest, LogStream, Output};
+pub use gate::{ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES, Traffic};
+pub use json_array::DecodeErrors;
+pub use lists::{FILTERED_TASKS_TIMEOUT, TaskList};
+pub use logs::{LogDecodeError, LogFrame, LogReader, LogRequest, LogStream, Output};
 pub use node::NodeInfo;
 pub use probe::Probe;
-pub use relay::Relayed;
+pub use relay::RelayedResponse;
 pub use shell::{
     DebugContainer, Exec, ExecSpec, ExecState, Image, Process, ShellReader, ShellStream,
-    ShellWriter, TerminalSize, family,
+    ShellWriter, TerminalSize, process_tree,
 };
 pub use stacks::NamedNetwork;
 pub use wire::{
-    Listed, ServiceReader, TaskReader, decode_configs, decode_containers, decode_networks,
+    DecodedList, ServiceReader, TaskReader, decode_configs, decode_containers, decode_networks,
     decode_nodes, decode_secrets, decode_service,
 };

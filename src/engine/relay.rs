@@ -11,10 +11,10 @@ use super::{
 };
 
 /// Timeout for the response headers. The engine gives up on an unresponsive registry sooner.
-const DEADLINE: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The response headers that a Docker client uses.
-const HEADERS: [&str; 7] = [
+const FORWARDED_HEADERS: [&str; 7] = [
     "Content-Type",
     "Api-Version",
     "Docker-Experimental",
@@ -26,7 +26,7 @@ const HEADERS: [&str; 7] = [
 
 /// A response to forward to the client. It may have an error status.
 #[derive(Clone, Debug)]
-pub struct Relayed {
+pub struct RelayedResponse {
     pub status: u16,
     /// The subset of the response headers that a Docker client uses.
     pub headers: Vec<(&'static str, String)>,
@@ -42,11 +42,12 @@ impl Engine {
     ///
     /// # Errors
     /// Returns an error if the engine does not respond or the gate does not allow the request.
-    pub async fn relay(&self, path: &str, credentials: Option<&str>) -> Result<Relayed> {
-        let answer = self.gate.relay(path, credentials, DEADLINE, Limits::WHOLE).await?;
-        let status = answer.status();
-        let said = HEADERS.into_iter().map(|name| (name, answer.header(name).to_owned()));
-        let headers = said.filter(|(_, value)| !value.is_empty()).collect();
-        Ok(Relayed { status, headers, body: answer.whole().await? })
+    pub async fn relay(&self, path: &str, credentials: Option<&str>) -> Result<RelayedResponse> {
+        let response = self.gate.relay(path, credentials, TIMEOUT, Limits::BUFFERED).await?;
+        let status = response.status();
+        let values =
+            FORWARDED_HEADERS.into_iter().map(|name| (name, response.header(name).to_owned()));
+        let headers = values.filter(|(_, value)| !value.is_empty()).collect();
+        Ok(RelayedResponse { status, headers, body: response.read_body().await? })
     }
 }

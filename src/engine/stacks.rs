@@ -6,7 +6,8 @@ use super::{client::Engine, error::Result};
 use crate::cluster::STACK_LABEL;
 
 /// The task states in which a task is no longer running.
-const ENDED: [&str; 6] = ["complete", "shutdown", "failed", "rejected", "remove", "orphaned"];
+const TERMINAL_STATES: [&str; 6] =
+    ["complete", "shutdown", "failed", "rejected", "remove", "orphaned"];
 
 /// A network that was looked up by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,20 +16,20 @@ pub struct NamedNetwork {
     /// The stack that owns the network, if any.
     pub stack: Option<String>,
     /// Whether the network is Swarm-scoped rather than local to the manager.
-    pub is_of_swarm: bool,
+    pub is_swarm_scoped: bool,
 }
 
 impl Engine {
     /// Returns the network with this name, whether it is Swarm-scoped or local to the manager.
-    pub async fn network_named(&self, name: &str) -> Option<NamedNetwork> {
-        let found: Value =
-            serde_json::from_slice(&self.document("networks", name).await.ok()?).ok()?;
+    pub async fn find_network(&self, name: &str) -> Option<NamedNetwork> {
+        let network: Value =
+            serde_json::from_slice(&self.inspect_raw("networks", name).await.ok()?).ok()?;
         // The engine also matches ID prefixes, so check the name.
-        let id = found["Id"].as_str().filter(|_| found["Name"] == name)?;
+        let id = network["Id"].as_str().filter(|_| network["Name"] == name)?;
         Some(NamedNetwork {
             id: id.to_owned(),
-            stack: found["Labels"][STACK_LABEL].as_str().map(str::to_owned),
-            is_of_swarm: found["Scope"] == "swarm",
+            stack: network["Labels"][STACK_LABEL].as_str().map(str::to_owned),
+            is_swarm_scoped: network["Scope"] == "swarm",
         })
     }
 
@@ -36,8 +37,8 @@ impl Engine {
     ///
     /// # Errors
     /// Returns an error if the services cannot be listed.
-    pub async fn is_without_services(&self, stack: &str) -> Result<bool> {
-        let services = self.labelled("services", &format!("{STACK_LABEL}={stack}")).await?;
+    pub async fn is_stack_empty(&self, stack: &str) -> Result<bool> {
+        let services = self.list_by_label("services", &format!("{STACK_LABEL}={stack}")).await?;
         Ok(services.is_empty())
     }
 
@@ -46,20 +47,21 @@ impl Engine {
     ///
     /// # Errors
     /// Returns an error if the tasks or nodes cannot be listed.
-    pub async fn tasks_that_end(&self, stack: &str) -> Result<(usize, usize)> {
-        let tasks = self.labelled("tasks", &format!("{STACK_LABEL}={stack}")).await?;
-        let has_ended = |task: &&Value| {
+    pub async fn count_remaining_tasks(&self, stack: &str) -> Result<(usize, usize)> {
+        let tasks = self.list_by_label("tasks", &format!("{STACK_LABEL}={stack}")).await?;
+        let is_terminal = |task: &&Value| {
             let state = task["Status"]["State"].as_str().unwrap_or_default();
-            ENDED.contains(&state)
+            TERMINAL_STATES.contains(&state)
         };
-        let mut left: Vec<&Value> = tasks.iter().filter(|task| !has_ended(task)).collect();
-        let all = left.len();
-        if all > 0 {
+        let mut remaining: Vec<&Value> = tasks.iter().filter(|task| !is_terminal(task)).collect();
+        let total = remaining.len();
+        if total > 0 {
             let (nodes, _) = self.nodes().await?;
             let is_up =
                 |id: &str| nodes.items.iter().any(|node| node.id.as_str() == id && node.is_up());
-            left.retain(|task| task["NodeID"].as_str().is_none_or(|id| id.is_empty() || is_up(id)));
+            remaining
+                .retain(|task| task["NodeID"].as_str().is_none_or(|id| id.is_empty() || is_up(id)));
         }
-        Ok((left.len(), all - left.len()))
+        Ok((remaining.len(), total - remaining.len()))
     }
 }

@@ -4,7 +4,7 @@ use super::error::EngineError;
 use crate::connect::{Connector, SshError, TlsError, tls_trouble};
 
 /// Describes why a connection was lost.
-pub(super) fn why_broken(error: &std::io::Error) -> String {
+pub(super) fn describe_disconnect(error: &std::io::Error) -> String {
     match error.kind() {
         // The TLS library's message for this is verbose and includes a documentation URL.
         std::io::ErrorKind::UnexpectedEof => "closed by the remote host".into(),
@@ -20,8 +20,8 @@ pub(super) fn transport_error(
     let endpoint = connector.endpoint().to_string();
     let mut io = None;
     let mut source: Option<&(dyn std::error::Error + 'static)> = Some(error);
-    let mut last = error.to_string();
-    let mut parse = false;
+    let mut root_cause = error.to_string();
+    let mut is_parse_error = false;
     let (mut tls, mut ssh) = (None, None);
     while let Some(e) = source {
         if let Some(found) = e.downcast_ref::<std::io::Error>() {
@@ -38,37 +38,38 @@ pub(super) fn transport_error(
         if let Some(found) = e.downcast_ref::<hyper::Error>() {
             // A peer that sends data before any request is not an HTTP server. hyper has no
             // predicate for this error, so match on its message.
-            let talks_first = found.to_string().contains("unexpected message");
-            parse |= found.is_parse() || found.is_parse_too_large() || talks_first;
+            let is_unsolicited = found.to_string().contains("unexpected message");
+            is_parse_error |= found.is_parse() || found.is_parse_too_large() || is_unsolicited;
         }
-        last = e.downcast_ref::<std::io::Error>().map_or_else(|| e.to_string(), why_broken);
+        root_cause =
+            e.downcast_ref::<std::io::Error>().map_or_else(|| e.to_string(), describe_disconnect);
         source = e.source();
     }
-    if parse {
-        return EngineError::Garbage {
+    if is_parse_error {
+        return EngineError::NotDocker {
             endpoint,
-            why: format!("the response is not HTTP ({last})"),
+            reason: format!("the response is not HTTP ({root_cause})"),
         };
     }
     // The engine's TLS rejection may have arrived before any request was sent.
-    let verdict = connector.verdict();
-    if let Some(said) = tls.or(verdict) {
-        return EngineError::Tls { endpoint, said };
+    let tls_rejection = connector.take_tls_error();
+    if let Some(message) = tls.or(tls_rejection) {
+        return EngineError::Tls { endpoint, message };
     }
     if !error.is_connect() {
         // hyper uses this message when the connection closed before the request was sent.
-        return match last.contains("connection was not ready") {
-            true => EngineError::Unasked { endpoint },
-            false => EngineError::Broken { endpoint, why: last },
+        return match root_cause.contains("connection was not ready") {
+            true => EngineError::ClosedBeforeRequest { endpoint },
+            false => EngineError::ConnectionLost { endpoint, reason: root_cause },
         };
     }
-    if let Some(said) = ssh {
-        return EngineError::Ssh { endpoint, said };
+    if let Some(message) = ssh {
+        return EngineError::Ssh { endpoint, message };
     }
     match io.map(std::io::Error::kind) {
         Some(std::io::ErrorKind::NotFound) => EngineError::NoSocket { endpoint },
         Some(std::io::ErrorKind::PermissionDenied) => EngineError::Permission { endpoint },
-        Some(std::io::ErrorKind::ConnectionRefused) => EngineError::Refused { endpoint },
-        _ => EngineError::Unreachable { endpoint, why: last },
+        Some(std::io::ErrorKind::ConnectionRefused) => EngineError::ConnectionRefused { endpoint },
+        _ => EngineError::Unreachable { endpoint, reason: root_cause },
     }
 }

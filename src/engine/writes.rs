@@ -5,17 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::{client::Engine, error::Result, lists::encode_text};
+use super::{client::Engine, error::Result, lists::percent_encode};
 use crate::{
     cluster::{NodeId, ServiceId},
-    text::brief,
+    text::truncate_message,
 };
 
 /// Timeout for a write. Writes wait for the Raft log and take 20 s to fail without quorum.
-const DEADLINE: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of warnings reported for one write.
-const MOST_WARNINGS: usize = 10;
+const MAX_WARNINGS: usize = 10;
 
 impl Engine {
     /// Updates a service's spec and returns the engine's warnings. `version` must be the service's
@@ -23,7 +23,7 @@ impl Engine {
     ///
     /// # Errors
     /// Returns [`super::EngineError::OutOfSequence`] if the service has changed since `version`.
-    /// See [`super::EngineError::leaves_unknown`] for the errors that leave the outcome unknown.
+    /// See [`super::EngineError::is_outcome_unknown`] for the errors that leave the outcome unknown.
     pub async fn update_service(
         &self,
         id: &ServiceId,
@@ -33,11 +33,11 @@ impl Engine {
     ) -> Result<Vec<String>> {
         let path = format!(
             "/services/{}/update?version={version}&registryAuthFrom=spec{}",
-            encode_text(id.as_str()),
+            percent_encode(id.as_str()),
             if rollback { "&rollback=previous" } else { "" },
         );
         let body = Bytes::from(spec.to_string());
-        Ok(warnings_in(&self.post(&path, body, DEADLINE).await?))
+        Ok(parse_warnings(&self.post(&path, body, WRITE_TIMEOUT).await?))
     }
 
     /// Updates a service as part of a deploy. If `credentials` is `None`, the service keeps its
@@ -54,10 +54,10 @@ impl Engine {
     ) -> Result<Vec<String>> {
         let path = format!(
             "/services/{}/update?version={version}&registryAuthFrom=spec",
-            encode_text(id.as_str()),
+            percent_encode(id.as_str()),
         );
         let body = Bytes::from(spec.to_string());
-        Ok(warnings_in(&self.post_with(&path, body, credentials, DEADLINE).await?))
+        Ok(parse_warnings(&self.post_with_auth(&path, body, credentials, WRITE_TIMEOUT).await?))
     }
 
     /// Creates a network, secret, config or service and returns the engine's warnings. `kind` is
@@ -65,7 +65,7 @@ impl Engine {
     ///
     /// # Errors
     /// Returns the engine's message if it rejects the request. See
-    /// [`super::EngineError::leaves_unknown`] for the errors that leave the outcome unknown.
+    /// [`super::EngineError::is_outcome_unknown`] for the errors that leave the outcome unknown.
     pub async fn create(
         &self,
         kind: &str,
@@ -74,7 +74,7 @@ impl Engine {
     ) -> Result<Vec<String>> {
         let body = Bytes::from(spec.to_string());
         let path = format!("/{kind}/create");
-        Ok(warnings_in(&self.post_with(&path, body, credentials, DEADLINE).await?))
+        Ok(parse_warnings(&self.post_with_auth(&path, body, credentials, WRITE_TIMEOUT).await?))
     }
 
     /// Updates the labels of a secret or config. All of its other fields are immutable.
@@ -88,8 +88,8 @@ impl Engine {
         version: u64,
         spec: &Value,
     ) -> Result<()> {
-        let path = format!("/{kind}/{}/update?version={version}", encode_text(id));
-        self.post(&path, Bytes::from(spec.to_string()), DEADLINE).await.map(drop)
+        let path = format!("/{kind}/{}/update?version={version}", percent_encode(id));
+        self.post(&path, Bytes::from(spec.to_string()), WRITE_TIMEOUT).await.map(drop)
     }
 
     /// Removes a service, network, secret or config.
@@ -97,7 +97,7 @@ impl Engine {
     /// # Errors
     /// See [`Engine::create`].
     pub async fn remove(&self, kind: &str, id: &str) -> Result<()> {
-        self.delete(&format!("/{kind}/{}", encode_text(id)), DEADLINE).await
+        self.delete(&format!("/{kind}/{}", percent_encode(id)), WRITE_TIMEOUT).await
     }
 
     /// Updates a node's availability, role and labels.
@@ -105,8 +105,8 @@ impl Engine {
     /// # Errors
     /// See [`Engine::update_service`].
     pub async fn update_node(&self, id: &NodeId, version: u64, spec: &Value) -> Result<()> {
-        let path = format!("/nodes/{}/update?version={version}", encode_text(id.as_str()));
-        self.post(&path, Bytes::from(spec.to_string()), DEADLINE).await.map(drop)
+        let path = format!("/nodes/{}/update?version={version}", percent_encode(id.as_str()));
+        self.post(&path, Bytes::from(spec.to_string()), WRITE_TIMEOUT).await.map(drop)
     }
 
     /// Removes a node from the Swarm. The node must be down and must not be a manager.
@@ -114,21 +114,21 @@ impl Engine {
     /// # Errors
     /// See [`Engine::update_service`].
     pub async fn remove_node(&self, id: &NodeId) -> Result<()> {
-        self.delete(&format!("/nodes/{}", encode_text(id.as_str())), DEADLINE).await
+        self.delete(&format!("/nodes/{}", percent_encode(id.as_str())), WRITE_TIMEOUT).await
     }
 }
 
 /// Extracts the warnings from the response to a write.
-fn warnings_in(answer: &[u8]) -> Vec<String> {
+fn parse_warnings(body: &[u8]) -> Vec<String> {
     #[derive(serde::Deserialize, Default)]
     #[serde(rename_all = "PascalCase", default)]
-    struct Told {
+    struct WriteResponse {
         warnings: Option<Vec<String>>,
         /// Creating a network returns a single warning instead of a list.
         warning: String,
     }
-    let told: Told = serde_json::from_slice(answer).unwrap_or_default();
-    let warnings = told.warnings.unwrap_or_default();
-    let all = warnings.iter().chain([&told.warning]).filter(|said| !said.is_empty());
-    all.take(MOST_WARNINGS).map(|said| brief(said).into_owned()).collect()
+    let response: WriteResponse = serde_json::from_slice(body).unwrap_or_default();
+    let warnings = response.warnings.unwrap_or_default();
+    let all = warnings.iter().chain([&response.warning]).filter(|warning| !warning.is_empty());
+    all.take(MAX_WARNINGS).map(|warning| truncate_message(warning).into_owned()).collect()
 }

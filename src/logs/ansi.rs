@@ -2,7 +2,7 @@
 
 /// A color set by an SGR escape sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Colour {
+pub enum AnsiColor {
     /// One of the 16 standard terminal colors.
     Basic(u8),
     /// An index into the 256-color palette.
@@ -15,9 +15,9 @@ pub enum Colour {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TextStyle {
     /// The foreground color.
-    pub fg: Option<Colour>,
+    pub fg: Option<AnsiColor>,
     /// The background color.
-    pub bg: Option<Colour>,
+    pub bg: Option<AnsiColor>,
     pub bold: bool,
     pub dim: bool,
     pub italic: bool,
@@ -28,123 +28,125 @@ pub struct TextStyle {
 
 /// Splits a line into styled spans. Escape sequences are removed, and only those that set a style
 /// have any effect.
-pub fn pieces(line: &str) -> Vec<(TextStyle, &str)> {
-    let mut found = Vec::new();
-    let mut look = TextStyle::default();
-    let mut begin = 0;
+pub fn styled_spans(line: &str) -> Vec<(TextStyle, &str)> {
+    let mut spans = Vec::new();
+    let mut style = TextStyle::default();
+    let mut start = 0;
     let bytes = line.as_bytes();
-    let mut at = 0;
-    while at < bytes.len() {
-        let Some((end, colours)) = sequence(line, at) else {
-            at += 1;
+    let mut offset = 0;
+    while offset < bytes.len() {
+        let Some((end, sgr_parameters)) = parse_sequence(line, offset) else {
+            offset += 1;
             continue;
         };
-        if begin < at {
-            found.push((look, &line[begin..at]));
+        if start < offset {
+            spans.push((style, &line[start..offset]));
         }
-        if let Some(parameters) = colours {
-            apply(&mut look, parameters);
+        if let Some(parameters) = sgr_parameters {
+            apply_sgr(&mut style, parameters);
         }
-        at = end;
-        begin = end;
+        offset = end;
+        start = end;
     }
-    if begin < line.len() {
-        found.push((look, &line[begin..]));
+    if start < line.len() {
+        spans.push((style, &line[start..]));
     }
-    found
+    spans
 }
 
 /// Decodes a raw log line, removing escape sequences and trailing whitespace.
 pub fn plain_text(line: &[u8]) -> String {
-    plain(String::from_utf8_lossy(line).trim_end()).into_owned()
+    strip_escapes(String::from_utf8_lossy(line).trim_end()).into_owned()
 }
 
 /// Returns `line` without its escape sequences.
-pub fn plain(line: &str) -> std::borrow::Cow<'_, str> {
+pub fn strip_escapes(line: &str) -> std::borrow::Cow<'_, str> {
     if !line.bytes().any(|b| b == 0x1b || b == 0xc2) {
         return line.into();
     }
-    pieces(line).into_iter().map(|(_, text)| text).collect::<String>().into()
+    styled_spans(line).into_iter().map(|(_, text)| text).collect::<String>().into()
 }
 
-/// Parses the escape sequence that starts at `at`, if any. Returns its end offset and, for an SGR
+/// Parses the escape sequence that starts at `offset`, if any. Returns its end offset and, for an SGR
 /// sequence, its parameters. An unterminated sequence extends to the end of the line.
-fn sequence(line: &str, at: usize) -> Option<(usize, Option<&str>)> {
+fn parse_sequence(line: &str, offset: usize) -> Option<(usize, Option<&str>)> {
     let bytes = line.as_bytes();
     // A sequence starts with ESC or with a C1 control, whose UTF-8 encoding starts with 0xC2.
-    let (kind, begin) = match bytes[at] {
-        0x1b => match bytes.get(at + 1) {
+    let (kind, start) = match bytes[offset] {
+        0x1b => match bytes.get(offset + 1) {
             None => return Some((line.len(), None)),
-            Some(next) if next.is_ascii() => (*next, at + 2),
-            Some(_) => return Some((at + 1, None)),
+            Some(next) if next.is_ascii() => (*next, offset + 2),
+            Some(_) => return Some((offset + 1, None)),
         },
-        0xc2 if matches!(bytes.get(at + 1), Some(0x80..=0x9f)) => (bytes[at + 1] - 0x40, at + 2),
+        0xc2 if matches!(bytes.get(offset + 1), Some(0x80..=0x9f)) => {
+            (bytes[offset + 1] - 0x40, offset + 2)
+        }
         _ => return None,
     };
     match kind {
         b'[' => {
-            let end = bytes[begin..].iter().position(|b| (0x40..=0x7e).contains(b));
-            let Some(end) = end.map(|n| begin + n) else { return Some((line.len(), None)) };
-            let parameters = (bytes[end] == b'm').then(|| &line[begin..end]);
+            let end = bytes[start..].iter().position(|b| (0x40..=0x7e).contains(b));
+            let Some(end) = end.map(|n| start + n) else { return Some((line.len(), None)) };
+            let parameters = (bytes[end] == b'm').then(|| &line[start..end]);
             Some((end + 1, parameters))
         }
         // Control strings end with BEL, `ESC \`, or the C1 string terminator.
         b']' | b'P' | b'X' | b'^' | b'_' => {
-            let rest = &bytes[begin..];
+            let rest = &bytes[start..];
             let end = rest.iter().enumerate().find_map(|(i, b)| match b {
                 0x07 => Some(i + 1),
                 0x1b if rest.get(i + 1) == Some(&b'\\') => Some(i + 2),
                 0xc2 if rest.get(i + 1) == Some(&0x9c) => Some(i + 2),
                 _ => None,
             });
-            Some((end.map_or(line.len(), |n| begin + n), None))
+            Some((end.map_or(line.len(), |n| start + n), None))
         }
         // These sequences, such as character set selection, take one more character.
         b' ' | b'#' | b'%' | b'('..=b'/' => {
-            let more = line[begin..].chars().next().map_or(0, char::len_utf8);
-            Some((begin + more, None))
+            let extra_len = line[start..].chars().next().map_or(0, char::len_utf8);
+            Some((start + extra_len, None))
         }
-        _ => Some((begin, None)),
+        _ => Some((start, None)),
     }
 }
 
-fn apply(look: &mut TextStyle, parameters: &str) {
+fn apply_sgr(style: &mut TextStyle, parameters: &str) {
     if parameters.contains(['<', '=', '>', '?']) {
         return;
     }
     let mut numbers = parameters.split([';', ':']).map(|p| p.parse::<u16>().unwrap_or(0));
     while let Some(n) = numbers.next() {
         match n {
-            0 => *look = TextStyle::default(),
-            1 => look.bold = true,
-            2 => look.dim = true,
-            3 => look.italic = true,
-            4 => look.underlined = true,
-            7 => look.reversed = true,
-            22 => (look.bold, look.dim) = (false, false),
-            23 => look.italic = false,
-            24 => look.underlined = false,
-            27 => look.reversed = false,
-            30..=37 => look.fg = Some(Colour::Basic((n - 30) as u8)),
-            90..=97 => look.fg = Some(Colour::Basic((n - 82) as u8)),
-            40..=47 => look.bg = Some(Colour::Basic((n - 40) as u8)),
-            100..=107 => look.bg = Some(Colour::Basic((n - 92) as u8)),
-            39 => look.fg = None,
-            49 => look.bg = None,
+            0 => *style = TextStyle::default(),
+            1 => style.bold = true,
+            2 => style.dim = true,
+            3 => style.italic = true,
+            4 => style.underlined = true,
+            7 => style.reversed = true,
+            22 => (style.bold, style.dim) = (false, false),
+            23 => style.italic = false,
+            24 => style.underlined = false,
+            27 => style.reversed = false,
+            30..=37 => style.fg = Some(AnsiColor::Basic((n - 30) as u8)),
+            90..=97 => style.fg = Some(AnsiColor::Basic((n - 82) as u8)),
+            40..=47 => style.bg = Some(AnsiColor::Basic((n - 40) as u8)),
+            100..=107 => style.bg = Some(AnsiColor::Basic((n - 92) as u8)),
+            39 => style.fg = None,
+            49 => style.bg = None,
             38 | 48 => {
                 let byte = |n: Option<u16>| n.and_then(|n| u8::try_from(n).ok());
-                let colour = match numbers.next() {
-                    Some(5) => byte(numbers.next()).map(Colour::Indexed),
+                let color = match numbers.next() {
+                    Some(5) => byte(numbers.next()).map(AnsiColor::Indexed),
                     Some(2) => {
                         let (r, g, b) = (numbers.next(), numbers.next(), numbers.next());
                         match (byte(r), byte(g), byte(b)) {
-                            (Some(r), Some(g), Some(b)) => Some(Colour::Rgb(r, g, b)),
+                            (Some(r), Some(g), Some(b)) => Some(AnsiColor::Rgb(r, g, b)),
                             _ => None,
                         }
                     }
                     _ => None,
                 };
-                if n == 38 { look.fg = colour } else { look.bg = colour }
+                if n == 38 { style.fg = color } else { style.bg = color }
             }
             _ => {}
         }
@@ -157,16 +159,16 @@ mod tests {
 
     #[test]
     fn parses_colors_and_styles() {
-        let found = pieces("a\x1b[31;1mred\x1b[0m b\x1b[38;5;200mc\x1b[48;2;1;2;3md");
-        let texts: Vec<_> = found.iter().map(|(_, t)| *t).collect();
+        let spans = styled_spans("a\x1b[31;1mred\x1b[0m b\x1b[38;5;200mc\x1b[48;2;1;2;3md");
+        let texts: Vec<_> = spans.iter().map(|(_, t)| *t).collect();
         assert_eq!(texts, ["a", "red", " b", "c", "d"]);
         assert_eq!(
-            found[1].0,
-            TextStyle { fg: Some(Colour::Basic(1)), bold: true, ..TextStyle::default() }
+            spans[1].0,
+            TextStyle { fg: Some(AnsiColor::Basic(1)), bold: true, ..TextStyle::default() }
         );
-        assert_eq!(found[2].0, TextStyle::default());
-        assert_eq!(found[3].0.fg, Some(Colour::Indexed(200)));
-        assert_eq!(found[4].0.bg, Some(Colour::Rgb(1, 2, 3)));
+        assert_eq!(spans[2].0, TextStyle::default());
+        assert_eq!(spans[3].0.fg, Some(AnsiColor::Indexed(200)));
+        assert_eq!(spans[4].0.bg, Some(AnsiColor::Rgb(1, 2, 3)));
     }
 
     #[test]
@@ -185,7 +187,7 @@ mod tests {
             ("\x1bénd", "énd"),
             ("plain", "plain"),
         ] {
-            assert_eq!(plain(line), text, "{line:?}");
+            assert_eq!(strip_escapes(line), text, "{line:?}");
         }
     }
 }

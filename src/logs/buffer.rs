@@ -5,8 +5,8 @@ use std::{
     hash::Hash,
 };
 
-use super::{ansi, severity::LogLevel, shape};
-use crate::text::within;
+use super::{ansi, format, severity::LogLevel};
+use crate::text::truncate_middle;
 
 /// The origin of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum LineKind {
 
 /// A raw log line that has not been added to a buffer yet.
 #[derive(Clone, Debug)]
-pub struct Incoming {
+pub struct RawLine {
     /// The engine's timestamp in nanoseconds since the Unix epoch, or 0 if there is none.
     pub at: i64,
     pub kind: LineKind,
@@ -40,7 +40,7 @@ pub struct Line<S> {
     pub kind: LineKind,
     pub severity: LogLevel,
     /// Whether this line continues the previous one, as in a stack trace.
-    pub continues: bool,
+    pub is_continuation: bool,
     /// Whether this line passes the most recently applied filter.
     pub passes: bool,
     /// The timestamp used for merging, which never decreases within a source. A continuation line
@@ -59,22 +59,22 @@ pub struct Buffer<S> {
     limit: usize,
     passing: usize,
     /// Lines before this index have not been checked against the current filter yet.
-    unseen: usize,
-    last: HashMap<S, i64>,
+    unfiltered: usize,
+    last_order: HashMap<S, i64>,
     /// The latest error for each source that could not be read.
-    troubles: HashMap<S, String>,
+    errors: HashMap<S, String>,
 }
 
 /// The default maximum number of lines in a buffer.
-pub const LIMIT: usize = 50_000;
+pub const MAX_LINES: usize = 50_000;
 /// The maximum total size of a buffer's text, which bounds memory use when lines are long.
-const BYTES: usize = 64 << 20;
+const MAX_TOTAL_BYTES: usize = 64 << 20;
 /// The maximum size of one line. Longer lines are shortened in the middle.
-pub const LINE_BYTES: usize = 128 << 10;
+pub const MAX_LINE_BYTES: usize = 128 << 10;
 
 impl<S> Default for Buffer<S> {
     fn default() -> Self {
-        Self::with_limit(LIMIT)
+        Self::with_limit(MAX_LINES)
     }
 }
 
@@ -88,9 +88,9 @@ impl<S> Buffer<S> {
             bytes: 0,
             limit: limit.max(1),
             passing: 0,
-            unseen: 0,
-            last: HashMap::new(),
-            troubles: HashMap::new(),
+            unfiltered: 0,
+            last_order: HashMap::new(),
+            errors: HashMap::new(),
         }
     }
 }
@@ -101,21 +101,21 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     pub fn extend(
         &mut self,
         source: &S,
-        incoming: impl IntoIterator<Item = Incoming>,
+        incoming: impl IntoIterator<Item = RawLine>,
         filter: impl Fn(&Line<S>) -> bool,
     ) {
-        let mut order = self.last.get(source).copied().unwrap_or(i64::MIN);
-        let mut fresh: Vec<Line<S>> = Vec::new();
+        let mut order = self.last_order.get(source).copied().unwrap_or(i64::MIN);
+        let mut new_lines: Vec<Line<S>> = Vec::new();
         for line in incoming {
-            let text = cut(&line.text);
-            let continues =
-                line.kind != LineKind::Ruler && shape::continues(&text) && order != i64::MIN;
-            if !continues {
+            let text = decode_and_truncate(&line.text);
+            let is_continuation =
+                line.kind != LineKind::Ruler && format::is_continuation(&text) && order != i64::MIN;
+            if !is_continuation {
                 order = order.max(line.at);
             }
-            let severity = match (line.kind, continues) {
+            let severity = match (line.kind, is_continuation) {
                 (LineKind::Ruler, _) | (_, true) => LogLevel::None,
-                _ => LogLevel::of(&ansi::plain(&text)),
+                _ => LogLevel::detect(&ansi::strip_escapes(&text)),
             };
             self.next += 1;
             self.bytes += text.len();
@@ -125,19 +125,20 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
                 source: source.clone(),
                 kind: line.kind,
                 severity,
-                continues,
+                is_continuation,
                 passes: false,
                 order,
                 text,
             };
             line.passes = filter(&line)
-                || continues && fresh.last().is_some_and(|head: &Line<S>| head.passes);
+                || is_continuation && new_lines.last().is_some_and(|head: &Line<S>| head.passes);
             self.passing += usize::from(line.passes);
-            fresh.push(line);
+            new_lines.push(line);
         }
-        self.last.insert(source.clone(), order);
-        self.merge(fresh);
-        while self.lines.len() > self.limit || self.bytes > BYTES && self.lines.len() > 1 {
+        self.last_order.insert(source.clone(), order);
+        self.merge(new_lines);
+        while self.lines.len() > self.limit || self.bytes > MAX_TOTAL_BYTES && self.lines.len() > 1
+        {
             self.drop_oldest();
         }
     }
@@ -147,15 +148,15 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     pub fn extend_older(
         &mut self,
         source: &S,
-        incoming: Vec<Incoming>,
+        incoming: Vec<RawLine>,
         filter: impl Fn(&Line<S>) -> bool,
     ) {
-        let room = self.limit.saturating_sub(self.lines.len());
-        let skip = incoming.len().saturating_sub(room);
-        let newest = self.last.remove(source);
+        let capacity = self.limit.saturating_sub(self.lines.len());
+        let skip = incoming.len().saturating_sub(capacity);
+        let newest = self.last_order.remove(source);
         self.extend(source, incoming.into_iter().skip(skip), filter);
         if let Some(newest) = newest {
-            let order = self.last.entry(source.clone()).or_insert(newest);
+            let order = self.last_order.entry(source.clone()).or_insert(newest);
             *order = (*order).max(newest);
         }
     }
@@ -164,29 +165,29 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         let Some(line) = self.lines.pop_front() else { return };
         self.dropped += 1;
         self.bytes -= line.text.len();
-        self.passing -= usize::from(line.passes && self.unseen == 0);
-        self.unseen = self.unseen.saturating_sub(1);
+        self.passing -= usize::from(line.passes && self.unfiltered == 0);
+        self.unfiltered = self.unfiltered.saturating_sub(1);
     }
 
     /// Merges sorted lines into the buffer. Usually they are the newest and can simply be appended.
-    fn merge(&mut self, fresh: Vec<Line<S>>) {
-        let Some(first) = fresh.first().map(|l| l.order) else { return };
+    fn merge(&mut self, new_lines: Vec<Line<S>>) {
+        let Some(first) = new_lines.first().map(|l| l.order) else { return };
         if self.lines.back().is_none_or(|l| l.order <= first) {
-            self.lines.extend(fresh);
+            self.lines.extend(new_lines);
             return;
         }
-        let place = self.lines.partition_point(|l| l.order <= first);
-        let later = self.lines.split_off(place);
-        let among_unseen = place < self.unseen;
-        let mut fresh = fresh.into_iter().peekable();
+        let index = self.lines.partition_point(|l| l.order <= first);
+        let later = self.lines.split_off(index);
+        let affects_unfiltered = index < self.unfiltered;
+        let mut new_lines = new_lines.into_iter().peekable();
         for line in later {
-            while let Some(next) = fresh.next_if(|f| f.order < line.order) {
+            while let Some(next) = new_lines.next_if(|f| f.order < line.order) {
                 self.lines.push_back(next);
             }
             self.lines.push_back(line);
         }
-        self.lines.extend(fresh);
-        if among_unseen {
+        self.lines.extend(new_lines);
+        if affects_unfiltered {
             // The merge shifted lines that were still waiting to be filtered, so restart. This is
             // rare.
             self.refilter();
@@ -194,7 +195,7 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     }
 
     /// Inserts a separator with a note from skep about `source` at time `at`.
-    pub fn rule(
+    pub fn insert_ruler(
         &mut self,
         source: &S,
         at: i64,
@@ -203,7 +204,7 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         filter: impl Fn(&Line<S>) -> bool,
     ) {
         self.next += 1;
-        let text = cut(text.as_bytes());
+        let text = decode_and_truncate(text.as_bytes());
         self.bytes += text.len();
         let mut line = Line {
             seq: self.next,
@@ -211,7 +212,7 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
             source: source.clone(),
             kind: LineKind::Ruler,
             severity,
-            continues: false,
+            is_continuation: false,
             passes: false,
             order: at,
             text,
@@ -222,38 +223,38 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     }
 
     /// Returns the index of the first line at or after time `at`.
-    pub fn first_from(&self, at: i64) -> usize {
+    pub fn first_index_since(&self, at: i64) -> usize {
         self.lines.partition_point(|line| line.order < at)
     }
 
-    /// Starts filtering all lines again, newest first. Call [`Buffer::go_on`] with the new filter
+    /// Starts filtering all lines again, newest first. Call [`Buffer::filter_batch`] with the new filter
     /// until it returns false.
     pub fn refilter(&mut self) {
-        self.unseen = self.lines.len();
+        self.unfiltered = self.lines.len();
         self.passing = 0;
     }
 
-    /// Applies `filter` to at most `most` unchecked lines. Returns true if any lines remain.
-    pub fn go_on(&mut self, most: usize, filter: impl Fn(&Line<S>) -> bool) -> bool {
-        let begin = self.unseen.saturating_sub(most);
-        for at in begin..self.unseen {
-            let own = filter(&self.lines[at]);
+    /// Applies `filter` to at most `max_lines` unchecked lines. Returns true if any lines remain.
+    pub fn filter_batch(&mut self, max_lines: usize, filter: impl Fn(&Line<S>) -> bool) -> bool {
+        let start = self.unfiltered.saturating_sub(max_lines);
+        for index in start..self.unfiltered {
+            let matches = filter(&self.lines[index]);
             // Show a continuation line whenever the line that it continues is shown.
-            let with_head = self.lines[at].continues && at > begin && {
-                let head = &self.lines[at - 1];
-                head.passes && head.source == self.lines[at].source
+            let head_passes = self.lines[index].is_continuation && index > start && {
+                let head = &self.lines[index - 1];
+                head.passes && head.source == self.lines[index].source
             };
-            let line = &mut self.lines[at];
-            line.passes = own || with_head;
+            let line = &mut self.lines[index];
+            line.passes = matches || head_passes;
             self.passing += usize::from(line.passes);
         }
-        self.unseen = begin;
-        begin > 0
+        self.unfiltered = start;
+        start > 0
     }
 
     /// Returns true if some lines have not been checked against the current filter yet.
     pub fn is_filtering(&self) -> bool {
-        self.unseen > 0
+        self.unfiltered > 0
     }
 
     /// Returns the number of checked lines that pass the filter.
@@ -261,9 +262,9 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         self.passing
     }
 
-    /// Returns true if the line at index `at` has been checked and passes the filter.
-    pub fn shows(&self, at: usize) -> bool {
-        at >= self.unseen && self.lines.get(at).is_some_and(|l| l.passes)
+    /// Returns true if the line at index `index` has been checked and passes the filter.
+    pub fn is_shown(&self, index: usize) -> bool {
+        index >= self.unfiltered && self.lines.get(index).is_some_and(|l| l.passes)
     }
 
     /// Returns the current index of the line with sequence number `seq`.
@@ -271,17 +272,17 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         self.lines.iter().rposition(|l| l.seq == seq)
     }
 
-    /// Records why `source` can't be read, or clears its error if `why` is `None`.
-    pub fn trouble(&mut self, source: S, why: Option<String>) {
-        match why {
-            Some(why) => self.troubles.insert(source, why),
-            None => self.troubles.remove(&source),
+    /// Records why `source` can't be read, or clears its error if `error` is `None`.
+    pub fn set_error(&mut self, source: S, error: Option<String>) {
+        match error {
+            Some(error) => self.errors.insert(source, error),
+            None => self.errors.remove(&source),
         };
     }
 
     /// Returns the sources that can't be read, each with its error.
-    pub fn troubles(&self) -> impl Iterator<Item = (&S, &str)> {
-        self.troubles.iter().map(|(source, why)| (source, why.as_str()))
+    pub fn errors(&self) -> impl Iterator<Item = (&S, &str)> {
+        self.errors.iter().map(|(source, error)| (source, error.as_str()))
     }
 
     /// Returns all buffered lines, oldest first.
@@ -300,19 +301,19 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     }
 }
 
-fn cut(bytes: &[u8]) -> Box<str> {
-    within(&String::from_utf8_lossy(bytes), LINE_BYTES).into()
+fn decode_and_truncate(bytes: &[u8]) -> Box<str> {
+    truncate_middle(&String::from_utf8_lossy(bytes), MAX_LINE_BYTES).into()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn incoming(at: i64, text: &str) -> Incoming {
-        Incoming { at, kind: LineKind::Stdout, text: text.into() }
+    fn incoming(at: i64, text: &str) -> RawLine {
+        RawLine { at, kind: LineKind::Stdout, text: text.into() }
     }
 
-    fn all(buffer: &Buffer<&'static str>) -> String {
+    fn joined_text(buffer: &Buffer<&'static str>) -> String {
         buffer.lines().iter().map(|l| &*l.text).collect::<Vec<_>>().join(",")
     }
 
@@ -322,10 +323,10 @@ mod tests {
         let any = |_: &Line<&'static str>| true;
         buffer.extend(&"a", [incoming(1, "a1"), incoming(5, "a5"), incoming(9, "a9")], any);
         buffer.extend(&"b", [incoming(2, "b2"), incoming(5, "b5"), incoming(20, "b20")], any);
-        assert_eq!(all(&buffer), "a1,b2,a5,b5,a9,b20");
+        assert_eq!(joined_text(&buffer), "a1,b2,a5,b5,a9,b20");
         // Simulate a clock that was set back.
         buffer.extend(&"a", [incoming(3, "a3")], any);
-        assert_eq!(all(&buffer), "a1,b2,a5,b5,a9,a3,b20");
+        assert_eq!(joined_text(&buffer), "a1,b2,a5,b5,a9,a3,b20");
     }
 
     #[test]
@@ -338,9 +339,9 @@ mod tests {
             any,
         );
         buffer.extend(&"b", [incoming(2, "b")], any);
-        assert_eq!(all(&buffer), "boom,\tat x,\tat y,b");
+        assert_eq!(joined_text(&buffer), "boom,\tat x,\tat y,b");
         buffer.refilter();
-        while buffer.go_on(100, |l| l.text.contains("boom")) {}
+        while buffer.filter_batch(100, |l| l.text.contains("boom")) {}
         assert_eq!(buffer.passing(), 3, "a stack trace should be shown with its first line");
     }
 
@@ -348,7 +349,7 @@ mod tests {
     fn oldest_lines_are_evicted_and_counted() {
         let mut buffer = Buffer::with_limit(100);
         for i in 0..107 {
-            let line = Incoming { at: i, kind: LineKind::Stdout, text: b"x\xff".to_vec() };
+            let line = RawLine { at: i, kind: LineKind::Stdout, text: b"x\xff".to_vec() };
             buffer.extend(&"t", [line], |_| true);
         }
         assert_eq!((buffer.lines().len(), buffer.dropped(), buffer.passing()), (100, 7, 100));
@@ -358,16 +359,16 @@ mod tests {
     #[test]
     fn line_size_and_total_size_are_bounded() {
         let mut buffer = Buffer::default();
-        let long = format!("begin{}end", "x".repeat(2 * LINE_BYTES));
+        let long = format!("begin{}end", "x".repeat(2 * MAX_LINE_BYTES));
         for at in 0..1_000 {
             buffer.extend(&"t", [incoming(at, &long)], |_| true);
         }
-        let kept: usize = buffer.lines().iter().map(|l| l.text.len()).sum();
-        assert!(kept <= 64 << 20 && buffer.dropped() > 0, "{kept}");
+        let stored_bytes: usize = buffer.lines().iter().map(|l| l.text.len()).sum();
+        assert!(stored_bytes <= 64 << 20 && buffer.dropped() > 0, "{stored_bytes}");
         let line = &buffer.lines()[0].text;
         assert!(line.starts_with("begin") && line.ends_with("end"));
         assert!(
-            line.contains("x … ") && line.len() < LINE_BYTES + 30,
+            line.contains("x … ") && line.len() < MAX_LINE_BYTES + 30,
             "truncation should be marked"
         );
     }
@@ -379,6 +380,6 @@ mod tests {
         let older = (1..6).map(|i| incoming(i, &i.to_string())).collect();
         buffer.extend_older(&"t", older, |_| true);
         buffer.extend(&"t", [], |_| true);
-        assert_eq!(all(&buffer), "4,5,8,9");
+        assert_eq!(joined_text(&buffer), "4,5,8,9");
     }
 }

@@ -3,9 +3,9 @@
 
 pub mod ansi;
 mod buffer;
+mod format;
 mod severity;
-mod shape;
 
-pub use buffer::{Buffer, Incoming, LIMIT, LINE_BYTES, Line, LineKind};
+pub use buffer::{Buffer, Line, LineKind, MAX_LINE_BYTES, MAX_LINES, RawLine};
+pub use format::{compact, expand};
 pub use severity::LogLevel;
-pub use shape::{compact, expand};

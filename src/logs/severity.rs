@@ -17,7 +17,7 @@ pub enum LogLevel {
 
 impl LogLevel {
     /// Returns the lowercase name of the level.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",
             Self::Debug => "debug",
@@ -28,9 +28,9 @@ impl LogLevel {
     }
 
     /// Parses a level name, ignoring case.
-    fn named(word: &str) -> Option<Self> {
-        let is = |names: &[&str]| names.iter().any(|n| word.eq_ignore_ascii_case(n));
-        if is(&[
+    fn from_name(name: &str) -> Option<Self> {
+        let is_any_of = |names: &[&str]| names.iter().any(|n| name.eq_ignore_ascii_case(n));
+        if is_any_of(&[
             "error",
             "err",
             "fatal",
@@ -43,11 +43,11 @@ impl LogLevel {
             "severe",
         ]) {
             Some(Self::Error)
-        } else if is(&["warn", "warning"]) {
+        } else if is_any_of(&["warn", "warning"]) {
             Some(Self::Warning)
-        } else if is(&["info", "information", "notice"]) {
+        } else if is_any_of(&["info", "information", "notice"]) {
             Some(Self::Info)
-        } else if is(&["debug", "trace", "verbose", "fine", "finer", "finest"]) {
+        } else if is_any_of(&["debug", "trace", "verbose", "fine", "finer", "finest"]) {
             Some(Self::Debug)
         } else {
             None
@@ -55,7 +55,7 @@ impl LogLevel {
     }
 
     /// Parses a numeric level as used by pino and bunyan.
-    fn numbered(digits: &str) -> Option<Self> {
+    fn from_number(digits: &str) -> Option<Self> {
         Some(match digits.parse::<u32>().ok()? {
             50.. => Self::Error,
             40..50 => Self::Warning,
@@ -66,48 +66,48 @@ impl LogLevel {
     }
 
     /// Detects the level of `line` from its first 400 characters.
-    pub fn of(line: &str) -> Self {
+    pub fn detect(line: &str) -> Self {
         let head = match line.char_indices().nth(400) {
             Some((end, _)) => &line[..end],
             None => line,
         };
         let trimmed = head.trim_start();
         if trimmed.starts_with('{') {
-            return field(trimmed).unwrap_or_default();
+            return level_from_field(trimmed).unwrap_or_default();
         }
-        klog(trimmed)
-            .or_else(|| syslog(trimmed))
-            .or_else(|| field(trimmed))
-            .or_else(|| word(trimmed))
+        level_from_klog(trimmed)
+            .or_else(|| level_from_syslog(trimmed))
+            .or_else(|| level_from_field(trimmed))
+            .or_else(|| level_from_keyword(trimmed))
             .unwrap_or_default()
     }
 }
 
 /// Parses a level field such as `"level":"error"`, `level=warn`, or `"severity": 50`.
-fn field(text: &str) -> Option<LogLevel> {
+fn level_from_field(text: &str) -> Option<LogLevel> {
     const NAMES: [&str; 6] = ["level", "severity", "lvl", "loglevel", "levelname", "log.level"];
-    let mut at = 0;
-    while let Some(found) = text[at..].find(['=', ':']) {
-        let end = at + found;
-        at = end + 1;
+    let mut offset = 0;
+    while let Some(found) = text[offset..].find(['=', ':']) {
+        let end = offset + found;
+        offset = end + 1;
         let name = text[..end].trim_end_matches(['"', ' ']);
-        let begin = name
+        let start = name
             .char_indices()
             .rfind(|(_, c)| !(c.is_ascii_alphanumeric() || *c == '.' || *c == '_'))
             .map_or(0, |(i, c)| i + c.len_utf8());
-        if !NAMES.iter().any(|n| name[begin..].eq_ignore_ascii_case(n)) {
+        if !NAMES.iter().any(|n| name[start..].eq_ignore_ascii_case(n)) {
             continue;
         }
-        let value = text[at..].trim_start_matches([' ', '"']);
+        let value = text[offset..].trim_start_matches([' ', '"']);
         let end = value.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(value.len());
         let value = &value[..end];
-        return LogLevel::named(value).or_else(|| LogLevel::numbered(value));
+        return LogLevel::from_name(value).or_else(|| LogLevel::from_number(value));
     }
     None
 }
 
 /// Parses a klog prefix such as `E0102 15:04:05.678901`.
-fn klog(text: &str) -> Option<LogLevel> {
+fn level_from_klog(text: &str) -> Option<LogLevel> {
     let bytes = text.as_bytes();
     let digits = bytes.get(1..5)?.iter().all(u8::is_ascii_digit);
     if !digits || bytes.get(5) != Some(&b' ') {
@@ -123,7 +123,7 @@ fn klog(text: &str) -> Option<LogLevel> {
 }
 
 /// Parses a syslog priority such as `<11>`, which encodes `facility * 8 + level`.
-fn syslog(text: &str) -> Option<LogLevel> {
+fn level_from_syslog(text: &str) -> Option<LogLevel> {
     let (number, _) = text.strip_prefix('<')?.split_once('>')?;
     Some(match number.parse::<u32>().ok().filter(|n| *n < 192)? % 8 {
         0..=3 => LogLevel::Error,
@@ -137,35 +137,37 @@ fn syslog(text: &str) -> Option<LogLevel> {
 ///
 /// A keyword in the middle of a sentence counts only if it is uppercase. Exceptions and panics are
 /// always errors.
-fn word(text: &str) -> Option<LogLevel> {
-    const MARKS: [&str; 4] =
+fn level_from_keyword(text: &str) -> Option<LogLevel> {
+    const CRASH_PREFIXES: [&str; 4] =
         ["Traceback (most recent call last)", "panic: ", "Exception in thread", "Unhandled"];
-    if MARKS.iter().any(|mark| text.starts_with(mark)) || text.contains("' panicked at ") {
+    if CRASH_PREFIXES.iter().any(|prefix| text.starts_with(prefix))
+        || text.contains("' panicked at ")
+    {
         return Some(LogLevel::Error);
     }
     // Match `java.lang.IllegalStateException: ...` or `TypeError: ...`.
     let first = text.split([' ', ':']).next().unwrap_or_default();
-    let named = first.ends_with("Exception") || first.ends_with("Error");
-    if named && first.len() > "Error".len() && text[first.len()..].starts_with(": ") {
+    let is_exception = first.ends_with("Exception") || first.ends_with("Error");
+    if is_exception && first.len() > "Error".len() && text[first.len()..].starts_with(": ") {
         return Some(LogLevel::Error);
     }
-    let mut words = 0;
+    let mut word_count = 0;
     for part in text.split([' ', '\t', '[', ']', '(', ')', '|', ',', ':', '/']) {
         if part.is_empty() {
             continue;
         }
-        words += 1;
-        if words > 8 {
+        word_count += 1;
+        if word_count > 8 {
             break;
         }
-        let Some(severity) = LogLevel::named(part) else { continue };
-        let capitals = part.bytes().all(|b| b.is_ascii_uppercase());
-        let at = part.as_ptr() as usize - text.as_ptr() as usize;
-        let before = text[..at].bytes().last();
-        let after = text.as_bytes().get(at + part.len());
-        let marked =
-            matches!(before, Some(b'[' | b'(' | b'|')) || (after == Some(&b':') && words <= 4);
-        if capitals || marked || words == 1 && after != Some(&b' ') {
+        let Some(severity) = LogLevel::from_name(part) else { continue };
+        let is_uppercase = part.bytes().all(|b| b.is_ascii_uppercase());
+        let offset = part.as_ptr() as usize - text.as_ptr() as usize;
+        let before = text[..offset].bytes().last();
+        let after = text.as_bytes().get(offset + part.len());
+        let is_delimited =
+            matches!(before, Some(b'[' | b'(' | b'|')) || (after == Some(&b':') && word_count <= 4);
+        if is_uppercase || is_delimited || word_count == 1 && after != Some(&b' ') {
             return Some(severity);
         }
     }
@@ -179,7 +181,7 @@ mod tests {
     #[test]
     fn detects_levels_in_common_formats() {
         use LogLevel::{Debug, Error, Info, None, Warning};
-        for (line, wanted) in [
+        for (line, expected) in [
             (r#"{"time":"…","level":"error","msg":"no info"}"#, Error),
             (r#"{"level":50,"msg":"x"}"#, Error),
             (r#"{"severity":"WARNING","message":"x"}"#, Warning),
@@ -207,7 +209,7 @@ mod tests {
             ("info about the weather", None),
             ("", None),
         ] {
-            assert_eq!(LogLevel::of(line), wanted, "{line}");
+            assert_eq!(LogLevel::detect(line), expected, "{line}");
         }
     }
 }

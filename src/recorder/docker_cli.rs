@@ -19,27 +19,27 @@ use super::{
     input::{BufferedInputs, STDIN},
     variables::Variables,
 };
-use crate::text::{brief, clean, exact, quote};
+use crate::text::{clean, format_duration_exact, shell_quote, truncate_message};
 
 /// The CLI is considered hung if it sends no request for this long.
-const SILENCE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum total run time of the CLI.
-const LONGEST: Duration = Duration::from_secs(600);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Timeout for `docker --version`.
-const VERSION_TIME: Duration = Duration::from_secs(20);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often the timeouts are checked.
-const LOOK: Duration = Duration::from_millis(500);
+const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The oldest supported major version of the Docker CLI.
-const OLDEST: u64 = 20;
+const MIN_MAJOR_VERSION: u64 = 20;
 /// Maximum number of output lines to retain.
-const MOST_LINES: usize = 200;
-const LONGEST_LINE: u64 = 64 << 10;
+const MAX_LINES: usize = 200;
+const MAX_LINE_LEN: u64 = 64 << 10;
 /// How long to wait for remaining output after the CLI exits.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The arguments of a `docker stack deploy` command.
 #[derive(Clone, Debug, Default)]
-pub struct Deploy {
+pub struct DeployOptions {
     pub stack: String,
     /// Compose files, relative to `dir`. `-` is standard input.
     pub files: Vec<PathBuf>,
@@ -53,55 +53,56 @@ pub struct Deploy {
     pub resolve_image: Option<String>,
     /// The working directory. Defaults to the current directory.
     pub dir: Option<PathBuf>,
-    /// The contents of pipes. See [`Deploy::buffer_pipes`].
+    /// The contents of pipes. See [`DeployOptions::buffer_pipes`].
     pub buffered: BufferedInputs,
 }
 
-impl Deploy {
+impl DeployOptions {
     /// Returns the arguments to pass to `docker`.
-    fn arguments(&self, files: &[PathBuf], detaches: bool) -> Vec<OsString> {
-        let mut all: Vec<OsString> = vec!["stack".into(), "deploy".into()];
-        if detaches {
-            all.push("--detach=true".into());
+    fn arguments(&self, files: &[PathBuf], detach: bool) -> Vec<OsString> {
+        let mut args: Vec<OsString> = vec!["stack".into(), "deploy".into()];
+        if detach {
+            args.push("--detach=true".into());
         }
         if self.prune {
-            all.push("--prune".into());
+            args.push("--prune".into());
         }
         if self.registry_auth {
-            all.push("--with-registry-auth".into());
+            args.push("--with-registry-auth".into());
         }
         if let Some(when) = &self.resolve_image {
-            all.push(format!("--resolve-image={when}").into());
+            args.push(format!("--resolve-image={when}").into());
         }
         for file in files {
             // Passing the name as the option's value also works if the name starts with a dash.
-            all.extend(["--compose-file".into(), file.clone().into_os_string()]);
+            args.extend(["--compose-file".into(), file.clone().into_os_string()]);
         }
-        all.extend(["--".into(), self.stack.clone().into()]);
-        all
+        args.extend(["--".into(), self.stack.clone().into()]);
+        args
     }
 
     /// Returns the equivalent shell command.
     pub fn command(&self) -> String {
-        let words = self.arguments(&self.files, false);
-        let words: Vec<String> = words.iter().map(|word| quote(&word.to_string_lossy())).collect();
-        let command = format!("docker {}", words.join(" "));
+        let args = self.arguments(&self.files, false);
+        let args: Vec<String> =
+            args.iter().map(|word| shell_quote(&word.to_string_lossy())).collect();
+        let command = format!("docker {}", args.join(" "));
         let env_files: Vec<_> =
-            self.env_files.iter().map(|f| quote(&f.to_string_lossy())).collect();
+            self.env_files.iter().map(|f| shell_quote(&f.to_string_lossy())).collect();
         if env_files.is_empty() {
             return command;
         }
         format!("{command}   # with the variables from {}", env_files.join(", "))
     }
 
-    /// Starts the Docker CLI against `socket`. If `detaches` is set, passes `--detach`, which older
+    /// Starts the Docker CLI against `socket`. If `detach` is set, passes `--detach`, which older
     /// CLIs reject.
     pub(super) fn start(
         &self,
         socket: &Path,
         variables: &Variables,
-        detaches: bool,
-    ) -> Result<DeployRun, CliFault> {
+        detach: bool,
+    ) -> Result<DeployRun, CliError> {
         // Docker resolves relative paths against the directory of the first file, or against the
         // working directory if that file is standard input. A buffered first file therefore goes to
         // standard input.
@@ -111,15 +112,15 @@ impl Deploy {
             None => self.dir.clone(),
         };
         let files = self.stage_files(socket, stdin.is_some());
-        let files = files.map_err(|error| CliFault::Socket(error.to_string()))?;
+        let files = files.map_err(|error| CliError::Socket(error.to_string()))?;
         let mut command = docker_command(socket, variables.iter());
-        command.args(self.arguments(&files, detaches));
+        command.args(self.arguments(&files, detach));
         command.stdin(if stdin.is_some() { Stdio::piped() } else { Stdio::null() });
         if let Some(dir) = dir {
             command.current_dir(dir);
         }
-        let mut child = command.spawn().map_err(|error| CliFault::Missing(error.to_string()))?;
-        let group = ProcessGroup::of(&child);
+        let mut child = command.spawn().map_err(|error| CliError::Missing(error.to_string()))?;
+        let group = ProcessGroup::led_by(&child);
         if let (Some(mut pipe), Some(input)) = (child.stdin.take(), stdin) {
             tokio::spawn(async move {
                 // The CLI may exit before it has read everything.
@@ -166,7 +167,7 @@ pub(super) fn docker_command<'a>(
 
 /// An error from running the Docker CLI.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
-pub enum CliFault {
+pub enum CliError {
     /// The Docker CLI is missing or unusable.
     #[error(
         "docker: {0}. skep needs the Docker CLI to read Compose files. Install it (docker-cli or docker-ce-cli) or add it to PATH"
@@ -177,7 +178,7 @@ pub enum CliFault {
     TooOld(String),
     /// The Docker CLI rejected the files or the arguments.
     #[error("docker: {0}")]
-    Refused(String),
+    Failed(String),
     /// The Docker CLI failed while loading the Compose files.
     #[error("{}: docker: {message}", files.join(", "))]
     InvalidFiles {
@@ -196,19 +197,19 @@ pub enum CliFault {
     },
     /// The Docker CLI timed out.
     #[error("docker stack deploy {0} and was stopped. Nothing was changed")]
-    Hangs(String),
+    TimedOut(String),
     /// The recording socket can't be created.
     #[error("cannot create a socket for the Docker CLI: {0}")]
     Socket(String),
 }
 
 /// The error message of a Docker CLI that doesn't support `--detach`.
-const NO_DETACH: &str = "unknown flag: --detach";
+const UNKNOWN_DETACH_FLAG: &str = "unknown flag: --detach";
 
-impl CliFault {
+impl CliError {
     /// Returns true if the CLI rejected `--detach`. CLIs before version 26 always detach.
-    pub(super) fn is_without_detach(&self) -> bool {
-        matches!(self, Self::InvalidFiles { message: said, .. } if said.contains(NO_DETACH))
+    pub(super) fn is_detach_unsupported(&self) -> bool {
+        matches!(self, Self::InvalidFiles { message, .. } if message.contains(UNKNOWN_DETACH_FLAG))
     }
 }
 
@@ -216,31 +217,32 @@ impl CliFault {
 ///
 /// # Errors
 /// Fails if the CLI is missing or too old.
-pub(super) async fn check_version() -> Result<(), CliFault> {
+pub(super) async fn check_version() -> Result<(), CliError> {
     let mut command = Command::new("docker");
     command.arg("--version").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     command.process_group(0).kill_on_drop(true);
-    let child = command.spawn().map_err(|error| CliFault::Missing(error.to_string()))?;
+    let child = command.spawn().map_err(|error| CliError::Missing(error.to_string()))?;
     // Dropping the group also kills the CLI's child processes.
-    let _group = ProcessGroup::of(&child);
-    let output = match tokio::time::timeout(VERSION_TIME, child.wait_with_output()).await {
+    let _group = ProcessGroup::led_by(&child);
+    let output = match tokio::time::timeout(VERSION_TIMEOUT, child.wait_with_output()).await {
         Ok(Ok(output)) => output,
-        Ok(Err(error)) => return Err(CliFault::Missing(error.to_string())),
+        Ok(Err(error)) => return Err(CliError::Missing(error.to_string())),
         Err(_) => {
-            let said = format!("no version reported within {}", exact(VERSION_TIME));
-            return Err(CliFault::Missing(said));
+            let said =
+                format!("no version reported within {}", format_duration_exact(VERSION_TIMEOUT));
+            return Err(CliError::Missing(said));
         }
     };
     let said = String::from_utf8_lossy(&output.stdout);
     // Example output: `Docker version 28.2.2, build e6534b4`
-    let release = said.split_whitespace().find_map(|word| {
+    let major = said.split_whitespace().find_map(|word| {
         let number = word.split('.').next()?;
         number.parse::<u64>().ok().filter(|_| word.contains('.'))
     });
-    let said = clean(brief(said.trim()).as_ref()).into_owned();
-    match release {
-        None => Err(CliFault::Missing(format!("unrecognized version ({said})"))),
-        Some(release) if release < OLDEST => Err(CliFault::TooOld(said)),
+    let said = clean(truncate_message(said.trim()).as_ref()).into_owned();
+    match major {
+        None => Err(CliError::Missing(format!("unrecognized version ({said})"))),
+        Some(major) if major < MIN_MAJOR_VERSION => Err(CliError::TooOld(said)),
         Some(_) => Ok(()),
     }
 }
@@ -250,7 +252,7 @@ pub(super) struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
     /// Returns the group that `child` leads.
-    pub fn of(child: &Child) -> Self {
+    pub fn led_by(child: &Child) -> Self {
         Self(child.id().and_then(|id| Pid::from_raw(id.cast_signed())))
     }
 
@@ -281,53 +283,55 @@ impl DeployRun {
     }
 
     /// Waits for the CLI to exit and returns its warnings.
-    pub async fn ended(
+    pub async fn wait(
         mut self,
         last_request: impl Fn() -> Option<Instant>,
-    ) -> Result<Vec<String>, CliFault> {
-        let begun = Instant::now();
-        let said = Lines::default();
+    ) -> Result<Vec<String>, CliError> {
+        let started_at = Instant::now();
+        let output = OutputTail::default();
         let (out, err) = (self.child.stdout.take(), self.child.stderr.take());
-        let kept = said.clone();
-        let reading = async move { tokio::join!(Lines::default().read(out), kept.read(err)) };
+        let stderr_lines = output.clone();
+        let reading =
+            async move { tokio::join!(OutputTail::default().read(out), stderr_lines.read(err)) };
         tokio::pin!(reading);
         let mut is_read = false;
-        let mut looks = tokio::time::interval(LOOK);
+        let mut ticker = tokio::time::interval(TIMEOUT_CHECK_INTERVAL);
         let status = loop {
             tokio::select! {
                 status = self.child.wait() => break status,
                 _ = &mut reading, if !is_read => is_read = true,
-                _ = looks.tick() => {
-                    let last = last_request().unwrap_or(begun);
-                    if last.elapsed() >= SILENCE {
-                        let said = format!("was idle for {}", exact(SILENCE));
-                        return Err(CliFault::Hangs(said));
+                _ = ticker.tick() => {
+                    let last = last_request().unwrap_or(started_at);
+                    if last.elapsed() >= IDLE_TIMEOUT {
+                        let output = format!("was idle for {}", format_duration_exact(IDLE_TIMEOUT));
+                        return Err(CliError::TimedOut(output));
                     }
-                    if begun.elapsed() >= LONGEST {
-                        let said = format!("did not finish within {}", exact(LONGEST));
-                        return Err(CliFault::Hangs(said));
+                    if started_at.elapsed() >= TOTAL_TIMEOUT {
+                        let output = format!("did not finish within {}", format_duration_exact(TOTAL_TIMEOUT));
+                        return Err(CliError::TimedOut(output));
                     }
                 }
             }
         };
         if !is_read {
             // A helper process may outlive the CLI and keep its output pipes open.
-            let _ = tokio::time::timeout(LAST_WORDS, reading).await;
+            let _ = tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT, reading).await;
         }
-        let status = status.map_err(|error| CliFault::Refused(error.to_string()))?;
-        let said: Vec<String> = said.take().into_iter().filter(|line| !is_usual(line)).collect();
+        let status = status.map_err(|error| CliError::Failed(error.to_string()))?;
+        let output: Vec<String> =
+            output.take().into_iter().filter(|line| !is_boilerplate(line)).collect();
         if status.success() {
-            return Ok(warnings(&said));
+            return Ok(warnings(&output));
         }
         // Omit the warnings about missing digests. They aren't the cause and can fill a page.
-        let words = warnings(&said).join(" ");
-        let words = if words.is_empty() { status.to_string() } else { words };
-        Err(CliFault::Refused(brief(&words).into_owned()))
+        let message = warnings(&output).join(" ");
+        let message = if message.is_empty() { status.to_string() } else { message };
+        Err(CliError::Failed(truncate_message(&message).into_owned()))
     }
 }
 
 /// Returns true for notices that the CLI prints on every deploy.
-fn is_usual(line: &str) -> bool {
+fn is_boilerplate(line: &str) -> bool {
     line.starts_with("Since --detach=false was not specified")
         || line.starts_with("In a future release, --detach=false")
 }
@@ -337,14 +341,15 @@ fn is_usual(line: &str) -> bool {
 fn warnings(lines: &[String]) -> Vec<String> {
     let mut out: Vec<String> = Vec::new();
     // A warning about a missing digest spans four lines.
-    let (mut is_new, mut of_image) = (true, 0);
+    let (mut starts_paragraph, mut digest_lines_left) = (true, 0);
     for line in lines {
         if line.starts_with("image ") && line.contains(" could not be accessed on a registry") {
-            of_image = 4;
+            digest_lines_left = 4;
         }
-        if of_image > 0 {
-            of_image = if line == "versions of the image." { 0 } else { of_image - 1 };
-            is_new = true;
+        if digest_lines_left > 0 {
+            digest_lines_left =
+                if line == "versions of the image." { 0 } else { digest_lines_left - 1 };
+            starts_paragraph = true;
             continue;
         }
         // A structured log line: time="…" level=warning msg="…"
@@ -352,49 +357,51 @@ fn warnings(lines: &[String]) -> Vec<String> {
         match (logged, out.last_mut()) {
             (Some((_, text)), _) => {
                 out.push(text.trim_end_matches('"').replace("\\\"", "\""));
-                is_new = true;
+                starts_paragraph = true;
                 continue;
             }
             // Join continuation lines, and text that follows a heading after a blank line.
-            (None, Some(last)) if !line.is_empty() && (!is_new || last.ends_with(':')) => {
+            (None, Some(last))
+                if !line.is_empty() && (!starts_paragraph || last.ends_with(':')) =>
+            {
                 last.push(' ');
                 last.push_str(line);
             }
             (None, _) if !line.is_empty() => out.push(line.clone()),
             _ => {}
         }
-        is_new = line.is_empty();
+        starts_paragraph = line.is_empty();
     }
     out
 }
 
 /// A shared buffer that holds the most recent lines of the CLI's output.
 #[derive(Clone, Default)]
-struct Lines(Arc<Mutex<VecDeque<String>>>);
+struct OutputTail(Arc<Mutex<VecDeque<String>>>);
 
-impl Lines {
+impl OutputTail {
     fn take(&self) -> VecDeque<String> {
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Reads lines into the buffer until end of file.
-    async fn read(self, from: Option<impl AsyncRead + Unpin>) {
-        let Some(from) = from else { return };
-        let mut reader = BufReader::new(from);
+    async fn read(self, pipe: Option<impl AsyncRead + Unpin>) {
+        let Some(pipe) = pipe else { return };
+        let mut reader = BufReader::new(pipe);
         let mut line = Vec::new();
         loop {
-            let piece = (&mut reader).take(LONGEST_LINE).read_until(b'\n', &mut line).await;
-            if !piece.is_ok_and(|n| n > 0) {
+            let bytes_read = (&mut reader).take(MAX_LINE_LEN).read_until(b'\n', &mut line).await;
+            if !bytes_read.is_ok_and(|n| n > 0) {
                 return;
             }
             let text = String::from_utf8_lossy(&line);
-            let text = clean(brief(text.trim()).as_ref()).into_owned();
-            let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            kept.push_back(text);
-            if kept.len() > MOST_LINES {
-                kept.pop_front();
+            let text = clean(truncate_message(text.trim()).as_ref()).into_owned();
+            let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            lines.push_back(text);
+            if lines.len() > MAX_LINES {
+                lines.pop_front();
             }
-            drop(kept);
+            drop(lines);
             line.clear();
         }
     }
@@ -406,7 +413,7 @@ mod tests {
 
     #[test]
     fn warnings_are_joined_into_one_line_each() {
-        let said = [
+        let output = [
             "image a:1 could not be accessed on a registry to record",
             "its digest. Each node will access a:1 independently,",
             "possibly leading to different nodes running different",
@@ -421,9 +428,9 @@ mod tests {
             "expose: Exposing ports is unnecessary.",
             r#"time="2026-11-29T01:00:00Z" level=warning msg="ignoring IP-address (127.0.0.1:80:80/tcp) service will listen on '0.0.0.0'""#,
         ];
-        let said: Vec<String> = said.into_iter().map(Into::into).collect();
+        let output: Vec<String> = output.into_iter().map(Into::into).collect();
         assert_eq!(
-            warnings(&said),
+            warnings(&output),
             [
                 "Ignoring unsupported options: build, privileged",
                 "Ignoring deprecated options: container_name: Setting the container name is not supported.",

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::{CliFault, Deploy};
+use super::{CliError, DeployOptions};
 
 /// Maximum size of a file that skep reads itself.
 const MAX_FILE_SIZE: u64 = 16 << 20;
@@ -42,12 +42,12 @@ impl BufferedInputs {
     }
 }
 
-impl Deploy {
+impl DeployOptions {
     /// Reads standard input and all pipes among the files into memory.
     ///
     /// # Errors
     /// Fails if an input is unreadable or too large.
-    pub async fn buffer_pipes(&mut self) -> Result<(), CliFault> {
+    pub async fn buffer_pipes(&mut self) -> Result<(), CliError> {
         self.reject_devices().await?;
         for file in self.files.iter().chain(&self.env_files) {
             if self.buffered.get(file).is_some() {
@@ -67,7 +67,7 @@ impl Deploy {
     }
 
     /// Rejects devices such as `/dev/zero`, which the Docker CLI would read forever.
-    pub(super) async fn reject_devices(&self) -> Result<(), CliFault> {
+    pub(super) async fn reject_devices(&self) -> Result<(), CliError> {
         for file in self.files.iter().filter(|file| file.as_os_str() != STDIN) {
             let kind = tokio::fs::metadata(self.resolve(file)).await.map(|meta| meta.file_type());
             if kind.is_ok_and(|kind| kind.is_char_device() || kind.is_block_device()) {
@@ -92,17 +92,17 @@ impl Deploy {
     }
 
     /// Returns the text of an input.
-    pub(super) async fn read_text(&self, file: &Path) -> Result<String, CliFault> {
+    pub(super) async fn read_text(&self, file: &Path) -> Result<String, CliError> {
         decode(&self.read(file).await?).ok_or_else(|| unreadable(file, NOT_UTF8))
     }
 
     /// Returns an error if `file` is readable but has an unsupported encoding.
-    pub(super) async fn check_encoding(&self, file: &Path) -> Option<CliFault> {
+    pub(super) async fn check_encoding(&self, file: &Path) -> Option<CliError> {
         let bytes = self.read(file).await.ok()?;
         decode(&bytes).is_none().then(|| unreadable(file, NOT_UTF8))
     }
 
-    async fn read(&self, file: &Path) -> Result<Bytes, CliFault> {
+    async fn read(&self, file: &Path) -> Result<Bytes, CliError> {
         let path = self.resolve(file);
         match self.buffered.get(file) {
             Some(bytes) => Ok(bytes.clone()),
@@ -127,12 +127,12 @@ async fn is_fifo(path: &Path) -> bool {
     tokio::fs::metadata(path).await.is_ok_and(|meta| meta.file_type().is_fifo())
 }
 
-async fn read_file(path: &Path, name: &Path) -> Result<Bytes, CliFault> {
+async fn read_file(path: &Path, name: &Path) -> Result<Bytes, CliError> {
     let file = tokio::fs::File::open(path).await.map_err(|error| unreadable(name, error))?;
     read_limited(file, name).await
 }
 
-async fn read_limited(reader: impl AsyncRead + Unpin, name: &Path) -> Result<Bytes, CliFault> {
+async fn read_limited(reader: impl AsyncRead + Unpin, name: &Path) -> Result<Bytes, CliError> {
     let mut bytes = Vec::new();
     let read = reader.take(MAX_FILE_SIZE + 1).read_to_end(&mut bytes).await;
     if read.map_err(|error| unreadable(name, error))? as u64 > MAX_FILE_SIZE {
@@ -141,8 +141,8 @@ async fn read_limited(reader: impl AsyncRead + Unpin, name: &Path) -> Result<Byt
     Ok(bytes.into())
 }
 
-pub(super) fn unreadable(file: &Path, reason: impl fmt::Display) -> CliFault {
-    CliFault::Input { file: display_name(file), reason: reason.to_string() }
+pub(super) fn unreadable(file: &Path, reason: impl fmt::Display) -> CliError {
+    CliError::Input { file: display_name(file), reason: reason.to_string() }
 }
 
 /// Decodes the encodings that Docker's YAML parser accepts: UTF-8, and UTF-16 with a byte order mark.

@@ -4,14 +4,14 @@
 //! while its writes are recorded and get simulated success responses. As a result, skep needs no
 //! Compose parser, and a plan contains exactly what the user's CLI would send.
 
+mod cleanup;
 mod docker_cli;
 mod env_file;
 mod input;
 mod interpolation;
-mod left_over;
-mod notes;
+mod pending_removal;
 mod query;
-mod removed_before;
+mod request_log;
 mod socket;
 mod variables;
 
@@ -20,55 +20,55 @@ use std::{io, sync::Arc};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-pub use docker_cli::{CliFault, Deploy};
+pub use cleanup::clean_up_stale_recordings;
+pub use docker_cli::{CliError, DeployOptions};
 pub use input::BufferedInputs;
-pub use left_over::end_left_over;
 pub use query::{QueryOutput, query};
 
 use self::{
     docker_cli::check_version,
     input::display_name,
-    removed_before::{foreign_networks, wait_until_gone},
+    pending_removal::{foreign_networks, wait_for_pending_removal},
     socket::RecordingSocket,
     variables::Variables,
 };
 use crate::{
-    action::plan::{Recording, StackObject, StackWarning, ignored_silently, unused_networks},
+    action::plan::{Recording, StackObject, StackWarning, ignored_key_warnings, unused_networks},
     engine::Engine,
 };
 
 /// Maximum number of networks to look up individually.
-const MOST_NETWORKS: usize = 50;
+const MAX_NETWORK_LOOKUPS: usize = 50;
 
 /// Records a deploy without changing anything.
 ///
 /// # Errors
 /// Fails if an input is unreadable, or if the Docker CLI is missing, fails or times out.
-pub async fn record(engine: &Engine, deploy: &Deploy) -> Result<Recording, CliFault> {
+pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording, CliError> {
     deploy.reject_devices().await?;
     let variables = &Variables::load(deploy).await?;
-    let (mut recorded, mut detaches) = (record_once(engine, deploy, variables, true).await, true);
-    if recorded.as_ref().is_err_and(CliFault::is_without_detach) {
+    let (mut recorded, mut detach) = (record_once(engine, deploy, variables, true).await, true);
+    if recorded.as_ref().is_err_and(CliError::is_detach_unsupported) {
         // Check the version only when needed, because it takes half as long as a small deploy.
         check_version().await?;
-        detaches = false;
-        recorded = record_once(engine, deploy, variables, detaches).await;
+        detach = false;
+        recorded = record_once(engine, deploy, variables, detach).await;
     }
     let mut recording = match recorded {
         Ok(recording) => recording,
-        Err(error) => return Err(locate_error(engine, deploy, variables, detaches, error).await),
+        Err(error) => return Err(locate_error(engine, deploy, variables, detach, error).await),
     };
-    if let Some(took) = wait_until_gone(engine, &recording).await {
-        recording = record_once(engine, deploy, variables, detaches).await?;
-        recording.warnings.push(StackWarning::WaitedForRemoval { duration: took });
+    if let Some(waited) = wait_for_pending_removal(engine, &recording).await {
+        recording = record_once(engine, deploy, variables, detach).await?;
+        recording.warnings.push(StackWarning::WaitedForRemoval { duration: waited });
     }
     recording.foreign_networks = foreign_networks(engine, &recording).await;
     let files = compose_texts(deploy).await;
-    recording.warnings.extend(own_warnings(&files));
+    recording.warnings.extend(extra_warnings(&files));
     let unset = variables.find_unset(deploy, &files).await;
     recording.warnings.extend((!unset.is_empty()).then_some(StackWarning::UnsetVariables(unset)));
     recording.command = deploy.command();
-    name_networks(engine, &mut recording).await;
+    resolve_network_names(engine, &mut recording).await;
     Ok(recording)
 }
 
@@ -77,12 +77,12 @@ pub async fn record(engine: &Engine, deploy: &Deploy) -> Result<Recording, CliFa
 /// The culprit is the file that produces the same message when it is loaded alone.
 async fn locate_error(
     engine: &Engine,
-    deploy: &Deploy,
+    deploy: &DeployOptions,
     variables: &Variables,
-    detaches: bool,
-    error: CliFault,
-) -> CliFault {
-    let CliFault::InvalidFiles { message, .. } = &error else { return error };
+    detach: bool,
+    error: CliError,
+) -> CliError {
+    let CliError::InvalidFiles { message, .. } = &error else { return error };
     for file in &deploy.files {
         // A wrong encoding is clearer than the YAML error that it causes.
         if let Some(encoding_error) = deploy.check_encoding(file).await {
@@ -92,9 +92,10 @@ async fn locate_error(
             break;
         }
         let resolve_image = Some("never".into());
-        let alone = Deploy { files: vec![file.clone()], resolve_image, ..deploy.clone() };
-        if let Err(candidate) = record_once(engine, &alone, variables, detaches).await
-            && matches!(&candidate, CliFault::InvalidFiles { message: same, .. } if same == message)
+        let single_file =
+            DeployOptions { files: vec![file.clone()], resolve_image, ..deploy.clone() };
+        if let Err(candidate) = record_once(engine, &single_file, variables, detach).await
+            && matches!(&candidate, CliError::InvalidFiles { message: same, .. } if same == message)
         {
             return candidate;
         }
@@ -104,25 +105,25 @@ async fn locate_error(
 
 async fn record_once(
     engine: &Engine,
-    deploy: &Deploy,
+    deploy: &DeployOptions,
     variables: &Variables,
-    detaches: bool,
-) -> Result<Recording, CliFault> {
-    let io = |error: io::Error| CliFault::Socket(error.to_string());
+    detach: bool,
+) -> Result<Recording, CliError> {
+    let io = |error: io::Error| CliError::Socket(error.to_string());
     let socket = Arc::new(RecordingSocket::bind(engine.clone()).map_err(io)?);
-    let run = deploy.start(&socket.path(), variables, detaches)?;
+    let run = deploy.start(&socket.path(), variables, detach)?;
     socket.serve_only(run.group());
     let serving = Arc::clone(&socket);
     // Dropping the set stops the server, even if this future is canceled.
     let mut server = JoinSet::new();
     server.spawn(async move { serving.serve().await });
-    let ended = run.ended(|| socket.last_request()).await;
+    let result = run.wait(|| socket.last_request()).await;
     server.shutdown().await;
-    let warnings = ended.map_err(|fault| match socket.explain(fault) {
-        CliFault::Refused(message) if socket.has_loaded_files() => {
-            CliFault::Refused(variables.redact(&message))
+    let warnings = result.map_err(|error| match socket.explain(error) {
+        CliError::Failed(message) if socket.has_loaded_files() => {
+            CliError::Failed(variables.redact(&message))
         }
-        CliFault::Refused(message) => CliFault::InvalidFiles {
+        CliError::Failed(message) => CliError::InvalidFiles {
             files: deploy.files.iter().map(|file| display_name(file)).collect(),
             message: variables.redact(&message),
         },
@@ -130,35 +131,37 @@ async fn record_once(
     })?;
     let warnings = warnings.iter().map(|warning| variables.redact(warning)).collect();
     if socket.last_request().is_none() {
-        let said = "exited without contacting the engine, so it may not be the Docker CLI";
-        return Err(CliFault::Missing(said.into()));
+        let message = "exited without contacting the engine, so it may not be the Docker CLI";
+        return Err(CliError::Missing(message.into()));
     }
     Ok(socket.recording(&deploy.stack, warnings))
 }
 
 /// Looks up the names of attached networks that the CLI did not read: node-local networks, and
 /// networks that the Compose files no longer mention.
-async fn name_networks(engine: &Engine, recording: &mut Recording) {
-    let read = &mut recording.read;
-    let services = read.of(StackObject::Service);
-    let joined =
+async fn resolve_network_names(engine: &Engine, recording: &mut Recording) {
+    let read = &mut recording.known_objects;
+    let services = read.of_kind(StackObject::Service);
+    let attachments =
         services.filter_map(|s| s["Spec"]["TaskTemplate"]["Networks"].as_array()).flatten();
-    let mut ids: Vec<String> =
-        joined.filter_map(|one| one["Target"].as_str()).map(str::to_owned).collect();
+    let mut ids: Vec<String> = attachments
+        .filter_map(|attachment| attachment["Target"].as_str())
+        .map(str::to_owned)
+        .collect();
     ids.retain(|id| read.by_id(StackObject::Network, id).is_none());
     ids.sort();
     ids.dedup();
-    ids.truncate(MOST_NETWORKS);
+    ids.truncate(MAX_NETWORK_LOOKUPS);
     for id in ids {
         // If the lookup fails, the plan shows the network's ID instead.
         if let Ok(Some(network)) = engine.unlisted_network(&id.as_str().into()).await {
-            read.note(StackObject::Network, json!({ "Id": id, "Name": &*network.name }));
+            read.insert(StackObject::Network, json!({ "Id": id, "Name": &*network.name }));
         }
     }
 }
 
 /// Returns the text of each Compose file that can be read again.
-async fn compose_texts(deploy: &Deploy) -> Vec<String> {
+async fn compose_texts(deploy: &DeployOptions) -> Vec<String> {
     let mut texts = Vec::new();
     for file in &deploy.files {
         texts.extend(deploy.read_text(file).await.ok());
@@ -167,11 +170,11 @@ async fn compose_texts(deploy: &Deploy) -> Vec<String> {
 }
 
 /// Returns warnings about the Compose files that Docker itself does not report.
-fn own_warnings(files: &[String]) -> Vec<StackWarning> {
-    let mut said: Vec<_> = files.iter().flat_map(|file| ignored_silently(file)).collect();
+fn extra_warnings(files: &[String]) -> Vec<StackWarning> {
+    let mut warnings: Vec<_> = files.iter().flat_map(|file| ignored_key_warnings(file)).collect();
     let unused = unused_networks(files.iter().map(String::as_str));
     if !unused.is_empty() {
-        said.push(StackWarning::UnusedNetworks(unused));
+        warnings.push(StackWarning::UnusedNetworks(unused));
     }
-    said
+    warnings
 }

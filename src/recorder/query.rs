@@ -6,13 +6,13 @@ use std::{ffi::OsString, path::Path, process::Stdio, time::Duration};
 use tokio::io::AsyncReadExt;
 
 use super::{
-    CliFault,
+    CliError,
     docker_cli::{ProcessGroup, docker_command},
     socket::RecordingSocket,
 };
 use crate::{
     engine::Engine,
-    text::{brief, exact},
+    text::{format_duration_exact, truncate_message},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -34,15 +34,15 @@ pub struct QueryOutput {
 ///
 /// # Errors
 /// Fails if the Docker CLI is missing, exits with an error, or exceeds the time or size limit.
-pub async fn query(engine: Option<&Engine>, args: &[OsString]) -> Result<QueryOutput, CliFault> {
+pub async fn query(engine: Option<&Engine>, args: &[OsString]) -> Result<QueryOutput, CliError> {
     let socket = engine.map(|engine| RecordingSocket::bind(engine.clone())).transpose();
-    let socket = socket.map_err(|error| CliFault::Socket(error.to_string()))?;
+    let socket = socket.map_err(|error| CliError::Socket(error.to_string()))?;
     let path = socket.as_ref().map_or_else(|| Path::new(NO_SOCKET).into(), RecordingSocket::path);
     let mut command = docker_command(&path, []);
     // `stack config -c -` reads a Compose file from standard input.
     command.arg("stack").args(args).stdin(Stdio::inherit());
-    let mut child = command.spawn().map_err(|error| CliFault::Missing(error.to_string()))?;
-    let group = ProcessGroup::of(&child);
+    let mut child = command.spawn().map_err(|error| CliError::Missing(error.to_string()))?;
+    let group = ProcessGroup::led_by(&child);
     let serve = async {
         match &socket {
             Some(socket) => {
@@ -64,9 +64,13 @@ pub async fn query(engine: Option<&Engine>, args: &[OsString]) -> Result<QueryOu
     };
     match result {
         Some(Ok((status, output))) if status.success() => Ok(output),
-        Some(Ok((_, output))) => Err(CliFault::Refused(brief(output.stderr.trim()).into_owned())),
-        Some(Err(error)) => Err(CliFault::Refused(error.to_string())),
-        None => Err(CliFault::Refused(format!("no result after {}", exact(TIMEOUT)))),
+        Some(Ok((_, output))) => {
+            Err(CliError::Failed(truncate_message(output.stderr.trim()).into_owned()))
+        }
+        Some(Err(error)) => Err(CliError::Failed(error.to_string())),
+        None => {
+            Err(CliError::Failed(format!("no result after {}", format_duration_exact(TIMEOUT))))
+        }
     }
 }
 

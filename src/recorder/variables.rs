@@ -8,7 +8,7 @@ use std::{
 use serde_norway::Value;
 
 use super::{
-    CliFault, Deploy, env_file,
+    CliError, DeployOptions, env_file,
     input::unreadable,
     interpolation::{Token, tokens},
 };
@@ -27,7 +27,7 @@ pub(super) struct Variables(BTreeMap<String, String>);
 impl Variables {
     /// Loads the env files of `deploy`. As in Compose, later files override earlier ones, and
     /// skep's environment overrides all files.
-    pub async fn load(deploy: &Deploy) -> Result<Self, CliFault> {
+    pub async fn load(deploy: &DeployOptions) -> Result<Self, CliError> {
         let mut variables = BTreeMap::new();
         for file in &deploy.env_files {
             let text = deploy.read_text(file).await?;
@@ -55,8 +55,12 @@ impl Variables {
     }
 
     /// Finds the unset variables that `compose_files` refer to.
-    pub async fn find_unset(&self, deploy: &Deploy, compose_files: &[String]) -> UnsetVariables {
-        let mut references = References::of(compose_files);
+    pub async fn find_unset(
+        &self,
+        deploy: &DeployOptions,
+        compose_files: &[String],
+    ) -> UnsetVariables {
+        let mut references = References::from_files(compose_files);
         let is_unset = |name: &String| !self.0.contains_key(name) && inherited(name).is_none();
         references.required.retain(is_unset);
         references.optional.retain(is_unset);
@@ -88,14 +92,16 @@ struct References {
 }
 
 impl References {
-    fn of(compose_files: &[String]) -> Self {
+    fn from_files(compose_files: &[String]) -> Self {
         let mut references = Self::default();
         for text in compose_files {
             // Docker reports syntax errors itself.
             let Ok(mut file) = serde_norway::from_str::<Value>(text) else { continue };
             let _ = file.apply_merge();
             references.scan(&file);
-            for service in file["services"].as_mapping().into_iter().flat_map(|all| all.values()) {
+            for service in
+                file["services"].as_mapping().into_iter().flat_map(|services| services.values())
+            {
                 references.optional.extend(passed_through(&service["environment"]));
             }
         }
@@ -145,7 +151,7 @@ services:
     labels: { $KEY: '${BRACED}' }
     environment: [PASSED, SET=1]
 ";
-        let references = References::of(&[file.into()]);
+        let references = References::from_files(&[file.into()]);
         assert_eq!(Vec::from_iter(references.required), ["BRACED", "PLAIN"]);
         assert_eq!(Vec::from_iter(references.optional), ["PASSED", "TAG"]);
     }

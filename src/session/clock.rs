@@ -3,6 +3,6 @@
 use crate::cluster::Timestamp;
 
 /// Returns the current local time. A manager's clock differs from it by the measured skew.
-pub(super) fn wall() -> Timestamp {
+pub(super) fn wall_clock() -> Timestamp {
     Timestamp::from(jiff::Timestamp::now())
 }

@@ -11,69 +11,77 @@ use std::{
 
 use tokio::sync::watch;
 
-use super::{clock::wall, outbox::Out, protocol::Event};
+use super::{clock::wall_clock, outbox::EventSender, protocol::Event};
 use crate::{
-    action::plan::{KeptSpecs, drift_of},
+    action::plan::{SpecHistorySource, detect_drift},
     cluster::{
         Delta, Drift, Service, ServiceId, SpecVersion, Stack, Store, Timestamp, UnfinishedDeploy,
     },
-    keep::Versions,
+    state::SpecHistory,
 };
 
 /// Interval between checks for changes.
-const LOOK: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum number of checks to wait for changes to settle before comparing anyway. Waiting avoids
 /// reporting drift while a deploy is updating one service after another.
-const MOST: u32 = 5;
+const MAX_SETTLE_CHECKS: u32 = 5;
 
 /// The most recently received services of a Swarm.
 #[derive(Clone, Default)]
-struct Heard {
+struct ServicesSnapshot {
     swarm: String,
     services: Vec<Arc<Service>>,
     /// Incremented on every change.
-    count: u64,
+    change_count: u64,
 }
 
 /// A handle to the background drift detection, which stops when the handle is dropped.
-pub(super) struct DriftWatch(Option<watch::Sender<Heard>>);
+pub(super) struct DriftWatch(Option<watch::Sender<ServicesSnapshot>>);
 
 impl DriftWatch {
     /// Starts drift detection. If spec history is disabled, this only reports an empty list.
-    pub fn start(versions: &Versions, out: &Out) -> Self {
-        if !versions.is_on() {
+    pub fn start(versions: &SpecHistory, out: &EventSender) -> Self {
+        if !versions.is_enabled() {
             let out = out.clone();
             tokio::spawn(async move { drop(out.send(Event::Drifts(Vec::new())).await) });
             return Self(None);
         }
-        let (send, heard) = watch::channel(Heard::default());
-        tokio::spawn(follow(heard, Comparer::new(versions.clone()), out.clone()));
-        Self(Some(send))
+        let (sender, receiver) = watch::channel(ServicesSnapshot::default());
+        tokio::spawn(run_checks(receiver, DriftDetector::new(versions.clone()), out.clone()));
+        Self(Some(sender))
     }
 
     /// Replaces the list of services after at least one of them has changed.
-    pub fn hear(&self, swarm: &str, services: Vec<Arc<Service>>) {
-        if let Some(send) = &self.0 {
-            send.send_modify(|heard| {
-                *heard = Heard { swarm: swarm.to_owned(), services, count: heard.count + 1 };
+    pub fn update(&self, swarm: &str, services: Vec<Arc<Service>>) {
+        if let Some(sender) = &self.0 {
+            sender.send_modify(|snapshot| {
+                *snapshot = ServicesSnapshot {
+                    swarm: swarm.to_owned(),
+                    services,
+                    change_count: snapshot.change_count + 1,
+                };
             });
         }
     }
 }
 
-async fn follow(heard: watch::Receiver<Heard>, mut comparer: Comparer, out: Out) {
-    let mut looks = tokio::time::interval(LOOK);
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+async fn run_checks(
+    receiver: watch::Receiver<ServicesSnapshot>,
+    mut detector: DriftDetector,
+    out: EventSender,
+) {
+    let mut interval = tokio::time::interval(CHECK_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // Stop when the `DriftWatch` is dropped.
-    while heard.has_changed().is_ok() {
-        looks.tick().await;
-        let now = heard.borrow().clone();
-        let looked = tokio::task::spawn_blocking(move || {
-            let drifts = comparer.look(&now);
-            (comparer, drifts)
+    while receiver.has_changed().is_ok() {
+        interval.tick().await;
+        let snapshot = receiver.borrow().clone();
+        let check = tokio::task::spawn_blocking(move || {
+            let drifts = detector.check(&snapshot);
+            (detector, drifts)
         });
-        let Ok((same, drifts)) = looked.await else { return };
-        comparer = same;
+        let Ok((returned, drifts)) = check.await else { return };
+        detector = returned;
         if let Some(drifts) = drifts
             && out.send(Event::Drifts(drifts)).await.is_err()
         {
@@ -84,23 +92,23 @@ async fn follow(heard: watch::Receiver<Heard>, mut comparer: Comparer, out: Out)
 
 /// Reads the stored specs of a Swarm's services from disk. An unreadable file yields no specs.
 pub(super) struct SwarmSpecs<'s> {
-    pub versions: &'s Versions,
+    pub versions: &'s SpecHistory,
     /// ID of the Swarm.
     pub swarm: &'s str,
     /// The services that currently exist.
     pub store: &'s Store,
 }
 
-impl KeptSpecs for SwarmSpecs<'_> {
-    fn of(&mut self, service: &ServiceId) -> Vec<SpecVersion> {
-        self.versions.of(self.swarm, service).unwrap_or_else(|error| {
+impl SpecHistorySource for SwarmSpecs<'_> {
+    fn versions_of(&mut self, service: &ServiceId) -> Vec<SpecVersion> {
+        self.versions.load(self.swarm, service).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the stored specs of a service");
             Vec::new()
         })
     }
 
-    fn gone(&mut self, since: Timestamp) -> Vec<Vec<SpecVersion>> {
-        self.versions.gone(self.swarm, |id| self.store.service(id).is_some(), since)
+    fn removed_services(&mut self, since: Timestamp) -> Vec<Vec<SpecVersion>> {
+        self.versions.load_removed(self.swarm, |id| self.store.service(id).is_some(), since)
     }
 
     fn unfinished(&mut self, stack: &str) -> Option<UnfinishedDeploy> {
@@ -115,79 +123,92 @@ type Stamp = (u64, Option<SystemTime>);
 type StackStamp = Vec<(ServiceId, u64, Option<SystemTime>)>;
 
 /// Computes drift and caches the result for stacks that have not changed.
-struct Comparer {
-    versions: Versions,
-    compared: Option<Stamp>,
+struct DriftDetector {
+    versions: SpecHistory,
+    last_compared: Option<Stamp>,
     /// The stamp at the previous check. The comparison runs once the stamp stops changing.
-    seen: Option<Stamp>,
-    looks: u32,
+    last_seen: Option<Stamp>,
+    pending_checks: u32,
     stacks: HashMap<Arc<str>, (StackStamp, Drift)>,
-    told: Option<Vec<Drift>>,
+    reported: Option<Vec<Drift>>,
 }
 
-impl Comparer {
-    fn new(versions: Versions) -> Self {
-        let (compared, seen, looks) = (None, None, 0);
-        Self { versions, compared, seen, looks, stacks: HashMap::new(), told: None }
+impl DriftDetector {
+    fn new(versions: SpecHistory) -> Self {
+        let (last_compared, last_seen, pending_checks) = (None, None, 0);
+        Self {
+            versions,
+            last_compared,
+            last_seen,
+            pending_checks,
+            stacks: HashMap::new(),
+            reported: None,
+        }
     }
 
     /// Returns the drifted stacks on the first check and whenever the result changes. Blocks on
     /// disk I/O.
-    fn look(&mut self, heard: &Heard) -> Option<Vec<Drift>> {
-        if heard.count == 0 {
+    fn check(&mut self, snapshot: &ServicesSnapshot) -> Option<Vec<Drift>> {
+        if snapshot.change_count == 0 {
             return None;
         }
-        let stamp = Some((heard.count, self.versions.written(&heard.swarm, None)));
+        let stamp = Some((snapshot.change_count, self.versions.modified_at(&snapshot.swarm, None)));
         // A killed deploy produces no event, so keep checking while a deploy is in progress.
-        let is_under_way = |one: &Drift| one.unfinished.as_ref().is_some_and(|d| d.is_under_way);
-        let waits = self.told.iter().flatten().any(is_under_way);
-        if stamp == self.compared && !waits {
+        let is_in_progress =
+            |drift: &Drift| drift.unfinished.as_ref().is_some_and(|d| d.is_in_progress);
+        let has_active_deploy = self.reported.iter().flatten().any(is_in_progress);
+        if stamp == self.last_compared && !has_active_deploy {
             return None;
         }
-        self.looks += 1;
-        let moves = std::mem::replace(&mut self.seen, stamp) != stamp;
-        if moves && self.looks < MOST && self.told.is_some() {
+        self.pending_checks += 1;
+        let is_changing = std::mem::replace(&mut self.last_seen, stamp) != stamp;
+        if is_changing && self.pending_checks < MAX_SETTLE_CHECKS && self.reported.is_some() {
             return None;
         }
-        (self.compared, self.looks) = (stamp, 0);
-        let drifts = self.compare(heard);
-        (self.told.as_ref() != Some(&drifts)).then(|| {
-            self.told = Some(drifts.clone());
+        (self.last_compared, self.pending_checks) = (stamp, 0);
+        let drifts = self.compare(snapshot);
+        (self.reported.as_ref() != Some(&drifts)).then(|| {
+            self.reported = Some(drifts.clone());
             drifts
         })
     }
 
-    fn compare(&mut self, heard: &Heard) -> Vec<Drift> {
+    fn compare(&mut self, snapshot: &ServicesSnapshot) -> Vec<Drift> {
         let mut store = Store::default();
-        store.apply(Delta::Services(heard.services.clone()), wall());
-        let mut before = std::mem::take(&mut self.stacks);
+        store.apply(Delta::Services(snapshot.services.clone()), wall_clock());
+        let mut previous = std::mem::take(&mut self.stacks);
         let versions = self.versions.clone();
-        let mut specs = SwarmSpecs { versions: &versions, swarm: &heard.swarm, store: &store };
+        let mut specs = SwarmSpecs { versions: &versions, swarm: &snapshot.swarm, store: &store };
         let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
         for stack in stacks {
-            let stamp = self.stamp(heard, &store, stack);
-            let known = before.remove(&stack.name).filter(|(of, _)| *of == stamp);
-            let drift = known.map(|(_, drift)| drift);
+            let stamp = self.stamp(snapshot, &store, stack);
+            let cached =
+                previous.remove(&stack.name).filter(|(cached_stamp, _)| *cached_stamp == stamp);
+            let drift = cached.map(|(_, drift)| drift);
             let drift = drift.filter(|one| one.unfinished == specs.unfinished(&stack.name));
-            let drift = drift.unwrap_or_else(|| drift_of(&store, stack, &mut specs));
+            let drift = drift.unwrap_or_else(|| detect_drift(&store, stack, &mut specs));
             self.stacks.insert(stack.name.clone(), (stamp, drift));
         }
         let mut drifts: Vec<Drift> = self
             .stacks
             .values()
             .map(|(_, drift)| drift)
-            .filter(|one| one.is_any())
+            .filter(|one| one.has_drifted())
             .cloned()
             .collect();
         drifts.sort_by(|a, b| a.stack.cmp(&b.stack));
         drifts
     }
 
-    fn stamp(&self, heard: &Heard, store: &Store, stack: &Stack) -> StackStamp {
+    fn stamp(&self, snapshot: &ServicesSnapshot, store: &Store, stack: &Stack) -> StackStamp {
         let services = stack.services.iter().filter_map(|id| store.service(id));
         services
-            .map(|one| {
-                (one.id.clone(), one.version, self.versions.written(&heard.swarm, Some(&one.id)))
+            .map(|service| {
+                (
+                    service.id.clone(),
+                    service.version,
+                    self.versions.modified_at(&snapshot.swarm, Some(&service.id)),
+                )
             })
             .collect()
     }
@@ -198,64 +219,65 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::{SpecInForce, StackDeploy};
+    use crate::cluster::{CurrentSpec, StackDeploy};
 
     fn service(version: u64, image: &str) -> Service {
         let spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
-        let unread = Service::unread("web1".into(), "shop_web".into(), None);
+        let placeholder = Service::unreadable("web1".into(), "shop_web".into(), None);
         Service {
             version,
             stack: Some("shop".into()),
             spec: spec.to_string().into(),
-            is_unread: false,
-            ..unread
+            is_unreadable: false,
+            ..placeholder
         }
     }
 
     #[test]
     fn drift_is_reported_once_changes_settle() {
         let dir = tempfile::tempdir().unwrap();
-        let versions = Versions::new(Some(dir.path().into()));
+        let versions = SpecHistory::new(Some(dir.path().into()));
         let at = |secs: i64| Timestamp::from_secs(2_000_000_000 + secs);
-        let keep = |service: &Service, deployed: Option<StackDeploy>| {
-            let seen = SpecInForce { deployed, ..service.into() };
-            versions.add("swarm1", &[seen], at(0)).unwrap();
+        let store_spec = |service: &Service, deployed: Option<StackDeploy>| {
+            let current_spec = CurrentSpec { deployed, ..service.into() };
+            versions.add("swarm1", &[current_spec], at(0)).unwrap();
         };
-        let heard = |count, service: &Service| Heard {
+        let snapshot = |change_count, service: &Service| ServicesSnapshot {
             swarm: "swarm1".into(),
             services: vec![Arc::new(service.clone())],
-            count,
+            change_count,
         };
-        let mut comparer = Comparer::new(versions.clone());
-        assert_eq!(comparer.look(&Heard::default()), None);
+        let mut detector = DriftDetector::new(versions.clone());
+        assert_eq!(detector.check(&ServicesSnapshot::default()), None);
         let deployed = service(10, "web:1");
-        keep(&deployed, Some(StackDeploy { at: at(1), who: Some("ann".into()) }));
-        let now = heard(1, &deployed);
+        store_spec(&deployed, Some(StackDeploy { at: at(1), who: Some("ann".into()) }));
+        let current = snapshot(1, &deployed);
         assert_eq!(
-            comparer.look(&now),
+            detector.check(&current),
             Some(Vec::new()),
             "the first result is reported immediately"
         );
-        assert_eq!(comparer.look(&now), None);
+        assert_eq!(detector.check(&current), None);
 
         let changed = Service { updated: Some(at(9)), ..service(20, "web:2") };
-        keep(&changed, None);
-        let now = heard(2, &changed);
-        assert_eq!(comparer.look(&now), None, "changes have not settled yet");
-        let told = comparer.look(&now).expect("drift should be reported");
-        assert_eq!(told[0].services[0].brief("shop"), "web: image web:1 → web:2");
-        assert_eq!(comparer.look(&now), None, "already reported");
+        store_spec(&changed, None);
+        let current = snapshot(2, &changed);
+        assert_eq!(detector.check(&current), None, "changes have not settled yet");
+        let reported = detector.check(&current).expect("drift should be reported");
+        assert_eq!(reported[0].services[0].summary("shop"), "web: image web:1 → web:2");
+        assert_eq!(detector.check(&current), None, "already reported");
 
         // Another skep process deploys the stack, which is only visible on disk.
-        keep(&changed, Some(StackDeploy { at: at(20), who: Some("bob".into()) }));
-        assert_eq!(comparer.look(&now), None);
-        assert_eq!(comparer.look(&now), Some(Vec::new()));
+        store_spec(&changed, Some(StackDeploy { at: at(20), who: Some("bob".into()) }));
+        assert_eq!(detector.check(&current), None);
+        assert_eq!(detector.check(&current), Some(Vec::new()));
 
         // Drift is eventually reported even if the changes never settle.
         let other = service(30, "web:3");
-        keep(&other, None);
-        let told =
-            (3..).take(MOST as usize).filter_map(|count| comparer.look(&heard(count, &other)));
-        assert_eq!(told.count(), 1);
+        store_spec(&other, None);
+        let reported = (3..)
+            .take(MAX_SETTLE_CHECKS as usize)
+            .filter_map(|change_count| detector.check(&snapshot(change_count, &other)));
+        assert_eq!(reported.count(), 1);
     }
 }

@@ -1,7 +1,7 @@
 //! Converts panics in background work into errors that can be reported and retried.
 //!
 //! If a task died silently, anything waiting for its result would hang. A session therefore runs
-//! its work under [`caught`], and the UI shows a panic like any other error, such as a lost
+//! its work under [`catch_panic`], and the UI shows a panic like any other error, such as a lost
 //! connection or an unreadable log.
 
 use std::{any::Any, panic::AssertUnwindSafe};
@@ -15,14 +15,14 @@ use crate::engine::EngineError;
 ///
 /// A panic can leave state inconsistent, so `work` must own the state that it modifies, or the
 /// caller must not rely on that state afterward.
-pub(super) async fn caught<T>(
+pub(super) async fn catch_panic<T>(
     endpoint: &str,
     work: impl Future<Output = T>,
 ) -> Result<T, EngineError> {
     AssertUnwindSafe(work)
         .catch_unwind()
         .await
-        .map_err(|panic| internal(endpoint, said(panic.as_ref())))
+        .map_err(|panic| internal_error(endpoint, panic_message(panic.as_ref())))
 }
 
 /// A set of concurrent jobs in which a panic is reported as an error.
@@ -42,20 +42,20 @@ impl<T: Send + 'static> Jobs<T> {
 
     /// Waits for the next job to finish. Returns `None` if no job is running. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<T, EngineError>> {
-        let ended = self.running.join_next().await?;
-        Some(ended.map_err(|error| match error.try_into_panic() {
-            Ok(panic) => internal(&self.endpoint, said(panic.as_ref())),
-            Err(error) => internal(&self.endpoint, error.to_string()),
+        let result = self.running.join_next().await?;
+        Some(result.map_err(|error| match error.try_into_panic() {
+            Ok(panic) => internal_error(&self.endpoint, panic_message(panic.as_ref())),
+            Err(error) => internal_error(&self.endpoint, error.to_string()),
         }))
     }
 }
 
-fn internal(endpoint: &str, why: String) -> EngineError {
-    EngineError::Internal { endpoint: endpoint.to_owned(), why }
+fn internal_error(endpoint: &str, reason: String) -> EngineError {
+    EngineError::Internal { endpoint: endpoint.to_owned(), reason }
 }
 
 /// Extracts the message from a panic payload.
-fn said(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
         .unwrap_or("panic without a message")
@@ -68,11 +68,11 @@ mod tests {
 
     #[tokio::test]
     async fn panic_becomes_a_connection_error() {
-        let error = caught("unix:///x", async { panic!("index {} of 3", 4) }).await;
+        let error = catch_panic("unix:///x", async { panic!("index {} of 3", 4) }).await;
         let error: EngineError = error.map(|()| "nothing").expect_err("the future should panic");
         assert!(error.to_string().contains("index 4 of 3"), "{error}");
-        assert!(error.is_connection() && error.leaves_unknown());
-        assert_eq!(caught("unix:///x", async { 7 }).await, Ok(7));
+        assert!(error.is_connection_error() && error.is_outcome_unknown());
+        assert_eq!(catch_panic("unix:///x", async { 7 }).await, Ok(7));
     }
 
     #[tokio::test]
@@ -84,6 +84,6 @@ mod tests {
         jobs.spawn(async { panic!("in a job") });
         let error =
             jobs.next().await.expect("a job was spawned").expect_err("the job should panic");
-        assert!(error.is_connection() && error.to_string().contains("in a job"), "{error}");
+        assert!(error.is_connection_error() && error.to_string().contains("in a job"), "{error}");
     }
 }

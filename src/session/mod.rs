@@ -6,14 +6,14 @@
 
 mod actor;
 mod clock;
+mod connection;
 mod drift;
-mod greeting;
 mod jobs;
-mod link;
 mod logs;
 mod nodes;
 mod operations;
 mod outbox;
+mod probe;
 mod protocol;
 mod registrar;
 mod sessions;
@@ -22,32 +22,32 @@ mod stacks;
 mod watch;
 
 pub use actor::SessionConfig;
-pub use greeting::greeting;
-pub use link::leaderless::leaderless;
-pub use logs::ends::read_log_ends;
-pub use logs::{LogLine, LogQuery, LogSaid, read_logs};
-pub use nodes::{NoReach, NodeEngines, NodeReach, NodeSeen};
+pub use connection::leaderless::leaderless;
+pub use logs::ends::read_log_tails;
+pub use logs::{LogEvent, LogLine, LogQuery, read_logs};
+pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
+pub use probe::describe_endpoint;
 pub use protocol::{
-    Command, Event, FollowedLog, Generation, Link, LogWriterId, ManagerLine, RawKind, Reach,
-    SessionEvent, Token,
+    Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,
+    Reachability, SessionEvent, Token,
 };
 pub use sessions::Sessions;
 pub use shell::{
-    OpenShells, ShellEnd, ShellFact, ShellFault, ShellInput, ShellLink, ShellMeans, ShellNews,
-    ShellOutput, ShellStarter,
+    OpenShells, ShellError, ShellHandle, ShellInput, ShellIo, ShellOutcome, ShellOutput,
+    ShellStarter, ShellWarning, ShellWarningKind,
 };
 pub use stacks::{StackRequest, with_sent_credentials};
 pub use watch::budget::Budget;
-pub use watch::usage::{Spent, Usage};
+pub use watch::usage::{RequestStats, Usage};
 
 /// One-off snapshots of a Swarm, for non-interactive commands.
-pub use watch::lists::{greet, load, load_once};
+pub use watch::lists::{connect_and_probe, load, load_once};
 
 /// Types that events carry, re-exported so that the UI doesn't need to import other modules.
 pub use crate::{
     action::execute::Outcome,
-    connect::Way,
-    engine::{Gaps, Listed, LogFrame, Output, TerminalSize},
-    keep::DeployedFiles,
-    recorder::Deploy,
+    connect::Transport,
+    engine::{DecodeErrors, DecodedList, LogFrame, Output, TerminalSize},
+    recorder::DeployOptions,
+    state::DeployedFiles,
 };

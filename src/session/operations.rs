@@ -13,71 +13,78 @@ use std::{
 use tokio::sync::{mpsc, watch};
 
 use crate::session::{
-    clock::wall,
+    clock::wall_clock,
     drift::SwarmSpecs,
-    jobs::caught,
-    outbox::{Gone, Out},
+    jobs::catch_panic,
+    outbox::{EventSender, UiClosed},
     protocol::{Event, RawKind, Token},
 };
 use crate::{
     action::{
         execute::{self, Executor, Outcome, StepEvent},
-        plan::{self, Approved, ApprovedStack, PastSpecs, ReadObject, Step, Target},
+        plan::{self, ApprovedPlan, ApprovedStack, ReadBack, ServiceHistory, Step, Target},
     },
     cluster::{Delta, Service, ServiceId, Store},
     engine::Engine,
-    keep::{History, Versions},
+    state::{History, SpecHistory},
 };
 
 /// Fetches the documents needed for a plan. If any read fails, the whole request fails, because a
 /// plan for several marked objects must not silently omit one.
-pub(super) fn read(engine: &Engine, out: &Out, token: Token, targets: Vec<Target>) {
+pub(super) fn fetch_documents(
+    engine: &Engine,
+    out: &EventSender,
+    token: Token,
+    targets: Vec<Target>,
+) {
     let (engine, out) = (engine.clone(), out.clone());
     tokio::spawn(async move {
-        let read = async {
+        let result = async {
             let mut documents = Vec::with_capacity(targets.len());
             for target in &targets {
                 documents.push(execute::read(&engine, target).await?);
             }
             Ok(documents)
         };
-        let read = caught(&engine.endpoint().to_string(), read).await.and_then(|read| read);
-        let _ = out.send(Event::Documents(token, read.map_err(|e| e.to_string()))).await;
+        let result =
+            catch_panic(&engine.endpoint().to_string(), result).await.and_then(|result| result);
+        let _ = out.send(Event::Documents(token, result.map_err(|e| e.to_string()))).await;
     });
 }
 
 /// Time after which a write has either received a response or timed out.
-const ANSWERED: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The error shown for a rollback when spec history is disabled.
-const NOT_KEPT: &str = "spec history is disabled: [history] specs is false in the config file";
+const SPEC_HISTORY_DISABLED: &str =
+    "spec history is disabled: [history] specs is false in the config file";
 
 /// Fetches a service and loads its earlier specs.
 pub(super) fn versions(
     engine: &Engine,
-    out: &Out,
+    out: &EventSender,
     token: Token,
     service: ServiceId,
-    (kept, swarm): (Versions, String),
+    (spec_store, swarm): (SpecHistory, String),
 ) {
     let (engine, out) = (engine.clone(), out.clone());
     tokio::spawn(async move {
         let target = Target::Service(service.clone());
-        let read = tokio::task::spawn_blocking(move || match kept.is_on() {
-            true => kept.of(&swarm, &service).map_err(|error| error.to_string()),
-            false => Err(NOT_KEPT.into()),
+        let stored = tokio::task::spawn_blocking(move || match spec_store.is_enabled() {
+            true => spec_store.load(&swarm, &service).map_err(|error| error.to_string()),
+            false => Err(SPEC_HISTORY_DISABLED.into()),
         });
         let document = execute::read(&engine, &target);
-        let document = caught(&engine.endpoint().to_string(), document).await;
-        let past = document.and_then(|read| read).map_err(|error| error.to_string());
-        let read = read.await.map_err(|error| error.to_string()).and_then(|read| read);
+        let document = catch_panic(&engine.endpoint().to_string(), document).await;
+        let past = document.and_then(|stored| stored).map_err(|error| error.to_string());
+        let stored = stored.await.map_err(|error| error.to_string()).and_then(|stored| stored);
         let past = past.map(|document| {
-            let (mut versions, missing) = match read {
+            let (mut versions, missing) = match stored {
                 Ok(versions) => (versions, None),
-                Err(why) => (Vec::new(), Some(why)),
+                Err(reason) => (Vec::new(), Some(reason)),
             };
             versions.reverse();
-            Box::new(PastSpecs { document, versions, missing })
+            Box::new(ServiceHistory { document, versions, incomplete_reason: missing })
         });
         let _ = out.send(Event::Versions(token, past)).await;
     });
@@ -85,82 +92,89 @@ pub(super) fn versions(
 
 /// Reports the past deploys to which the stacks of these services can be rolled back.
 pub(super) fn past_deploys(
-    out: &Out,
+    out: &EventSender,
     token: Token,
     services: Vec<Arc<Service>>,
-    (kept, swarm): (Versions, String),
+    (spec_store, swarm): (SpecHistory, String),
 ) {
     let out = out.clone();
     tokio::spawn(async move {
-        let read = tokio::task::spawn_blocking(move || {
-            if !kept.is_on() {
-                return Err(NOT_KEPT.to_owned());
+        let result = tokio::task::spawn_blocking(move || {
+            if !spec_store.is_enabled() {
+                return Err(SPEC_HISTORY_DISABLED.to_owned());
             }
             let mut store = Store::default();
-            store.apply(Delta::Services(services), wall());
-            let mut specs = SwarmSpecs { versions: &kept, swarm: &swarm, store: &store };
+            store.apply(Delta::Services(services), wall_clock());
+            let mut specs = SwarmSpecs { versions: &spec_store, swarm: &swarm, store: &store };
             let stacks = store.relations().stacks().iter();
             Ok(stacks.flat_map(|stack| plan::past_deploys(&store, stack, &mut specs)).collect())
         });
-        let read = read.await.map_err(|error| error.to_string()).and_then(|read| read);
-        let _ = out.send(Event::PastDeploys(token, read)).await;
+        let result = result.await.map_err(|error| error.to_string()).and_then(|result| result);
+        let _ = out.send(Event::PastDeploys(token, result)).await;
     });
 }
 
 /// Reads each object back. A failure to read one object does not affect the others.
-pub(super) fn find(engine: &Engine, out: &Out, token: Token, targets: Vec<Target>) {
+pub(super) fn read_back(engine: &Engine, out: &EventSender, token: Token, targets: Vec<Target>) {
     let (engine, out) = (engine.clone(), out.clone());
     tokio::spawn(async move {
         let endpoint = engine.endpoint().to_string();
-        let mut all = Vec::with_capacity(targets.len());
+        let mut results = Vec::with_capacity(targets.len());
         for target in targets {
-            let found = caught(&endpoint, execute::find(&engine, &target)).await;
-            let found = found.unwrap_or_else(|fault| ReadObject::Unreadable(fault.to_string()));
-            all.push((target, found));
+            let found = catch_panic(&endpoint, execute::find(&engine, &target)).await;
+            let found = found.unwrap_or_else(|error| ReadBack::Unreadable(error.to_string()));
+            results.push((target, found));
         }
-        let _ = out.send(Event::ReadBack(token, all)).await;
+        let _ = out.send(Event::ReadBack(token, results)).await;
     });
 }
 
 /// Fetches one raw document for display.
-pub(super) fn raw(engine: &Engine, out: &Out, token: Token, kind: RawKind, id: String) {
+pub(super) fn fetch_raw_document(
+    engine: &Engine,
+    out: &EventSender,
+    token: Token,
+    kind: RawKind,
+    id: String,
+) {
     let (engine, out) = (engine.clone(), out.clone());
     tokio::spawn(async move {
-        let read = engine.document(kind.path(), &id);
-        let read = caught(&engine.endpoint().to_string(), read).await.and_then(|read| read);
-        let read = read.map_err(|e| e.to_string());
-        let value = read.and_then(|b| serde_json::from_slice(&b).map_err(|e| e.to_string()));
+        let result = engine.inspect_raw(kind.path(), &id);
+        let result =
+            catch_panic(&engine.endpoint().to_string(), result).await.and_then(|result| result);
+        let result = result.map_err(|e| e.to_string());
+        let value = result.and_then(|b| serde_json::from_slice(&b).map_err(|e| e.to_string()));
         let _ = out.send(Event::Raw(token, value.map(Box::new))).await;
     });
 }
 
 /// Applies plans for the lifetime of one connection. Only sessions with a write grant have one.
-pub(super) struct Writes {
+pub(super) struct PlanRunner {
     executor: Arc<Executor>,
-    out: Out,
+    out: EventSender,
     /// Dropped when the connection is lost, which cancels the wait for outstanding responses.
-    link: watch::Sender<()>,
+    connection: watch::Sender<()>,
     /// Cloned by each plan in progress, so the reference count shows whether any is running.
-    under_way: Arc<()>,
+    in_progress: Arc<()>,
 }
 
-impl Writes {
-    pub fn new(executor: Executor, out: &Out) -> Self {
-        let (executor, link) = (Arc::new(executor), watch::channel(()).0);
-        Self { executor, out: out.clone(), link, under_way: Arc::default() }
+impl PlanRunner {
+    pub fn new(executor: Executor, out: &EventSender) -> Self {
+        let (executor, connection) = (Arc::new(executor), watch::channel(()).0);
+        Self { executor, out: out.clone(), connection, in_progress: Arc::default() }
     }
 
     /// Returns true if a plan is being applied.
     pub fn is_busy(&self) -> bool {
-        Arc::strong_count(&self.under_way) > 1
+        Arc::strong_count(&self.in_progress) > 1
     }
 
     /// Applies an approved plan and reports the outcome of each step.
-    pub fn carry_out(&self, approved: Approved) {
+    pub fn apply(&self, approved: ApprovedPlan) {
         let executor = Arc::clone(&self.executor);
         let steps = approved.plan().steps.clone();
-        self.report(steps, |over, tell| async move {
-            executor.carry_out(&approved, over, tell).await;
+        self.spawn_and_report(steps, |disconnected, on_event| async move {
+            executor.apply(&approved, disconnected, on_event).await;
         });
     }
 
@@ -168,94 +182,101 @@ impl Writes {
     pub fn deploy(&self, approved: ApprovedStack) {
         let executor = Arc::clone(&self.executor);
         let steps = approved.plan().steps();
-        self.report(steps, |over, tell| async move {
-            executor.deploy(&approved, over, tell).await;
+        self.spawn_and_report(steps, |disconnected, on_event| async move {
+            executor.deploy(&approved, disconnected, on_event).await;
         });
     }
 
     /// Determines and reports the outcome of writes that were pending when an earlier skep process
     /// exited.
-    pub fn settle(&self, history: History, swarm: String) {
+    pub fn resolve_pending_writes(&self, history: History, swarm: String) {
         let (executor, out) = (Arc::clone(&self.executor), self.out.clone());
         tokio::spawn(async move {
-            let begun = wall();
-            let read = async || {
+            let started_at = wall_clock();
+            let load_pending = async || {
                 let (history, swarm) = (history.clone(), swarm.clone());
-                let who = executor.who().to_owned();
-                let read = move || history.unanswered(&swarm, &who, wall());
-                tokio::task::spawn_blocking(read).await.unwrap_or_default()
+                let user = executor.user().to_owned();
+                let load_pending = move || history.unresolved_writes(&swarm, &user, wall_clock());
+                tokio::task::spawn_blocking(load_pending).await.unwrap_or_default()
             };
-            let mut sent = read().await;
+            let mut pending = load_pending().await;
             // Another skep process of the same user may still be waiting for the response.
-            if sent.iter().any(|(at, _)| at.age(wall()) < ANSWERED) {
-                tokio::time::sleep(ANSWERED).await;
-                sent = read().await;
+            if pending.iter().any(|(at, _)| at.age(wall_clock()) < WRITE_TIMEOUT) {
+                tokio::time::sleep(WRITE_TIMEOUT).await;
+                pending = load_pending().await;
             }
             // Skip this process's own writes, which the UI already tracks.
-            sent.retain(|(at, _)| *at < begun);
-            let sent: Vec<_> = sent.into_iter().map(|(_, line)| line).collect();
-            let told = executor.settle(&sent).await;
-            if !told.is_empty() {
-                let _ = out.send(Event::WritesLeft(told)).await;
+            pending.retain(|(at, _)| *at < started_at);
+            let pending: Vec<_> = pending.into_iter().map(|(_, line)| line).collect();
+            let messages = executor.resolve_interrupted_writes(&pending).await;
+            if !messages.is_empty() {
+                let _ = out.send(Event::InterruptedWrites(messages)).await;
             }
         });
     }
 
     /// Runs `work` and reports each outcome as soon as its step finishes. A plan can contain many
     /// writes, and each may take 30 s.
-    fn report<F>(&self, steps: Vec<Step>, work: impl FnOnce(LinkOver, Tell) -> F)
-    where
+    fn spawn_and_report<F>(
+        &self,
+        steps: Vec<Step>,
+        work: impl FnOnce(Disconnected, StepCallback) -> F,
+    ) where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (out, mut over) = (self.out.clone(), self.link.subscribe());
-        let (endpoint, under_way) = (self.executor.endpoint(), Arc::clone(&self.under_way));
-        let (tell, mut told) = mpsc::unbounded_channel();
-        let ended = Arc::new(AtomicUsize::new(0));
-        let (counted, teller) = (Arc::clone(&ended), tell.clone());
+        let (out, mut connection) = (self.out.clone(), self.connection.subscribe());
+        let (endpoint, in_progress) = (self.executor.endpoint(), Arc::clone(&self.in_progress));
+        let (sender, mut receiver) = mpsc::unbounded_channel();
+        let finished = Arc::new(AtomicUsize::new(0));
+        let (finished_count, step_sender) = (Arc::clone(&finished), sender.clone());
         // Nothing is sent on this channel. It only closes when the connection is lost.
-        let link_over = Box::pin(async move { while over.changed().await.is_ok() {} });
+        let disconnected = Box::pin(async move { while connection.changed().await.is_ok() {} });
         let work = work(
-            link_over,
-            Box::new(move |step, said| {
-                let is_end = matches!(said, StepEvent::Ended(_));
-                counted.fetch_add(usize::from(is_end), Ordering::Relaxed);
-                let _ = teller.send((step.target.clone(), said));
+            disconnected,
+            Box::new(move |step, step_event| {
+                let is_end = matches!(step_event, StepEvent::Finished(_));
+                finished_count.fetch_add(usize::from(is_end), Ordering::Relaxed);
+                let _ = step_sender.send((step.target.clone(), step_event));
             }),
         );
         let work = async move {
-            let Err(fault) = caught(&endpoint, work).await else { return };
+            let Err(error) = catch_panic(&endpoint, work).await else { return };
             // The current step may have been sent. The later steps were not.
-            let mut outcome = Outcome::Unknown(fault.to_string());
-            for step in &steps[ended.load(Ordering::Relaxed)..] {
-                let _ = tell.send((step.target.clone(), StepEvent::Ended(outcome)));
-                outcome = Outcome::Refused(format!("nothing was sent: {fault}"));
+            let mut outcome = Outcome::Unknown(error.to_string());
+            for step in &steps[finished.load(Ordering::Relaxed)..] {
+                let _ = sender.send((step.target.clone(), StepEvent::Finished(outcome)));
+                outcome = Outcome::Rejected(format!("nothing was sent: {error}"));
             }
         };
         tokio::spawn(async move {
             let forward = async {
-                while let Some((target, said)) = told.recv().await {
-                    let event = match said {
-                        StepEvent::Unrecorded(why) => Event::Unrecorded(target, why),
-                        StepEvent::Ended(outcome) => Event::Outcome(target, Box::new(outcome)),
+                while let Some((target, step_event)) = receiver.recv().await {
+                    let event = match step_event {
+                        StepEvent::AuditFailed(reason) => Event::AuditFailed(target, reason),
+                        StepEvent::Finished(outcome) => Event::Outcome(target, Box::new(outcome)),
                     };
                     let _ = out.send(event).await;
                 }
             };
             tokio::join!(work, forward);
-            drop(under_way);
+            drop(in_progress);
         });
     }
 }
 
 /// A future that resolves when the connection is lost.
-type LinkOver = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Disconnected = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// A callback that receives the events of each step.
-type Tell = Box<dyn FnMut(&Step, StepEvent) + Send>;
+type StepCallback = Box<dyn FnMut(&Step, StepEvent) + Send>;
 
 /// Reports every step of a plan as rejected without sending anything.
-pub(super) async fn refuse(out: &Out, steps: &[Step], why: &str) -> Result<(), Gone> {
+pub(super) async fn reject_steps(
+    out: &EventSender,
+    steps: &[Step],
+    reason: &str,
+) -> Result<(), UiClosed> {
     for step in steps {
-        let outcome = Outcome::Refused(format!("nothing was sent: {why}"));
+        let outcome = Outcome::Rejected(format!("nothing was sent: {reason}"));
         out.send(Event::Outcome(step.target.clone(), Box::new(outcome))).await?;
     }
     Ok(())

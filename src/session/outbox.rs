@@ -7,47 +7,49 @@ use crate::grant::ClusterNo;
 
 /// Sends events to the UI on behalf of one cluster.
 #[derive(Clone, Debug)]
-pub(super) struct Out {
-    no: ClusterNo,
-    told: mpsc::Sender<SessionEvent>,
+pub(super) struct EventSender {
+    cluster_no: ClusterNo,
+    sender: mpsc::Sender<SessionEvent>,
 }
 
 /// The error returned when the UI has dropped its receiver.
 #[derive(Debug)]
-pub(super) struct Gone;
+pub(super) struct UiClosed;
 
-impl Out {
-    pub fn new(no: ClusterNo, told: mpsc::Sender<SessionEvent>) -> Self {
-        Self { no, told }
+impl EventSender {
+    pub fn new(no: ClusterNo, sender: mpsc::Sender<SessionEvent>) -> Self {
+        Self { cluster_no: no, sender }
     }
 
     /// Creates a sender with its own channel, for a session that has no UI.
-    pub fn alone(room: usize) -> (Self, mpsc::Receiver<SessionEvent>) {
-        let (told, heard) = mpsc::channel(room);
-        (Self { no: ClusterNo(0), told }, heard)
+    pub fn standalone(capacity: usize) -> (Self, mpsc::Receiver<SessionEvent>) {
+        let (sender, receiver) = mpsc::channel(capacity);
+        (Self { cluster_no: ClusterNo(0), sender }, receiver)
     }
 
     /// Sends an event to the UI, waiting if the channel is full.
-    pub async fn send(&self, event: Event) -> Result<(), Gone> {
-        self.told.send(SessionEvent::Cluster(self.no, event)).await.map_err(|_| Gone)
+    pub async fn send(&self, event: Event) -> Result<(), UiClosed> {
+        self.sender.send(SessionEvent::Cluster(self.cluster_no, event)).await.map_err(|_| UiClosed)
     }
 
     /// Returns the number of queued events across all clusters.
     pub fn queued(&self) -> usize {
-        self.told.max_capacity() - self.told.capacity()
+        self.sender.max_capacity() - self.sender.capacity()
     }
 
-    pub fn no(&self) -> ClusterNo {
-        self.no
+    pub fn cluster_no(&self) -> ClusterNo {
+        self.cluster_no
     }
 
     /// Reports that this spare session has received managers and is now an open cluster.
-    pub async fn opened(&self, endpoint: String) {
-        let _ = self.told.send(SessionEvent::Opened { no: self.no, endpoint }).await;
+    pub async fn report_opened(&self, endpoint: String) {
+        let _ =
+            self.sender.send(SessionEvent::Opened { cluster_no: self.cluster_no, endpoint }).await;
     }
 
     /// Reports that this cluster was merged into another.
-    pub async fn merged(&self, into: ClusterNo, read_only: bool) {
-        let _ = self.told.send(SessionEvent::Merged { gone: self.no, into, read_only }).await;
+    pub async fn report_merged(&self, into: ClusterNo, read_only: bool) {
+        let _ =
+            self.sender.send(SessionEvent::Merged { from: self.cluster_no, into, read_only }).await;
     }
 }

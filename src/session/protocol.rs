@@ -5,29 +5,29 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use serde_json::Value;
 
 use crate::session::{
-    nodes::{NoReach, NodeSeen},
-    shell::{ShellFault, ShellLink, ShellMeans},
+    nodes::{NodeAccessError, NodeAccessStatus},
+    shell::{ShellError, ShellHandle, ShellIo},
     stacks::StackRequest,
     watch::usage::Usage,
 };
 use crate::{
     action::{
         execute::Outcome,
-        follow::Learned,
+        follow::ResolvedOutcome,
         plan::{
-            Approved, ApprovedShell, ApprovedStack, Document, PastDeploy, PastSpecs, ReadObject,
-            Recording, Target,
+            ApprovedPlan, ApprovedShell, ApprovedStack, Document, PastDeploy, ReadBack, Recording,
+            ServiceHistory, Target,
         },
     },
     cluster::{
-        Beginning, Container, ContainerEnd, ContainerId, Delta, Drift, Entry, Leaderless, NodeId,
-        Service, ServiceId, SpecInForce, TaskId, Timestamp, UndoneDeploy,
+        Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, Leaderless,
+        NodeId, ProblemOnset, RolledBackDeploy, Service, ServiceId, TaskId, Timestamp,
     },
-    connect::Way,
-    engine::{Listed, LogFrame},
+    connect::Transport,
+    engine::{DecodedList, LogFrame},
     grant::ClusterNo,
-    keep::DeployedFiles,
-    triage::Quieted,
+    state::DeployedFiles,
+    triage::SuppressedProblem,
 };
 
 /// The sequence number of a connection. Messages from older connections are discarded.
@@ -67,14 +67,14 @@ impl RawKind {
 
 /// Identifies the task or container that produces a log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum LogWriterId {
+pub enum LogSourceId {
     /// A task, whose log is read through the manager.
     Task(TaskId),
     /// A container, whose log is read directly from the engine on its node.
     Container(NodeId, ContainerId),
 }
 
-impl LogWriterId {
+impl LogSourceId {
     /// Returns the task ID if the log belongs to a task.
     pub fn task(&self) -> Option<&TaskId> {
         match self {
@@ -92,7 +92,7 @@ impl LogWriterId {
     }
 }
 
-impl From<TaskId> for LogWriterId {
+impl From<TaskId> for LogSourceId {
     fn from(id: TaskId) -> Self {
         Self::Task(id)
     }
@@ -102,7 +102,7 @@ impl From<TaskId> for LogWriterId {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FollowedLog {
     /// The task or container that produces the log.
-    pub of: LogWriterId,
+    pub source: LogSourceId,
     /// Whether the task or container may still produce output.
     pub alive: bool,
 }
@@ -123,9 +123,9 @@ pub enum Command {
     /// Fetches a raw document for display.
     Raw(Token, RawKind, String),
     /// Records the actual outcome of a write whose outcome was unknown.
-    Learned(Box<Learned>),
+    RecordOutcome(Box<ResolvedOutcome>),
     /// Applies a plan.
-    CarryOut(Approved),
+    Apply(ApprovedPlan),
     /// Applies a stack deploy.
     Deploy(Box<ApprovedStack>),
     /// Records the input for a stack plan. Only one recording runs at a time.
@@ -133,39 +133,39 @@ pub enum Command {
     /// Cancels the current recording.
     StopRecording,
     /// Lists a directory for path completion.
-    ListFolder(Token, PathBuf),
+    ListDirectory(Token, PathBuf),
     /// Reloads the files that each stack was last deployed from, in case another process deployed.
     DeployedFiles,
     /// Stores the list of files that a stack is deployed from.
-    KeepFiles(DeployedFiles),
+    StoreFiles(DeployedFiles),
     /// Stores the specs that a deploy found to already match its files.
-    KeepSpecs(Vec<SpecInForce>),
+    StoreSpecs(Vec<CurrentSpec>),
     /// Records that a deploy has already been undone.
-    KeepUndone(UndoneDeploy),
+    StoreUndoneDeploy(RolledBackDeploy),
     /// Starts an approved shell.
-    Shell(Token, Box<ApprovedShell>, ShellMeans),
+    Shell(Token, Box<ApprovedShell>, ShellIo),
     /// Replaces the set of followed logs. The token identifies the log view.
     Logs(Token, Vec<FollowedLog>),
     /// Loads older log lines, given each log's oldest loaded timestamp and its loaded line count.
-    OlderLogs(Token, Vec<(LogWriterId, Timestamp, usize)>),
+    OlderLogs(Token, Vec<(LogSourceId, Timestamp, usize)>),
     /// Stores these timeline entries for later runs.
-    Remember(Vec<Entry>),
+    StoreTimeline(Vec<Entry>),
     /// Stores which problems are muted.
-    Quieted(Vec<Quieted>),
+    StoreMuted(Vec<SuppressedProblem>),
     /// Stores the start times of the open problems.
-    Beginnings(Vec<Beginning>),
+    StoreOnsets(Vec<ProblemOnset>),
     /// Reads the last lines of a task's log to show as evidence.
     LastLines(TaskId),
     /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.
-    Look(Vec<NodeId>),
+    WatchNodes(Vec<NodeId>),
     /// Polls the containers of this node until further notice. `None` stops polling.
     Containers(Option<NodeId>),
     /// Fetches the raw document of a container for display.
     ContainerDocument(Token, NodeId, ContainerId),
     /// Reads the exit details of these tasks' containers, but only from nodes already connected.
-    Ends(Vec<(TaskId, NodeId, Arc<str>)>),
+    ContainerExits(Vec<(TaskId, NodeId, Arc<str>)>),
     /// Signals that the user is active.
-    Attend,
+    UserActive,
     /// Requests a report of the load that watching causes.
     Usage,
     /// Reconnects immediately instead of waiting for the backoff.
@@ -174,7 +174,7 @@ pub enum Command {
 
 /// The state of the connection to a cluster.
 #[derive(Clone, Debug)]
-pub enum Link {
+pub enum ConnectionStatus {
     /// A first connection attempt or a retry is in progress.
     Connecting { endpoint: String },
     /// The connection is established.
@@ -189,9 +189,9 @@ pub enum Link {
     Lost {
         /// The endpoint that was tried last.
         endpoint: String,
-        why: String,
+        reason: String,
         /// Time until the next attempt.
-        wait: Duration,
+        retry_in: Duration,
         /// Set if managers respond but the Swarm has no leader.
         leaderless: Option<Box<Leaderless>>,
     },
@@ -205,20 +205,20 @@ pub enum SessionEvent {
     /// Some of the given endpoints belong to a different Swarm, which is now a separate cluster.
     Opened {
         /// The new cluster.
-        no: ClusterNo,
+        cluster_no: ClusterNo,
         endpoint: String,
     },
     /// The result of probing an endpoint that has not been opened yet.
-    Greeted {
+    Probed {
         /// The number that the cluster would have once opened.
-        no: ClusterNo,
+        cluster_no: ClusterNo,
         /// A description of the engine, or the reason that it is unusable.
-        answer: Result<String, String>,
+        result: Result<String, String>,
     },
     /// Two clusters turned out to be the same Swarm and were merged.
     Merged {
         /// The cluster that no longer exists.
-        gone: ClusterNo,
+        from: ClusterNo,
         /// The cluster that remains.
         into: ClusterNo,
         /// Whether the removed cluster was read-only, which makes the remaining one read-only too.
@@ -228,7 +228,7 @@ pub enum SessionEvent {
 
 /// The reachability of a manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum Reachability {
     /// The manager has not been contacted yet.
     Untried,
     /// The manager is being used to watch the cluster.
@@ -242,86 +242,86 @@ pub enum Reach {
         round_trip: Duration,
     },
     /// The manager is currently unusable.
-    Out { why: String },
+    Unreachable { reason: String },
     /// The endpoint responds, but its node is a worker.
     Worker {
         /// The error message, which lists the managers that the worker knows.
-        why: String,
+        reason: String,
     },
 }
 
 /// A configured manager as shown in the UI.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ManagerLine {
+pub struct ManagerStatus {
     pub endpoint: String,
-    pub way: Way,
+    pub transport: Transport,
     /// The manager's node, known once the manager has responded.
     pub node: Option<Arc<str>>,
-    pub reach: Reach,
+    pub reachability: Reachability,
 }
 
 /// An event from a session to the UI.
 #[derive(Debug)]
 pub enum Event {
     /// The connection state changed.
-    Link(Generation, Link),
+    Connection(Generation, ConnectionStatus),
     /// The state of the managers changed.
-    Managers(Vec<ManagerLine>),
+    Managers(Vec<ManagerStatus>),
     /// An update from the Swarm. An empty list confirms that nothing changed.
-    Heard(Generation, Vec<Delta>, Timestamp),
+    Update(Generation, Vec<Delta>, Timestamp),
     /// The stored timeline and muted problems of this Swarm.
-    History(Vec<Entry>, Vec<Quieted>),
+    History(Vec<Entry>, Vec<SuppressedProblem>),
     /// The stored start times of problems.
-    Beginnings(Vec<Beginning>),
+    Onsets(Vec<ProblemOnset>),
     /// The requested last lines of a task's log, or the reason that they are unavailable.
     LastLines(TaskId, Result<Vec<LogFrame>, String>),
     /// The access status and host metrics of a node.
-    Node(NodeId, Box<NodeSeen>),
+    Node(NodeId, Box<NodeAccessStatus>),
     /// The containers of a node, or the reason that they cannot be listed.
-    Containers(NodeId, Box<Result<Listed<Container>, NoReach>>),
+    Containers(NodeId, Box<Result<DecodedList<Container>, NodeAccessError>>),
     /// The exit details of a task's container, as reported by its node.
-    Ended(TaskId, ContainerEnd),
+    ContainerExited(TaskId, ContainerExit),
     /// The requested report of the load that watching causes.
     Usage(Box<Usage>),
     /// The requested documents.
     Documents(Token, Result<Vec<Document>, String>),
     /// A service and its earlier specs.
-    Versions(Token, Result<Box<PastSpecs>, String>),
+    Versions(Token, Result<Box<ServiceHistory>, String>),
     /// The deploys to which a stack can be rolled back, newest first.
     PastDeploys(Token, Result<Vec<PastDeploy>, String>),
     /// The recording for a stack plan, or the Docker CLI's error message.
     StackRecorded(Token, Result<Box<Recording>, String>),
     /// The entries of a directory, with a slash after subdirectories. Empty if it is unreadable.
-    Folder(Token, Vec<String>),
+    Directory(Token, Vec<String>),
     /// The stored list of files that each stack was last deployed from.
     DeployedFiles(Vec<DeployedFiles>),
     /// The stacks that have drifted from their last deploy.
     Drifts(Vec<Drift>),
     /// The objects that were read back after a write.
-    ReadBack(Token, Vec<(Target, ReadObject)>),
+    ReadBack(Token, Vec<(Target, ReadBack)>),
     /// The requested raw document.
     Raw(Token, Result<Box<Value>, String>),
     /// The result of starting a shell.
-    Shell(Token, Box<Result<ShellLink, ShellFault>>),
+    Shell(Token, Box<Result<ShellHandle, ShellError>>),
     /// Messages about shells that an earlier skep process left behind and that may still be
     /// running.
-    ShellsLeft(Vec<String>),
+    OrphanedShells(Vec<String>),
     /// Messages about the writes that were pending when an earlier skep process exited.
-    WritesLeft(Vec<String>),
+    InterruptedWrites(Vec<String>),
     /// A write could not be recorded in the audit file, for the given reason.
-    Unrecorded(Target, String),
+    AuditFailed(Target, String),
     /// State could not be saved to disk. The message says what was lost and why.
-    NotKept(String),
+    SaveFailed(String),
     /// The outcome of a write.
     Outcome(Target, Box<Outcome>),
     /// New lines of a log.
-    Lines(Token, LogWriterId, Vec<LogFrame>),
+    Lines(Token, LogSourceId, Vec<LogFrame>),
     /// Older lines of a log, up to the size of one batch.
-    OlderLines(Token, LogWriterId, Vec<LogFrame>),
+    OlderLines(Token, LogSourceId, Vec<LogFrame>),
     /// The log of a stopped task or container was read to the end.
-    LogEnd(Token, LogWriterId),
+    LogEnd(Token, LogSourceId),
     /// The lines between these two times are lost because the engine no longer has them.
-    LogGap(Token, LogWriterId, Timestamp, Timestamp),
+    LogGap(Token, LogSourceId, Timestamp, Timestamp),
     /// The reason that a log cannot be read, or `None` once it is readable again.
-    LogTrouble(Token, LogWriterId, Option<String>),
+    LogError(Token, LogSourceId, Option<String>),
 }

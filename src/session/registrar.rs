@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::link::managers::KnownManager;
+use super::connection::managers::KnownManager;
 use crate::grant::ClusterNo;
 
 /// Managers to hand over to the session that already owns their Swarm.
@@ -16,55 +16,59 @@ pub(super) struct Join {
 
 /// A handle to the task that tracks which session owns which Swarm.
 #[derive(Clone)]
-pub(super) struct Registrar(mpsc::Sender<Question>);
+pub(super) struct Registrar(mpsc::Sender<Request>);
 
-type Joiner = mpsc::Sender<Join>;
+type JoinSender = mpsc::Sender<Join>;
 
-pub(super) enum Question {
+pub(super) enum Request {
     /// Registers a session as the owner of a Swarm.
     Claim {
         swarm: String,
-        no: ClusterNo,
-        joiner: Joiner,
-        answer: oneshot::Sender<Option<(ClusterNo, Joiner)>>,
+        cluster_no: ClusterNo,
+        join_sender: JoinSender,
+        reply: oneshot::Sender<Option<(ClusterNo, JoinSender)>>,
     },
     /// Looks up the session that should receive the managers of a Swarm.
-    Home { swarm: String, no: ClusterNo, answer: oneshot::Sender<Option<Joiner>> },
+    FindSession { swarm: String, cluster_no: ClusterNo, reply: oneshot::Sender<Option<JoinSender>> },
 }
 
 impl Registrar {
     /// Creates a registrar and the receiver for its requests.
-    pub fn new() -> (Self, mpsc::Receiver<Question>) {
-        let (ask, questions) = mpsc::channel(16);
-        (Self(ask), questions)
+    pub fn new() -> (Self, mpsc::Receiver<Request>) {
+        let (sender, requests) = mpsc::channel(16);
+        (Self(sender), requests)
     }
 
     /// Serves requests until all sessions have ended. `spares` are sessions without managers yet.
-    pub async fn answer(mut questions: mpsc::Receiver<Question>, mut spares: Vec<Joiner>) {
-        let mut known: HashMap<String, (ClusterNo, Joiner)> = HashMap::new();
-        let mut homes: HashMap<String, Joiner> = HashMap::new();
-        while let Some(question) = questions.recv().await {
-            match question {
-                Question::Claim { swarm, no, joiner, answer } => {
-                    let other = known.get(&swarm);
-                    let other = other.filter(|(of, joiner)| *of != no && !joiner.is_closed());
+    pub async fn serve(mut requests: mpsc::Receiver<Request>, mut spares: Vec<JoinSender>) {
+        let mut owners: HashMap<String, (ClusterNo, JoinSender)> = HashMap::new();
+        let mut assigned_spares: HashMap<String, JoinSender> = HashMap::new();
+        while let Some(request) = requests.recv().await {
+            match request {
+                Request::Claim { swarm, cluster_no, join_sender: joiner, reply: answer } => {
+                    let other = owners.get(&swarm);
+                    let other = other.filter(|(owner_no, joiner)| {
+                        *owner_no != cluster_no && !joiner.is_closed()
+                    });
                     let other = other.cloned();
                     if other.is_none() {
-                        known.retain(|_, (of, _)| *of != no);
-                        known.insert(swarm, (no, joiner));
+                        owners.retain(|_, (owner_no, _)| *owner_no != cluster_no);
+                        owners.insert(swarm, (cluster_no, joiner));
                     }
                     let _ = answer.send(other);
                 }
-                Question::Home { swarm, no, answer } => {
-                    let has = known.get(&swarm).filter(|(of, j)| *of != no && !j.is_closed());
-                    let home = has.map(|(_, joiner)| joiner.clone());
-                    let home = home.or_else(|| homes.get(&swarm).cloned());
-                    let home = home.or_else(|| {
+                Request::FindSession { swarm, cluster_no, reply: answer } => {
+                    let owner = owners
+                        .get(&swarm)
+                        .filter(|(owner_no, j)| *owner_no != cluster_no && !j.is_closed());
+                    let session = owner.map(|(_, joiner)| joiner.clone());
+                    let session = session.or_else(|| assigned_spares.get(&swarm).cloned());
+                    let session = session.or_else(|| {
                         let spare = spares.pop()?;
-                        homes.insert(swarm, spare.clone());
+                        assigned_spares.insert(swarm, spare.clone());
                         Some(spare)
                     });
-                    let _ = answer.send(home);
+                    let _ = answer.send(session);
                 }
             }
         }
@@ -72,23 +76,29 @@ impl Registrar {
 
     /// Returns the other session that owns `swarm`, or else assigns a spare session if there is
     /// one.
-    pub async fn home_of(&self, swarm: &str, no: ClusterNo) -> Option<Joiner> {
-        let (answer, got) = oneshot::channel();
-        self.0.send(Question::Home { swarm: swarm.to_owned(), no, answer }).await.ok()?;
-        got.await.ok().flatten()
+    pub async fn find_session(&self, swarm: &str, cluster_no: ClusterNo) -> Option<JoinSender> {
+        let (answer, response) = oneshot::channel();
+        self.0
+            .send(Request::FindSession { swarm: swarm.to_owned(), cluster_no, reply: answer })
+            .await
+            .ok()?;
+        response.await.ok().flatten()
     }
 
     /// Claims `swarm` for a session. If another live session already owns it, returns that session.
     pub async fn claim(
         &self,
         swarm: &str,
-        no: ClusterNo,
+        cluster_no: ClusterNo,
         joiner: &mpsc::Sender<Join>,
     ) -> Option<(ClusterNo, mpsc::Sender<Join>)> {
-        let (answer, got) = oneshot::channel();
+        let (answer, response) = oneshot::channel();
         let (swarm, joiner) = (swarm.to_owned(), joiner.clone());
-        self.0.send(Question::Claim { swarm, no, joiner, answer }).await.ok()?;
-        got.await.ok().flatten()
+        self.0
+            .send(Request::Claim { swarm, cluster_no, join_sender: joiner, reply: answer })
+            .await
+            .ok()?;
+        response.await.ok().flatten()
     }
 }
 
@@ -96,55 +106,60 @@ impl Registrar {
 mod tests {
     use super::*;
 
-    fn joiner() -> (Joiner, mpsc::Receiver<Join>) {
+    fn join_sender() -> (JoinSender, mpsc::Receiver<Join>) {
         mpsc::channel(1)
     }
 
     #[tokio::test]
     async fn swarm_is_owned_by_one_session_until_that_session_ends() {
-        let (registrar, questions) = Registrar::new();
-        tokio::spawn(Registrar::answer(questions, Vec::new()));
-        let ((one, a), (two, _b)) = (joiner(), joiner());
-        let claim = async |swarm: &str, no, joiner: &Joiner| {
-            registrar.claim(swarm, ClusterNo(no), joiner).await.map(|(no, _)| no.0)
+        let (registrar, requests) = Registrar::new();
+        tokio::spawn(Registrar::serve(requests, Vec::new()));
+        let ((first, first_receiver), (second, _b)) = (join_sender(), join_sender());
+        let claim = async |swarm: &str, cluster_no, joiner: &JoinSender| {
+            registrar
+                .claim(swarm, ClusterNo(cluster_no), joiner)
+                .await
+                .map(|(cluster_no, _)| cluster_no.0)
         };
-        assert_eq!(claim("red", 1, &one).await, None, "the Swarm had no owner");
-        assert_eq!(claim("red", 1, &one).await, None, "the session already owns the Swarm");
-        assert_eq!(claim("red", 2, &two).await, Some(1));
-        assert_eq!(claim("blue", 2, &two).await, None);
+        assert_eq!(claim("red", 1, &first).await, None, "the Swarm had no owner");
+        assert_eq!(claim("red", 1, &first).await, None, "the session already owns the Swarm");
+        assert_eq!(claim("red", 2, &second).await, Some(1));
+        assert_eq!(claim("blue", 2, &second).await, None);
         // A recreated Swarm has a new ID, and claiming it releases the old one.
-        assert_eq!(claim("green", 1, &one).await, None);
-        assert_eq!(claim("red", 3, &two).await, None);
-        drop(a);
-        assert_eq!(claim("green", 2, &two).await, None, "the owning session has ended");
+        assert_eq!(claim("green", 1, &first).await, None);
+        assert_eq!(claim("red", 3, &second).await, None);
+        drop(first_receiver);
+        assert_eq!(claim("green", 2, &second).await, None, "the owning session has ended");
     }
 
     #[tokio::test]
     async fn foreign_managers_join_the_owning_session_or_a_spare() {
-        let (registrar, questions) = Registrar::new();
-        let ((spare, _s), (one, _a)) = (joiner(), joiner());
-        tokio::spawn(Registrar::answer(questions, vec![spare.clone()]));
-        let home = async |swarm: &str, no| registrar.home_of(swarm, ClusterNo(no)).await;
-        registrar.claim("red", ClusterNo(1), &one).await;
-        assert!(home("red", 2).await.is_some_and(|joiner| joiner.same_channel(&one)));
-        assert!(home("blue", 1).await.is_some_and(|joiner| joiner.same_channel(&spare)));
-        let again = home("blue", 2).await;
+        let (registrar, requests) = Registrar::new();
+        let ((spare, _s), (first, _a)) = (join_sender(), join_sender());
+        tokio::spawn(Registrar::serve(requests, vec![spare.clone()]));
+        let session = async |swarm: &str, cluster_no| {
+            registrar.find_session(swarm, ClusterNo(cluster_no)).await
+        };
+        registrar.claim("red", ClusterNo(1), &first).await;
+        assert!(session("red", 2).await.is_some_and(|joiner| joiner.same_channel(&first)));
+        assert!(session("blue", 1).await.is_some_and(|joiner| joiner.same_channel(&spare)));
+        let again = session("blue", 2).await;
         assert!(
             again.is_some_and(|joiner| joiner.same_channel(&spare)),
             "the same spare is reused"
         );
-        assert!(home("green", 1).await.is_none(), "no spare session is left");
-        assert!(home("red", 1).await.is_none(), "the requesting session is never returned");
+        assert!(session("green", 1).await.is_none(), "no spare session is left");
+        assert!(session("red", 1).await.is_none(), "the requesting session is never returned");
     }
 
     #[tokio::test]
     async fn ended_session_does_not_receive_managers() {
-        let (registrar, questions) = Registrar::new();
-        let ((spare, _s), (one, a)) = (joiner(), joiner());
-        tokio::spawn(Registrar::answer(questions, vec![spare.clone()]));
-        registrar.claim("red", ClusterNo(1), &one).await;
-        drop(a);
-        let home = registrar.home_of("red", ClusterNo(2)).await;
-        assert!(home.is_some_and(|joiner| joiner.same_channel(&spare)));
+        let (registrar, requests) = Registrar::new();
+        let ((spare, _s), (first, first_receiver)) = (join_sender(), join_sender());
+        tokio::spawn(Registrar::serve(requests, vec![spare.clone()]));
+        registrar.claim("red", ClusterNo(1), &first).await;
+        drop(first_receiver);
+        let session = registrar.find_session("red", ClusterNo(2)).await;
+        assert!(session.is_some_and(|joiner| joiner.same_channel(&spare)));
     }
 }

@@ -10,29 +10,29 @@ use tokio::sync::mpsc;
 use crate::grant::ClusterNo;
 use crate::session::{
     actor::{Actor, SessionConfig},
-    greeting::greeting,
-    outbox::Out,
-    protocol::{Command, Event, Link, SessionEvent},
+    outbox::EventSender,
+    probe::describe_endpoint,
+    protocol::{Command, ConnectionStatus, Event, SessionEvent},
     registrar::Registrar,
-    shell::{OpenShells, ShellNews},
+    shell::{OpenShells, ShellWarning},
 };
 
 /// The command and event channels of all sessions.
 pub struct Sessions {
     commands: HashMap<ClusterNo, mpsc::Sender<Command>>,
     /// Sessions that are only started on demand.
-    later: HashMap<ClusterNo, SessionConfig>,
+    deferred: HashMap<ClusterNo, SessionConfig>,
     /// The sender that is cloned for each session.
     out: mpsc::Sender<SessionEvent>,
     registrar: Registrar,
     shells: OpenShells,
     /// Number of sessions that were started with managers, as opposed to spares.
-    waiting: usize,
+    initial_count: usize,
     /// Events from all sessions. A full channel blocks the sessions, which slows their reads from
     /// the engines.
-    pub told: mpsc::Receiver<SessionEvent>,
+    pub events: mpsc::Receiver<SessionEvent>,
     /// Warnings about the sessions' shells.
-    pub shell_news: mpsc::UnboundedReceiver<ShellNews>,
+    pub shell_warnings: mpsc::UnboundedReceiver<ShellWarning>,
     /// Events received before the UI started, oldest first.
     pub backlog: Vec<SessionEvent>,
 }
@@ -40,118 +40,129 @@ pub struct Sessions {
 impl Sessions {
     /// Starts a session for each of `configs`. The sessions stop when the result is dropped.
     ///
-    /// Clusters are numbered in order, starting with `configs` and continuing with `later`.
-    pub fn start(configs: Vec<SessionConfig>, later: Vec<SessionConfig>) -> Self {
-        let (out, told) = mpsc::channel(256);
-        let (registrar, questions) = Registrar::new();
-        let (shells, shell_news) = OpenShells::new();
-        let (commands, first) = (HashMap::new(), configs.len());
-        let later = later.into_iter().enumerate();
-        let later = later.map(|(at, config)| (ClusterNo(first + at), config)).collect();
+    /// Clusters are numbered in order, starting with `configs` and continuing with `deferred`.
+    pub fn start(configs: Vec<SessionConfig>, deferred: Vec<SessionConfig>) -> Self {
+        let (out, events) = mpsc::channel(256);
+        let (registrar, requests) = Registrar::new();
+        let (shells, shell_warnings) = OpenShells::new();
+        let (commands, first_deferred) = (HashMap::new(), configs.len());
+        let deferred = deferred.into_iter().enumerate();
+        let deferred =
+            deferred.map(|(index, config)| (ClusterNo(first_deferred + index), config)).collect();
         let mut sessions = Self {
             commands,
-            later,
+            deferred,
             out,
             registrar,
             shells,
-            waiting: 0,
-            told,
-            shell_news,
+            initial_count: 0,
+            events,
+            shell_warnings,
             backlog: Vec::new(),
         };
         let mut spares = Vec::new();
-        for (no, config) in configs.into_iter().enumerate() {
+        for (cluster_no, config) in configs.into_iter().enumerate() {
             let is_spare = config.managers.is_empty();
-            let actor = sessions.actor(ClusterNo(no), config);
+            let actor = sessions.actor(ClusterNo(cluster_no), config);
             if is_spare {
-                spares.push(actor.joiner());
+                spares.push(actor.join_sender());
             }
             tokio::spawn(actor.run());
         }
-        sessions.waiting = sessions.commands.len() - spares.len();
-        tokio::spawn(Registrar::answer(questions, spares));
+        sessions.initial_count = sessions.commands.len() - spares.len();
+        tokio::spawn(Registrar::serve(requests, spares));
         sessions
     }
 
-    fn actor(&mut self, no: ClusterNo, config: SessionConfig) -> Actor {
+    fn actor(&mut self, cluster_no: ClusterNo, config: SessionConfig) -> Actor {
         let (sender, inbox) = mpsc::channel(64);
-        self.commands.insert(no, sender);
-        let out = Out::new(no, self.out.clone());
+        self.commands.insert(cluster_no, sender);
+        let out = EventSender::new(cluster_no, self.out.clone());
         Actor::new(config, out, inbox, self.registrar.clone(), self.shells.clone())
     }
 
     /// Stops the sessions. The cleanup of their shells continues in the background.
-    pub fn end(self) -> (OpenShells, mpsc::UnboundedReceiver<ShellNews>) {
-        (self.shells, self.shell_news)
+    pub fn shutdown(self) -> (OpenShells, mpsc::UnboundedReceiver<ShellWarning>) {
+        (self.shells, self.shell_warnings)
     }
 
     /// Starts a deferred session.
-    pub fn open(&mut self, no: ClusterNo) {
-        if let Some(config) = self.later.remove(&no) {
-            tokio::spawn(self.actor(no, config).run());
+    pub fn open(&mut self, cluster_no: ClusterNo) {
+        if let Some(config) = self.deferred.remove(&cluster_no) {
+            tokio::spawn(self.actor(cluster_no, config).run());
         }
     }
 
     /// Probes the endpoints of a deferred session without starting it.
-    pub fn greet(&self, no: ClusterNo) {
-        let Some(config) = self.later.get(&no) else { return };
+    pub fn probe(&self, cluster_no: ClusterNo) {
+        let Some(config) = self.deferred.get(&cluster_no) else { return };
         let (out, managers) = (self.out.clone(), config.managers.clone());
         tokio::spawn(async move {
-            let mut answer = Err("no endpoints configured".to_owned());
+            let mut result = Err("no endpoints configured".to_owned());
             // Stop at the first manager that responds.
             for connector in managers {
-                answer = greeting(connector).await;
-                if answer.is_ok() {
+                result = describe_endpoint(connector).await;
+                if result.is_ok() {
                     break;
                 }
             }
-            let _ = out.send(SessionEvent::Greeted { no, answer }).await;
+            let _ = out.send(SessionEvent::Probed { cluster_no, result }).await;
         });
     }
 
     /// Sends a command to a cluster's session without blocking, even if the session hangs. Commands
     /// are infrequent, so the channel is rarely full.
-    pub fn send(&self, no: ClusterNo, command: Command) {
-        let Some(commands) = self.commands.get(&no) else { return };
+    pub fn send(&self, cluster_no: ClusterNo, command: Command) {
+        let Some(commands) = self.commands.get(&cluster_no) else { return };
         if let Err(mpsc::error::TrySendError::Full(command)) = commands.try_send(command) {
             let commands = commands.clone();
             tokio::spawn(async move { commands.send(command).await });
         }
     }
 
-    /// Waits up to `patience` for each cluster's first connection result. This lets startup errors
+    /// Waits up to `timeout` for each cluster's first connection result. This lets startup errors
     /// be printed before the UI takes over the terminal, and avoids an empty first frame.
     ///
     /// # Errors
     /// Returns one message per cluster if none of them is usable.
-    pub async fn first_words(&mut self, patience: Duration) -> Result<(), Vec<String>> {
-        let end = tokio::time::Instant::now() + patience;
-        let mut heard: HashSet<ClusterNo> = HashSet::new();
-        let mut lost = Vec::new();
-        let mut live = false;
-        while heard.len() < self.waiting
-            && let Ok(Some(told)) = tokio::time::timeout_at(end, self.told.recv()).await
+    pub async fn wait_for_startup(&mut self, timeout: Duration) -> Result<(), Vec<String>> {
+        let deadline = tokio::time::Instant::now() + timeout;
+        let mut reported: HashSet<ClusterNo> = HashSet::new();
+        let mut errors = Vec::new();
+        let mut any_usable = false;
+        while reported.len() < self.initial_count
+            && let Ok(Some(event)) = tokio::time::timeout_at(deadline, self.events.recv()).await
         {
-            match &told {
-                SessionEvent::Cluster(no, Event::Link(_, Link::Lost { why, leaderless, .. })) => {
+            match &event {
+                SessionEvent::Cluster(
+                    cluster_no,
+                    Event::Connection(_, ConnectionStatus::Lost { reason, leaderless, .. }),
+                ) => {
                     // A leaderless Swarm is still worth showing, to see which managers respond.
-                    live |= leaderless.is_some();
-                    if heard.insert(*no) {
-                        lost.push(why.clone());
+                    any_usable |= leaderless.is_some();
+                    if reported.insert(*cluster_no) {
+                        errors.push(reason.clone());
                     }
                 }
-                SessionEvent::Cluster(no, Event::Link(_, Link::Live { .. })) => {
-                    heard.insert(*no);
-                    live = true;
+                SessionEvent::Cluster(
+                    cluster_no,
+                    Event::Connection(_, ConnectionStatus::Live { .. }),
+                ) => {
+                    reported.insert(*cluster_no);
+                    any_usable = true;
                 }
-                SessionEvent::Merged { gone, .. } => drop(heard.insert(*gone)),
+                SessionEvent::Merged { from, .. } => drop(reported.insert(*from)),
                 SessionEvent::Cluster(..)
                 | SessionEvent::Opened { .. }
-                | SessionEvent::Greeted { .. } => {}
+                | SessionEvent::Probed { .. } => {}
             }
-            self.backlog.push(told);
+            self.backlog.push(event);
         }
-        if live || heard.len() < self.waiting || lost.is_empty() { Ok(()) } else { Err(lost) }
+        if any_usable || reported.len() < self.initial_count || errors.is_empty() {
+            Ok(())
+        } else {
+            Err(errors)
+        }
     }
 }
 
@@ -163,60 +174,71 @@ mod tests {
         session::protocol::Generation,
     };
 
-    /// Queues `words` as connection events and returns the startup result and the backlog length.
-    async fn first(waiting: usize, words: &[(usize, Link)]) -> (Result<(), Vec<String>>, usize) {
+    /// Queues `statuses` as connection events and returns the startup result and the backlog length.
+    async fn run_startup(
+        initial_count: usize,
+        statuses: &[(usize, ConnectionStatus)],
+    ) -> (Result<(), Vec<String>>, usize) {
         let mut sessions = Sessions::start(Vec::new(), Vec::new());
-        sessions.waiting = waiting;
-        for (no, link) in words {
-            let event = Event::Link(Generation(1), link.clone());
-            let _ = sessions.out.send(SessionEvent::Cluster(ClusterNo(*no), event)).await;
+        sessions.initial_count = initial_count;
+        for (cluster_no, status) in statuses {
+            let event = Event::Connection(Generation(1), status.clone());
+            let _ = sessions.out.send(SessionEvent::Cluster(ClusterNo(*cluster_no), event)).await;
         }
         // Do not wait for clusters that will never report.
-        let patience = if words.len() < waiting { Duration::ZERO } else { Duration::from_secs(60) };
-        (sessions.first_words(patience).await, sessions.backlog.len())
+        let timeout =
+            if statuses.len() < initial_count { Duration::ZERO } else { Duration::from_secs(60) };
+        (sessions.wait_for_startup(timeout).await, sessions.backlog.len())
     }
 
     #[tokio::test]
     async fn startup_succeeds_if_any_cluster_is_usable_or_still_connecting() {
-        let lost = |why: &str| Link::Lost {
+        let lost = |reason: &str| ConnectionStatus::Lost {
             endpoint: "x".into(),
-            why: why.into(),
-            wait: Duration::ZERO,
+            reason: reason.into(),
+            retry_in: Duration::ZERO,
             leaderless: None,
         };
-        let live = || Link::Live { endpoint: "x".into(), skew: 0, round_trip: Duration::ZERO };
+        let live =
+            || ConnectionStatus::Live { endpoint: "x".into(), skew: 0, round_trip: Duration::ZERO };
         let leaderless = || match lost("no leader") {
-            Link::Lost { endpoint, why, wait, .. } => {
+            ConnectionStatus::Lost { endpoint, reason, retry_in: wait, .. } => {
                 let since = Timestamp::from_secs(1);
-                let told = Leaderless { since, answering: Vec::new(), silent: 1 };
-                Link::Lost { endpoint, why, wait, leaderless: Some(Box::new(told)) }
+                let status = Leaderless { since, responding: Vec::new(), unresponsive: 1 };
+                ConnectionStatus::Lost {
+                    endpoint,
+                    reason,
+                    retry_in: wait,
+                    leaderless: Some(Box::new(status)),
+                }
             }
             other => other,
         };
-        let why = Err(vec!["no".to_owned(), "none".to_owned()]);
-        assert_eq!(first(2, &[(0, lost("no")), (1, lost("none"))]).await, (why, 2));
-        assert_eq!(first(2, &[(0, lost("no")), (1, live())]).await, (Ok(()), 2));
-        assert_eq!(first(1, &[(0, leaderless())]).await, (Ok(()), 1));
+        let reason = Err(vec!["no".to_owned(), "none".to_owned()]);
+        assert_eq!(run_startup(2, &[(0, lost("no")), (1, lost("none"))]).await, (reason, 2));
+        assert_eq!(run_startup(2, &[(0, lost("no")), (1, live())]).await, (Ok(()), 2));
+        assert_eq!(run_startup(1, &[(0, leaderless())]).await, (Ok(()), 1));
         assert_eq!(
-            first(2, &[(0, lost("no"))]).await.0,
+            run_startup(2, &[(0, lost("no"))]).await.0,
             Ok(()),
             "the other cluster may still respond"
         );
-        let twice = first(2, &[(0, lost("no")), (0, lost("no again")), (1, lost("none"))]).await;
+        let twice =
+            run_startup(2, &[(0, lost("no")), (0, lost("no again")), (1, lost("none"))]).await;
         assert_eq!(twice.0, Err(vec!["no".to_owned(), "none".to_owned()]), "one error per cluster");
-        assert_eq!(first(0, &[]).await, (Ok(()), 0));
+        assert_eq!(run_startup(0, &[]).await, (Ok(()), 0));
     }
 
     #[tokio::test]
     async fn startup_does_not_wait_for_a_merged_cluster() {
         let mut sessions = Sessions::start(Vec::new(), Vec::new());
-        sessions.waiting = 1;
-        let (gone, into) = (ClusterNo(1), ClusterNo(0));
-        let merged = SessionEvent::Merged { gone, into, read_only: false };
+        sessions.initial_count = 1;
+        let (from, into) = (ClusterNo(1), ClusterNo(0));
+        let merged = SessionEvent::Merged { from, into, read_only: false };
         sessions.out.send(merged).await.expect("the channel should be open");
-        let words = sessions.first_words(Duration::from_secs(600));
-        let heard = tokio::time::timeout(Duration::from_secs(60), words).await;
-        assert_eq!(heard.expect("startup should not wait"), Ok(()));
+        let startup = sessions.wait_for_startup(Duration::from_secs(600));
+        let result = tokio::time::timeout(Duration::from_secs(60), startup).await;
+        assert_eq!(result.expect("startup should not wait"), Ok(()));
     }
 
     #[tokio::test]
@@ -224,39 +246,39 @@ mod tests {
         let mut sessions = Sessions::start(Vec::new(), Vec::new());
         let (sender, mut inbox) = mpsc::channel(1);
         sessions.commands.insert(ClusterNo(0), sender);
-        (0..5).for_each(|_| sessions.send(ClusterNo(0), Command::Attend));
+        (0..5).for_each(|_| sessions.send(ClusterNo(0), Command::UserActive));
         for _ in 0..5 {
             let command = tokio::time::timeout(Duration::from_secs(60), inbox.recv()).await;
-            assert!(matches!(command, Ok(Some(Command::Attend))), "{command:?}");
+            assert!(matches!(command, Ok(Some(Command::UserActive))), "{command:?}");
         }
     }
 
     #[tokio::test]
     async fn probe_tries_the_next_manager_after_a_failure() {
-        let at = |endpoint: &str| {
+        let connector = |endpoint: &str| {
             let endpoint = crate::connect::Endpoint::parse(endpoint, None).expect("an endpoint");
             crate::connect::Connector::new(endpoint)
         };
         let config = SessionConfig {
-            managers: vec![at("unix:///nowhere/d.sock"), at("tcp://127.0.0.1:1")],
-            mixed: false,
+            managers: vec![connector("unix:///nowhere/d.sock"), connector("tcp://127.0.0.1:1")],
+            allow_multiple_swarms: false,
             grant: None,
             shell: None,
-            history: crate::keep::History {
+            history: crate::state::History {
                 timeline: None,
                 audit: "/nowhere/audit".into(),
-                versions: crate::keep::Versions::default(),
+                versions: crate::state::SpecHistory::default(),
             },
-            who: String::new(),
+            user: String::new(),
             budget: crate::session::Budget::default(),
             nodes: crate::connect::NodeSettings::default(),
         };
         let mut sessions = Sessions::start(Vec::new(), vec![config]);
-        sessions.greet(ClusterNo(0));
-        let told = tokio::time::timeout(Duration::from_secs(60), sessions.told.recv()).await;
-        let Ok(Some(SessionEvent::Greeted { answer: Err(why), .. })) = told else {
-            panic!("{told:?}");
+        sessions.probe(ClusterNo(0));
+        let event = tokio::time::timeout(Duration::from_secs(60), sessions.events.recv()).await;
+        let Ok(Some(SessionEvent::Probed { result: Err(reason), .. })) = event else {
+            panic!("{event:?}");
         };
-        assert!(why.contains("refused"), "the last manager should be tried too: {why}");
+        assert!(reason.contains("refused"), "the last manager should be tried too: {reason}");
     }
 }

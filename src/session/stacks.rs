@@ -8,41 +8,41 @@ use crate::{
     action::{
         execute::find,
         plan::{
-            KnownObjects, NodeImages, OwnPolicy, PastDeploy, ReadObject, Recording, Rotation,
+            KnownObjects, NodeImages, OriginalPolicy, PastDeploy, ReadBack, Recording, Rotation,
             StackObject, StackWarning, Step, Target, WrittenObjects, id_of,
         },
     },
     cluster::STACK_LABEL,
     engine::{Engine, EngineError},
-    keep::{DeployedFiles, Versions},
-    recorder::{Deploy, record},
+    recorder::{DeployOptions, record},
     session::{
-        jobs::caught,
+        jobs::catch_panic,
         nodes::NodeEngines,
-        outbox::Out,
+        outbox::EventSender,
         protocol::{Event, Token},
     },
-    text::quote,
+    state::{DeployedFiles, SpecHistory},
+    text::shell_quote,
 };
 
 /// A stack operation to plan.
 #[derive(Clone, Debug)]
 pub enum StackRequest {
     /// Deploys Compose files, giving new names to the rotated configs and secrets.
-    Deploy(Box<Deploy>, Rotation),
+    Deploy(Box<DeployOptions>, Rotation),
     /// Removes the named stack.
     Removal(String),
     /// Undoes the writes of a deploy.
-    WayBack(String, WrittenObjects),
+    Undo(String, WrittenObjects),
     /// Recreates a service that was removed on its own.
-    Removed(Box<Step>),
+    RecreateService(Box<Step>),
     /// Restores the services' original update policies during or after a canary rollout.
-    OwnPolicies {
+    RestorePolicies {
         stack: String,
         /// The original policy of each service.
-        policies: Vec<OwnPolicy>,
+        policies: Vec<OriginalPolicy>,
         /// True if the rollout is still in progress, so that restoring the policies promotes it.
-        goes_on: bool,
+        is_promotion: bool,
     },
     /// Rolls the whole stack back to an earlier deploy.
     PastDeploy(Box<PastDeploy>),
@@ -53,26 +53,26 @@ impl StackRequest {
     pub fn stack(&self) -> &str {
         match self {
             Self::Deploy(deploy, _) => &deploy.stack,
-            Self::Removal(stack) | Self::WayBack(stack, _) | Self::OwnPolicies { stack, .. } => {
+            Self::Removal(stack) | Self::Undo(stack, _) | Self::RestorePolicies { stack, .. } => {
                 stack
             }
             Self::PastDeploy(past) => &past.stack,
-            Self::Removed(step) => &step.name,
+            Self::RecreateService(step) => &step.name,
         }
     }
 
     /// Returns a title such as `deploy shop` or `deploy shop (canary)`.
-    pub fn title(&self, is_careful: bool) -> String {
+    pub fn title(&self, is_canary: bool) -> String {
         let stack = self.stack();
         match self {
-            Self::Deploy(..) if is_careful => format!("deploy {stack} (canary)"),
+            Self::Deploy(..) if is_canary => format!("deploy {stack} (canary)"),
             Self::Deploy(..) => format!("deploy {stack}"),
             Self::Removal(_) => format!("remove stack {stack}"),
-            Self::WayBack(..) => format!("undo the deploy of {stack}"),
+            Self::Undo(..) => format!("undo the deploy of {stack}"),
             Self::PastDeploy(_) => format!("roll back stack {stack}"),
-            Self::Removed(_) => format!("recreate {stack}"),
-            Self::OwnPolicies { goes_on: true, .. } => format!("promote canary: {stack}"),
-            Self::OwnPolicies { .. } => format!("restore the update policies of {stack}"),
+            Self::RecreateService(_) => format!("recreate {stack}"),
+            Self::RestorePolicies { is_promotion: true, .. } => format!("promote canary: {stack}"),
+            Self::RestorePolicies { .. } => format!("restore the update policies of {stack}"),
         }
     }
 
@@ -109,54 +109,58 @@ impl StackRequest {
         match self {
             Self::Deploy(deploy, rotation) => {
                 let recorded = record(engine, deploy).await;
-                let mut recording = recorded.map_err(|fault| fault.to_string())?;
-                recording.rotate_wanted(rotation);
+                let mut recording = recorded.map_err(|error| error.to_string())?;
+                recording.apply_rotation(rotation);
                 Ok(recording)
             }
-            Self::Removal(stack) => removal(engine, stack).await,
-            Self::WayBack(stack, written) => {
+            Self::Removal(stack) => record_removal(engine, stack).await,
+            Self::Undo(stack, written) => {
                 let found = read_all(engine, written.targets()).await?;
-                Ok(Recording::way_back(stack, written, &found))
+                Ok(Recording::rollback(stack, written, &found))
             }
-            Self::Removed(step) => {
+            Self::RecreateService(step) => {
                 let mut written = WrittenObjects::default();
-                written.note(step, true);
+                written.record(step, true);
                 let found = read_all(engine, written.targets()).await?;
-                let mut back = Recording::way_back(&step.name, &written, &found);
-                back.command =
-                    format!("# recreate service {} from its last spec", quote(&step.name));
-                back.warnings.push(StackWarning::CredentialsLost { service: step.name.clone() });
-                Ok(back)
+                let mut recording = Recording::rollback(&step.name, &written, &found);
+                recording.command =
+                    format!("# recreate service {} from its last spec", shell_quote(&step.name));
+                recording
+                    .warnings
+                    .push(StackWarning::CredentialsLost { service: step.name.clone() });
+                Ok(recording)
             }
             Self::PastDeploy(past) => {
-                let targets = past.services.iter().map(|one| match &one.id {
+                let targets = past.services.iter().map(|service| match &service.id {
                     Some(id) => Target::Service(id.clone()),
-                    None => Target::New(StackObject::Service, one.name.clone()),
+                    None => Target::New(StackObject::Service, service.name.clone()),
                 });
                 let found = read_all(engine, targets.collect()).await?;
                 Ok(Recording::past_deploy(past, &found))
             }
-            Self::OwnPolicies { stack, policies, .. } => {
-                own_policies(engine, stack, policies).await
+            Self::RestorePolicies { stack, policies, .. } => {
+                record_policy_restore(engine, stack, policies).await
             }
         }
     }
 }
 
-async fn removal(engine: &Engine, stack: &str) -> Result<Recording, String> {
+async fn record_removal(engine: &Engine, stack: &str) -> Result<Recording, String> {
     let label = format!("{STACK_LABEL}={stack}");
     let mut read = KnownObjects::default();
-    for kind in StackObject::ALL {
-        let labelled: Result<_, EngineError> = engine.labelled(kind.path(), &label).await;
-        for object in labelled.map_err(|error| error.to_string())? {
-            read.note(kind, object);
+    for kind in StackObject::CREATE_ORDER {
+        let labeled: Result<_, EngineError> = engine.list_by_label(kind.path(), &label).await;
+        for object in labeled.map_err(|error| error.to_string())? {
+            read.insert(kind, object);
         }
     }
-    if StackObject::ALL.iter().all(|kind| read.of(*kind).next().is_none()) {
+    if StackObject::CREATE_ORDER.iter().all(|kind| read.of_kind(*kind).next().is_none()) {
         return Err(format!("no such stack: {stack}"));
     }
     let mut in_use = Vec::new();
-    for network in read.of(StackObject::Network).filter(|network| network["Attachable"] == true) {
+    for network in
+        read.of_kind(StackObject::Network).filter(|network| network["Attachable"] == true)
+    {
         // If this lookup fails, the engine still rejects the removal.
         in_use.extend(engine.network_in_use(id_of(network)).await.ok().flatten());
     }
@@ -171,72 +175,75 @@ async fn removal(engine: &Engine, stack: &str) -> Result<Recording, String> {
 /// Fails if the blocking task panics.
 pub async fn with_sent_credentials(
     mut recording: Recording,
-    versions: Versions,
+    versions: SpecHistory,
     swarm: String,
 ) -> Result<Recording, String> {
     if recording.writes.iter().all(|write| write.credentials.is_none()) {
         return Ok(recording);
     }
     let compare = move || {
-        recording.note_sent_credentials(&swarm, &versions.credential_fingerprints(&swarm));
+        recording.mark_current_credentials(&swarm, &versions.credential_fingerprints(&swarm));
         recording
     };
     tokio::task::spawn_blocking(compare).await.map_err(|error| error.to_string())
 }
 
-async fn read_all(engine: &Engine, targets: Vec<Target>) -> Result<Vec<ReadObject>, String> {
+async fn read_all(engine: &Engine, targets: Vec<Target>) -> Result<Vec<ReadBack>, String> {
     let mut found = Vec::new();
     for target in targets {
-        let now = find(engine, &target).await;
-        if let ReadObject::Unreadable(why) = &now {
-            return Err(format!("{} can't be read: {why}", target.id()));
+        let current = find(engine, &target).await;
+        if let ReadBack::Unreadable(reason) = &current {
+            return Err(format!("{} can't be read: {reason}", target.id()));
         }
-        found.push(now);
+        found.push(current);
     }
     Ok(found)
 }
 
-async fn own_policies(
+async fn record_policy_restore(
     engine: &Engine,
     stack: &str,
-    policies: &[OwnPolicy],
+    policies: &[OriginalPolicy],
 ) -> Result<Recording, String> {
     let mut found = Vec::new();
-    for OwnPolicy { service, policy } in policies {
+    for OriginalPolicy { service, policy } in policies {
         match find(engine, &Target::Service(service.clone())).await {
-            ReadObject::There(now) => found.push((*now, policy.clone())),
-            ReadObject::Gone => {}
-            ReadObject::Unreadable(why) => return Err(format!("{service} can't be read: {why}")),
+            ReadBack::Found(current) => found.push((*current, policy.clone())),
+            ReadBack::NotFound => {}
+            ReadBack::Unreadable(reason) => {
+                return Err(format!("{service} can't be read: {reason}"));
+            }
         }
     }
-    Ok(Recording::own_policies(stack, found))
+    Ok(Recording::restore_policies(stack, found))
 }
 
 /// How long planning waits for the nodes' image lists.
-const SLOW_IMAGES: Duration = Duration::from_millis(300);
+const IMAGE_LIST_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Starts listing the images on every node that is already reachable.
 async fn image_lists(nodes: &NodeEngines) -> JoinSet<Option<NodeImages>> {
     let mut lists = JoinSet::new();
-    for (engine, node) in nodes.all_within_reach().await {
+    for (engine, node) in nodes.connected_engines().await {
         lists.spawn(async move {
             let images = engine.images().await.ok()?;
-            let marks = images.into_iter().flat_map(|image| image.marks).collect();
-            Some(NodeImages { node, marks })
+            let marks = images.into_iter().flat_map(|image| image.references).collect();
+            Some(NodeImages { node, references: marks })
         });
     }
     lists
 }
 
 /// Maximum number of directory entries to offer as completions.
-const NAMES: usize = 10_000;
+const MAX_DIR_ENTRIES: usize = 10_000;
 
 /// Lists a local directory in the background and sends the names as an event.
-pub(super) fn list_folder(out: &Out, token: Token, folder: PathBuf) {
+pub(super) fn list_dir(out: &EventSender, token: Token, dir: PathBuf) {
     let out = out.clone();
     tokio::spawn(async move {
         let listed = tokio::task::spawn_blocking(move || {
-            let files = std::fs::read_dir(folder).into_iter().flatten().flatten().take(NAMES);
+            let files =
+                std::fs::read_dir(dir).into_iter().flatten().flatten().take(MAX_DIR_ENTRIES);
             let name = |file: std::fs::DirEntry| {
                 // `Path::is_dir` follows symlinks, so links to directories get a slash too.
                 let slash = if file.path().is_dir() { "/" } else { "" };
@@ -246,7 +253,7 @@ pub(super) fn list_folder(out: &Out, token: Token, folder: PathBuf) {
             names.sort();
             names
         });
-        let _ = out.send(Event::Folder(token, listed.await.unwrap_or_default())).await;
+        let _ = out.send(Event::Directory(token, listed.await.unwrap_or_default())).await;
     });
 }
 
@@ -259,8 +266,8 @@ impl StackRecorder {
     pub fn start(
         &mut self,
         (engine, nodes): (&Engine, &NodeEngines),
-        (versions, swarm): (Versions, String),
-        out: &Out,
+        (versions, swarm): (SpecHistory, String),
+        out: &EventSender,
         token: Token,
         request: StackRequest,
     ) {
@@ -269,9 +276,9 @@ impl StackRecorder {
         self.0.spawn(async move {
             let endpoint = engine.endpoint().to_string();
             let mut lists = image_lists(&nodes).await;
-            let recorded = caught(&endpoint, request.record(&engine)).await;
+            let recorded = catch_panic(&endpoint, request.record(&engine)).await;
             let recorded =
-                recorded.map_err(|fault| fault.to_string()).and_then(|recorded| recorded);
+                recorded.map_err(|error| error.to_string()).and_then(|recorded| recorded);
             let mut recorded = match recorded {
                 Ok(recording) => {
                     with_sent_credentials(recording, versions, swarm).await.map(Box::new)
@@ -279,13 +286,13 @@ impl StackRecorder {
                 Err(error) => Err(error),
             };
             if let Ok(recording) = &mut recorded {
-                let all = async {
+                let collect_images = async {
                     while let Some(images) = lists.join_next().await {
                         recording.images.extend(images.ok().flatten());
                     }
                 };
                 // Nodes that respond too slowly are left out.
-                let _ = tokio::time::timeout(SLOW_IMAGES, all).await;
+                let _ = tokio::time::timeout(IMAGE_LIST_TIMEOUT, collect_images).await;
             }
             let _ = out.send(Event::StackRecorded(token, recorded)).await;
         });

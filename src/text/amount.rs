@@ -8,23 +8,23 @@ fn unit(n: u64) -> usize {
 }
 
 /// Converts `n` bytes to the given unit, rounded to one decimal place.
-fn scaled(n: u64, unit: usize) -> f64 {
+fn to_unit(n: u64, unit: usize) -> f64 {
     (n as f64 / 1024_f64.powi(unit as i32) * 10.0).round() / 10.0
 }
 
 /// Formats a byte count, such as `512 B`, `256 MiB` or `1.5 GiB`.
-pub fn bytes(n: u64) -> String {
+pub fn format_bytes(n: u64) -> String {
     let unit = unit(n);
-    format!("{} {}", scaled(n, unit), UNITS[unit])
+    format!("{} {}", to_unit(n, unit), UNITS[unit])
 }
 
 /// Formats `part` and `whole` in the same unit, such as `1.5/23.5 GiB`.
-pub fn bytes_of(part: u64, whole: u64) -> String {
-    format!("{}/{}", scaled(part, unit(whole)), bytes(whole))
+pub fn format_bytes_ratio(part: u64, whole: u64) -> String {
+    format!("{}/{}", to_unit(part, unit(whole)), format_bytes(whole))
 }
 
 /// Formats a configured byte count without rounding, such as `1536 MiB` or `2 GiB`.
-pub fn exact_bytes(n: u64) -> String {
+pub fn format_bytes_exact(n: u64) -> String {
     let (mut value, mut unit) = (n, 0);
     while value > 0 && value.is_multiple_of(1024) && unit + 1 < UNITS.len() {
         (value, unit) = (value / 1024, unit + 1);
@@ -33,7 +33,7 @@ pub fn exact_bytes(n: u64) -> String {
 }
 
 /// Formats nano-CPUs as a number of CPUs, such as `2`, `0.5` or `1.25`.
-pub fn cpus(nano: u64) -> String {
+pub fn format_cpus(nano: u64) -> String {
     let text = format!("{:.2}", nano as f64 / 1e9);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn formats_bytes_and_cpus() {
-        for (n, said) in [
+        for (n, expected) in [
             (0, "0 B"),
             (512, "512 B"),
             (1_023, "1023 B"),
@@ -54,14 +54,14 @@ mod tests {
             (25_276_502_016, "23.5 GiB"),
             (u64::MAX, "16 EiB"),
         ] {
-            assert_eq!(bytes(n), said);
+            assert_eq!(format_bytes(n), expected);
         }
-        let all = 25_276_502_016;
-        let of = [0, 128 << 20, 1_610_612_736, all].map(|n| bytes_of(n, all));
-        assert_eq!(of, ["0/23.5 GiB", "0.1/23.5 GiB", "1.5/23.5 GiB", "23.5/23.5 GiB"]);
-        assert_eq!(bytes_of(5, 0), "5/0 B");
-        let exact = [0, 1_000, 256 << 20, 1_536 << 20, 2 << 30].map(exact_bytes);
+        let total = 25_276_502_016;
+        let ratios = [0, 128 << 20, 1_610_612_736, total].map(|n| format_bytes_ratio(n, total));
+        assert_eq!(ratios, ["0/23.5 GiB", "0.1/23.5 GiB", "1.5/23.5 GiB", "23.5/23.5 GiB"]);
+        assert_eq!(format_bytes_ratio(5, 0), "5/0 B");
+        let exact = [0, 1_000, 256 << 20, 1_536 << 20, 2 << 30].map(format_bytes_exact);
         assert_eq!(exact, ["0 B", "1000 B", "256 MiB", "1536 MiB", "2 GiB"]);
-        assert_eq!([cpus(500_000_000), cpus(2_000_000_000)], ["0.5", "2"]);
+        assert_eq!([format_cpus(500_000_000), format_cpus(2_000_000_000)], ["0.5", "2"]);
     }
 }

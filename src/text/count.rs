@@ -1,9 +1,9 @@
 //! Formats counts and lists of names.
 
 /// Formats a count with the matching form of a noun, such as `1 task` or `3 tasks`.
-pub fn count(n: impl TryInto<u64>, one: &str, many: &str) -> String {
+pub fn pluralize(n: impl TryInto<u64>, singular: &str, plural: &str) -> String {
     let n = n.try_into().unwrap_or(u64::MAX);
-    format!("{n} {}", if n == 1 { one } else { many })
+    format!("{n} {}", if n == 1 { singular } else { plural })
 }
 
 /// Joins up to four names, such as `a, b, c, d and 4 more`.

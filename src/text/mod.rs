@@ -4,15 +4,17 @@
 //! This module imports nothing from the rest of the crate, so every layer can use it.
 
 mod amount;
-mod brief;
-mod clean;
 mod count;
 mod duration;
+mod sanitize;
 mod shell;
+mod truncate;
 
-pub use amount::{bytes, bytes_of, cpus, exact_bytes};
-pub use brief::{brief, shortened, within};
-pub use clean::{clean, clean_json, clean_lines};
-pub use count::{count, name_list};
-pub use duration::{age, exact, parse_ago, parse_duration, span, took};
-pub use shell::{is_host, is_user, quote, words};
+pub use amount::{format_bytes, format_bytes_exact, format_bytes_ratio, format_cpus};
+pub use count::{name_list, pluralize};
+pub use duration::{
+    format_age, format_duration, format_duration_exact, format_elapsed, parse_ago, parse_duration,
+};
+pub use sanitize::{clean, sanitize_json, sanitize_multiline};
+pub use shell::{is_valid_host, is_valid_user, shell_quote, shell_split};
+pub use truncate::{truncate_end, truncate_message, truncate_middle};

@@ -1,6 +1,6 @@
 //! Groups findings by root cause.
 
-use crate::text::count;
+use crate::text::pluralize;
 use std::{
     cmp::{Ordering, Reverse},
     collections::{BTreeMap, HashMap, HashSet},
@@ -9,129 +9,152 @@ use std::{
 };
 
 use super::{
-    Before, Began, Family, Problem, Remedy, Role, Severity,
-    changed_before::{by_whom, ended, note_before},
-    context::names,
-    rule::Found,
-    rules::{RULES, rule, service::NEXT_STARTS},
+    Family, Onset, PrecedingChange, Problem, Remedy, Role, Severity,
+    context::format_names,
+    preceding_change::{annotate_with_changes, attribution, describe_disruption},
+    rule::Finding,
+    rules::{RULES, rule, service::REPLACEMENT_STARTING},
 };
 use crate::cluster::{
     Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp,
 };
 
 /// The findings for one object, each paired with its rule's index in `RULES`.
-pub(super) type Raw = Vec<(usize, Found)>;
+pub(super) type RuleFindings = Vec<(usize, Finding)>;
 
 /// The time that dependents get to recover after a service is scaled back up from 0.
-const RECOVERY: Duration = Duration::from_secs(120);
+const RECOVERY_WINDOW: Duration = Duration::from_secs(120);
 
 /// A problem that has not yet been grouped with the problems of other objects.
 #[derive(Clone)]
-struct Head {
+struct UngroupedProblem {
     problem: Arc<Problem>,
     /// The object that caused the problem.
-    blames: Option<Subject>,
+    caused_by: Option<Subject>,
     /// The byte offset in the message where consequences are inserted.
-    toll_at: usize,
+    consequences_offset: usize,
     /// The stop or removal of another service that preceded the problem.
-    after: Option<Disruption>,
+    disruption: Option<Disruption>,
 }
 
 /// The problems built from one object's findings. They are cached until the findings change,
 /// because only a few change at a time even when there are thousands.
-pub(super) struct Made {
-    heads: Vec<Head>,
+pub(super) struct SubjectProblems {
+    heads: Vec<UngroupedProblem>,
     advice: Vec<(usize, Arc<Problem>)>,
     /// The store's disruption count at the time the problems were built.
-    disrupted: u64,
+    disruption_count: u64,
 }
 
-impl Made {
-    /// Builds the problems for one object. `last` is the previous result for that object. `known`
+impl SubjectProblems {
+    /// Builds the problems for one object. `last` is the previous result for that object. `onset_of`
     /// returns when a problem started and when its previous occurrence was resolved.
     pub fn new(
         store: &Store,
         subject: &Subject,
-        found: &Raw,
+        findings: &RuleFindings,
         last: Option<&Self>,
-        known: impl Fn(&Problem) -> (Began, Option<Timestamp>),
+        onset_of: impl Fn(&Problem) -> (Onset, Option<Timestamp>),
     ) -> Self {
-        let of = |role: Role| found.iter().filter(move |(at, _)| RULES[*at].role == role);
+        let with_role = |role: Role| {
+            findings.iter().filter(move |(rule_index, _)| RULES[*rule_index].role == role)
+        };
         let mut heads: Vec<(Problem, Option<Subject>, usize)> = Vec::new();
-        heads.extend(symptoms(store, subject, found).map(|(p, blames)| (p, blames, 0)));
-        for (at, one) in of(Role::Standing) {
-            heads.push((problem(store, subject, *at, one), one.blames.clone(), one.toll_at));
+        heads.extend(symptoms(store, subject, findings).map(|(p, blames)| (p, blames, 0)));
+        for (rule_index, finding) in with_role(Role::Standalone) {
+            heads.push((
+                problem(store, subject, *rule_index, finding),
+                finding.caused_by.clone(),
+                finding.consequences_offset,
+            ));
         }
-        let advice = of(Role::Advice)
-            .map(|(at, one)| (*at, Arc::new(problem(store, subject, *at, one))))
+        let advice = with_role(Role::Advice)
+            .map(|(rule_index, finding)| {
+                (*rule_index, Arc::new(problem(store, subject, *rule_index, finding)))
+            })
             .collect();
-        let head = |(mut problem, blames, toll_at): (Problem, _, _)| {
-            problem.folded.sort_by(by_harm);
+        let head = |(mut problem, blames, consequences_offset): (Problem, _, _)| {
+            problem.related.sort_by(compare_by_impact);
             // Reuse the disruption found earlier, because the manager prunes the tasks that show
             // it.
             let last = last.into_iter().flat_map(|last| &last.heads);
             let last = last.filter(|head| head.problem.key() == problem.key());
-            let last = last.filter_map(|head| head.after.as_ref()).next();
-            let (since, over) = known(&problem);
-            let after = note_before(store, &mut problem, (since, over), last);
-            Head { problem: Arc::new(problem), blames, toll_at, after }
+            let last = last.filter_map(|head| head.disruption.as_ref()).next();
+            let (since, previous_resolved_at) = onset_of(&problem);
+            let disruption =
+                annotate_with_changes(store, &mut problem, (since, previous_resolved_at), last);
+            UngroupedProblem {
+                problem: Arc::new(problem),
+                caused_by: blames,
+                consequences_offset,
+                disruption,
+            }
         };
         let heads = heads.into_iter().map(head).collect();
-        Self { heads, advice, disrupted: store.memory().disrupted() }
+        Self { heads, advice, disruption_count: store.observations().disruption_revision() }
     }
 
     /// Returns true if `subject` caused any of these problems.
-    pub fn blames(&self, subject: &Subject) -> bool {
-        self.heads.iter().any(|head| head.blames.as_ref() == Some(subject))
+    pub fn is_caused_by(&self, subject: &Subject) -> bool {
+        self.heads.iter().any(|head| head.caused_by.as_ref() == Some(subject))
     }
 
     /// Returns true if a service has been stopped, removed or updated since these problems were
     /// built. That change may be their cause.
     pub fn is_outdated(&self, store: &Store) -> bool {
-        !self.heads.is_empty() && self.disrupted != store.memory().disrupted()
+        !self.heads.is_empty()
+            && self.disruption_count != store.observations().disruption_revision()
     }
 }
 
 /// Orders problems by descending impact, then by object name.
-fn by_harm(a: &Arc<Problem>, b: &Arc<Problem>) -> Ordering {
-    b.harm.cmp(&a.harm).then_with(|| a.object.cmp(&b.object))
+fn compare_by_impact(a: &Arc<Problem>, b: &Arc<Problem>) -> Ordering {
+    b.impact.cmp(&a.impact).then_with(|| a.object.cmp(&b.object))
 }
 
 /// Groups services that started failing after another service was scaled to 0 into one problem
 /// about that service. The group lasts until shortly after the service is scaled back up.
-fn join_dependents(store: &Store, heads: Vec<Head>, now: Timestamp) -> Vec<Head> {
-    let fails = |id: &ServiceId| {
+fn group_dependents(
+    store: &Store,
+    heads: Vec<UngroupedProblem>,
+    now: Timestamp,
+) -> Vec<UngroupedProblem> {
+    let is_failing = |id: &ServiceId| {
         heads.iter().any(|head| matches!(&head.problem.subject, Subject::Service(own) if own == id))
     };
-    let is_back = |service: &Service| {
-        store.changed(service).is_none_or(|at| at.age(now) >= RECOVERY) || fails(&service.id)
+    let has_recovered = |service: &Service| {
+        store.spec_changed_at(service).is_none_or(|at| at.age(now) >= RECOVERY_WINDOW)
+            || is_failing(&service.id)
     };
     let is_stopped = |id: &ServiceId| {
-        let is_at_0 = |service: &Service| service.mode == Mode::Replicated(0);
-        store.service(id).is_some_and(|service| is_at_0(service) || !is_back(service))
+        let is_scaled_to_zero = |service: &Service| service.mode == Mode::Replicated(0);
+        store
+            .service(id)
+            .is_some_and(|service| is_scaled_to_zero(service) || !has_recovered(service))
     };
     let stopped_ids: HashSet<ServiceId> = heads
         .iter()
-        .filter_map(|head| head.after.as_ref())
-        .map(|one| one.service.clone())
+        .filter_map(|head| head.disruption.as_ref())
+        .map(|event| event.service.clone())
         .filter(is_stopped)
         .collect();
-    let mut groups: BTreeMap<ServiceId, Vec<Head>> = BTreeMap::new();
+    let mut groups: BTreeMap<ServiceId, Vec<UngroupedProblem>> = BTreeMap::new();
     let mut all = Vec::with_capacity(heads.len());
     for head in heads {
-        match &head.after {
-            Some(one) if stopped_ids.contains(&one.service) => {
-                groups.entry(one.service.clone()).or_default().push(head);
+        match &head.disruption {
+            Some(event) if stopped_ids.contains(&event.service) => {
+                groups.entry(event.service.clone()).or_default().push(head);
             }
             _ => all.push(head),
         }
     }
     for (id, mut group) in groups {
-        let last = group.iter().filter_map(|head| head.after.clone()).max_by_key(|one| one.at);
+        let last =
+            group.iter().filter_map(|head| head.disruption.clone()).max_by_key(|event| event.at);
         match last {
-            Some(one) if group.len() > 1 => {
+            Some(event) if group.len() > 1 => {
                 let folded = group.into_iter().map(|head| head.problem).collect();
-                all.push(stopped(store, &Subject::Service(id), &one, folded));
+                all.push(stopped_service_problem(store, &Subject::Service(id), &event, folded));
             }
             _ => all.append(&mut group),
         }
@@ -140,61 +163,69 @@ fn join_dependents(store: &Store, heads: Vec<Head>, now: Timestamp) -> Vec<Head>
 }
 
 /// Builds the problem for a service that was scaled to 0, with its failing dependents under it.
-fn stopped(
+fn stopped_service_problem(
     store: &Store,
     subject: &Subject,
-    one: &Disruption,
+    event: &Disruption,
     mut folded: Vec<Arc<Problem>>,
-) -> Head {
-    folded.sort_by(by_harm);
-    let said = format!(" was {}{}", ended(one), toll(&folded));
+) -> UngroupedProblem {
+    folded.sort_by(compare_by_impact);
+    let summary = format!(" was {}{}", describe_disruption(event), consequences(&folded));
     let severity = folded.iter().map(|p| p.severity).max().unwrap_or(Severity::Critical);
-    let since = folded.iter().fold(Began::Unknown, |since, p| since.or_earlier(p.since));
+    let since = folded.iter().fold(Onset::Unknown, |since, p| since.or_earlier(p.since));
     // The dependents may already have been failing before the service was stopped.
-    let since = if since.at_latest() < Some(one.at) { one.at.into() } else { since };
-    let mut found = Found::new(severity, format!("{}{said}", one.name), since)
-        .brief(said)
-        .why("These services started failing afterward and share a stack or network with it.");
-    let is_at_0 = store.service(&one.service).is_some_and(|s| s.mode == Mode::Replicated(0));
-    if let DisruptionKind::Stopped(from) = one.kind
-        && is_at_0
+    let since = if since.at_latest() < Some(event.at) { event.at.into() } else { since };
+    let mut found = Finding::new(severity, format!("{}{summary}", event.name), since)
+        .brief(summary)
+        .explanation(
+            "These services started failing afterward and share a stack or network with it.",
+        );
+    let is_scaled_to_zero =
+        store.service(&event.service).is_some_and(|s| s.mode == Mode::Replicated(0));
+    if let DisruptionKind::Stopped(from) = event.kind
+        && is_scaled_to_zero
     {
         found = found.remedy(Remedy::Scale, format!("back to {from}"));
     }
     found.evidence = folded.iter().filter_map(|p| p.evidence.first().cloned()).take(8).collect();
-    found.harm = folded.iter().map(|p| p.harm).max();
+    found.impact = folded.iter().map(|p| p.impact).max();
     let at = RULES.iter().position(|rule| rule.id == "service-down").unwrap_or_default();
     let mut problem = problem(store, subject, at, &found);
-    let text = format!("{}{}", one.text, by_whom(store, subject, one.at));
-    problem.before = Some(Before { at: one.at, text });
-    problem.folded = folded;
-    Head { problem: Arc::new(problem), blames: None, toll_at: 0, after: None }
+    let text = format!("{}{}", event.text, attribution(store, subject, event.at));
+    problem.preceding_change = Some(PrecedingChange { at: event.at, text });
+    problem.related = folded;
+    UngroupedProblem {
+        problem: Arc::new(problem),
+        caused_by: None,
+        consequences_offset: 0,
+        disruption: None,
+    }
 }
 
 /// Groups all findings into an unsorted list of problems.
-pub(super) fn fold<'m>(
+pub(super) fn group_findings<'m>(
     store: &Store,
     now: Timestamp,
-    made: impl Iterator<Item = &'m Made>,
+    cached: impl Iterator<Item = &'m SubjectProblems>,
 ) -> Vec<Arc<Problem>> {
     let mut heads = Vec::new();
     let mut advice: BTreeMap<usize, Vec<Arc<Problem>>> = BTreeMap::new();
-    for one in made {
-        heads.extend(one.heads.iter().cloned());
-        for (at, problem) in &one.advice {
+    for subject_problems in cached {
+        heads.extend(subject_problems.heads.iter().cloned());
+        for (at, problem) in &subject_problems.advice {
             advice.entry(*at).or_default().push(Arc::clone(problem));
         }
     }
-    let mut all = blame(join_dependents(store, heads, now));
-    all.extend(advice.into_iter().map(|(at, found)| together(at, found)));
+    let mut all = group_by_root_cause(group_dependents(store, heads, now));
+    all.extend(advice.into_iter().map(|(at, found)| merge_advice(at, found)));
     all
 }
 
-fn harm(at: usize, found: &Found) -> u8 {
-    found.harm.unwrap_or(RULES[at].harm)
+fn impact(at: usize, found: &Finding) -> u8 {
+    found.impact.unwrap_or(RULES[at].impact)
 }
 
-fn problem(store: &Store, subject: &Subject, at: usize, found: &Found) -> Problem {
+fn problem(store: &Store, subject: &Subject, at: usize, found: &Finding) -> Problem {
     let subject = found.about.as_ref().unwrap_or(subject);
     let object = match subject {
         Subject::Node(id) => store.hostname(id).to_owned(),
@@ -216,23 +247,23 @@ fn problem(store: &Store, subject: &Subject, at: usize, found: &Found) -> Proble
         brief,
         since: found.since,
         cause: None,
-        why: found.why.clone(),
+        explanation: found.explanation.clone(),
         evidence: found.evidence.clone(),
-        before: None,
+        preceding_change: None,
         remedies: found.remedies.clone(),
-        to_scale: None,
-        folded: Vec::new(),
-        harm: harm(at, found),
-        resolved: None,
-        times: 1,
-        quiet: None,
-        noticed: None,
+        scale_target: None,
+        related: Vec::new(),
+        impact: impact(at, found),
+        resolved_at: None,
+        occurrences: 1,
+        suppression: None,
+        detected_at: None,
     }
 }
 
 /// Drops remedies that cannot work. A rollback needs a previous spec that was not itself rolled
 /// back, and logs need a container that ran.
-fn keep_workable(store: &Store, problem: &mut Problem) {
+fn retain_applicable_remedies(store: &Store, problem: &mut Problem) {
     let service = match &problem.subject {
         Subject::Service(id) | Subject::Task(_, id) => store.service(id),
         _ => None,
@@ -247,18 +278,22 @@ fn keep_workable(store: &Store, problem: &mut Problem) {
 }
 
 /// Builds a problem from a service's worst symptom and its most likely cause.
-fn symptoms(store: &Store, subject: &Subject, found: &Raw) -> Option<(Problem, Option<Subject>)> {
-    let mut symptoms: Vec<&(usize, Found)> =
+fn symptoms(
+    store: &Store,
+    subject: &Subject,
+    found: &RuleFindings,
+) -> Option<(Problem, Option<Subject>)> {
+    let mut symptoms: Vec<&(usize, Finding)> =
         found.iter().filter(|(at, _)| RULES[*at].role == Role::Symptom).collect();
     // At equal severity, prefer an update symptom, whose message also has the replica counts.
     symptoms.sort_by_key(|(at, f)| {
         let rule = &RULES[*at];
-        (f.is_over, Reverse((f.severity, rule.family == Family::Update, rule.harm)), *at)
+        (f.is_resolved, Reverse((f.severity, rule.family == Family::Update, rule.impact)), *at)
     });
     let (at, head) = symptoms.first()?;
     // Current failures cannot have caused a symptom that is already resolved.
-    let is_why = |at: usize| RULES[at].role == Role::Cause && !head.is_over;
-    let mut causes: Vec<&(usize, Found)> = found.iter().filter(|(at, _)| is_why(*at)).collect();
+    let is_cause = |at: usize| RULES[at].role == Role::Cause && !head.is_resolved;
+    let mut causes: Vec<&(usize, Finding)> = found.iter().filter(|(at, _)| is_cause(*at)).collect();
     // Prefer the cause with the newest evidence. A waiting task explains the least, so it goes
     // last.
     causes.sort_by_key(|(at, f)| {
@@ -266,43 +301,43 @@ fn symptoms(store: &Store, subject: &Subject, found: &Raw) -> Option<(Problem, O
         (RULES[*at].family == Family::Waiting, Reverse(newest), *at)
     });
     let mut main = problem(store, subject, *at, head);
-    main.harm = symptoms.iter().map(|(at, f)| harm(*at, f)).max().unwrap_or(main.harm);
-    let mut blames = head.blames.clone();
+    main.impact = symptoms.iter().map(|(at, f)| impact(*at, f)).max().unwrap_or(main.impact);
+    let mut blames = head.caused_by.clone();
     if let Some((at, cause)) = causes.first() {
         main.cause = Some(RULES[*at].id);
         main.message = format!("{}: {}", main.message, cause.message);
-        let why = cause.brief.as_ref().unwrap_or(&cause.message);
+        let cause_summary = cause.brief.as_ref().unwrap_or(&cause.message);
         if !main.brief.is_empty() {
-            main.brief = format!("{}: {why}", main.brief);
+            main.brief = format!("{}: {cause_summary}", main.brief);
         }
-        main.why = if main.why.is_empty() {
-            cause.why.clone()
+        main.explanation = if main.explanation.is_empty() {
+            cause.explanation.clone()
         } else {
-            format!("{} {}", main.why, cause.why)
+            format!("{} {}", main.explanation, cause.explanation)
         };
         // The cause's evidence and remedies are more specific, so list them first.
         let mut evidence = cause.evidence.clone();
         evidence.extend(main.evidence.drain(..).filter(|e| !cause.evidence.contains(e)));
         main.evidence = evidence;
         let mut remedies = cause.remedies.clone();
-        let known = |remedies: &[(Remedy, String)], r| remedies.iter().any(|(k, _)| *k == r);
-        for (remedy, words) in main.remedies.drain(..) {
-            if !known(&remedies, remedy) {
-                remedies.push((remedy, words));
+        let has_remedy = |remedies: &[(Remedy, String)], r| remedies.iter().any(|(k, _)| *k == r);
+        for (remedy, description) in main.remedies.drain(..) {
+            if !has_remedy(&remedies, remedy) {
+                remedies.push((remedy, description));
             }
         }
         main.remedies = remedies;
-        blames = cause.blames.clone().or(blames);
+        blames = cause.caused_by.clone().or(blames);
     } else if blames.is_none()
-        && !store.tasks_refused()
+        && !store.tasks_unavailable()
         && matches!(main.rule, "service-down" | "service-below")
-        && !main.message.ends_with(NEXT_STARTS)
+        && !main.message.ends_with(REPLACEMENT_STARTING)
     {
         main.message += ": tasks are not starting";
     }
     main.evidence.truncate(8);
-    keep_workable(store, &mut main);
-    main.folded = symptoms[1..]
+    retain_applicable_remedies(store, &mut main);
+    main.related = symptoms[1..]
         .iter()
         .chain(causes.iter().skip(1))
         .map(|(at, f)| Arc::new(problem(store, subject, *at, f)))
@@ -311,71 +346,83 @@ fn symptoms(store: &Store, subject: &Subject, found: &Raw) -> Option<(Problem, O
 }
 
 /// Groups problems under the node, quorum or network problem that explains them.
-fn blame(heads: Vec<Head>) -> Vec<Arc<Problem>> {
-    const LOST: [&str; 3] = ["node-down", "node-disconnected", "disk-full"];
+fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
+    const NODE_FAILURE_RULES: [&str; 3] = ["node-down", "node-disconnected", "disk-full"];
     // These findings describe the same incident when their node is lost.
-    const SAME: [&str; 3] = ["manager-unreachable", "cert-expiry", "node-flapping"];
+    const NODE_SIDE_EFFECT_RULES: [&str; 3] =
+        ["manager-unreachable", "cert-expiry", "node-flapping"];
     let lost: HashMap<Subject, usize> = heads
         .iter()
         .enumerate()
-        .filter(|(_, head)| LOST.contains(&head.problem.rule))
+        .filter(|(_, head)| NODE_FAILURE_RULES.contains(&head.problem.rule))
         .map(|(at, head)| (head.problem.subject.clone(), at))
         .collect();
     let quorum = heads.iter().position(|h| h.problem.family() == Some(Family::Quorum));
     let leaderless = heads.iter().position(|h| h.problem.rule == "quorum-lost");
-    let mut into: Vec<Option<usize>> = vec![None; heads.len()];
-    for (at, Head { problem, blames, .. }) in heads.iter().enumerate() {
-        if LOST.contains(&problem.rule) {
+    let mut parent_of: Vec<Option<usize>> = vec![None; heads.len()];
+    for (at, UngroupedProblem { problem, caused_by: blames, .. }) in heads.iter().enumerate() {
+        if NODE_FAILURE_RULES.contains(&problem.rule) {
             continue;
         }
         let blamed = blames.as_ref().and_then(|subject| lost.get(subject));
-        let same = SAME.contains(&problem.rule).then(|| lost.get(&problem.subject)).flatten();
-        into[at] = blamed.or(same).copied();
-        if into[at].is_none() && problem.rule == "manager-unreachable" {
-            into[at] = quorum;
+        let same = NODE_SIDE_EFFECT_RULES
+            .contains(&problem.rule)
+            .then(|| lost.get(&problem.subject))
+            .flatten();
+        parent_of[at] = blamed.or(same).copied();
+        if parent_of[at].is_none() && problem.rule == "manager-unreachable" {
+            parent_of[at] = quorum;
         }
-        if into[at].is_none() && waits_unexplained(problem) {
-            into[at] = leaderless;
+        if parent_of[at].is_none() && is_waiting_without_cause(problem) {
+            parent_of[at] = leaderless;
         }
     }
     // Report a full network under the service that cannot get an address on it.
     for (at, full) in heads.iter().enumerate().filter(|(_, h)| h.problem.rule == "network-full") {
-        let lacks =
-            |(_, head): &(usize, &Head)| head.blames.as_ref() == Some(&full.problem.subject);
+        let lacks = |(_, head): &(usize, &UngroupedProblem)| {
+            head.caused_by.as_ref() == Some(&full.problem.subject)
+        };
         let lacking = heads.iter().enumerate().filter(lacks);
-        into[at] = lacking.min_by(|a, b| by_harm(&a.1.problem, &b.1.problem)).map(|(to, _)| to);
+        parent_of[at] =
+            lacking.min_by(|a, b| compare_by_impact(&a.1.problem, &b.1.problem)).map(|(to, _)| to);
     }
-    let toll_at: Vec<usize> = heads.iter().map(|head| head.toll_at).collect();
-    let mut kept: Vec<Option<Arc<Problem>>> = heads.into_iter().map(|h| Some(h.problem)).collect();
-    for at in 0..kept.len() {
-        if let Some(to) = into[at]
-            && let Some(problem) = kept[at].take()
-            && let Some(head) = &mut kept[to]
+    let consequences_offset: Vec<usize> =
+        heads.iter().map(|head| head.consequences_offset).collect();
+    let mut remaining: Vec<Option<Arc<Problem>>> =
+        heads.into_iter().map(|h| Some(h.problem)).collect();
+    for at in 0..remaining.len() {
+        if let Some(to) = parent_of[at]
+            && let Some(problem) = remaining[at].take()
+            && let Some(head) = &mut remaining[to]
         {
             let head = Arc::make_mut(head);
-            if let Some(way) = way_without(&problem)
-                && !head.remedies.iter().any(|(remedy, _)| *remedy == way.0)
+            if let Some(node_remedy) = pinned_service_remedy(&problem)
+                && !head.remedies.iter().any(|(remedy, _)| *remedy == node_remedy.0)
             {
-                head.remedies.insert(0, way);
+                head.remedies.insert(0, node_remedy);
             }
             head.severity = head.severity.max(problem.severity);
-            head.harm = head.harm.max(problem.harm);
+            head.impact = head.impact.max(problem.impact);
             // List the steps that restore quorum before those for a single node.
             if problem.family() == Some(Family::Quorum) {
                 head.remedies.splice(0..0, problem.remedies.iter().cloned());
             }
-            head.folded.push(problem);
+            head.related.push(problem);
         }
     }
-    let took = |p: &Problem| LOST.contains(&p.rule) || p.family() == Some(Family::Quorum);
-    let all = kept.into_iter().zip(toll_at).filter_map(|(head, at)| Some((head?, at)));
+    let has_consequences =
+        |p: &Problem| NODE_FAILURE_RULES.contains(&p.rule) || p.family() == Some(Family::Quorum);
+    let all =
+        remaining.into_iter().zip(consequences_offset).filter_map(|(head, at)| Some((head?, at)));
     let mut all: Vec<(Arc<Problem>, usize)> = all.collect();
-    for (head, toll_at) in all.iter_mut().filter(|(p, _)| took(p) && !p.folded.is_empty()) {
+    for (head, consequences_offset) in
+        all.iter_mut().filter(|(p, _)| has_consequences(p) && !p.related.is_empty())
+    {
         let head = Arc::make_mut(head);
-        head.folded.sort_by(by_harm);
-        if LOST.contains(&head.rule) {
-            let toll = toll(&head.folded);
-            head.message.insert_str(*toll_at, &toll);
+        head.related.sort_by(compare_by_impact);
+        if NODE_FAILURE_RULES.contains(&head.rule) {
+            let toll = consequences(&head.related);
+            head.message.insert_str(*consequences_offset, &toll);
             let state = match head.rule {
                 "node-down" => "is down",
                 "disk-full" => "has no disk space left",
@@ -385,7 +432,7 @@ fn blame(heads: Vec<Head>) -> Vec<Arc<Problem>> {
                 head.brief = format!(" {state}{toll}");
             }
         } else if head.rule == "quorum-lost" {
-            head.message += &toll(&head.folded);
+            head.message += &consequences(&head.related);
         }
     }
     all.into_iter().map(|(head, _)| head).collect()
@@ -393,61 +440,64 @@ fn blame(heads: Vec<Head>) -> Vec<Arc<Problem>> {
 
 /// Returns true if a service is missing tasks or updating slowly, with no known cause other than
 /// waiting tasks. Lost quorum explains this, because no task starts without a leader.
-fn waits_unexplained(problem: &Problem) -> bool {
-    let waits = ["service-down", "service-below", "global-missing", "update-slow"];
+fn is_waiting_without_cause(problem: &Problem) -> bool {
+    let shortage_rules = ["service-down", "service-below", "global-missing", "update-slow"];
     let cause = problem.cause.and_then(rule);
-    waits.contains(&problem.rule) && cause.is_none_or(|cause| cause.family == Family::Waiting)
+    shortage_rules.contains(&problem.rule)
+        && cause.is_none_or(|cause| cause.family == Family::Waiting)
 }
 
 /// Returns the remedy for a service that can only run on the lost node.
-fn way_without(problem: &Problem) -> Option<(Remedy, String)> {
-    let mut ways = problem.remedies.iter().filter(|_| problem.cause == Some("no-node-available"));
-    let (_, words) = ways.find(|(remedy, _)| *remedy == Remedy::Node)?;
-    Some((Remedy::Node, format!("{words} ({} can't run anywhere else)", problem.object)))
+fn pinned_service_remedy(problem: &Problem) -> Option<(Remedy, String)> {
+    let mut candidates =
+        problem.remedies.iter().filter(|_| problem.cause == Some("no-node-available"));
+    let (_, description) = candidates.find(|(remedy, _)| *remedy == Remedy::Node)?;
+    Some((Remedy::Node, format!("{description} ({} can't run anywhere else)", problem.object)))
 }
 
 /// Summarizes the consequences of a problem, for example
 /// `; shop_db is down; 3 services are missing replicas`.
-fn toll(folded: &[Arc<Problem>]) -> String {
+fn consequences(folded: &[Arc<Problem>]) -> String {
     // Also match a symptom that was grouped under an update problem of the same service.
-    let is = |p: &Problem, rule: &str| {
-        p.rule == rule || p.folded.iter().any(|f| f.rule == rule && f.subject == p.subject)
+    let matches_rule = |p: &Problem, rule: &str| {
+        p.rule == rule || p.related.iter().any(|f| f.rule == rule && f.subject == p.subject)
     };
-    let named = |rule: &str| -> Vec<&str> {
-        folded.iter().filter(|p| is(p, rule)).map(|p| &*p.object).collect()
+    let objects_with_rule = |rule: &str| -> Vec<&str> {
+        folded.iter().filter(|p| matches_rule(p, rule)).map(|p| &*p.object).collect()
     };
-    let mut said = String::new();
+    let mut text = String::new();
     if folded.iter().any(|p| p.rule == "quorum-risk") {
-        said += "; quorum at risk: can't lose another manager";
+        text += "; quorum at risk: can't lose another manager";
     }
-    let down = named("service-down");
+    let down = objects_with_rule("service-down");
     if !down.is_empty() {
-        said += &format!(
+        text += &format!(
             "; {} {} down",
-            names(down.iter().copied()),
+            format_names(down.iter().copied()),
             if down.len() == 1 { "is" } else { "are" }
         );
     }
-    let short = named("service-below").len() + named("global-missing").len();
+    let short =
+        objects_with_rule("service-below").len() + objects_with_rule("global-missing").len();
     if short > 0 {
-        said += &format!("; {} missing replicas", count(short, "service is", "services are"));
+        text += &format!("; {} missing replicas", pluralize(short, "service is", "services are"));
     }
-    said
+    text
 }
 
 /// Merges one rule's advice for several objects into a single problem.
-fn together(at: usize, mut found: Vec<Arc<Problem>>) -> Arc<Problem> {
-    found.sort_unstable_by(|a, b| a.object.cmp(&b.object));
-    if let [_] = found.as_slice() {
-        return found.remove(0);
+fn merge_advice(rule_index: usize, mut problems: Vec<Arc<Problem>>) -> Arc<Problem> {
+    problems.sort_unstable_by(|a, b| a.object.cmp(&b.object));
+    if let [_] = problems.as_slice() {
+        return problems.remove(0);
     }
-    let mut one = Problem::clone(&found[0]);
-    one.subject = Subject::Other;
-    one.object = format!("{} objects", found.len());
-    let all = names(found.iter().map(|p| &*p.object));
-    one.message = format!("{}: {} ({all})", RULES[at].catches, found.len());
-    one.brief.clear();
-    one.evidence.clear();
-    one.folded = found;
-    Arc::new(one)
+    let mut merged = Problem::clone(&problems[0]);
+    merged.subject = Subject::Other;
+    merged.object = format!("{} objects", problems.len());
+    let all = format_names(problems.iter().map(|p| &*p.object));
+    merged.message = format!("{}: {} ({all})", RULES[rule_index].description, problems.len());
+    merged.brief.clear();
+    merged.evidence.clear();
+    merged.related = problems;
+    Arc::new(merged)
 }

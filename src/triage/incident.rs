@@ -6,13 +6,13 @@ use std::{
     sync::Arc,
 };
 
-use super::{Began, Problem, Remedy, Severity, unknown_beginning};
+use super::{Onset, Problem, Remedy, Severity, describe_inexact_onset};
 use crate::{
     cluster::{
-        Entry, Gravity, Meaning, NodeState, Part, ServiceId, Store, Subject, TaskId, Timestamp,
-        clock_off,
+        Entry, EntryCategory, EntryLevel, NodeState, ServiceId, StatePart, Store, Subject, TaskId,
+        Timestamp, describe_clock_skew,
     },
-    text::{brief, clean, count, span},
+    text::{clean, format_duration, pluralize, truncate_message},
 };
 
 /// The input for an incident report.
@@ -32,73 +32,73 @@ pub struct Incident<'a> {
     /// The start of the period that the timeline covers.
     pub since: Timestamp,
     /// A description of the connection state, if the connection is unhealthy.
-    pub link: Option<&'a str>,
+    pub connection_status: Option<&'a str>,
     /// The log tails that were fetched for the report.
-    pub logs: &'a LogEnds,
+    pub logs: &'a LogTails,
 }
 
 /// The last log lines of each task cited as evidence, or the error from reading them.
-pub type LogEnds = HashMap<TaskId, Result<Vec<(Timestamp, String)>, String>>;
+pub type LogTails = HashMap<TaskId, Result<Vec<(Timestamp, String)>, String>>;
 
 /// The maximum number of timeline rows. The oldest rows are dropped first.
-const LINES: usize = 500;
+const MAX_TIMELINE_ROWS: usize = 500;
 /// The maximum number of task logs to fetch. The worst problems take priority.
-const LOGS: usize = 20;
+const MAX_LOGS: usize = 20;
 
 /// Returns the tasks whose logs to include in a report, at most one per open problem.
-pub fn witnesses(store: &Store, problems: &[Arc<Problem>]) -> Vec<TaskId> {
+pub fn evidence_tasks(store: &Store, problems: &[Arc<Problem>]) -> Vec<TaskId> {
     let mut tasks: Vec<TaskId> = Vec::new();
     for problem in problems.iter().filter(|p| is_open(p)) {
-        let task = witness(store, problem);
+        let task = evidence_task(store, problem);
         tasks.extend(task.filter(|task| !tasks.contains(task)).cloned());
     }
-    tasks.truncate(LOGS);
+    tasks.truncate(MAX_LOGS);
     tasks
 }
 
 /// Returns the first task whose logs are evidence for `problem`. Skips pruned tasks, whose logs are
 /// gone, and node problems, whose tasks were healthy until the node was lost.
-pub fn witness<'p>(store: &Store, problem: &'p Problem) -> Option<&'p TaskId> {
+pub fn evidence_task<'p>(store: &Store, problem: &'p Problem) -> Option<&'p TaskId> {
     let mut tasks = problem.evidence.iter().filter_map(|e| e.task.as_ref());
-    let is_of_node = matches!(problem.subject, Subject::Node(_));
-    tasks.find(|id| store.task(id).is_some()).filter(|_| !is_of_node)
+    let is_node_problem = matches!(problem.subject, Subject::Node(_));
+    tasks.find(|id| store.task(id).is_some()).filter(|_| !is_node_problem)
 }
 
 /// Returns the reason why a task's logs cannot be fetched, if its node is not up.
-pub fn no_log(store: &Store, task: &TaskId) -> Option<String> {
+pub fn logs_unavailable_reason(store: &Store, task: &TaskId) -> Option<String> {
     let node = store.node(store.task(task)?.node.as_ref()?)?;
     (!node.is_up()).then(|| format!("node {} is {}", node.hostname, node.state))
 }
 
 fn is_open(p: &Problem) -> bool {
-    p.severity > Severity::Advice && p.resolved.is_none()
+    p.severity > Severity::Advice && p.resolved_at.is_none()
 }
 
 /// Returns true if an entry may explain an incident, such as a user's change, update progress, or a
 /// change in node state or leadership.
-fn explains(e: &Entry) -> bool {
-    let meant = !matches!(e.meaning, Meaning::Failure | Meaning::Other);
-    meant || matches!(e.subject, Subject::Node(_) | Subject::Service(_))
+fn may_explain_incident(e: &Entry) -> bool {
+    let is_significant = !matches!(e.meaning, EntryCategory::Failure | EntryCategory::Other);
+    is_significant || matches!(e.subject, Subject::Node(_) | Subject::Service(_))
 }
 
 /// A timeline row that merges repeated entries. `entry` is the most recent of them.
 struct TimelineRow<'e> {
     entry: &'e Entry,
     first: Timestamp,
-    times: usize,
+    occurrences: usize,
     /// True if all merged entries have the same text.
-    alike: bool,
+    is_identical: bool,
 }
 
 /// Merges an object's repeated events into one row. An event that may explain the incident starts
 /// new rows.
 fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<TimelineRow<'e>> {
-    type RowKey<'e> = (&'e str, &'e str, Meaning, &'e str);
+    type RowKey<'e> = (&'e str, &'e str, EntryCategory, &'e str);
     let mut rows: Vec<TimelineRow<'e>> = Vec::new();
     let mut open: HashMap<Option<&ServiceId>, HashMap<RowKey<'e>, usize>> = HashMap::new();
     for e in entries {
         let service = e.subject.service();
-        if explains(e) {
+        if may_explain_incident(e) {
             match service {
                 Some(_) => drop(open.remove(&service)),
                 None => open.clear(),
@@ -106,21 +106,22 @@ fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<TimelineRow<'e>> {
         }
         // The outcome is part of the key so that starts and exits get separate rows.
         let key = (&*e.kind, &*e.name, e.meaning, e.outcome());
-        let known = if explains(e) { None } else { open.entry(service).or_default().get(&key) };
-        if let Some(row) = known.and_then(|at| rows.get_mut(*at)) {
-            row.times += 1;
-            row.alike &= row.entry.said() == e.said();
+        let existing =
+            if may_explain_incident(e) { None } else { open.entry(service).or_default().get(&key) };
+        if let Some(row) = existing.and_then(|at| rows.get_mut(*at)) {
+            row.occurrences += 1;
+            row.is_identical &= row.entry.description() == e.description();
             row.entry = e;
         } else {
             open.entry(service).or_default().insert(key, rows.len());
-            rows.push(TimelineRow { entry: e, first: e.at, times: 1, alike: true });
+            rows.push(TimelineRow { entry: e, first: e.at, occurrences: 1, is_identical: true });
         }
     }
     rows
 }
 
 /// Returns the report's label for a remedy, where the UI would show a key binding.
-fn in_words(remedy: Remedy) -> &'static str {
+fn remedy_label(remedy: Remedy) -> &'static str {
     match remedy {
         Remedy::Logs => "view logs",
         Remedy::Rollback => "roll back",
@@ -141,16 +142,16 @@ fn in_words(remedy: Remedy) -> &'static str {
 impl Incident<'_> {
     /// Returns a file name such as `incident-prod-20261121T140312Z.md`.
     pub fn file_name(&self) -> String {
-        let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
-        let name: String = self.name.chars().map(plain).collect();
+        let sanitize = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
+        let name: String = self.name.chars().map(sanitize).collect();
         let name = name.trim_matches('_');
-        let at: String = self.written().to_string().chars().take(19).collect();
+        let at: String = self.generated_at().to_string().chars().take(19).collect();
         format!("incident-{name}-{}Z.md", at.replace(['-', ':'], ""))
     }
 
     /// Returns the current time on the local clock.
-    fn written(&self) -> Timestamp {
-        self.now.shifted(self.skew.saturating_neg())
+    fn generated_at(&self) -> Timestamp {
+        self.now.add_nanos(self.skew.saturating_neg())
     }
 
     /// Renders the report. Text from the cluster is escaped. Values that look like secrets were
@@ -168,62 +169,81 @@ impl Incident<'_> {
     fn summary(&self, out: &mut String) {
         let store = self.store;
         let info = store.info();
-        let _ = writeln!(out, "# Incident report: {}\n", plain(self.name));
+        let _ = writeln!(out, "# Incident report: {}\n", escape_markdown(self.name));
         let _ = writeln!(out, "| | |\n|---|---|");
-        let span = span(self.since.age(self.now));
+        let span = format_duration(self.since.age(self.now));
         let mut row = |key: &str, value: String| {
-            let _ = writeln!(out, "| {key} | {} |", plain(&value));
+            let _ = writeln!(out, "| {key} | {} |", escape_markdown(&value));
         };
-        let written = self.written().date_clock();
+        let written = self.generated_at().format_date_time();
         row("generated", format!("{written} by skep {}", env!("CARGO_PKG_VERSION")));
-        if let Some(off) = clock_off(self.skew) {
-            row("clock", format!("local clock is {off}; all other times use the manager's clock"));
+        if let Some(offset) = describe_clock_skew(self.skew) {
+            row(
+                "clock",
+                format!("local clock is {offset}; all other times use the manager's clock"),
+            );
         }
-        row("period", format!("{} to {} ({span})", self.since.date_clock(), self.now.date_clock()));
+        row(
+            "period",
+            format!(
+                "{} to {} ({span})",
+                self.since.format_date_time(),
+                self.now.format_date_time()
+            ),
+        );
         // Without a leader, the endpoint may be all that is known about the swarm.
-        let id = if store.unread().why(Part::Info).is_some() { "unknown," } else { &info.id };
-        let through = match (&*info.manager, self.endpoint) {
+        let id = if store.unavailable().reason(StatePart::Info).is_some() {
+            "unknown,"
+        } else {
+            &info.id
+        };
+        let source = match (&*info.manager, self.endpoint) {
             ("", endpoint) => endpoint.to_owned(),
             (manager, "") => manager.to_owned(),
             (manager, endpoint) => format!("{manager} ({endpoint})"),
         };
-        let through = if through.is_empty() { through } else { format!("via {through}") };
-        row("swarm", format!("{id} {through}").trim().to_owned());
-        if let Some(link) = self.link {
-            row("connection", link.to_owned());
+        let source = if source.is_empty() { source } else { format!("via {source}") };
+        row("swarm", format!("{id} {source}").trim().to_owned());
+        if let Some(connection_status) = self.connection_status {
+            row("connection", connection_status.to_owned());
         }
         let ready = store.nodes().filter(|n| n.state == NodeState::Ready).count();
         // List requests fail without a leader, so the data is either stale or missing.
         let leaderless = store.leaderless().is_some();
-        let never = leaderless && store.nodes().len() == 0;
-        let nothing = || "unknown: the swarm has no leader".to_owned();
-        let unknown = |part| store.unread().why(part).map(|why| format!("unknown: {why}"));
-        let once = if leaderless { " when last seen (the swarm has no leader now)" } else { "" };
-        let nodes = || format!("{ready} of {} ready{once}", store.nodes().len());
-        let nodes = || if never { nothing() } else { nodes() };
-        row("nodes", unknown(Part::Nodes).unwrap_or_else(nodes));
-        let well = store.services().filter(|s| store.is_converged(s)).count();
-        let services = || format!("{well} of {} converged{once}", store.services().len());
-        if never || store.services_known() || store.services().len() > 0 {
-            row("services", if never { nothing() } else { services() });
+        let has_no_data = leaderless && store.nodes().len() == 0;
+        let no_leader_text = || "unknown: the swarm has no leader".to_owned();
+        let unknown =
+            |part| store.unavailable().reason(part).map(|reason| format!("unknown: {reason}"));
+        let stale_note =
+            if leaderless { " when last seen (the swarm has no leader now)" } else { "" };
+        let nodes = || format!("{ready} of {} ready{stale_note}", store.nodes().len());
+        let nodes = || if has_no_data { no_leader_text() } else { nodes() };
+        row("nodes", unknown(StatePart::Nodes).unwrap_or_else(nodes));
+        let converged = store.services().filter(|s| store.is_converged(s)).count();
+        let services =
+            || format!("{converged} of {} converged{stale_note}", store.services().len());
+        if has_no_data || store.services_known() || store.services().len() > 0 {
+            row("services", if has_no_data { no_leader_text() } else { services() });
         }
-        let counted = if store.tasks_refused() { ", according to the engine" } else { "" };
-        if never {
-            row("tasks", nothing());
+        let count_note = if store.tasks_unavailable() { ", according to the engine" } else { "" };
+        if has_no_data {
+            row("tasks", no_leader_text());
         } else if let Some(running) = store.running() {
-            row("tasks", format!("{running} running{counted}{once}"));
+            row("tasks", format!("{running} running{count_note}{stale_note}"));
         }
-        for (part, why) in store.unread().iter().filter(|(part, _)| *part != Part::Nodes) {
-            row(part.word(), format!("unknown: {why}"));
+        for (part, reason) in
+            store.unavailable().iter().filter(|(part, _)| *part != StatePart::Nodes)
+        {
+            row(part.as_str(), format!("unknown: {reason}"));
         }
         let open: Vec<&Problem> = self.open().collect();
-        let of = |s: Severity| open.iter().filter(|p| p.severity == s).count();
+        let count_with = |s: Severity| open.iter().filter(|p| p.severity == s).count();
         let _ = writeln!(
             out,
             "\n## Summary\n\n{} critical, {}{}\n",
-            of(Severity::Critical),
-            count(of(Severity::Warning) as u64, "warning", "warnings"),
-            match (open.is_empty(), store.unread().unjudged()) {
+            count_with(Severity::Critical),
+            pluralize(count_with(Severity::Warning) as u64, "warning", "warnings"),
+            match (open.is_empty(), store.unavailable().essential_names()) {
                 (false, _) => ". Most severe first:".to_owned(),
                 (true, None) => ". No open problems.".to_owned(),
                 (true, Some(parts)) =>
@@ -232,15 +252,15 @@ impl Incident<'_> {
         );
         for problem in open.iter().take(10) {
             let since = match problem.since {
-                Began::At(at) => format!(" (since {})", at.date_clock()),
-                Began::By(at) => format!(" (since {} or earlier)", at.date_clock()),
-                Began::Unknown => String::new(),
+                Onset::At(at) => format!(" (since {})", at.format_date_time()),
+                Onset::By(at) => format!(" (since {} or earlier)", at.format_date_time()),
+                Onset::Unknown => String::new(),
             };
             let _ = writeln!(
                 out,
                 "- **{}**: {}{since}",
-                problem.severity.word(),
-                plain(&problem.message)
+                problem.severity.as_str(),
+                escape_markdown(&problem.message)
             );
         }
     }
@@ -250,47 +270,64 @@ impl Incident<'_> {
     }
 
     fn findings(&self, out: &mut String) {
-        let over = self.problems.iter().map(|p| &**p).filter(|p| p.resolved.is_some());
+        let resolved = self.problems.iter().map(|p| &**p).filter(|p| p.resolved_at.is_some());
         let _ = writeln!(out, "\n## Findings");
         let mut any = false;
-        for problem in self.open().chain(over) {
+        for problem in self.open().chain(resolved) {
             any = true;
-            let _ =
-                writeln!(out, "\n### {}: {}\n", problem.severity.word(), plain(&problem.message));
+            let _ = writeln!(
+                out,
+                "\n### {}: {}\n",
+                problem.severity.as_str(),
+                escape_markdown(&problem.message)
+            );
             let cause = problem.cause.map_or(String::new(), |c| format!(", cause `{c}`"));
             let _ = writeln!(out, "- rule `{}`{cause}", problem.rule);
-            let said = match problem.since {
-                Began::At(at) => format!("{} ({})", at.date_clock(), span(at.age(self.now))),
-                _ => unknown_beginning(self.store, problem, self.now),
+            let since = match problem.since {
+                Onset::At(at) => {
+                    format!("{} ({})", at.format_date_time(), format_duration(at.age(self.now)))
+                }
+                _ => describe_inexact_onset(self.store, problem, self.now),
             };
-            let _ = writeln!(out, "- since {said}");
-            if problem.times > 1 {
-                let _ = writeln!(out, "- occurred {} times", problem.times);
+            let _ = writeln!(out, "- since {since}");
+            if problem.occurrences > 1 {
+                let _ = writeln!(out, "- occurred {} times", problem.occurrences);
             }
-            if let Some(over) = problem.resolved {
-                let _ = writeln!(out, "- resolved at {}", over.date_clock());
+            if let Some(resolved) = problem.resolved_at {
+                let _ = writeln!(out, "- resolved at {}", resolved.format_date_time());
             }
-            if !problem.why.is_empty() {
-                let _ = writeln!(out, "- probable cause: {}", plain(&problem.why));
+            if !problem.explanation.is_empty() {
+                let _ =
+                    writeln!(out, "- probable cause: {}", escape_markdown(&problem.explanation));
             }
-            if let Some(before) = &problem.before {
+            if let Some(before) = &problem.preceding_change {
                 let _ = writeln!(
                     out,
                     "- preceding change at {}: {}",
-                    before.at.date_clock(),
-                    plain(&before.text)
+                    before.at.format_date_time(),
+                    escape_markdown(&before.text)
                 );
             }
-            for (remedy, words) in &problem.remedies {
-                let _ = writeln!(out, "- next step ({}): {}", in_words(*remedy), plain(words));
+            for (remedy, description) in &problem.remedies {
+                let _ = writeln!(
+                    out,
+                    "- next step ({}): {}",
+                    remedy_label(*remedy),
+                    escape_markdown(description)
+                );
             }
-            self.log_end(out, problem);
+            self.log_tail(out, problem);
             for evidence in &problem.evidence {
-                let at = evidence.at.map_or(String::new(), |at| format!("{} ", at.clock()));
-                let _ = writeln!(out, "- evidence: {at}{}", code(&evidence.text));
+                let at = evidence.at.map_or(String::new(), |at| format!("{} ", at.format_time()));
+                let _ = writeln!(out, "- evidence: {at}{}", inline_code(&evidence.text));
             }
-            for folded in &problem.folded {
-                let _ = writeln!(out, "- related: {} (`{}`)", plain(&folded.message), folded.rule);
+            for folded in &problem.related {
+                let _ = writeln!(
+                    out,
+                    "- related: {} (`{}`)",
+                    escape_markdown(&folded.message),
+                    folded.rule
+                );
             }
         }
         if !any {
@@ -299,24 +336,34 @@ impl Incident<'_> {
     }
 
     /// Writes the log tail of the first evidence task whose logs were requested.
-    fn log_end(&self, out: &mut String, problem: &Problem) {
+    fn log_tail(&self, out: &mut String, problem: &Problem) {
         let mut tasks = problem.evidence.iter().filter_map(|e| e.task.as_ref());
         let Some((task, read)) = tasks.find_map(|task| self.logs.get_key_value(task)) else {
             return;
         };
-        let known = self.store.task(task);
-        let name = known.map_or_else(|| task.short().to_owned(), |t| self.store.task_name(t));
+        let existing = self.store.task(task);
+        let name = existing.map_or_else(|| task.short().to_owned(), |t| self.store.task_name(t));
         match read {
-            Err(why) => {
-                let _ = writeln!(out, "- logs of {} are unavailable: {}", plain(&name), plain(why));
+            Err(reason) => {
+                let _ = writeln!(
+                    out,
+                    "- logs of {} are unavailable: {}",
+                    escape_markdown(&name),
+                    escape_markdown(reason)
+                );
             }
             Ok(lines) if lines.is_empty() => {
-                let _ = writeln!(out, "- logs of {} are empty", plain(&name));
+                let _ = writeln!(out, "- logs of {} are empty", escape_markdown(&name));
             }
             Ok(lines) => {
-                let _ = writeln!(out, "- last log lines of {}:", plain(&name));
+                let _ = writeln!(out, "- last log lines of {}:", escape_markdown(&name));
                 for (at, line) in lines {
-                    let _ = writeln!(out, "  - {} {}", at.clock(), code(&brief(line)));
+                    let _ = writeln!(
+                        out,
+                        "  - {} {}",
+                        at.format_time(),
+                        inline_code(&truncate_message(line))
+                    );
                 }
             }
         }
@@ -329,11 +376,16 @@ impl Incident<'_> {
             .store
             .journal()
             .iter()
-            .filter(|e| e.meaning == Meaning::Action && e.at >= self.since)
+            .filter(|e| e.meaning == EntryCategory::Action && e.at >= self.since)
         {
             any = true;
-            let _ =
-                writeln!(out, "- {} {}: {}", e.at.date_clock(), plain(&e.name), plain(&e.said()));
+            let _ = writeln!(
+                out,
+                "- {} {}: {}",
+                e.at.format_date_time(),
+                escape_markdown(&e.name),
+                escape_markdown(&e.description())
+            );
         }
         if !any {
             let _ = writeln!(out, "None.");
@@ -341,9 +393,9 @@ impl Incident<'_> {
     }
 
     fn timeline(&self, out: &mut String) {
-        let told = |e: &&Entry| e.gravity != Gravity::Quiet && e.at >= self.since;
-        let rows = rows(self.store.journal().iter().filter(told));
-        let all: usize = rows.iter().map(|row| row.times).sum();
+        let is_included = |e: &&Entry| e.gravity != EntryLevel::Quiet && e.at >= self.since;
+        let rows = rows(self.store.journal().iter().filter(is_included));
+        let all: usize = rows.iter().map(|row| row.occurrences).sum();
         let _ = writeln!(out, "\n## Timeline\n");
         if all > rows.len() {
             let _ = writeln!(
@@ -352,14 +404,15 @@ impl Incident<'_> {
             );
         }
         // When rows must be dropped, prefer to keep those that may explain the incident.
-        let (mut lesser, mut greater) = (0, 0);
+        let (mut routine, mut significant) = (0, 0);
         for row in &rows {
-            *if explains(row.entry) { &mut greater } else { &mut lesser } += 1;
+            *if may_explain_incident(row.entry) { &mut significant } else { &mut routine } += 1;
         }
-        let most = LINES.saturating_sub(lesser.min(LINES / 2));
+        let max_significant = MAX_TIMELINE_ROWS.saturating_sub(routine.min(MAX_TIMELINE_ROWS / 2));
         let mut skip = [
-            lesser.saturating_sub(LINES.saturating_sub(greater.min(most))),
-            greater.saturating_sub(most),
+            routine
+                .saturating_sub(MAX_TIMELINE_ROWS.saturating_sub(significant.min(max_significant))),
+            significant.saturating_sub(max_significant),
         ];
         if skip != [0, 0] {
             let _ = writeln!(out, "The oldest {} rows are omitted.\n", skip[0] + skip[1]);
@@ -367,19 +420,24 @@ impl Incident<'_> {
         let _ = writeln!(out, "| UTC | type | name | event |\n|---|---|---|---|");
         for row in rows {
             let e = row.entry;
-            let skip = &mut skip[usize::from(explains(e))];
+            let skip = &mut skip[usize::from(may_explain_incident(e))];
             if *skip > 0 {
                 *skip -= 1;
                 continue;
             }
-            let bad = if e.gravity == Gravity::Bad { "**!** " } else { "" };
-            let again = match (row.times, row.alike) {
+            let bad = if e.gravity == EntryLevel::Bad { "**!** " } else { "" };
+            let repeats = match (row.occurrences, row.is_identical) {
                 (1, _) => String::new(),
-                (n, true) => format!(" ({n} times until {})", e.at.clock()),
-                (n, false) => format!(" ({n} times until {}, latest shown)", e.at.clock()),
+                (n, true) => format!(" ({n} times until {})", e.at.format_time()),
+                (n, false) => format!(" ({n} times until {}, latest shown)", e.at.format_time()),
             };
-            let (at, kind, name) = (row.first.date_clock(), plain(&e.kind), plain(&e.name));
-            let _ = writeln!(out, "| {at} | {kind} | {name} | {bad}{}{again} |", plain(&e.said()));
+            let (at, kind, name) =
+                (row.first.format_date_time(), escape_markdown(&e.kind), escape_markdown(&e.name));
+            let _ = writeln!(
+                out,
+                "| {at} | {kind} | {name} | {bad}{}{repeats} |",
+                escape_markdown(&e.description())
+            );
         }
     }
 
@@ -392,13 +450,17 @@ impl Incident<'_> {
         let mut rows = Vec::new();
         for (engine, mut nodes) in engines {
             nodes.sort_unstable();
-            rows.push(format!("engine {}: {}", plain(engine), plain(&nodes.join(", "))));
+            rows.push(format!(
+                "engine {}: {}",
+                escape_markdown(engine),
+                escape_markdown(&nodes.join(", "))
+            ));
         }
         if !api.is_empty() {
-            rows.push(format!("API {}", plain(api)));
+            rows.push(format!("API {}", escape_markdown(api)));
         }
         let advice = self.problems.iter().filter(|p| p.severity == Severity::Advice);
-        rows.extend(advice.map(|p| format!("advice: {}", plain(&p.message))));
+        rows.extend(advice.map(|p| format!("advice: {}", escape_markdown(&p.message))));
         if !rows.is_empty() {
             let _ = writeln!(out, "\n## Versions\n\n- {}", rows.join("\n- "));
         }
@@ -406,7 +468,7 @@ impl Incident<'_> {
 }
 
 /// Removes control characters from untrusted text and escapes Markdown syntax.
-fn plain(text: &str) -> String {
+fn escape_markdown(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in clean(text).chars() {
         match c {
@@ -421,6 +483,6 @@ fn plain(text: &str) -> String {
 }
 
 /// Formats engine output as inline code, so that it can be searched for verbatim.
-fn code(text: &str) -> String {
+fn inline_code(text: &str) -> String {
     format!("`{}`", clean(text).replace('`', "'"))
 }

@@ -7,32 +7,32 @@
 //!
 //! This module has no clock and does no I/O. Parsing of engine errors belongs in `error_class`.
 
-mod began;
-mod beginnings;
-mod blast;
-mod changed_before;
+mod blast_radius;
 mod context;
+mod detection;
 mod error_class;
 mod grouping;
 mod history;
 pub mod incident;
-mod noticed;
+mod onset;
+mod preceding_change;
 mod rule;
 mod rules;
+mod stored_onsets;
 mod thresholds;
 mod tracked_problem;
 mod tracker;
 mod urgency;
 
-pub use crate::text::count;
-pub use began::Began;
-pub use beginnings::unknown_beginning;
-pub use blast::{Blast, Hit, blast};
+pub use crate::text::pluralize;
+pub use blast_radius::{BlastRadius, ServiceImpact, blast_radius};
 pub use context::{Context, ServiceContext};
+pub use onset::Onset;
 pub use rule::{Evidence, Family, Role, Rule};
 pub use rules::{RULES, rule};
+pub use stored_onsets::describe_inexact_onset;
 pub use thresholds::{GRACE, Thresholds};
-pub use tracker::{Quiet, Quieted, Triage};
+pub use tracker::{Quiet, SuppressedProblem, Triage};
 pub use urgency::Urgency;
 pub(crate) use urgency::rank;
 
@@ -53,7 +53,7 @@ pub enum Severity {
 
 impl Severity {
     /// Returns the severity name that monitoring plugins use.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Advice => "advice",
             Self::Warning => "warning",
@@ -95,7 +95,7 @@ pub enum Remedy {
 
 /// A change that was made shortly before a problem started.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Before {
+pub struct PrecedingChange {
     pub at: Timestamp,
     /// A summary such as `image api:1.8 → api:1.9`. Names the user if skep made the change.
     pub text: String,
@@ -118,31 +118,31 @@ pub struct Problem {
     /// Empty if the message does not start with that name.
     pub brief: String,
     /// When the problem started.
-    pub since: Began,
+    pub since: Onset,
     /// The ID of the rule that identified the cause.
     pub cause: Option<&'static str>,
     /// An explanation of the probable cause, in full sentences.
-    pub why: String,
+    pub explanation: String,
     /// Supporting facts, such as tasks with their exact errors and exit codes.
     pub evidence: Vec<Evidence>,
     /// The last change made shortly before the problem started.
-    pub before: Option<Before>,
+    pub preceding_change: Option<PrecedingChange>,
     /// Suggested first steps, each with a description.
     pub remedies: Vec<(Remedy, String)>,
     /// The service that [`Remedy::Scale`] applies to, if it is a dependency of the affected one.
-    pub to_scale: Option<ServiceId>,
+    pub scale_target: Option<ServiceId>,
     /// Other problems that have the same cause.
-    pub folded: Vec<Arc<Problem>>,
+    pub related: Vec<Arc<Problem>>,
     /// User impact from 0 to 100, including that of the grouped problems.
-    pub harm: u8,
+    pub impact: u8,
     /// When the problem was resolved, or `None` while it is open.
-    pub resolved: Option<Timestamp>,
+    pub resolved_at: Option<Timestamp>,
     /// The number of occurrences, including the current one.
-    pub times: u32,
+    pub occurrences: u32,
     /// Set if a user has acknowledged or muted the problem.
-    pub quiet: Option<Quiet>,
+    pub suppression: Option<Quiet>,
     /// When the problem was detected, if known.
-    pub noticed: Option<Timestamp>,
+    pub detected_at: Option<Timestamp>,
 }
 
 impl Problem {
@@ -153,8 +153,8 @@ impl Problem {
 
     /// Returns true if the problem is an open warning or critical problem that has not been
     /// acknowledged or muted.
-    pub fn is_loud(&self) -> bool {
-        self.resolved.is_none() && self.quiet.is_none() && self.severity > Severity::Advice
+    pub fn needs_attention(&self) -> bool {
+        self.resolved_at.is_none() && self.suppression.is_none() && self.severity > Severity::Advice
     }
 
     /// Returns a key that identifies the problem over time.
@@ -184,7 +184,7 @@ impl Problem {
 /// Evaluates all rules once, without history, and returns the problems with the worst first.
 pub fn problems(store: &Store, now: Timestamp, thresholds: &Thresholds) -> Vec<Arc<Problem>> {
     let mut triage = Triage::new(thresholds.clone());
-    triage.look_at_all(store, now);
+    triage.evaluate_all(store, now);
     let mut problems = triage.into_problems();
     rank(&mut problems);
     problems

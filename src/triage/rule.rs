@@ -1,6 +1,6 @@
 //! Types for rules and their findings. The rules are listed in [`super::rules::RULES`].
 
-use super::{Began, Context, Remedy, ServiceContext, Severity};
+use super::{Context, Onset, Remedy, ServiceContext, Severity};
 use crate::cluster::{Node, Subject, Task, TaskId, Timestamp};
 
 /// Determines how a rule's findings are grouped into problems.
@@ -12,7 +12,7 @@ pub enum Role {
     /// Explains a symptom of the same object. Never reported on its own.
     Cause,
     /// Reported as a separate problem.
-    Standing,
+    Standalone,
     /// A recommendation. All findings of one rule are merged into a single problem.
     Advice,
 }
@@ -41,7 +41,7 @@ pub enum Family {
     /// Resource reservations that exhaust the available capacity.
     Capacity,
     /// Mounts, secrets, configs, networks, ports.
-    Part,
+    Dependency,
     /// IP address allocation on networks.
     Address,
     /// Container exits.
@@ -60,13 +60,13 @@ pub enum Family {
 #[derive(Clone, Copy)]
 pub enum Check {
     /// Runs once per node.
-    Node(fn(&Context<'_>, &Node) -> Option<Found>),
+    Node(fn(&Context<'_>, &Node) -> Option<Finding>),
     /// Runs once per service.
-    Service(fn(&ServiceContext<'_>) -> Option<Found>),
+    Service(fn(&ServiceContext<'_>) -> Option<Finding>),
     /// Runs once for the whole swarm.
-    Swarm(fn(&Context<'_>) -> Option<Found>),
-    /// Runs once and returns a finding for each affected network or stack. See [`Found::about`].
-    Shared(fn(&Context<'_>) -> Vec<Found>),
+    Swarm(fn(&Context<'_>) -> Option<Finding>),
+    /// Runs once and returns a finding for each affected network or stack. See [`Finding::about`].
+    Shared(fn(&Context<'_>) -> Vec<Finding>),
 }
 
 pub struct Rule {
@@ -77,22 +77,22 @@ pub struct Rule {
     pub severity: Severity,
     pub role: Role,
     /// User impact from 0 to 100. Problems with a higher impact are listed first.
-    pub harm: u8,
+    pub impact: u8,
     /// What the rule detects. Shown in the manual and as the summary of merged advice.
-    pub catches: &'static str,
+    pub description: &'static str,
     pub check: Check,
 }
 
 impl Rule {
     /// Returns true if the rule's findings depend on the tasks of other services.
-    pub fn counts_others(&self) -> bool {
+    pub fn depends_on_other_services(&self) -> bool {
         matches!(self.family, Family::Placement | Family::Address)
     }
 }
 
 /// The result of a rule that matched.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct Finding {
     pub severity: Severity,
     /// A one-line summary with the relevant numbers. For a cause, this is a lowercase clause that
     /// is appended to the symptom's message.
@@ -101,11 +101,11 @@ pub struct Found {
     /// cause, it is a clause such as `exit 3, 8×`.
     pub brief: Option<String>,
     /// The byte offset in `message` where consequences are inserted, ahead of any details.
-    pub toll_at: usize,
+    pub consequences_offset: usize,
     /// When the condition started.
-    pub since: Began,
+    pub since: Onset,
     /// An explanation of the probable cause, in full sentences.
-    pub why: String,
+    pub explanation: String,
     /// Facts about tasks and nodes that support the finding.
     pub evidence: Vec<Evidence>,
     /// Suggested first steps, each with a description.
@@ -113,11 +113,11 @@ pub struct Found {
     /// The affected object, if it differs from the one that was checked.
     pub about: Option<Subject>,
     /// Another object that caused the finding, such as a node that went down with its tasks.
-    pub blames: Option<Subject>,
+    pub caused_by: Option<Subject>,
     /// Overrides the rule's impact with a lower value.
-    pub harm: Option<u8>,
+    pub impact: Option<u8>,
     /// True if the finding has no ongoing effect. Such a finding ranks below current symptoms.
-    pub is_over: bool,
+    pub is_resolved: bool,
 }
 
 /// A fact that supports a finding.
@@ -131,40 +131,40 @@ pub struct Evidence {
     pub task: Option<TaskId>,
 }
 
-impl Found {
-    pub fn new(severity: Severity, message: impl Into<String>, since: impl Into<Began>) -> Self {
+impl Finding {
+    pub fn new(severity: Severity, message: impl Into<String>, since: impl Into<Onset>) -> Self {
         let message = message.into();
         Self {
             severity,
-            toll_at: message.len(),
+            consequences_offset: message.len(),
             message,
             brief: None,
             since: since.into(),
-            why: String::new(),
+            explanation: String::new(),
             evidence: Vec::new(),
             remedies: Vec::new(),
             about: None,
-            blames: None,
-            harm: None,
-            is_over: false,
+            caused_by: None,
+            impact: None,
+            is_resolved: false,
         }
     }
 
-    pub fn critical(message: impl Into<String>, since: impl Into<Began>) -> Self {
+    pub fn critical(message: impl Into<String>, since: impl Into<Onset>) -> Self {
         Self::new(Severity::Critical, message, since)
     }
 
-    pub fn warning(message: impl Into<String>, since: impl Into<Began>) -> Self {
+    pub fn warning(message: impl Into<String>, since: impl Into<Onset>) -> Self {
         Self::new(Severity::Warning, message, since)
     }
 
     pub fn advice(message: impl Into<String>) -> Self {
-        Self::new(Severity::Advice, message, Began::Unknown)
+        Self::new(Severity::Advice, message, Onset::Unknown)
     }
 
     /// Creates a finding that explains a symptom and is reported together with it.
     pub fn cause(message: impl Into<String>) -> Self {
-        Self::new(Severity::Warning, message, Began::Unknown)
+        Self::new(Severity::Warning, message, Onset::Unknown)
     }
 
     /// Appends `details` to the message, after the point where consequences are inserted.
@@ -186,14 +186,14 @@ impl Found {
     }
 
     /// Sets the explanation of the probable cause.
-    pub fn why(mut self, why: impl Into<String>) -> Self {
-        self.why = why.into();
+    pub fn explanation(mut self, why: impl Into<String>) -> Self {
+        self.explanation = why.into();
         self
     }
 
     /// Adds a suggested step.
-    pub fn remedy(mut self, remedy: Remedy, words: impl Into<String>) -> Self {
-        self.remedies.push((remedy, words.into()));
+    pub fn remedy(mut self, remedy: Remedy, description: impl Into<String>) -> Self {
+        self.remedies.push((remedy, description.into()));
         self
     }
 
@@ -222,15 +222,15 @@ impl Evidence {
         let err = if t.err.is_empty() { t.message.as_ref() } else { t.err.as_ref() };
         let mut text = format!("{} {}{node}{exit}: {err}", cx.store.task_name(t), t.state);
         // The task's node may have details that the managers don't.
-        if let Some(end) = cx.store.end_of(&t.id) {
-            if end.out_of_memory {
+        if let Some(container_exit) = cx.store.container_exit(&t.id) {
+            if container_exit.out_of_memory {
                 text += "; OOM-killed";
             }
-            if !end.error.is_empty() && !err.contains(&*end.error) {
-                text += &format!("; engine error: {}", end.error);
+            if !container_exit.error.is_empty() && !err.contains(&*container_exit.error) {
+                text += &format!("; engine error: {}", container_exit.error);
             }
-            if !end.check.is_empty() {
-                text += &format!("; health check output: {}", end.check);
+            if !container_exit.health_output.is_empty() {
+                text += &format!("; health check output: {}", container_exit.health_output);
             }
         }
         // A task has no logs if its container was never created or never started.

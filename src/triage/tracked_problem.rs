@@ -3,24 +3,24 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Began, Family, Problem, Quiet, Severity,
-    beginnings::kept,
-    changed_before::{before, is_after},
-    noticed::Noticed,
+    Family, Onset, Problem, Quiet, Severity,
+    detection::Detection,
+    preceding_change::{is_after, preceding_change},
     rule,
+    stored_onsets::stored_onset,
 };
 use crate::cluster::{Store, Subject, Task, Timestamp, UpdateState};
 
 /// A problem that reappears within this time with its old start time was never really resolved.
-const BLINK: Duration = Duration::from_secs(30);
+const REOPEN_WINDOW: Duration = Duration::from_secs(30);
 /// A task must run at least this long between two failures to count as a recovery.
-const BRIEFLY: Duration = Duration::from_secs(15);
+const MIN_RECOVERY_TIME: Duration = Duration::from_secs(15);
 /// A task that runs this long always counts as a recovery, however long earlier tasks ran.
-const LONG: Duration = Duration::from_secs(60);
+const MAX_RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// The tolerance for comparing timestamps from different clocks.
-const CLOCKS: Duration = Duration::from_secs(5);
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 /// The ID of the rule that reports an automatic rollback.
-const UNDONE: &str = "update-rolled-back";
+const ROLLED_BACK_RULE: &str = "update-rolled-back";
 
 /// Identifies a cause by its rule ID, the exit code and task template (for `exit-code` only), and
 /// the time of the preceding change.
@@ -28,119 +28,121 @@ const UNDONE: &str = "update-rolled-back";
 struct CauseIdentity(&'static str, Option<(Option<i64>, u64)>, Option<Timestamp>);
 
 impl CauseIdentity {
-    fn of(problem: &Problem, store: &Store) -> Option<Self> {
+    fn from_problem(problem: &Problem, store: &Store) -> Option<Self> {
         let rule = problem.cause?;
         let seen = problem.evidence.iter().filter(|_| rule == "exit-code");
-        let task = seen.filter_map(|one| store.task(one.task.as_ref()?)).next();
+        let task = seen.filter_map(|evidence| store.task(evidence.task.as_ref()?)).next();
         let task = task.map(|task| (task.exit_code, task.spec.template));
-        Some(Self(rule, task, problem.before.as_ref().map(|before| before.at)))
+        Some(Self(rule, task, problem.preceding_change.as_ref().map(|before| before.at)))
     }
 }
 
 /// How a service fails, regardless of its spec. A change that neither fixes nor worsens the failure
 /// is not its cause.
 #[derive(Clone, Copy)]
-struct WayOfFailing {
+struct FailureMode {
     /// The cause's rule ID and the exit code.
     cause: (&'static str, Option<i64>),
     /// The highest severity seen. A service that is down counts as critical, even in its first
     /// minute.
     worst: Severity,
-    since: Began,
+    since: Onset,
 }
 
-impl WayOfFailing {
-    fn of(problem: &Problem, store: &Store) -> Option<Self> {
-        let CauseIdentity(rule, task, _) = CauseIdentity::of(problem, store)?;
+impl FailureMode {
+    fn from_problem(problem: &Problem, store: &Store) -> Option<Self> {
+        let CauseIdentity(rule, task, _) = CauseIdentity::from_problem(problem, store)?;
         let cause = (rule, task.and_then(|(code, _)| code));
         let worst =
             if problem.rule == "service-down" { Severity::Critical } else { problem.severity };
-        (is_explained(problem) && problem.rule != UNDONE).then_some(Self {
+        (is_explained(problem) && problem.rule != ROLLED_BACK_RULE).then_some(Self {
             cause,
             worst,
             since: problem.since,
         })
     }
 
-    fn goes_on_as(self, now: Self) -> bool {
-        self.cause == now.cause && now.worst <= self.worst
+    fn continues_as(self, current: Self) -> bool {
+        self.cause == current.cause && current.worst <= self.worst
     }
 }
 
 /// The start of a new problem in a service that had recovered from the previous one.
 #[derive(Clone, Copy)]
-struct NewStart {
+struct Recurrence {
     /// When the previous problem was resolved.
-    over: Timestamp,
+    resolved_at: Timestamp,
     /// When the service failed again.
     at: Timestamp,
 }
 
-impl NewStart {
-    /// Finds the first failure after `over`, provided that its task ran much longer than the tasks
+impl Recurrence {
+    /// Finds the first failure after `resolved_at`, provided that its task ran much longer than the tasks
     /// that failed earlier. In a slow crash loop, all tasks run for about the same time.
-    fn find(store: &Store, problem: &Problem, over: Timestamp) -> Option<Self> {
+    fn find(store: &Store, problem: &Problem, resolved_at: Timestamp) -> Option<Self> {
         let Subject::Service(id) = &problem.subject else { return None };
-        let lived = |task: &Task| {
-            let lived = task.created.zip(task.since).map(|(from, end)| from.age(end));
-            lived.unwrap_or_default().saturating_sub(task.spec.restart.delay)
+        let lifetime = |task: &Task| {
+            let lifetime = task.created.zip(task.since).map(|(from, end)| from.age(end));
+            lifetime.unwrap_or_default().saturating_sub(task.spec.restart.delay)
         };
         let failed = store.tasks_of(id).filter(|task| task.failed());
-        let (new, old): (Vec<&Task>, Vec<&Task>) = failed.partition(|t| t.since > Some(over));
+        let (new, old): (Vec<&Task>, Vec<&Task>) =
+            failed.partition(|t| t.since > Some(resolved_at));
         let first = new.into_iter().min_by_key(|task| task.since)?;
-        let before = old.into_iter().map(lived).min().unwrap_or_default();
-        let ran_well = lived(first) >= before.saturating_mul(2).clamp(BRIEFLY, LONG);
-        first.since.filter(|_| ran_well).map(|at| Self { over, at })
+        let before = old.into_iter().map(lifetime).min().unwrap_or_default();
+        let has_recovered =
+            lifetime(first) >= before.saturating_mul(2).clamp(MIN_RECOVERY_TIME, MAX_RECOVERY_TIME);
+        first.since.filter(|_| has_recovered).map(|at| Self { resolved_at, at })
     }
 
     /// Corrects `since` if it dates from before the previous problem was resolved.
-    fn since(self, since: Began) -> Began {
-        let is_older = since.at_latest().is_none_or(|at| at <= self.over);
+    fn since(self, since: Onset) -> Onset {
+        let is_older = since.at_latest().is_none_or(|at| at <= self.resolved_at);
         if is_older { self.at.into() } else { since }
     }
 }
 
 /// Returns true if the service is healthy and the problem only reports a completed rollback.
-fn is_history(problem: &Problem, store: &Store) -> bool {
+fn is_rollback_only(problem: &Problem, store: &Store) -> bool {
     let Subject::Service(id) = &problem.subject else { return false };
-    let is_undone = |state: &UpdateState| *state == UpdateState::RollbackCompleted;
-    problem.rule == UNDONE
+    let is_rolled_back = |state: &UpdateState| *state == UpdateState::RollbackCompleted;
+    problem.rule == ROLLED_BACK_RULE
         && store.service(id).is_some_and(|service| {
-            service.update.as_ref().is_some_and(|update| is_undone(&update.state))
-                && store.missing(service).none()
+            service.update.as_ref().is_some_and(|update| is_rolled_back(&update.state))
+                && store.service_progress(service).is_satisfied()
         })
 }
 
 /// Counts a problem's occurrences per cause. A different cause is a different incident.
-struct Came {
+struct OccurrenceCounter {
     /// The cause of the current occurrence, if known.
     cause: Option<CauseIdentity>,
     /// The causes of earlier occurrences, with a count for each.
-    before: Vec<(Option<CauseIdentity>, u32)>,
+    earlier: Vec<(Option<CauseIdentity>, u32)>,
 }
 
-impl Came {
+impl OccurrenceCounter {
     /// Records a recurrence. Returns the count for `cause`, or the total if the cause is unknown.
-    fn again(&mut self, cause: Option<CauseIdentity>) -> u32 {
+    fn record_recurrence(&mut self, cause: Option<CauseIdentity>) -> u32 {
         let over = std::mem::replace(&mut self.cause, cause);
-        match self.before.iter_mut().find(|(known, _)| *known == over) {
+        match self.earlier.iter_mut().find(|(previous, _)| *previous == over) {
             Some((_, times)) => *times += 1,
-            None => self.before.push((over, 1)),
+            None => self.earlier.push((over, 1)),
         }
-        let all = 1 + self.before.iter().map(|(_, times)| times).sum::<u32>();
+        let all = 1 + self.earlier.iter().map(|(_, times)| times).sum::<u32>();
         cause.map_or(all, |_| self.times())
     }
 
     /// Returns the number of occurrences that have the current cause.
     fn times(&self) -> u32 {
-        let before = self.before.iter().find(|(known, _)| *known == self.cause);
+        let before = self.earlier.iter().find(|(previous, _)| *previous == self.cause);
         1 + before.map_or(0, |(_, times)| *times)
     }
 }
 
 /// Ranks versions of a problem by severity, then by whether the cause is known, then by impact.
 fn weight(problem: &Problem) -> (Severity, bool, u8) {
-    (problem.severity, is_explained(problem), problem.harm)
+    (problem.severity, is_explained(problem), problem.impact)
 }
 
 /// Returns true if the problem has a known cause other than waiting tasks.
@@ -154,178 +156,196 @@ pub(super) struct TrackedProblem {
     /// The worst version of the current occurrence. This is shown once the problem is resolved.
     worst: Arc<Problem>,
     /// When the current occurrence was first seen.
-    opened: Timestamp,
+    opened_at: Timestamp,
     /// True if the problem already existed when skep started.
-    from_before: bool,
-    came: Came,
-    failing: Option<WayOfFailing>,
+    is_preexisting: bool,
+    occurrences: OccurrenceCounter,
+    failure_mode: Option<FailureMode>,
     /// True if the problem is grouped under another problem.
-    pub is_folded: bool,
+    pub is_grouped: bool,
     /// When the problem was resolved, or `None` while it is open.
-    pub closed: Option<Timestamp>,
+    pub resolved_since: Option<Timestamp>,
     /// True if only a completed rollback remains, so the next failure is a new incident.
-    is_history: bool,
+    is_rollback_only: bool,
     /// The start of this occurrence, if the service had recovered from the previous one.
-    start: Option<NewStart>,
-    noticed: Noticed,
-    /// A cache for [`Self::told`], as the source problem and the annotated result.
-    told: Option<(Arc<Problem>, Arc<Problem>)>,
+    start: Option<Recurrence>,
+    noticed: Detection,
+    /// A cache for [`Self::annotated`], as the source problem and the annotated result.
+    annotated: Option<(Arc<Problem>, Arc<Problem>)>,
 }
 
 impl TrackedProblem {
-    /// Starts tracking `problem`. `from_before` is true if the initial evaluation found it.
-    pub fn new(problem: &Arc<Problem>, now: Timestamp, from_before: bool) -> Self {
-        let came = (!from_before).then_some(now);
+    /// Starts tracking `problem`. `is_preexisting` is true if the initial evaluation found it.
+    pub fn new(problem: &Arc<Problem>, now: Timestamp, is_preexisting: bool) -> Self {
+        let detected_at = (!is_preexisting).then_some(now);
         Self {
             problem: Arc::clone(problem),
             worst: Arc::clone(problem),
-            opened: now,
-            from_before,
-            came: Came { cause: None, before: Vec::new() },
-            failing: None,
-            is_folded: false,
-            closed: None,
-            is_history: false,
+            opened_at: now,
+            is_preexisting,
+            occurrences: OccurrenceCounter { cause: None, earlier: Vec::new() },
+            failure_mode: None,
+            is_grouped: false,
+            resolved_since: None,
+            is_rollback_only: false,
             start: None,
-            noticed: Noticed::new(problem, came),
-            told: None,
+            noticed: Detection::new(problem, detected_at),
+            annotated: None,
         }
     }
 
     /// Updates the history with the latest version of the problem.
-    pub fn go_on(&mut self, mut problem: Arc<Problem>, store: &Store, now: Timestamp) {
-        let start = self.new_start(store, &problem);
-        if start.is_none() && self.is_the_same(&problem, now) {
-            self.closed = None;
+    pub fn update(&mut self, mut problem: Arc<Problem>, store: &Store, now: Timestamp) {
+        let start = self.find_recurrence(store, &problem);
+        if start.is_none() && self.is_continuation(&problem, now) {
+            self.resolved_since = None;
         }
-        let is_other = self.is_history && problem.rule != UNDONE;
-        self.is_history =
-            problem.rule == UNDONE && (self.is_history || is_history(&problem, store));
-        let cause = CauseIdentity::of(&problem, store);
-        let comes_again = self.closed.take().is_some() || is_other;
-        if comes_again {
+        let is_new_incident = self.is_rollback_only && problem.rule != ROLLED_BACK_RULE;
+        self.is_rollback_only = problem.rule == ROLLED_BACK_RULE
+            && (self.is_rollback_only || is_rollback_only(&problem, store));
+        let cause = CauseIdentity::from_problem(&problem, store);
+        let is_recurrence = self.resolved_since.take().is_some() || is_new_incident;
+        if is_recurrence {
             self.start = start;
-            self.failing = None;
-            self.opened = now;
-            self.from_before = false;
-            let times = self.came.again(cause);
-            self.noticed.comes_again(&problem, times, now);
-            let since = self.own_since(problem.since);
+            self.failure_mode = None;
+            self.opened_at = now;
+            self.is_preexisting = false;
+            let times = self.occurrences.record_recurrence(cause);
+            self.noticed.record_recurrence(&problem, times, now);
+            let since = self.adjust_onset(problem.since);
             if since != problem.since {
                 Arc::make_mut(&mut problem).since = since;
             }
         } else {
-            if !self.is_history {
-                self.came.cause = cause.or(self.came.cause);
+            if !self.is_rollback_only {
+                self.occurrences.cause = cause.or(self.occurrences.cause);
             }
-            self.noticed.goes_on(&problem, now);
-            let known = self.seen_since(store, &problem);
-            let since = self.own_since(problem.since).or_earlier(known);
-            let since = self.began(store, since, &problem, now);
+            self.noticed.record_ongoing(&problem, now);
+            let previous = self.recorded_onset(store, &problem);
+            let since = self.adjust_onset(problem.since).or_earlier(previous);
+            let since = self.refine_onset(store, since, &problem, now);
             if since != problem.since {
                 let own = Arc::make_mut(&mut problem);
                 own.since = since;
-                if own.before.as_ref().is_some_and(|change| is_after(change.at, since)) {
-                    let over = self.start.map(|start| start.over);
-                    own.before = before(store, own, (since, over), None).map(|(before, _)| before);
+                if own.preceding_change.as_ref().is_some_and(|change| is_after(change.at, since)) {
+                    let resolved_at = self.start.map(|start| start.resolved_at);
+                    own.preceding_change = preceding_change(store, own, (since, resolved_at), None)
+                        .map(|(before, _)| before);
                 }
             }
         }
-        if let Some(now) = WayOfFailing::of(&problem, store) {
-            let known = self.failing.filter(|known| known.goes_on_as(now));
-            self.failing = Some(WayOfFailing { since: now.since, ..known.unwrap_or(now) });
-        } else if problem.rule == UNDONE {
-            self.failing = None;
+        if let Some(now) = FailureMode::from_problem(&problem, store) {
+            let previous = self.failure_mode.filter(|previous| previous.continues_as(now));
+            self.failure_mode = Some(FailureMode { since: now.since, ..previous.unwrap_or(now) });
+        } else if problem.rule == ROLLED_BACK_RULE {
+            self.failure_mode = None;
         }
         // Keep the existing `Arc` when nothing changed, so that the cached result stays valid.
         if self.problem != problem {
             self.problem = problem;
         }
-        if comes_again || weight(&self.problem) >= weight(&self.worst) {
+        if is_recurrence || weight(&self.problem) >= weight(&self.worst) {
             self.worst = Arc::clone(&self.problem);
         }
     }
 
     /// Returns the problem annotated with its history and its acknowledged or muted state.
-    pub fn told(&mut self, quiet: Option<Quiet>) -> Arc<Problem> {
-        let seen = (self.closed, self.came.times(), quiet, self.noticed());
-        let says = |p: &Problem| (p.resolved, p.times, p.quiet, p.noticed) == seen;
+    pub fn annotated(&mut self, suppression: Option<Quiet>) -> Arc<Problem> {
+        let seen = (self.resolved_since, self.occurrences.times(), suppression, self.noticed());
+        let is_current =
+            |p: &Problem| (p.resolved_at, p.occurrences, p.suppression, p.detected_at) == seen;
         // Show a resolved problem at its worst. Its final state usually just says that tasks are
         // starting.
-        let current = if self.closed.is_some() { &self.worst } else { &self.problem };
-        if let Some((made_of, told)) = &self.told
-            && Arc::ptr_eq(made_of, current)
-            && says(told)
+        let current = if self.resolved_since.is_some() { &self.worst } else { &self.problem };
+        if let Some((source, told)) = &self.annotated
+            && Arc::ptr_eq(source, current)
+            && is_current(told)
         {
             return Arc::clone(told);
         }
         let mut problem = Arc::clone(current);
-        if !says(&problem) {
+        if !is_current(&problem) {
             let own = Arc::make_mut(&mut problem);
-            (own.resolved, own.times, own.quiet, own.noticed) = seen;
-            if self.closed.is_some() {
+            (own.resolved_at, own.occurrences, own.suppression, own.detected_at) = seen;
+            if self.resolved_since.is_some() {
                 // A resolved problem needs no action.
                 own.remedies.clear();
-                own.to_scale = None;
+                own.scale_target = None;
             }
         }
-        self.told = Some((Arc::clone(current), Arc::clone(&problem)));
+        self.annotated = Some((Arc::clone(current), Arc::clone(&problem)));
         problem
     }
 
     /// Returns the detection time, or the start time for a problem that predates this session.
     pub fn noticed(&self) -> Option<Timestamp> {
-        self.noticed.at().or(self.problem.since.exactly())
+        self.noticed.at().or(self.problem.since.exact())
     }
 
-    /// Returns when `found` started and, if the service recovered in between, when the previous
+    /// Returns when `latest` started and, if the service recovered in between, when the previous
     /// occurrence was resolved.
-    pub fn known_since(&self, store: &Store, found: &Problem) -> (Began, Option<Timestamp>) {
-        let start = if self.closed.is_some() { self.new_start(store, found) } else { self.start };
-        let since = start.map_or(found.since, |start| start.since(found.since));
-        let known =
-            if self.closed.is_none() { self.seen_since(store, found) } else { Began::Unknown };
-        (since.or_earlier(known), start.map(|start| start.over))
+    pub fn known_onset(&self, store: &Store, latest: &Problem) -> (Onset, Option<Timestamp>) {
+        let start = if self.resolved_since.is_some() {
+            self.find_recurrence(store, latest)
+        } else {
+            self.start
+        };
+        let since = start.map_or(latest.since, |start| start.since(latest.since));
+        let previous = if self.resolved_since.is_none() {
+            self.recorded_onset(store, latest)
+        } else {
+            Onset::Unknown
+        };
+        (since.or_earlier(previous), start.map(|start| start.resolved_at))
     }
 
     /// Returns the start time recorded earlier for the same rule or the same failure mode.
-    fn seen_since(&self, store: &Store, found: &Problem) -> Began {
+    fn recorded_onset(&self, store: &Store, latest: &Problem) -> Onset {
         let by_rule =
-            if self.problem.rule == found.rule { self.problem.since } else { Began::Unknown };
-        let both = self.failing.zip(WayOfFailing::of(found, store));
-        let same = both.filter(|(known, now)| known.goes_on_as(*now));
-        same.map_or(by_rule, |(known, _)| by_rule.or_earlier(known.since))
+            if self.problem.rule == latest.rule { self.problem.since } else { Onset::Unknown };
+        let both = self.failure_mode.zip(FailureMode::from_problem(latest, store));
+        let same = both.filter(|(previous, now)| previous.continues_as(*now));
+        same.map_or(by_rule, |(previous, _)| by_rule.or_earlier(previous.since))
     }
 
     /// Returns the start of a new occurrence if the service recovered after the last one.
-    fn new_start(&self, store: &Store, found: &Problem) -> Option<NewStart> {
-        NewStart::find(store, found, self.closed?)
+    fn find_recurrence(&self, store: &Store, latest: &Problem) -> Option<Recurrence> {
+        Recurrence::find(store, latest, self.resolved_since?)
     }
 
-    fn own_since(&self, since: Began) -> Began {
+    fn adjust_onset(&self, since: Onset) -> Onset {
         self.start.map_or(since, |start| start.since(since))
     }
 
-    /// Returns true if `found` continues a problem that only appeared to be resolved. This happens
+    /// Returns true if `latest` continues a problem that only appeared to be resolved. This happens
     /// because tasks and services are fetched in separate requests.
-    fn is_the_same(&self, found: &Problem, now: Timestamp) -> bool {
-        let began =
-            |end: Timestamp| found.since.at_latest().is_none_or(|at| at <= end.later(CLOCKS));
-        self.closed.is_some_and(|closed| closed.age(now) <= BLINK && began(closed))
+    fn is_continuation(&self, latest: &Problem, now: Timestamp) -> bool {
+        let started_by = |end: Timestamp| {
+            latest.since.at_latest().is_none_or(|at| at <= end.saturating_add(CLOCK_TOLERANCE))
+        };
+        self.resolved_since.is_some_and(|resolved_since| {
+            resolved_since.age(now) <= REOPEN_WINDOW && started_by(resolved_since)
+        })
     }
 
     /// Refines an inexact start time using this session's observations and persisted start times.
-    fn began(&self, store: &Store, since: Began, problem: &Problem, now: Timestamp) -> Began {
-        if since.exactly().is_some() || problem.severity == Severity::Advice {
+    fn refine_onset(
+        &self,
+        store: &Store,
+        since: Onset,
+        problem: &Problem,
+        now: Timestamp,
+    ) -> Onset {
+        if since.exact().is_some() || problem.severity == Severity::Advice {
             return since;
         }
-        if !self.from_before {
+        if !self.is_preexisting {
             // The problem appeared during this session, so it started when it was first seen.
-            return since.or_earlier(self.opened.into());
+            return since.or_earlier(self.opened_at.into());
         }
-        let kept = kept(store, problem);
+        let stored = stored_onset(store, problem);
         // The time of the initial evaluation is not a useful bound until some time has passed.
-        let seen = if self.opened < now { Began::By(self.opened) } else { Began::Unknown };
-        since.or_earlier(kept).or_earlier(seen)
+        let seen = if self.opened_at < now { Onset::By(self.opened_at) } else { Onset::Unknown };
+        since.or_earlier(stored).or_earlier(seen)
     }
 }

@@ -9,27 +9,27 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Began, Context, Problem, ServiceContext, Severity, Thresholds,
-    beginnings::{BeginningsKeeper, kept},
-    grouping::{Made, Raw, fold},
-    noticed::rank_new_first,
+    Context, Onset, Problem, ServiceContext, Severity, Thresholds,
+    detection::rank_new_first,
+    grouping::{RuleFindings, SubjectProblems, group_findings},
     rule::Check,
     rules::RULES,
+    stored_onsets::{OnsetWriter, stored_onset},
     tracked_problem::TrackedProblem,
 };
-use crate::cluster::{Beginning, Store, Subject, Timestamp, Touched};
+use crate::cluster::{DirtySet, ProblemOnset, Store, Subject, Timestamp};
 
 /// The number of tasks to evaluate per update. The rest is deferred to keep input responsive.
-const TURN: usize = 2_000;
-/// The delay between rebuilds, in nanoseconds, for each problem beyond [`FEW`].
-const PER_PROBLEM: i64 = 250_000;
-const FEW: usize = 100;
+const MAX_TASKS_PER_UPDATE: usize = 2_000;
+/// The delay between rebuilds, in nanoseconds, for each problem beyond [`UNTHROTTLED_PROBLEMS`].
+const REBUILD_DELAY_PER_PROBLEM: i64 = 250_000;
+const UNTHROTTLED_PROBLEMS: usize = 100;
 /// The minimum interval between swarm-wide checks when only tasks have changed.
-const WHOLE: Duration = Duration::from_secs(5);
+const SWARM_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a resolved problem stays in the list.
-const REMEMBERED: Duration = Duration::from_secs(15 * 60);
+const RESOLVED_RETENTION: Duration = Duration::from_secs(15 * 60);
 /// A problem that returns within this time counts as a recurrence.
-const AGAIN: Duration = Duration::from_secs(30 * 60);
+const RECURRENCE_WINDOW: Duration = Duration::from_secs(30 * 60);
 
 /// How a user has suppressed a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ pub enum Quiet {
 
 /// The persisted form of an acknowledged or muted problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quieted {
+pub struct SuppressedProblem {
     /// The problem's [`Problem::key`].
     #[serde(rename = "key")]
     pub key: String,
@@ -58,46 +58,46 @@ pub struct Quieted {
 /// Maintains the list of problems as the model changes.
 pub struct Triage {
     thresholds: Thresholds,
-    found: HashMap<Subject, (Raw, Made)>,
+    findings: HashMap<Subject, (RuleFindings, SubjectProblems)>,
     queue: VecDeque<Subject>,
     queued: HashSet<Subject>,
     /// Scheduled re-evaluations for time-dependent rules, with at most one entry per object.
     due: BTreeSet<(Timestamp, Subject)>,
     due_at: HashMap<Subject, Timestamp>,
-    whole_at: Option<Timestamp>,
-    whole_wanted: bool,
-    cases: HashMap<String, TrackedProblem>,
-    quieted: HashMap<String, Quieted>,
+    swarm_checked_at: Option<Timestamp>,
+    swarm_check_pending: bool,
+    tracked: HashMap<String, TrackedProblem>,
+    suppressed: HashMap<String, SuppressedProblem>,
     problems: Vec<Arc<Problem>>,
     /// True if the findings have changed since the problem list was built.
     stale: bool,
     /// True once the initial evaluation has finished.
-    settled: bool,
-    aged: Option<Timestamp>,
+    is_initialized: bool,
+    expired_at: Option<Timestamp>,
     /// When the problem list was last built.
-    told: Option<Timestamp>,
-    beginnings: BeginningsKeeper,
+    rebuilt_at: Option<Timestamp>,
+    onsets: OnsetWriter,
 }
 
 impl Triage {
     pub fn new(thresholds: Thresholds) -> Self {
         Self {
             thresholds,
-            found: HashMap::new(),
+            findings: HashMap::new(),
             queue: VecDeque::new(),
             queued: HashSet::new(),
             due: BTreeSet::new(),
             due_at: HashMap::new(),
-            whole_at: None,
-            whole_wanted: false,
-            cases: HashMap::new(),
-            quieted: HashMap::new(),
+            swarm_checked_at: None,
+            swarm_check_pending: false,
+            tracked: HashMap::new(),
+            suppressed: HashMap::new(),
             problems: Vec::new(),
             stale: false,
-            settled: false,
-            aged: None,
-            told: None,
-            beginnings: BeginningsKeeper::default(),
+            is_initialized: false,
+            expired_at: None,
+            rebuilt_at: None,
+            onsets: OnsetWriter::default(),
         }
     }
 
@@ -118,22 +118,22 @@ impl Triage {
     }
 
     /// Evaluates every object without a work limit.
-    pub fn look_at_all(&mut self, store: &Store, now: Timestamp) {
+    pub fn evaluate_all(&mut self, store: &Store, now: Timestamp) {
         self.enqueue_all(store);
         while let Some(subject) = self.next() {
-            self.cx(store, now, subject);
+            self.evaluate(store, now, subject);
         }
-        self.tell(store, now);
+        self.rebuild_problems(store, now);
     }
 
     /// Evaluates changed objects, up to the per-update limit. Returns true if the problems changed.
     pub fn update(&mut self, store: &mut Store, now: Timestamp) -> bool {
-        let touched = store.take_touched();
+        let touched = store.take_dirty();
         // A partially loaded model would look like an outage.
         if !store.is_loaded() {
             return false;
         }
-        self.take_touched(store, touched, now);
+        self.enqueue_changed(store, touched, now);
         while let Some((at, subject)) = self.due.first().cloned() {
             if at > now {
                 break;
@@ -142,59 +142,63 @@ impl Triage {
             self.due_at.remove(&subject);
             self.enqueue(subject);
         }
-        let mut looked = 0;
-        while looked < TURN
+        let mut work_done = 0;
+        while work_done < MAX_TASKS_PER_UPDATE
             && let Some(subject) = self.next()
         {
-            looked += 1 + match &subject {
+            work_done += 1 + match &subject {
                 Subject::Service(id) => store.tally(id).all as usize,
                 Subject::Node(id) => store.node_tally(id).all as usize,
                 _ => store.nodes().len(),
             };
-            self.cx(store, now, subject);
+            self.evaluate(store, now, subject);
         }
         // Expire resolved problems and mutes once per second.
         let second = |at: Timestamp| at.nanos() / 1_000_000_000;
-        let aged = self.aged.map(second) != Some(second(now));
+        let is_new_second = self.expired_at.map(second) != Some(second(now));
         // Rebuilding a thousand problems takes milliseconds, which is too slow for every task
         // change.
-        let rest =
-            PER_PROBLEM * i64::try_from(self.problems.len().saturating_sub(FEW)).unwrap_or(0);
+        let min_interval = REBUILD_DELAY_PER_PROBLEM
+            * i64::try_from(self.problems.len().saturating_sub(UNTHROTTLED_PROBLEMS)).unwrap_or(0);
         // A problem that groups a stopped service with its dependents also depends on the time and
         // on that service's replica count.
-        let is_joint = |p: &Arc<Problem>| p.rule == "service-down" && p.others() > 0;
-        self.stale |= aged && self.problems.iter().any(is_joint);
-        let rested = self.told.is_none_or(|told| told.until(now) >= rest) || !self.settled;
-        if self.queue.is_empty() && (self.stale || aged) && rested {
-            self.aged = Some(now);
-            self.told = Some(now);
-            return self.tell(store, now);
+        let has_dependents = |p: &Arc<Problem>| p.rule == "service-down" && p.affected_count() > 0;
+        self.stale |= is_new_second && self.problems.iter().any(has_dependents);
+        let may_rebuild =
+            self.rebuilt_at.is_none_or(|rebuilt_at| rebuilt_at.nanos_until(now) >= min_interval)
+                || !self.is_initialized;
+        if self.queue.is_empty() && (self.stale || is_new_second) && may_rebuild {
+            self.expired_at = Some(now);
+            self.rebuilt_at = Some(now);
+            return self.rebuild_problems(store, now);
         }
         false
     }
 
     /// Evaluates only the swarm-wide rules. Used when no other data is arriving.
-    pub fn look_at_swarm(&mut self, store: &Store, now: Timestamp) -> bool {
-        self.cx(store, now, Subject::Other);
-        self.tell(store, now)
+    pub fn evaluate_swarm(&mut self, store: &Store, now: Timestamp) -> bool {
+        self.evaluate(store, now, Subject::Other);
+        self.rebuild_problems(store, now)
     }
 
-    fn take_touched(&mut self, store: &Store, touched: Touched, now: Timestamp) {
+    fn enqueue_changed(&mut self, store: &Store, touched: DirtySet, now: Timestamp) {
         // Loading persisted history does not change the findings, but it can change how they are
         // shown.
         self.stale |= touched.all;
-        if touched.all || (!self.settled && self.queue.is_empty()) {
+        if touched.all || (!self.is_initialized && self.queue.is_empty()) {
             self.enqueue_all(store);
             return;
         }
-        self.whole_wanted |= !touched.loads.is_empty();
-        let is_time = self.whole_wanted && self.whole_at.is_none_or(|at| at.age(now) >= WHOLE);
-        if is_time || touched.swarm || !touched.nodes.is_empty() {
+        self.swarm_check_pending |= !touched.node_tasks.is_empty();
+        let is_due = self.swarm_check_pending
+            && self.swarm_checked_at.is_none_or(|at| at.age(now) >= SWARM_CHECK_INTERVAL);
+        if is_due || touched.swarm || !touched.nodes.is_empty() {
             self.enqueue(Subject::Other);
-            self.enqueue_counting();
+            self.enqueue_dependent();
         }
         if touched.swarm {
-            let outdated = self.found.iter().filter(|(_, (_, made))| made.is_outdated(store));
+            let outdated =
+                self.findings.iter().filter(|(_, (_, problems))| problems.is_outdated(store));
             for subject in outdated.map(|(subject, _)| subject.clone()).collect::<Vec<_>>() {
                 self.enqueue(subject);
             }
@@ -202,7 +206,7 @@ impl Triage {
         for id in touched.services {
             self.enqueue(Subject::Service(id));
         }
-        for id in touched.nodes.into_iter().chain(touched.loads) {
+        for id in touched.nodes.into_iter().chain(touched.node_tasks) {
             self.enqueue(Subject::Node(id));
         }
     }
@@ -215,18 +219,23 @@ impl Triage {
         for service in store.services() {
             self.enqueue(Subject::Service(service.id.clone()));
         }
-        let known: Vec<Subject> = self.found.keys().cloned().collect();
+        let known: Vec<Subject> = self.findings.keys().cloned().collect();
         for subject in known {
             self.enqueue(subject);
         }
     }
 
     /// Queues the objects whose findings depend on nodes or on the tasks of other services.
-    fn enqueue_counting(&mut self) {
-        let counts = |raw: &Raw| raw.iter().any(|(at, _)| RULES[*at].counts_others());
-        let again: Vec<Subject> =
-            self.found.iter().filter(|(_, (raw, _))| counts(raw)).map(|(s, _)| s.clone()).collect();
-        for subject in again {
+    fn enqueue_dependent(&mut self) {
+        let is_dependent =
+            |raw: &RuleFindings| raw.iter().any(|(at, _)| RULES[*at].depends_on_other_services());
+        let dependent: Vec<Subject> = self
+            .findings
+            .iter()
+            .filter(|(_, (raw, _))| is_dependent(raw))
+            .map(|(s, _)| s.clone())
+            .collect();
+        for subject in dependent {
             self.enqueue(subject);
         }
     }
@@ -244,79 +253,82 @@ impl Triage {
     }
 
     /// Runs all enabled rules on `subject`.
-    fn cx(&mut self, store: &Store, now: Timestamp, subject: Subject) {
-        let cx = Context::new(store, now, &self.thresholds);
+    fn evaluate(&mut self, store: &Store, now: Timestamp, subject: Subject) {
+        let context = Context::new(store, now, &self.thresholds);
         let ignored = |id: &str| self.thresholds.ignore.contains(id);
-        let wanted = || RULES.iter().enumerate().filter(|(_, rule)| !ignored(rule.id));
-        let mut found: Raw = Vec::new();
+        let enabled_rules = || RULES.iter().enumerate().filter(|(_, rule)| !ignored(rule.id));
+        let mut findings: RuleFindings = Vec::new();
         match &subject {
             Subject::Service(id) => {
-                if let Some(service) = store.service(id).filter(|s| !s.is_unread) {
-                    let service = ServiceContext::new(&cx, service);
-                    for (at, rule) in wanted() {
+                if let Some(service) = store.service(id).filter(|s| !s.is_unreadable) {
+                    let service = ServiceContext::new(&context, service);
+                    for (at, rule) in enabled_rules() {
                         if let Check::Service(check) = rule.check {
-                            found.extend(check(&service).map(|f| (at, f)));
+                            findings.extend(check(&service).map(|f| (at, f)));
                         }
                     }
                 }
             }
             Subject::Node(id) => {
                 if let Some(node) = store.node(id) {
-                    for (at, rule) in wanted() {
+                    for (at, rule) in enabled_rules() {
                         if let Check::Node(check) = rule.check {
-                            found.extend(check(&cx, node).map(|f| (at, f)));
+                            findings.extend(check(&context, node).map(|f| (at, f)));
                         }
                     }
                 }
             }
             _ => {
-                self.whole_at = Some(now);
-                self.whole_wanted = false;
-                for (at, rule) in wanted() {
+                self.swarm_checked_at = Some(now);
+                self.swarm_check_pending = false;
+                for (at, rule) in enabled_rules() {
                     match rule.check {
-                        Check::Swarm(check) => found.extend(check(&cx).map(|f| (at, f))),
+                        Check::Swarm(check) => findings.extend(check(&context).map(|f| (at, f))),
                         Check::Shared(check) => {
-                            found.extend(check(&cx).into_iter().map(|f| (at, f)));
+                            findings.extend(check(&context).into_iter().map(|f| (at, f)));
                         }
                         Check::Service(_) | Check::Node(_) => {}
                     }
                 }
             }
         }
-        self.look_again(&subject, cx.take_again());
+        self.schedule(&subject, context.take_next_check());
         // When a node has disk space again, re-evaluate the services that were failing on it.
-        let is_full = |raw: &Raw| raw.iter().any(|(at, _)| RULES[*at].id == "disk-full");
-        if self.found.get(&subject).is_some_and(|(raw, _)| is_full(raw)) && !is_full(&found) {
-            let blaming = self.found.iter().filter(|(_, (_, made))| made.blames(&subject));
-            for service in blaming.map(|(service, _)| service.clone()).collect::<Vec<_>>() {
+        let is_full = |raw: &RuleFindings| raw.iter().any(|(at, _)| RULES[*at].id == "disk-full");
+        if self.findings.get(&subject).is_some_and(|(raw, _)| is_full(raw)) && !is_full(&findings) {
+            let affected =
+                self.findings.iter().filter(|(_, (_, problems))| problems.is_caused_by(&subject));
+            for service in affected.map(|(service, _)| service.clone()).collect::<Vec<_>>() {
                 self.enqueue(service);
             }
         }
-        if found.is_empty() {
-            self.stale |= self.found.remove(&subject).is_some();
+        if findings.is_empty() {
+            self.stale |= self.findings.remove(&subject).is_some();
         } else if self
-            .found
+            .findings
             .get(&subject)
-            .is_none_or(|(raw, made)| *raw != found || made.is_outdated(store))
+            .is_none_or(|(raw, problems)| *raw != findings || problems.is_outdated(store))
         {
-            let last = self.found.get(&subject).map(|(_, made)| made);
-            let made = Made::new(store, &subject, &found, last, |p| self.known_since(store, p));
-            self.found.insert(subject, (found, made));
+            let last = self.findings.get(&subject).map(|(_, problems)| problems);
+            let problems = SubjectProblems::new(store, &subject, &findings, last, |p| {
+                self.known_onset(store, p)
+            });
+            self.findings.insert(subject, (findings, problems));
             self.stale = true;
         }
     }
 
     /// Returns when `problem` started and when its previous occurrence was resolved, if known.
-    fn known_since(&self, store: &Store, problem: &Problem) -> (Began, Option<Timestamp>) {
-        match self.cases.get(&problem.key()) {
-            Some(case) => case.known_since(store, problem),
-            None if self.settled => (problem.since, None),
-            None => (problem.since.or_earlier(kept(store, problem)), None),
+    fn known_onset(&self, store: &Store, problem: &Problem) -> (Onset, Option<Timestamp>) {
+        match self.tracked.get(&problem.key()) {
+            Some(entry) => entry.known_onset(store, problem),
+            None if self.is_initialized => (problem.since, None),
+            None => (problem.since.or_earlier(stored_onset(store, problem)), None),
         }
     }
 
     /// Schedules the next evaluation of `subject`, replacing any earlier schedule.
-    fn look_again(&mut self, subject: &Subject, at: Option<Timestamp>) {
+    fn schedule(&mut self, subject: &Subject, at: Option<Timestamp>) {
         if let Some(before) = self.due_at.remove(subject) {
             self.due.remove(&(before, subject.clone()));
         }
@@ -327,26 +339,28 @@ impl Triage {
     }
 
     /// Rebuilds the problem list from the findings. Returns true if the list may have changed.
-    fn tell(&mut self, store: &Store, now: Timestamp) -> bool {
-        let open = if self.stale || !self.settled {
-            let open = fold(store, now, self.found.values().map(|(_, made)| made));
-            self.file(store, open, now);
+    fn rebuild_problems(&mut self, store: &Store, now: Timestamp) -> bool {
+        let open = if self.stale || !self.is_initialized {
+            let open =
+                group_findings(store, now, self.findings.values().map(|(_, problems)| problems));
+            self.track_problems(store, open, now);
             true
         } else {
             false
         };
         self.stale = false;
-        self.settled = true;
+        self.is_initialized = true;
         let before = std::mem::take(&mut self.problems);
-        self.cases.retain(|_, case| {
-            let is_kept =
-                |at: Timestamp| at.age(now) < AGAIN && !store.is_removed(&case.problem.subject);
-            case.closed.is_none_or(is_kept)
+        self.tracked.retain(|_, entry| {
+            let is_retained = |at: Timestamp| {
+                at.age(now) < RECURRENCE_WINDOW && !store.is_removed(&entry.problem.subject)
+            };
+            entry.resolved_since.is_none_or(is_retained)
         });
-        self.quieted.retain(|_, q| !matches!(q.quiet, Quiet::Muted(until) if until <= now));
-        for (key, case) in self.cases.iter_mut().filter(|(_, case)| !case.is_folded) {
-            if case.closed.is_none_or(|at| at.age(now) < REMEMBERED) {
-                self.problems.push(case.told(self.quieted.get(key).map(|q| q.quiet)));
+        self.suppressed.retain(|_, q| !matches!(q.quiet, Quiet::Muted(until) if until <= now));
+        for (key, entry) in self.tracked.iter_mut().filter(|(_, entry)| !entry.is_grouped) {
+            if entry.resolved_since.is_none_or(|at| at.age(now) < RESOLVED_RETENTION) {
+                self.problems.push(entry.annotated(self.suppressed.get(key).map(|q| q.quiet)));
             }
         }
         rank_new_first(&mut self.problems, now);
@@ -354,59 +368,59 @@ impl Triage {
     }
 
     /// Records the currently open problems and marks all others as resolved.
-    fn file(&mut self, store: &Store, open: Vec<Arc<Problem>>, now: Timestamp) {
+    fn track_problems(&mut self, store: &Store, open: Vec<Arc<Problem>>, now: Timestamp) {
         // Also track grouped problems of other objects, which can outlast their parent. Advice is
         // skipped because its start time is never shown.
         let folded = open.iter().flat_map(|head| {
-            let lasts =
+            let can_outlast_parent =
                 |p: &&Arc<Problem>| p.severity > Severity::Advice && p.subject != head.subject;
-            head.folded.iter().filter(lasts).map(Arc::clone)
+            head.related.iter().filter(can_outlast_parent).map(Arc::clone)
         });
         let folded: Vec<_> = folded.collect();
-        let is_first_look = !self.settled;
+        let is_initial = !self.is_initialized;
         let mut heads = HashSet::new();
         for problem in open {
             let key = problem.key();
             heads.insert(key.clone());
-            if let Some(quieted) = self.quieted.get(&key)
+            if let Some(quieted) = self.suppressed.get(&key)
                 && quieted.quiet == Quiet::Acknowledged
                 && quieted.like != like(&problem)
             {
-                self.quieted.remove(&key);
+                self.suppressed.remove(&key);
             }
-            let case = self
-                .cases
+            let entry = self
+                .tracked
                 .entry(key)
-                .or_insert_with(|| TrackedProblem::new(&problem, now, is_first_look));
-            case.is_folded = false;
-            case.go_on(problem, store, now);
+                .or_insert_with(|| TrackedProblem::new(&problem, now, is_initial));
+            entry.is_grouped = false;
+            entry.update(problem, store, now);
         }
         // Keep tracking grouped problems so that they retain their age when the parent is resolved.
-        let mut goes_on = HashSet::new();
+        let mut grouped_keys = HashSet::new();
         for problem in folded {
             let key = problem.key();
-            if heads.contains(&key) || !goes_on.insert(key.clone()) {
+            if heads.contains(&key) || !grouped_keys.insert(key.clone()) {
                 continue;
             }
-            let case = self
-                .cases
+            let entry = self
+                .tracked
                 .entry(key)
-                .or_insert_with(|| TrackedProblem::new(&problem, now, is_first_look));
-            case.is_folded = true;
-            case.go_on(problem, store, now);
+                .or_insert_with(|| TrackedProblem::new(&problem, now, is_initial));
+            entry.is_grouped = true;
+            entry.update(problem, store, now);
         }
-        self.cases.retain(|key, case| {
-            if heads.contains(key) || goes_on.contains(key) {
+        self.tracked.retain(|key, entry| {
+            if heads.contains(key) || grouped_keys.contains(key) {
                 return true;
             }
             // Grouped problems and advice disappear without being listed as resolved.
-            if case.is_folded || case.problem.severity == Severity::Advice {
+            if entry.is_grouped || entry.problem.severity == Severity::Advice {
                 return false;
             }
-            if case.closed.is_none() {
-                case.closed = Some(now);
-                if self.quieted.get(key).is_some_and(|q| q.quiet == Quiet::Acknowledged) {
-                    self.quieted.remove(key);
+            if entry.resolved_since.is_none() {
+                entry.resolved_since = Some(now);
+                if self.suppressed.get(key).is_some_and(|q| q.quiet == Quiet::Acknowledged) {
+                    self.suppressed.remove(key);
                 }
             }
             true
@@ -414,50 +428,50 @@ impl Triage {
     }
 
     /// Acknowledges or mutes a problem. Passing `None` clears either state.
-    pub fn quiet(&mut self, problem: &Problem, quiet: Option<Quiet>, now: Timestamp) {
+    pub fn suppress(&mut self, problem: &Problem, quiet: Option<Quiet>, now: Timestamp) {
         let key = problem.key();
         match quiet {
-            None => drop(self.quieted.remove(&key)),
+            None => drop(self.suppressed.remove(&key)),
             Some(quiet) => {
                 let like = like(problem);
-                self.quieted.insert(key.clone(), Quieted { key, quiet, like });
+                self.suppressed.insert(key.clone(), SuppressedProblem { key, quiet, like });
             }
         }
         for p in &mut self.problems {
-            let quiet = self.quieted.get(&p.key()).map(|q| q.quiet);
-            if p.quiet != quiet {
-                Arc::make_mut(p).quiet = quiet;
+            let quiet = self.suppressed.get(&p.key()).map(|q| q.quiet);
+            if p.suppression != quiet {
+                Arc::make_mut(p).suppression = quiet;
             }
         }
-        self.aged = Some(now);
+        self.expired_at = Some(now);
         rank_new_first(&mut self.problems, now);
     }
 
     /// Returns the start times of open problems if they are due to be persisted. Returns `None`
     /// until the stored ones have been loaded, so that they are not overwritten.
-    pub fn take_beginnings(&mut self, store: &Store, now: Timestamp) -> Option<Vec<Beginning>> {
-        let is_recalled = store.memory().is_recalled();
-        is_recalled.then(|| self.beginnings.take(&self.problems, now)).flatten()
+    pub fn take_onsets(&mut self, store: &Store, now: Timestamp) -> Option<Vec<ProblemOnset>> {
+        let is_recalled = store.observations().has_loaded_onsets();
+        is_recalled.then(|| self.onsets.take(&self.problems, now)).flatten()
     }
 
     /// Returns the acknowledged and muted problems for persisting.
-    pub fn quieted(&self) -> Vec<Quieted> {
-        let mut all: Vec<Quieted> = self.quieted.values().cloned().collect();
+    pub fn suppressed(&self) -> Vec<SuppressedProblem> {
+        let mut all: Vec<SuppressedProblem> = self.suppressed.values().cloned().collect();
         all.sort_by(|a, b| a.key.cmp(&b.key));
         all
     }
 
     /// Restores the acknowledged and muted problems of an earlier session.
-    pub fn recall(&mut self, quieted: Vec<Quieted>) {
-        for one in quieted {
-            self.quieted.entry(one.key.clone()).or_insert(one);
+    pub fn restore_suppressed(&mut self, quieted: Vec<SuppressedProblem>) {
+        for stored in quieted {
+            self.suppressed.entry(stored.key.clone()).or_insert(stored);
         }
-        self.aged = None;
+        self.expired_at = None;
     }
 }
 
 /// Returns a fingerprint that changes when an acknowledged problem needs attention again.
 fn like(problem: &Problem) -> String {
     let cause = problem.cause.unwrap_or("");
-    format!("{} {} {cause}", problem.rule, problem.severity.word())
+    format!("{} {} {cause}", problem.rule, problem.severity.as_str())
 }

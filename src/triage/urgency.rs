@@ -2,27 +2,27 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use super::{Problem, Severity, changed_before::needs_others};
+use super::{Problem, Severity, preceding_change::may_be_caused_by_dependency};
 
 /// A sort key that puts the most urgent problem first. It does not depend on observed history, so
 /// a new session sorts problems the same way as a long-running one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Urgency {
     severity: Reverse<Severity>,
-    harm: Reverse<u8>,
+    impact: Reverse<u8>,
     consequences: Reverse<usize>,
     /// True if another service may be the real cause. A process can exit because a dependency is
     /// down, whereas a missing image or node is a root cause.
-    may_be_victim: bool,
+    may_be_secondary: bool,
 }
 
 impl Urgency {
     /// Sorts before every problem.
-    pub const MOST: Self = Self {
+    pub const HIGHEST: Self = Self {
         severity: Reverse(Severity::Critical),
-        harm: Reverse(u8::MAX),
+        impact: Reverse(u8::MAX),
         consequences: Reverse(usize::MAX),
-        may_be_victim: false,
+        may_be_secondary: false,
     };
 }
 
@@ -31,28 +31,28 @@ impl Problem {
     pub fn urgency(&self) -> (Urgency, &str, &'static str) {
         let urgency = Urgency {
             severity: Reverse(self.severity),
-            harm: Reverse(self.harm),
-            consequences: Reverse(self.others()),
-            may_be_victim: needs_others(self),
+            impact: Reverse(self.impact),
+            consequences: Reverse(self.affected_count()),
+            may_be_secondary: may_be_caused_by_dependency(self),
         };
         (urgency, &self.object, self.rule)
     }
 
     /// Returns the number of grouped problems that affect other objects.
-    pub fn others(&self) -> usize {
-        self.folded.iter().filter(|folded| folded.subject != self.subject).count()
+    pub fn affected_count(&self) -> usize {
+        self.related.iter().filter(|folded| folded.subject != self.subject).count()
     }
 }
 
 /// Sorts problems by urgency within these groups: active, acknowledged or muted, advice, resolved.
 pub(crate) fn rank(problems: &mut [Arc<Problem>]) {
     problems.sort_by(|a, b| {
-        let over = |p: &Problem| p.resolved.is_some();
-        let known = |p: &Problem| p.quiet.is_some();
-        let advice = |p: &Problem| p.severity == Severity::Advice;
-        (over(a), advice(a), known(a))
-            .cmp(&(over(b), advice(b), known(b)))
-            .then(b.resolved.cmp(&a.resolved))
+        let is_resolved = |p: &Problem| p.resolved_at.is_some();
+        let is_suppressed = |p: &Problem| p.suppression.is_some();
+        let is_advice = |p: &Problem| p.severity == Severity::Advice;
+        (is_resolved(a), is_advice(a), is_suppressed(a))
+            .cmp(&(is_resolved(b), is_advice(b), is_suppressed(b)))
+            .then(b.resolved_at.cmp(&a.resolved_at))
             .then_with(|| a.urgency().cmp(&b.urgency()))
     });
 }

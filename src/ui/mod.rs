@@ -15,19 +15,19 @@ mod terminal;
 pub mod widget;
 
 pub use app::{
-    App, Appearance, Effect, Msg, OpenCluster, Openable, Opening, cluster::Cluster, draw::draw,
-    link::LinkState, message::ShellOver, model::Model,
+    App, Appearance, AvailableCluster, Effect, Msg, OpenCluster, StartupOptions, cluster::Cluster,
+    connection::ConnectionState, draw::draw, message::ShellExit, model::Model,
 };
 pub use input::{
     actions,
-    keymap::{GLOBAL, KeyChange, KeyFault, Keymap, PRESETS},
+    keymap::{GLOBAL, KeyOverride, Keymap, KeymapError, PRESETS},
 };
 pub use screen::{kinds::View, wall::WallSettings};
 pub use terminal::{
     ascii::is_utf8,
-    event_loop::{Ended, Means, run},
-    shell::{RawKeys, carry, shell_means},
-    signals::{Ends, foreground},
+    event_loop::{ExitReason, TerminalOptions, run},
+    shell::{RawModeGuard, relay_io, shell_io_options},
+    signals::{ExitSignals, foreground},
     tty::{is_dark, is_terminal},
     user_files,
 };

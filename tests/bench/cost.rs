@@ -7,13 +7,13 @@ use std::{
 };
 
 use super::{
-    process::{Relay, Served, Skep, cpu, cpu_of_all, memory},
-    row,
-    scale::{all_counted, load},
+    print_row,
+    process::{DemoServer, Relay, Skep, cpu_time, memory, total_cpu_time},
+    scale::{all_tasks_loaded, measure_load},
 };
 
 /// Time to wait for the faster polling after startup to end.
-const SETTLE: Duration = Duration::from_secs(45);
+const SETTLE_TIME: Duration = Duration::from_secs(45);
 const MINUTE: Duration = Duration::from_secs(60);
 /// Number of `docker service ls` runs to sample. The totals are scaled to 30 runs per minute, which
 /// is the most that `watch -n2` can start.
@@ -21,8 +21,8 @@ const RUNS: u32 = 6;
 
 /// Measures idle load on a small simulated Swarm.
 pub fn quiet() {
-    let served = Served::start(&["--nodes", "5", "--services", "20", "--tasks", "60"]);
-    idle("simulated", &served.socket);
+    let server = DemoServer::start(&["--nodes", "5", "--services", "20", "--tasks", "60"]);
+    idle("simulated", &server.socket);
 }
 
 /// Measures idle load on a real Swarm, which `tests/bench/table real` sets up.
@@ -37,30 +37,30 @@ pub fn changed_real() {
     let Some(socket) = real_engine() else { return };
     let host = format!("unix://{}", socket.display());
     let docker = |args: &[&str]| {
-        let done = Command::new("docker").args(["-H", &host]).args(args).output().unwrap();
-        String::from_utf8_lossy(&done.stdout).into_owned()
+        let output = Command::new("docker").args(["-H", &host]).args(args).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).into_owned()
     };
-    let relay = Relay::to(&socket, "changed.sock");
+    let relay = Relay::start(&socket, "changed.sock");
     let skep = Skep::start(&relay.socket, &[]);
-    skep.until(skep.begun, "a live connection", |s| s.contains("● live"));
-    std::thread::sleep(SETTLE);
-    let (before, begun) = (relay.passed(), Instant::now());
+    skep.wait_for(skep.started_at, "a live connection", |s| s.contains("● live"));
+    std::thread::sleep(SETTLE_TIME);
+    let (before, started_at) = (relay.traffic(), Instant::now());
     for (i, id) in (1..=6).zip(docker(&["service", "ls", "-q"]).lines()) {
         docker(&["service", "update", "-d", "--force", id]);
-        std::thread::sleep((MINUTE / 6 * i).saturating_sub(begun.elapsed()));
+        std::thread::sleep((MINUTE / 6 * i).saturating_sub(started_at.elapsed()));
     }
-    let after = relay.passed();
+    let after = relay.traffic();
     drop(skep);
-    let other = Relay::to(&socket, "watch.sock");
+    let other = Relay::start(&socket, "watch.sock");
     (0..RUNS).all(|_| docker_service_ls(&other.socket));
-    let theirs = other.passed();
-    for (what, ours, theirs) in [
+    let theirs = other.traffic();
+    for (label, ours, theirs) in [
         ("requests", after.requests - before.requests, theirs.requests),
         ("response bytes", after.bytes - before.bytes, theirs.bytes),
     ] {
         let theirs = theirs as f64 * 30.0 / f64::from(RUNS);
-        row(
-            &format!("real, six changes per minute: {what} / `watch -n2 docker service ls`"),
+        print_row(
+            &format!("real, six changes per minute: {label} / `watch -n2 docker service ls`"),
             ours as f64 / theirs,
             &format!("{ours} / {theirs:.0} per minute"),
         );
@@ -69,11 +69,11 @@ pub fn changed_real() {
 
 /// Returns the manager socket from `SKEP_BENCH_SOCKET`, or prints a "skipped" row if it is unset.
 fn real_engine() -> Option<std::path::PathBuf> {
-    let named = std::env::var_os("SKEP_BENCH_SOCKET").map(Into::into);
-    if named.is_none() {
+    let socket = std::env::var_os("SKEP_BENCH_SOCKET").map(Into::into);
+    if socket.is_none() {
         println!("| real engine | | skipped: set SKEP_BENCH_SOCKET to a manager's socket |");
     }
-    named
+    socket
 }
 
 fn docker_service_ls(socket: &Path) -> bool {
@@ -82,44 +82,49 @@ fn docker_service_ls(socket: &Path) -> bool {
     Command::new("docker").args(args).stdout(Stdio::null()).status().is_ok_and(|s| s.success())
 }
 
-fn idle(which: &str, socket: &Path) {
-    let relay = Relay::to(socket, "idle.sock");
+fn idle(swarm_kind: &str, socket: &Path) {
+    let relay = Relay::start(socket, "idle.sock");
     let skep = Skep::start(&relay.socket, &[]);
-    skep.until(skep.begun, "a live connection", |s| s.contains("● live"));
-    std::thread::sleep(SETTLE);
-    let (used, before, begun, drawn) =
-        (cpu(skep.pid()), relay.passed(), Instant::now(), skep.written());
+    skep.wait_for(skep.started_at, "a live connection", |s| s.contains("● live"));
+    std::thread::sleep(SETTLE_TIME);
+    let (used, before, started_at, terminal_bytes) =
+        (cpu_time(skep.pid()), relay.traffic(), Instant::now(), skep.bytes_written());
     std::thread::sleep(MINUTE);
-    let share = (cpu(skep.pid()) - used).as_secs_f64() / begun.elapsed().as_secs_f64();
-    let after = relay.passed();
-    let drawn = (skep.written() - drawn) as f64 / MINUTE.as_secs_f64();
+    let cpu_share =
+        (cpu_time(skep.pid()) - used).as_secs_f64() / started_at.elapsed().as_secs_f64();
+    let after = relay.traffic();
+    let terminal_bytes = (skep.bytes_written() - terminal_bytes) as f64 / MINUTE.as_secs_f64();
     drop(skep);
-    let other = Relay::to(socket, "watch.sock");
+    let other = Relay::start(socket, "watch.sock");
     if !(0..RUNS).all(|_| docker_service_ls(&other.socket)) {
         return println!(
             "| idle load / docker service ls | | skipped: the docker CLI is missing or failed |"
         );
     }
-    let theirs = other.passed();
-    let a_minute = |n: u64| n as f64 * 30.0 / f64::from(RUNS);
-    let (a, b) = ((after.requests - before.requests) as f64, a_minute(theirs.requests));
-    row(
-        &format!("{which}, idle: requests / `watch -n2 docker service ls`"),
+    let theirs = other.traffic();
+    let per_minute = |n: u64| n as f64 * 30.0 / f64::from(RUNS);
+    let (a, b) = ((after.requests - before.requests) as f64, per_minute(theirs.requests));
+    print_row(
+        &format!("{swarm_kind}, idle: requests / `watch -n2 docker service ls`"),
         a / b,
         &format!("{a:.0} / {b:.0} per minute"),
     );
-    let (a, b) = ((after.bytes - before.bytes) as f64, a_minute(theirs.bytes));
-    row(
-        &format!("{which}, idle: response bytes / `watch -n2 docker service ls`"),
+    let (a, b) = ((after.bytes - before.bytes) as f64, per_minute(theirs.bytes));
+    print_row(
+        &format!("{swarm_kind}, idle: response bytes / `watch -n2 docker service ls`"),
         a / b,
         &format!("{:.0} KB / {:.0} KB per minute", a / 1e3, b / 1e3),
     );
-    let percent = share * 100.0;
-    row(&format!("{which}, idle: CPU / 0.5%"), share / 0.005, &format!("{percent:.2}% of a core"));
-    row(
-        &format!("{which}, idle: terminal output / 300 B/s"),
-        drawn / 300.0,
-        &format!("{drawn:.0} B/s"),
+    let percent = cpu_share * 100.0;
+    print_row(
+        &format!("{swarm_kind}, idle: CPU / 0.5%"),
+        cpu_share / 0.005,
+        &format!("{percent:.2}% of a core"),
+    );
+    print_row(
+        &format!("{swarm_kind}, idle: terminal output / 300 B/s"),
+        terminal_bytes / 300.0,
+        &format!("{terminal_bytes:.0} B/s"),
     );
 }
 
@@ -127,27 +132,28 @@ fn idle(which: &str, socket: &Path) {
 /// shows the `web` service.
 pub fn pending() {
     let Some(socket) = real_engine() else { return };
-    let engines = |over: Duration| {
-        let (before, begun) = (cpu_of_all("dockerd"), Instant::now());
-        std::thread::sleep(over);
-        (cpu_of_all("dockerd").saturating_sub(before)).as_secs_f64() / begun.elapsed().as_secs_f64()
+    let engine_cpu = |duration: Duration| {
+        let (before, started_at) = (total_cpu_time("dockerd"), Instant::now());
+        std::thread::sleep(duration);
+        (total_cpu_time("dockerd").saturating_sub(before)).as_secs_f64()
+            / started_at.elapsed().as_secs_f64()
     };
     // The managers stay busy for a while after the tasks are created. Wait until they are idle.
-    let mut alone = engines(MINUTE);
-    while alone > 0.1 {
-        println!("# waiting for the managers, which still use {:.0}% of a core", alone * 100.0);
-        alone = engines(MINUTE);
+    let mut baseline = engine_cpu(MINUTE);
+    while baseline > 0.1 {
+        println!("# waiting for the managers, which still use {:.0}% of a core", baseline * 100.0);
+        baseline = engine_cpu(MINUTE);
     }
-    load(&socket, "real, 100,000 pending tasks: load time / curl of the same lists");
-    let relay = Relay::to(&socket, "pending.sock");
+    measure_load(&socket, "real, 100,000 pending tasks: load time / curl of the same lists");
+    let relay = Relay::start(&socket, "pending.sock");
     let mut skep = Skep::start(&relay.socket, &["--view", "services"]);
-    skep.until(skep.begun, "all tasks to load", all_counted);
+    skep.wait_for(skep.started_at, "all tasks to load", all_tasks_loaded);
     skep.keys("/web\r");
-    std::thread::sleep(SETTLE);
-    let before = relay.passed();
+    std::thread::sleep(SETTLE_TIME);
+    let before = relay.traffic();
     // Keep pressing keys so that skep treats the user as active.
     let typing = std::thread::scope(|scope| {
-        let measured = scope.spawn(|| engines(MINUTE));
+        let measured = scope.spawn(|| engine_cpu(MINUTE));
         while !measured.is_finished() {
             skep.keys("j");
             std::thread::sleep(Duration::from_secs(5));
@@ -155,9 +161,9 @@ pub fn pending() {
         measured.join().unwrap()
     });
     let with_skep = typing;
-    let passed = relay.passed();
+    let traffic = relay.traffic();
     let resident = memory(skep.pid(), "VmHWM") as f64 / 1_048_576.0;
-    let of_web = passed.of_tasks - before.of_tasks;
+    let task_requests = traffic.task_requests - before.task_requests;
     drop(skep);
     std::thread::sleep(Duration::from_secs(5));
     let host = format!("unix://{}", socket.display());
@@ -165,18 +171,18 @@ pub fn pending() {
         .args(["-c", "while :; do docker -H \"$0\" service ls >/dev/null; sleep 2; done", &host])
         .spawn()
         .expect("sh starts");
-    let with_watch = engines(MINUTE);
+    let with_watch = engine_cpu(MINUTE);
     let _ = watch.kill();
     let _ = watch.wait();
-    let (ours, theirs) = (with_skep - alone, with_watch - alone);
+    let (ours, theirs) = (with_skep - baseline, with_watch - baseline);
     let detail = format!(
-        "{:.1}% / {:.1}% of a core (baseline {:.1}%); {of_web} requests per minute for visible \
+        "{:.1}% / {:.1}% of a core (baseline {:.1}%); {task_requests} requests per minute for visible \
          tasks; skep's peak memory {resident:.0} MiB",
         ours * 100.0,
         theirs * 100.0,
-        alone * 100.0
+        baseline * 100.0
     );
-    row(
+    print_row(
         "real, 100,000 pending tasks: manager CPU / `watch -n2 docker service ls`",
         ours / theirs,
         &detail,
@@ -189,7 +195,7 @@ pub fn hour() {
     let minutes: u64 =
         std::env::var("SKEP_BENCH_MINUTES").ok().and_then(|m| m.parse().ok()).unwrap_or(65);
     let mut skep = Skep::start(&socket, &[]);
-    skep.until(skep.begun, "a live connection", |s| s.contains("● live"));
+    skep.wait_for(skep.started_at, "a live connection", |s| s.contains("● live"));
     let mut samples = Vec::new();
     let views = ["1", "2", "4", "7", "3", "5"];
     for minute in 0..minutes {
@@ -201,18 +207,18 @@ pub fn hour() {
         samples.push(memory(skep.pid(), "VmRSS") as f64 / 1_048_576.0);
         println!("# minute {}: {:.1} MiB", minute + 1, samples[minute as usize]);
     }
-    let at = 5.min(samples.len() - 1);
-    let most = samples[at..].iter().copied().fold(0.0, f64::max);
-    let used = cpu(skep.pid()).as_secs_f64() / skep.begun.elapsed().as_secs_f64();
+    let baseline_index = 5.min(samples.len() - 1);
+    let peak = samples[baseline_index..].iter().copied().fold(0.0, f64::max);
+    let used = cpu_time(skep.pid()).as_secs_f64() / skep.started_at.elapsed().as_secs_f64();
     let detail = format!(
-        "{:.1} MiB after 5 minutes, {:.1} MiB at the end, {most:.1} MiB peak; {:.1}% of a core",
-        samples[at],
+        "{:.1} MiB after 5 minutes, {:.1} MiB at the end, {peak:.1} MiB peak; {:.1}% of a core",
+        samples[baseline_index],
         samples[samples.len() - 1],
         used * 100.0
     );
-    row(
+    print_row(
         "real, an hour of churn: memory at the end / after 5 minutes",
-        samples[samples.len() - 1] / samples[at],
+        samples[samples.len() - 1] / samples[baseline_index],
         &detail,
     );
 }

@@ -31,7 +31,7 @@ use std::{
 
 use ratatui::{Terminal, backend::CrosstermBackend};
 use skep::{
-    cluster::{Delta, ListId, NodeState, Scope, Store, Task, TaskState},
+    cluster::{Delta, ListId, ListScope, NodeState, Store, Task, TaskState},
     engine::TaskReader,
     triage::{Thresholds, Triage, problems},
     ui::draw,
@@ -44,9 +44,9 @@ use driver::Driver;
 fn median(runs: usize, mut run: impl FnMut()) -> Duration {
     let mut times: Vec<Duration> = (0..runs)
         .map(|_| {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             run();
-            begun.elapsed()
+            started_at.elapsed()
         })
         .collect();
     times.sort();
@@ -57,8 +57,8 @@ fn ratio(a: Duration, b: Duration) -> f64 {
     a.as_secs_f64() / b.as_secs_f64().max(1e-9)
 }
 
-fn row(what: &str, ratio: f64, detail: &str) {
-    println!("| {what} | {ratio:.2} | {detail} |");
+fn print_row(label: &str, ratio: f64, detail: &str) {
+    println!("| {label} | {ratio:.2} | {detail} |");
 }
 
 /// Returns a list of `count` running tasks in the engine's JSON format, at 1.1 KB per task.
@@ -90,7 +90,7 @@ fn decode(json: &[u8]) -> Vec<Task> {
     out
 }
 
-fn big(services: usize, tasks_each: u64) -> Cluster {
+fn large_cluster(services: usize, tasks_each: u64) -> Cluster {
     let mut c = cluster().manager("m1");
     for n in 0..50 {
         c = c.node(&format!("node-{n:03}"));
@@ -106,20 +106,20 @@ fn decoding() {
     let copy = median(5, || {
         black_box(json.as_bytes().to_vec());
     });
-    let took = median(3, || {
+    let elapsed = median(3, || {
         black_box(decode(json.as_bytes()));
     });
     let detail = format!(
         "{:.0} MB in {:.0} ms; a copy takes {:.0} ms",
         json.len() as f64 / 1e6,
-        took.as_secs_f64() * 1e3,
+        elapsed.as_secs_f64() * 1e3,
         copy.as_secs_f64() * 1e3
     );
-    row("decode a list of 100,000 tasks / copy its bytes", ratio(took, copy), &detail);
+    print_row("decode a list of 100,000 tasks / copy its bytes", ratio(elapsed, copy), &detail);
 }
 
 /// Applies 500 changed tasks to `store`.
-fn batch(store: &mut Store, tasks: &[Task], round: u64) {
+fn apply_batch(store: &mut Store, tasks: &[Task], round: u64) {
     let list = ListId(100 + round);
     let changed: Vec<Task> = tasks
         .iter()
@@ -131,7 +131,7 @@ fn batch(store: &mut Store, tasks: &[Task], round: u64) {
             t
         })
         .collect();
-    let scope = Scope::Services(vec![tasks[0].service.clone()]);
+    let scope = ListScope::Services(vec![tasks[0].service.clone()]);
     store.apply(Delta::TasksBegin(list, scope), NOW);
     store.apply(Delta::Tasks(list, changed), NOW);
     store.apply(Delta::TasksAbort(list), NOW);
@@ -143,12 +143,12 @@ fn applying(small: &Cluster, large: &Cluster) {
         let mut round = 0;
         median(9, || {
             round += 1;
-            batch(&mut store, &c.tasks, round);
+            apply_batch(&mut store, &c.tasks, round);
         })
     };
     let (a, b) = (time(large), time(small));
     let detail = format!("{:.2} ms / {:.2} ms", a.as_secs_f64() * 1e3, b.as_secs_f64() * 1e3);
-    row("apply 500 changed tasks to 100,000 / to 1,000", ratio(a, b), &detail);
+    print_row("apply 500 changed tasks to 100,000 / to 1,000", ratio(a, b), &detail);
 }
 
 fn drawing(small: &Cluster, large: &Cluster) {
@@ -170,7 +170,7 @@ fn drawing(small: &Cluster, large: &Cluster) {
         };
         let (a, b) = (time(large), time(small));
         let detail = format!("{:.2} ms / {:.2} ms", a.as_secs_f64() * 1e3, b.as_secs_f64() * 1e3);
-        row(&format!("draw {name} with 100,000 tasks / with 1,000"), ratio(a, b), &detail);
+        print_row(&format!("draw {name} with 100,000 tasks / with 1,000"), ratio(a, b), &detail);
     }
 }
 
@@ -187,18 +187,18 @@ fn triage() {
     }
     let mut store = c.store();
     let thresholds = Thresholds::default();
-    let scratch = median(5, || {
+    let full_evaluation = median(5, || {
         black_box(problems(&store, NOW, &thresholds));
     });
-    let detail = format!("{:.0} ms", ms(scratch));
-    row(
+    let detail = format!("{:.0} ms", ms(full_evaluation));
+    print_row(
         "evaluate all rules on 100,000 tasks / 200 ms",
-        ratio(scratch, Duration::from_millis(200)),
+        ratio(full_evaluation, Duration::from_millis(200)),
         &detail,
     );
     let mut triage = Triage::new(thresholds);
-    store.take_touched();
-    triage.look_at_all(&store, NOW);
+    store.take_dirty();
+    triage.evaluate_all(&store, NOW);
     let mut round = 0;
     for services in [1, 50, 500] {
         let mut times: Vec<Duration> = (0..25)
@@ -215,44 +215,44 @@ fn triage() {
                     })
                     .collect();
                 let list = ListId(1_000 + round);
-                store.apply(Delta::TasksBegin(list, Scope::Services(vec![])), NOW);
+                store.apply(Delta::TasksBegin(list, ListScope::Services(vec![])), NOW);
                 store.apply(Delta::Tasks(list, changed), NOW);
                 store.apply(Delta::TasksAbort(list), NOW);
-                let begun = Instant::now();
+                let started_at = Instant::now();
                 triage.update(&mut store, NOW);
-                begun.elapsed()
+                started_at.elapsed()
             })
             .collect();
         times.sort();
-        let took = times[times.len() / 2];
-        let detail = format!("{:.2} ms, max {:.2} ms", ms(took), ms(times[times.len() - 1]));
+        let elapsed = times[times.len() / 2];
+        let detail = format!("{:.2} ms, max {:.2} ms", ms(elapsed), ms(times[times.len() - 1]));
         let name = format!("reevaluate rules after a task change in {services} services / 5 ms");
-        row(&name, ratio(took, Duration::from_millis(5)), &detail);
+        print_row(&name, ratio(elapsed, Duration::from_millis(5)), &detail);
     }
     let mut nodes = c.nodes.clone();
     nodes[4_000].state = NodeState::Down;
     nodes[4_000].version += 1_000_000;
     store.apply(Delta::Nodes(nodes), NOW);
-    let (mut turns, mut worst) = (0, Duration::ZERO);
+    let (mut batches, mut worst) = (0, Duration::ZERO);
     loop {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         triage.update(&mut store, NOW);
-        worst = worst.max(begun.elapsed());
-        turns += 1;
+        worst = worst.max(started_at.elapsed());
+        batches += 1;
         if !triage.has_work() {
             break;
         }
     }
-    let detail = format!("{:.1} ms; {turns} batches, with input handled between them", ms(worst));
+    let detail = format!("{:.1} ms; {batches} batches, with input handled between them", ms(worst));
     let name = "slowest batch of rules after a node failure / one frame";
-    row(name, ratio(worst, Duration::from_millis(33)), &detail);
+    print_row(name, ratio(worst, Duration::from_millis(33)), &detail);
 }
 
 /// A writer that only counts bytes.
 #[derive(Clone, Default)]
-struct Count(Rc<Cell<usize>>);
+struct ByteCounter(Rc<Cell<usize>>);
 
-impl std::io::Write for Count {
+impl std::io::Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.set(self.0.get() + bytes.len());
         Ok(bytes.len())
@@ -266,7 +266,7 @@ impl std::io::Write for Count {
 /// Measures terminal output per second while nothing changes.
 fn idle_bytes() {
     let mut driver = Driver::new(&cluster_fixture::shop(), true);
-    let sent = Count::default();
+    let sent = ByteCounter::default();
     let mut terminal = Terminal::with_options(
         CrosstermBackend::new(sent.clone()),
         ratatui::TerminalOptions {
@@ -278,18 +278,18 @@ fn idle_bytes() {
     let first = sent.0.get();
     let seconds = 60;
     for _ in 0..seconds {
-        driver.heard(vec![]);
-        driver.later(1);
+        driver.send_deltas(vec![]);
+        driver.advance_secs(1);
         terminal.draw(|frame| draw(&driver.app, frame)).unwrap();
     }
     let bytes = (sent.0.get() - first) as f64 / f64::from(seconds);
     let detail = format!("{bytes:.0} B/s; the first frame is {first} bytes");
-    row("idle terminal output at 120x40 / 300 B/s", bytes / 300.0, &detail);
+    print_row("idle terminal output at 120x40 / 300 B/s", bytes / 300.0, &detail);
 }
 
 /// Measures the memory use and filtering speed of a log with a million lines.
 fn logs() {
-    use skep::logs::{Buffer, Incoming, LineKind};
+    use skep::logs::{Buffer, LineKind, RawLine};
     let resident = || -> f64 {
         let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
         let pages: f64 = statm.split_whitespace().nth(1).unwrap().parse().unwrap();
@@ -302,38 +302,42 @@ fn logs() {
     let before = resident();
     let mut buffer: Buffer<u32> = Buffer::with_limit(count);
     let mut bytes = 0;
-    let begun = Instant::now();
+    let started_at = Instant::now();
     for task in 0..20 {
         let lines = (0..count / 20).map(|i| {
             let text = text(i * 20 + task).into_bytes();
             bytes += text.len();
-            Incoming { at: (i * 20 + task) as i64 + 1, kind: LineKind::Stdout, text }
+            RawLine { at: (i * 20 + task) as i64 + 1, kind: LineKind::Stdout, text }
         });
         let lines: Vec<_> = lines.collect();
-        for piece in lines.chunks(500) {
-            buffer.extend(&(task as u32), piece.iter().cloned(), |_| true);
+        for chunk in lines.chunks(500) {
+            buffer.extend(&(task as u32), chunk.iter().cloned(), |_| true);
         }
     }
-    let taken = begun.elapsed();
+    let ingest_time = started_at.elapsed();
     let memory = resident() - before;
     let detail =
         format!("{:.0} MB for {:.0} MB of text in {count} lines", memory / 1e6, bytes as f64 / 1e6);
-    row("log memory / log text size", memory / bytes as f64, &detail);
+    print_row("log memory / log text size", memory / bytes as f64, &detail);
     let frame = Duration::from_millis(33);
-    let mut look = |lines: usize| {
+    let mut time_filter = |lines: usize| {
         median(5, || {
             buffer.refilter();
-            buffer.go_on(lines, |line| line.text.contains("took 976"));
+            buffer.filter_batch(lines, |line| line.text.contains("took 976"));
         })
     };
-    let (some, turn) = (look(50_000), look(100_000));
-    row("filter 50,000 lines / one frame", ratio(some, frame), &format!("{:.1} ms", ms(some)));
-    row(
-        "one batch of filtering 1,000,000 lines / one frame",
-        ratio(turn, frame),
-        &format!("{:.1} ms; 10 batches, with input handled between them", ms(turn)),
+    let (partial_time, batch_time) = (time_filter(50_000), time_filter(100_000));
+    print_row(
+        "filter 50,000 lines / one frame",
+        ratio(partial_time, frame),
+        &format!("{:.1} ms", ms(partial_time)),
     );
-    println!("| ingest 1,000,000 lines from 20 tasks | | {:.2} s |", taken.as_secs_f64());
+    print_row(
+        "one batch of filtering 1,000,000 lines / one frame",
+        ratio(batch_time, frame),
+        &format!("{:.1} ms; 10 batches, with input handled between them", ms(batch_time)),
+    );
+    println!("| ingest 1,000,000 lines from 20 tasks | | {:.2} s |", ingest_time.as_secs_f64());
 }
 
 fn ms(time: Duration) -> f64 {
@@ -342,50 +346,50 @@ fn ms(time: Duration) -> f64 {
 
 /// Runs the default benchmarks, or only those named, as in `cargo bench -- triage`.
 fn main() {
-    let named: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
-    let wanted = |name: &str| named.is_empty() || named.iter().any(|n| n == name);
+    let names: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
+    let is_selected = |name: &str| names.is_empty() || names.iter().any(|n| n == name);
     println!("| benchmark | ratio | result |\n|---|---|---|");
-    if wanted("decoding") {
+    if is_selected("decoding") {
         decoding();
     }
-    if wanted("screens") {
-        let (small, large) = (big(20, 50), big(2_000, 50));
+    if is_selected("screens") {
+        let (small, large) = (large_cluster(20, 50), large_cluster(2_000, 50));
         applying(&small, &large);
         drawing(&small, &large);
         tables::tables(&large);
     }
-    if wanted("triage") {
+    if is_selected("triage") {
         triage();
     }
-    if wanted("history") {
+    if is_selected("history") {
         tables::history();
     }
-    if wanted("idle") {
+    if is_selected("idle") {
         idle_bytes();
     }
-    if wanted("logs") {
+    if is_selected("logs") {
         logs();
     }
-    if wanted("largest") {
+    if is_selected("largest") {
         scale::largest();
     }
-    if wanted("quiet") {
+    if is_selected("quiet") {
         cost::quiet();
     }
-    if wanted("clusters") {
+    if is_selected("clusters") {
         clusters::clusters();
     }
     // These are slow or need a real Swarm, so they run only when named.
-    for (name, figure) in [
+    for (name, benchmark) in [
         ("quiet-real", cost::quiet_real as fn()),
         ("changed-real", cost::changed_real),
         ("pending", cost::pending),
         ("hour", cost::hour),
         ("soak", soak::soak),
     ] {
-        if named.iter().any(|n| n == name) {
-            figure();
+        if names.iter().any(|n| n == name) {
+            benchmark();
         }
     }
-    let _ = std::fs::remove_dir_all(process::scratch());
+    let _ = std::fs::remove_dir_all(process::scratch_dir());
 }

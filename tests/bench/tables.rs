@@ -4,98 +4,111 @@ use std::time::{Duration, Instant};
 
 use ratatui::{Terminal, backend::TestBackend};
 use skep::{
-    cluster::{Delta, ListId, Scope, Store, Task, TaskState},
+    cluster::{Delta, ListId, ListScope, Store, Task, TaskState},
     ui::draw,
 };
 
 use super::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
     driver::Driver,
-    median, ms,
+    median, ms, print_row,
     process::memory,
-    ratio, row,
+    ratio,
 };
 
 const FRAME: Duration = Duration::from_millis(33);
 
 /// Presses each key and draws a frame. Returns the longest time that a key took.
-fn slowest(driver: &mut Driver, terminal: &mut Terminal<TestBackend>, keys: &[&str]) -> Duration {
-    let each = keys.iter().map(|key| {
-        let begun = Instant::now();
+fn slowest_key(
+    driver: &mut Driver,
+    terminal: &mut Terminal<TestBackend>,
+    keys: &[&str],
+) -> Duration {
+    let durations = keys.iter().map(|key| {
+        let started_at = Instant::now();
         driver.keys(key);
         terminal.draw(|frame| draw(&driver.app, frame)).unwrap();
-        begun.elapsed()
+        started_at.elapsed()
     });
-    each.max().unwrap()
+    durations.max().unwrap()
 }
 
 /// Sends new versions of `tasks` to the UI.
-fn change(driver: &mut Driver, tasks: &[Task], round: u64) {
+fn send_changes(driver: &mut Driver, tasks: &[Task], round: u64) {
     let tasks: Vec<Task> = tasks
         .iter()
         .map(|t| Task { version: t.version + 2_000_000 + round, ..t.clone() })
         .collect();
     let list = ListId(10_000 + round);
-    let scope = Scope::Services(vec![tasks[0].service.clone()]);
+    let scope = ListScope::Services(vec![tasks[0].service.clone()]);
     let deltas =
         [Delta::TasksBegin(list, scope), Delta::Tasks(list, tasks), Delta::TasksAbort(list)];
-    driver.heard(deltas.into());
+    driver.send_deltas(deltas.into());
 }
 
 /// Measures key-to-frame latency in the Tasks view when 50 tasks change before each key.
-fn key_after_changes(driver: &mut Driver, cluster: &Cluster) -> (Duration, Terminal<TestBackend>) {
+fn key_latency_after_changes(
+    driver: &mut Driver,
+    cluster: &Cluster,
+) -> (Duration, Terminal<TestBackend>) {
     driver.keys("4");
     let mut terminal = Terminal::new(TestBackend::new(120, 40)).unwrap();
     let mut round = 0;
-    let took = median(25, || {
+    let latency = median(25, || {
         round += 1;
-        driver.now = driver.now.shifted(10_000_000_000);
-        change(driver, &cluster.tasks[..50], round);
+        driver.now = driver.now.add_nanos(10_000_000_000);
+        send_changes(driver, &cluster.tasks[..50], round);
         driver.keys("j");
         terminal.draw(|frame| draw(&driver.app, frame)).unwrap();
     });
-    (took, terminal)
+    (latency, terminal)
 }
 
 pub fn tables(large: &Cluster) {
     let mut driver = Driver::new(large, true);
-    let (took, mut terminal) = key_after_changes(&mut driver, large);
-    row(
+    let (latency, mut terminal) = key_latency_after_changes(&mut driver, large);
+    print_row(
         "key latency after 50 task changes among 100,000 / one frame",
-        ratio(took, FRAME),
-        &format!("{:.1} ms of 33 ms", ms(took)),
+        ratio(latency, FRAME),
+        &format!("{:.1} ms of 33 ms", ms(latency)),
     );
-    longest(&mut driver, &mut terminal, "100,000 tasks");
+    measure_table(&mut driver, &mut terminal, "100,000 tasks");
     driver.keys("<esc>:");
-    let typed = ["a", "b", "1", "2", "<c-u>", "1", "0", ".", "0", ".", "3", ".", "7", "<c-u>"];
-    let named = ["s", "v", "c", "9", "9", "<c-u>", "s", "t", "k", "9", "9", "9"];
-    let found = slowest(&mut driver, &mut terminal, &[&typed[..], &named[..]].concat());
-    let detail = format!("{:.1} ms for the slowest key", ms(found));
-    row("palette search of 100,000 tasks / one frame", ratio(found, FRAME), &detail);
+    let id_keys = ["a", "b", "1", "2", "<c-u>", "1", "0", ".", "0", ".", "3", ".", "7", "<c-u>"];
+    let name_keys = ["s", "v", "c", "9", "9", "<c-u>", "s", "t", "k", "9", "9", "9"];
+    let search_time =
+        slowest_key(&mut driver, &mut terminal, &[&id_keys[..], &name_keys[..]].concat());
+    let detail = format!("{:.1} ms for the slowest key", ms(search_time));
+    print_row("palette search of 100,000 tasks / one frame", ratio(search_time, FRAME), &detail);
 }
 
 /// Measures sorting, filtering and jumping in the driver's Tasks view.
-fn longest(driver: &mut Driver, terminal: &mut Terminal<TestBackend>, what: &str) {
+fn measure_table(driver: &mut Driver, terminal: &mut Terminal<TestBackend>, label: &str) {
     // Sort by every column in both directions.
-    let sorted = slowest(driver, terminal, &["o", "O"].repeat(10));
+    let sorted = slowest_key(driver, terminal, &["o", "O"].repeat(10));
     let detail = format!("{:.1} ms for the slowest column and direction", ms(sorted));
-    row(&format!("sort {what} / one frame"), ratio(sorted, FRAME), &detail);
+    print_row(&format!("sort {label} / one frame"), ratio(sorted, FRAME), &detail);
     driver.keys("/");
     let first =
-        slowest(driver, terminal, &["s", "<c-u>", "z", "<c-u>", "7", "<c-u>", "f", "<c-u>"]);
+        slowest_key(driver, terminal, &["s", "<c-u>", "z", "<c-u>", "7", "<c-u>", "f", "<c-u>"]);
     let detail = format!("{:.1} ms for the slowest key", ms(first));
-    row(&format!("filter {what}, first key / one frame"), ratio(first, FRAME), &detail);
-    let filtered = slowest(driver, terminal, &["z", "q", "<c-u>", "s", "v", "c", "1", ".", "7"]);
+    print_row(&format!("filter {label}, first key / one frame"), ratio(first, FRAME), &detail);
+    let filtered =
+        slowest_key(driver, terminal, &["z", "q", "<c-u>", "s", "v", "c", "1", ".", "7"]);
     let inverted =
-        slowest(driver, terminal, &["<c-u>", "!", "s", "v", "c", "1", "<c-u>", "!", "z", "q"]);
+        slowest_key(driver, terminal, &["<c-u>", "!", "s", "v", "c", "1", "<c-u>", "!", "z", "q"]);
     driver.keys("<esc>");
     let detail = format!("{:.1} ms for the slowest key", ms(filtered));
-    row(&format!("filter {what}, while typing / one frame"), ratio(filtered, FRAME), &detail);
+    print_row(
+        &format!("filter {label}, while typing / one frame"),
+        ratio(filtered, FRAME),
+        &detail,
+    );
     let detail = format!("{:.1} ms for the slowest key", ms(inverted));
-    row("inverted filter (!), while typing / one frame", ratio(inverted, FRAME), &detail);
-    let jumped = slowest(driver, terminal, &["G", "g", "G", "<pgup>", "g"]);
+    print_row("inverted filter (!), while typing / one frame", ratio(inverted, FRAME), &detail);
+    let jumped = slowest_key(driver, terminal, &["G", "g", "G", "<pgup>", "g"]);
     let detail = format!("{:.1} ms", ms(jumped));
-    row(&format!("jump to the end of {what} / one frame"), ratio(jumped, FRAME), &detail);
+    print_row(&format!("jump to the end of {label} / one frame"), ratio(jumped, FRAME), &detail);
 }
 
 /// Measures memory and latency with 100,000 running tasks and 400,000 exited ones.
@@ -108,10 +121,10 @@ pub fn history() {
         c = c.service(&format!("stack_svc{s:04}"), 50);
     }
     let live = c.tasks.clone();
-    for (at, task) in live.iter().enumerate() {
+    for (index, task) in live.iter().enumerate() {
         for age in 1..=4_i64 {
             let mut old = task.clone();
-            old.id = format!("old{at:09}{age:013}").as_str().into();
+            old.id = format!("old{index:09}{age:013}").as_str().into();
             old.state = TaskState::Failed;
             old.desired = TaskState::Shutdown;
             old.err = "task: non-zero exit (1)".into();
@@ -125,24 +138,24 @@ pub fn history() {
     let before = memory(pid, "VmRSS");
     let mut store = Store::default();
     store.apply(Delta::Cluster(c.info()), NOW);
-    let begun = Instant::now();
+    let started_at = Instant::now();
     for delta in c.deltas(1) {
         store.apply(delta, NOW);
     }
-    let applied = begun.elapsed();
+    let applied = started_at.elapsed();
     // Strings are shared with the fixture, so this counts only the store's rows and indexes.
-    let each = (memory(pid, "VmRSS") - before) as f64 / 500_000.0;
+    let bytes_per_task = (memory(pid, "VmRSS") - before) as f64 / 500_000.0;
     println!(
-        "| model of 100,000 live and 400,000 old tasks | | {each:.0} bytes per task excluding strings, loaded in {:.0} ms |",
+        "| model of 100,000 live and 400,000 old tasks | | {bytes_per_task:.0} bytes per task excluding strings, loaded in {:.0} ms |",
         ms(applied)
     );
     drop(store);
     let mut driver = Driver::new(&c, true);
-    let (took, mut terminal) = key_after_changes(&mut driver, &c);
-    row(
+    let (latency, mut terminal) = key_latency_after_changes(&mut driver, &c);
+    print_row(
         "key latency after 50 task changes among 500,000 / one frame",
-        ratio(took, FRAME),
-        &format!("{:.1} ms of 33 ms", ms(took)),
+        ratio(latency, FRAME),
+        &format!("{:.1} ms of 33 ms", ms(latency)),
     );
-    longest(&mut driver, &mut terminal, "100,000 slots with 400,000 old tasks");
+    measure_table(&mut driver, &mut terminal, "100,000 slots with 400,000 old tasks");
 }

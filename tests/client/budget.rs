@@ -9,8 +9,8 @@ use skep::{
 };
 
 use super::{
-    between::{Between, Fate},
-    live::Live,
+    live::HeadlessUi,
+    mock_proxy::{MockProxy, ProxyAction},
     serve,
 };
 
@@ -26,41 +26,41 @@ fn serve_one_service(tasks: usize, faults: &[String]) -> (Demo, tempfile::TempDi
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_swarm_is_polled_rarely_until_a_key_is_pressed() {
     let (demo, _dir) = serve("calm", &[]);
-    let mut live = Live::start(&demo, true);
-    live.until("● live").await;
-    live.listen(Duration::from_secs(22)).await;
+    let mut live = HeadlessUi::start(&demo, true);
+    live.wait_for("● live").await;
+    live.run_for(Duration::from_secs(22)).await;
     let before = demo.requests().len();
-    live.listen(Duration::from_secs(10)).await;
-    let asked = demo.requests()[before..].to_vec();
-    assert!((3..=9).contains(&asked.len()), "{asked:?}");
+    live.run_for(Duration::from_secs(10)).await;
+    let requests = demo.requests()[before..].to_vec();
+    assert!((3..=9).contains(&requests.len()), "{requests:?}");
     // These are listed only once, because events report changes to them.
-    let listed = |kind: &str| demo.requests().iter().filter(|r| r.ends_with(kind)).count();
+    let list_count = |kind: &str| demo.requests().iter().filter(|r| r.ends_with(kind)).count();
     for kind in ["/networks", "/secrets", "/configs"] {
-        assert_eq!(listed(kind), 1, "{kind}");
+        assert_eq!(list_count(kind), 1, "{kind}");
     }
     // One service uses a node-local network, which is missing from the network list.
-    let looked_up = demo.requests().iter().filter(|r| r.contains("/networks/")).count();
-    assert_eq!(looked_up, 1);
+    let lookups = demo.requests().iter().filter(|r| r.contains("/networks/")).count();
+    assert_eq!(lookups, 1);
     let before = demo.requests().len();
     live.keys("j").await;
-    live.listen(Duration::from_secs(1)).await;
-    let asked = demo.requests()[before..].to_vec();
-    assert!(asked.iter().any(|r| r.ends_with("/tasks")), "{asked:?}");
+    live.run_for(Duration::from_secs(1)).await;
+    let requests = demo.requests()[before..].to_vec();
+    assert!(requests.iter().any(|r| r.ends_with("/tasks")), "{requests:?}");
 }
 
 /// While the full task list is loading, skep doesn't separately request the tasks of a service that
 /// owns most of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_of_a_large_service_are_fetched_once() {
-    let asked_with = async |tasks| {
+    let count_task_requests = async |tasks| {
         let (demo, _dir) = serve_one_service(tasks, &["silent=tasks".into()]);
-        let mut live = Live::start(&demo, true);
-        live.until("● live").await;
+        let mut live = HeadlessUi::start(&demo, true);
+        live.wait_for("● live").await;
         live.keys("2").await;
-        live.listen(Duration::from_secs(2)).await;
+        live.run_for(Duration::from_secs(2)).await;
         demo.requests().iter().filter(|request| request.ends_with("/tasks")).count()
     };
-    let (large, small) = tokio::join!(asked_with(2_000), asked_with(20));
+    let (large, small) = tokio::join!(count_task_requests(2_000), count_task_requests(20));
     assert!(large == 1 && small > 1, "{large} {small}");
 }
 
@@ -69,8 +69,8 @@ async fn failover_to_a_dead_manager_is_retried_with_a_delay() {
     let (demo, _dir) = serve("calm", &["silent=tasks@1000"]);
     let dead = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = dead.local_addr().unwrap().port();
-    let tried = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
-    let count = tried.clone();
+    let attempts = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    let count = attempts.clone();
     tokio::spawn(async move {
         while dead.accept().await.is_ok() {
             count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
@@ -78,46 +78,50 @@ async fn failover_to_a_dead_manager_is_retried_with_a_delay() {
     });
     let dead = Endpoint::parse(&format!("tcp://127.0.0.1:{port}"), None).unwrap();
     let alive = Endpoint::Unix(demo.socket().to_owned());
-    let mut live = Live::open_at(vec![(vec![alive, dead], true)]);
-    live.until("● live").await;
-    live.until("tasks silent").await;
-    live.listen(Duration::from_secs(4)).await;
-    let tried = tried.load(std::sync::atomic::Ordering::Relaxed);
-    assert!((2..40).contains(&tried), "{tried}");
+    let mut live = HeadlessUi::open_endpoints(vec![(vec![alive, dead], true)]);
+    live.wait_for("● live").await;
+    live.wait_for("tasks silent").await;
+    live.run_for(Duration::from_secs(4)).await;
+    let attempts = attempts.load(std::sync::atomic::Ordering::Relaxed);
+    assert!((2..40).contains(&attempts), "{attempts}");
 }
 
 /// If skep connects while a task is starting, it has missed the event that created the task. The
 /// engine's running count may or may not include the task yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn task_that_is_starting_when_skep_connects_is_tracked() {
-    let followed = async |counted: u64| {
+    let assert_tracked = async |running_count: u64| {
         let (demo, _dir) = serve_one_service(3, &[]);
-        let between = Between::new(demo.socket());
-        let list = async |path| serde_json::from_str::<Value>(&between.body_of(path).await);
+        let proxy = MockProxy::new(demo.socket());
+        let list = async |path| serde_json::from_str::<Value>(&proxy.get_body(path).await);
         let mut tasks = list("/tasks").await.unwrap();
         tasks[0]["Status"]["State"] = "starting".into();
         tasks[0]["Status"]["Timestamp"] = jiff::Timestamp::now().to_string().into();
         tasks[0]["Version"]["Index"] = 1.into();
         let mut services = list("/services?status=true").await.unwrap();
-        services[0]["ServiceStatus"]["RunningTasks"] = counted.into();
-        let engine = Fate::To(demo.socket().to_owned());
-        between.choose(move |line| match line {
-            _ if line.contains("/tasks") => Fate::with(&tasks),
-            _ if line.contains("/services") => Fate::with(&services),
+        services[0]["ServiceStatus"]["RunningTasks"] = running_count.into();
+        let engine = ProxyAction::Forward(demo.socket().to_owned());
+        proxy.handler(move |line| match line {
+            _ if line.contains("/tasks") => ProxyAction::json(&tasks),
+            _ if line.contains("/services") => ProxyAction::json(&services),
             _ => engine.clone(),
         });
-        let mut live = Live::unsparing(between.endpoint());
-        live.until("starting").await;
+        let mut live = HeadlessUi::open_unthrottled(proxy.endpoint());
+        live.wait_for("starting").await;
         // The first frame triggers a request for the visible data.
-        live.listen(Duration::from_millis(500)).await;
+        live.run_for(Duration::from_millis(500)).await;
         let before = demo.requests().len();
-        between.pass_all();
-        live.until("starting → running").await;
-        let asked = demo.requests()[before..].to_vec();
+        proxy.forward_all();
+        live.wait_for("starting → running").await;
+        let requests = demo.requests()[before..].to_vec();
         // The liveness check (`GET /swarm`) is only sent after several idle seconds, so the
         // tasks must be fetched before it.
-        let until_read = asked.iter().take_while(|request| !request.ends_with("/tasks"));
-        assert_eq!(until_read.filter(|r| r.ends_with("/swarm")).count(), 0, "{counted}: {asked:?}");
+        let before_task_list = requests.iter().take_while(|request| !request.ends_with("/tasks"));
+        assert_eq!(
+            before_task_list.filter(|r| r.ends_with("/swarm")).count(),
+            0,
+            "{running_count}: {requests:?}"
+        );
     };
-    tokio::join!(followed(2), followed(3));
+    tokio::join!(assert_tracked(2), assert_tracked(3));
 }

@@ -7,45 +7,50 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Confirmation, Document, Plan, ScaleTo},
     cluster::Store,
-    commands::permit,
+    commands::write_grant,
     connect::{Connector, Endpoint, NodeSettings},
     demo::Demo,
     grant::ClusterNo,
-    keep::{History, Versions},
-    session::{Budget, Command, Event, Link, Outcome, SessionConfig, SessionEvent, Sessions},
+    session::{
+        Budget, Command, ConnectionStatus, Event, Outcome, SessionConfig, SessionEvent, Sessions,
+    },
+    state::{History, SpecHistory},
 };
 
 use super::{
-    between::{Between, Fate},
     host,
-    live::Live,
+    live::HeadlessUi,
+    mock_proxy::{MockProxy, ProxyAction},
     serve, serve_seed, skep,
-    tui::{SOON, Tui},
+    tui::{SHORT_TIMEOUT, Tui},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn endpoints_of_the_same_swarm_are_merged() {
-    let (one, _a) = serve("calm", &[]);
-    let (two, _b) = serve("calm", &[]);
+    let (first, _a) = serve("calm", &[]);
+    let (second, _b) = serve("calm", &[]);
     let (other, _c) = serve_seed(8, "calm", &[]);
-    let mut live = Live::open(&[(&[&one], false), (&[&two], true), (&[&other], false)]);
+    let mut live = HeadlessUi::open(&[(&[&first], false), (&[&second], true), (&[&other], false)]);
     live.keys("8").await;
-    live.until("Clusters 2").await;
-    live.until("ready").await;
+    live.wait_for("Clusters 2").await;
+    live.wait_for("ready").await;
     let text = live.text();
-    let endpoints = [&one, &two].map(|d| d.socket().display().to_string());
+    let endpoints = [&first, &second].map(|d| d.socket().display().to_string());
     // Both the active and the standby endpoint are listed.
     assert!(endpoints.iter().all(|e| text.contains(&e[..15])), "{text}");
     // One of the two endpoints is read-only, which makes the merged cluster read-only.
-    live.until("RO").await;
+    live.wait_for("RO").await;
     assert_eq!(text.lines().filter(|l| l.contains(" RW ")).count(), 1, "{text}");
 }
 
-/// Waits for the first session event for which `wanted` returns `Some`, and returns that value.
-async fn heard<T>(sessions: &mut Sessions, wanted: impl Fn(SessionEvent) -> Option<T>) -> T {
+/// Waits for the first session event for which `filter` returns `Some`, and returns that value.
+async fn wait_for_event<T>(
+    sessions: &mut Sessions,
+    filter: impl Fn(SessionEvent) -> Option<T>,
+) -> T {
     let first = async {
         loop {
-            if let Some(found) = sessions.told.recv().await.and_then(&wanted) {
+            if let Some(found) = sessions.events.recv().await.and_then(&filter) {
                 return found;
             }
         }
@@ -59,57 +64,62 @@ async fn heard<T>(sessions: &mut Sessions, wanted: impl Fn(SessionEvent) -> Opti
 /// are already approved are rejected.
 #[tokio::test(flavor = "multi_thread")]
 async fn merging_a_read_only_endpoint_blocks_writes() {
-    let (one, dir) = serve("calm", &[]);
-    let (two, _b) = serve("calm", &[]);
-    let config = |no, demo: &Demo, read_only| SessionConfig {
+    let (first, dir) = serve("calm", &[]);
+    let (second, _b) = serve("calm", &[]);
+    let config = |index, demo: &Demo, read_only| SessionConfig {
         managers: vec![Connector::new(Endpoint::Unix(demo.socket().to_owned()))],
         shell: None,
-        mixed: false,
-        grant: permit(ClusterNo(no), read_only, false),
+        allow_multiple_swarms: false,
+        grant: write_grant(ClusterNo(index), read_only, false),
         history: History {
             timeline: None,
             audit: dir.path().join("audit.jsonl"),
-            versions: Versions::default(),
+            versions: SpecHistory::default(),
         },
-        who: "tester".into(),
+        user: "tester".into(),
         budget: Budget::default(),
         nodes: NodeSettings::default(),
     };
-    let mut sessions = Sessions::start(vec![config(0, &one, false)], vec![config(1, &two, true)]);
-    let is_live =
-        |told| matches!(told, SessionEvent::Cluster(_, Event::Link(_, Link::Live { .. })));
-    heard(&mut sessions, |told| is_live(told).then_some(())).await;
+    let mut sessions =
+        Sessions::start(vec![config(0, &first, false)], vec![config(1, &second, true)]);
+    let is_live = |event| {
+        matches!(
+            event,
+            SessionEvent::Cluster(_, Event::Connection(_, ConnectionStatus::Live { .. }))
+        )
+    };
+    wait_for_event(&mut sessions, |event| is_live(event).then_some(())).await;
     sessions.open(ClusterNo(1));
-    let merged = heard(&mut sessions, |told| match told {
-        SessionEvent::Merged { gone, into, read_only } => Some((gone.0, into.0, read_only)),
+    let merged = wait_for_event(&mut sessions, |event| match event {
+        SessionEvent::Merged { from: gone, into, read_only } => Some((gone.0, into.0, read_only)),
         _ => None,
     });
     assert_eq!(merged.await, (1, 0, true));
     // Once the session lists both managers, it has processed the merge.
-    let managers = |told| match told {
+    let managers = |event| match event {
         SessionEvent::Cluster(_, Event::Managers(lines)) => (lines.len() == 2).then_some(()),
         _ => None,
     };
-    heard(&mut sessions, managers).await;
+    wait_for_event(&mut sessions, managers).await;
     let document = serde_json::json!({ "ID": "s1", "Version": { "Index": 7 }, "Spec": {
         "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 2 } } } });
-    let document = Document::read(&document).unwrap();
+    let document = Document::from_service(&document).unwrap();
     let change = Change::Scale(ScaleTo::Exactly(3));
     let plan = Plan::new(ClusterNo(0), &[document], &change, &Store::default());
-    let grant = permit(ClusterNo(0), false, false).unwrap();
+    let grant = write_grant(ClusterNo(0), false, false).unwrap();
     let approved = plan.approve(&grant, &Confirmation::Yes).unwrap();
-    sessions.send(ClusterNo(0), Command::CarryOut(approved));
-    let outcome = heard(&mut sessions, |told| match told {
+    sessions.send(ClusterNo(0), Command::Apply(approved));
+    let outcome = wait_for_event(&mut sessions, |event| match event {
         SessionEvent::Cluster(_, Event::Outcome(_, outcome)) => Some(outcome),
         _ => None,
     });
     let outcome = outcome.await;
     assert!(
-        matches!(&*outcome, Outcome::Refused(why) if why.contains("this cluster is read-only")),
+        matches!(&*outcome, Outcome::Rejected(reason) if reason.contains("this cluster is read-only")),
         "{outcome:?}"
     );
-    let asked = [one.requests(), two.requests()].concat();
-    assert!(asked.iter().all(|request| request.starts_with("GET ")), "{asked:?}");
+    let requests = [first.requests(), second.requests()].concat();
+    assert!(requests.iter().all(|request| request.starts_with("GET ")), "{requests:?}");
 }
 
 /// Docker contexts are probed when the context list is opened. Selecting a context whose Swarm is
@@ -131,10 +141,10 @@ async fn context_opens_alongside_existing_clusters() {
     }
     let env = [("DOCKER_CONFIG".to_owned(), docker.display().to_string())];
     tokio::task::block_in_place(|| {
-        let mut tui = Tui::start_in(120, 30, &["-H", &host(&own)], &env);
-        tui.shows(SOON, "● live");
+        let mut tui = Tui::start_with_env(120, 30, &["-H", &host(&own)], &env);
+        tui.wait_for_text(SHORT_TIMEOUT, "● live");
         tui.keys(":ctx\r");
-        tui.until(SOON, "all contexts are probed", |s| {
+        tui.wait_until(SHORT_TIMEOUT, "all contexts are probed", |s| {
             s.matches("manager mgr-").count() == 2 && !s.contains("checking…")
         });
         assert!(
@@ -144,15 +154,15 @@ async fn context_opens_alongside_existing_clusters() {
         );
         // The default context comes first, then the others by name: again, lost, other.
         tui.keys("G\r");
-        tui.until(SOON, "the second cluster is shown", |s| {
+        tui.wait_until(SHORT_TIMEOUT, "the second cluster is shown", |s| {
             s.contains(" other ") && s.contains("● live")
         });
         tui.keys(":ctx\rj\r");
-        tui.until(SOON, "the first cluster is shown", |s| {
+        tui.wait_until(SHORT_TIMEOUT, "the first cluster is shown", |s| {
             !s.lines().next().unwrap().contains("other")
         });
         tui.keys("8");
-        tui.shows(SOON, "Clusters 2");
+        tui.wait_for_text(SHORT_TIMEOUT, "Clusters 2");
         tui.quit();
     });
 }
@@ -161,64 +171,64 @@ async fn context_opens_alongside_existing_clusters() {
 async fn fastest_manager_is_used_and_another_takes_over_when_it_dies() {
     let (slow, _a) = serve("calm", &["delay=150"]);
     let (fast, _b) = serve("calm", &[]);
-    let mut live = Live::open(&[(&[&slow, &fast], false)]);
-    live.until("● live").await;
+    let mut live = HeadlessUi::open(&[(&[&slow, &fast], false)]);
+    live.wait_for("● live").await;
     live.keys("2/shop_api\r8").await;
-    live.until("ready").await;
+    live.wait_for("ready").await;
     let in_use = |text: &str| text.lines().find(|l| l.contains("in use")).unwrap().to_owned();
     let path = fast.socket().display().to_string();
     assert!(in_use(&live.text()).contains(&path[..15]), "{}", live.text());
     drop(fast);
-    let begun = Instant::now();
-    live.until("now connected via").await;
-    live.until("● live").await;
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    let started_at = Instant::now();
+    live.wait_for("now connected via").await;
+    live.wait_for("● live").await;
+    assert!(started_at.elapsed() < Duration::from_secs(5), "{:?}", started_at.elapsed());
     live.keys("\u{1b}").await;
     live.keys("2").await;
-    live.until("/shop_api").await;
+    live.wait_for("/shop_api").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unresponsive_manager_is_skipped() {
     // Accepts list requests but never responds, as a manager without quorum does for 20 seconds.
     let (stuck, _a) = serve("calm", &["silent"]);
-    let (well, _b) = serve("calm", &["delay=50"]);
-    let mut live = Live::open(&[(&[&stuck, &well], false)]);
-    let begun = Instant::now();
-    live.until("● live").await;
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    let (healthy, _b) = serve("calm", &["delay=50"]);
+    let mut live = HeadlessUi::open(&[(&[&stuck, &healthy], false)]);
+    let started_at = Instant::now();
+    live.wait_for("● live").await;
+    assert!(started_at.elapsed() < Duration::from_secs(5), "{:?}", started_at.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn manager_of_another_swarm_is_reported_and_not_used() {
     let (ours, _a) = serve("calm", &[]);
-    let (stranger, _b) = serve_seed(8, "calm", &["delay=100"]);
-    let mut live = Live::open(&[(&[&ours, &stranger], false)]);
-    live.until("● live").await;
+    let (foreign, _b) = serve_seed(8, "calm", &["delay=100"]);
+    let mut live = HeadlessUi::open(&[(&[&ours, &foreign], false)]);
+    live.wait_for("● live").await;
     live.keys("8").await;
-    live.until("another Swarm").await;
+    live.wait_for("another Swarm").await;
     drop(ours);
-    live.until("✗ lost").await;
-    live.listen(Duration::from_secs(3)).await;
+    live.wait_for("✗ lost").await;
+    live.run_for(Duration::from_secs(3)).await;
     assert!(!live.text().contains("● live"), "writes must not go to another Swarm");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn endpoints_passed_together_are_split_when_their_swarms_differ() {
-    let (one, _a) = serve("calm", &[]);
-    let (two, _b) = serve("calm", &[]);
+    let (first, _a) = serve("calm", &[]);
+    let (second, _b) = serve("calm", &[]);
     let (other, dir) = serve_seed(8, "calm", &[]);
     let gone = dir.path().join("gone.sock");
     let unix = |demo: &skep::demo::Demo| Endpoint::Unix(demo.socket().to_owned());
-    let all = vec![Endpoint::Unix(gone), unix(&one), unix(&other), unix(&two)];
-    let mut live = Live::together(all);
-    let begun = Instant::now();
-    live.until("● live").await;
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    let all = vec![Endpoint::Unix(gone), unix(&first), unix(&other), unix(&second)];
+    let mut live = HeadlessUi::open_mixed(all);
+    let started_at = Instant::now();
+    live.wait_for("● live").await;
+    assert!(started_at.elapsed() < Duration::from_secs(5), "{:?}", started_at.elapsed());
     live.keys("8").await;
     // Three of the four endpoints are grouped as one Swarm. The fourth is a separate cluster.
-    live.until("Clusters 2").await;
-    live.until("no such socket").await;
+    live.wait_for("Clusters 2").await;
+    live.wait_for("no such socket").await;
     assert!(!live.text().contains("another Swarm"), "{}", live.text());
 }
 
@@ -227,16 +237,20 @@ async fn commands_skip_a_dead_endpoint_without_delay() {
     let (alive, dir) = serve("calm", &[]);
     let (stuck, _b) = serve("calm", &["silent"]);
     let gone = format!("unix://{}", dir.path().join("gone.sock").display());
-    for (dead, says) in [(gone, "no such socket"), (host(&stuck), "")] {
+    for (dead, expected) in [(gone, "no such socket"), (host(&stuck), "")] {
         for command in [&["check"][..], &["snapshot"], &["report"], &["logs", "shop_web"]] {
             let alive = host(&alive);
             let args = [&["-H", &dead, "-H", &alive], command].concat();
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let (code, out, err) = skep(&args).await;
             assert!(code == 0 || command == ["check"] && code < 3, "{args:?}: {code} {out}{err}");
-            assert!(begun.elapsed() < Duration::from_secs(15), "{args:?}: {:?}", begun.elapsed());
+            assert!(
+                started_at.elapsed() < Duration::from_secs(15),
+                "{args:?}: {:?}",
+                started_at.elapsed()
+            );
             if command != ["logs", "shop_web"] {
-                assert!(err.contains(says), "{args:?}: {err}");
+                assert!(err.contains(expected), "{args:?}: {err}");
             }
         }
     }
@@ -245,13 +259,13 @@ async fn commands_skip_a_dead_endpoint_without_delay() {
 /// With several Swarms, there is no way to know which one a dead endpoint belongs to.
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_endpoint_among_several_swarms_makes_the_check_unknown() {
-    let (one, dir) = serve("calm", &[]);
+    let (first, dir) = serve("calm", &[]);
     let (other, _b) = serve_seed(8, "calm", &[]);
-    let gone = format!("unix://{}", dir.path().join("gone.sock").display());
-    let (one, other) = (host(&one), host(&other));
-    let (code, out, _) = skep(&["-H", &one, "-H", &other, "check"]).await;
+    let missing = format!("unix://{}", dir.path().join("gone.sock").display());
+    let (first, other) = (host(&first), host(&other));
+    let (code, out, _) = skep(&["-H", &first, "-H", &other, "check"]).await;
     assert!(code < 3, "{code} {out}");
-    let (code, out, _) = skep(&["-H", &one, "-H", &gone, "-H", &other, "check"]).await;
+    let (code, out, _) = skep(&["-H", &first, "-H", &missing, "-H", &other, "check"]).await;
     assert!(code == 3 && out.contains("no such socket"), "{code} {out}");
 }
 
@@ -260,9 +274,9 @@ async fn dead_endpoint_among_several_swarms_makes_the_check_unknown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn exit_causes_do_not_depend_on_which_manager_responds_first() {
     let (demo, _dir) = serve("calm", &[]);
-    let managers = [Between::new(demo.socket()), Between::new(demo.socket())];
+    let managers = [MockProxy::new(demo.socket()), MockProxy::new(demo.socket())];
     let read =
-        async |path| serde_json::from_str::<Value>(&managers[0].body_of(path).await).unwrap();
+        async |path| serde_json::from_str::<Value>(&managers[0].get_body(path).await).unwrap();
     let (info, nodes) = (read("/info").await, read("/nodes").await);
     let own = info["Swarm"]["NodeID"].clone();
     let is_other = |node: &&Value| node["Spec"]["Role"] == "manager" && node["ID"] != own;
@@ -283,29 +297,29 @@ async fn exit_causes_do_not_depend_on_which_manager_responds_first() {
                 json!({ "ContainerID": container, "ExitCode": 137 });
         }
     }
-    let answer = |status: &str, body: &Value| {
+    let response = |status: &str, body: &Value| {
         let (body, head) = (body.to_string(), format!("HTTP/1.1 {status}\r\nConnection: close"));
-        Fate::Answered(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
+        ProxyAction::Respond(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
     };
-    let ended = answer("200 OK", &json!({ "State": { "OOMKilled": true } }));
-    let gone = answer("404 Not Found", &json!({ "message": "No such container" }));
-    let tasks = answer("200 OK", &tasks);
+    let oom_killed = response("200 OK", &json!({ "State": { "OOMKilled": true } }));
+    let not_found = response("404 Not Found", &json!({ "message": "No such container" }));
+    let tasks = response("200 OK", &tasks);
     for ((manager, node), container) in managers.iter().zip([own, other]).zip(containers) {
         let mut info = info.clone();
         info["Swarm"]["NodeID"] = node;
-        let info = answer("200 OK", &info);
-        let (engine, tasks) = (Fate::To(demo.socket().to_owned()), tasks.clone());
-        let (ended, gone) = (ended.clone(), gone.clone());
-        manager.choose(move |line| match line {
+        let info = response("200 OK", &info);
+        let (engine, tasks) = (ProxyAction::Forward(demo.socket().to_owned()), tasks.clone());
+        let (oom_killed, not_found) = (oom_killed.clone(), not_found.clone());
+        manager.handler(move |line| match line {
             _ if line.contains("/info") => info.clone(),
             _ if line.contains("/tasks") => tasks.clone(),
-            _ if line.contains(&container) => ended.clone(),
-            _ if line.contains("/containers/") => gone.clone(),
+            _ if line.contains(&container) => oom_killed.clone(),
+            _ if line.contains("/containers/") => not_found.clone(),
             _ => engine.clone(),
         });
     }
-    let [one, two] = managers.each_ref().map(|manager| manager.endpoint().to_string());
-    let (_, out, err) = skep(&["-H", &one, "-H", &two, "check"]).await;
+    let [first, second] = managers.each_ref().map(|manager| manager.endpoint().to_string());
+    let (_, out, err) = skep(&["-H", &first, "-H", &second, "check"]).await;
     assert_eq!(out.matches("out of memory at its limit").count(), 2 + 1, "{out}{err}");
 }
 
@@ -316,20 +330,20 @@ async fn manager_without_a_swarm_id_is_usable_for_failover() {
     let cases: [[&[&str]; 2]; 2] =
         [[&["deny=info"], &["delay=150"]], [&[], &["deny=info", "delay=150"]]];
     for faults in cases {
-        let (one, _a) = serve("calm", faults[0]);
-        let (two, _b) = serve("calm", faults[1]);
-        let mut live = Live::open(&[(&[&one, &two], true)]);
-        live.until("● live").await;
+        let (first, _a) = serve("calm", faults[0]);
+        let (second, _b) = serve("calm", faults[1]);
+        let mut live = HeadlessUi::open(&[(&[&first, &second], true)]);
+        live.wait_for("● live").await;
         live.keys("8").await;
-        live.until("ready").await;
+        live.wait_for("ready").await;
         let text = live.text();
         assert!(
             !text.contains("another Swarm") && text.contains("Clusters 1"),
             "{faults:?}: {text}"
         );
-        drop(one);
-        live.until("now connected via").await;
-        live.until("● live").await;
+        drop(first);
+        live.wait_for("now connected via").await;
+        live.wait_for("● live").await;
         assert!(!live.text().contains("another Swarm"), "{faults:?}: {}", live.text());
     }
 }
@@ -339,23 +353,23 @@ async fn manager_without_a_swarm_id_is_usable_for_failover() {
 async fn logs_resume_after_failover_and_start_after_reconnect() {
     let (fast, _a) = serve("calm", &[]);
     let (slow, dir) = serve("calm", &["delay=150"]);
-    let mut live = Live::open(&[(&[&slow, &fast], true)]);
-    live.until("● live").await;
+    let mut live = HeadlessUi::open(&[(&[&slow, &fast], true)]);
+    live.wait_for("● live").await;
     live.keys("2/shop_web\r").await;
     live.keys("l").await;
-    live.until("GET / 200").await;
+    live.wait_for("GET / 200").await;
     drop(fast);
-    live.until("now connected via").await;
-    live.until("● live").await;
-    let logs = |demo: &Demo| demo.requests().iter().any(|r| r.contains("/logs"));
-    let begun = Instant::now();
-    while !logs(&slow) {
-        assert!(begun.elapsed() < Duration::from_secs(30), "{}", live.text());
-        live.listen(Duration::from_millis(50)).await;
+    live.wait_for("now connected via").await;
+    live.wait_for("● live").await;
+    let has_log_request = |demo: &Demo| demo.requests().iter().any(|r| r.contains("/logs"));
+    let started_at = Instant::now();
+    while !has_log_request(&slow) {
+        assert!(started_at.elapsed() < Duration::from_secs(30), "{}", live.text());
+        live.run_for(Duration::from_millis(50)).await;
     }
     live.keys("\u{1b}").await;
     drop(slow);
-    live.until("✗ lost").await;
+    live.wait_for("✗ lost").await;
     live.keys("2l").await;
     let options = skep::demo::Options {
         scenario: "calm".into(),
@@ -363,11 +377,11 @@ async fn logs_resume_after_failover_and_start_after_reconnect() {
         seed: 7,
         faults: skep::demo::Faults::default(),
     };
-    let again = Demo::start(&dir.path().join("docker.sock"), options).unwrap();
-    let begun = Instant::now();
-    while !logs(&again) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{}", live.text());
-        live.listen(Duration::from_millis(50)).await;
+    let restarted = Demo::start(&dir.path().join("docker.sock"), options).unwrap();
+    let started_at = Instant::now();
+    while !has_log_request(&restarted) {
+        assert!(started_at.elapsed() < Duration::from_secs(60), "{}", live.text());
+        live.run_for(Duration::from_millis(50)).await;
     }
 }
 
@@ -378,24 +392,28 @@ async fn manual_retry_skips_the_backoff() {
     let config = SessionConfig {
         managers: vec![Connector::new(Endpoint::Unix(dir.path().join("none.sock")))],
         shell: None,
-        mixed: false,
+        allow_multiple_swarms: false,
         grant: None,
         history: History {
             timeline: None,
             audit: dir.path().join("audit.jsonl"),
-            versions: Versions::default(),
+            versions: SpecHistory::default(),
         },
-        who: "tester".into(),
+        user: "tester".into(),
         budget: Budget::default(),
         nodes: NodeSettings::default(),
     };
     let mut sessions = Sessions::start(vec![config], Vec::new());
-    let begun = Instant::now();
+    let started_at = Instant::now();
     for _ in 0..12 {
-        let is_lost =
-            |told| matches!(told, SessionEvent::Cluster(_, Event::Link(_, Link::Lost { .. })));
-        heard(&mut sessions, |told| is_lost(told).then_some(())).await;
+        let is_lost = |event| {
+            matches!(
+                event,
+                SessionEvent::Cluster(_, Event::Connection(_, ConnectionStatus::Lost { .. }))
+            )
+        };
+        wait_for_event(&mut sessions, |event| is_lost(event).then_some(())).await;
         sessions.send(ClusterNo(0), Command::Retry);
     }
-    assert!(begun.elapsed() < Duration::from_secs(30), "{:?}", begun.elapsed());
+    assert!(started_at.elapsed() < Duration::from_secs(30), "{:?}", started_at.elapsed());
 }

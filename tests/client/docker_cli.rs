@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{host, live::Live, run, serve, skep};
+use super::{host, live::HeadlessUi, run, serve, skep};
 
 /// Returns true if the docker CLI is installed. Otherwise reports that the test is skipped, or
 /// panics in CI, where `SKEP_SWARM` is set.
 pub async fn have_docker() -> bool {
-    let have = tokio::process::Command::new("docker").arg("--version").output().await.is_ok();
-    if !have {
+    let installed = tokio::process::Command::new("docker").arg("--version").output().await.is_ok();
+    if !installed {
         assert!(std::env::var_os("SKEP_SWARM").is_none(), "the docker CLI is missing");
         eprintln!("skipped: no docker CLI on this machine");
     }
-    have
+    installed
 }
 
 async fn docker(host: &str, args: &[&str]) -> String {
@@ -43,16 +43,16 @@ async fn docker_listings_match_the_snapshot() {
     }
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);
-    let seen = snapshot(&host).await;
+    let cluster = snapshot(&host).await;
 
     let format =
         "{{.ID}} {{.Hostname}} {{.Status}} {{.Availability}} {{.ManagerStatus}} {{.EngineVersion}}";
-    let mut said: Vec<String> = docker(&host, &["node", "ls", "--format", format])
+    let mut output: Vec<String> = docker(&host, &["node", "ls", "--format", format])
         .await
         .lines()
         .map(|l| l.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" "))
         .collect();
-    let mut ours: Vec<String> = seen["nodes"]
+    let mut expected: Vec<String> = cluster["nodes"]
         .as_array()
         .unwrap()
         .iter()
@@ -62,18 +62,18 @@ async fn docker_listings_match_the_snapshot() {
                 (_, "manager") => "reachable",
                 _ => "",
             };
-            let words = ["id", "hostname", "state", "availability"].map(|f| text(n, f)).join(" ");
-            format!("{words} {manager} {}", text(n, "engine"))
+            let columns = ["id", "hostname", "state", "availability"].map(|f| text(n, f)).join(" ");
+            format!("{columns} {manager} {}", text(n, "engine"))
                 .split_whitespace()
                 .collect::<Vec<_>>()
                 .join(" ")
         })
         .collect();
-    said.sort();
-    ours.sort();
-    assert_eq!(said, ours);
+    output.sort();
+    expected.sort();
+    assert_eq!(output, expected);
 
-    let services = seen["services"].as_array().unwrap();
+    let services = cluster["services"].as_array().unwrap();
     let line = |s: &Value| {
         let job = s["completions"]
             .as_u64()
@@ -95,39 +95,41 @@ async fn docker_listings_match_the_snapshot() {
         )
     };
     let format = "{{.Name}} {{.Mode}} {{.Replicas}} {{.Image}} {{.Ports}}";
-    let said = docker(&host, &["service", "ls", "--format", format]).await;
-    let mut ours: Vec<String> =
+    let output = docker(&host, &["service", "ls", "--format", format]).await;
+    let mut expected: Vec<String> =
         services.iter().filter(|s| text(s, "mode") != "replicated job").map(line).collect();
-    ours.sort();
-    let mut said: Vec<String> =
-        said.lines().filter(|l| !l.contains("job")).map(str::to_owned).collect();
-    said.sort();
-    assert_eq!(said, ours);
+    expected.sort();
+    let mut output: Vec<String> =
+        output.lines().filter(|l| !l.contains("job")).map(str::to_owned).collect();
+    output.sort();
+    assert_eq!(output, expected);
 
-    let said =
+    let output =
         docker(&host, &["stack", "services", "shop", "--format", "{{.Name}} {{.Replicas}}"]).await;
-    let mut said: Vec<&str> = said.lines().collect();
-    said.sort_unstable();
-    let ours: Vec<String> = services
+    let mut output: Vec<&str> = output.lines().collect();
+    output.sort_unstable();
+    let expected: Vec<String> = services
         .iter()
         .filter(|s| s["stack"] == "shop")
         .map(|s| format!("{} {}/{}", text(s, "name"), s["running"], s["desired"]))
         .collect();
-    assert_eq!(said, ours);
+    assert_eq!(output, expected);
 
     for service in services {
         let name = text(service, "name");
         let format = "{{.ID}} {{.Name}} {{.Node}} {{.DesiredState}}";
-        let said = docker(&host, &["service", "ps", name, "--no-trunc", "--format", format]).await;
-        let mut said: Vec<String> =
-            said.lines().map(|l| l.to_lowercase().replace("\\_ ", "")).collect();
-        said.sort();
-        let tasks = seen["tasks"].as_array().unwrap().iter().filter(|t| text(t, "service") == name);
-        let mut ours: Vec<String> = tasks
+        let output =
+            docker(&host, &["service", "ps", name, "--no-trunc", "--format", format]).await;
+        let mut output: Vec<String> =
+            output.lines().map(|l| l.to_lowercase().replace("\\_ ", "")).collect();
+        output.sort();
+        let tasks =
+            cluster["tasks"].as_array().unwrap().iter().filter(|t| text(t, "service") == name);
+        let mut expected: Vec<String> = tasks
             .map(|t| ["id", "name", "node", "desired_state"].map(|f| text(t, f)).join(" "))
             .collect();
-        ours.sort();
-        assert_eq!(said, ours, "tasks of {name}");
+        expected.sort();
+        assert_eq!(output, expected, "tasks of {name}");
     }
 }
 
@@ -139,19 +141,19 @@ async fn scale_update_and_rollback_converge() {
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);
     let find = async |name: &str| {
-        let seen = snapshot(&host).await;
-        let all = seen["services"].as_array().unwrap().clone();
+        let cluster = snapshot(&host).await;
+        let all = cluster["services"].as_array().unwrap().clone();
         all.into_iter().find(|s| s["name"] == name).unwrap()
     };
     let scaled = async {
-        let said = docker(&host, &["service", "scale", "shop_web=5"]).await;
-        assert!(said.contains("shop_web converged"), "{said}");
+        let output = docker(&host, &["service", "scale", "shop_web=5"]).await;
+        assert!(output.contains("shop_web converged"), "{output}");
         assert_eq!(find("shop_web").await["running"], 5);
     };
     let updated = async {
         let update = ["service", "update", "--image", "shop/worker:3.2", "shop_worker"];
-        let said = docker(&host, &update).await;
-        assert!(said.contains("shop_worker converged"), "{said}");
+        let output = docker(&host, &update).await;
+        assert!(output.contains("shop_worker converged"), "{output}");
         let worker = find("shop_worker").await;
         assert_eq!(text(&worker, "image"), "shop/worker:3.2");
         assert_eq!(text(&worker, "update_state"), "completed");
@@ -197,12 +199,12 @@ async fn service_logs_are_framed_labeled_and_limited_as_docker_expects() {
     }
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);
-    let said = docker(&host, &["service", "logs", "--tail", "2", "shop_db"]).await;
-    assert_eq!(said.lines().count(), 2, "{said}");
-    assert!(said.contains("shop_db.1.") && said.contains("checkpoint"), "{said}");
-    let said =
+    let output = docker(&host, &["service", "logs", "--tail", "2", "shop_db"]).await;
+    assert_eq!(output.lines().count(), 2, "{output}");
+    assert!(output.contains("shop_db.1.") && output.contains("checkpoint"), "{output}");
+    let output =
         docker(&host, &["service", "logs", "--timestamps", "--since", "3s", "edge_proxy"]).await;
-    assert!(said.lines().count() >= 1 && said.contains("HTTP/2"), "{said}");
+    assert!(output.lines().count() >= 1 && output.contains("HTTP/2"), "{output}");
 }
 
 /// When another client creates or removes an object, skep immediately refreshes the list of that
@@ -214,30 +216,30 @@ async fn object_events_refresh_only_the_affected_list() {
     }
     let (demo, dir) = serve("calm", &[]);
     let host = host(&demo);
-    let mut live = Live::start(&demo, true);
-    live.until("● live").await;
-    live.listen(Duration::from_secs(2)).await;
+    let mut live = HeadlessUi::start(&demo, true);
+    live.wait_for("● live").await;
+    live.run_for(Duration::from_secs(2)).await;
     let file = dir.path().join("content");
     std::fs::write(&file, "honey").unwrap();
     let file = file.to_str().unwrap();
-    for (kind, make) in [
+    for (kind, create) in [
         ("secret", vec!["create", "new", file]),
         ("config", vec!["create", "new", file]),
         ("network", vec!["create", "--driver", "overlay", "new"]),
     ] {
-        for args in [make, vec!["rm", "new"]] {
+        for args in [create, vec!["rm", "new"]] {
             let before = demo.requests().len();
             docker(&host, &[&[kind], &args[..]].concat()).await;
-            live.listen(Duration::from_secs(1)).await;
+            live.run_for(Duration::from_secs(1)).await;
             let all = demo.requests()[before..].to_vec();
-            let ours = |path: &str| {
+            let list_count = |path: &str| {
                 let list = format!("GET /v1.51/{path}s");
                 all.iter().filter(|request| **request == list).count()
             };
             for other in ["network", "secret", "config"] {
                 // The docker CLI doesn't request these lists, so every match comes from skep.
-                let wanted = usize::from(other == kind);
-                assert_eq!(ours(other), wanted, "{kind} {args:?}: {other} in {all:?}");
+                let expected = usize::from(other == kind);
+                assert_eq!(list_count(other), expected, "{kind} {args:?}: {other} in {all:?}");
             }
         }
     }
@@ -250,8 +252,8 @@ async fn networks_secrets_and_configs_match_the_snapshot() {
     }
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);
-    let names = |said: String| {
-        let mut names: Vec<String> = said.lines().map(str::to_owned).collect();
+    let names = |output: String| {
+        let mut names: Vec<String> = output.lines().map(str::to_owned).collect();
         names.sort();
         names
     };
@@ -269,25 +271,25 @@ async fn networks_secrets_and_configs_match_the_snapshot() {
     );
     let secrets = ["shop_db_password", "edge_tls-1", "edge_tls-2"];
     for name in secrets {
-        let said = docker(&host, &["secret", "inspect", name]).await;
-        let said: Value = serde_json::from_str(&said).unwrap();
-        assert_eq!(text(&said[0]["Spec"], "Name"), name);
-        assert!(said[0]["Spec"]["Data"].is_null(), "{said}");
+        let output = docker(&host, &["secret", "inspect", name]).await;
+        let output: Value = serde_json::from_str(&output).unwrap();
+        assert_eq!(text(&output[0]["Spec"], "Name"), name);
+        assert!(output[0]["Spec"]["Data"].is_null(), "{output}");
     }
     let listed = names(docker(&host, &[&["secret", "ls"], &format[..]].concat()).await);
     assert_eq!(listed, ["edge_tls-1", "edge_tls-2", "shop_db_password"]);
     let filter = ["secret", "ls", "--filter", "name=edge", "--format", "{{.Name}}"];
     assert_eq!(names(docker(&host, &filter).await), ["edge_tls-1", "edge_tls-2"]);
-    let said = docker(&host, &["config", "inspect", "--pretty", "shop_proxy_conf-2"]).await;
-    assert!(said.contains("listen 8080;"), "{said}");
+    let output = docker(&host, &["config", "inspect", "--pretty", "shop_proxy_conf-2"]).await;
+    assert!(output.contains("listen 8080;"), "{output}");
     let labelled = ["config", "ls", "--filter", "label=com.docker.stack.namespace=mon"];
-    let said = docker(&host, &[&labelled[..], &format].concat()).await;
-    assert_eq!(said.trim(), "mon_agent_conf");
+    let output = docker(&host, &[&labelled[..], &format].concat()).await;
+    assert_eq!(output.trim(), "mon_agent_conf");
     // skep lists the same objects as docker, and also the services that use them.
-    let seen = snapshot(&host).await;
+    let cluster = snapshot(&host).await;
     let column = |array: &str, field: &str| -> Vec<String> {
-        let all = seen[array].as_array().unwrap().iter();
-        all.map(|one| text(one, field).to_owned()).collect()
+        let all = cluster[array].as_array().unwrap().iter();
+        all.map(|object| text(object, field).to_owned()).collect()
     };
     assert_eq!(column("networks", "name"), ["edge_public", "ingress", "mon_net", "shop_net"]);
     assert_eq!(column("secrets", "name"), listed);
@@ -297,27 +299,27 @@ async fn networks_secrets_and_configs_match_the_snapshot() {
     );
     assert_eq!(column("volumes", "name"), ["mon_agent_state", "shop_db_data"]);
     let stacks = ["stack", "ls", "--format", "{{.Name}} {{.Services}}"];
-    let ours: Vec<String> = seen["stacks"]
+    let expected: Vec<String> = cluster["stacks"]
         .as_array()
         .unwrap()
         .iter()
         .map(|stack| format!("{} {}", text(stack, "name"), stack["services"]))
         .collect();
-    assert_eq!(names(docker(&host, &stacks).await), ours);
+    assert_eq!(names(docker(&host, &stacks).await), expected);
     assert_eq!(
-        seen["secrets"][2]["services"],
+        cluster["secrets"][2]["services"],
         serde_json::json!(["shop_api", "shop_db", "shop_worker"])
     );
-    assert_eq!(seen["volumes"][1]["nodes"], serde_json::json!(["node-6"]));
+    assert_eq!(cluster["volumes"][1]["nodes"], serde_json::json!(["node-6"]));
     let ids = ["network", "ls", "--no-trunc", "--filter", "scope=swarm", "--format", "{{.ID}}"];
-    let mut ours = column("networks", "id");
-    ours.sort();
-    assert_eq!(names(docker(&host, &ids).await), ours);
+    let mut expected = column("networks", "id");
+    expected.sort();
+    assert_eq!(names(docker(&host, &ids).await), expected);
     let inspect = |name: &'static str| {
         let host = host.clone();
         async move {
-            let said = docker(&host, &["network", "inspect", name]).await;
-            serde_json::from_str::<Value>(&said).unwrap()[0].clone()
+            let output = docker(&host, &["network", "inspect", name]).await;
+            serde_json::from_str::<Value>(&output).unwrap()[0].clone()
         }
     };
     let shop = inspect("shop_net").await;
@@ -325,20 +327,20 @@ async fn networks_secrets_and_configs_match_the_snapshot() {
     assert!(inspect("mon_net").await["Options"].get("encrypted").is_some());
     assert_eq!(inspect("ingress").await["Ingress"], true);
     // As on a real Swarm, objects that are in use can't be removed.
-    for (kind, name, said) in [
+    for (kind, name, output) in [
         ("network", "shop_net", "is in use by service"),
         ("secret", "edge_tls-2", "is in use by the following service: edge_proxy"),
         ("config", "mon_agent_conf", "is in use by the following service: mon_agent"),
     ] {
         let (code, out, err) = run("docker", &["-H", &host, kind, "rm", name]).await;
-        assert!(code != 0 && (out + &err).contains(said), "{kind} {name}: {said}");
+        assert!(code != 0 && (out + &err).contains(output), "{kind} {name}: {output}");
     }
     let (code, ..) = run("docker", &["-H", &host, "secret", "inspect", "nowhere"]).await;
     assert_eq!(code, 1);
     // Services have virtual IPs on their networks.
     let vip = "{{range .Endpoint.VirtualIPs}}{{.Addr}} {{end}}";
-    let said = docker(&host, &["service", "inspect", "shop_web", "--format", vip]).await;
-    assert!(said.starts_with("10.0.1."), "{said}");
+    let output = docker(&host, &["service", "inspect", "shop_web", "--format", vip]).await;
+    assert!(output.starts_with("10.0.1."), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -349,10 +351,10 @@ async fn docker_can_drain_nodes_and_look_up_objects_by_name() {
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);
     docker(&host, &["node", "update", "--availability", "drain", "node-4"]).await;
-    let said =
+    let output =
         docker(&host, &["node", "ls", "--filter", "name=node-4", "--format", "{{.Availability}}"])
             .await;
-    assert_eq!(said.trim(), "Drain");
+    assert_eq!(output.trim(), "Drain");
     assert!(docker(&host, &["network", "ls"]).await.contains("shop_net"));
     assert!(docker(&host, &["secret", "ls"]).await.contains("shop_db_password"));
     assert!(docker(&host, &["config", "ls"]).await.contains("shop_proxy_conf-2"));

@@ -18,27 +18,27 @@ async fn docker(host: &str, args: &str) -> String {
 }
 
 async fn inspect(host: &str) -> Value {
-    let read = docker(host, "service inspect flags").await;
-    serde_json::from_str::<Value>(&read).unwrap()[0].clone()
+    let output = docker(host, "service inspect flags").await;
+    serde_json::from_str::<Value>(&output).unwrap()[0].clone()
 }
 
 /// Removes empty and zero values and sorts arrays, so that equivalent specs compare equal.
-fn plain(value: &mut Value) {
+fn normalize(value: &mut Value) {
     match value {
         Value::Object(map) => {
-            map.values_mut().for_each(plain);
-            let is_there = |v: &Value| match v {
+            map.values_mut().for_each(normalize);
+            let is_set = |v: &Value| match v {
                 Value::Null => false,
-                Value::Bool(is) => *is,
+                Value::Bool(enabled) => *enabled,
                 Value::Number(n) => n.as_f64() != Some(0.0),
                 Value::String(s) => !s.is_empty(),
                 Value::Array(a) => !a.is_empty(),
                 Value::Object(o) => !o.is_empty(),
             };
-            map.retain(|_, v| is_there(v));
+            map.retain(|_, v| is_set(v));
         }
         Value::Array(items) => {
-            items.iter_mut().for_each(plain);
+            items.iter_mut().for_each(normalize);
             items.sort_by_key(ToString::to_string);
         }
         _ => {}
@@ -46,7 +46,7 @@ fn plain(value: &mut Value) {
 }
 
 /// Returns the normalized spec with the engine's defaults filled in.
-fn in_force(spec: &Value) -> Value {
+fn effective_spec(spec: &Value) -> Value {
     const SECOND: u64 = 1_000_000_000;
     let mut spec = spec.clone();
     let defaults = |value: &mut Value, defaults: Value| {
@@ -68,7 +68,7 @@ fn in_force(spec: &Value) -> Value {
         &mut template["ContainerSpec"],
         json!({ "StopGracePeriod": 10 * SECOND, "Isolation": "default" }),
     );
-    plain(&mut spec);
+    normalize(&mut spec);
     spec
 }
 
@@ -84,8 +84,8 @@ async fn docker_command_has_the_same_effect_as_the_plan() {
     docker(&host, "network create -d overlay two").await;
     docker(&host, "config create conf /etc/hostname").await;
     docker(&host, "secret create key /etc/hostname").await;
-    let one = docker(&host, &id("network", "one")).await;
-    let two = docker(&host, &id("network", "two")).await;
+    let network_one = docker(&host, &id("network", "one")).await;
+    let network_two = docker(&host, &id("network", "two")).await;
     let (conf, key) =
         (docker(&host, &id("config", "conf")).await, docker(&host, &id("secret", "key")).await);
     docker(&host, "service create --detach --no-resolve-image --name flags app:1").await;
@@ -126,16 +126,17 @@ async fn docker_command_has_the_same_effect_as_the_plan() {
         "RestartPolicy": { "Condition": "on-failure", "Delay": 0, "MaxAttempts": 3, "Window": 9_000_000_000_u64 },
         "Placement": { "Constraints": ["node.role==manager"], "MaxReplicas": 2,
             "Preferences": [{ "Spread": { "SpreadDescriptor": "node.labels.rack" } }] },
-        "Networks": [{ "Target": one, "Aliases": ["db"] }],
+        "Networks": [{ "Target": network_one, "Aliases": ["db"] }],
         "LogDriver": { "Name": "json-file", "Options": { "max-size": "1m" } },
     });
     for field in ["Runtime", "ForceUpdate"] {
         full["TaskTemplate"][field] = bare["TaskTemplate"][field].clone();
     }
 
-    let mut other = full.clone();
-    let template = &mut other["TaskTemplate"];
-    template["Networks"] = json!([{ "Target": one, "Aliases": ["db", "sql"] }, { "Target": two }]);
+    let mut modified = full.clone();
+    let template = &mut modified["TaskTemplate"];
+    template["Networks"] =
+        json!([{ "Target": network_one, "Aliases": ["db", "sql"] }, { "Target": network_two }]);
     template["LogDriver"] = json!({ "Name": "local" });
     let container = &mut template["ContainerSpec"];
     container["Secrets"][0]["File"]["Mode"] = 0o440.into();
@@ -145,21 +146,21 @@ async fn docker_command_has_the_same_effect_as_the_plan() {
     container["Args"] = Value::Null;
     (container["Init"], container["TTY"]) = (Value::Null, false.into());
     container["Ulimits"][0]["Soft"] = 11.into();
-    other["EndpointSpec"]["Ports"][1]["PublishedPort"] = 5354.into();
+    modified["EndpointSpec"]["Ports"][1]["PublishedPort"] = 5354.into();
 
     // The docker CLI can't remove a log driver once it is set.
-    let mut least = bare.clone();
-    least["TaskTemplate"]["LogDriver"] = other["TaskTemplate"]["LogDriver"].clone();
-    for wanted in [&full, &other, &full, &other, &least] {
-        let document = Document::read(&inspect(&host).await).unwrap();
-        let change = Change::Restore(Box::new(wanted.clone()));
+    let mut minimal = bare.clone();
+    minimal["TaskTemplate"]["LogDriver"] = modified["TaskTemplate"]["LogDriver"].clone();
+    for desired in [&full, &modified, &full, &modified, &minimal] {
+        let document = Document::from_service(&inspect(&host).await).unwrap();
+        let change = Change::Restore(Box::new(desired.clone()));
         let plan = Plan::new(ClusterNo(0), &[document], &change, &Store::default());
         let command = &plan.steps[0].command;
         assert!(!command.contains('#'), "{command}");
         docker(&host, &command.replacen("docker service update", "service update --detach", 1))
             .await;
-        let now = inspect(&host).await["Spec"].clone();
-        assert_eq!(in_force(&now), in_force(wanted), "{command}");
+        let actual = inspect(&host).await["Spec"].clone();
+        assert_eq!(effective_spec(&actual), effective_spec(desired), "{command}");
     }
 }
 
@@ -172,11 +173,11 @@ async fn unusual_labels_are_quoted_for_docker_and_the_shell() {
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);
     docker(&host, "service create --detach --no-resolve-image --name flags app:1").await;
-    let mut wanted = inspect(&host).await["Spec"].clone();
-    wanted["Labels"] = json!({ "lines": "it's\none\ttwo \\n" });
-    wanted["TaskTemplate"]["ContainerSpec"]["Labels"] = json!({ "a b": "c d", "e": "f" });
-    let document = Document::read(&inspect(&host).await).unwrap();
-    let change = Change::Restore(Box::new(wanted.clone()));
+    let mut desired = inspect(&host).await["Spec"].clone();
+    desired["Labels"] = json!({ "lines": "it's\none\ttwo \\n" });
+    desired["TaskTemplate"]["ContainerSpec"]["Labels"] = json!({ "a b": "c d", "e": "f" });
+    let document = Document::from_service(&inspect(&host).await).unwrap();
+    let change = Change::Restore(Box::new(desired.clone()));
     let plan = Plan::new(ClusterNo(0), &[document], &change, &Store::default());
     let command = &plan.steps[0].command;
     assert!(
@@ -186,7 +187,7 @@ async fn unusual_labels_are_quoted_for_docker_and_the_shell() {
     let line = command.replacen("docker service update", "service update --detach", 1);
     let (code, _, err) = run("bash", &["-c", &format!("docker -H {host} {line}")]).await;
     assert_eq!(code, 0, "{line}: {err}");
-    let now = inspect(&host).await["Spec"].clone();
-    assert_eq!(now["Labels"], wanted["Labels"]);
-    assert_eq!(now["TaskTemplate"]["ContainerSpec"]["Labels"], json!({ "e": "f" }));
+    let actual = inspect(&host).await["Spec"].clone();
+    assert_eq!(actual["Labels"], desired["Labels"]);
+    assert_eq!(actual["TaskTemplate"]["ContainerSpec"]["Labels"], json!({ "e": "f" }));
 }

@@ -46,7 +46,7 @@ struct State {
     held: Mutex<bool>,
     released: Condvar,
     /// An error to inject, as (path segment to match, status, message).
-    refusal: Mutex<Option<(&'static str, u16, &'static str)>>,
+    injected_error: Mutex<Option<(&'static str, u16, &'static str)>>,
     demo: PathBuf,
 }
 
@@ -82,19 +82,19 @@ impl ExecEngine {
         self.state.released.notify_all();
     }
 
-    /// Fails all further requests whose path contains the segment `part`.
-    pub fn refuse(&self, part: &'static str, status: u16, said: &'static str) {
-        *self.state.refusal.lock().unwrap() = Some((part, status, said));
+    /// Fails all further requests whose path contains the segment `segment`.
+    pub fn inject_error(&self, segment: &'static str, status: u16, message: &'static str) {
+        *self.state.injected_error.lock().unwrap() = Some((segment, status, message));
     }
 
     /// Applies `get` to the first exec, if there is one.
-    pub fn first<T>(&self, get: impl FnOnce(&Exec) -> T) -> Option<T> {
+    pub fn with_first_exec<T>(&self, get: impl FnOnce(&Exec) -> T) -> Option<T> {
         self.state.execs().first().map(get)
     }
 
     /// Returns the process ID of the first exec, once it is running.
     pub fn pid(&self) -> Option<u32> {
-        self.first(|exec| exec.pid).flatten()
+        self.with_first_exec(|exec| exec.pid).flatten()
     }
 }
 
@@ -113,8 +113,8 @@ fn request(reader: &mut impl BufRead) -> Option<Request> {
             return None;
         }
     }
-    let mut words = head.split(' ');
-    let (method, path) = (words.next()?.to_owned(), words.next()?.to_owned());
+    let mut fields = head.split(' ');
+    let (method, path) = (fields.next()?.to_owned(), fields.next()?.to_owned());
     let length = head.lines().find_map(|line| {
         let (name, value) = line.split_once(':')?;
         name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse().ok())?
@@ -130,35 +130,37 @@ fn serve(state: &Arc<State>, stream: UnixStream) {
     while let Some(request) = request(&mut reader) {
         let path = request.path.split_once("/v1.").map_or(&*request.path, |(_, path)| path);
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
-        let parts: Vec<&str> = path.split('/').skip(1).collect();
+        let segments: Vec<&str> = path.split('/').skip(1).collect();
         let body = || serde_json::from_slice::<Value>(&request.body).unwrap_or_default();
-        let refusal = state.refusal.lock().unwrap().filter(|(part, ..)| parts.contains(part));
-        if let Some((_, status, said)) = refusal {
-            let _ = out.write_all(ok(status, &json!({ "message": said })).as_bytes());
+        let injected_error =
+            state.injected_error.lock().unwrap().filter(|(segment, ..)| segments.contains(segment));
+        if let Some((_, status, response)) = injected_error {
+            let _ =
+                out.write_all(json_response(status, &json!({ "message": response })).as_bytes());
             continue;
         }
-        let said = match (&*request.method, &*parts) {
+        let response = match (&*request.method, &*segments) {
             ("POST", ["containers", _, "exec"]) => create(state, &body()),
             ("POST", ["exec", id, "start"]) => {
-                return start(state, number(id), &body(), reader, out);
+                return start(state, exec_index(id), &body(), reader, out);
             }
-            ("POST", ["exec", id, "resize"]) => resize(state, number(id), query),
+            ("POST", ["exec", id, "resize"]) => resize(state, exec_index(id), query),
             ("GET", ["exec", id, "json"]) => {
                 let execs = state.execs();
-                let Exec { pid, code, .. } = &execs[number(id)];
+                let Exec { pid, code, .. } = &execs[exec_index(id)];
                 let running = pid.is_some() && code.is_none();
-                ok(200, &json!({ "Running": running, "ExitCode": code, "Pid": pid }))
+                json_response(200, &json!({ "Running": running, "ExitCode": code, "Pid": pid }))
             }
             ("GET", ["containers", _, "top"]) => top(query),
             _ => return forward(state, &request, &mut out),
         };
-        if out.write_all(said.as_bytes()).is_err() {
+        if out.write_all(response.as_bytes()).is_err() {
             return;
         }
     }
 }
 
-fn ok(status: u16, body: &Value) -> String {
+fn json_response(status: u16, body: &Value) -> String {
     let body = body.to_string();
     let length = body.len();
     format!(
@@ -166,7 +168,7 @@ fn ok(status: u16, body: &Value) -> String {
     )
 }
 
-fn number(id: &str) -> usize {
+fn exec_index(id: &str) -> usize {
     id.trim_start_matches("exec").parse().unwrap()
 }
 
@@ -181,29 +183,29 @@ fn forward(state: &State, request: &Request, out: &mut UnixStream) {
 }
 
 fn create(state: &State, body: &Value) -> String {
-    let texts = |name: &str| -> Vec<String> {
+    let strings = |name: &str| -> Vec<String> {
         let all = body[name].as_array().into_iter().flatten();
         all.filter_map(|text| text.as_str().map(str::to_owned)).collect()
     };
     let tty = body["Tty"] == true;
-    let exec = Exec { command: texts("Cmd"), env: texts("Env"), tty, ..Exec::default() };
+    let exec = Exec { command: strings("Cmd"), env: strings("Env"), tty, ..Exec::default() };
     let mut execs = state.execs();
     execs.push(exec);
-    ok(201, &json!({ "Id": format!("exec{}", execs.len() - 1) }))
+    json_response(201, &json!({ "Id": format!("exec{}", execs.len() - 1) }))
 }
 
-fn resize(state: &State, no: usize, query: &str) -> String {
+fn resize(state: &State, index: usize, query: &str) -> String {
     let value = |name: &str| -> u16 {
         let all = query.split('&').filter_map(|pair| pair.split_once('='));
         all.filter(|(key, _)| *key == name).find_map(|(_, value)| value.parse().ok()).unwrap()
     };
     let (rows, cols) = (value("h"), value("w"));
     let mut execs = state.execs();
-    execs[no].sizes.push((rows, cols));
-    if let Some(master) = &execs[no].master {
+    execs[index].sizes.push((rows, cols));
+    if let Some(master) = &execs[index].master {
         let _ = master.resize(PtySize { rows, cols, pixel_width: 0, pixel_height: 0 });
     }
-    ok(200, &Value::Null)
+    json_response(200, &Value::Null)
 }
 
 /// Implements the `top` endpoint as the engine does, by running `ps` and splitting its output into
@@ -216,12 +218,15 @@ fn top(query: &str) -> String {
     let mut lines = text.lines();
     let titles: Vec<&str> = lines.next().unwrap_or_default().split_whitespace().collect();
     let row = |line: &str| -> Vec<String> {
-        let mut words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        let rest = words.split_off(titles.len() - 1);
-        words.push(rest.join(" "));
-        words
+        let mut fields: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+        let rest = fields.split_off(titles.len() - 1);
+        fields.push(rest.join(" "));
+        fields
     };
-    ok(200, &json!({ "Titles": titles, "Processes": lines.map(row).collect::<Vec<_>>() }))
+    json_response(
+        200,
+        &json!({ "Titles": titles, "Processes": lines.map(row).collect::<Vec<_>>() }),
+    )
 }
 
 fn start(
@@ -233,13 +238,14 @@ fn start(
 ) {
     let (command, env, tty) = {
         let exec = &mut state.execs()[no];
-        let size = |at: usize| body["ConsoleSize"][at].as_u64().and_then(|n| u16::try_from(n).ok());
+        let size =
+            |index: usize| body["ConsoleSize"][index].as_u64().and_then(|n| u16::try_from(n).ok());
         exec.sizes.extend(size(0).zip(size(1)));
         (exec.command.clone(), exec.env.clone(), exec.tty)
     };
     let env: HashMap<&str, &str> = env.iter().filter_map(|v| v.split_once('=')).collect();
     let head = "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n";
-    let hand_over = |out: &mut UnixStream| {
+    let upgrade = |out: &mut UnixStream| {
         drop(state.released.wait_while(state.held.lock().unwrap(), |held| *held).unwrap());
         out.write_all(head.as_bytes())
     };
@@ -253,7 +259,7 @@ fn start(
         builder.env("PS1", "# ");
         let mut child = pair.slave.spawn_command(builder).unwrap();
         drop(pair.slave);
-        let (mut said, keys) =
+        let (mut output, input) =
             (pair.master.try_clone_reader().unwrap(), pair.master.take_writer().unwrap());
         {
             let exec = &mut state.execs()[no];
@@ -261,15 +267,15 @@ fn start(
             exec.pid = child.process_id();
         }
         // Keep draining the terminal even if the client has disconnected.
-        let _ = hand_over(&mut out);
+        let _ = upgrade(&mut out);
         thread::spawn(move || {
-            let mut keys = keys;
-            pass_on(reader, &mut keys);
+            let mut input = input;
+            copy_input(reader, &mut input);
             // Dropping the writer would send EOF to the terminal, which a real engine doesn't do.
-            std::mem::forget(keys);
+            std::mem::forget(input);
         });
         let mut buffer = [0; 1 << 14];
-        while let Ok(1..) = said.read(&mut buffer).inspect(|read| {
+        while let Ok(1..) = output.read(&mut buffer).inspect(|read| {
             let _ = out.write_all(&buffer[..*read]);
         }) {}
         child.wait().unwrap().exit_code()
@@ -285,12 +291,12 @@ fn start(
             .spawn()
             .unwrap();
         state.execs()[no].pid = Some(child.id());
-        let _ = hand_over(&mut out);
+        let _ = upgrade(&mut out);
         let stdin = child.stdin.take().unwrap();
-        thread::spawn(move || pass_on(reader, &mut { stdin }));
-        let mut said = child.stdout.take().unwrap();
+        thread::spawn(move || copy_input(reader, &mut { stdin }));
+        let mut output = child.stdout.take().unwrap();
         let mut buffer = [0; 1 << 14];
-        while let Ok(read @ 1..) = said.read(&mut buffer) {
+        while let Ok(read @ 1..) = output.read(&mut buffer) {
             let mut frame = vec![1, 0, 0, 0];
             frame.extend((read as u32).to_be_bytes());
             frame.extend(&buffer[..read]);
@@ -303,7 +309,7 @@ fn start(
 }
 
 /// Copies the client's input to the command until either side closes.
-fn pass_on(mut from: BufReader<UnixStream>, to: &mut impl Write) {
+fn copy_input(mut from: BufReader<UnixStream>, to: &mut impl Write) {
     let mut buffer = [0; 1 << 14];
     while let Ok(read @ 1..) = from.read(&mut buffer) {
         if to.write_all(&buffer[..read]).and_then(|()| to.flush()).is_err() {

@@ -14,34 +14,40 @@ use skep::{
 };
 
 use super::{
-    between::{Between, Fate},
     host,
-    live::Live,
+    live::HeadlessUi,
+    mock_proxy::{MockProxy, ProxyAction},
     serve, serve_seed, skep,
 };
 
-async fn check(faults: &[&str], says: &str, limit: Duration) {
-    check_exits(3, faults, says, limit).await;
+async fn assert_check_unknown(faults: &[&str], expected_text: &str, limit: Duration) {
+    assert_check_exits(3, faults, expected_text, limit).await;
 }
 
-async fn check_exits(expected: i32, faults: &[&str], says: &str, limit: Duration) {
+async fn assert_check_exits(
+    expected_code: i32,
+    faults: &[&str],
+    expected_text: &str,
+    limit: Duration,
+) {
     let (demo, _dir) = serve("calm", faults);
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let (code, out, err) = skep(&["-H", &host(&demo), "check"]).await;
-    assert_eq!(code, expected, "{faults:?}: {out}{err}");
-    assert!(out.contains(says) && out.trim().lines().count() == 1, "{faults:?}: {out}");
+    assert_eq!(code, expected_code, "{faults:?}: {out}{err}");
+    assert!(out.contains(expected_text) && out.trim().lines().count() == 1, "{faults:?}: {out}");
     // Allow twice the limit in case the machine is busy.
-    assert!(begun.elapsed() < 2 * limit, "{faults:?} took {:?}", begun.elapsed());
+    assert!(started_at.elapsed() < 2 * limit, "{faults:?} took {:?}", started_at.elapsed());
 }
 
 const QUICK: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_is_unknown_when_list_responses_are_invalid() {
-    check(&["garbage"], "not a Docker Engine", QUICK).await;
-    check(&["cut"], "the response was cut off", QUICK).await;
-    check(&["error"], "something broke in the engine", QUICK).await;
-    check(&["endless"], "is too large (more than 64 MiB", Duration::from_secs(20)).await;
+    assert_check_unknown(&["garbage"], "not a Docker Engine", QUICK).await;
+    assert_check_unknown(&["cut"], "the response was cut off", QUICK).await;
+    assert_check_unknown(&["error"], "something broke in the engine", QUICK).await;
+    assert_check_unknown(&["endless"], "is too large (more than 64 MiB", Duration::from_secs(20))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,15 +57,15 @@ async fn check_explains_why_an_engine_is_unusable() {
     let lost = "no leader, 1 of 3 managers responds";
     let limit = Duration::from_secs(17);
     tokio::join!(
-        check_exits(2, &["no-leader"], lost, limit),
-        check_exits(2, &["no-leader", "silent"], lost, limit),
+        assert_check_exits(2, &["no-leader"], lost, limit),
+        assert_check_exits(2, &["no-leader", "silent"], lost, limit),
     );
-    check(&["worker"], "Point skep at a manager: 10.0.8.1:2377", QUICK).await;
-    check(&["locked"], "docker swarm unlock", QUICK).await;
-    check(&["no-swarm"], "docker swarm init", QUICK).await;
-    check(&["expired"], "certificates have expired", QUICK).await;
-    check(&["old"], "engine too old: it supports API 1.40", QUICK).await;
-    check(&["new"], "engine too new: it requires API 1.90", QUICK).await;
+    assert_check_unknown(&["worker"], "Point skep at a manager: 10.0.8.1:2377", QUICK).await;
+    assert_check_unknown(&["locked"], "docker swarm unlock", QUICK).await;
+    assert_check_unknown(&["no-swarm"], "docker swarm init", QUICK).await;
+    assert_check_unknown(&["expired"], "certificates have expired", QUICK).await;
+    assert_check_unknown(&["old"], "engine too old: it supports API 1.40", QUICK).await;
+    assert_check_unknown(&["new"], "engine too new: it requires API 1.90", QUICK).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,7 +80,7 @@ async fn report_without_a_leader_uses_the_endpoint_as_its_title() {
 #[tokio::test(flavor = "multi_thread")]
 async fn check_times_out_when_the_engine_never_responds() {
     let limit = Duration::from_secs(17);
-    check(&["silent"], "no response to GET /nodes within 14s", limit).await;
+    assert_check_unknown(&["silent"], "no response to GET /nodes within 14s", limit).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,14 +88,26 @@ async fn unanswered_request_is_named_and_leaves_only_its_part_unknown() {
     // The overall timeout is 15 seconds. The rest is slack for a busy machine.
     let limit = Duration::from_secs(17);
     tokio::join!(
-        check_exits(0, &["silent=info"], "info unknown: unix:///", limit),
-        check_exits(0, &["silent=info"], "no response to GET /info within 4s", limit),
-        check(&["silent=nodes"], "no response to GET /nodes within 14s", limit),
-        check(&["silent=nodes", "silent=info"], "no response to GET /nodes within 10s", limit),
-        check(&["silent=services"], "no response to GET /services within 14s", limit),
-        check(&["silent=tasks"], "tasks unknown: unix:///", limit),
-        check(&["silent=tasks"], "no response to GET /tasks within 14s", limit),
-        check(&["trickle"], "no response to GET /tasks (the rest of it) within 14s", limit),
+        assert_check_exits(0, &["silent=info"], "info unknown: unix:///", limit),
+        assert_check_exits(0, &["silent=info"], "no response to GET /info within 4s", limit),
+        assert_check_unknown(&["silent=nodes"], "no response to GET /nodes within 14s", limit),
+        assert_check_unknown(
+            &["silent=nodes", "silent=info"],
+            "no response to GET /nodes within 10s",
+            limit
+        ),
+        assert_check_unknown(
+            &["silent=services"],
+            "no response to GET /services within 14s",
+            limit
+        ),
+        assert_check_unknown(&["silent=tasks"], "tasks unknown: unix:///", limit),
+        assert_check_unknown(&["silent=tasks"], "no response to GET /tasks within 14s", limit),
+        assert_check_unknown(
+            &["trickle"],
+            "no response to GET /tasks (the rest of it) within 14s",
+            limit
+        ),
     );
 }
 
@@ -97,13 +115,13 @@ async fn unanswered_request_is_named_and_leaves_only_its_part_unknown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_become_unknown_when_their_requests_stop_being_answered() {
     let (demo, _dir) = serve("calm", &["silent=tasks@3000"]);
-    let mut live = Live::start(&demo, true);
-    live.until("● live").await;
-    live.until("tasks silent").await;
+    let mut live = HeadlessUi::start(&demo, true);
+    live.wait_for("● live").await;
+    live.wait_for("tasks silent").await;
     let text = live.text();
     assert!(!text.contains("● live") && !text.contains("missing"), "{text}");
     live.keys("4").await;
-    live.until("unavailable: unix:///").await;
+    live.wait_for("unavailable: unix:///").await;
 }
 
 /// `/info` and events keep working while one list fails. The UI shows the age of the data and the
@@ -111,84 +129,98 @@ async fn tasks_become_unknown_when_their_requests_stop_being_answered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_is_not_shown_as_live_while_a_list_keeps_failing() {
     tokio::join!(
-        failing("/nodes", "◍ nodes silent", "nodes outdated: GET /nodes: the engine returned 500"),
-        failing("/tasks", "◍ tasks silent", "tasks unknown: GET /tasks: the engine returned 500"),
-        failing("/services", "✗ lost, data", "GET /services: the engine returned 500"),
+        assert_list_failure_shown(
+            "/nodes",
+            "◍ nodes silent",
+            "nodes outdated: GET /nodes: the engine returned 500"
+        ),
+        assert_list_failure_shown(
+            "/tasks",
+            "◍ tasks silent",
+            "tasks unknown: GET /tasks: the engine returned 500"
+        ),
+        assert_list_failure_shown(
+            "/services",
+            "✗ lost, data",
+            "GET /services: the engine returned 500"
+        ),
     );
 }
 
-async fn failing(list: &'static str, header: &str, reason: &str) {
+async fn assert_list_failure_shown(list: &'static str, header: &str, reason: &str) {
     let (demo, _dir) = serve("calm", &[]);
-    let between = Between::new(demo.socket());
-    let mut live = Live::open_at(vec![(vec![between.endpoint()], true)]);
-    live.until("● live").await;
-    live.until("6/6").await;
-    between.fail(list);
-    live.until(header).await;
-    live.until(reason).await;
+    let proxy = MockProxy::new(demo.socket());
+    let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], true)]);
+    live.wait_for("● live").await;
+    live.wait_for("6/6").await;
+    proxy.fail(list);
+    live.wait_for(header).await;
+    live.wait_for(reason).await;
     assert!(!live.text().contains("● live"), "{}", live.text());
-    between.pass_all();
+    proxy.forward_all();
     // Without a manual refresh, the next retry could take up to a minute.
     live.keys("C").await;
-    live.until("● live").await;
+    live.wait_for("● live").await;
 }
 
 /// A proxy truncates every task list. The lost connection is reported only once.
 #[tokio::test(flavor = "multi_thread")]
 async fn reconnects_back_off_when_every_connection_breaks() {
-    tokio::join!(breaking(1, 6, 4), breaking(2, 7, 1));
+    tokio::join!(assert_backoff(1, 6, 4), assert_backoff(2, 7, 1));
 }
 
-/// Asserts that `tries` connection attempts take more than `seconds` seconds.
-async fn breaking(managers: usize, tries: usize, seconds: u64) {
+/// Asserts that `attempts` connection attempts take more than `seconds` seconds.
+async fn assert_backoff(managers: usize, attempts: usize, seconds: u64) {
     let (demo, _dir) = serve("calm", &[]);
-    let (opened, begun) = (Arc::new(AtomicUsize::new(0)), Instant::now());
-    let cut = |_| {
-        let (between, opened) = (Between::new(demo.socket()), Arc::clone(&opened));
-        let to = demo.socket().to_owned();
-        between.choose(move |line| {
+    let (opened, started_at) = (Arc::new(AtomicUsize::new(0)), Instant::now());
+    let truncating_proxy = |_| {
+        let (proxy, opened) = (MockProxy::new(demo.socket()), Arc::clone(&opened));
+        let upstream = demo.socket().to_owned();
+        proxy.handler(move |line| {
             opened.fetch_add(usize::from(line.contains("/events")), Ordering::Relaxed);
             match line.contains("/tasks") {
-                true => Fate::Answered("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n[{".into()),
-                false => Fate::To(to.clone()),
+                true => {
+                    ProxyAction::Respond("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n[{".into())
+                }
+                false => ProxyAction::Forward(upstream.clone()),
             }
         });
-        between
+        proxy
     };
-    let all: Vec<Between> = (0..managers).map(cut).collect();
-    let endpoints = all.iter().map(Between::endpoint).collect();
-    let mut live = Live::open_at(vec![(endpoints, true)]);
+    let proxies: Vec<MockProxy> = (0..managers).map(truncating_proxy).collect();
+    let endpoints = proxies.iter().map(MockProxy::endpoint).collect();
+    let mut live = HeadlessUi::open_endpoints(vec![(endpoints, true)]);
     live.keys("5").await;
-    while opened.load(Ordering::Relaxed) < tries {
-        live.listen(Duration::from_millis(50)).await;
+    while opened.load(Ordering::Relaxed) < attempts {
+        live.run_for(Duration::from_millis(50)).await;
     }
-    assert!(begun.elapsed() > Duration::from_secs(seconds), "{:?}", begun.elapsed());
+    assert!(started_at.elapsed() > Duration::from_secs(seconds), "{:?}", started_at.elapsed());
     let text = live.text();
-    let told = text.lines().filter(|line| line.contains("skep  connection lost"));
-    assert!(told.count() <= managers && !text.contains("reconnected"), "{text}");
+    let loss_events = text.lines().filter(|line| line.contains("skep  connection lost"));
+    assert!(loss_events.count() <= managers && !text.contains("reconnected"), "{text}");
 }
 
 /// A load balancer sends requests to two Swarms in turn.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_swarms_at_one_address_are_detected_and_not_evaluated() {
-    let (one, _one) = serve_seed(1, "calm", &[]);
-    let (other, _other) = serve_seed(2, "calm", &[]);
-    let between = Between::new(one.socket());
-    let (one, other) = (one.socket().to_owned(), other.socket().to_owned());
+    let (first, _one) = serve_seed(1, "calm", &[]);
+    let (second, _other) = serve_seed(2, "calm", &[]);
+    let proxy = MockProxy::new(first.socket());
+    let (first, second) = (first.socket().to_owned(), second.socket().to_owned());
     let mut turn = 0;
-    between.choose(move |_| {
+    proxy.handler(move |_| {
         turn += 1;
-        Fate::To(if turn % 2 == 0 { one.clone() } else { other.clone() })
+        ProxyAction::Forward(if turn % 2 == 0 { first.clone() } else { second.clone() })
     });
-    let said = "this address leads to two different Swarms";
-    let (code, out, err) = skep(&["-H", &between.endpoint().to_string(), "check"]).await;
-    assert!(code == 3 && out.contains(said), "{out}{err}");
-    let mut live = Live::open_at(vec![(vec![between.endpoint()], true)]);
-    live.until(said).await;
+    let expected = "this address leads to two different Swarms";
+    let (code, out, err) = skep(&["-H", &proxy.endpoint().to_string(), "check"]).await;
+    assert!(code == 3 && out.contains(expected), "{out}{err}");
+    let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], true)]);
+    live.wait_for(expected).await;
     for _ in 0..60 {
-        live.listen(Duration::from_millis(50)).await;
+        live.run_for(Duration::from_millis(50)).await;
         let text = live.text();
-        assert!(text.contains(said) && !text.contains("● live"), "{text}");
+        assert!(text.contains(expected) && !text.contains("● live"), "{text}");
     }
 }
 
@@ -206,9 +238,9 @@ async fn concurrent_endless_lists_share_one_size_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn manager_info_is_requested_again_after_a_timeout() {
     let (demo, _dir) = serve("calm", &["silent=info@0-13000"]);
-    let mut live = Live::start(&demo, true);
-    live.until("no response to GET /info within 4s").await;
-    live.until("● live mgr-1").await;
+    let mut live = HeadlessUi::start(&demo, true);
+    live.wait_for("no response to GET /info within 4s").await;
+    live.wait_for("● live mgr-1").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -233,7 +265,7 @@ async fn invalid_arguments_and_config_files_are_rejected() {
     let config = dir.path().join("c.toml");
     std::fs::write(&config, "# mine\nread_onli = true\n").unwrap();
     let config = config.to_str().unwrap();
-    for (args, code, says) in [
+    for (args, code, expected_text) in [
         (&["--nonsense"][..], 64, "--nonsense"),
         (&["-H", "tcp://h:99999", "check"], 64, "the port must be a number"),
         (&["-H", "ssh://u:pw@h", "check"], 64, "cannot contain a password"),
@@ -246,15 +278,15 @@ async fn invalid_arguments_and_config_files_are_rejected() {
         (&["--demo"], 1, "skep snapshot"),
         (&["demo-serve", "--socket", "/tmp/x", "--fault", "nope"], 64, "unknown fault 'nope'"),
     ] {
-        let (got, out, err) = skep(args).await;
-        assert_eq!(got, code, "{args:?}: {out}{err}");
-        assert!(err.contains(says), "{args:?}: {err}");
+        let (actual_code, out, err) = skep(args).await;
+        assert_eq!(actual_code, code, "{args:?}: {out}{err}");
+        assert!(err.contains(expected_text), "{args:?}: {err}");
     }
-    for (args, says) in
+    for (args, expected_text) in
         [(&["completions", "bash"][..], "_skep"), (&["man"], ".TH skep"), (&["--version"], "skep ")]
     {
         let (code, out, _) = skep(args).await;
-        assert!(code == 0 && out.contains(says), "{args:?}");
+        assert!(code == 0 && out.contains(expected_text), "{args:?}");
     }
 }
 
@@ -274,10 +306,10 @@ fn sigterm_exits_even_when_terminal_output_is_blocked() {
     assert!(child.try_wait().unwrap().is_none(), "skep should still be running");
     let pid = i32::try_from(child.process_id().unwrap()).unwrap();
     let pid = rustix::process::Pid::from_raw(pid).unwrap();
-    let begun = Instant::now();
+    let started_at = Instant::now();
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     while child.try_wait().unwrap().is_none() {
-        assert!(begun.elapsed() < Duration::from_secs(8), "skep did not exit");
+        assert!(started_at.elapsed() < Duration::from_secs(8), "skep did not exit");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -286,10 +318,10 @@ fn sigterm_exits_even_when_terminal_output_is_blocked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn read_is_retried_once_when_its_connection_is_closed() {
     let (demo, _dir) = serve("calm", &[]);
-    for (closed, is_read) in [(1, true), (2, false)] {
-        let (between, to) = (Between::new(demo.socket()), demo.socket().to_owned());
-        let mut fates = std::iter::repeat_n(Fate::Answered(String::new()), closed);
-        between.choose(move |_| fates.next().unwrap_or(Fate::To(to.clone())));
-        assert_eq!(Engine::new(Connector::new(between.endpoint())).nodes().await.is_ok(), is_read);
+    for (closed, succeeds) in [(1, true), (2, false)] {
+        let (proxy, upstream) = (MockProxy::new(demo.socket()), demo.socket().to_owned());
+        let mut actions = std::iter::repeat_n(ProxyAction::Respond(String::new()), closed);
+        proxy.handler(move |_| actions.next().unwrap_or(ProxyAction::Forward(upstream.clone())));
+        assert_eq!(Engine::new(Connector::new(proxy.endpoint())).nodes().await.is_ok(), succeeds);
     }
 }

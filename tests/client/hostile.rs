@@ -7,28 +7,29 @@ use flate2::read::MultiGzDecoder;
 use skep::demo::{Demo, hostile::NAME};
 
 use crate::{
-    harm::{harm, without_own_sequences},
+    harm::{find_unsafe_output, strip_allowed_sequences},
     host, serve,
-    tui::{LATER, SOON, Tui},
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
 /// Runs skep to completion on a terminal and returns the raw output.
-fn on_terminal(args: &[&str], env: &[(String, String)]) -> String {
-    let mut tui = Tui::start_in(200, 50, args, env);
-    tui.ended(LATER);
+fn run_on_terminal(args: &[&str], env: &[(String, String)]) -> String {
+    let mut tui = Tui::start_with_env(200, 50, args, env);
+    tui.wait_for_exit(LONG_TIMEOUT);
     String::from_utf8(tui.raw()).unwrap_or_else(|e| panic!("{args:?}: invalid UTF-8: {e}"))
 }
 
 /// Runs skep and asserts that its output includes hostile text, but only in sanitized form.
-fn is_harmless(args: &[&str], env: &[(String, String)]) -> String {
-    let text = on_terminal(args, env);
-    assert_eq!(harm(&text), None, "{args:?}");
+fn assert_sanitized(args: &[&str], env: &[(String, String)]) -> String {
+    let text = run_on_terminal(args, env);
+    assert_eq!(find_unsafe_output(&text), None, "{args:?}");
     assert!(text.contains("pwned"), "{args:?} showed nothing hostile:\n{text}");
     text
 }
 
-fn hostile(more: &[&str]) -> (Demo, tempfile::TempDir, String) {
-    let faults: Vec<&str> = std::iter::once("hostile").chain(more.iter().copied()).collect();
+fn serve_hostile(extra_faults: &[&str]) -> (Demo, tempfile::TempDir, String) {
+    let faults: Vec<&str> =
+        std::iter::once("hostile").chain(extra_faults.iter().copied()).collect();
     let (demo, dir) = serve("story", &faults);
     let host = host(&demo);
     (demo, dir, host)
@@ -36,9 +37,9 @@ fn hostile(more: &[&str]) -> (Demo, tempfile::TempDir, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn command_output_is_sanitized() {
-    let (_demo, _dir, host) = hostile(&[]);
+    let (_demo, _dir, host) = serve_hostile(&[]);
     let service = format!("shop_web{NAME}");
-    let nothing = format!("nothing{NAME}");
+    let missing_service = format!("nothing{NAME}");
     for args in [
         &["snapshot"][..],
         &["snapshot", "--json"],
@@ -46,24 +47,24 @@ async fn command_output_is_sanitized() {
         &["logs", &service, "--tail", "20"],
         &["logs", &service, "--tail", "20", "--timestamps"],
         &["logs", &service, "--tail", "20", "--json"],
-        &["logs", &nothing],
+        &["logs", &missing_service],
     ] {
         let args: Vec<&str> = [&["-H", &host], args].concat();
-        let text = tokio::task::block_in_place(|| is_harmless(&args, &[]));
+        let text = tokio::task::block_in_place(|| assert_sanitized(&args, &[]));
         if args.contains(&"--json") && !args.contains(&"logs") {
             serde_json::from_str::<serde_json::Value>(&text).unwrap();
         }
     }
     // The `story` scenario takes a few seconds to develop problems.
-    let begun = std::time::Instant::now();
+    let started_at = std::time::Instant::now();
     for args in [&["-H", &host, "check"][..], &["-H", &host, "check", "--json"]] {
         loop {
-            let text = tokio::task::block_in_place(|| on_terminal(args, &[]));
-            assert_eq!(harm(&text), None, "{args:?}");
+            let text = tokio::task::block_in_place(|| run_on_terminal(args, &[]));
+            assert_eq!(find_unsafe_output(&text), None, "{args:?}");
             if text.contains("pwned") {
                 break;
             }
-            assert!(begun.elapsed() < LATER, "no problem was reported: {text}");
+            assert!(started_at.elapsed() < LONG_TIMEOUT, "no problem was reported: {text}");
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
     }
@@ -73,7 +74,7 @@ async fn command_output_is_sanitized() {
 async fn engine_errors_are_sanitized() {
     let faults =
         ["no-leader", "worker", "locked", "expired", "no-swarm", "error", "garbage", "cut"];
-    let engines = faults.map(|fault| (fault, hostile(&[fault])));
+    let engines = faults.map(|fault| (fault, serve_hostile(&[fault])));
     let commands: [&[&str]; 5] =
         [&["check"], &["check", "--json"], &["snapshot"], &["report"], &["logs", "shop_web"]];
     // Run the commands in parallel, because they spend most of their time waiting.
@@ -83,7 +84,11 @@ async fn engine_errors_are_sanitized() {
                 for command in commands {
                     scope.spawn(move || {
                         let args = [&["-H", host], command].concat();
-                        assert_eq!(harm(&on_terminal(&args, &[])), None, "{fault} {args:?}");
+                        assert_eq!(
+                            find_unsafe_output(&run_on_terminal(&args, &[])),
+                            None,
+                            "{fault} {args:?}"
+                        );
                     });
                 }
             }
@@ -114,9 +119,9 @@ async fn command_line_arguments_are_sanitized_in_errors() {
         &["--budget", NAME],
     ] {
         // clap colors its errors.
-        let raw = tokio::task::block_in_place(|| on_terminal(args, &[]));
-        let text = without_own_sequences(&raw);
-        assert_eq!(harm(&text), None, "{args:?}");
+        let raw = tokio::task::block_in_place(|| run_on_terminal(args, &[]));
+        let text = strip_allowed_sequences(&raw);
+        assert_eq!(find_unsafe_output(&text), None, "{args:?}");
         assert!(text.contains("pwned"), "{args:?}: {text}");
     }
 }
@@ -124,7 +129,7 @@ async fn command_line_arguments_are_sanitized_in_errors() {
 /// Contexts and config files may have been written by someone else.
 #[tokio::test(flavor = "multi_thread")]
 async fn context_and_cluster_names_are_sanitized() {
-    let (_demo, dir, host) = hostile(&[]);
+    let (_demo, dir, host) = serve_hostile(&[]);
     let meta = dir.path().join("docker/contexts/meta");
     for (n, endpoint) in [host.as_str(), NAME].into_iter().enumerate() {
         let dir = meta.join(n.to_string());
@@ -145,11 +150,11 @@ async fn context_and_cluster_names_are_sanitized() {
     let env = [("DOCKER_CONFIG".to_owned(), docker)];
     let context = format!("c0{NAME}");
     tokio::task::block_in_place(|| {
-        is_harmless(&["contexts"], &env);
-        is_harmless(&["--config", config, "contexts"], &env);
-        is_harmless(&["--config", config, "report"], &env);
-        is_harmless(&["-c", &context, "report"], &env);
-        is_harmless(&["-c", NAME, "check"], &env);
+        assert_sanitized(&["contexts"], &env);
+        assert_sanitized(&["--config", config, "contexts"], &env);
+        assert_sanitized(&["--config", config, "report"], &env);
+        assert_sanitized(&["-c", &context, "report"], &env);
+        assert_sanitized(&["-c", NAME, "check"], &env);
     });
 }
 
@@ -157,7 +162,7 @@ async fn context_and_cluster_names_are_sanitized() {
 /// still sanitized.
 #[tokio::test(flavor = "multi_thread")]
 async fn piped_logs_have_raw_messages_and_sanitized_names() {
-    let (_demo, _dir, host) = hostile(&[]);
+    let (_demo, _dir, host) = serve_hostile(&[]);
     let service = format!("shop_web{NAME}");
     let run = async |args: &[&str]| {
         let out = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
@@ -171,20 +176,20 @@ async fn piped_logs_have_raw_messages_and_sanitized_names() {
     let lines: Vec<&[u8]> = raw.split(|b| *b == b'\n').filter(|line| !line.is_empty()).collect();
     assert!(lines.len() >= 5, "{}", String::from_utf8_lossy(&raw));
     for line in lines {
-        let at = line.windows(3).position(|w| w == b" | ").unwrap();
-        let prefix = std::str::from_utf8(&line[..at]).unwrap();
-        assert_eq!(harm(prefix), None, "{prefix:?}");
+        let separator = line.windows(3).position(|w| w == b" | ").unwrap();
+        let prefix = std::str::from_utf8(&line[..separator]).unwrap();
+        assert_eq!(find_unsafe_output(prefix), None, "{prefix:?}");
         assert!(prefix.starts_with("shop_web") && prefix.contains("pwned"), "{prefix:?}");
-        let ends = b"\xff\rpwned~";
+        let suffix = b"\xff\rpwned~";
         assert!(
-            line.ends_with(ends) && line.contains(&0x9b),
+            line.ends_with(suffix) && line.contains(&0x9b),
             "{:?}",
             String::from_utf8_lossy(line)
         );
     }
     for args in [&["snapshot", "--json"][..], &["check", "--json"]] {
         let json = String::from_utf8(run(args).await).unwrap();
-        assert_eq!(harm(&json), None, "{args:?}");
+        assert_eq!(find_unsafe_output(&json), None, "{args:?}");
         let value: serde_json::Value = serde_json::from_str(&json).unwrap();
         assert!(
             value.to_string().contains('\u{202e}'),
@@ -192,7 +197,7 @@ async fn piped_logs_have_raw_messages_and_sanitized_names() {
         );
     }
     let json = String::from_utf8(run(&["logs", &service, "--tail", "5", "--json"]).await).unwrap();
-    assert_eq!(harm(&json), None);
+    assert_eq!(find_unsafe_output(&json), None);
     for line in json.lines() {
         let value: serde_json::Value = serde_json::from_str(line).unwrap();
         assert_eq!(value["service"], service.as_str());
@@ -201,14 +206,14 @@ async fn piped_logs_have_raw_messages_and_sanitized_names() {
 
 /// Asserts that every file under `dir` is private and safe to display. Returns the number of files
 /// that contain sanitized hostile text.
-fn is_harmless_to_read(dir: &Path) -> usize {
+fn assert_files_sanitized(dir: &Path) -> usize {
     let mut files = 0;
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
         let mode = entry.metadata().unwrap().permissions().mode() & 0o777;
         let private = if entry.path().is_dir() { 0o700 } else { 0o600 };
         assert_eq!(mode, private, "{}: {mode:o}", entry.path().display());
         if entry.path().is_dir() {
-            files += is_harmless_to_read(&entry.path());
+            files += assert_files_sanitized(&entry.path());
         } else {
             let mut bytes = fs::read(entry.path()).unwrap();
             if entry.path().extension().is_some_and(|e| e == "gz") {
@@ -216,7 +221,7 @@ fn is_harmless_to_read(dir: &Path) -> usize {
                 MultiGzDecoder::new(&*deflated).read_to_end(&mut bytes).unwrap();
             }
             let text = String::from_utf8(bytes).unwrap();
-            assert_eq!(harm(&text), None, "{}", entry.path().display());
+            assert_eq!(find_unsafe_output(&text), None, "{}", entry.path().display());
             files += usize::from(text.contains("pwned"));
         }
     }
@@ -226,7 +231,7 @@ fn is_harmless_to_read(dir: &Path) -> usize {
 /// Visits every view, page, dialog and plan, then checks the files that were written meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn screens_and_state_files_are_sanitized() {
-    let (_demo, dir, host) = hostile(&[]);
+    let (_demo, dir, host) = serve_hostile(&[]);
     let state = dir.path().join("state");
     let work = dir.path().join("work");
     fs::create_dir_all(&work).unwrap();
@@ -237,61 +242,64 @@ async fn screens_and_state_files_are_sanitized() {
     ];
     let args = ["-H", &host, "--log-level", "trace"];
     tokio::task::block_in_place(|| {
-        let mut tui = Tui::start_in(140, 40, &args, &env);
-        tui.shows(SOON, "live");
-        tui.shows(SOON, "pwned");
-        let mut at = |keys: &str, shows: &str| {
+        let mut tui = Tui::start_with_env(140, 40, &args, &env);
+        tui.wait_for_text(SHORT_TIMEOUT, "live");
+        tui.wait_for_text(SHORT_TIMEOUT, "pwned");
+        let mut press = |keys: &str, expected: &str| {
             tui.keys(keys);
-            tui.shows(SOON, shows);
+            tui.wait_for_text(SHORT_TIMEOUT, expected);
         };
-        at("2", " Services ");
-        at("/shop_web\r", "›");
+        press("2", " Services ");
+        press("/shop_web\r", "›");
         // An update adds lines to the page, so its end may be off screen.
-        at("d", "Esc back");
-        at("\x1b", " Services ");
-        at("y", "TaskTemplate");
-        at("\x1b", " Services ");
-        at("s5\r", "docker service scale");
-        at("y", "pwned");
-        at("\x1b", " Services ");
-        at("u", "image");
-        at("\x05", "TaskTemplate");
-        at("\x1b", "Enter show plan");
-        at("\x1b", " Services ");
-        at("l", " Logs of ");
-        at("\x1b", " Services ");
-        at("3", " Nodes ");
-        at("d", "Esc back");
-        at("\x1b", " Nodes ");
-        at("y", "Description");
-        at("\x1b", " Nodes ");
-        at("i", "outside");
-        at("d", "Esc back");
-        at("\x1b", "Containers on");
-        at("y", "HostConfig");
-        at("\x1b", "Containers on");
-        at("l", " Logs of ");
-        at("\x1b", "Containers on");
-        at("\x1b", " Nodes ");
-        at("V", "ENGINE");
-        at("\x1b", " Nodes ");
-        at("4", " Tasks ");
-        at("d", "pwned");
-        at("\x1b", " Tasks ");
-        at("5", " Events ");
-        at("7", " Problems ");
-        at("8", " Clusters ");
-        at("1", " Services ");
-        at(":tasks shop", "shop_web");
-        at("\x1b", " Services ");
+        press("d", "Esc back");
+        press("\x1b", " Services ");
+        press("y", "TaskTemplate");
+        press("\x1b", " Services ");
+        press("s5\r", "docker service scale");
+        press("y", "pwned");
+        press("\x1b", " Services ");
+        press("u", "image");
+        press("\x05", "TaskTemplate");
+        press("\x1b", "Enter show plan");
+        press("\x1b", " Services ");
+        press("l", " Logs of ");
+        press("\x1b", " Services ");
+        press("3", " Nodes ");
+        press("d", "Esc back");
+        press("\x1b", " Nodes ");
+        press("y", "Description");
+        press("\x1b", " Nodes ");
+        press("i", "outside");
+        press("d", "Esc back");
+        press("\x1b", "Containers on");
+        press("y", "HostConfig");
+        press("\x1b", "Containers on");
+        press("l", " Logs of ");
+        press("\x1b", "Containers on");
+        press("\x1b", " Nodes ");
+        press("V", "ENGINE");
+        press("\x1b", " Nodes ");
+        press("4", " Tasks ");
+        press("d", "pwned");
+        press("\x1b", " Tasks ");
+        press("5", " Events ");
+        press("7", " Problems ");
+        press("8", " Clusters ");
+        press("1", " Services ");
+        press(":tasks shop", "shop_web");
+        press("\x1b", " Services ");
         let raw = String::from_utf8(tui.raw()).expect("UTF-8");
         tui.quit();
         // The last escape sequence may be incomplete.
-        let text = without_own_sequences(&raw[..raw.rfind('\x1b').unwrap_or(raw.len())]);
+        let text = strip_allowed_sequences(&raw[..raw.rfind('\x1b').unwrap_or(raw.len())]);
         // Frames aren't separated by newlines, so the check for text at the start of a line doesn't
         // apply here.
         let text = text.replace("pwned", "");
-        assert_eq!(harm(&text), None);
+        assert_eq!(find_unsafe_output(&text), None);
     });
-    assert!(is_harmless_to_read(&state) >= 1, "at least the audit log should contain hostile text");
+    assert!(
+        assert_files_sanitized(&state) >= 1,
+        "at least the audit log should contain hostile text"
+    );
 }

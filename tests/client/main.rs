@@ -8,14 +8,10 @@
 )]
 
 mod api_version;
-mod between;
-mod bodies;
 mod budget;
 mod clusters;
-mod cut_links;
 mod docker_cli;
 mod docker_flags;
-mod exchanged;
 mod exec_engine;
 mod failover;
 mod faults;
@@ -27,18 +23,22 @@ mod keyboard;
 mod live;
 mod log_driver;
 mod logs;
+mod mock_proxy;
 mod output;
 mod proxy;
 mod reading;
+mod response_bodies;
 mod shells;
 mod signals;
 mod ssh_config;
 mod stack_command_line;
 mod stacks;
+mod swapped_swarm;
 #[path = "../swarm/tui.rs"]
 #[allow(dead_code, reason = "the tests against a real Swarm use the other helpers")]
 mod tui;
 mod wall;
+mod wall_reconnect;
 mod writes;
 
 use std::path::PathBuf;

@@ -12,14 +12,14 @@ use crate::{host, serve, skep};
 /// Returns the arguments of each command that prints output, whether or not it needs an engine.
 fn commands(host: &str) -> Vec<Vec<&str>> {
     let engine = ["-H", host];
-    let with = |more: &[&'static str]| [&engine, more].concat();
+    let with_host = |args: &[&'static str]| [&engine, args].concat();
     vec![
-        with(&["snapshot"]),
-        with(&["snapshot", "--json"]),
-        with(&["check"]),
-        with(&["check", "--json"]),
-        with(&["report"]),
-        with(&["logs", "shop_web", "--tail", "20"]),
+        with_host(&["snapshot"]),
+        with_host(&["snapshot", "--json"]),
+        with_host(&["check"]),
+        with_host(&["check", "--json"]),
+        with_host(&["report"]),
+        with_host(&["logs", "shop_web", "--tail", "20"]),
         vec!["contexts"],
         vec!["config", "--example"],
         vec!["config", "--path"],
@@ -34,7 +34,7 @@ fn commands(host: &str) -> Vec<Vec<&str>> {
 }
 
 /// Runs skep with the given stdout and returns its exit code and stderr.
-fn ended(args: &[&str], stdout: impl Into<Stdio>) -> (Option<i32>, String) {
+fn run_with_stdout(args: &[&str], stdout: impl Into<Stdio>) -> (Option<i32>, String) {
     let out = Command::new(env!("CARGO_BIN_EXE_skep"))
         .args(args)
         .env("XDG_STATE_HOME", crate::state_home())
@@ -55,12 +55,15 @@ async fn unwritable_stdout_is_an_error() {
     for args in commands(&host) {
         let full = File::options().write(true).open("/dev/full").unwrap();
         let read_only = File::open("/dev/null").unwrap();
-        for (stdout, why) in [(full, "No space left"), (read_only, "not open for writing")] {
-            let (code, said) = tokio::task::block_in_place(|| ended(&args, stdout));
-            let wanted = if args.contains(&"check") && args[0] == "-H" { 3 } else { 1 };
-            assert_eq!(code, Some(wanted), "{args:?}: {said}");
-            assert!(said.contains(&format!("can't write to stdout: {why}")), "{args:?}: {said}");
-            assert_eq!(said.lines().count(), 1, "{args:?}: {said}");
+        for (stdout, reason) in [(full, "No space left"), (read_only, "not open for writing")] {
+            let (code, stderr) = tokio::task::block_in_place(|| run_with_stdout(&args, stdout));
+            let expected_code = if args.contains(&"check") && args[0] == "-H" { 3 } else { 1 };
+            assert_eq!(code, Some(expected_code), "{args:?}: {stderr}");
+            assert!(
+                stderr.contains(&format!("can't write to stdout: {reason}")),
+                "{args:?}: {stderr}"
+            );
+            assert_eq!(stderr.lines().count(), 1, "{args:?}: {stderr}");
         }
     }
 }
@@ -72,8 +75,8 @@ async fn closed_pipe_is_not_an_error() {
     for args in commands(&host) {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
-        let (code, said) = tokio::task::block_in_place(|| ended(&args, writer));
-        assert_eq!((code, &*said), (Some(0), ""), "{args:?}");
+        let (code, stderr) = tokio::task::block_in_place(|| run_with_stdout(&args, writer));
+        assert_eq!((code, &*stderr), (Some(0), ""), "{args:?}");
     }
 }
 
@@ -81,11 +84,15 @@ async fn closed_pipe_is_not_an_error() {
 async fn help_topics_are_listed_completed_and_suggested() {
     let (code, list, _) = skep(&["help"]).await;
     assert_eq!(code, 0);
-    let (code, out, said) = skep(&["help", "kyes"]).await;
+    let (code, out, stderr) = skep(&["help", "kyes"]).await;
     assert_eq!((code, &*out), (64, ""));
     let shells = ["bash", "zsh", "fish", "elvish", "powershell"];
     for topic in TOPICS {
-        assert!(list.contains(topic.name) && said.contains(topic.name), "{}: {said}", topic.name);
+        assert!(
+            list.contains(topic.name) && stderr.contains(topic.name),
+            "{}: {stderr}",
+            topic.name
+        );
         let (code, text, _) = skep(&["help", topic.name]).await;
         assert!(code == 0 && text.lines().count() > 8, "{}", topic.name);
         for shell in shells {

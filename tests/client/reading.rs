@@ -9,8 +9,8 @@ use std::{
 
 use crossterm::event::{KeyCode, KeyModifiers};
 use skep::{
-    cluster::Part,
-    commands::permit,
+    cluster::StatePart,
+    commands::write_grant,
     connect::{Connector, Endpoint},
     demo::Demo,
     engine::{Engine, ServiceReader},
@@ -24,7 +24,7 @@ use skep::{
 
 use super::{
     host,
-    live::{Live, now},
+    live::{HeadlessUi, now},
     serve, skep,
 };
 
@@ -32,21 +32,21 @@ use super::{
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_log_stream_is_reopened() {
     let (demo, _dir) = serve("calm", &["stall-logs"]);
-    let mut live = Live::start(&demo, true);
-    live.until("● live").await;
+    let mut live = HeadlessUi::start(&demo, true);
+    live.wait_for("● live").await;
     live.keys("2/shop_web\r").await;
     live.keys("l").await;
-    live.until("GET / 200").await;
+    live.wait_for("GET / 200").await;
     let newest = |text: &str| {
         let line = text.lines().rfind(|l| l.contains("GET") || l.contains("POST"));
         line.unwrap_or_default().trim_start_matches('│').chars().take(8).collect::<String>()
     };
-    live.listen(Duration::from_secs(6)).await;
+    live.run_for(Duration::from_secs(6)).await;
     let stalled = newest(&live.text());
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while newest(&live.text()) == stalled {
-        assert!(begun.elapsed() < Duration::from_secs(30), "{}", live.text());
-        live.listen(Duration::from_millis(200)).await;
+        assert!(started_at.elapsed() < Duration::from_secs(30), "{}", live.text());
+        live.run_for(Duration::from_millis(200)).await;
     }
     let logs = |r: &&String| r.contains("/logs");
     assert!(demo.requests().iter().filter(logs).count() > 4, "the streams should be reopened");
@@ -59,11 +59,17 @@ async fn simulated_nodes_are_not_accessed_over_ssh() {
     let (code, text, _) = skep(&["-H", &host(&demo), "nodes", "--json"]).await;
     let json: serde_json::Value = serde_json::from_str(&text).unwrap();
     let nodes = json["nodes"].as_array().unwrap();
-    let by = |how: &str| nodes.iter().filter(|node| node["reach"] == how).collect::<Vec<_>>();
-    assert!(code == 0 && by("local").len() == 1 && by("none").len() == nodes.len() - 1, "{text}");
-    for node in by("none") {
-        let why = node["why"].as_str().unwrap_or_default();
-        assert!(why.contains("has no machines to log in to"), "{node}");
+    let nodes_with_access =
+        |access: &str| nodes.iter().filter(|node| node["reach"] == access).collect::<Vec<_>>();
+    assert!(
+        code == 0
+            && nodes_with_access("local").len() == 1
+            && nodes_with_access("none").len() == nodes.len() - 1,
+        "{text}"
+    );
+    for node in nodes_with_access("none") {
+        let reason = node["why"].as_str().unwrap_or_default();
+        assert!(reason.contains("has no machines to log in to"), "{node}");
     }
 }
 
@@ -72,34 +78,34 @@ async fn simulated_nodes_are_not_accessed_over_ssh() {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_containers_are_polled_while_visible_and_have_logs() {
     let (demo, _dir) = serve("calm", &[]);
-    let mut live = Live::start(&demo, true);
-    live.until("● live").await;
-    let lists = |demo: &Demo| {
-        let lists = demo.requests().into_iter().filter(|r| r.ends_with("/containers/json"));
-        lists.count()
+    let mut live = HeadlessUi::start(&demo, true);
+    live.wait_for("● live").await;
+    let list_count = |demo: &Demo| {
+        let list_count = demo.requests().into_iter().filter(|r| r.ends_with("/containers/json"));
+        list_count.count()
     };
-    assert_eq!(lists(&demo), 0, "containers should not be listed before the view opens");
+    assert_eq!(list_count(&demo), 0, "containers should not be listed before the view opens");
     live.keys(":containers mgr-1\r").await;
-    live.until("node-exporter").await;
-    live.until("edge_proxy.mgr-1").await;
+    live.wait_for("node-exporter").await;
+    live.wait_for("edge_proxy.mgr-1").await;
     assert!(live.text().contains("outside, mirror"), "{}", live.text());
     live.keys("/node-exporter\rl").await;
-    live.until("container on mgr-1").await;
-    live.until("still alive").await;
-    let before = lists(&demo);
-    live.listen(Duration::from_secs(8)).await;
-    assert!(lists(&demo) <= before + 1, "polling should stop after leaving the view");
+    live.wait_for("container on mgr-1").await;
+    live.wait_for("still alive").await;
+    let before = list_count(&demo);
+    live.run_for(Duration::from_secs(8)).await;
+    assert!(list_count(&demo) <= before + 1, "polling should stop after leaving the view");
     // A stopped container, then a task's container.
     live.keys(":containers mgr-1\r").await;
     live.key(KeyCode::Esc, KeyModifiers::NONE).await;
-    live.until("restic").await;
+    live.wait_for("restic").await;
     live.keys("/restic\rl").await;
-    live.until("stopped").await;
+    live.wait_for("stopped").await;
     live.keys(":containers mgr-1\r").await;
     live.key(KeyCode::Esc, KeyModifiers::NONE).await;
-    live.until("edge_proxy").await;
+    live.wait_for("edge_proxy").await;
     live.keys("/edge_proxy\rl").await;
-    live.until("HTTP/2").await;
+    live.wait_for("HTTP/2").await;
     let logs = demo.requests().into_iter().filter(|r| r.contains("/containers/"));
     assert!(logs.filter(|r| r.ends_with("/logs")).count() >= 3);
     assert!(
@@ -111,7 +117,7 @@ async fn node_containers_are_polled_while_visible_and_have_logs() {
 /// The screens to test keys on, each with the keys that open it: every view, the logs, and the
 /// detail pages of a service, node, task, problem and container. An `@` waits for the container
 /// list to load.
-const PLACES: [(&str, KeyContext); 17] = [
+const SCREENS: [(&str, KeyContext); 17] = [
     ("1", KeyContext::Table),
     // Skip the first rows, which are a job and a global service.
     ("2gjjj", KeyContext::Table),
@@ -134,7 +140,7 @@ const PLACES: [(&str, KeyContext); 17] = [
 
 /// On each of the given screens, presses every action's keys, runs every action from the palette,
 /// and confirms any dialog that opens.
-async fn press_everything(live: &mut Live, places: &[(&str, KeyContext)]) {
+async fn press_everything(live: &mut HeadlessUi, screens: &[(&str, KeyContext)]) {
     let keymap = Keymap::default();
     // Include keys that are bound in other contexts. They may do something else here, or nothing.
     let keys = ACTIONS.iter().flat_map(|action| {
@@ -142,55 +148,55 @@ async fn press_everything(live: &mut Live, places: &[(&str, KeyContext)]) {
         action.keys.iter().chain(elsewhere)
     });
     let keys: BTreeSet<&str> = keys.copied().collect();
-    let press = |key| Keymap::press(key).unwrap_or_else(|| panic!("invalid key: {key}"));
-    for (place, context) in places {
+    let press = |key| Keymap::parse_key(key).unwrap_or_else(|| panic!("invalid key: {key}"));
+    for (screen, context) in screens {
         for key in &keys {
             let event = press(key);
-            let means = keymap.of(*context, &event);
+            let bound_action = keymap.lookup(*context, &event);
             for action in ACTIONS.iter() {
-                let is_here =
+                let is_bound_here =
                     action.contexts.contains(context) && action.keys_in(*context).contains(key);
-                let does = means.is_some_and(|a| a.id == action.id);
-                assert_eq!(does, is_here, "{key} {}", context.place());
+                let triggers_action = bound_action.is_some_and(|a| a.id == action.id);
+                assert_eq!(triggers_action, is_bound_here, "{key} {}", context.location_phrase());
             }
-            go_to(live, place).await;
+            go_to(live, screen).await;
             live.key(event.code, event.modifiers).await;
-            say_yes(live, means.is_some_and(|a| a.writes)).await;
+            confirm_dialogs(live, bound_action.is_some_and(|a| a.writes)).await;
         }
         for action in ACTIONS.iter() {
-            go_to(live, place).await;
+            go_to(live, screen).await;
             live.command(action.id).await;
-            say_yes(live, action.writes).await;
+            confirm_dialogs(live, action.writes).await;
         }
-        live.listen(Duration::from_millis(100)).await;
+        live.run_for(Duration::from_millis(100)).await;
     }
-    live.listen(Duration::from_secs(1)).await;
+    live.run_for(Duration::from_secs(1)).await;
 }
 
-async fn go_to(live: &mut Live, place: &str) {
-    let (way, rest) = place.split_once('@').unwrap_or((place, ""));
-    match way.strip_prefix(':') {
+async fn go_to(live: &mut HeadlessUi, screen: &str) {
+    let (path, rest) = screen.split_once('@').unwrap_or((screen, ""));
+    match path.strip_prefix(':') {
         Some(command) => live.command(command).await,
-        None => live.keys(way).await,
+        None => live.keys(path).await,
     }
-    if way.len() < place.len() {
+    if path.len() < screen.len() {
         // Nothing is fetched while the view is paused.
         if live.text().contains("PAUSED") {
             live.keys("p").await;
         }
-        live.until("node-exporter").await;
+        live.wait_for("node-exporter").await;
     }
     live.keys(rest).await;
 }
 
 /// Confirms any open dialogs, then closes whatever remains open.
-async fn say_yes(live: &mut Live, writes: bool) {
+async fn confirm_dialogs(live: &mut HeadlessUi, writes: bool) {
     if writes {
-        live.planned().await;
+        live.wait_for_plans().await;
         live.confirm().await;
         live.key(KeyCode::Char('u'), KeyModifiers::CONTROL).await;
         live.keys("+1\r").await;
-        live.planned().await;
+        live.wait_for_plans().await;
         live.confirm().await;
         live.key(KeyCode::Esc, KeyModifiers::NONE).await;
         if live.text().contains("Discard changes?") {
@@ -212,14 +218,14 @@ fn writes(demo: &Demo) -> Vec<String> {
 async fn no_key_or_action_sends_a_write_in_read_only_mode() {
     let (demo, _dir) = serve("story", &[]);
     let mut pressed = tokio::task::JoinSet::new();
-    for place in &PLACES {
-        let mut live = Live::start(&demo, true);
+    for screen in &SCREENS {
+        let mut live = HeadlessUi::start(&demo, true);
         live.resize(100, 24);
         pressed.spawn(async move {
-            live.until("● live").await;
-            live.until("shop_api").await;
-            press_everything(&mut live, slice::from_ref(place)).await;
-            assert_eq!(live.carried_out, 0);
+            live.wait_for("● live").await;
+            live.wait_for("shop_api").await;
+            press_everything(&mut live, slice::from_ref(screen)).await;
+            assert_eq!(live.applied_plans, 0);
         });
     }
     pressed.join_all().await;
@@ -236,25 +242,25 @@ async fn no_key_or_action_sends_a_write_in_read_only_mode() {
 #[tokio::test(flavor = "multi_thread")]
 async fn same_keys_send_writes_in_read_write_mode() {
     let (demo, _dir) = serve("calm", &[]);
-    let mut live = Live::start(&demo, false);
-    live.until("● live").await;
-    live.until("shop_api").await;
-    press_everything(&mut live, &PLACES[1..3]).await;
+    let mut live = HeadlessUi::start(&demo, false);
+    live.wait_for("● live").await;
+    live.wait_for("shop_api").await;
+    press_everything(&mut live, &SCREENS[1..3]).await;
     let writes = writes(&demo).join("\n");
-    assert!(live.carried_out > 3, "{writes}");
+    assert!(live.applied_plans > 3, "{writes}");
     assert!(writes.contains("/services/") && writes.contains("/nodes/"), "{writes}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scale_is_planned_applied_and_audited() {
     let (demo, _dir) = serve("calm", &[]);
-    let mut live = Live::start(&demo, false);
-    live.until("● live").await;
+    let mut live = HeadlessUi::start(&demo, false);
+    live.wait_for("● live").await;
     live.keys("2/shop_web\rs6\r").await;
-    live.until("Plan: scale shop_web 4 → 6").await;
+    live.wait_for("Plan: scale shop_web 4 → 6").await;
     live.confirm().await;
-    live.until("converged").await;
-    live.until("6/6").await;
+    live.wait_for("converged").await;
+    live.wait_for("6/6").await;
     let audit = std::fs::read_to_string(live.dir.path().join("audit.jsonl")).unwrap();
     let lines: Vec<serde_json::Value> =
         audit.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
@@ -271,23 +277,23 @@ async fn scale_is_planned_applied_and_audited() {
 #[tokio::test(flavor = "multi_thread")]
 async fn write_gives_up_after_repeated_version_conflicts() {
     let (demo, _dir) = serve("calm", &["conflict"]);
-    let mut live = Live::start(&demo, false);
-    live.until("● live").await;
+    let mut live = HeadlessUi::start(&demo, false);
+    live.wait_for("● live").await;
     live.keys("2/shop_web\rs6\r").await;
-    live.until("Plan: scale").await;
+    live.wait_for("Plan: scale").await;
     live.confirm().await;
-    live.until("keeps changing").await;
+    live.wait_for("keeps changing").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ui_keeps_the_last_state_and_reconnects_after_losing_the_engine() {
     let (demo, dir) = serve("calm", &[]);
-    let mut live = Live::start(&demo, false);
-    live.until("● live").await;
-    live.until("shop_db").await;
+    let mut live = HeadlessUi::start(&demo, false);
+    live.wait_for("● live").await;
+    live.wait_for("shop_db").await;
     drop(demo);
     // Stopping the engine closes its connections. The UI reports that and keeps its data.
-    live.until("✗ lost").await;
+    live.wait_for("✗ lost").await;
     assert!(live.text().contains("shop_db"), "{}", live.text());
     let options = skep::demo::Options {
         scenario: "calm".into(),
@@ -296,24 +302,24 @@ async fn ui_keeps_the_last_state_and_reconnects_after_losing_the_engine() {
         faults: skep::demo::Faults::default(),
     };
     let _again = Demo::start(&dir.path().join("docker.sock"), options).unwrap();
-    live.until("● live").await;
+    live.wait_for("● live").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn polling_catches_changes_whose_events_were_lost() {
     let (demo, _dir) = serve("calm", &["skip-events"]);
-    let mut live = Live::start(&demo, false);
-    live.until("● live").await;
-    let grant = permit(ClusterNo(0), false, false).unwrap();
+    let mut live = HeadlessUi::start(&demo, false);
+    live.wait_for("● live").await;
+    let grant = write_grant(ClusterNo(0), false, false).unwrap();
     let other = Engine::new(Connector::new(Endpoint::Unix(demo.socket().to_owned())));
     let mut other = other.for_writing(&grant);
     other.probe(now).await.unwrap();
     let (services, _) = other.services(&mut ServiceReader::default(), true).await.unwrap();
     let web = services.iter().find(|s| &*s.name == "shop_web").unwrap();
-    let mut document = other.document_of("services", web.id.as_str()).await.unwrap();
+    let mut document = other.inspect_json("services", web.id.as_str()).await.unwrap();
     document["Spec"]["Mode"]["Replicated"]["Replicas"] = 5.into();
     other.update_service(&web.id, web.version, &document["Spec"], false).await.unwrap();
-    live.until("5/5").await;
+    live.wait_for("5/5").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -321,10 +327,10 @@ async fn networks_secrets_and_configs_are_listed() {
     let (demo, _dir) = serve("calm", &[]);
     let endpoint = Endpoint::Unix(demo.socket().to_owned());
     let (store, _, _) = load_once(Connector::new(endpoint)).await.unwrap();
-    for part in [Part::Networks, Part::Secrets, Part::Configs] {
-        assert!(store.lists(part), "{part:?}");
+    for part in [StatePart::Networks, StatePart::Secrets, StatePart::Configs] {
+        assert!(store.has_list(part), "{part:?}");
     }
-    assert!(store.networks().any(|n| &*n.name == "shop_net" && n.addresses() == Some(253)));
+    assert!(store.networks().any(|n| &*n.name == "shop_net" && n.address_capacity() == Some(253)));
     assert!(store.secrets().any(|s| &*s.name == "shop_db_password" && s.created.is_some()));
     assert!(store.configs().any(|c| &*c.name == "shop_proxy_conf-2" && c.size > 0));
 }
@@ -349,11 +355,11 @@ async fn bollard_looks_up_a_network_through_the_connector() {
 #[tokio::test(flavor = "multi_thread")]
 async fn story_scenario_produces_a_critical_problem() {
     let (demo, _dir) = serve("story", &[]);
-    let mut live = Live::start(&demo, false);
-    live.until("update paused").await;
-    live.until("shop_worker").await;
+    let mut live = HeadlessUi::start(&demo, false);
+    live.wait_for("update paused").await;
+    live.wait_for("shop_worker").await;
     live.keys("7").await;
-    live.until("crit").await;
+    live.wait_for("crit").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -378,8 +384,8 @@ async fn generated_swarm_has_the_requested_size() {
     let (store, _, _) = load_once(Connector::new(endpoint)).await.unwrap();
     assert_eq!((store.nodes().len(), store.services().len()), (50, 40));
     assert!(store.total().running > 2_900, "{:?}", store.total());
-    let mut live = Live::start(&demo, true);
-    live.until("running → failed").await;
+    let mut live = HeadlessUi::start(&demo, true);
+    live.wait_for("running → failed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -427,10 +433,10 @@ async fn report_skips_and_names_unreadable_history_files() {
     let (_, json, _) = skep(&["-H", &host(&demo), "snapshot", "--json"]).await;
     let state: serde_json::Value = serde_json::from_str(&json).unwrap();
     let swarm = state["clusters"][0]["id"].as_str().unwrap();
-    let kept = dir.path().join("skep");
-    let timeline = kept.join("timeline").join(swarm);
+    let state_dir = dir.path().join("skep");
+    let timeline = state_dir.join("timeline").join(swarm);
     std::fs::create_dir_all(&timeline).unwrap();
-    let pipes = [kept.join("audit.jsonl"), timeline.join("beginnings.json")];
+    let pipes = [state_dir.join("audit.jsonl"), timeline.join("beginnings.json")];
     for pipe in &pipes {
         assert!(std::process::Command::new("mkfifo").arg(pipe).status().unwrap().success());
     }
@@ -446,13 +452,14 @@ async fn report_skips_and_names_unreadable_history_files() {
         .kill_on_drop(true)
         .output();
     let report = tokio::time::timeout(Duration::from_secs(30), report).await.unwrap().unwrap();
-    let said = String::from_utf8_lossy(&report.stderr);
-    assert!(report.status.success() && !report.stdout.is_empty(), "{said}");
-    for no_file in [&pipes[0], &pipes[1], &endless] {
-        let line = format!("history is incomplete: {} is not a regular file", no_file.display());
-        assert!(said.contains(&line), "{line}: {said}");
+    let stderr = String::from_utf8_lossy(&report.stderr);
+    assert!(report.status.success() && !report.stdout.is_empty(), "{stderr}");
+    for special_file in [&pipes[0], &pipes[1], &endless] {
+        let line =
+            format!("history is incomplete: {} is not a regular file", special_file.display());
+        assert!(stderr.contains(&line), "{line}: {stderr}");
     }
-    assert!(said.contains(&format!("{} is larger than 16 MiB", large.display())), "{said}");
+    assert!(stderr.contains(&format!("{} is larger than 16 MiB", large.display())), "{stderr}");
 }
 
 /// The client itself enforces read-only mode, regardless of the caller.
@@ -467,14 +474,14 @@ async fn read_only_engine_client_sends_no_writes() {
     let engine = Engine::new(Connector::new(Endpoint::Unix(demo.socket().to_owned())));
     let spec = serde_json::json!({ "Name": "x" });
     let (service, node) = (ServiceId::from("s1"), NodeId::from("n1"));
-    let tried = [
+    let attempts = [
         engine.update_service(&service, 1, &spec, false).await.map(drop),
         engine.update_service(&service, 1, &spec, true).await.map(drop),
         engine.update_node(&node, 1, &spec).await,
         engine.remove_node(&node).await,
     ];
-    for tried in tried {
-        assert!(matches!(tried, Err(EngineError::ReadOnly { .. })), "{tried:?}");
+    for attempts in attempts {
+        assert!(matches!(attempts, Err(EngineError::ReadOnly { .. })), "{attempts:?}");
     }
     assert_eq!(demo.requests(), Vec::<String>::new());
 }

@@ -53,42 +53,43 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     let (demo, dir) = serve("calm", &[]);
     let host = host(&demo);
     let first = file(dir.path(), "a.yml", &[]);
-    let of = |sub: &str, file: &str, more: &[&str]| {
-        let mut all: Vec<String> = vec!["-H".into(), host.clone(), "stack".into(), sub.into()];
+    let run_stack = |subcommand: &str, file: &str, extra_args: &[&str]| {
+        let mut all: Vec<String> =
+            vec!["-H".into(), host.clone(), "stack".into(), subcommand.into()];
         all.extend(["new", "-c", file].map(str::to_owned));
-        all.extend(more.iter().map(|word| (*word).to_owned()));
+        all.extend(extra_args.iter().map(|arg| (*arg).to_owned()));
         async move { skep(&all.iter().map(String::as_str).collect::<Vec<_>>()).await }
     };
-    let (code, out, err) = of("plan", &first, &[]).await;
+    let (code, out, err) = run_stack("plan", &first, &[]).await;
     assert_eq!(code, 2, "{out}{err}");
     assert!(out.starts_with("Stack new: 6 to create; no running task restarts\n"), "{out}");
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")), "planning should only read");
 
-    let (code, out, err) = of("deploy", &first, &["--yes"]).await;
+    let (code, out, err) = run_stack("deploy", &first, &["--yes"]).await;
     assert_eq!(code, 0, "{out}{err}");
     assert!(out.contains("✓ new_web: converged, 2 of 2 tasks"), "{out}");
-    let (code, said, err) = run("docker", &["-H", &host, "stack", "services", "new"]).await;
-    assert!(code == 0 && said.contains("2/2") && said.contains("global"), "{said}{err}");
-    let (_, said, _) =
+    let (code, output, err) = run("docker", &["-H", &host, "stack", "services", "new"]).await;
+    assert!(code == 0 && output.contains("2/2") && output.contains("global"), "{output}{err}");
+    let (_, output, _) =
         run("docker", &["-H", &host, "stack", "ps", "new", "--format", "{{.Name}}"]).await;
     assert!(
-        said.lines().all(|name| name.starts_with("new_")) && said.contains("new_web.2"),
-        "{said}"
+        output.lines().all(|name| name.starts_with("new_")) && output.contains("new_web.2"),
+        "{output}"
     );
 
     // Deploying again sends no writes, except for the secret's content with `--check-secrets`.
     let before = demo.requests().len();
-    for more in [&["--yes"][..], &[]] {
-        let (code, out, err) = of("deploy", &first, more).await;
+    for extra_args in [&["--yes"][..], &[]] {
+        let (code, out, err) = run_stack("deploy", &first, extra_args).await;
         assert!(code == 0 && out.contains("nothing to change"), "{out}{err}");
     }
     assert!(demo.requests()[before..].iter().all(|r| r.starts_with("GET")));
-    let (code, out, err) = of("deploy", &first, &["--check-secrets"]).await;
+    let (code, out, err) = run_stack("deploy", &first, &["--check-secrets"]).await;
     assert!(
         code == 1 && err.contains("nothing was applied: stdin is not a terminal"),
         "{out}{err}"
     );
-    let (code, out, _) = of("deploy", &first, &["--yes", "--check-secrets"]).await;
+    let (code, out, _) = run_stack("deploy", &first, &["--yes", "--check-secrets"]).await;
     assert!(code == 0 && out.contains("✓ secret new_pw matches its file"), "{out}");
     let sent: Vec<String> =
         demo.requests()[before..].iter().filter(|r| !r.starts_with("GET")).cloned().collect();
@@ -100,7 +101,7 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
         "b.yml",
         &[("LEVEL: info", "LEVEL: debug"), ("replicas: 2", "replicas: 3")],
     );
-    let (code, out, _) = of("plan", &second, &["--json"]).await;
+    let (code, out, _) = run_stack("plan", &second, &["--json"]).await;
     let plan: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &plan["changed"]), (2, &Value::Bool(true)));
     let changed: Vec<&Value> =
@@ -112,7 +113,7 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     );
     assert!(!out.contains("hunter2"), "{out}");
     let before = demo.requests().len();
-    let (code, out, err) = of("deploy", &second, &["--yes"]).await;
+    let (code, out, err) = run_stack("deploy", &second, &["--yes"]).await;
     assert_eq!(code, 0, "{out}{err}");
     let sent = demo.requests()[before..]
         .iter()
@@ -122,7 +123,7 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     // `docker service rollback` still works.
     let (code, _, err) = run("docker", &["-H", &host, "service", "rollback", "new_web"]).await;
     assert_eq!(code, 0, "{err}");
-    let (_, image, _) = run(
+    let (_, replicas, _) = run(
         "docker",
         &[
             "-H",
@@ -135,12 +136,12 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
         ],
     )
     .await;
-    assert_eq!(image.trim(), "2");
+    assert_eq!(replicas.trim(), "2");
 
     // A changed secret stops the deploy before anything else is written.
     std::fs::write(dir.path().join("pw.txt"), "other").unwrap();
     let before = demo.requests().len();
-    let (code, out, err) = of("deploy", &second, &["--yes"]).await;
+    let (code, out, err) = run_stack("deploy", &second, &["--yes"]).await;
     assert!(code == 1 && out.contains("✗ secret new_pw: the file has changed"), "{out}{err}");
     assert!(
         err.contains("failed: secret new_pw") && err.contains("not applied: deploy new_web"),
@@ -152,16 +153,16 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     // A changed config blocks the deploy, unless `--rotate` creates a new version of it.
     std::fs::write(dir.path().join("pw.txt"), "secret").unwrap();
     std::fs::write(dir.path().join("cfg.txt"), "a = 2").unwrap();
-    let (_, out, _) = of("plan", &second, &[]).await;
+    let (_, out, _) = run_stack("plan", &second, &[]).await;
     assert!(out.contains("Use --rotate to create a new version"), "{out}");
     let before = demo.requests().len();
-    let (code, out, err) = of("deploy", &second, &["--yes"]).await;
-    let why = "nothing was applied: config new_cfg has changed";
-    assert!(code == 1 && err.contains(why), "{out}{err}");
+    let (code, out, err) = run_stack("deploy", &second, &["--yes"]).await;
+    let reason = "nothing was applied: config new_cfg has changed";
+    assert!(code == 1 && err.contains(reason), "{out}{err}");
     assert!(demo.requests()[before..].iter().all(|r| r.starts_with("GET")));
-    let (code, out, err) = of("deploy", &second, &["--yes", "--rotate"]).await;
+    let (code, out, err) = run_stack("deploy", &second, &["--yes", "--rotate"]).await;
     assert!(code == 0 && out.contains("✓ create config new_cfg-"), "{out}{err}");
-    let (code, out, _) = of("plan", &second, &[]).await;
+    let (code, out, _) = run_stack("plan", &second, &[]).await;
     assert!(
         code == 0 && out.contains("new_cfg-"),
         "the rotated config should be matched by content: {out}"
@@ -206,9 +207,9 @@ async fn failed_deploy_is_rolled_back_completely() {
     let args = ["-H", &host, "stack", "deploy", "new", "-c", &second, "--yes", "--go-back"];
     let (code, out, err) = skep(&args).await;
     assert!(code == 1 && err.ends_with("the rollback is complete\n"), "{out}{err}");
-    for words in ["✓ remove new_more", "✓ remove network new_back", "✓ create service new_agent"]
+    for expected in ["✓ remove new_more", "✓ remove network new_back", "✓ create service new_agent"]
     {
-        assert!(out.contains(words), "{words}: {out}{err}");
+        assert!(out.contains(expected), "{expected}: {out}{err}");
     }
     let (code, out, _) = skep(&["-H", &host, "stack", "plan", "new", "-c", &first]).await;
     assert!(code == 0 && !out.contains("is not in the Compose files"), "{out}");
@@ -234,50 +235,58 @@ async fn there_is_no_drift_right_after_a_deploy() {
     for (image, code) in [("lab/app:1.0", 0), ("lab/app:1.1", 0), ("shop/web:missing", 1)] {
         let change = format!("image: {image}\n    environment");
         let file = file(dir.path(), "a.yml", &[("image: lab/app:1.0\n    environment", &change)]);
-        let (got, said) = skep(&["deploy", "new", "-c", &file, "--yes", "--go-back"]).await;
-        assert_eq!(got, Some(code), "{said}");
-        let (got, said) = skep(&["drift", "new"]).await;
-        assert!(got == Some(0) && said.contains(": no changes since then"), "{image}: {said}");
+        let (actual_code, output) =
+            skep(&["deploy", "new", "-c", &file, "--yes", "--go-back"]).await;
+        assert_eq!(actual_code, Some(code), "{output}");
+        let (actual_code, output) = skep(&["drift", "new"]).await;
+        assert!(
+            actual_code == Some(0) && output.contains(": no changes since then"),
+            "{image}: {output}"
+        );
     }
 
     // After a rollback, a manual change still counts as drift from the restored deploy.
-    let by_hand = ["-H", &host, "service", "update", "-d", "--label-add", "team=x", "new_web"];
-    let (code, out, err) = run("docker", &by_hand).await;
+    let manual_update =
+        ["-H", &host, "service", "update", "-d", "--label-add", "team=x", "new_web"];
+    let (code, out, err) = run("docker", &manual_update).await;
     assert_eq!(code, 0, "{out}{err}");
     let file =
         file(dir.path(), "a.yml", &[("app:1.0\n    environment", "app:missing\n    environment")]);
-    let (_, said) = skep(&["deploy", "new", "-c", &file, "--yes", "--go-back"]).await;
-    assert!(said.ends_with("the rollback is complete\n"), "{said}");
-    let (_, said) = skep(&["drift", "new"]).await;
-    assert!(said.contains("new_web: label team=x added") && !said.contains("deploy)"), "{said}");
+    let (_, output) = skep(&["deploy", "new", "-c", &file, "--yes", "--go-back"]).await;
+    assert!(output.ends_with("the rollback is complete\n"), "{output}");
+    let (_, output) = skep(&["drift", "new"]).await;
+    assert!(
+        output.contains("new_web: label team=x added") && !output.contains("deploy)"),
+        "{output}"
+    );
 }
 
 /// Starts a proxy that forwards requests but blocks forever on the second service update. The
 /// returned channel fires when that update arrives.
-fn hold_second_update(path: &Path, to: &Path) -> tokio::sync::oneshot::Receiver<()> {
+fn hold_second_update(path: &Path, upstream: &Path) -> tokio::sync::oneshot::Receiver<()> {
     let listener = tokio::net::UnixListener::bind(path).unwrap();
-    let (held, is_held) = tokio::sync::oneshot::channel();
-    let seen = Arc::new(Mutex::new((0, Some(held))));
-    let to = to.to_owned();
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    let seen = Arc::new(Mutex::new((0, Some(sender))));
+    let upstream = upstream.to_owned();
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             let (mut from_client, mut to_client) = client.into_split();
-            let engine = tokio::net::UnixStream::connect(&to).await.unwrap();
+            let engine = tokio::net::UnixStream::connect(&upstream).await.unwrap();
             let (mut from_engine, mut to_engine) = engine.into_split();
             tokio::spawn(async move { tokio::io::copy(&mut from_engine, &mut to_client).await });
             let seen = Arc::clone(&seen);
             tokio::spawn(async move {
                 let mut read = vec![0; 1 << 20];
                 while let Ok(length @ 1..) = from_client.read(&mut read).await {
-                    let said = String::from_utf8_lossy(&read[..length]);
-                    if said.contains("/services/") && said.contains("/update?") {
-                        let held = {
+                    let request = String::from_utf8_lossy(&read[..length]);
+                    if request.contains("/services/") && request.contains("/update?") {
+                        let sender = {
                             let mut seen = seen.lock().unwrap();
                             seen.0 += 1;
                             if seen.0 > 1 { seen.1.take() } else { None }
                         };
-                        if let Some(held) = held {
-                            held.send(()).unwrap();
+                        if let Some(sender) = sender {
+                            sender.send(()).unwrap();
                             std::future::pending().await
                         }
                     }
@@ -286,7 +295,7 @@ fn hold_second_update(path: &Path, to: &Path) -> tokio::sync::oneshot::Receiver<
             });
         }
     });
-    is_held
+    receiver
 }
 
 /// The deploy is killed between two writes. Later commands report which steps may be missing.
@@ -303,34 +312,38 @@ async fn interrupted_deploy_is_reported_until_it_is_repeated() {
         command.env("XDG_STATE_HOME", dir.path()).env("XDG_CONFIG_HOME", dir.path());
         command
     };
-    let told = async |args: &[&str], code: i32| {
+    let assert_exit = async |args: &[&str], code: i32| {
         let out = skep(&host, args).output().await.unwrap();
         let text = String::from_utf8([out.stdout, out.stderr].concat()).unwrap();
         assert_eq!(out.status.code(), Some(code), "{args:?}: {text}");
         text
     };
     let first = file(dir.path(), "a.yml", &[]);
-    told(&["deploy", "new", "-c", &first, "--yes"], 0).await;
+    assert_exit(&["deploy", "new", "-c", &first, "--yes"], 0).await;
     let second = std::fs::read_to_string(&first).unwrap().replace("app:1.0", "app:1.1");
     let second_file = dir.path().join("b.yml").to_str().unwrap().to_owned();
     std::fs::write(&second_file, second).unwrap();
 
     let socket = dir.path().join("held.sock");
     let held = hold_second_update(&socket, demo.socket());
-    let through = format!("unix://{}", socket.display());
+    let proxy_host = format!("unix://{}", socket.display());
     let deploy = ["deploy", "new", "-c", &*second_file, "--yes"];
-    let mut killed = skep(&through, &deploy).stdout(std::process::Stdio::null()).spawn().unwrap();
+    let mut killed =
+        skep(&proxy_host, &deploy).stdout(std::process::Stdio::null()).spawn().unwrap();
     held.await.unwrap();
-    let drift = told(&["drift", "new"], 2).await;
+    let drift = assert_exit(&["drift", "new"], 2).await;
     assert!(drift.contains("is in progress: 2 of 3 changes applied"), "{drift}");
     killed.kill().await.unwrap();
-    let drift = told(&["drift", "new"], 2).await;
-    let ended = "stopped after 2 of 3 changes; possibly not applied: deploy new_";
-    assert!(drift.contains(ended) && drift.contains("1 service changed since then"), "{drift}");
-    let plan = told(&["plan", "new", "-c", &second_file], 2).await;
-    assert!(plan.contains(ended) && plan.contains("1 to update"), "{plan}");
-    told(&deploy, 0).await;
-    let drift = told(&["drift", "new"], 0).await;
+    let drift = assert_exit(&["drift", "new"], 2).await;
+    let interrupted = "stopped after 2 of 3 changes; possibly not applied: deploy new_";
+    assert!(
+        drift.contains(interrupted) && drift.contains("1 service changed since then"),
+        "{drift}"
+    );
+    let plan = assert_exit(&["plan", "new", "-c", &second_file], 2).await;
+    assert!(plan.contains(interrupted) && plan.contains("1 to update"), "{plan}");
+    assert_exit(&deploy, 0).await;
+    let drift = assert_exit(&["drift", "new"], 0).await;
     assert!(!drift.contains("stopped after"), "{drift}");
 }
 
@@ -348,7 +361,7 @@ async fn nothing_is_written_without_a_confirmed_plan() {
         "bad.yml",
         &[("deploy: { mode: global, update_config: { monitor: 500ms } }", "include: x")],
     );
-    for (args, code, words) in [
+    for (args, code, expected) in [
         (
             vec!["stack", "plan", "new", "-c", &*bad],
             1,
@@ -362,8 +375,11 @@ async fn nothing_is_written_without_a_confirmed_plan() {
         (vec!["stack", "deploy", "new", "-c", &*good, "--timeout", "soon"], 64, "--timeout"),
     ] {
         let all: Vec<&str> = ["-H", &host].into_iter().chain(args.iter().copied()).collect();
-        let (got, out, err) = skep(&all).await;
-        assert!(got == code && err.contains(words), "{args:?}: {got} {out}{err}");
+        let (actual_code, out, err) = skep(&all).await;
+        assert!(
+            actual_code == code && err.contains(expected),
+            "{args:?}: {actual_code} {out}{err}"
+        );
     }
     let out = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
         .args(["-H", &host, "stack", "plan", "new", "-c", &good])
@@ -387,7 +403,7 @@ async fn misbehaving_docker_cli_is_reported() {
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let version = "case $1 in --version) echo 'Docker version 28.0.0, build x'; exit;; esac";
     let no_detach = "echo 'unknown flag: --detach' >&2; exit 125";
-    for (script, words) in [
+    for (script, expected) in [
         (format!("{}; {no_detach}", version.replace("28.0.0", "19.03.8")), "too old"),
         (
             format!("case $1 in --version) echo hello; exit;; esac; {no_detach}"),
@@ -419,7 +435,7 @@ async fn misbehaving_docker_cli_is_reported() {
             .await
             .unwrap();
         let err = String::from_utf8_lossy(&out.stderr).into_owned();
-        assert!(out.status.code() == Some(1) && err.contains(words), "{script}: {err}");
+        assert!(out.status.code() == Some(1) && err.contains(expected), "{script}: {err}");
     }
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")));
 }
@@ -435,11 +451,11 @@ async fn concurrent_deploys_of_the_same_stack_both_succeed() {
     let host = host(&demo);
     let file = file(dir.path(), "a.yml", &[]);
     let args = ["-H", &*host, "stack", "deploy", "new", "-c", &*file, "--yes"];
-    let (one, other) = tokio::join!(skep(&args), skep(&args));
-    let text = format!("{one:?}\n{other:?}");
-    assert!(one.0 == 0 && other.0 == 0, "{text}");
-    for made in ["network new_front", "secret new_pw", "config new_cfg", "service new_web"] {
-        assert_eq!(text.matches(&format!("✓ create {made}")).count(), 1, "{made}: {text}");
+    let (first, second) = tokio::join!(skep(&args), skep(&args));
+    let text = format!("{first:?}\n{second:?}");
+    assert!(first.0 == 0 && second.0 == 0, "{text}");
+    for created in ["network new_front", "secret new_pw", "config new_cfg", "service new_web"] {
+        assert_eq!(text.matches(&format!("✓ create {created}")).count(), 1, "{created}: {text}");
     }
 }
 
@@ -461,32 +477,33 @@ async fn next_run_cleans_up_after_a_killed_recording() {
         command.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null());
         command
     };
-    let left = || {
+    let leftover_dirs = || {
         let entries = std::fs::read_dir(runtime.path()).unwrap().map(|entry| entry.unwrap().path());
         entries.filter(|path| path.is_dir()).collect::<Vec<_>>()
     };
     let mut killed = skep(&["stack", "plan", "new", "-c", &file]).spawn().unwrap();
     let group = loop {
-        let note =
-            left().first().and_then(|dir| std::fs::read_to_string(dir.join("docker.pid")).ok());
-        let runs = |pid: &String| {
-            let words = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            words.starts_with(b"sleep")
+        let recorded_pid = leftover_dirs()
+            .first()
+            .and_then(|dir| std::fs::read_to_string(dir.join("docker.pid")).ok());
+        let is_running = |pid: &String| {
+            let cmdline = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            cmdline.starts_with(b"sleep")
         };
-        match note.filter(runs) {
+        match recorded_pid.filter(is_running) {
             Some(group) => break group,
             None => tokio::time::sleep(std::time::Duration::from_millis(10)).await,
         }
     };
     // A recording that is still running is left alone.
     assert!(skep(&["snapshot"]).status().await.unwrap().success());
-    assert_eq!(left().len(), 1);
+    assert_eq!(leftover_dirs().len(), 1);
     killed.kill().await.unwrap();
     assert!(skep(&["snapshot"]).status().await.unwrap().success());
-    assert_eq!(left(), Vec::<std::path::PathBuf>::new());
+    assert_eq!(leftover_dirs(), Vec::<std::path::PathBuf>::new());
     // Reaping the process may take a while, but a zombie already has an empty command line.
-    let words = || std::fs::read(format!("/proc/{group}/cmdline")).unwrap_or_default();
-    while !words().is_empty() {
+    let cmdline = || std::fs::read(format!("/proc/{group}/cmdline")).unwrap_or_default();
+    while !cmdline().is_empty() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     serve,
-    tui::{SOON, Tui},
+    tui::{SHORT_TIMEOUT, Tui},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -11,15 +11,15 @@ async fn locale_without_utf8_produces_ascii_output() {
     let host = crate::host(&demo);
     tokio::task::block_in_place(|| {
         let locale = ("LC_ALL".to_owned(), "en_US.ISO-8859-1".to_owned());
-        let mut tui = Tui::start_in(100, 30, &["--wall", "-H", &host], &[locale]);
-        tui.shows(SOON, "tasks running");
+        let mut tui = Tui::start_with_env(100, 30, &["--wall", "-H", &host], &[locale]);
+        tui.wait_for_text(SHORT_TIMEOUT, "tasks running");
         tui.keys("w");
-        tui.shows(SOON, "+ Services");
+        tui.wait_for_text(SHORT_TIMEOUT, "+ Services");
         tui.keys("2?");
-        tui.shows(SOON, "describe the selected object");
+        tui.wait_for_text(SHORT_TIMEOUT, "describe the selected object");
         tui.keys("\x1b");
         tui.keys("q");
-        assert_eq!(tui.ended(SOON), 0);
+        assert_eq!(tui.wait_for_exit(SHORT_TIMEOUT), 0);
         let bytes = tui.raw();
         assert!(bytes.is_ascii(), "{}", String::from_utf8_lossy(&bytes));
     });
@@ -28,14 +28,14 @@ async fn locale_without_utf8_produces_ascii_output() {
 #[test]
 fn huge_reported_terminal_size_does_not_hang_the_ui() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
-    tui.shows(SOON, "● live");
-    tui.claim(u16::MAX, u16::MAX);
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.report_size(u16::MAX, u16::MAX);
     // Wait for a frame at the huge size before resizing again.
-    let drawn = tui.raw().len();
+    let bytes_before = tui.raw().len();
     tui.keys("?");
-    tui.until(SOON, "a frame is drawn", |_| tui.raw().len() > drawn + 10_000);
+    tui.wait_until(SHORT_TIMEOUT, "a frame is drawn", |_| tui.raw().len() > bytes_before + 10_000);
     tui.resize(100, 30);
-    tui.shows(SOON, "any other key closes");
+    tui.wait_for_text(SHORT_TIMEOUT, "any other key closes");
     tui.keys("\x1b");
     tui.quit();
 }

@@ -22,13 +22,13 @@ use std::{
 use mutate::Mutator;
 use targets::{TARGETS, Target};
 
-fn corpus(target: &Target) -> PathBuf {
+fn corpus_dir(target: &Target) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus").join(target.name)
 }
 
 /// Loads the inputs that failed in earlier runs.
-fn known(target: &Target) -> Vec<Vec<u8>> {
-    let files = fs::read_dir(corpus(target)).into_iter().flatten().flatten();
+fn load_corpus(target: &Target) -> Vec<Vec<u8>> {
+    let files = fs::read_dir(corpus_dir(target)).into_iter().flatten().flatten();
     files.filter_map(|f| fs::read(f.path()).ok()).collect()
 }
 
@@ -37,26 +37,26 @@ fn passes(target: &Target, input: &[u8]) -> bool {
     if catch_unwind(AssertUnwindSafe(|| (target.check)(input))).is_ok() {
         return true;
     }
-    let dir = corpus(target);
+    let dir = corpus_dir(target);
     fs::create_dir_all(&dir).unwrap();
-    let sum = input.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+    let checksum = input.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     });
-    let path = dir.join(format!("{sum:016x}"));
+    let path = dir.join(format!("{checksum:016x}"));
     fs::write(&path, input).unwrap();
     println!("FAILED {}: {} ({} bytes)", target.name, path.display(), input.len());
     false
 }
 
-fn run(target: &Target, time: Duration, seed: u64) -> bool {
+fn run(target: &Target, duration: Duration, seed: u64) -> bool {
     let mut seeds = (target.seeds)();
-    let before = known(target);
-    let mut ok = before.iter().chain(&seeds).all(|input| passes(target, input));
-    seeds.extend(before);
-    let mut mutator = Mutator::new(seeds, target.words, seed);
-    let begun = Instant::now();
+    let regressions = load_corpus(target);
+    let mut ok = regressions.iter().chain(&seeds).all(|input| passes(target, input));
+    seeds.extend(regressions);
+    let mut mutator = Mutator::new(seeds, target.dictionary, seed);
+    let started_at = Instant::now();
     let mut runs = 0_u64;
-    while ok && begun.elapsed() < time {
+    while ok && started_at.elapsed() < duration {
         for _ in 0..50 {
             runs += 1;
             ok = ok && passes(target, &mutator.next());
@@ -69,20 +69,21 @@ fn run(target: &Target, time: Duration, seed: u64) -> bool {
 fn main() -> ExitCode {
     let seconds =
         std::env::var("SKEP_FUZZ_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(0.4);
-    let named: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
+    let filters: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     // Short runs use a fixed seed so that the suite is reproducible. Long runs use a random one.
     let seed = if seconds > 5.0 { fastrand::u64(..) } else { 7 };
-    let is_chosen = |t: &&Target| named.is_empty() || named.iter().any(|n| t.name.contains(n));
-    let chosen: Vec<&Target> = TARGETS.iter().filter(is_chosen).collect();
-    let run_all = |share: &[&Target]| {
+    let is_selected =
+        |t: &&Target| filters.is_empty() || filters.iter().any(|n| t.name.contains(n));
+    let selected: Vec<&Target> = TARGETS.iter().filter(is_selected).collect();
+    let run_all = |batch: &[&Target]| {
         let run = |target: &&Target| run(target, Duration::from_secs_f64(seconds), seed);
-        share.iter().filter(|target| !run(target)).count()
+        batch.iter().filter(|target| !run(target)).count()
     };
     // Split the targets into one batch per core.
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let failed: usize = thread::scope(|scope| {
-        let shares = chosen.chunks(chosen.len().div_ceil(cores).max(1));
-        let threads: Vec<_> = shares.map(|share| scope.spawn(move || run_all(share))).collect();
+        let batches = selected.chunks(selected.len().div_ceil(cores).max(1));
+        let threads: Vec<_> = batches.map(|batch| scope.spawn(move || run_all(batch))).collect();
         threads.into_iter().map(|thread| thread.join().unwrap_or(1)).sum()
     });
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -13,8 +13,8 @@ use skep::{
     },
     logs::ansi,
     ui::{
-        KeyChange, Keymap,
-        actions::{Act, KeyContext},
+        KeyOverride, Keymap,
+        actions::{ActionKind, KeyContext},
         widget::text,
     },
 };
@@ -22,20 +22,20 @@ use skep::{
 pub struct Target {
     pub name: &'static str,
     pub seeds: fn() -> Vec<Vec<u8>>,
-    pub words: &'static [&'static [u8]],
+    pub dictionary: &'static [&'static [u8]],
     pub check: fn(&[u8]),
 }
 
 pub const TARGETS: &[Target] = &[
-    Target { name: "lists", seeds: lists, words: JSON, check: check_lists },
-    Target { name: "large", seeds: sizes, words: &[], check: check_large },
-    Target { name: "events", seeds: events, words: JSON, check: check_events },
-    Target { name: "logs", seeds: frames, words: FRAMES, check: check_logs },
-    Target { name: "text", seeds: lines, words: ESCAPES, check: check_text },
-    Target { name: "config", seeds: configs, words: TOML, check: check_config },
-    Target { name: "endpoints", seeds: endpoints, words: URLS, check: check_endpoint },
-    Target { name: "yaml", seeds: specs, words: YAML, check: check_yaml },
-    Target { name: "keys", seeds: keys, words: KEYS, check: check_key },
+    Target { name: "lists", seeds: lists, dictionary: JSON, check: check_lists },
+    Target { name: "large", seeds: sizes, dictionary: &[], check: check_large },
+    Target { name: "events", seeds: events, dictionary: JSON, check: check_events },
+    Target { name: "logs", seeds: frames, dictionary: FRAMES, check: check_logs },
+    Target { name: "text", seeds: lines, dictionary: ESCAPES, check: check_text },
+    Target { name: "config", seeds: configs, dictionary: TOML, check: check_config },
+    Target { name: "endpoints", seeds: endpoints, dictionary: URLS, check: check_endpoint },
+    Target { name: "yaml", seeds: specs, dictionary: YAML, check: check_yaml },
+    Target { name: "keys", seeds: keys, dictionary: KEYS, check: check_key },
 ];
 
 const JSON: &[&[u8]] = &[
@@ -211,12 +211,12 @@ fn lists() -> Vec<Vec<u8>> {
             "configs.json",
         ] {
             let all: Vec<serde_json::Value> = serde_json::from_str(&fixture(engine, name)).unwrap();
-            for piece in all.chunks(2).take(6) {
-                seeds.push(serde_json::to_vec(piece).unwrap());
+            for chunk in all.chunks(2).take(6) {
+                seeds.push(serde_json::to_vec(chunk).unwrap());
                 // Add a variant with elements that are not objects.
-                let mut odd = vec!["]},{".into(), serde_json::json!([[{}], "]"]), (-1.5).into()];
-                odd.splice(1..1, piece.iter().cloned());
-                seeds.push(serde_json::to_vec(&odd).unwrap());
+                let mut mixed = vec!["]},{".into(), serde_json::json!([[{}], "]"]), (-1.5).into()];
+                mixed.splice(1..1, chunk.iter().cloned());
+                seeds.push(serde_json::to_vec(&mixed).unwrap());
             }
         }
     }
@@ -238,7 +238,7 @@ fn sizes() -> Vec<Vec<u8>> {
 fn events() -> Vec<Vec<u8>> {
     let all = fixture("28.5", "events.ndjson");
     let lines: Vec<&str> = all.lines().collect();
-    lines.chunks(3).take(20).map(|piece| (piece.join("\n") + "\n").into_bytes()).collect()
+    lines.chunks(3).take(20).map(|chunk| (chunk.join("\n") + "\n").into_bytes()).collect()
 }
 
 fn frames() -> Vec<Vec<u8>> {
@@ -273,7 +273,7 @@ fn lines() -> Vec<Vec<u8>> {
 
 fn configs() -> Vec<Vec<u8>> {
     vec![
-        skep::config::EXAMPLE.as_bytes().to_vec(),
+        skep::config::EXAMPLE_CONFIG.as_bytes().to_vec(),
         b"hosts = [\"ssh://a\", \"tcp://b:2376\"]\nread_only = true\n".to_vec(),
         b"[[cluster]]\nname = \"prod\"\nendpoints = [\"unix:///x\"]\ncolour = \"#ff0000\"\n"
             .to_vec(),
@@ -306,13 +306,13 @@ fn keys() -> Vec<Vec<u8>> {
 }
 
 /// Splits `input` into chunks whose sizes are derived from the input itself.
-fn pieces(input: &[u8]) -> Vec<&[u8]> {
+fn chunks(input: &[u8]) -> Vec<&[u8]> {
     let mut out = Vec::new();
     let mut rest = input;
     let mut step = input.iter().fold(1_usize, |a, b| (a * 31 + usize::from(*b)) % 61) + 1;
     while !rest.is_empty() {
-        let (piece, next) = rest.split_at(step.min(rest.len()));
-        out.push(piece);
+        let (chunk, next) = rest.split_at(step.min(rest.len()));
+        out.push(chunk);
         rest = next;
         step = step * 7 % 61 + 1;
     }
@@ -323,8 +323,8 @@ fn pieces(input: &[u8]) -> Vec<&[u8]> {
 fn tasks<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Result<(Vec<Task>, u64), String> {
     let mut reader = TaskReader::default();
     let mut out = Vec::new();
-    for piece in pieces {
-        out.extend(reader.feed(piece)?);
+    for chunk in pieces {
+        out.extend(reader.feed(chunk)?);
     }
     reader.finish()?;
     Ok((out, reader.gaps().count))
@@ -332,29 +332,29 @@ fn tasks<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Result<(Vec<Task>, u64),
 
 fn check_lists(input: &[u8]) {
     let whole = tasks(std::iter::once(input));
-    let cut = tasks(pieces(input).into_iter());
-    match (whole, cut) {
-        (Ok(whole), Ok(cut)) => assert_eq!(whole, cut, "chunked input decoded differently"),
-        (whole, cut) => assert_eq!(whole.is_ok(), cut.is_ok(), "{whole:?}\n{cut:?}"),
+    let chunked = tasks(chunks(input).into_iter());
+    match (whole, chunked) {
+        (Ok(whole), Ok(chunked)) => assert_eq!(whole, chunked, "chunked input decoded differently"),
+        (whole, chunked) => assert_eq!(whole.is_ok(), chunked.is_ok(), "{whole:?}\n{chunked:?}"),
     }
     let mut reader = ServiceReader::default();
     if let Ok(first) = reader.read(input) {
         // A second read may return more services but never fewer, because the reader skips the
         // parts that have not changed, even unreadable ones.
-        let again = reader.read(input).unwrap();
-        assert!(first.len() <= again.len());
+        let reparsed = reader.read(input).unwrap();
+        assert!(first.len() <= reparsed.len());
         for service in first.iter() {
             let _ = service.last_changes();
         }
     }
     let _ = decode_nodes(input);
     if let Ok(networks) = decode_networks(input) {
-        assert!(networks.iter().all(|n| n.addresses().is_none_or(|n| n < u64::MAX)));
+        assert!(networks.iter().all(|n| n.address_capacity().is_none_or(|n| n < u64::MAX)));
     }
     let _ = (decode_secrets(input), decode_configs(input));
     for container in decode_containers(input).iter().flat_map(|listed| listed.iter()) {
         assert!(container.name.len() < 500 && container.status.len() < 500);
-        let _ = container.ports_said();
+        let _ = container.format_ports();
     }
 }
 
@@ -367,11 +367,12 @@ fn check_large(input: &[u8]) {
     };
     let tasks: Vec<String> = input.iter().enumerate().map(task).collect();
     let json = format!("[{}]", tasks.join(","));
-    let least = json.len() / 20_000 + 1;
+    let min_chunk_len = json.len() / 20_000 + 1;
     let mut reader = TaskReader::default();
     let (mut rest, mut slots) = (json.as_bytes(), Vec::new());
     for size in input.iter().rev().cycle() {
-        let (chunk, more) = rest.split_at((1_usize << (size % 19)).max(least).min(rest.len()));
+        let (chunk, more) =
+            rest.split_at((1_usize << (size % 19)).max(min_chunk_len).min(rest.len()));
         slots.extend(reader.feed(chunk).unwrap().iter().map(|t| t.slot));
         rest = more;
         if rest.is_empty() {
@@ -393,30 +394,30 @@ fn check_events(input: &[u8]) {
             .collect::<Result<Vec<_>, _>>()
             .map(|v| v.concat())
     };
-    assert_eq!(read(vec![input]), read(pieces(input)));
+    assert_eq!(read(vec![input]), read(chunks(input)));
 }
 
 fn check_logs(input: &[u8]) {
     let read = |pieces: Vec<&[u8]>| {
         let mut reader = LogReader::default();
         let mut lines = Vec::new();
-        for piece in pieces {
-            let (found, fault) = reader.feed(piece);
+        for chunk in pieces {
+            let (found, error) = reader.feed(chunk);
             lines.extend(found);
-            if fault.is_some() {
-                return (lines, fault);
+            if error.is_some() {
+                return (lines, error);
             }
         }
         lines.extend(reader.finish());
         (lines, None)
     };
-    let (whole, fault) = read(vec![input]);
-    assert_eq!((whole.clone(), fault), read(pieces(input)));
+    let (whole, error) = read(vec![input]);
+    assert_eq!((whole.clone(), error), read(chunks(input)));
     assert!(whole.iter().all(|l| !l.text.contains(&b'\n')), "lines should not contain newlines");
 }
 
 /// Returns true if `c` is safe to print, meaning that it can't move the cursor or hide text.
-fn is_shown(c: char) -> bool {
+fn is_printable(c: char) -> bool {
     !c.is_control()
         && !matches!(c, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -424,39 +425,42 @@ fn is_shown(c: char) -> bool {
 fn check_text(input: &[u8]) {
     let line = String::from_utf8_lossy(input);
     let clean = text::clean(&line);
-    assert!(clean.chars().all(is_shown), "{clean:?}");
+    assert!(clean.chars().all(is_printable), "{clean:?}");
     assert_eq!(text::clean(&clean), clean, "sanitizing should be idempotent");
     for width in [0, 1, 2, 7, 40] {
-        assert!(text::width(&text::cut(&clean, width)) <= width, "{clean:?} cut to {width}");
+        assert!(text::width(&text::truncate(&clean, width)) <= width, "{clean:?} cut to {width}");
         let _ = text::skip(&clean, width);
     }
-    let parts = ansi::pieces(&line);
+    let parts = ansi::styled_spans(&line);
     let joined: String = parts.iter().map(|(_, part)| *part).collect();
     assert!(line.len() >= joined.len(), "parsing colors should not add text");
-    let plain = ansi::plain(&line);
-    assert!(text::clean(&plain).chars().all(is_shown));
+    let plain = ansi::strip_escapes(&line);
+    assert!(text::clean(&plain).chars().all(is_printable));
     let _ = (skep::logs::compact(&plain, &[]), skep::logs::expand(&plain));
-    let _ = skep::logs::LogLevel::of(&plain);
+    let _ = skep::logs::LogLevel::detect(&plain);
 }
 
 fn check_config(input: &[u8]) {
     let file = String::from_utf8_lossy(input);
-    if let Err((line, why)) = ConfigFile::parse(&file) {
-        assert!(line >= 1 && line <= file.lines().count() + 1, "line {line} of {file:?}: {why}");
+    if let Err((line, message)) = ConfigFile::parse(&file) {
         assert!(
-            !why.is_empty() && !why.contains('\n'),
-            "the error should be a single line: {why:?}"
+            line >= 1 && line <= file.lines().count() + 1,
+            "line {line} of {file:?}: {message}"
+        );
+        assert!(
+            !message.is_empty() && !message.contains('\n'),
+            "the error should be a single line: {message:?}"
         );
     }
 }
 
 fn check_endpoint(input: &[u8]) {
-    let asked = String::from_utf8_lossy(input);
-    match Endpoint::parse(&asked, None) {
+    let text = String::from_utf8_lossy(input);
+    match Endpoint::parse(&text, None) {
         Ok(endpoint) => {
-            let shown = endpoint.to_string();
-            let again = Endpoint::parse(&shown, None);
-            assert_eq!(again.map(|e| e.to_string()).ok(), Some(shown), "from {asked:?}");
+            let formatted = endpoint.to_string();
+            let reparsed = Endpoint::parse(&formatted, None);
+            assert_eq!(reparsed.map(|e| e.to_string()).ok(), Some(formatted), "from {text:?}");
         }
         Err(error) => assert!(!error.to_string().is_empty()),
     }
@@ -473,13 +477,13 @@ fn check_yaml(input: &[u8]) {
         "Mode": { "Replicated": { "Replicas": 2 } },
     });
     // Each seed has its own service name, which the original spec must match.
-    let named = text.lines().find_map(|line| line.strip_prefix("Name: ")).unwrap_or("web");
+    let name = text.lines().find_map(|line| line.strip_prefix("Name: ")).unwrap_or("web");
     let mut original = original;
-    original["Name"] = named.into();
+    original["Name"] = name.into();
     match from_yaml(&text, &original) {
         Ok(spec) => {
-            let shown = to_yaml(&spec);
-            assert_eq!(from_yaml(&shown, &spec), Ok(spec), "{shown}");
+            let formatted = to_yaml(&spec);
+            assert_eq!(from_yaml(&formatted, &spec), Ok(spec), "{formatted}");
         }
         Err(error) => {
             let lines = text.lines().count() + 2;
@@ -491,12 +495,12 @@ fn check_yaml(input: &[u8]) {
 
 /// Checks that an accepted key binding is displayed in a form that parses back to the same key.
 fn check_key(input: &[u8]) {
-    let written = String::from_utf8_lossy(input);
-    let keys = [written.to_string()];
-    let change = KeyChange { context: None, action: "scale", keys: &keys };
+    let text = String::from_utf8_lossy(input);
+    let keys = [text.to_string()];
+    let change = KeyOverride { context: None, action: "scale", keys: &keys };
     let Ok(keymap) = Keymap::new(None, &[change]) else { return };
-    let event = Keymap::press(&written).unwrap();
-    let shown = keymap.first(Act::Scale, KeyContext::Table).unwrap();
-    assert_eq!(Keymap::press(&shown), Some(event), "{written:?} is shown as {shown:?}");
-    assert_eq!(keymap.of(KeyContext::Table, &event).map(|action| action.id), Some("scale"));
+    let event = Keymap::parse_key(&text).unwrap();
+    let formatted = keymap.first_key(ActionKind::Scale, KeyContext::Table).unwrap();
+    assert_eq!(Keymap::parse_key(&formatted), Some(event), "{text:?} is shown as {formatted:?}");
+    assert_eq!(keymap.lookup(KeyContext::Table, &event).map(|action| action.id), Some("scale"));
 }

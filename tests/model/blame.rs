@@ -9,24 +9,24 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
-    triage::Watched,
+    triage::Simulation,
 };
 
 const NO_NODE: &str = "no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 \
                        node)";
 
 /// Returns the most urgent problem.
-fn first(c: &Cluster) -> Arc<Problem> {
+fn most_urgent_problem(c: &Cluster) -> Arc<Problem> {
     problems(&c.store(), NOW, &Thresholds::default())[0].clone()
 }
 
 /// Builds a cluster in which `db` runs on `n2`, the only node that meets its constraint.
-fn pinned() -> Cluster {
+fn cluster_with_pinned_db() -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("db", 1);
     c.nodes[1].labels.push(("db".into(), "yes".into()));
     c.last().constraints = vec!["node.labels.db==yes".into()];
-    let there = c.nodes[1].id.clone();
-    c.tasks[0].node = Some(there);
+    let node_id = c.nodes[1].id.clone();
+    c.tasks[0].node = Some(node_id);
     c = c.remade();
     let spec = Arc::make_mut(&mut c.tasks[0].spec);
     spec.constraints = vec!["node.labels.db==yes".into()];
@@ -34,7 +34,7 @@ fn pinned() -> Cluster {
 }
 
 /// Stops the first task `age` seconds ago and adds a replacement that no node can run.
-fn homeless(mut c: Cluster, age: i64) -> Cluster {
+fn with_unschedulable_task(mut c: Cluster, age: i64) -> Cluster {
     let old = &mut c.tasks[0];
     (old.state, old.desired, old.since) =
         (TaskState::Shutdown, TaskState::Shutdown, Some(ago(age)));
@@ -54,31 +54,35 @@ fn node_change_is_blamed_for_the_service_it_evicted() {
         (|c| drop(c.nodes[1].labels.pop()), "n2 label db removed"),
         (|c| c.nodes[1].role = skep::cluster::Role::Manager, "n2 role worker → manager"),
     ];
-    for (change, said) in changes {
-        let mut w = Watched::new(pinned());
-        w.after(60);
+    for (change, expected) in changes {
+        let mut w = Simulation::new(cluster_with_pinned_db());
+        w.advance(60);
         change(&mut w.cluster);
-        w.after(1);
-        w.cluster = homeless(w.cluster.clone(), -62);
-        let told = w.after(60);
-        let about = told.iter().find(|p| p.object == "db").expect("db should be down");
-        assert_eq!(about.before.as_ref().map(|before| &*before.text), Some(said), "{about:?}");
+        w.advance(1);
+        w.cluster = with_unschedulable_task(w.cluster.clone(), -62);
+        let reported = w.advance(60);
+        let problem = reported.iter().find(|p| p.object == "db").expect("db should be down");
+        assert_eq!(
+            problem.preceding_change.as_ref().map(|before| &*before.text),
+            Some(expected),
+            "{problem:?}"
+        );
     }
     // The drain is still blamed if the node is reactivated too late to save the task.
-    let mut w = Watched::new(pinned());
+    let mut w = Simulation::new(cluster_with_pinned_db());
     for (availability, secs) in [(Availability::Drain, 60), (Availability::Active, 5)] {
         w.cluster.nodes[1].availability = availability;
-        w.after(secs);
+        w.advance(secs);
     }
-    w.cluster = homeless(w.cluster.clone(), -61);
-    let before = w.after(60).iter().find(|p| p.object == "db").unwrap().before.clone();
+    w.cluster = with_unschedulable_task(w.cluster.clone(), -61);
+    let before = w.advance(60).iter().find(|p| p.object == "db").unwrap().preceding_change.clone();
     assert!(before.is_some_and(|before| before.text.ends_with("active → drain")));
     // A drain is not blamed for a service that was running on another node.
-    let mut w = Watched::new(pinned());
+    let mut w = Simulation::new(cluster_with_pinned_db());
     w.cluster.nodes[0].availability = Availability::Drain;
-    w.after(1);
-    w.cluster = homeless(w.cluster.clone(), -2);
-    assert_eq!(w.after(60).iter().find(|p| p.object == "db").unwrap().before, None);
+    w.advance(1);
+    w.cluster = with_unschedulable_task(w.cluster.clone(), -2);
+    assert_eq!(w.advance(60).iter().find(|p| p.object == "db").unwrap().preceding_change, None);
 }
 
 #[test]
@@ -86,36 +90,36 @@ fn change_made_after_a_problem_started_is_not_blamed() {
     let failed = |c: Cluster, age| c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
     let mut c = cluster().manager("m1").service("web", 3);
     c.tasks.remove(0);
-    let mut w = Watched::new(failed(c, 10));
-    let told = w.after(1)[0].clone();
-    assert_eq!((told.since.exactly(), &told.before), (Some(ago(10)), &None));
+    let mut w = Simulation::new(failed(c, 10));
+    let problem = w.advance(1)[0].clone();
+    assert_eq!((problem.since.exact(), &problem.preceding_change), (Some(ago(10)), &None));
     // Someone updates the image to fix the service, and the new task fails too.
     w.cluster = failed(w.cluster.clone().update(UpdateState::Completed, "update completed"), -32);
     let service = w.cluster.last();
-    let of = |image: &str| {
+    let spec_with_image = |image: &str| {
         format!(r#"{{"TaskTemplate":{{"ContainerSpec":{{"Image":"{image}"}}}}}}"#).as_str().into()
     };
-    (service.spec, service.previous) = (of("web:2"), Some(of("web:1")));
+    (service.spec, service.previous) = (spec_with_image("web:2"), Some(spec_with_image("web:1")));
     (service.template, service.updated) = (77, Some(ago(-30)));
     service.update.as_mut().unwrap().started = Some(ago(-30));
     Arc::make_mut(&mut w.cluster.tasks.last_mut().unwrap().spec).template = 77;
-    let told = w.after(40)[0].clone();
-    assert_eq!((told.object.as_str(), &told.before), ("web", &None), "{told:?}");
+    let problem = w.advance(40)[0].clone();
+    assert_eq!((problem.object.as_str(), &problem.preceding_change), ("web", &None), "{problem:?}");
 }
 
 /// The manager retains only the last few tasks of a slot, so older failures may be missing.
 #[test]
 fn list_of_failing_nodes_says_at_least_when_task_history_is_full() {
-    let on = |failures: i64| {
+    let message_for = |failures: i64| {
         let mut c = cluster().manager("m1").node("n2").node("n3").service("web", 1);
         c.tasks.clear();
         for age in 1..=failures {
             c = c.task(1, TaskState::Rejected, "No such image: web:1", age * 6);
         }
-        first(&c).message.clone()
+        most_urgent_problem(&c).message.clone()
     };
-    assert!(on(2).contains("not found (on n"), "{}", on(2));
-    assert!(on(4).contains("not found (on at least n"), "{}", on(4));
+    assert!(message_for(2).contains("not found (on n"), "{}", message_for(2));
+    assert!(message_for(4).contains("not found (on at least n"), "{}", message_for(4));
 }
 
 #[test]
@@ -128,45 +132,45 @@ fn recurrences_are_counted_per_cause() {
     let exit = (TaskState::Failed, "task: non-zero exit (3)");
     let other_exit = (TaskState::Failed, "task: non-zero exit (1)");
     let image = (TaskState::Rejected, "No such image: web:1");
-    let mut w = Watched::new(cluster().manager("m1").service("web", 1));
+    let mut w = Simulation::new(cluster().manager("m1").service("web", 1));
     let mut times = Vec::new();
     for (now, (state, err)) in [(0, exit.clone()), (200, image), (400, exit), (600, other_exit)] {
         w.cluster = failed(state, err, -now - 99);
-        times.push(w.after(100)[0].times);
+        times.push(w.advance(100)[0].occurrences);
         w.cluster = cluster().manager("m1").service("web", 1);
-        assert!(w.after(100)[0].resolved.is_some());
+        assert!(w.advance(100)[0].resolved_at.is_some());
     }
     assert_eq!(times, [1, 1, 2, 1]);
 }
 
 #[test]
 fn lost_node_with_pinned_service_suggests_restoring_it_or_labeling_another() {
-    let mut c = pinned();
+    let mut c = cluster_with_pinned_db();
     c.nodes[1].state = NodeState::Down;
     c.tasks[0].desired = TaskState::Shutdown;
     let spec = c.tasks[0].spec.clone();
     c = c.task(1, TaskState::Pending, NO_NODE, 60);
     let new: &mut Task = c.tasks.last_mut().unwrap();
     (new.node, new.spec) = (None, spec);
-    let told = first(&c);
-    assert_eq!(told.rule, "node-down");
-    let way = "bring the node back, or add the label to another node (labels) (db can't run anywhere else)";
-    assert_eq!(told.remedies[0], (Remedy::Node, way.into()), "{told:?}");
+    let problem = most_urgent_problem(&c);
+    assert_eq!(problem.rule, "node-down");
+    let hint = "bring the node back, or add the label to another node (labels) (db can't run anywhere else)";
+    assert_eq!(problem.remedies[0], (Remedy::Node, hint.into()), "{problem:?}");
 }
 
 /// Returns a service spec with the given replica count.
-fn spec_of(replicas: u64) -> Arc<str> {
+fn spec_with_replicas(replicas: u64) -> Arc<str> {
     format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{replicas}}}}}}}"#).as_str().into()
 }
 
 /// Builds a healthy cluster with `shop_db` and the given services on one network.
-fn shop_with(users: &[&str]) -> Cluster {
+fn shop_with(dependents: &[&str]) -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("shop_db", 1);
-    c.last().spec = spec_of(1);
-    for name in users {
+    c.last().spec = spec_with_replicas(1);
+    for name in dependents {
         c = c.service(name, 1).update(UpdateState::Completed, "update completed");
         let service = c.last();
-        (service.spec, service.previous) = (spec_of(1), Some(spec_of(2)));
+        (service.spec, service.previous) = (spec_with_replicas(1), Some(spec_with_replicas(2)));
     }
     c
 }
@@ -176,7 +180,7 @@ fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
     let db = &mut c.services[0];
     db.previous = Some(db.spec.clone());
     (db.mode, db.spec, db.updated) =
-        (Mode::Replicated(replicas), spec_of(replicas), Some(ago(age)));
+        (Mode::Replicated(replicas), spec_with_replicas(replicas), Some(ago(age)));
     db.version += 100;
     let id = db.id.clone();
     c.tasks.retain(|task| task.service != id);
@@ -184,11 +188,11 @@ fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
 
 /// Fails every task except the database's with exit code 1, one per second, starting `age` seconds
 /// ago.
-fn users_fail(c: &mut Cluster, age: i64) {
+fn fail_dependents(c: &mut Cluster, age: i64) {
     let db = "id-of-shop_db".into();
-    for (at, task) in (0..).zip(c.tasks.iter_mut().filter(|task| task.service != db)) {
+    for (index, task) in (0..).zip(c.tasks.iter_mut().filter(|task| task.service != db)) {
         (task.state, task.desired, task.since) =
-            (TaskState::Failed, TaskState::Shutdown, Some(ago(age - at)));
+            (TaskState::Failed, TaskState::Shutdown, Some(ago(age - index)));
         (task.err, task.exit_code) = ("task: non-zero exit (1)".into(), Some(1));
         task.updated = task.since;
         task.version += 100;
@@ -197,64 +201,65 @@ fn users_fail(c: &mut Cluster, age: i64) {
 
 #[test]
 fn failures_after_a_dependency_is_scaled_to_zero_become_one_problem() {
-    let mut w = Watched::new(shop_with(&["shop_api", "hr", "crm"]));
+    let mut w = Simulation::new(shop_with(&["shop_api", "hr", "crm"]));
     scale_db(&mut w.cluster, 0, -10);
-    assert!(w.after(12).iter().all(|p| !p.is_loud()), "zero replicas is not a problem");
-    users_fail(&mut w.cluster, -15);
-    let told: Vec<_> = w.after(8).iter().filter(|p| p.is_loud()).cloned().collect();
-    let [one] = told.as_slice() else { panic!("{told:#?}") };
-    assert_eq!(one.message, "shop_db was scaled 1 → 0; crm, hr, shop_api are down");
-    assert_eq!((one.object.as_str(), one.since.exactly()), ("shop_db", Some(ago(-15))));
-    assert_eq!(one.remedies, [(Remedy::Scale, "back to 1".to_owned())]);
-    for folded in &one.folded {
-        let before = folded.before.as_ref().map(|before| &*before.text);
+    assert!(w.advance(12).iter().all(|p| !p.needs_attention()), "zero replicas is not a problem");
+    fail_dependents(&mut w.cluster, -15);
+    let reported: Vec<_> = w.advance(8).iter().filter(|p| p.needs_attention()).cloned().collect();
+    let [problem] = reported.as_slice() else { panic!("{reported:#?}") };
+    assert_eq!(problem.message, "shop_db was scaled 1 → 0; crm, hr, shop_api are down");
+    assert_eq!((problem.object.as_str(), problem.since.exact()), ("shop_db", Some(ago(-15))));
+    assert_eq!(problem.remedies, [(Remedy::Scale, "back to 1".to_owned())]);
+    for folded in &problem.related {
+        let before = folded.preceding_change.as_ref().map(|before| &*before.text);
         assert_eq!(before, Some("shop_db replicas 1 → 0"), "should blame the database's change");
         assert!(folded.remedies.iter().all(|(remedy, _)| *remedy != Remedy::Rollback));
     }
     // A one-off check without any history reaches the same conclusion.
     let now = w.cluster.store_at(w.now);
-    assert_eq!(problems(&now, w.now, &Thresholds::default())[0].message, one.message);
+    assert_eq!(problems(&now, w.now, &Thresholds::default())[0].message, problem.message);
     // The database is scaled up again, but its dependents keep failing.
     scale_db(&mut w.cluster, 1, -21);
     let db = w.cluster.services[0].id.clone();
-    let mut runs = w.cluster.tasks[0].clone();
-    (runs.id, runs.service, runs.version) = ("new".into(), db, 900);
-    (runs.state, runs.desired) = (TaskState::Running, TaskState::Running);
-    (runs.err, runs.exit_code, runs.since) = ("".into(), None, Some(ago(-21)));
-    (runs.created, runs.updated) = (runs.since, runs.since);
-    w.cluster.tasks.push(runs);
-    let told = w.after(3).iter().find(|p| p.is_loud()).cloned();
+    let mut running_task = w.cluster.tasks[0].clone();
+    (running_task.id, running_task.service, running_task.version) = ("new".into(), db, 900);
+    (running_task.state, running_task.desired) = (TaskState::Running, TaskState::Running);
+    (running_task.err, running_task.exit_code, running_task.since) =
+        ("".into(), None, Some(ago(-21)));
+    (running_task.created, running_task.updated) = (running_task.since, running_task.since);
+    w.cluster.tasks.push(running_task);
+    let reported = w.advance(3).iter().find(|p| p.needs_attention()).cloned();
     assert!(
-        told.is_some_and(|p| p.object == "shop_db" && p.remedies.is_empty()),
+        reported.is_some_and(|p| p.object == "shop_db" && p.remedies.is_empty()),
         "the dependent services should get time to recover"
     );
-    let told = w.after(120);
+    let reported = w.advance(120);
     let mut names: Vec<&str> =
-        told.iter().filter(|p| p.is_loud()).map(|p| p.object.as_str()).collect();
+        reported.iter().filter(|p| p.needs_attention()).map(|p| p.object.as_str()).collect();
     names.sort_unstable();
     assert_eq!(names, ["crm", "hr", "shop_api"]);
 }
 
 #[test]
 fn single_failing_service_names_the_dependency_that_was_stopped() {
-    let told = |change: fn(&mut Cluster), failed: i64| {
-        let mut w = Watched::new(shop_with(&["hr"]));
+    let report = |change: fn(&mut Cluster), failed: i64| {
+        let mut w = Simulation::new(shop_with(&["hr"]));
         change(&mut w.cluster);
-        w.after(12);
-        users_fail(&mut w.cluster, failed);
-        let told =
-            w.after(300).iter().find(|p| p.object == "hr").expect("hr should be down").clone();
+        w.advance(12);
+        fail_dependents(&mut w.cluster, failed);
+        let report =
+            w.advance(300).iter().find(|p| p.object == "hr").expect("hr should be down").clone();
         // Scaling the database back up is the first suggested remedy.
-        let is_stopped = told.message.ends_with("scaled 1 → 0");
-        let back = (Remedy::Scale, "shop_db back to 1".to_owned());
-        assert_eq!(told.remedies.first() == Some(&back), is_stopped, "{told:?}");
-        assert_eq!(told.to_scale.is_some(), is_stopped);
-        let is_removed = told.message.ends_with("removed");
+        let is_stopped = report.message.ends_with("scaled 1 → 0");
+        let scale_up = (Remedy::Scale, "shop_db back to 1".to_owned());
+        assert_eq!(report.remedies.first() == Some(&scale_up), is_stopped, "{report:?}");
+        assert_eq!(report.scale_target.is_some(), is_stopped);
+        let is_removed = report.message.ends_with("removed");
         assert_eq!(
-            told.why.ends_with("may depend on shop_db. Try redeploying that service."),
+            report.explanation.ends_with("may depend on shop_db. Try redeploying that service."),
             is_removed
         );
-        told.message.clone()
+        report.message.clone()
     };
     let scaled = |c: &mut Cluster| scale_db(c, 0, -10);
     let removed = |c: &mut Cluster| {
@@ -262,85 +267,94 @@ fn single_failing_service_names_the_dependency_that_was_stopped() {
         c.services.remove(0);
     };
     assert!(
-        told(scaled, -15).ends_with(", after shop_db was scaled 1 → 0"),
+        report(scaled, -15).ends_with(", after shop_db was scaled 1 → 0"),
         "{}",
-        told(scaled, -15)
+        report(scaled, -15)
     );
-    assert!(told(removed, -15).ends_with(", after shop_db was removed"), "{}", told(removed, -15));
+    assert!(
+        report(removed, -15).ends_with(", after shop_db was removed"),
+        "{}",
+        report(removed, -15)
+    );
     // The database is not blamed for a failure that started much later, or earlier.
-    assert!(!told(scaled, -280).contains("shop_db"), "{}", told(scaled, -280));
-    assert!(!told(scaled, 20).contains("shop_db"), "{}", told(scaled, 20));
+    assert!(!report(scaled, -280).contains("shop_db"), "{}", report(scaled, -280));
+    assert!(!report(scaled, 20).contains("shop_db"), "{}", report(scaled, 20));
     // The database is not blamed if the service shares neither a network nor a stack with it.
-    let apart = |c: &mut Cluster| {
+    let unrelated = |c: &mut Cluster| {
         scale_db(c, 0, -10);
         c.services[1].networks.clear();
     };
-    assert!(!told(apart, -15).contains("shop_db"), "{}", told(apart, -15));
+    assert!(!report(unrelated, -15).contains("shop_db"), "{}", report(unrelated, -15));
 }
 
 /// An update is not to blame if the service ran for minutes afterward.
 #[test]
 fn rollback_is_offered_only_if_the_service_failed_soon_after_its_update() {
-    let offers = |age: i64| {
+    let offers_rollback = |age: i64| {
         let mut c = shop_with(&["hr"]);
-        users_fail(&mut c, age);
-        let told = first(&c);
-        told.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
+        fail_dependents(&mut c, age);
+        let problem = most_urgent_problem(&c);
+        problem.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
     };
     // The service was updated 130 seconds ago.
-    assert!(offers(120));
+    assert!(offers_rollback(120));
     let mut c = shop_with(&["hr"]);
     c.last().update.as_mut().unwrap().started = Some(ago(900));
-    users_fail(&mut c, 60);
-    assert!(first(&c).remedies.iter().all(|(remedy, _)| *remedy != Remedy::Rollback));
+    fail_dependents(&mut c, 60);
+    assert!(most_urgent_problem(&c).remedies.iter().all(|(remedy, _)| *remedy != Remedy::Rollback));
 }
 
 #[test]
 fn node_label_change_is_not_blamed_for_unrelated_problems() {
     // A service without constraints fails its health check.
-    let mut w = Watched::new(cluster().manager("m1").node("n2").service("auth", 1));
-    let there = w.cluster.tasks[0].node.clone();
-    let at = w.cluster.nodes.iter().position(|n| Some(&n.id) == there.as_ref()).unwrap();
-    w.after(60);
-    w.cluster.nodes[at].labels.clear();
-    w.after(5);
+    let mut w = Simulation::new(cluster().manager("m1").node("n2").service("auth", 1));
+    let node_id = w.cluster.tasks[0].node.clone();
+    let node_index = w.cluster.nodes.iter().position(|n| Some(&n.id) == node_id.as_ref()).unwrap();
+    w.advance(60);
+    w.cluster.nodes[node_index].labels.clear();
+    w.advance(5);
     let task = &mut w.cluster.tasks[0];
     (task.state, task.desired, task.since) =
         (TaskState::Failed, TaskState::Shutdown, Some(ago(-70)));
     task.err = "task: non-zero exit (137): dockerexec: unhealthy container".into();
     task.version += 100;
-    let told =
-        w.after(60).iter().find(|p| p.object == "auth").expect("auth should be down").clone();
-    assert_eq!((told.cause, &told.before), (Some("unhealthy"), &None), "{told:?}");
+    let problem =
+        w.advance(60).iter().find(|p| p.object == "auth").expect("auth should be down").clone();
+    assert_eq!(
+        (problem.cause, &problem.preceding_change),
+        (Some("unhealthy"), &None),
+        "{problem:?}"
+    );
     // The node goes down after its labels were changed.
-    let mut w = Watched::new(cluster().manager("m1").node("n2"));
+    let mut w = Simulation::new(cluster().manager("m1").node("n2"));
     w.cluster.nodes[1].labels.clear();
-    w.after(5);
-    w.node("n2", NodeState::Down);
-    let told = w.after(5)[0].clone();
-    assert_eq!((told.rule, &told.before), ("node-down", &None));
+    w.advance(5);
+    w.set_node_state("n2", NodeState::Down);
+    let problem = w.advance(5)[0].clone();
+    assert_eq!((problem.rule, &problem.preceding_change), ("node-down", &None));
 }
 
 /// The manager marks a running task as rejected when its node stops meeting the constraints
 /// (measured on Docker 29.7).
 #[test]
 fn task_evicted_by_a_constraint_counts_as_having_run() {
-    let mut w = Watched::new(pinned());
+    let mut w = Simulation::new(cluster_with_pinned_db());
     w.cluster.services[0].created = Some(ago(60));
     w.cluster.tasks[0].created = Some(ago(58));
-    w.after(10);
+    w.advance(10);
     w.cluster.nodes[1].labels.pop();
-    w.after(1);
-    w.cluster = homeless(w.cluster.clone(), -11);
+    w.advance(1);
+    w.cluster = with_unschedulable_task(w.cluster.clone(), -11);
     let old = &mut w.cluster.tasks[0];
     old.state = TaskState::Rejected;
     old.message = "task rejected by constraint enforcer".into();
     old.err = "assigned node no longer meets constraints".into();
-    let told = w.after(60).iter().find(|p| p.object == "db").expect("db should be down").clone();
-    assert!(!told.why.contains("never run"), "{told:?}");
-    let before = told.before.as_ref().map(|before| &*before.text);
+    let problem =
+        w.advance(60).iter().find(|p| p.object == "db").expect("db should be down").clone();
+    assert!(!problem.explanation.contains("never run"), "{problem:?}");
+    let before = problem.preceding_change.as_ref().map(|before| &*before.text);
     assert_eq!(before, Some("n2 label db removed"));
-    assert!(told.since.exactly() >= Some(ago(-9)), "{:?}", told.since);
+    assert!(problem.since.exact() >= Some(ago(-9)), "{:?}", problem.since);
 }
 
 #[test]
@@ -352,122 +366,134 @@ fn detailed_pull_error_takes_precedence_over_no_such_image() {
     let mut c = cluster().manager("m1").node("n2").service("app", 2);
     c.tasks.clear();
     let mut c = c.task(1, TaskState::Preparing, new, 60).task(2, TaskState::Rejected, old, 5);
-    assert_eq!(first(&c).cause, Some("registry-unreachable"), "{}", first(&c).message);
+    assert_eq!(
+        most_urgent_problem(&c).cause,
+        Some("registry-unreachable"),
+        "{}",
+        most_urgent_problem(&c).message
+    );
     c.tasks.remove(0);
-    let told = first(&c);
-    assert_eq!(told.cause, Some("image-missing"));
-    assert!(told.why.contains("the registry may be unreachable"), "{}", told.why);
-    assert_eq!(told.remedies[0].0, Remedy::Describe, "the description shows the reason");
+    let problem = most_urgent_problem(&c);
+    assert_eq!(problem.cause, Some("image-missing"));
+    assert!(
+        problem.explanation.contains("the registry may be unreachable"),
+        "{}",
+        problem.explanation
+    );
+    assert_eq!(problem.remedies[0].0, Remedy::Describe, "the description shows the reason");
 }
 
 #[test]
 fn dependency_restored_minutes_ago_is_not_blamed_for_a_new_failure() {
-    let told = |back: i64| {
-        let mut w = Watched::new(shop_with(&["hr"]));
+    let message_for = |restored_after: i64| {
+        let mut w = Simulation::new(shop_with(&["hr"]));
         scale_db(&mut w.cluster, 0, -10);
-        w.after(12);
-        scale_db(&mut w.cluster, 1, -back);
-        w.after(back);
-        users_fail(&mut w.cluster, -170);
-        w.after(170).iter().find(|p| p.object == "hr").expect("hr should be down").message.clone()
+        w.advance(12);
+        scale_db(&mut w.cluster, 1, -restored_after);
+        w.advance(restored_after);
+        fail_dependents(&mut w.cluster, -170);
+        w.advance(170).iter().find(|p| p.object == "hr").expect("hr should be down").message.clone()
     };
-    assert!(!told(20).contains("shop_db"), "{}", told(20));
-    assert!(told(150).contains("shop_db"), "{}", told(150));
+    assert!(!message_for(20).contains("shop_db"), "{}", message_for(20));
+    assert!(message_for(150).contains("shop_db"), "{}", message_for(150));
 }
 
 #[test]
 fn scale_remedy_disappears_once_the_dependency_is_scaled_up() {
-    let mut w = Watched::new(shop_with(&["hr"]));
+    let mut w = Simulation::new(shop_with(&["hr"]));
     scale_db(&mut w.cluster, 0, -10);
-    w.after(12);
-    users_fail(&mut w.cluster, -15);
-    let hr = |told: &[Arc<Problem>]| told.iter().find(|p| p.object == "hr").unwrap().clone();
-    assert!(hr(w.after(8)).to_scale.is_some());
+    w.advance(12);
+    fail_dependents(&mut w.cluster, -15);
+    let hr =
+        |reported: &[Arc<Problem>]| reported.iter().find(|p| p.object == "hr").unwrap().clone();
+    assert!(hr(w.advance(8)).scale_target.is_some());
     scale_db(&mut w.cluster, 1, -21);
-    let told = hr(w.after(2));
-    assert_eq!(told.to_scale, None);
-    assert!(told.remedies.iter().all(|(remedy, _)| *remedy != Remedy::Scale), "{told:?}");
+    let reported = hr(w.advance(2));
+    assert_eq!(reported.scale_target, None);
+    assert!(reported.remedies.iter().all(|(remedy, _)| *remedy != Remedy::Scale), "{reported:?}");
 }
 
 #[test]
 fn service_with_no_eligible_node_is_reported_within_seconds() {
-    let told_after = |elsewhere: bool, secs| {
-        let mut c = pinned();
-        if !elsewhere {
+    let is_reported_after = |no_eligible_node: bool, secs| {
+        let mut c = cluster_with_pinned_db();
+        if !no_eligible_node {
             // The other node meets the constraint, so it could run the task once it has the memory.
             c.nodes[0].labels.push(("db".into(), "yes".into()));
         }
-        let mut w = Watched::new(c);
-        w.after(60);
+        let mut w = Simulation::new(c);
+        w.advance(60);
         w.cluster.nodes[1].availability = Availability::Drain;
-        w.cluster = homeless(w.cluster.clone(), -62);
-        w.after(1);
-        w.after(secs).iter().any(|p| p.object == "db" && p.is_loud())
+        w.cluster = with_unschedulable_task(w.cluster.clone(), -62);
+        w.advance(1);
+        w.advance(secs).iter().any(|p| p.object == "db" && p.needs_attention())
     };
-    assert!(!told_after(true, 1), "the label may be about to be added to another node");
-    assert!(told_after(true, 3));
-    assert!(!told_after(false, 3), "capacity may free up soon");
-    assert!(told_after(false, 17));
+    assert!(!is_reported_after(true, 1), "the label may be about to be added to another node");
+    assert!(is_reported_after(true, 3));
+    assert!(!is_reported_after(false, 3), "capacity may free up soon");
+    assert!(is_reported_after(false, 17));
 }
 
 /// Two services fail on a node whose disk is full. Then space is freed and one of them starts.
 #[test]
 fn disk_full_problem_resolves_once_a_task_starts_on_the_node() {
-    let full = "write /data/containers/d0/.tmp-config.json: no space left on device";
+    let disk_full_error = "write /data/containers/d0/.tmp-config.json: no space left on device";
     let mut c = cluster().manager("m1").node("n2").service("shop_db", 1).service("cleanup", 1);
     let node = c.nodes[1].id.clone();
     let (db, cleanup) = (c.services[0].clone(), c.services[1].clone());
-    let mut w = Watched::new(c.clone());
+    let mut w = Simulation::new(c.clone());
     c.tasks.clear();
     for service in [&db, &cleanup] {
         c.services = vec![service.clone()];
         for age in [-10, -16, -22, -28] {
-            c = c.task(1, TaskState::Rejected, full, age);
+            c = c.task(1, TaskState::Rejected, disk_full_error, age);
         }
     }
     c = c.task(1, TaskState::Ready, "", -28);
-    let waits = c.tasks.last_mut().unwrap();
-    waits.desired = TaskState::Ready;
+    let waiting_task = c.tasks.last_mut().unwrap();
+    waiting_task.desired = TaskState::Ready;
     c.services = vec![db, cleanup];
     for task in &mut c.tasks {
         task.node = Some(node.clone());
         Arc::make_mut(&mut task.spec).restart.delay = std::time::Duration::from_secs(60);
     }
     w.cluster = c;
-    let loud = |all: &[Arc<Problem>]| -> Vec<&'static str> {
-        all.iter().filter(|p| p.is_loud()).map(|p| p.rule).collect()
+    let active = |all: &[Arc<Problem>]| -> Vec<&'static str> {
+        all.iter().filter(|p| p.needs_attention()).map(|p| p.rule).collect()
     };
-    assert_eq!(loud(w.after(29)), ["disk-full"]);
-    let mut runs = w.cluster.tasks[0].clone();
-    (runs.id, runs.state, runs.desired) = ("new".into(), TaskState::Running, TaskState::Running);
-    (runs.err, runs.since, runs.created) = ("".into(), Some(ago(-34)), Some(ago(-33)));
-    (runs.updated, runs.container) = (runs.since, Some("c0ffee".into()));
-    w.cluster.tasks.push(runs);
-    assert_eq!(loud(w.after(6)), ["disk-full"], "the new task may still fail");
+    assert_eq!(active(w.advance(29)), ["disk-full"]);
+    let mut running_task = w.cluster.tasks[0].clone();
+    (running_task.id, running_task.state, running_task.desired) =
+        ("new".into(), TaskState::Running, TaskState::Running);
+    (running_task.err, running_task.since, running_task.created) =
+        ("".into(), Some(ago(-34)), Some(ago(-33)));
+    (running_task.updated, running_task.container) = (running_task.since, Some("c0ffee".into()));
+    w.cluster.tasks.push(running_task);
+    assert_eq!(active(w.advance(6)), ["disk-full"], "the new task may still fail");
     for secs in [4, 1, 20] {
-        assert_eq!(loud(w.after(secs)), [""; 0]);
+        assert_eq!(active(w.advance(secs)), [""; 0]);
     }
     // The problem does not return when the new task is stopped, for example by a drain.
     let stopped = w.cluster.tasks.last_mut().unwrap();
     (stopped.state, stopped.desired) = (TaskState::Shutdown, TaskState::Shutdown);
     (stopped.since, stopped.updated, stopped.version) = (Some(w.now), Some(w.now), 900);
-    assert!(!loud(w.after(1)).contains(&"disk-full"));
+    assert!(!active(w.advance(1)).contains(&"disk-full"));
 }
 
 /// The engine prepares the next task in advance. If that task is rejected, it is replaced only
 /// after the restart delay.
 #[test]
 fn task_rejected_in_advance_waits_for_its_restart_delay() {
-    let full = "write /data/containers/d0/.tmp-config.json: no space left on device";
+    let disk_full_error = "write /data/containers/d0/.tmp-config.json: no space left on device";
     // `age` is the time since the last failure. With `has_space`, another service has started on
     // the node since then, which shows that the disk is no longer full.
-    let told = |age: i64, is_next_made: bool, has_space: bool| {
+    let messages = |age: i64, has_next_task: bool, has_space: bool| {
         let mut c = cluster().manager("m1").service("cleanup", 1);
         c.tasks.clear();
         for earlier in [60, 40, 20, 0] {
-            c = c.task(1, TaskState::Rejected, full, age + earlier);
+            c = c.task(1, TaskState::Rejected, disk_full_error, age + earlier);
         }
-        if is_next_made {
+        if has_next_task {
             c = c.task(1, TaskState::Ready, "", age - 20);
         }
         let newest = c.tasks.last_mut().unwrap();
@@ -479,14 +505,14 @@ fn task_rejected_in_advance_waits_for_its_restart_delay() {
             c = c.service("other", 0).task(1, TaskState::Complete, "", age - 13);
         }
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        let loud = all.iter().filter(|p| p.is_loud());
-        loud.map(|p| p.message.clone()).collect::<Vec<_>>()
+        let active = all.iter().filter(|p| p.needs_attention());
+        active.map(|p| p.message.clone()).collect::<Vec<_>>()
     };
     let down = "manager m1 has no disk space left; cleanup is down";
-    assert_eq!(told(18, false, false), [down]);
-    assert_eq!(told(21, true, false), [down]);
-    assert_eq!(told(18, false, true), [""; 0]);
-    assert_eq!(told(21, true, true), [""; 0]);
+    assert_eq!(messages(18, false, false), [down]);
+    assert_eq!(messages(21, true, false), [down]);
+    assert_eq!(messages(18, false, true), [""; 0]);
+    assert_eq!(messages(21, true, true), [""; 0]);
 }
 
 /// Updates the first service to the image `db:<tag>`, `age` seconds ago.
@@ -500,10 +526,10 @@ fn update_db(c: &mut Cluster, tag: &str, age: i64) {
 
 /// Replaces the tasks of the last service with one task per `(created, failed)` pair, in seconds
 /// after `NOW`. A task without a failure time is still running.
-fn lives(c: &mut Cluster, lives: &[(i64, Option<i64>)]) {
+fn set_task_history(c: &mut Cluster, lifetimes: &[(i64, Option<i64>)]) {
     let service = c.last().id.clone();
     c.tasks.retain(|task| task.service != service);
-    for (created, end) in lives {
+    for (created, end) in lifetimes {
         let (state, err) = match end {
             Some(_) => (TaskState::Failed, "task: non-zero exit (1)"),
             None => (TaskState::Running, ""),
@@ -519,61 +545,73 @@ fn lives(c: &mut Cluster, lives: &[(i64, Option<i64>)]) {
 /// fails again for an unrelated reason.
 #[test]
 fn failure_after_recovery_gets_a_new_start_time_and_blames_no_old_change() {
-    let mut w = Watched::new(cluster().manager("m1").service("shop_db", 1).service("shop_api", 1));
-    let api = |told: &[Arc<Problem>]| {
-        told.iter().find(|p| p.object == "shop_api" && p.severity > Severity::Advice).cloned()
+    let mut w =
+        Simulation::new(cluster().manager("m1").service("shop_db", 1).service("shop_api", 1));
+    let api = |reported: &[Arc<Problem>]| {
+        reported.iter().find(|p| p.object == "shop_api" && p.severity > Severity::Advice).cloned()
     };
     update_db(&mut w.cluster, "1", -1);
-    w.after(600);
+    w.advance(600);
     update_db(&mut w.cluster, "2", -601);
-    let first = [(-900, Some(603)), (603, Some(606)), (606, Some(609))];
-    lives(&mut w.cluster, &first);
-    let told = api(w.after(14)).expect("shop_api should be down");
-    assert_eq!(told.since.exactly(), Some(ago(-603)), "{told:?}");
-    assert!(told.before.as_ref().is_some_and(|b| b.text.starts_with("shop_db")), "{told:?}");
+    let first_runs = [(-900, Some(603)), (603, Some(606)), (606, Some(609))];
+    set_task_history(&mut w.cluster, &first_runs);
+    let reported = api(w.advance(14)).expect("shop_api should be down");
+    assert_eq!(reported.since.exact(), Some(ago(-603)), "{reported:?}");
+    assert!(
+        reported.preceding_change.as_ref().is_some_and(|b| b.text.starts_with("shop_db")),
+        "{reported:?}"
+    );
     update_db(&mut w.cluster, "1", -614);
-    lives(&mut w.cluster, &[&first[1..], &[(615, None)]].concat());
-    w.after(2);
-    assert!(api(w.after(24)).expect("the resolved problem should be listed").resolved.is_some());
-    let again = [(615, Some(645)), (645, Some(648)), (648, Some(651)), (651, Some(654))];
-    lives(&mut w.cluster, &[&first[1..], &again[..1]].concat());
-    let is_new = |told: Option<Arc<Problem>>| {
-        let told = told.expect("shop_api should be down again");
-        let what = (told.resolved, told.since.exactly(), &told.before, told.times);
-        assert_eq!(what, (None, Some(ago(-645)), &None, 1), "{told:?}");
+    set_task_history(&mut w.cluster, &[&first_runs[1..], &[(615, None)]].concat());
+    w.advance(2);
+    assert!(
+        api(w.advance(24)).expect("the resolved problem should be listed").resolved_at.is_some()
+    );
+    let later_runs = [(615, Some(645)), (645, Some(648)), (648, Some(651)), (651, Some(654))];
+    set_task_history(&mut w.cluster, &[&first_runs[1..], &later_runs[..1]].concat());
+    let assert_is_new = |reported: Option<Arc<Problem>>| {
+        let reported = reported.expect("shop_api should be down again");
+        let actual = (
+            reported.resolved_at,
+            reported.since.exact(),
+            &reported.preceding_change,
+            reported.occurrences,
+        );
+        assert_eq!(actual, (None, Some(ago(-645)), &None, 1), "{reported:?}");
     };
-    is_new(api(w.after(6)));
-    lives(&mut w.cluster, &again);
-    is_new(api(w.after(9)));
+    assert_is_new(api(w.advance(6)));
+    set_task_history(&mut w.cluster, &later_runs);
+    assert_is_new(api(w.advance(9)));
     // The manager has pruned the tasks that show when the problem started.
-    lives(
+    set_task_history(
         &mut w.cluster,
         &[(654, Some(657)), (657, Some(660)), (660, Some(663)), (663, Some(666))],
     );
-    is_new(api(w.after(12)));
+    assert_is_new(api(w.advance(12)));
 }
 
 #[test]
 fn rollback_is_not_offered_when_another_services_change_is_blamed() {
-    let offers = |is_db_updated: bool| {
-        let mut w = Watched::new(shop_with(&["hr"]));
+    let offers_rollback = |is_db_updated: bool| {
+        let mut w = Simulation::new(shop_with(&["hr"]));
         if is_db_updated {
             update_db(&mut w.cluster, "2", -10);
         }
-        w.after(12);
-        users_fail(&mut w.cluster, -15);
-        let told = w.after(8).iter().find(|p| p.object == "hr").expect("hr should be down").clone();
-        let before = told.before.as_ref().expect("a change should be blamed");
+        w.advance(12);
+        fail_dependents(&mut w.cluster, -15);
+        let problem =
+            w.advance(8).iter().find(|p| p.object == "hr").expect("hr should be down").clone();
+        let before = problem.preceding_change.as_ref().expect("a change should be blamed");
         assert_eq!(before.text.starts_with("shop_db"), is_db_updated, "{before:?}");
-        told.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
+        problem.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
     };
-    assert!(offers(false));
-    assert!(!offers(true));
+    assert!(offers_rollback(false));
+    assert!(!offers_rollback(true));
 }
 
 #[test]
 fn down_service_with_a_specific_cause_is_listed_first() {
-    let mut c = homeless(pinned(), 120).service("api", 1);
+    let mut c = with_unschedulable_task(cluster_with_pinned_db(), 120).service("api", 1);
     c.nodes[1].availability = Availability::Drain;
     c.tasks.pop();
     for age in [40, 25, 10] {

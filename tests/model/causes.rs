@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{
-        Availability, ContainerEnd, Delta, Mode, Node, Platform, Port, PublishMode, Resources,
+        Availability, ContainerExit, Delta, Mode, Node, Platform, Port, PublishMode, Resources,
         Service, Task, TaskId, TaskState, UpdateState,
     },
     engine::{TaskReader, decode_nodes, decode_service},
@@ -14,7 +14,7 @@ use skep::{
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
-fn all(cluster: &Cluster) -> Vec<Arc<Problem>> {
+fn all_problems(cluster: &Cluster) -> Vec<Arc<Problem>> {
     problems(&cluster.store(), NOW, &Thresholds::default())
 }
 
@@ -54,16 +54,16 @@ fn distance(reason: Reason) -> u8 {
     }
 }
 
-/// Changes the node at index `at` so that the scheduler would reject it for `reason`.
-fn refuse(c: &mut Cluster, at: usize, reason: Reason) {
-    let id = c.nodes[at].id.clone();
-    let own = c.services[0].id.clone();
-    let node = &mut c.nodes[at];
-    let holder = |service| {
+/// Changes the node at index `index` so that the scheduler would reject it for `reason`.
+fn make_ineligible(c: &mut Cluster, index: usize, reason: Reason) {
+    let id = c.nodes[index].id.clone();
+    let own_service = c.services[0].id.clone();
+    let node = &mut c.nodes[index];
+    let running_task = |service| {
         let mut task = c.tasks[0].clone();
-        task.id = TaskId::from(format!("{reason:?}{at}").as_str());
+        task.id = TaskId::from(format!("{reason:?}{index}").as_str());
         (task.service, task.node, task.state) = (service, Some(id.clone()), TaskState::Running);
-        task.slot = 90 + at as u64;
+        task.slot = 90 + index as u64;
         task
     };
     match reason {
@@ -71,20 +71,20 @@ fn refuse(c: &mut Cluster, at: usize, reason: Reason) {
         Reason::Resources => node.memory = 1 << 20,
         Reason::Constraint => node.labels.clear(),
         Reason::Platform => node.arch = "aarch64".into(),
-        Reason::Port => c.tasks.push(holder(c.services[1].id.clone())),
-        Reason::MaxPerNode => c.tasks.push(holder(own)),
+        Reason::Port => c.tasks.push(running_task(c.services[1].id.clone())),
+        Reason::MaxPerNode => c.tasks.push(running_task(own_service)),
         // The model does not track plugins or CSI volumes.
         Reason::Plugin | Reason::Volume => {}
     }
 }
 
-/// Builds a service with a pending task. `refusals` lists the reasons for rejecting each node.
-fn refused(refusals: &[&[Reason]]) -> Cluster {
+/// Builds a service with a pending task. `rejections` lists the reasons for rejecting each node.
+fn with_rejected_nodes(rejections: &[&[Reason]]) -> Cluster {
     let mut c = cluster().manager("n1").node("n2").node("n3").node("n4").service("web", 1);
     c.tasks.clear();
     c = c.task(1, TaskState::Pending, "", 60).service("other", 0);
     // The service's own task on a node also occupies the host port.
-    let has_port = refusals.iter().any(|r| r.contains(&Reason::Port));
+    let has_port = rejections.iter().any(|r| r.contains(&Reason::Port));
     for service in c.services.iter_mut().filter(|_| has_port) {
         service.ports.push(Port {
             protocol: "tcp".into(),
@@ -106,55 +106,60 @@ fn refused(refusals: &[&[Reason]]) -> Cluster {
     (spec.reserved, spec.max_per_node) = (web.reserved.clone(), 1);
     c.tasks[0].spec = Arc::new(spec);
     let mut counts = [0_u64; REASONS.len()];
-    for (at, reasons) in refusals.iter().enumerate() {
+    for (index, reasons) in rejections.iter().enumerate() {
         for reason in *reasons {
-            refuse(&mut c, at, *reason);
+            make_ineligible(&mut c, index, *reason);
         }
         // The engine counts each node under the first check that it fails.
-        let is = |r: &Reason| {
-            let own = has_port && *r == Reason::Port && reasons.contains(&Reason::MaxPerNode);
-            own || reasons.contains(r)
+        let applies = |r: &Reason| {
+            let own_task_holds_port =
+                has_port && *r == Reason::Port && reasons.contains(&Reason::MaxPerNode);
+            own_task_holds_port || reasons.contains(r)
         };
-        let first = REASONS.iter().position(|(r, _, _)| is(r)).expect("a reason");
+        let first = REASONS.iter().position(|(r, _, _)| applies(r)).expect("a reason");
         counts[first] += 1;
     }
-    let said: Vec<String> = REASONS
+    let clauses: Vec<String> = REASONS
         .iter()
         .zip(counts)
         .filter(|(_, n)| *n > 0)
-        .map(|((_, words, _), n)| {
-            words.replace('#', &format!("{n} node{}", if n == 1 { "" } else { "s" }))
+        .map(|((_, template, _), n)| {
+            template.replace('#', &format!("{n} node{}", if n == 1 { "" } else { "s" }))
         })
         .collect();
-    c.tasks[0].err = format!("no suitable node ({})", said.join("; ")).into();
+    c.tasks[0].err = format!("no suitable node ({})", clauses.join("; ")).into();
     c
 }
 
 fn cause(c: &Cluster) -> (Option<&'static str>, String) {
-    let all = all(c);
-    let about = all.iter().find(|p| p.object == "web").expect("a problem of web");
-    (about.cause, about.message.clone())
+    let reported = all_problems(c);
+    let problem = reported.iter().find(|p| p.object == "web").expect("a problem of web");
+    (problem.cause, problem.message.clone())
 }
 
 #[test]
 fn cause_comes_from_the_nodes_closest_to_being_eligible() {
-    for (many, _, of_many) in REASONS {
-        for (one, _, of_one) in REASONS {
-            let c = refused(&[&[many], &[many], &[many], &[one]]);
+    for (majority, _, majority_cause) in REASONS {
+        for (minority, _, minority_cause) in REASONS {
+            let c = with_rejected_nodes(&[&[majority], &[majority], &[majority], &[minority]]);
             let (cause, message) = cause(&c);
             // The closer reason wins regardless of node count. On a tie, the more common one wins.
-            let leads = if distance(one) < distance(many) { of_one } else { of_many };
+            let expected = if distance(minority) < distance(majority) {
+                minority_cause
+            } else {
+                majority_cause
+            };
             // A node running the service's own task has the port in use, which is checked first.
-            let both =
-                [many, one].contains(&Reason::Port) && [many, one].contains(&Reason::MaxPerNode);
-            let leads = if both { "no-node-port" } else { leads };
+            let both = [majority, minority].contains(&Reason::Port)
+                && [majority, minority].contains(&Reason::MaxPerNode);
+            let expected = if both { "no-node-port" } else { expected };
             assert_eq!(
                 cause,
-                Some(leads),
-                "{many:?} ×3 and {one:?}: {} → {message}",
+                Some(expected),
+                "{majority:?} ×3 and {minority:?}: {} → {message}",
                 c.tasks[0].err
             );
-            if distance(one) == 0 && distance(many) == 0 && one != many {
+            if distance(minority) == 0 && distance(majority) == 0 && minority != majority {
                 assert!(message.contains("; also, on "), "{message}");
             }
         }
@@ -163,12 +168,14 @@ fn cause_comes_from_the_nodes_closest_to_being_eligible() {
 
 #[test]
 fn two_reasons_on_the_only_eligible_node_are_both_reported() {
-    let away: &[Reason] = &[Reason::Constraint];
+    let excluded: &[Reason] = &[Reason::Constraint];
     for (first, _, _) in REASONS.iter().filter(|(r, _, _)| distance(*r) == 0) {
         for (second, _, _) in REASONS.iter().filter(|(r, _, _)| distance(*r) == 0 && r > first) {
-            let c = refused(&[away, away, away, &[*first, *second]]);
+            let c = with_rejected_nodes(&[excluded, excluded, excluded, &[*first, *second]]);
             let (cause, message) = cause(&c);
-            let rule = |of: Reason| REASONS.iter().find(|(r, _, _)| *r == of).map(|(_, _, id)| *id);
+            let rule = |reason: Reason| {
+                REASONS.iter().find(|(r, _, _)| *r == reason).map(|(_, _, id)| *id)
+            };
             assert_eq!(cause, rule(*first), "{first:?} and {second:?} on n4 alone: {message}");
             // Only the engine knows about plugins and volumes, and it reports one reason per node.
             if !matches!(second, Reason::Plugin | Reason::Volume) {
@@ -180,8 +187,8 @@ fn two_reasons_on_the_only_eligible_node_are_both_reported() {
 
 #[test]
 fn constraint_that_no_node_meets_is_the_primary_cause() {
-    let all: &[Reason] = &[Reason::Constraint, Reason::Resources];
-    let (cause, message) = cause(&refused(&[all; 4]));
+    let reasons: &[Reason] = &[Reason::Constraint, Reason::Resources];
+    let (cause, message) = cause(&with_rejected_nodes(&[reasons; 4]));
     assert_eq!(cause, Some("no-node-constraint"));
     assert_eq!(
         message,
@@ -192,18 +199,18 @@ fn constraint_that_no_node_meets_is_the_primary_cause() {
 #[test]
 fn engine_message_is_used_when_the_model_cannot_explain_the_rejection() {
     let port: &[Reason] = &[Reason::Port];
-    let mut c = refused(&[port; 4]);
+    let mut c = with_rejected_nodes(&[port; 4]);
     c.tasks.truncate(1);
     let (cause, message) = cause(&c);
     assert_eq!(cause, Some("no-node-port"));
     assert!(message.ends_with("no suitable node (host-mode port already in use on 4 nodes)"));
 }
 
-fn gpus(node: &mut Node, n: u64) {
+fn set_gpus(node: &mut Node, n: u64) {
     node.generic = vec![("NVIDIA-GPU".into(), n)];
 }
 
-fn wants_gpus(task: &mut Task, n: u64) {
+fn reserve_gpus(task: &mut Task, n: u64) {
     let spec = Arc::make_mut(&mut task.spec);
     spec.reserved.generic = vec![("NVIDIA-GPU".into(), n)];
 }
@@ -211,19 +218,20 @@ fn wants_gpus(task: &mut Task, n: u64) {
 #[test]
 fn generic_resources_count_toward_capacity() {
     let mut c = cluster().manager("n1").node("n2").service("train", 1);
-    gpus(&mut c.nodes[0], 2);
-    gpus(&mut c.nodes[1], 4);
-    wants_gpus(&mut c.tasks[0], 3);
+    set_gpus(&mut c.nodes[0], 2);
+    set_gpus(&mut c.nodes[1], 4);
+    reserve_gpus(&mut c.tasks[0], 3);
     c.tasks[0].node = Some(c.nodes[1].id.clone());
-    let no = "no suitable node (insufficient resources on 2 nodes)";
+    let error = "no suitable node (insufficient resources on 2 nodes)";
     c = c.service("more", 1);
     c.tasks.pop();
-    let mut c = c.task(1, TaskState::Pending, no, 60);
-    let waits = c.tasks.last_mut().expect("a task");
-    waits.node = None;
-    wants_gpus(waits, 3);
-    let found = all(&c);
-    let more = found.iter().find(|p| p.object == "more").expect("the service should be reported");
+    let mut c = c.task(1, TaskState::Pending, error, 60);
+    let pending_task = c.tasks.last_mut().expect("a task");
+    pending_task.node = None;
+    reserve_gpus(pending_task, 3);
+    let reported = all_problems(&c);
+    let more =
+        reported.iter().find(|p| p.object == "more").expect("the service should be reported");
     assert_eq!(more.cause, Some("no-node-resources"));
     assert_eq!(
         more.message,
@@ -238,42 +246,46 @@ fn generic_resources_count_toward_capacity() {
         "{evidence:?}"
     );
     // Fully reserved generic resources are only advice.
-    wants_gpus(&mut c.tasks[0], 4);
+    reserve_gpus(&mut c.tasks[0], 4);
     c.tasks.pop();
     c.services.pop();
-    gpus(&mut c.nodes[0], 0);
-    let found = all(&c);
-    let full = found.iter().find(|p| p.rule == "capacity-full").expect("capacity-full should fire");
+    set_gpus(&mut c.nodes[0], 0);
+    let reported = all_problems(&c);
+    let full =
+        reported.iter().find(|p| p.rule == "capacity-full").expect("capacity-full should fire");
     assert_eq!(full.severity, Severity::Advice);
     assert!(full.message.starts_with("100% of NVIDIA-GPU (4 of 4) reserved"), "{}", full.message);
     let spare =
-        found.iter().find(|p| p.rule == "capacity-spare").expect("capacity-spare should fire");
+        reported.iter().find(|p| p.rule == "capacity-spare").expect("capacity-spare should fire");
     assert!(spare.message.contains("4 NVIDIA-GPU reserved there)"), "{}", spare.message);
 }
 
 #[test]
 fn resource_that_no_node_has_is_reported_as_absent() {
-    let no = "no suitable node (insufficient resources on 2 nodes)";
-    let waits = |c: Cluster| {
+    let error = "no suitable node (insufficient resources on 2 nodes)";
+    let with_pending_task = |c: Cluster| {
         let mut c = c.service("train", 1);
         c.tasks.pop();
-        let mut c = c.task(1, TaskState::Pending, no, 60);
+        let mut c = c.task(1, TaskState::Pending, error, 60);
         let task = c.tasks.last_mut().expect("a task");
         task.node = None;
-        wants_gpus(task, 1);
+        reserve_gpus(task, 1);
         c
     };
-    let c = waits(cluster().manager("n1").node("n2"));
-    let found = all(&c);
-    assert_eq!(found[0].message, "train 0/1: no node has NVIDIA-GPU, but 1 is required");
-    let evidence: Vec<&str> = found[0].evidence.iter().map(|e| &*e.text).collect();
+    let c = with_pending_task(cluster().manager("n1").node("n2"));
+    let reported = all_problems(&c);
+    assert_eq!(reported[0].message, "train 0/1: no node has NVIDIA-GPU, but 1 is required");
+    let evidence: Vec<&str> = reported[0].evidence.iter().map(|e| &*e.text).collect();
     assert!(evidence.contains(&"n1: has no NVIDIA-GPU"), "{evidence:?}");
     // The only node that has the resource is drained.
     let mut c = cluster().manager("n1").node("n2");
-    gpus(&mut c.nodes[1], 2);
+    set_gpus(&mut c.nodes[1], 2);
     c.nodes[1].availability = skep::cluster::Availability::Drain;
-    let found = all(&waits(c));
-    assert_eq!(found[0].message, "train 0/1: no available node has NVIDIA-GPU, but 1 is required");
+    let reported = all_problems(&with_pending_task(c));
+    assert_eq!(
+        reported[0].message,
+        "train 0/1: no available node has NVIDIA-GPU, but 1 is required"
+    );
 }
 
 #[test]
@@ -283,8 +295,8 @@ fn generic_resources_and_job_iterations_are_decoded() {
         {"NamedResourceSpec":{"Kind":"NVIDIA-GPU","Value":"gpu1"}},
         {"DiscreteResourceSpec":{"Kind":"SSD","Value":3}}]}}}]"#;
     let nodes = decode_nodes(node.as_bytes()).unwrap();
-    let has: Vec<(&str, u64)> = nodes[0].generic.iter().map(|(k, n)| (&**k, *n)).collect();
-    assert_eq!(has, [("NVIDIA-GPU", 2), ("SSD", 3)]);
+    let resources: Vec<(&str, u64)> = nodes[0].generic.iter().map(|(k, n)| (&**k, *n)).collect();
+    assert_eq!(resources, [("NVIDIA-GPU", 2), ("SSD", 3)]);
     let template = r#"{"ContainerSpec":{"Image":"a:1","Mounts":[{"Type":"bind","Source":"/s","Target":"/t"}]},
         "Resources":{"Limits":{"MemoryBytes":64},"Reservations":{"GenericResources":[
         {"DiscreteResourceSpec":{"Kind":"NVIDIA-GPU","Value":2}}]}},
@@ -294,14 +306,14 @@ fn generic_resources_and_job_iterations_are_decoded() {
         "JobStatus":{{"JobIteration":{{"Index":2}},"LastExecution":"2026-11-28T02:36:48Z"}}}}"#
     );
     let service: Service = decode_service(service.as_bytes()).unwrap();
-    assert_eq!((service.run, &*service.reserved.generic[0].0), (2, "NVIDIA-GPU"));
+    assert_eq!((service.job_iteration, &*service.reserved.generic[0].0), (2, "NVIDIA-GPU"));
     let task = format!(
         r#"[{{"ID":"t","Spec":{template},"JobIteration":{{"Index":2}},"DesiredState":"complete","Status":{{"State":"pending"}}}}]"#
     );
     let mut reader = TaskReader::default();
     let tasks = reader.feed(task.as_bytes()).unwrap();
     let spec = &tasks[0].spec;
-    assert_eq!((tasks[0].run, tasks[0].is_wanted()), (2, true));
+    assert_eq!((tasks[0].job_iteration, tasks[0].is_wanted()), (2, true));
     assert_eq!((&spec.reserved, &spec.limits), (&service.reserved, &service.limits));
     assert_eq!((&spec.constraints, spec.max_per_node), (&service.constraints, 2));
     assert_eq!((&spec.mounts, &spec.log_driver), (&service.mounts, &service.log_driver));
@@ -322,23 +334,26 @@ fn job() -> Cluster {
 fn job_progress_counts_only_the_latest_run() {
     let mut c = job();
     let store = c.store();
-    let missing = store.missing(&c.services[0]);
+    let missing = store.service_progress(&c.services[0]);
     assert_eq!((missing.running, missing.desired, missing.job), (0, 0, Some((2, 2))));
-    assert!(all(&c).iter().all(|p| p.severity == Severity::Advice));
+    assert!(all_problems(&c).iter().all(|p| p.severity == Severity::Advice));
     // The job is run again, and this run fails.
-    c.last().run = 1;
+    c.last().job_iteration = 1;
     let mut c = c.task(1, TaskState::Running, "", 3);
     c.tasks.last_mut().unwrap().desired = TaskState::Complete;
-    let missing = c.store().missing(&c.services[0]);
+    let missing = c.store().service_progress(&c.services[0]);
     assert_eq!((missing.running, missing.desired, missing.job), (1, 2, Some((0, 2))));
-    assert!(all(&c).iter().all(|p| p.severity == Severity::Advice), "the run has just started");
-    let c = c.task(2, TaskState::Failed, "task: non-zero exit (5)", 4);
-    let found = all(&c);
-    assert_eq!((found[0].rule, found[0].cause), ("job-failed", Some("exit-code")));
     assert!(
-        found[0].message.starts_with("job nightly 0 of 2 done: 1 failed task"),
+        all_problems(&c).iter().all(|p| p.severity == Severity::Advice),
+        "the run has just started"
+    );
+    let c = c.task(2, TaskState::Failed, "task: non-zero exit (5)", 4);
+    let reported = all_problems(&c);
+    assert_eq!((reported[0].rule, reported[0].cause), ("job-failed", Some("exit-code")));
+    assert!(
+        reported[0].message.starts_with("job nightly 0 of 2 done: 1 failed task"),
         "{}",
-        found[0].message
+        reported[0].message
     );
 }
 
@@ -348,7 +363,7 @@ fn global_job_desires_only_its_unfinished_tasks() {
     c.last().mode = Mode::GlobalJob;
     let mut c = c.task(0, TaskState::Pending, "", 4);
     c.tasks.last_mut().unwrap().desired = TaskState::Complete;
-    let missing = c.store().missing(&c.services[0]);
+    let missing = c.store().service_progress(&c.services[0]);
     assert_eq!((missing.desired, missing.job), (1, Some((2, 3))));
 }
 
@@ -368,34 +383,34 @@ fn failed_task_is_explained_by_its_own_spec() {
         spec.limits.memory = 8 << 20;
         c
     };
-    let told = |c: &Cluster| all(c)[0].message.clone();
-    for (err, says) in [
+    let message_for = |c: &Cluster| all_problems(c)[0].message.clone();
+    for (err, expected) in [
         ("No such image: shop/api:1.9", "image shop/api:1.9 not found"),
         ("pull access denied for shop/api", "denied access to shop/api:1.9 on n1"),
         ("no matching manifest for linux/arm64", "image shop/api:1.9 has the wrong platform for"),
     ] {
-        let said = told(&rolled_back(err, TaskState::Rejected));
-        assert!(said.contains(says), "{said}");
+        let message = message_for(&rolled_back(err, TaskState::Rejected));
+        assert!(message.contains(expected), "{message}");
     }
-    let said = told(&rolled_back("task: non-zero exit (137)", TaskState::Failed));
+    let message = message_for(&rolled_back("task: non-zero exit (137)", TaskState::Failed));
     assert!(
-        said.ends_with(
+        message.ends_with(
             "update rolled back: killed (exit 137), possibly at its memory limit of 8 MiB"
         ),
-        "{said}"
+        "{message}"
     );
     // The task's memory limit counts, even if the service's limit was since removed or added.
     let mut c = rolled_back("task: non-zero exit (137)", TaskState::Failed);
     c.last().limits = Resources::default();
-    assert_eq!(all(&c)[0].cause, Some("oom-killed"));
+    assert_eq!(all_problems(&c)[0].cause, Some("oom-killed"));
     c.last().limits.memory = 1 << 30;
     Arc::make_mut(&mut c.tasks[0].spec).limits = Resources::default();
-    assert_eq!(all(&c)[0].cause, Some("killed"));
+    assert_eq!(all_problems(&c)[0].cause, Some("killed"));
 }
 
 /// Returns the problem for a service whose tasks failed with `err`, after a node has reported `end`
 /// for one of the containers.
-fn ended(err: &str, limit: u64, end: &ContainerEnd) -> Problem {
+fn problem_with_exit_details(err: &str, limit: u64, end: &ContainerExit) -> Problem {
     let mut c = cluster().manager("m1").node("n2").service("web", 2);
     c.tasks.clear();
     c.last().limits.memory = limit;
@@ -406,11 +421,14 @@ fn ended(err: &str, limit: u64, end: &ContainerEnd) -> Problem {
         Arc::make_mut(&mut task.spec).limits.memory = limit;
     }
     let mut store = c.store();
-    store.apply(Delta::Ended(TaskId::from("gone"), end.clone()), NOW);
-    assert!(store.end_of(&TaskId::from("gone")).is_none(), "unknown tasks should be ignored");
+    store.apply(Delta::ContainerExited(TaskId::from("gone"), end.clone()), NOW);
+    assert!(
+        store.container_exit(&TaskId::from("gone")).is_none(),
+        "unknown tasks should be ignored"
+    );
     let before = problems(&store, NOW, &Thresholds::default());
     // Exit details for the oldest task are enough, even if the newest task has none yet.
-    store.apply(Delta::Ended(c.tasks[0].id.clone(), end.clone()), NOW);
+    store.apply(Delta::ContainerExited(c.tasks[0].id.clone(), end.clone()), NOW);
     let after = problems(&store, NOW, &Thresholds::default());
     assert_eq!(before.len(), after.len(), "exit details should not add or remove problems");
     assert_eq!(before[0].key(), after[0].key(), "exit details should not change the key");
@@ -420,26 +438,30 @@ fn ended(err: &str, limit: u64, end: &ContainerEnd) -> Problem {
 #[test]
 fn container_exit_details_are_added_to_the_finding() {
     let killed = "task: non-zero exit (137)";
-    let oom = ContainerEnd { out_of_memory: true, ..ContainerEnd::default() };
-    let found = ended(killed, 8 << 20, &oom);
-    assert!(found.message.contains("out of memory at its limit of 8 MiB, 2 times"), "{found:?}");
-    assert!(found.evidence.iter().any(|e| e.text.contains("OOM-killed")), "{found:?}");
-    let found = ended(killed, 0, &oom);
-    assert!(found.message.contains("out of memory with no memory limit set"), "{found:?}");
-    let found = ended(killed, 8 << 20, &ContainerEnd::default());
+    let oom = ContainerExit { out_of_memory: true, ..ContainerExit::default() };
+    let reported = problem_with_exit_details(killed, 8 << 20, &oom);
     assert!(
-        found.message.contains("possibly at its memory limit"),
-        "OOM kills can go unreported: {found:?}"
+        reported.message.contains("out of memory at its limit of 8 MiB, 2 times"),
+        "{reported:?}"
+    );
+    assert!(reported.evidence.iter().any(|e| e.text.contains("OOM-killed")), "{reported:?}");
+    let reported = problem_with_exit_details(killed, 0, &oom);
+    assert!(reported.message.contains("out of memory with no memory limit set"), "{reported:?}");
+    let reported = problem_with_exit_details(killed, 8 << 20, &ContainerExit::default());
+    assert!(
+        reported.message.contains("possibly at its memory limit"),
+        "OOM kills can go unreported: {reported:?}"
     );
     let unhealthy = "task: non-zero exit (137): dockerexec: unhealthy container";
-    let check = ContainerEnd { check: "db unreachable".into(), ..ContainerEnd::default() };
-    let found = ended(unhealthy, 0, &check);
-    assert!(found.message.contains("2 times; check output: db unreachable"), "{found:?}");
-    let error = ContainerEnd { error: "no device".into(), ..ContainerEnd::default() };
-    let found = ended("task: non-zero exit (3)", 0, &error);
+    let check =
+        ContainerExit { health_output: "db unreachable".into(), ..ContainerExit::default() };
+    let reported = problem_with_exit_details(unhealthy, 0, &check);
+    assert!(reported.message.contains("2 times; check output: db unreachable"), "{reported:?}");
+    let error = ContainerExit { error: "no device".into(), ..ContainerExit::default() };
+    let reported = problem_with_exit_details("task: non-zero exit (3)", 0, &error);
     assert!(
-        found.evidence.iter().any(|e| e.text.ends_with("engine error: no device")),
-        "{found:?}"
+        reported.evidence.iter().any(|e| e.text.ends_with("engine error: no device")),
+        "{reported:?}"
     );
 }
 
@@ -456,10 +478,10 @@ fn earlier_exit_details_explain_why_the_newest_task_was_killed() {
         Arc::make_mut(&mut task.spec).limits.memory = 8 << 20;
     }
     let mut store = c.store();
-    let oom = ContainerEnd { out_of_memory: true, ..ContainerEnd::default() };
-    store.apply(Delta::Ended(c.tasks[0].id.clone(), oom), NOW);
-    let found = problems(&store, NOW, &Thresholds::default());
-    assert!(found[0].message.contains("out of memory at its limit"), "{found:?}");
+    let oom = ContainerExit { out_of_memory: true, ..ContainerExit::default() };
+    store.apply(Delta::ContainerExited(c.tasks[0].id.clone(), oom), NOW);
+    let reported = problems(&store, NOW, &Thresholds::default());
+    assert!(reported[0].message.contains("out of memory at its limit"), "{reported:?}");
 }
 
 /// Each task of a global service is bound to one node, and the engine words its error differently.
@@ -474,8 +496,8 @@ fn global_service_port_conflict_names_the_service_using_the_port() {
     for task in &mut c.tasks[1..] {
         task.slot = 0;
     }
-    let refused = c.tasks[1..].iter().position(|task| task.node == node).unwrap() + 1;
-    let task = &mut c.tasks[refused];
+    let pending_index = c.tasks[1..].iter().position(|task| task.node == node).unwrap() + 1;
+    let task = &mut c.tasks[pending_index];
     (task.state, task.err) = (TaskState::Pending, "host-mode port already in use on 1 node".into());
     let (cause, message) = cause(&c);
     assert_eq!(cause, Some("no-node-port"), "{message}");
@@ -494,8 +516,12 @@ fn outage_starts_at_the_last_failure_if_that_task_ran_for_a_while() {
     }
     c = c.task(1, TaskState::Failed, "task: non-zero exit (137)", 5);
     c.tasks.last_mut().unwrap().created = Some(ago(420));
-    let told = all(&c).remove(0);
-    assert_eq!((told.rule, told.since.exactly()), ("service-down", Some(ago(5))), "{told:?}");
+    let problem = all_problems(&c).remove(0);
+    assert_eq!(
+        (problem.rule, problem.since.exact()),
+        ("service-down", Some(ago(5))),
+        "{problem:?}"
+    );
 }
 
 /// A misbehaving engine may omit the creation time.

@@ -44,8 +44,8 @@ fn recorded_lists_are_decoded() {
         );
 
         let services = decode_services(fixture(engine, "services").as_bytes()).unwrap();
-        let named = |name: &str| services.iter().find(|s| &*s.name == name).unwrap();
-        let full = named("full");
+        let find_service = |name: &str| services.iter().find(|s| &*s.name == name).unwrap();
+        let full = find_service("full");
         assert_eq!(full.stack.as_deref(), Some("shop"));
         assert_eq!(full.mode, Mode::Replicated(2));
         assert_eq!(
@@ -58,11 +58,13 @@ fn recorded_lists_are_decoded() {
             (full.networks.len(), full.mounts[1].to_string().as_str()),
             (1, "volume v1 → /data")
         );
-        let web = named("web");
+        let web = find_service("web");
         assert_eq!((&*web.secrets[0].name, &*web.configs[0].name), ("dbpw", "appcfg"));
-        assert_eq!(named("agent").mode, Mode::Global);
-        assert_eq!(named("job").mode, Mode::ReplicatedJob { concurrent: 3, total: 3 });
-        assert!(named("web").previous.is_some() && named("nowhere").previous.is_none());
+        assert_eq!(find_service("agent").mode, Mode::Global);
+        assert_eq!(find_service("job").mode, Mode::ReplicatedJob { concurrent: 3, total: 3 });
+        assert!(
+            find_service("web").previous.is_some() && find_service("nowhere").previous.is_none()
+        );
         assert!(services.iter().all(|s| s.counts.is_some() && s.version > 0));
 
         let tasks = tasks(&fixture(engine, "tasks"));
@@ -77,7 +79,7 @@ fn recorded_lists_are_decoded() {
                 .any(|t| t.state == TaskState::Pending && t.err.contains("no suitable node"))
         );
         // After an update completes, the running tasks match the service's template.
-        let web = named("web");
+        let web = find_service("web");
         let live: Vec<_> = tasks
             .iter()
             .filter(|t| t.service == web.id && t.state == TaskState::Running && t.is_wanted())
@@ -95,20 +97,20 @@ fn recorded_lists_are_decoded() {
 #[test]
 fn unknown_enum_values_do_not_fail_a_list() {
     for engine in ENGINES {
-        let odd = fixture(engine, "nodes")
+        let json = fixture(engine, "nodes")
             .replace("\"ready\"", "\"hibernating\"")
             .replace("\"active\"", "\"on-leave\"")
             .replace("\"worker\"", "\"bee\"");
-        let nodes = decode_nodes(odd.as_bytes()).unwrap();
+        let nodes = decode_nodes(json.as_bytes()).unwrap();
         assert_eq!(nodes.len(), 5);
         assert_eq!(nodes[0].state, NodeState::Other("hibernating".into()));
         assert_eq!(nodes[0].availability, Availability::Other("on-leave".into()));
-        let odd = fixture(engine, "tasks").replace("\"running\"", "\"levitating\"");
-        assert!(tasks(&odd).iter().any(|t| t.state.word() == "levitating"));
-        let odd = fixture(engine, "services")
+        let json = fixture(engine, "tasks").replace("\"running\"", "\"levitating\"");
+        assert!(tasks(&json).iter().any(|t| t.state.as_str() == "levitating"));
+        let json = fixture(engine, "services")
             .replace("\"Replicated\"", "\"Scattered\"")
             .replace("\"completed\"", "\"transcended\"");
-        let services = decode_services(odd.as_bytes()).unwrap();
+        let services = decode_services(json.as_bytes()).unwrap();
         assert!(services.iter().any(|s| s.mode == Mode::Other("Scattered".into())));
     }
 }
@@ -135,7 +137,7 @@ fn bad_elements_are_counted() {
     assert_eq!((nodes.len(), services.len(), tasks.len()), (2, 2, 2));
     for gaps in [&nodes.gaps, &services.gaps, reader.gaps()] {
         assert_eq!(gaps.count, 6);
-        assert!(gaps.example.as_deref().unwrap().contains("-1"), "{gaps:?}");
+        assert!(gaps.first_error.as_deref().unwrap().contains("-1"), "{gaps:?}");
     }
 }
 
@@ -152,8 +154,8 @@ fn unchanged_services_are_reused() {
     let json = fixture("28.5", "services");
     let mut reader = ServiceReader::default();
     let first = reader.read(json.as_bytes()).unwrap();
-    let again = reader.read(json.as_bytes()).unwrap().items;
-    assert!(first.iter().zip(&again).all(|(a, b)| Arc::ptr_eq(a, b)));
+    let second = reader.read(json.as_bytes()).unwrap().items;
+    assert!(first.iter().zip(&second).all(|(a, b)| Arc::ptr_eq(a, b)));
     // A list without `ServiceStatus` keeps the counts from the previous list.
     let mut plain: Vec<serde_json::Value> = serde_json::from_str(&json).unwrap();
     for service in &mut plain {
@@ -178,11 +180,11 @@ fn task_list_decodes_the_same_for_any_chunk_size() {
         let json = fixture(engine, "tasks");
         let whole = tasks(&json);
         for size in [1, 7, 100, 4_096, 1 << 20] {
-            let (mut reader, mut cut) = (TaskReader::default(), Vec::new());
-            for piece in json.as_bytes().chunks(size) {
-                cut.extend(reader.feed(piece).unwrap());
+            let (mut reader, mut chunked) = (TaskReader::default(), Vec::new());
+            for chunk in json.as_bytes().chunks(size) {
+                chunked.extend(reader.feed(chunk).unwrap());
             }
-            assert_eq!(cut, whole, "{engine} in chunks of {size}");
+            assert_eq!(chunked, whole, "{engine} in chunks of {size}");
         }
     }
 }
@@ -196,24 +198,24 @@ fn container_id_is_dropped_unless_it_is_hex() {
         tasks(&list.to_string()).remove(0).container
     };
     assert_eq!(container("c0ffee00C0").as_deref(), Some("c0ffee00C0"));
-    for odd in ["", "c0ffee;reboot", "$(reboot)", "-it", "c0ffee\n", "../c0ffee"] {
-        assert_eq!(container(odd), None, "{odd:?}");
+    for invalid in ["", "c0ffee;reboot", "$(reboot)", "-it", "c0ffee\n", "../c0ffee"] {
+        assert_eq!(container(invalid), None, "{invalid:?}");
     }
 }
 
 /// Reformats JSON as another program might write it: indented, with keys reversed and `/` escaped.
-fn written_anew(json: &str) -> String {
-    fn turned(value: serde_json::Value) -> serde_json::Value {
+fn reformat(json: &str) -> String {
+    fn reverse_keys(value: serde_json::Value) -> serde_json::Value {
         match value {
             serde_json::Value::Object(all) => {
-                let all: Vec<_> = all.into_iter().map(|(k, v)| (k, turned(v))).collect();
+                let all: Vec<_> = all.into_iter().map(|(k, v)| (k, reverse_keys(v))).collect();
                 serde_json::Value::Object(all.into_iter().rev().collect())
             }
-            serde_json::Value::Array(all) => all.into_iter().map(turned).collect(),
+            serde_json::Value::Array(all) => all.into_iter().map(reverse_keys).collect(),
             other => other,
         }
     }
-    let value = turned(serde_json::from_str(json).unwrap());
+    let value = reverse_keys(serde_json::from_str(json).unwrap());
     serde_json::to_string_pretty(&value).unwrap().replace('/', "\\/")
 }
 
@@ -221,22 +223,26 @@ fn written_anew(json: &str) -> String {
 fn template_fingerprint_ignores_json_formatting() {
     for engine in ENGINES {
         let json = fixture(engine, "tasks");
-        let (plain, anew) = (tasks(&json), tasks(&written_anew(&json)));
-        assert_eq!(plain.len(), anew.len());
-        for (plain, anew) in plain.iter().zip(&anew) {
-            assert_eq!(plain.spec.template, anew.spec.template, "{engine} {}", plain.id);
+        let (plain, reformatted) = (tasks(&json), tasks(&reformat(&json)));
+        assert_eq!(plain.len(), reformatted.len());
+        for (plain, reformatted) in plain.iter().zip(&reformatted) {
+            assert_eq!(plain.spec.template, reformatted.spec.template, "{engine} {}", plain.id);
         }
         let json = fixture(engine, "services");
         let read = |json: &str| decode_services(json.as_bytes()).unwrap();
-        let (plain, anew) = (read(&json), read(&written_anew(&json)));
-        for (plain, anew) in plain.iter().zip(&anew) {
-            assert_eq!(plain.template, anew.template, "{engine} {}", plain.name);
-            assert_eq!(plain.previous_template, anew.previous_template, "{engine} {}", plain.name);
+        let (plain, reformatted) = (read(&json), read(&reformat(&json)));
+        for (plain, reformatted) in plain.iter().zip(&reformatted) {
+            assert_eq!(plain.template, reformatted.template, "{engine} {}", plain.name);
+            assert_eq!(
+                plain.previous_template, reformatted.previous_template,
+                "{engine} {}",
+                plain.name
+            );
         }
-        assert_eq!(plain.len(), anew.len());
+        assert_eq!(plain.len(), reformatted.len());
     }
     // Different templates still have different fingerprints.
-    let of = |container: &str| {
+    let fingerprint = |container: &str| {
         let service = format!(
             r#"{{"ID":"s","Spec":{{"Name":"a","TaskTemplate":{{"ContainerSpec":{container}}}}}}}"#
         );
@@ -251,7 +257,10 @@ fn template_fingerprint_ignores_json_formatting() {
         r#"{"A":"1"}"#,
         "{}",
     ];
-    for (at, one) in all.iter().enumerate() {
-        assert!(all[..at].iter().all(|other| of(other) != of(one)), "{one}");
+    for (index, container) in all.iter().enumerate() {
+        assert!(
+            all[..index].iter().all(|other| fingerprint(other) != fingerprint(container)),
+            "{container}"
+        );
     }
 }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use skep::{
     action::{
-        follow::{Follow, Phase},
-        plan::{Change, Document, Plan, ReadObject, ScaleTo},
+        follow::{ActionTracker, Phase},
+        plan::{Change, Document, Plan, ReadBack, ScaleTo},
     },
-    cluster::{NodeState, TaskState, UpdateState, template_of},
+    cluster::{NodeState, TaskState, UpdateState, template_fingerprint},
     grant::ClusterNo,
 };
 
@@ -17,24 +17,24 @@ fn swarm() -> Cluster {
     cluster().manager("m1").node("n2").service("web", 3)
 }
 
-fn follow() -> Follow {
+fn follow() -> ActionTracker {
     let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 2 } } } });
-    let document = Document::read(&raw).unwrap();
+    let document = Document::from_service(&raw).unwrap();
     let plan =
         Plan::new(ClusterNo(0), &[document], &Change::Scale(ScaleTo::Exactly(3)), &swarm().store());
-    Follow::new(&plan.steps[0], NOW)
+    ActionTracker::new(&plan.steps[0], NOW)
 }
 
 fn later(secs: i64) -> skep::cluster::Timestamp {
-    NOW.shifted(secs * 1_000_000_000)
+    NOW.add_nanos(secs * 1_000_000_000)
 }
 
 #[test]
 fn waits_for_the_written_version_then_watches_the_monitor_period() {
     let mut c = swarm();
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert_eq!(f.phase, Phase::Converging, "the store is older than the write");
     c.last().version = 100;
@@ -49,20 +49,20 @@ fn waits_for_the_written_version_then_watches_the_monitor_period() {
 /// A new service is tracked only once it is listed, by which time its tasks are already pending.
 #[test]
 fn pending_reason_is_reported_regardless_of_task_age() {
-    let why = "no suitable node (scheduling constraints not satisfied on 2 nodes)";
+    let reason = "no suitable node (scheduling constraints not satisfied on 2 nodes)";
     let mut c = cluster().manager("m1").node("n2").service("web", 2);
-    c = c.task(3, TaskState::Pending, why, 60);
+    c = c.task(3, TaskState::Pending, reason, 60);
     c.tasks.last_mut().unwrap().node = None;
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    let said = f.failing.as_ref().map(|(_, said)| said.as_str());
-    assert_eq!(said, Some(format!("web.3 pending: {why}").as_str()));
+    let message = f.failing.as_ref().map(|(_, message)| message.as_str());
+    assert_eq!(message, Some(format!("web.3 pending: {reason}").as_str()));
     // A task that failed before the write is ignored.
     c.tasks.last_mut().unwrap().state = TaskState::Failed;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert_eq!(f.failing, None);
 }
@@ -73,7 +73,7 @@ fn crash_loop_does_not_converge_between_infrequent_polls() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     f.update(&c.store_at(later(1)), later(20));
     assert!(matches!(f.phase, Phase::Verifying(_)), "{:?}", f.phase);
@@ -90,16 +90,16 @@ fn disconnected_time_does_not_count_toward_the_monitor_period() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert!(matches!(f.phase, Phase::Verifying(_)), "{:?}", f.phase);
-    f.lose_sight();
+    f.on_disconnect();
     assert_eq!(f.phase, Phase::Converging);
     f.update(&c.store_at(later(60)), later(60));
     assert!(matches!(f.phase, Phase::Verifying(_)), "{:?}", f.phase);
     f.update(&c.store_at(later(65)), later(65));
     assert_eq!(f.phase, Phase::Done);
-    f.lose_sight();
+    f.on_disconnect();
     assert_eq!(f.phase, Phase::Done);
 }
 
@@ -116,7 +116,7 @@ fn service_write_fails_when_a_later_write_overrides_it() {
     let mut c = swarm();
     (c.last().version, c.last().spec) = (100, spec(3));
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert!(matches!(f.phase, Phase::Verifying(_)), "{:?}", f.phase);
     // The engine increments the version without changing the spec.
@@ -128,8 +128,8 @@ fn service_write_fails_when_a_later_write_overrides_it() {
     for second in [3, 60] {
         f.update(&c.store_at(later(second)), later(second));
         assert!(
-            matches!(&f.phase, Phase::Failed(why)
-                if why.contains("a later write") && why.contains("replicas 3 → 2")),
+            matches!(&f.phase, Phase::Failed(reason)
+                if reason.contains("a later write") && reason.contains("replicas 3 → 2")),
             "{:?}",
             f.phase
         );
@@ -137,16 +137,16 @@ fn service_write_fails_when_a_later_write_overrides_it() {
     }
     // The result is the same if the store sees both writes at once, or if only a read-back does.
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert!(matches!(&f.phase, Phase::Failed(_)), "{:?}", f.phase);
     let mut f = follow();
     f.phase = Phase::unknown("the answer was lost");
     let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 9 },
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 7 } } } });
-    f.read_back(&ReadObject::There(Box::new(Document::read(&raw).unwrap())), later(1));
+    f.read_back(&ReadBack::Found(Box::new(Document::from_service(&raw).unwrap())), later(1));
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("replicas 2 → 7")),
+        matches!(&f.phase, Phase::Failed(reason) if reason.contains("replicas 2 → 7")),
         "{:?}",
         f.phase
     );
@@ -157,9 +157,13 @@ fn engine_rollback_is_reported_as_a_failure() {
     let mut c = swarm().update(UpdateState::RollbackCompleted, "rollback completed");
     (c.last().version, c.last().spec) = (100, spec(2));
     let mut f = follow();
-    f.sent(99);
+    f.mark_applied(99);
     f.update(&c.store_at(later(1)), later(1));
-    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("rolled back")), "{:?}", f.phase);
+    assert!(
+        matches!(&f.phase, Phase::Failed(reason) if reason.contains("rolled back")),
+        "{:?}",
+        f.phase
+    );
 }
 
 #[test]
@@ -168,18 +172,18 @@ fn node_write_fails_when_a_later_write_overrides_it() {
     let raw = serde_json::json!({ "ID": "id-of-n2", "Version": { "Index": 1 },
         "Description": { "Hostname": "n2" }, "Status": { "State": "ready" },
         "Spec": { "Role": "worker", "Availability": "active" } });
-    let document = Document::read_node(&raw).unwrap();
+    let document = Document::from_node(&raw).unwrap();
     let change = Change::Node(NodeChange::Availability(Availability::Drain));
     let plan = Plan::new(ClusterNo(0), &[document], &change, &swarm().store());
-    let mut f = Follow::new(&plan.steps[0], NOW);
-    f.sent(50);
+    let mut f = ActionTracker::new(&plan.steps[0], NOW);
+    f.mark_applied(50);
     let mut c = swarm();
     f.update(&c.store_at(later(1)), later(1));
     assert_eq!(f.phase, Phase::Converging, "the store is older than the write");
     c.nodes[1].version = 50;
     f.update(&c.store_at(later(2)), later(2));
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("availability drain → active")),
+        matches!(&f.phase, Phase::Failed(reason) if reason.contains("availability drain → active")),
         "{:?}",
         f.phase
     );
@@ -191,15 +195,15 @@ fn with_a_dead_node() -> Cluster {
     c
 }
 
-fn removal() -> Follow {
+fn removal() -> ActionTracker {
     let raw = serde_json::json!({ "ID": "id-of-n2", "Version": { "Index": 5 },
         "Description": { "Hostname": "n2" }, "Status": { "State": "down" },
         "Spec": { "Role": "worker", "Availability": "active" } });
-    let document = Document::read_node(&raw).unwrap();
+    let document = Document::from_node(&raw).unwrap();
     let change = Change::Node(skep::action::plan::NodeChange::Remove);
     let plan = Plan::new(ClusterNo(0), &[document], &change, &with_a_dead_node().store());
-    assert_eq!(plan.refused, Vec::<String>::new());
-    let mut follow = Follow::new(&plan.steps[0], NOW);
+    assert_eq!(plan.skipped, Vec::<String>::new());
+    let mut follow = ActionTracker::new(&plan.steps[0], NOW);
     follow.phase = Phase::unknown("the answer was lost");
     follow
 }
@@ -209,37 +213,37 @@ fn unknown_outcome_is_read_back_with_backoff_until_resolved() {
     let store = with_a_dead_node().store();
     // The node has been removed, although the store still lists it.
     let mut f = removal();
-    assert!(f.wants_reading(&store, later(1)));
-    f.read_back(&ReadObject::Gone, later(1));
+    assert!(f.needs_read_back(&store, later(1)));
+    f.read_back(&ReadBack::NotFound, later(1));
     assert_eq!(f.phase, Phase::Done);
-    assert!(!f.wants_reading(&store, later(2)));
+    assert!(!f.needs_read_back(&store, later(2)));
     // The node still exists. It is read again when it disappears from the store.
     let mut f = removal();
     let raw = serde_json::json!({ "ID": "id-of-n2", "Version": { "Index": 5 },
         "Description": { "Hostname": "n2" },
         "Spec": { "Role": "worker", "Availability": "active" } });
-    f.read_back(&ReadObject::There(Box::new(Document::read_node(&raw).unwrap())), later(1));
-    assert!(matches!(f.phase, Phase::Unknown { .. }) && !f.wants_reading(&store, later(2)));
+    f.read_back(&ReadBack::Found(Box::new(Document::from_node(&raw).unwrap())), later(1));
+    assert!(matches!(f.phase, Phase::Unknown { .. }) && !f.needs_read_back(&store, later(2)));
     let mut without = with_a_dead_node();
     without.nodes.retain(|n| &*n.hostname != "n2");
-    assert!(f.wants_reading(&without.store(), later(3)));
+    assert!(f.needs_read_back(&without.store(), later(3)));
     // The node is unreadable for an hour, so the interval between reads grows.
     let mut f = removal();
-    let mut asked = 0;
+    let mut reads = 0;
     for second in 1..=3_600 {
-        if f.wants_reading(&store, later(second)) {
-            asked += 1;
-            f.read_back(&ReadObject::Unreadable("no leader".into()), later(second));
+        if f.needs_read_back(&store, later(second)) {
+            reads += 1;
+            f.read_back(&ReadBack::Unreadable("no leader".into()), later(second));
         }
     }
-    assert!((10..=130).contains(&asked), "read {asked} times");
-    f.read_back(&ReadObject::Gone, later(3_601));
+    assert!((10..=130).contains(&reads), "read {reads} times");
+    f.read_back(&ReadBack::NotFound, later(3_601));
     assert_eq!(f.phase, Phase::Done, "the outcome is eventually resolved");
     // Someone else removes a service that was being scaled.
     let mut f = follow();
     f.phase = Phase::unknown("the answer was lost");
-    f.read_back(&ReadObject::Gone, later(1));
-    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("been removed")));
+    f.read_back(&ReadBack::NotFound, later(1));
+    assert!(matches!(&f.phase, Phase::Failed(reason) if reason.contains("been removed")));
 }
 
 #[test]
@@ -247,7 +251,7 @@ fn task_failure_restarts_the_monitor_period() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     c.tasks[0].state = TaskState::Failed;
     c.tasks[0].desired = TaskState::Shutdown;
@@ -264,7 +268,7 @@ fn tasks_of_the_old_template_and_on_lost_nodes_do_not_count() {
     c.last().version = 100;
     c.last().template = 2;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert_eq!((f.done, f.total), (0, 3));
     c.tasks.iter_mut().for_each(|t| Arc::make_mut(&mut t.spec).template = 2);
@@ -285,16 +289,16 @@ fn port_update_counts_only_tasks_created_after_it() {
     let document = |port| {
         let raw =
             serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 }, "Spec": spec(port) });
-        Document::read(&raw).unwrap()
+        Document::from_service(&raw).unwrap()
     };
-    let template = template_of(&spec(8080)).unwrap();
+    let template = template_fingerprint(&spec(8080)).unwrap();
     let mut c = swarm();
     c.last().template = template;
     c.last().spec = text(8080);
     let before = c.clone();
     let change = Change::Spec(Box::new(spec(8081)));
     let plan = Plan::new(ClusterNo(0), &[document(8080)], &change, &before.store());
-    assert!(plan.steps[0].touches.starts_with("3 running tasks are replaced"));
+    assert!(plan.steps[0].task_summary.starts_with("3 running tasks are replaced"));
 
     c = c.update(UpdateState::Updating, "update in progress");
     c.tasks.retain(|task| task.slot != 3);
@@ -303,35 +307,41 @@ fn port_update_counts_only_tasks_created_after_it() {
     for task in &mut c.tasks {
         Arc::make_mut(&mut task.spec).template = template;
     }
-    let mut follow = Follow::new(&plan.steps[0], NOW);
-    follow.sent(100);
+    let mut follow = ActionTracker::new(&plan.steps[0], NOW);
+    follow.mark_applied(100);
     // Check a store that observed the write and a store that was created afterward.
-    let mut seen = before.store();
-    c.deltas(2).into_iter().for_each(|delta| seen.apply(delta, later(1)));
-    for store in [&seen, &c.store_at(later(1))] {
+    let mut observing_store = before.store();
+    c.deltas(2).into_iter().for_each(|delta| observing_store.apply(delta, later(1)));
+    for store in [&observing_store, &c.store_at(later(1))] {
         follow.update(store, later(1));
         assert_eq!((follow.done, follow.total), (1, 3));
         assert_eq!(follow.phase, Phase::Converging);
         // A rollback replaces only the new task.
-        let back = Change::Spec(Box::new(spec(8080)));
-        let back = Plan::new(ClusterNo(0), &[document(8081)], &back, store);
-        let touches = &back.steps[0].touches;
+        let rollback = Change::Spec(Box::new(spec(8080)));
+        let rollback = Plan::new(ClusterNo(0), &[document(8081)], &rollback, store);
+        let touches = &rollback.steps[0].task_summary;
         assert!(touches.starts_with("1 running task is replaced"), "{touches}");
     }
     // During the rollback, the tasks that were never replaced are up to date.
     (c.last().version, c.last().spec, c.last().previous) = (110, text(8080), Some(text(8081)));
     c.last().update.as_mut().unwrap().started = Some(later(2));
-    c.deltas(3).into_iter().for_each(|delta| seen.apply(delta, later(3)));
-    let service = seen.service(&"id-of-web".into()).unwrap();
-    let left = seen.tasks_of(&service.id).filter(|task| !seen.is_up_to_date(task, service));
-    assert_eq!(left.map(|task| task.slot).collect::<Vec<_>>(), [3]);
+    c.deltas(3).into_iter().for_each(|delta| observing_store.apply(delta, later(3)));
+    let service = observing_store.service(&"id-of-web".into()).unwrap();
+    let outdated = observing_store
+        .tasks_of(&service.id)
+        .filter(|task| !observing_store.is_up_to_date(task, service));
+    assert_eq!(outdated.map(|task| task.slot).collect::<Vec<_>>(), [3]);
     // Once the update has completed, every running task is up to date.
     let update = c.last().update.as_mut().unwrap();
     (update.state, update.completed) = (UpdateState::Completed, Some(later(9)));
     c.last().version = 111;
-    c.deltas(4).into_iter().for_each(|delta| seen.apply(delta, later(9)));
-    let service = seen.service(&"id-of-web".into()).unwrap();
-    assert!(seen.tasks_of(&service.id).all(|task| seen.is_up_to_date(task, service)));
+    c.deltas(4).into_iter().for_each(|delta| observing_store.apply(delta, later(9)));
+    let service = observing_store.service(&"id-of-web".into()).unwrap();
+    assert!(
+        observing_store
+            .tasks_of(&service.id)
+            .all(|task| observing_store.is_up_to_date(task, service))
+    );
 }
 
 #[test]
@@ -340,10 +350,10 @@ fn paused_update_fails_with_engine_message_and_task_error() {
         .update(UpdateState::Paused, "update paused due to failure or early termination of task x");
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("update paused")),
+        matches!(&f.phase, Phase::Failed(reason) if reason.contains("update paused")),
         "{:?}",
         f.phase
     );
@@ -352,18 +362,18 @@ fn paused_update_fails_with_engine_message_and_task_error() {
     c.last().version = 100;
     f.update(&c.store_at(later(3)), later(3));
     assert!(
-        f.failing.as_ref().is_some_and(|(_, why)| why.contains("No such image")),
+        f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("No such image")),
         "{:?}",
         f.failing
     );
 }
 
 /// Returns a cluster and a tracked write whose service has converged.
-fn converged() -> (Cluster, Follow) {
+fn converged() -> (Cluster, ActionTracker) {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     for second in [1, 7, 8] {
         f.update(&c.store_at(later(second)), later(second));
     }
@@ -383,11 +393,11 @@ fn tracking_resumes_when_tasks_fail_after_convergence() {
     f.update(&failed.store_at(later(21)), later(21));
     assert_eq!((f.phase.clone(), f.done), (Phase::Converging, 2));
     assert!(f.failing.as_ref().unwrap().1.contains("non-zero exit (3)"));
-    assert!(f.only_fails());
+    assert!(f.is_stalled());
     // The replacement task is monitored again, and a waiting deploy does not give up on it.
     c.tasks[0].created = Some(later(22));
     f.update(&c.store_at(later(23)), later(23));
-    assert!(matches!(f.phase, Phase::Verifying(_)) && !f.only_fails(), "{:?}", f.phase);
+    assert!(matches!(f.phase, Phase::Verifying(_)) && !f.is_stalled(), "{:?}", f.phase);
     f.update(&c.store_at(later(60)), later(60));
     assert_eq!(f.phase, Phase::Done);
     // A failure a day later is not attributed to this action.
@@ -401,7 +411,7 @@ fn finished_action_ignores_failures_from_a_later_write() {
     let mut c = swarm();
     (c.last().version, c.last().spec) = (100, spec(3));
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     for second in [1, 7, 8] {
         f.update(&c.store_at(later(second)), later(second));
     }
@@ -410,8 +420,8 @@ fn finished_action_ignores_failures_from_a_later_write() {
     (task.state, task.desired) = (TaskState::Rejected, TaskState::Shutdown);
     (task.since, task.err) = (Some(later(20)), "No such image: app:9".into());
     Arc::make_mut(&mut task.spec).template = 2;
-    let why = format!("update paused due to failure or early termination of task {}", task.id);
-    c = c.update(UpdateState::Paused, &why);
+    let reason = format!("update paused due to failure or early termination of task {}", task.id);
+    c = c.update(UpdateState::Paused, &reason);
     let web = c.last();
     (web.version, web.template) = (101, 2);
     web.spec = web.spec.replace("container", "other").into();
@@ -442,11 +452,11 @@ fn unrelated_later_change_only_adds_a_note() {
     let mut c = swarm();
     (c.last().version, c.last().spec) = (100, spec(3));
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    let mut labelled: serde_json::Value = serde_json::from_str(&spec(3)).unwrap();
-    labelled["Labels"] = serde_json::json!({ "race": "3" });
-    (c.last().version, c.last().spec) = (101, labelled.to_string().into());
+    let mut labeled: serde_json::Value = serde_json::from_str(&spec(3)).unwrap();
+    labeled["Labels"] = serde_json::json!({ "race": "3" });
+    (c.last().version, c.last().spec) = (101, labeled.to_string().into());
     for second in [2, 9] {
         f.update(&c.store_at(later(second)), later(second));
     }
@@ -457,29 +467,31 @@ fn unrelated_later_change_only_adds_a_note() {
 
 #[test]
 fn failed_update_keeps_counting_tasks_and_reports_its_rollback() {
-    let said = |state: UpdateState, message: &str| {
+    let cluster_with_update = |state: UpdateState, message: &str| {
         let mut c = swarm().update(state, message);
         c.last().version = 100;
         c.last().template = 2;
         c
     };
-    let mut c =
-        said(UpdateState::Paused, "update paused due to failure or early termination of task x");
+    let mut c = cluster_with_update(
+        UpdateState::Paused,
+        "update paused due to failure or early termination of task x",
+    );
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert_eq!((f.done, f.running), (0, 3));
     c.tasks[..2].iter_mut().for_each(|t| Arc::make_mut(&mut t.spec).template = 2);
     f.update(&c.store_at(later(2)), later(2));
     assert_eq!((f.done, f.running), (2, 3), "the counts match the task table");
-    let mut c = said(
+    let mut c = cluster_with_update(
         UpdateState::RollbackPaused,
         "rollback paused due to failure or early termination of task y",
     );
     c.last().version = 101;
     f.update(&c.store_at(later(3)), later(3));
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("rollback paused")),
+        matches!(&f.phase, Phase::Failed(reason) if reason.contains("rollback paused")),
         "{:?}",
         f.phase
     );
@@ -492,7 +504,7 @@ fn failed_update_offers_no_rollback_after_a_later_fix() {
     let mut c = swarm().update(UpdateState::Paused, "update paused due to failure of task x");
     (c.last().version, c.last().spec) = (100, spec(3));
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert!(matches!(f.phase, Phase::Failed(_)) && f.can_be_undone());
     c = c.update(UpdateState::Completed, "update completed");
@@ -500,7 +512,7 @@ fn failed_update_offers_no_rollback_after_a_later_fix() {
     f.update(&c.store_at(later(60)), later(60));
     assert!(!f.can_be_undone());
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("a later write")),
+        matches!(&f.phase, Phase::Failed(reason) if reason.contains("a later write")),
         "{:?}",
         f.phase
     );
@@ -519,28 +531,28 @@ fn label_added_after_a_rollback_preserves_the_failure_cause() {
     (c.last().version, c.last().spec, c.last().template) = (100, spec(3), 2);
     Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 2;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(4)), later(4));
     c = c.update(UpdateState::RollbackCompleted, "rollback completed");
     (c.last().version, c.last().spec, c.last().template) = (101, spec(2), 1);
-    let mut while_undone = f.clone();
+    let mut during_rollback = f.clone();
     f.update(&c.store_at(later(5)), later(5));
     assert_eq!(f.phase, Phase::Failed("rolled back by the engine".into()));
     // The same applies while the rollback is in progress.
     c.last().update.as_mut().unwrap().state = UpdateState::RollbackStarted;
-    while_undone.update(&c.store_at(later(5)), later(5));
-    assert_eq!(while_undone.phase, Phase::Converging);
-    let mut labelled: serde_json::Value = serde_json::from_str(&spec(2)).unwrap();
-    labelled["Labels"] = serde_json::json!({ "z": "1" });
-    (c.last().version, c.last().spec, c.last().update) = (102, labelled.to_string().into(), None);
-    for (mut f, was) in
-        [(f, "rolled back by the engine"), (while_undone, "the engine was rolling it back")]
+    during_rollback.update(&c.store_at(later(5)), later(5));
+    assert_eq!(during_rollback.phase, Phase::Converging);
+    let mut labeled: serde_json::Value = serde_json::from_str(&spec(2)).unwrap();
+    labeled["Labels"] = serde_json::json!({ "z": "1" });
+    (c.last().version, c.last().spec, c.last().update) = (102, labeled.to_string().into(), None);
+    for (mut f, expected_prefix) in
+        [(f, "rolled back by the engine"), (during_rollback, "the engine was rolling it back")]
     {
         f.update(&c.store_at(later(60)), later(60));
-        let said = format!("{was}; changed again by a later write: label z=1 added");
-        assert_eq!(f.phase, Phase::Failed(said));
-        assert!(f.failing.as_ref().is_some_and(|(_, why)| why.contains("exit (1)")));
-        assert!(f.telling_task().is_some() && f.total == 0);
+        let message = format!("{expected_prefix}; changed again by a later write: label z=1 added");
+        assert_eq!(f.phase, Phase::Failed(message));
+        assert!(f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("exit (1)")));
+        assert!(f.task_for_logs().is_some() && f.total == 0);
     }
 }
 
@@ -549,7 +561,7 @@ fn failed_update_counts_no_tasks_after_the_service_is_removed() {
     let mut c = swarm().update(UpdateState::Paused, "update paused due to failure of task x");
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert_eq!(f.total, 3);
     c.services.clear();
@@ -564,7 +576,7 @@ fn global_service_without_eligible_nodes_finishes_with_a_note() {
     c.last().constraints = vec!["node.labels.gpu==yes".into()];
     c.tasks.clear();
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     for second in [1, 9] {
         f.update(&c.store_at(later(second)), later(second));
     }
@@ -586,7 +598,7 @@ fn global_service_waits_for_nodes_in_unknown_state() {
     let mut preparing = unknown.clone();
     preparing.tasks.iter_mut().for_each(|task| task.state = TaskState::Preparing);
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     for (c, done) in [(&preparing, 0), (&unknown, 3)] {
         for second in [1, 9, 20] {
             f.update(&c.store_at(later(second)), later(second));
@@ -615,15 +627,15 @@ fn update_completed_by_a_new_leader_is_verified() {
     c.last().update.as_mut().unwrap().completed = Some(later(4));
     let mut store = c.store_at(later(1));
     let mut same = follow();
-    same.sent(100);
+    same.mark_applied(100);
     same.update(&store, later(5));
     assert_eq!(same.phase, Phase::Done);
-    for (node, leads) in c.nodes.iter_mut().zip([false, true]) {
-        node.manager.as_mut().unwrap().leader = leads;
+    for (node, is_leader) in c.nodes.iter_mut().zip([false, true]) {
+        node.manager.as_mut().unwrap().leader = is_leader;
     }
     store.apply(skep::cluster::Delta::Nodes(c.nodes.clone()), later(3));
     let mut other = follow();
-    other.sent(100);
+    other.mark_applied(100);
     other.update(&store, later(5));
     assert!(matches!(other.phase, Phase::Verifying(_)), "{:?}", other.phase);
 }
@@ -640,7 +652,7 @@ fn paused_node_counts_only_if_its_task_is_up_to_date() {
     for (template, counts) in [(1, (3, 3)), (2, (2, 2))] {
         Arc::make_mut(&mut c.tasks[2].spec).template = template;
         let mut f = follow();
-        f.sent(100);
+        f.mark_applied(100);
         f.update(&c.store_at(later(1)), later(1));
         assert_eq!((f.done, f.total), counts);
     }
@@ -665,84 +677,86 @@ fn completed_update_fails_when_its_tasks_crash_loop() {
         }
         c
     };
-    let see =
-        |f: &mut Follow, c: &Cluster, second| f.update(&c.store_at(later(second)), later(second));
+    let observe = |f: &mut ActionTracker, c: &Cluster, second| {
+        f.update(&c.store_at(later(second)), later(second))
+    };
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     // An update in progress, or a single failure per slot, may just be a slow start.
     for (state, failures) in [(UpdateState::Updating, 3), (UpdateState::Completed, 1)] {
-        see(&mut f, &crashing(state, failures), 20);
+        observe(&mut f, &crashing(state, failures), 20);
         assert_eq!(f.phase, Phase::Converging);
     }
     let crashes = crashing(UpdateState::Completed, 3);
     // In a stack deploy, a dependency of the service may still be starting.
-    let mut of_stack = f.clone();
-    of_stack.excuse_failures(later(10));
-    see(&mut of_stack, &crashes, 21);
-    assert_eq!(of_stack.phase, Phase::Converging);
-    see(&mut f, &crashes, 21);
+    let mut stack_deploy = f.clone();
+    stack_deploy.ignore_failures_so_far(later(10));
+    observe(&mut stack_deploy, &crashes, 21);
+    assert_eq!(stack_deploy.phase, Phase::Converging);
+    observe(&mut f, &crashes, 21);
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("keep failing")),
+        matches!(&f.phase, Phase::Failed(reason) if reason.contains("keep failing")),
         "{:?}",
         f.phase
     );
     assert!(f.failing.is_some() && f.can_be_undone());
     // Tracking resumes once the tasks are running.
-    let mut runs = crashes.clone();
-    for task in runs.tasks.iter_mut().filter(|t| t.state == TaskState::Starting) {
+    let mut recovered = crashes.clone();
+    for task in recovered.tasks.iter_mut().filter(|t| t.state == TaskState::Starting) {
         (task.state, task.since) = (TaskState::Running, Some(later(22)));
     }
-    see(&mut f, &runs, 23);
+    observe(&mut f, &recovered, 23);
     assert!(matches!(f.phase, Phase::Failed(_)), "{:?}", f.phase);
-    see(&mut f, &runs, 60);
+    observe(&mut f, &recovered, 60);
     assert!(matches!(f.phase, Phase::Verifying(_)), "{:?}", f.phase);
-    see(&mut f, &runs, 95);
+    observe(&mut f, &recovered, 95);
     assert_eq!(f.phase, Phase::Done);
 }
 
 /// An example is a server that daemonizes. Longer-running tasks may be repeated on purpose.
 #[test]
 fn service_whose_tasks_quickly_exit_zero_does_not_converge() {
-    let ending = |ends: i64, lasts: i64| {
+    let exiting = |exits: i64, run_secs: i64| {
         let mut c = swarm().update(UpdateState::Completed, "update completed");
         (c.last().version, c.last().health_check) = (100, false);
-        if ends > 0 {
+        if exits > 0 {
             // The replacement tasks are waiting for the restart delay.
             for task in &mut c.tasks {
                 (task.state, task.desired) = (TaskState::Ready, TaskState::Ready);
             }
         }
-        for (slot, n) in (1..=3).flat_map(|slot| (0..ends).map(move |n| (slot, n))) {
+        for (slot, n) in (1..=3).flat_map(|slot| (0..exits).map(move |n| (slot, n))) {
             c = c.task(slot, TaskState::Complete, "", -20 - 15 * n);
-            c.tasks.last_mut().unwrap().created = Some(later(20 + 15 * n - lasts));
+            c.tasks.last_mut().unwrap().created = Some(later(20 + 15 * n - run_secs));
         }
         c
     };
-    let see =
-        |f: &mut Follow, c: &Cluster, second| f.update(&c.store_at(later(second)), later(second));
+    let observe = |f: &mut ActionTracker, c: &Cluster, second| {
+        f.update(&c.store_at(later(second)), later(second))
+    };
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     for second in [1, 7, 8] {
-        see(&mut f, &ending(0, 0), second);
+        observe(&mut f, &exiting(0, 0), second);
     }
     assert_eq!(f.phase, Phase::Done);
-    let mut works = f.clone();
-    see(&mut f, &ending(1, 9), 21);
+    let mut long_running = f.clone();
+    observe(&mut f, &exiting(1, 9), 21);
     assert_eq!(f.phase, Phase::Converging);
     assert!(
-        f.failing.as_ref().is_some_and(|(_, why)| why.contains("with code 0")),
+        f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("with code 0")),
         "{:?}",
         f.failing
     );
-    see(&mut f, &ending(3, 9), 51);
+    observe(&mut f, &exiting(3, 9), 51);
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("keep exiting with code 0")),
+        matches!(&f.phase, Phase::Failed(reason) if reason.contains("keep exiting with code 0")),
         "{:?}",
         f.phase
     );
     assert!(f.can_be_undone());
-    see(&mut works, &ending(3, 40), 51);
-    assert_eq!(works.phase, Phase::Done);
+    observe(&mut long_running, &exiting(3, 40), 51);
+    assert_eq!(long_running.phase, Phase::Done);
 }
 
 /// The manager retains only a few failed tasks.
@@ -750,17 +764,17 @@ fn service_whose_tasks_quickly_exit_zero_does_not_converge() {
 fn paused_update_keeps_the_task_name_after_the_task_is_pruned() {
     let c = swarm().task(3, TaskState::Failed, "task: non-zero exit (5)", -1);
     let id = c.tasks.last().unwrap().id.clone();
-    let said = format!("update paused due to failure or early termination of task {id}");
-    let mut c = c.update(UpdateState::Paused, &said);
+    let message = format!("update paused due to failure or early termination of task {id}");
+    let mut c = c.update(UpdateState::Paused, &message);
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
-    let is = Phase::Failed(said.replace(id.as_str(), "web.3"));
+    f.mark_applied(100);
+    let expected = Phase::Failed(message.replace(id.as_str(), "web.3"));
     f.update(&c.store_at(later(2)), later(2));
-    assert_eq!(f.phase, is);
+    assert_eq!(f.phase, expected);
     c.tasks.retain(|task| task.id != id);
     f.update(&c.store_at(later(12)), later(12));
-    assert_eq!(f.phase, is);
+    assert_eq!(f.phase, expected);
 }
 
 #[test]
@@ -768,7 +782,7 @@ fn large_service_has_no_per_slot_bars() {
     let mut c = cluster().manager("m1").service("web", 21);
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert_eq!((f.bars.len(), f.total), (0, 21));
 }
@@ -779,18 +793,18 @@ fn bars_are_labeled_with_existing_slots() {
     let mut c = cluster().manager("m1").service("web", 5);
     c.last().version = 100;
     c.last().mode = skep::cluster::Mode::Replicated(4);
-    let gone = c.tasks.iter_mut().find(|t| t.slot == 4).unwrap();
-    (gone.desired, gone.state) = (TaskState::Remove, TaskState::Shutdown);
+    let removed = c.tasks.iter_mut().find(|t| t.slot == 4).unwrap();
+    (removed.desired, removed.state) = (TaskState::Remove, TaskState::Shutdown);
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    let labels = |f: &Follow| f.bars.iter().map(|b| b.label.clone()).collect::<Vec<_>>();
+    let labels = |f: &ActionTracker| f.bars.iter().map(|b| b.label.clone()).collect::<Vec<_>>();
     assert_eq!(labels(&f), ["slot 1", "slot 2", "slot 3", "slot 5"]);
     assert!(f.bars.iter().all(|b| b.state == TaskState::Running));
     c.last().mode = skep::cluster::Mode::Replicated(6);
     c.last().version = 101;
     let mut f = follow();
-    f.sent(101);
+    f.mark_applied(101);
     f.update(&c.store_at(later(2)), later(2));
     assert_eq!(labels(&f)[4..], ["slot 5".to_owned(), String::new()]);
 }
@@ -814,12 +828,16 @@ fn start_first_update_with_a_host_port_conflict_is_stuck() {
     c.last().template = 2;
     Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 2;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert_eq!(f.stuck, None, "a brief wait is not reported");
     f.update(&c.store_at(later(5)), later(5));
     assert_eq!(f.phase, Phase::Converging);
-    assert!(f.stuck.as_ref().is_some_and(|why| why.contains("host port 8080")), "{:?}", f.stuck);
+    assert!(
+        f.stuck.as_ref().is_some_and(|reason| reason.contains("host port 8080")),
+        "{:?}",
+        f.stuck
+    );
 }
 
 /// A task that was already pending took the capacity that was freed for the new task.
@@ -838,15 +856,15 @@ fn update_is_stuck_when_replicas_exceed_capacity() {
     Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 2;
     let stuck = |c: &Cluster, at| {
         let mut f = follow();
-        f.sent(100);
+        f.mark_applied(100);
         f.update(&c.store_at(later(at)), later(at));
         assert_eq!(f.phase, Phase::Converging);
         f.stuck
     };
     assert_eq!(stuck(&c, 1), None, "a brief wait is not reported");
-    let why = "scheduling is blocked: the limit is 1 per node, with 2 eligible nodes; \
+    let reason = "scheduling is blocked: the limit is 1 per node, with 2 eligible nodes; \
                scale to 2 or add capacity";
-    assert_eq!(stuck(&c, 5).as_deref(), Some(why));
+    assert_eq!(stuck(&c, 5).as_deref(), Some(reason));
     assert_eq!(stuck(&c.clone().node("n3"), 5), None, "the scheduler is about to place it");
     // A task has just been replaced, so the next one is not due until the delay has passed.
     Arc::make_mut(&mut c.tasks[0].spec).template = 2;
@@ -871,7 +889,7 @@ fn scale_is_stuck_when_replicas_exceed_capacity() {
     service.update_config.delay = std::time::Duration::from_secs(60);
     let stuck = |c: &Cluster, at| {
         let mut f = follow();
-        f.sent(100);
+        f.mark_applied(100);
         f.update(&c.store_at(later(at)), later(at));
         assert_eq!(f.phase, Phase::Converging);
         f.stuck
@@ -879,24 +897,24 @@ fn scale_is_stuck_when_replicas_exceed_capacity() {
     let mut limited = c.clone();
     limited.last().max_per_node = 1;
     assert_eq!(stuck(&limited, 1), None, "a brief wait is not reported");
-    let why = "scheduling is blocked: the limit is 1 per node, with 2 eligible nodes; \
+    let reason = "scheduling is blocked: the limit is 1 per node, with 2 eligible nodes; \
                scale to 2 or add capacity";
-    assert_eq!(stuck(&limited, 5).as_deref(), Some(why));
-    let mut ported = c.port(8080).update(UpdateState::Completed, "update completed");
-    ported.last().ports[0].mode = skep::cluster::PublishMode::Host;
-    let why = "scheduling is blocked: host port 8080 allows one task per node, with 2 eligible nodes; \
+    assert_eq!(stuck(&limited, 5).as_deref(), Some(reason));
+    let mut with_host_port = c.port(8080).update(UpdateState::Completed, "update completed");
+    with_host_port.last().ports[0].mode = skep::cluster::PublishMode::Host;
+    let reason = "scheduling is blocked: host port 8080 allows one task per node, with 2 eligible nodes; \
                scale to 2 or add capacity";
-    assert_eq!(stuck(&ported, 5).as_deref(), Some(why));
+    assert_eq!(stuck(&with_host_port, 5).as_deref(), Some(reason));
     // A paused node keeps its existing task.
-    for c in [&mut limited, &mut ported] {
+    for c in [&mut limited, &mut with_host_port] {
         c.nodes[1].availability = skep::cluster::Availability::Pause;
     }
-    let why = "scheduling is blocked: host port 8080 allows one task per node, with 1 eligible node; \
+    let reason = "scheduling is blocked: host port 8080 allows one task per node, with 1 eligible node; \
                scale to 2 or add capacity";
-    assert_eq!(stuck(&ported, 5).as_deref(), Some(why));
-    let why = "scheduling is blocked: the limit is 1 per node, with 1 eligible node; \
+    assert_eq!(stuck(&with_host_port, 5).as_deref(), Some(reason));
+    let reason = "scheduling is blocked: the limit is 1 per node, with 1 eligible node; \
                scale to 2 or add capacity";
-    assert_eq!(stuck(&limited, 5).as_deref(), Some(why));
+    assert_eq!(stuck(&limited, 5).as_deref(), Some(reason));
 }
 
 /// The request may arrive late, so the write counts as not applied only after a minute.
@@ -906,13 +924,17 @@ fn write_with_unknown_outcome_is_watched_for_a_minute() {
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 2 } } } });
     let mut f = follow();
     f.phase = Phase::unknown("the answer was lost");
-    f.read_back(&ReadObject::There(Box::new(Document::read(&raw).unwrap())), later(1));
+    f.read_back(&ReadBack::Found(Box::new(Document::from_service(&raw).unwrap())), later(1));
     for second in [2, 30, 60] {
         f.update(&swarm().store(), later(second));
-        assert!(matches!(f.phase, Phase::Unknown { unchanged: Some(_), .. }), "{:?}", f.phase);
+        assert!(
+            matches!(f.phase, Phase::Unknown { unchanged_since: Some(_), .. }),
+            "{:?}",
+            f.phase
+        );
     }
     f.update(&swarm().store(), later(61));
-    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("not applied")));
+    assert!(matches!(&f.phase, Phase::Failed(reason) if reason.contains("not applied")));
 }
 
 #[test]
@@ -920,12 +942,12 @@ fn failures_from_earlier_tasks_or_other_specs_are_ignored() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
-    for (age, template, is_told) in [(10, 1, false), (-1, 7, false), (-1, 1, true)] {
+    f.mark_applied(100);
+    for (age, template, is_reported) in [(10, 1, false), (-1, 7, false), (-1, 1, true)] {
         let mut c = c.clone().task(1, TaskState::Failed, "task: non-zero exit (3)", age);
         Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = template;
         f.update(&c.store_at(later(1)), later(1));
-        assert_eq!(f.failing.is_some(), is_told, "{age} {template}: {:?}", f.failing);
+        assert_eq!(f.failing.is_some(), is_reported, "{age} {template}: {:?}", f.failing);
     }
 }
 
@@ -935,12 +957,12 @@ fn pending_error_is_cleared_once_the_task_runs() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     c.tasks[0].state = TaskState::Pending;
     c.tasks[0].err = "no suitable node (3 nodes not available for new tasks)".into();
     c.tasks[0].since = Some(later(1));
     f.update(&c.store_at(later(2)), later(2));
-    assert!(f.failing.as_ref().is_some_and(|(_, why)| why.contains("no suitable node")));
+    assert!(f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("no suitable node")));
     (c.tasks[0].state, c.tasks[0].err) = (TaskState::Running, "".into());
     f.update(&c.store_at(later(3)), later(3));
     assert_eq!(f.failing, None);
@@ -954,10 +976,10 @@ fn previously_completed_update_does_not_skip_verification() {
         c.last().version = 100;
         c.last().update.as_mut().unwrap().completed = Some(completed);
         let mut f = follow();
-        f.sent(100);
+        f.mark_applied(100);
         f.update(&c.store_at(later(2)), later(2));
-        let is = if f.phase == Phase::Done { "done" } else { "verifying" };
-        assert_eq!(is, phase, "{:?}", f.phase);
+        let actual = if f.phase == Phase::Done { "done" } else { "verifying" };
+        assert_eq!(actual, phase, "{:?}", f.phase);
     }
 }
 
@@ -966,14 +988,14 @@ fn previously_completed_update_does_not_skip_verification() {
 fn unknown_outcome_timeout_starts_at_the_first_read() {
     let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 2 } } } });
-    let found = ReadObject::There(Box::new(Document::read(&raw).unwrap()));
+    let found = ReadBack::Found(Box::new(Document::from_service(&raw).unwrap()));
     let mut f = follow();
     f.phase = Phase::unknown("the answer was lost");
     for second in [1, 30, 59] {
         f.read_back(&found, later(second));
     }
     f.update(&swarm().store(), later(61));
-    assert!(matches!(&f.phase, Phase::Failed(why) if why.contains("not applied")));
+    assert!(matches!(&f.phase, Phase::Failed(reason) if reason.contains("not applied")));
 }
 
 /// The engine does not distinguish absent labels from empty labels, so the spec looks written.
@@ -981,18 +1003,18 @@ fn unknown_outcome_timeout_starts_at_the_first_read() {
 fn write_is_not_confirmed_until_the_version_changes() {
     let mut raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 2 } } } });
-    let document = Document::read(&raw).unwrap();
+    let document = Document::from_service(&raw).unwrap();
     let mut spec = document.spec.clone();
     spec["Labels"] = serde_json::json!({});
     let change = Change::Spec(Box::new(spec));
-    let found = ReadObject::There(Box::new(document.clone()));
+    let found = ReadBack::Found(Box::new(document.clone()));
     let plan = Plan::new(ClusterNo(0), &[document], &change, &swarm().store());
-    let mut f = Follow::new(&plan.steps[0], NOW);
+    let mut f = ActionTracker::new(&plan.steps[0], NOW);
     f.phase = Phase::unknown("the answer was lost");
     f.read_back(&found, later(1));
     assert!(matches!(f.phase, Phase::Unknown { .. }), "{:?}", f.phase);
     raw["Version"]["Index"] = 2.into();
-    f.read_back(&ReadObject::There(Box::new(Document::read(&raw).unwrap())), later(2));
+    f.read_back(&ReadBack::Found(Box::new(Document::from_service(&raw).unwrap())), later(2));
     assert_eq!(f.phase, Phase::Converging);
 }
 
@@ -1001,16 +1023,16 @@ fn recovered_task_is_monitored_for_the_full_period() {
     let mut c = swarm();
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    let well = c.clone();
+    let healthy = c.clone();
     (c.tasks[0].state, c.tasks[0].desired) = (TaskState::Failed, TaskState::Shutdown);
     f.update(&c.store_at(later(2)), later(2));
     for second in [4, 8] {
-        f.update(&well.store_at(later(second)), later(second));
+        f.update(&healthy.store_at(later(second)), later(second));
         assert!(matches!(f.phase, Phase::Verifying(_)), "{second}: {:?}", f.phase);
     }
-    f.update(&well.store_at(later(9)), later(9));
+    f.update(&healthy.store_at(later(9)), later(9));
     assert_eq!(f.phase, Phase::Done);
 }
 
@@ -1019,7 +1041,7 @@ fn update_is_not_done_until_the_engine_completes_it() {
     let mut c = swarm().update(UpdateState::Updating, "update in progress");
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     for second in [1, 60] {
         f.update(&c.store_at(later(second)), later(second));
         assert_eq!((f.done, &f.phase), (3, &Phase::Converging));
@@ -1031,7 +1053,7 @@ fn rollback_is_reported_in_progress_and_succeeds_if_requested() {
     let mut c = swarm().update(UpdateState::RollbackStarted, "rollback in progress");
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     assert!(!f.rolling_back);
     f.update(&c.store_at(later(1)), later(1));
     assert!(f.rolling_back && f.phase == Phase::Converging, "{:?}", f.phase);
@@ -1040,14 +1062,14 @@ fn rollback_is_reported_in_progress_and_succeeds_if_requested() {
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 3 } } },
         "PreviousSpec": { "Name": "web", "Labels": { "a": "b" }, "TaskTemplate": {},
             "Mode": { "Replicated": { "Replicas": 3 } } } });
-    let document = Document::read(&raw).unwrap();
+    let document = Document::from_service(&raw).unwrap();
     let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &swarm().store());
-    assert_eq!(plan.refused, Vec::<String>::new());
+    assert_eq!(plan.skipped, Vec::<String>::new());
     let mut c = swarm().update(UpdateState::RollbackCompleted, "rollback completed");
     c.last().version = 100;
     c.last().update.as_mut().unwrap().completed = Some(later(1));
-    let mut f = Follow::new(&plan.steps[0], NOW);
-    f.sent(100);
+    let mut f = ActionTracker::new(&plan.steps[0], NOW);
+    f.mark_applied(100);
     f.update(&c.store_at(later(2)), later(2));
     assert_eq!((f.rolling_back, f.phase), (true, Phase::Done));
 }
@@ -1059,17 +1081,23 @@ fn slot_shows_the_state_of_its_desired_task() {
     let mut c = swarm().task(1, TaskState::Failed, "task: non-zero exit (3)", 50);
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert_eq!(f.done, 3);
     assert!(f.bars.iter().all(|bar| bar.state == TaskState::Running), "{:?}", f.bars);
 
     let lost = c.nodes[1].id.clone();
     c.nodes[1].state = NodeState::Down;
-    let there = c.tasks.iter().filter(|t| t.node.as_ref() == Some(&lost) && t.is_wanted()).count();
+    let lost_tasks =
+        c.tasks.iter().filter(|t| t.node.as_ref() == Some(&lost) && t.is_wanted()).count();
     f.update(&c.store_at(later(2)), later(2));
-    let run = f.bars.iter().filter(|bar| bar.state == TaskState::Running).count();
-    assert_eq!((there > 0, run, f.done), (true, 3 - there, 3 - there as u64), "{:?}", f.bars);
+    let running = f.bars.iter().filter(|bar| bar.state == TaskState::Running).count();
+    assert_eq!(
+        (lost_tasks > 0, running, f.done),
+        (true, 3 - lost_tasks, 3 - lost_tasks as u64),
+        "{:?}",
+        f.bars
+    );
 }
 
 /// An unschedulable task has not failed, but it explains the lack of progress.
@@ -1078,10 +1106,11 @@ fn pending_task_error_is_reported() {
     let mut c = swarm().task(3, TaskState::Pending, "no suitable node (insufficient memory)", -1);
     c.last().version = 100;
     let mut f = follow();
-    f.sent(100);
+    f.mark_applied(100);
     f.update(&c.store_at(later(2)), later(2));
-    let told = f.failing.as_ref().is_some_and(|(_, why)| why.contains("insufficient memory"));
-    assert!(told, "{:?}", f.failing);
+    let is_reported =
+        f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("insufficient memory"));
+    assert!(is_reported, "{:?}", f.failing);
 }
 
 /// A change by someone else must not be reported as reverting a write that never arrived.
@@ -1091,23 +1120,23 @@ fn read_back_distinguishes_a_conflict_from_an_applied_write() {
         let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": version },
             "Spec": { "Name": "web", "TaskTemplate": {}, "Labels": labels,
                 "Mode": { "Replicated": { "Replicas": replicas } } } });
-        ReadObject::There(Box::new(Document::read(&raw).unwrap()))
+        ReadBack::Found(Box::new(Document::from_service(&raw).unwrap()))
     };
-    for (found, result, says) in [
+    for (found, result, expected_detail) in [
         (read(9, 2, serde_json::json!({ "a": "1" })), "conflict", "(label a=1 added)"),
         (read(9, 3, serde_json::json!(null)), "taken", "version 9"),
     ] {
         let mut f = follow();
         f.phase = Phase::unknown("the answer was lost");
         f.read_back(&found, later(1));
-        let learned = f.take_learned().unwrap();
+        let outcome = f.take_resolved_outcome().unwrap();
         assert!(
-            learned.result.stored_name() == result && learned.detail.contains(says),
+            outcome.result.stored_name() == result && outcome.detail.contains(expected_detail),
             "{}",
-            learned.detail
+            outcome.detail
         );
-        assert_eq!(learned.written.is_some(), result == "taken", "stored with its author");
-        assert!(f.take_learned().is_none(), "recorded once");
+        assert_eq!(outcome.written.is_some(), result == "taken", "stored with its author");
+        assert!(f.take_resolved_outcome().is_none(), "recorded once");
     }
 }
 
@@ -1123,10 +1152,10 @@ fn spec_formatting_by_another_manager_is_not_a_change() {
         f.phase = Phase::unknown("the answer was lost");
         let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": version },
             "Spec": { "Name": "web", "TaskTemplate": template, "Mode": { "Replicated": { "Replicas": 2 } } } });
-        f.read_back(&ReadObject::There(Box::new(Document::read(&raw).unwrap())), later(1));
+        f.read_back(&ReadBack::Found(Box::new(Document::from_service(&raw).unwrap())), later(1));
         assert!(matches!(f.phase, Phase::Unknown { .. }), "{:?}", f.phase);
         // The demotion of the manager does not prove that the scale was applied either.
-        f.hear_of_worker();
+        f.confirm_demotion();
         assert!(matches!(f.phase, Phase::Unknown { .. }), "{:?}", f.phase);
     }
 }

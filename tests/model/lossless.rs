@@ -1,7 +1,7 @@
 //! Tests that a write changes only the fields it targets and preserves fields unknown to skep.
 
 use serde_json::{Value, json};
-use skep::action::plan::{Change, Document, ScaleTo, from_yaml, mask_to_edit, to_yaml};
+use skep::action::plan::{Change, Document, ScaleTo, from_yaml, mask_for_editing, to_yaml};
 
 use crate::decoding::fixture;
 
@@ -12,13 +12,13 @@ fn documents() -> Vec<Document> {
         let list: Vec<Value> = serde_json::from_str(&fixture(engine, "services")).unwrap();
         for raw in list {
             let mut raw = raw;
-            out.push(Document::read(&raw).unwrap());
+            out.push(Document::from_service(&raw).unwrap());
             raw["Spec"]["TaskTemplate"]["ContainerSpec"]["Future"] =
                 json!({ "Deep": [1, { "X": null }] });
             raw["Spec"]["NewTop"] =
                 serde_json::from_str("[18446744073709551617, 1.50, 1e5, -0.0, \"\\u0000\"]")
                     .unwrap();
-            out.push(Document::read(&raw).unwrap());
+            out.push(Document::from_service(&raw).unwrap());
         }
     }
     out
@@ -27,7 +27,7 @@ fn documents() -> Vec<Document> {
 #[test]
 fn scale_changes_one_number() {
     for document in documents() {
-        let Some(now) = document.replicas() else { continue };
+        let Some(replicas) = document.replicas() else { continue };
         let after = Change::Scale(ScaleTo::By(4)).apply(&document).unwrap();
         let field = if document.spec["Mode"].get("Replicated").is_some() {
             "Replicas"
@@ -35,9 +35,12 @@ fn scale_changes_one_number() {
             "TotalCompletions"
         };
         let before = document.spec.to_string();
-        let wanted =
-            before.replacen(&format!("\"{field}\":{now}"), &format!("\"{field}\":{}", now + 4), 1);
-        assert_eq!(after.to_string(), wanted);
+        let expected = before.replacen(
+            &format!("\"{field}\":{replicas}"),
+            &format!("\"{field}\":{}", replicas + 4),
+            1,
+        );
+        assert_eq!(after.to_string(), expected);
     }
 }
 
@@ -48,17 +51,17 @@ fn image_and_force_change_one_value() {
         let image =
             document.spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap().to_owned();
         let after = Change::Image("lab/app:7".into()).apply(&document).unwrap();
-        let wanted =
+        let expected =
             before.replacen(&format!("\"Image\":\"{image}\""), "\"Image\":\"lab/app:7\"", 1);
-        assert_eq!(after.to_string(), wanted);
+        assert_eq!(after.to_string(), expected);
         let after = Change::Force.apply(&document).unwrap();
         let n = document.spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap();
-        let wanted = before.replacen(
+        let expected = before.replacen(
             &format!("\"ForceUpdate\":{n}"),
             &format!("\"ForceUpdate\":{}", n + 1),
             1,
         );
-        assert_eq!(after.to_string(), wanted);
+        assert_eq!(after.to_string(), expected);
     }
 }
 
@@ -76,20 +79,20 @@ fn rollback_restores_the_entire_previous_spec() {
 #[test]
 fn editor_round_trip_preserves_untouched_fields() {
     for document in documents() {
-        let mut shown = document.spec.clone();
-        mask_to_edit(&mut shown);
-        let text = to_yaml(&shown);
+        let mut masked = document.spec.clone();
+        mask_for_editing(&mut masked);
+        let text = to_yaml(&masked);
         assert!(!text.contains("hunter2") && !text.contains("API_TOKEN=tok"), "{text}");
-        let back = from_yaml(&text, &document.spec).unwrap();
+        let parsed = from_yaml(&text, &document.spec).unwrap();
         assert_eq!(
-            back.to_string(),
+            parsed.to_string(),
             document.spec.to_string(),
             "an unedited spec should round-trip byte for byte"
         );
         let edited = text.replacen("Image: lab/app:", "Image: lab/other:", 1);
-        let back = from_yaml(&edited, &document.spec).unwrap().to_string();
-        let wanted =
+        let parsed = from_yaml(&edited, &document.spec).unwrap().to_string();
+        let expected =
             document.spec.to_string().replacen("\"Image\":\"lab/app:", "\"Image\":\"lab/other:", 1);
-        assert_eq!(back, wanted);
+        assert_eq!(parsed, expected);
     }
 }

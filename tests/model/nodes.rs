@@ -3,8 +3,8 @@
 use serde_json::json;
 use skep::{
     action::{
-        follow::{Follow, Phase},
-        plan::{Change, Confirm, Document, Impact, NodeChange, OnFailure, Plan, Risk},
+        follow::{ActionTracker, Phase},
+        plan::{Change, ConfirmMode, Document, Impact, NodeChange, OnFailure, Plan, Risk},
     },
     cluster::{
         Availability, Mode, NodeState, Platform, PublishMode, Reachability, Role, TaskState,
@@ -20,12 +20,12 @@ use crate::{
 
 fn document(c: &Cluster, name: &str) -> Document {
     let node = c.nodes.iter().find(|n| &*n.hostname == name).expect("the node should exist");
-    Document::read_node(&json!({
+    Document::from_node(&json!({
         "ID": node.id.as_str(), "Version": { "Index": node.version },
         "Description": { "Hostname": name },
         "Spec": {
             "Labels": { "zone": "a" }, "Name": "unknown to skep",
-            "Role": node.role.word(), "Availability": node.availability.word(),
+            "Role": node.role.as_str(), "Availability": node.availability.as_str(),
         },
     }))
     .unwrap()
@@ -35,40 +35,43 @@ fn plan(c: &Cluster, name: &str, change: NodeChange) -> Plan {
     Plan::new(ClusterNo(0), &[document(c, name)], &Change::Node(change), &c.store())
 }
 
-fn three() -> Cluster {
+fn three_manager_cluster() -> Cluster {
     cluster().manager("m1").manager("m2").manager("m3").node("w1").node("w2").service("web", 4)
 }
 
 #[test]
 fn drain_changes_only_availability_and_describes_the_moving_tasks() {
-    let plan = plan(&three(), "w1", NodeChange::Availability(Availability::Drain));
+    let plan = plan(&three_manager_cluster(), "w1", NodeChange::Availability(Availability::Drain));
     let step = &plan.steps[0];
-    let mut wished = step.before.clone();
-    wished["Availability"] = "drain".into();
-    assert_eq!(step.after, wished, "other fields, including unknown ones, should be preserved");
+    let mut expected = step.before.clone();
+    expected["Availability"] = "drain".into();
+    assert_eq!(step.after, expected, "other fields, including unknown ones, should be preserved");
     assert_eq!(plan.title, "drain w1");
     assert_eq!(step.command, "docker node update --availability drain w1");
-    assert!(step.touches.contains("to other nodes") || step.touches.contains("to another node"));
+    assert!(
+        step.task_summary.contains("to other nodes")
+            || step.task_summary.contains("to another node")
+    );
 }
 
 /// The other nodes have enough capacity, but lack the GPU or have a different platform.
 #[test]
 fn drain_warns_when_a_task_needs_the_nodes_gpu_or_platform() {
-    let nowhere = |needs: &str| {
+    let is_stranded = |requirement: &str| {
         let mut c = cluster().manager("m1").node("w1").service("web", 1);
         c.nodes[1].generic = vec![("gpu".into(), 1)];
         c.nodes[1].arch = "aarch64".into();
         c.tasks[0].node = Some(c.nodes[1].id.clone());
         let spec = std::sync::Arc::make_mut(&mut c.tasks[0].spec);
-        match needs {
+        match requirement {
             "gpu" => spec.reserved.generic = vec![("gpu".into(), 1)],
             "arm64" => spec.platforms = vec![Platform { os: "linux".into(), arch: "arm64".into() }],
             _ => {}
         }
         let plan = plan(&c, "w1", NodeChange::Availability(Availability::Drain));
-        plan.steps[0].touches.contains("fits on no other node")
+        plan.steps[0].task_summary.contains("fits on no other node")
     };
-    assert!(nowhere("gpu") && nowhere("arm64") && !nowhere("nothing"));
+    assert!(is_stranded("gpu") && is_stranded("arm64") && !is_stranded("nothing"));
 }
 
 /// The new task is pending until the old task releases the host port.
@@ -77,26 +80,26 @@ fn drain_includes_a_service_whose_task_is_being_replaced_on_the_node() {
     let mut c = cluster().manager("m1").node("w1").node("w2").service("hp", 3).port(8080);
     c = c.update(UpdateState::Updating, "update in progress");
     c.last().ports[0].mode = PublishMode::Host;
-    let here = c.nodes[1].id.clone();
-    let old = c.tasks.iter_mut().find(|task| task.node.as_ref() == Some(&here)).unwrap();
+    let node_id = c.nodes[1].id.clone();
+    let old = c.tasks.iter_mut().find(|task| task.node.as_ref() == Some(&node_id)).unwrap();
     old.desired = TaskState::Shutdown;
     let slot = old.slot;
     c = c.task(slot, TaskState::Pending, "no suitable node (host-mode port already in use)", 4);
     c.tasks.last_mut().unwrap().node = None;
     let drain = || NodeChange::Availability(Availability::Drain);
     let step = &plan(&c, "w1", drain()).steps[0];
-    assert_eq!(step.touches, "1 task stops and fits on no other node");
-    assert_eq!(step.leaving[0].service.as_str(), "id-of-hp");
+    assert_eq!(step.task_summary, "1 task stops and fits on no other node");
+    assert_eq!(step.evictions[0].service.as_str(), "id-of-hp");
     // The pending task does not count toward the drain of any other node.
     let other = &plan(&c, "w2", drain()).steps[0];
-    assert_eq!(other.leaving.iter().map(|one| one.tasks).sum::<u64>(), 1);
+    assert_eq!(other.evictions.iter().map(|entry| entry.tasks).sum::<u64>(), 1);
 }
 
 #[test]
 fn node_change_that_is_already_in_effect_is_rejected() {
     for change in [NodeChange::Availability(Availability::Active), NodeChange::Role(Role::Worker)] {
-        let plan = plan(&three(), "w1", change);
-        assert!(plan.is_empty() && plan.refused[0].contains("already"), "{:?}", plan.refused);
+        let plan = plan(&three_manager_cluster(), "w1", change);
+        assert!(plan.is_empty() && plan.skipped[0].contains("already"), "{:?}", plan.skipped);
     }
 }
 
@@ -108,26 +111,26 @@ fn draining_the_last_active_node_requires_typing_its_name() {
         task.node = Some(c.nodes[1].id.clone());
     }
     let plan = plan(&c, "w1", NodeChange::Availability(Availability::Drain));
-    assert_eq!(plan.confirm, Confirm::Type("w1".into()));
+    assert_eq!(plan.confirm, ConfirmMode::Type("w1".into()));
     assert_eq!(plan.warnings[0].risk, Risk::NoOtherNode);
 }
 
 #[test]
 fn demotion_that_would_lose_quorum_is_rejected() {
     let demote = NodeChange::Role(Role::Worker);
-    let whole = plan(&three(), "m2", demote.clone());
-    assert_eq!(whole.confirm, Confirm::Type("m2".into()), "two managers tolerate no failure");
-    assert_eq!(whole.steps[0].command, "docker node demote m2");
-    let mut weak = three();
-    let lost = weak.nodes.iter_mut().find(|n| &*n.hostname == "m3").unwrap();
+    let healthy = plan(&three_manager_cluster(), "m2", demote.clone());
+    assert_eq!(healthy.confirm, ConfirmMode::Type("m2".into()), "two managers tolerate no failure");
+    assert_eq!(healthy.steps[0].command, "docker node demote m2");
+    let mut degraded = three_manager_cluster();
+    let lost = degraded.nodes.iter_mut().find(|n| &*n.hostname == "m3").unwrap();
     lost.state = NodeState::Down;
     lost.manager.as_mut().unwrap().reachability = Reachability::Unreachable;
-    let refused = plan(&weak, "m2", demote.clone());
-    assert!(refused.is_empty(), "one of two managers is not a quorum");
-    assert!(refused.refused[0].contains("would lose quorum"), "{:?}", refused.refused);
-    assert!(!plan(&weak, "m3", demote.clone()).is_empty(), "the lost manager can be demoted");
+    let rejected = plan(&degraded, "m2", demote.clone());
+    assert!(rejected.is_empty(), "one of two managers is not a quorum");
+    assert!(rejected.skipped[0].contains("would lose quorum"), "{:?}", rejected.skipped);
+    assert!(!plan(&degraded, "m3", demote.clone()).is_empty(), "the lost manager can be demoted");
     let last = plan(&cluster().manager("m1").node("w1"), "m1", demote);
-    assert!(last.refused[0].contains("last manager"), "{:?}", last.refused);
+    assert!(last.skipped[0].contains("last manager"), "{:?}", last.skipped);
 }
 
 fn plan_all(c: &Cluster, names: &[&str], change: NodeChange) -> Plan {
@@ -137,11 +140,13 @@ fn plan_all(c: &Cluster, names: &[&str], change: NodeChange) -> Plan {
 
 #[test]
 fn plan_for_several_nodes_considers_their_combined_effect() {
-    let demoted = plan_all(&three(), &["m1", "m2", "m3"], NodeChange::Role(Role::Worker));
-    assert_eq!(demoted.steps.len(), 2, "{:?}", demoted.refused);
-    assert_eq!(demoted.refused, ["m3: can't demote the last manager. Promote another node first"]);
-    let promoted = plan_all(&three(), &["w1", "w2"], NodeChange::Role(Role::Manager));
-    assert!(promoted.steps[1].touches.contains("managers 4 → 5"), "{:?}", promoted.steps[1]);
+    let demoted =
+        plan_all(&three_manager_cluster(), &["m1", "m2", "m3"], NodeChange::Role(Role::Worker));
+    assert_eq!(demoted.steps.len(), 2, "{:?}", demoted.skipped);
+    assert_eq!(demoted.skipped, ["m3: can't demote the last manager. Promote another node first"]);
+    let promoted =
+        plan_all(&three_manager_cluster(), &["w1", "w2"], NodeChange::Role(Role::Manager));
+    assert!(promoted.steps[1].task_summary.contains("managers 4 → 5"), "{:?}", promoted.steps[1]);
     assert!(promoted.warnings.is_empty(), "five is an odd number: {:?}", promoted.warnings);
 
     let mut c = cluster().node("a").node("b").node("c").service("web", 2);
@@ -151,8 +156,8 @@ fn plan_for_several_nodes_considers_their_combined_effect() {
     }
     let drained = plan_all(&c, &["a", "b"], NodeChange::Availability(Availability::Drain));
     for step in &drained.steps {
-        assert_eq!(step.touches, "1 task stops and fits on no other node");
-        assert_eq!(step.leaving[0].elsewhere, 0, "the other node is drained too");
+        assert_eq!(step.task_summary, "1 task stops and fits on no other node");
+        assert_eq!(step.evictions[0].running_elsewhere, 0, "the other node is drained too");
     }
 }
 
@@ -160,12 +165,12 @@ fn plan_for_several_nodes_considers_their_combined_effect() {
 #[test]
 fn demotion_is_outdated_if_it_would_leave_fewer_managers_than_shown() {
     let demote = || NodeChange::Role(Role::Worker);
-    let mut c = three();
+    let mut c = three_manager_cluster();
     let shown = plan(&c, "m1", demote());
     let other = c.nodes.iter_mut().find(|node| &*node.hostname == "m3").unwrap();
     (other.role, other.manager) = (Role::Worker, None);
     assert!(shown.is_outdated_by(&plan(&c, "m1", demote())));
-    assert!(!shown.is_outdated_by(&plan(&three(), "m1", demote())));
+    assert!(!shown.is_outdated_by(&plan(&three_manager_cluster(), "m1", demote())));
 }
 
 /// Someone else drains the only other active node while the user is reviewing the plan.
@@ -174,13 +179,13 @@ fn drain_is_outdated_if_it_would_strand_more_tasks_than_shown() {
     let drain = || NodeChange::Availability(Availability::Drain);
     let mut c = cluster().manager("m1").manager("m2").node("w1").service("web", 8);
     c.nodes[0].availability = Availability::Drain;
-    for (at, task) in c.tasks.iter_mut().enumerate() {
-        let node = if [1, 3, 5].contains(&at) { 2 } else { 1 };
+    for (index, task) in c.tasks.iter_mut().enumerate() {
+        let node = if [1, 3, 5].contains(&index) { 2 } else { 1 };
         task.node = Some(c.nodes[node].id.clone());
     }
     let mut shown = plan(&c, "w1", drain());
-    shown.ask_typing();
-    assert_eq!(shown.steps[0].touches, "3 tasks move to other nodes");
+    shown.require_typed_confirmation();
+    assert_eq!(shown.steps[0].task_summary, "3 tasks move to other nodes");
 
     // Ordinary task churn does not invalidate the plan.
     let mut busy = c.clone();
@@ -192,38 +197,41 @@ fn drain_is_outdated_if_it_would_strand_more_tasks_than_shown() {
 
     // The service would now drop below half capacity, which is a new risk.
     let mut uneven = c.clone();
-    for at in [0, 2] {
-        uneven.tasks[at].node = Some(c.nodes[2].id.clone());
+    for index in [0, 2] {
+        uneven.tasks[index].node = Some(c.nodes[2].id.clone());
     }
     assert!(shown.is_outdated_by(&plan(&uneven, "w1", drain())));
 
     c.nodes[1].availability = Availability::Drain;
-    let mut now = plan(&c, "w1", drain());
-    assert!(shown.is_outdated_by(&now), "{:?}", now.steps[0].touches);
-    now.succeed(&shown);
-    assert!(!now.is_outdated_by(&plan(&c, "w1", drain())), "the refreshed plan should be current");
+    let mut refreshed = plan(&c, "w1", drain());
+    assert!(shown.is_outdated_by(&refreshed), "{:?}", refreshed.steps[0].task_summary);
+    refreshed.inherit_seen_warnings(&shown);
+    assert!(
+        !refreshed.is_outdated_by(&plan(&c, "w1", drain())),
+        "the refreshed plan should be current"
+    );
 }
 
 #[test]
 fn only_workers_that_are_not_ready_can_be_removed() {
-    let c = three().node("w3").down("w3", "heartbeat failure");
-    assert!(plan(&c, "w1", NodeChange::Remove).refused[0].contains("Drain it"));
-    assert!(plan(&c, "m1", NodeChange::Remove).refused[0].contains("Demote it first"));
+    let c = three_manager_cluster().node("w3").down("w3", "heartbeat failure");
+    assert!(plan(&c, "w1", NodeChange::Remove).skipped[0].contains("Drain it"));
+    assert!(plan(&c, "m1", NodeChange::Remove).skipped[0].contains("Demote it first"));
     // Like Docker, skep allows removing a node that may still be running, but it warns first.
     let mut unknown = c.clone();
     unknown.nodes.iter_mut().find(|n| &*n.hostname == "w1").unwrap().state = NodeState::Unknown;
     let removal = plan(&unknown, "w1", NodeChange::Remove);
-    assert!(removal.refused.is_empty(), "{removal:?}");
-    assert_eq!(removal.confirm, Confirm::Type("w1".into()));
+    assert!(removal.skipped.is_empty(), "{removal:?}");
+    assert_eq!(removal.confirm, ConfirmMode::Type("w1".into()));
     assert!(warns!(removal, Risk::NodeMayBeRunning(NodeState::Unknown)), "{removal:?}");
     let plan = plan(&c, "w3", NodeChange::Remove);
-    assert_eq!(plan.confirm, Confirm::Type("w3".into()));
+    assert_eq!(plan.confirm, ConfirmMode::Type("w3".into()));
     assert_eq!(plan.steps[0].command, "docker node rm w3");
 }
 
 #[test]
 fn label_change_shows_its_flags_and_warns_about_constraints() {
-    let mut c = three();
+    let mut c = three_manager_cluster();
     c.last().constraints = vec!["node.labels.zone==a".into()];
     for node in &mut c.nodes {
         node.labels = vec![("zone".into(), "a".into())];
@@ -235,11 +243,11 @@ fn label_change_shows_its_flags_and_warns_about_constraints() {
     let plan = plan(&c, "w1", NodeChange::Labels(labels));
     assert_eq!(plan.steps[0].command, "docker node update --label-add 'zone=b c' w1");
     assert_eq!(plan.warnings[0].risk, Risk::ConstraintsViolated { services: vec!["web".into()] });
-    assert_eq!(plan.confirm, Confirm::Type("w1".into()));
+    assert_eq!(plan.confirm, ConfirmMode::Type("w1".into()));
 }
 
 /// Builds a service with `constraint` whose two tasks both run on `node`.
-fn bound(constraint: &str, node: &str) -> Cluster {
+fn constrained_to(constraint: &str, node: &str) -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("w1").service("only", 2);
     c.last().constraints = vec![constraint.into()];
     c.nodes[3].labels = vec![("zone".into(), "x".into())];
@@ -257,36 +265,45 @@ fn relabel(zone: &str) -> NodeChange {
 /// Swarm stops the tasks on an active node that no longer meets their constraints.
 #[test]
 fn plan_reports_tasks_evicted_by_a_role_or_label_change() {
-    let nowhere = "2 tasks stop and fit on no other node";
+    let stranded_text = "2 tasks stop and fit on no other node";
     for (constraint, change) in [
         ("node.role==worker", NodeChange::Role(Role::Manager)),
         ("node.labels.zone==x", relabel("y")),
     ] {
-        let plan = plan(&bound(constraint, "w1"), "w1", change);
-        let touches = &plan.steps[0].touches;
-        assert!(touches.starts_with(nowhere) && !touches.contains("no task"), "{touches}");
-        assert_eq!(plan.confirm, Confirm::Type("w1".into()));
-        let (all, only) = (risks(&plan), || vec!["only".to_owned()]);
-        assert!(all.contains(&Risk::ConstraintsViolated { services: only() }), "{all:?}");
+        let plan = plan(&constrained_to(constraint, "w1"), "w1", change);
+        let touches = &plan.steps[0].task_summary;
+        assert!(touches.starts_with(stranded_text) && !touches.contains("no task"), "{touches}");
+        assert_eq!(plan.confirm, ConfirmMode::Type("w1".into()));
+        let (warnings, only) = (risks(&plan), || vec!["only".to_owned()]);
+        assert!(warnings.contains(&Risk::ConstraintsViolated { services: only() }), "{warnings:?}");
         assert!(
-            all.contains(&Risk::Evicted { impact: Impact::Outage, services: only() }),
-            "{all:?}"
+            warnings.contains(&Risk::Evicted { impact: Impact::Outage, services: only() }),
+            "{warnings:?}"
         );
     }
-    let demoted = plan(&bound("node.role==manager", "m2"), "m2", NodeChange::Role(Role::Worker));
-    let moves = "2 tasks move to other nodes; managers 3 → 2";
-    assert!(demoted.steps[0].touches.starts_with(moves), "{}", demoted.steps[0].touches);
-    let c = bound("node.labels.zone==x", "w1");
+    let demoted =
+        plan(&constrained_to("node.role==manager", "m2"), "m2", NodeChange::Role(Role::Worker));
+    let expected = "2 tasks move to other nodes; managers 3 → 2";
+    assert!(
+        demoted.steps[0].task_summary.starts_with(expected),
+        "{}",
+        demoted.steps[0].task_summary
+    );
+    let c = constrained_to("node.labels.zone==x", "w1");
     let harmless = plan(&c, "w1", NodeChange::Role(Role::Manager));
-    assert!(harmless.steps[0].touches.starts_with("no tasks are affected; managers 3 → 4"));
-    assert_eq!(harmless.confirm, Confirm::Yes);
+    assert!(harmless.steps[0].task_summary.starts_with("no tasks are affected; managers 3 → 4"));
+    assert_eq!(harmless.confirm, ConfirmMode::Yes);
     // A paused node keeps its tasks until it is active again.
     let mut paused = c;
     paused.nodes[3].availability = Availability::Pause;
-    assert_eq!(plan(&paused, "w1", relabel("y")).steps[0].touches, "no tasks are affected");
+    assert_eq!(plan(&paused, "w1", relabel("y")).steps[0].task_summary, "no tasks are affected");
     paused.nodes[3].labels = vec![("zone".into(), "y".into())];
     let active = plan(&paused, "w1", NodeChange::Availability(Availability::Active));
-    assert!(active.steps[0].touches.starts_with(nowhere), "{}", active.steps[0].touches);
+    assert!(
+        active.steps[0].task_summary.starts_with(stranded_text),
+        "{}",
+        active.steps[0].task_summary
+    );
 }
 
 /// The syntax is that of `docker service create --constraint`.
@@ -295,7 +312,7 @@ fn ip_constraints_match_addresses_and_subnets() {
     let mut c = cluster().node("w1");
     let mut meets = |address: &str, constraint: &str| {
         c.nodes[0].addr = address.into();
-        skep::cluster::unmet(&[constraint.into()], &c.nodes[0]).is_none()
+        skep::cluster::unmet_constraint(&[constraint.into()], &c.nodes[0]).is_none()
     };
     for (constraint, is_met) in [
         ("node.ip==10.1.2.3", true),
@@ -315,13 +332,13 @@ fn ip_constraints_match_addresses_and_subnets() {
 
 #[test]
 fn plan_reports_tasks_that_a_new_label_lets_start() {
-    let mut c = bound("node.labels.zone==y", "w1").service("agent", 0);
+    let mut c = constrained_to("node.labels.zone==y", "w1").service("agent", 0);
     c.last().mode = Mode::Global;
     c.last().constraints = vec!["node.labels.zone==y".into()];
     for task in &mut c.tasks {
         (task.node, task.state) = (None, TaskState::Pending);
     }
-    let touches = plan(&c, "w1", relabel("y")).steps.remove(0).touches;
+    let touches = plan(&c, "w1", relabel("y")).steps.remove(0).task_summary;
     assert_eq!(touches, "1 task of a global service starts; 2 pending tasks may start here");
 }
 
@@ -332,9 +349,9 @@ fn completed_role_or_label_change_reports_stranded_tasks() {
         ("node.role==worker", NodeChange::Role(Role::Manager)),
         ("node.labels.zone==x", relabel("y")),
     ] {
-        let mut c = bound(constraint, "w1");
-        let mut follow = Follow::new(&plan(&c, "w1", change.clone()).steps[0], NOW);
-        follow.sent(c.nodes[3].version);
+        let mut c = constrained_to(constraint, "w1");
+        let mut tracker = ActionTracker::new(&plan(&c, "w1", change.clone()).steps[0], NOW);
+        tracker.mark_applied(c.nodes[3].version);
         match change {
             NodeChange::Role(_) => {
                 c.nodes[3].role = Role::Manager;
@@ -342,9 +359,9 @@ fn completed_role_or_label_change_reports_stranded_tasks() {
             }
             _ => c.nodes[3].labels = vec![("zone".into(), "y".into())],
         }
-        follow.update(&c.store_at(NOW), NOW);
+        tracker.update(&c.store_at(NOW), NOW);
         assert_eq!(
-            follow.phase,
+            tracker.phase,
             Phase::Converging,
             "{constraint}: the tasks are still on the node"
         );
@@ -353,21 +370,21 @@ fn completed_role_or_label_change_reports_stranded_tasks() {
             task.err = "assigned node no longer meets constraints".into();
         }
         for slot in [1, 2] {
-            let why = "no suitable node (scheduling constraints not satisfied on 4 nodes)";
-            c = c.task(slot, TaskState::Pending, why, 0);
+            let message = "no suitable node (scheduling constraints not satisfied on 4 nodes)";
+            c = c.task(slot, TaskState::Pending, message, 0);
             c.tasks.last_mut().unwrap().node = None;
         }
-        follow.update(&c.store_at(NOW), NOW);
-        assert_eq!(follow.phase, Phase::Done);
-        let note = follow.note.unwrap_or_default();
+        tracker.update(&c.store_at(NOW), NOW);
+        assert_eq!(tracker.phase, Phase::Done);
+        let note = tracker.note.unwrap_or_default();
         assert!(note.starts_with("only 0/2: no suitable node"), "{constraint}: {note}");
     }
 }
 
 /// Builds a cluster with five tasks on `w1`. Three can move, one belongs to a global service, and
 /// one fits on no other node.
-fn crowded() -> Cluster {
-    let mut c = three().service("agent", 0).service("db", 1).service("api", 3);
+fn cluster_with_mixed_tasks() -> Cluster {
+    let mut c = three_manager_cluster().service("agent", 0).service("db", 1).service("api", 3);
     c.services[1].mode = skep::cluster::Mode::Global;
     c.services[2].constraints = vec!["node.hostname==w1".into()];
     let w1 = c.nodes[3].id.clone();
@@ -385,34 +402,34 @@ fn crowded() -> Cluster {
 
 #[test]
 fn drain_counts_only_tasks_that_can_move() {
-    let mut c = crowded();
+    let mut c = cluster_with_mixed_tasks();
     let drain = NodeChange::Availability(Availability::Drain);
     let step = plan(&c, "w1", drain.clone()).steps.remove(0);
     assert_eq!(
-        step.touches,
+        step.task_summary,
         "3 tasks move to other nodes; 1 task stops and fits on no other node; 1 global task stops"
     );
     // The node's blast radius agrees with the plan.
-    let blast = skep::triage::blast(&c.store(), &c.nodes[3]);
-    let hit = |name: &str| blast.hits.iter().find(|h| h.name == name).unwrap();
-    assert!(hit("db").nowhere && hit("agent").global && !hit("agent").ends());
-    assert!(!hit("api").nowhere && blast.homeless == 0);
+    let blast = skep::triage::blast_radius(&c.store(), &c.nodes[3]);
+    let hit = |name: &str| blast.services.iter().find(|h| h.name == name).unwrap();
+    assert!(hit("db").is_unschedulable && hit("agent").global && !hit("agent").goes_down());
+    assert!(!hit("api").is_unschedulable && blast.unschedulable_tasks == 0);
     // The drain waits for the three movable tasks, then reports the task that has no node.
-    let mut follow = Follow::new(&step, NOW);
-    follow.sent(c.nodes[3].version);
+    let mut tracker = ActionTracker::new(&step, NOW);
+    tracker.mark_applied(c.nodes[3].version);
     c.nodes[3].availability = Availability::Drain;
-    follow.update(&c.store_at(NOW), NOW);
-    assert_eq!((&follow.phase, follow.done, follow.total), (&Phase::Converging, 0, 3));
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 3));
     let w1 = c.nodes[3].id.clone();
     // The agent's next task was canceled before it was scheduled, so it stays pending.
-    let called_off = c.tasks.iter_mut().find(|t| t.service.as_str() == "id-of-agent").unwrap();
-    called_off.state = skep::cluster::TaskState::Pending;
-    called_off.desired = skep::cluster::TaskState::Shutdown;
+    let canceled = c.tasks.iter_mut().find(|t| t.service.as_str() == "id-of-agent").unwrap();
+    canceled.state = skep::cluster::TaskState::Pending;
+    canceled.desired = skep::cluster::TaskState::Shutdown;
     c.tasks.retain(|t| t.service.as_str() != "id-of-db");
     for task in c.tasks.iter_mut().filter(|t| t.slot > 0 && t.node.as_ref() == Some(&w1)) {
         task.node = Some(c.nodes[4].id.clone());
     }
-    let mut early = follow.clone();
+    let mut early = tracker.clone();
     early.update(&c.store_at(NOW), NOW);
     assert_eq!((early.phase, early.done, early.total), (Phase::Done, 3, 3));
     assert_eq!(early.note.as_deref(), Some("db 0/1: no other node can run its task"));
@@ -423,66 +440,66 @@ fn drain_counts_only_tasks_that_can_move() {
     db.state = skep::cluster::TaskState::Pending;
     db.err = "no suitable node (scheduling constraints not satisfied on 5 nodes)".into();
     c.tasks.push(db);
-    follow.update(&c.store_at(NOW), NOW);
-    assert_eq!(follow.phase, Phase::Done);
-    let note = follow.note.unwrap();
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!(tracker.phase, Phase::Done);
+    let note = tracker.note.unwrap();
     assert!(note.starts_with("db 0/1: no suitable node"), "{note}");
 }
 
 #[test]
 fn drain_respects_replica_limits_host_ports_and_reservations() {
     let drain = NodeChange::Availability(Availability::Drain);
-    let said = |change: &dyn Fn(&mut Cluster)| {
+    let summary = |change: &dyn Fn(&mut Cluster)| {
         let mut c = cluster().manager("m1").node("w1").node("w2").service("web", 3);
         for (task, node) in c.tasks.iter_mut().zip([0, 1, 2]) {
             task.node = Some(c.nodes[node].id.clone());
         }
         change(&mut c);
-        plan(&c, "w1", drain.clone()).steps.remove(0).touches
+        plan(&c, "w1", drain.clone()).steps.remove(0).task_summary
     };
-    assert!(said(&|_| ()).starts_with("1 task moves to another node"));
-    let nowhere = "1 task stops and fits on no other node";
-    assert_eq!(said(&|c| c.last().max_per_node = 1), nowhere);
+    assert!(summary(&|_| ()).starts_with("1 task moves to another node"));
+    let stranded_text = "1 task stops and fits on no other node";
+    assert_eq!(summary(&|c| c.last().max_per_node = 1), stranded_text);
     assert_eq!(
-        said(&|c| {
+        summary(&|c| {
             *c = c.clone().port(80);
             c.last().ports[0].mode = skep::cluster::PublishMode::Host;
         }),
-        nowhere
+        stranded_text
     );
     assert_eq!(
-        said(&|c| {
+        summary(&|c| {
             for task in &mut c.tasks {
                 std::sync::Arc::make_mut(&mut task.spec).reserved.memory = 5 << 30;
             }
         }),
-        nowhere
+        stranded_text
     );
 }
 
 #[test]
 fn drain_is_tracked_until_no_task_runs_on_the_node() {
-    let mut c = three();
+    let mut c = three_manager_cluster();
     for task in &mut c.tasks {
         task.node = Some(c.nodes[3].id.clone());
     }
     let plan = plan(&c, "w1", NodeChange::Availability(Availability::Drain));
-    let mut follow = Follow::new(&plan.steps[0], NOW);
-    follow.sent(c.nodes[3].version + 1);
-    follow.update(&c.store_at(NOW), NOW);
-    assert_eq!(follow.phase, Phase::Converging);
+    let mut tracker = ActionTracker::new(&plan.steps[0], NOW);
+    tracker.mark_applied(c.nodes[3].version + 1);
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!(tracker.phase, Phase::Converging);
     c.nodes[3].version += 1;
     c.nodes[3].availability = Availability::Drain;
-    follow.update(&c.store_at(NOW), NOW);
-    assert_eq!((&follow.phase, follow.done, follow.total), (&Phase::Converging, 0, 4));
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 4));
     c.tasks[0].node = Some(c.nodes[4].id.clone());
-    follow.update(&c.store_at(NOW), NOW);
-    assert_eq!((follow.done, follow.total), (1, 4));
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!((tracker.done, tracker.total), (1, 4));
     for task in &mut c.tasks {
         task.node = Some(c.nodes[4].id.clone());
     }
-    follow.update(&c.store_at(NOW), NOW);
-    assert_eq!(follow.phase, Phase::Done);
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!(tracker.phase, Phase::Done);
 }
 
 #[test]
@@ -492,20 +509,20 @@ fn drain_does_not_wait_for_a_task_in_its_restart_delay() {
     let task = &mut c.tasks[0];
     (task.node, task.state, task.desired) = (Some(w1), TaskState::Ready, TaskState::Ready);
     let drain = NodeChange::Availability(Availability::Drain);
-    let waits = "no tasks are running on this node; 1 task moves after its restart delay";
+    let waiting_text = "no tasks are running on this node; 1 task moves after its restart delay";
     let mut step = plan(&c, "w1", drain.clone()).steps.remove(0);
-    assert_eq!(step.touches, waits);
-    let mut follow = Follow::new(&step, NOW);
-    follow.sent(c.nodes[1].version);
+    assert_eq!(step.task_summary, waiting_text);
+    let mut tracker = ActionTracker::new(&step, NOW);
+    tracker.mark_applied(c.nodes[1].version);
     c.nodes[1].availability = Availability::Drain;
-    follow.update(&c.store_at(NOW), NOW);
-    assert_eq!((&follow.phase, follow.done, follow.total), (&Phase::Done, 0, 0));
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Done, 0, 0));
     // No other node can run the task. The blast radius shows this, but the drain does not stop it.
     c.nodes[1].availability = Availability::Active;
     c.services[0].constraints = vec!["node.hostname==w1".into()];
     step = plan(&c, "w1", drain).steps.remove(0);
-    assert_eq!(step.touches, waits);
-    assert!(skep::triage::blast(&c.store(), &c.nodes[1]).hits[0].nowhere);
+    assert_eq!(step.task_summary, waiting_text);
+    assert!(skep::triage::blast_radius(&c.store(), &c.nodes[1]).services[0].is_unschedulable);
 }
 
 /// A global task is bound to its node, so it neither waits for its next run nor moves elsewhere.
@@ -518,14 +535,14 @@ fn drain_stops_the_waiting_task_of_a_global_service() {
     (task.slot, task.node) = (0, Some(w1));
     (task.state, task.desired) = (TaskState::Ready, TaskState::Ready);
     let drain = NodeChange::Availability(Availability::Drain);
-    assert_eq!(plan(&c, "w1", drain).steps[0].touches, "1 global task stops");
+    assert_eq!(plan(&c, "w1", drain).steps[0].task_summary, "1 global task stops");
 }
 
 /// During the monitor period, the engine counts a new task that stops as a failure.
 #[test]
 fn drain_warns_about_updates_that_it_would_interrupt() {
     let drain = || NodeChange::Availability(Availability::Drain);
-    let said = |policy: serde_json::Value, edit: &dyn Fn(&mut Cluster)| {
+    let warning = |policy: serde_json::Value, edit: &dyn Fn(&mut Cluster)| {
         let mut c = cluster()
             .manager("m1")
             .node("w1")
@@ -538,44 +555,55 @@ fn drain_warns_about_updates_that_it_would_interrupt() {
         }
         (c.tasks[0].created, c.tasks[0].since) = (Some(ago(22)), Some(ago(20)));
         edit(&mut c);
-        let all = risks(&plan(&c, "w1", drain()));
-        all.into_iter().find(|risk| matches!(risk, Risk::UpdateInterrupted { .. }))
+        let warnings = risks(&plan(&c, "w1", drain()));
+        warnings.into_iter().find(|risk| matches!(risk, Risk::UpdateInterrupted { .. }))
     };
     let policy = |action: &str, seconds: u64| json!({ "FailureAction": action, "Monitor": seconds * 1_000_000_000 });
-    let as_is = |_: &mut Cluster| ();
+    let unchanged = |_: &mut Cluster| ();
     let interrupts = |is_rollback, then, is_certain| {
-        Some(Risk::UpdateInterrupted { service: "api".into(), is_rollback, then, is_certain })
+        Some(Risk::UpdateInterrupted {
+            service: "api".into(),
+            is_rollback,
+            on_failure: then,
+            is_certain,
+        })
     };
-    assert_eq!(said(policy("rollback", 60), &as_is), interrupts(false, OnFailure::RollBack, true));
-    assert_eq!(said(policy("pause", 60), &as_is), interrupts(false, OnFailure::Pause, true));
-    assert_eq!(said(policy("continue", 60), &as_is), None);
-    assert_eq!(said(policy("pause", 15), &as_is), None, "the monitor period has passed");
-    let starts = |c: &mut Cluster| c.tasks[0].state = TaskState::Starting;
-    assert_eq!(said(json!({}), &starts), interrupts(false, OnFailure::Pause, false));
+    assert_eq!(
+        warning(policy("rollback", 60), &unchanged),
+        interrupts(false, OnFailure::RollBack, true)
+    );
+    assert_eq!(warning(policy("pause", 60), &unchanged), interrupts(false, OnFailure::Pause, true));
+    assert_eq!(warning(policy("continue", 60), &unchanged), None);
+    assert_eq!(warning(policy("pause", 15), &unchanged), None, "the monitor period has passed");
+    let starting = |c: &mut Cluster| c.tasks[0].state = TaskState::Starting;
+    assert_eq!(warning(json!({}), &starting), interrupts(false, OnFailure::Pause, false));
     let old = |c: &mut Cluster| c.tasks[0].created = Some(ago(200));
-    assert_eq!(said(policy("rollback", 600), &old), None, "the task predates the update");
+    assert_eq!(warning(policy("rollback", 600), &old), None, "the task predates the update");
     let mut tolerant = policy("rollback", 60);
     tolerant["MaxFailureRatio"] = 0.5.into();
-    assert_eq!(said(tolerant.clone(), &as_is), None, "one of the two tasks may fail");
+    assert_eq!(warning(tolerant.clone(), &unchanged), None, "one of the two tasks may fail");
     tolerant["MaxFailureRatio"] = 0.4.into();
-    assert_eq!(said(tolerant, &as_is), interrupts(false, OnFailure::RollBack, false));
-    let back = |c: &mut Cluster| {
+    assert_eq!(warning(tolerant, &unchanged), interrupts(false, OnFailure::RollBack, false));
+    let rolling_back = |c: &mut Cluster| {
         c.last().update.as_mut().unwrap().state = UpdateState::RollbackStarted;
     };
-    assert_eq!(said(policy("rollback", 60), &back), interrupts(true, OnFailure::Pause, true));
+    assert_eq!(
+        warning(policy("rollback", 60), &rolling_back),
+        interrupts(true, OnFailure::Pause, true)
+    );
 }
 
 /// Removing a lost node also terminates its tasks that were replaced long ago.
 #[test]
 fn removal_and_label_change_warn_about_updates_that_they_would_interrupt() {
-    let mut c = bound("node.labels.zone==x", "w1").update(UpdateState::Updating, "");
+    let mut c = constrained_to("node.labels.zone==x", "w1").update(UpdateState::Updating, "");
     c.last().spec = json!({ "UpdateConfig": { "Monitor": 60_000_000_000_u64 } }).to_string().into();
     c.tasks[0].created = Some(ago(22));
     c.tasks[0].since = Some(ago(20));
     let pauses = Risk::UpdateInterrupted {
         service: "only".into(),
         is_rollback: false,
-        then: OnFailure::Pause,
+        on_failure: OnFailure::Pause,
         is_certain: true,
     };
     assert!(risks(&plan(&c, "w1", relabel("y"))).contains(&pauses));
@@ -591,32 +619,32 @@ fn drain_reports_a_replacement_task_that_fails_to_start() {
     let nodes: Vec<_> = c.nodes.iter().map(|n| n.id.clone()).collect();
     c.tasks[0].node = Some(nodes[1].clone());
     let drain = NodeChange::Availability(Availability::Drain);
-    let mut follow = Follow::new(&plan(&c, "w1", drain).steps[0], NOW);
-    follow.sent(c.nodes[1].version);
+    let mut tracker = ActionTracker::new(&plan(&c, "w1", drain).steps[0], NOW);
+    tracker.mark_applied(c.nodes[1].version);
     c.nodes[1].availability = Availability::Drain;
     (c.tasks[0].state, c.tasks[0].desired) = (TaskState::Shutdown, TaskState::Shutdown);
     c = c.task(1, TaskState::Preparing, "", 0);
     let next = c.tasks.last_mut().unwrap();
     (next.node, next.created) = (Some(nodes[2].clone()), Some(NOW));
-    follow.update(&c.store_at(NOW), NOW);
-    assert_eq!((&follow.phase, follow.done, follow.total), (&Phase::Converging, 0, 1));
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 1));
     let mut rejected = c.clone();
     let next = rejected.tasks.last_mut().unwrap();
     (next.state, next.desired) = (TaskState::Rejected, TaskState::Shutdown);
     next.err = "No such image: web:2".into();
-    let mut given_up = follow.clone();
+    let mut given_up = tracker.clone();
     given_up.update(&rejected.store_at(NOW), NOW);
     assert_eq!(given_up.phase, Phase::Done);
     assert_eq!(given_up.note.as_deref(), Some("web 0/1: No such image: web:2"));
     // A failed task that was created before the drain is ignored.
     rejected.tasks.last_mut().unwrap().created = Some(crate::cluster_fixture::ago(5));
-    follow.update(&rejected.store_at(NOW), NOW);
-    assert_eq!(follow.phase, Phase::Converging);
+    tracker.update(&rejected.store_at(NOW), NOW);
+    assert_eq!(tracker.phase, Phase::Converging);
 }
 
 #[test]
 fn nodes_with_the_same_hostname_are_identified_by_id() {
-    let mut c = three().node("w3").down("w3", "heartbeat failure");
+    let mut c = three_manager_cluster().node("w3").down("w3", "heartbeat failure");
     c.nodes[5].id = "k3j2abcdefghijklmnopqrstu".into();
     let mut document = document(&c, "w3");
     c.nodes[5].hostname = "w1".into();
@@ -627,155 +655,174 @@ fn nodes_with_the_same_hostname_are_identified_by_id() {
     let remove = plan(&c, NodeChange::Remove);
     assert_eq!(remove.steps[0].command, "docker node rm k3j2abcdefghijklmnopqrstu");
     assert_eq!(remove.title, "remove w1 (k3j2abcdefgh)");
-    assert_eq!(remove.confirm, Confirm::Type("k3j2abcdefgh".into()));
+    assert_eq!(remove.confirm, ConfirmMode::Type("k3j2abcdefgh".into()));
     let labels = [("zone".to_owned(), Some("b".to_owned()))].into();
     let label = plan(&c, NodeChange::Labels(labels));
     assert!(label.steps[0].command.ends_with(" k3j2abcdefghijklmnopqrstu"));
-    let refused = plan(&c, NodeChange::Availability(Availability::Active)).refused;
-    assert!(refused[0].starts_with("w1 (k3j2abcdefgh): "), "{refused:?}");
+    let rejected = plan(&c, NodeChange::Availability(Availability::Active)).skipped;
+    assert!(rejected[0].starts_with("w1 (k3j2abcdefgh): "), "{rejected:?}");
 }
 
 #[test]
 fn activation_counts_starting_tasks_and_removal_counts_abandoned_tasks() {
-    let mut c = three().service("agent", 1);
+    let mut c = three_manager_cluster().service("agent", 1);
     c.last().mode = Mode::Global;
     c.tasks.retain(|t| t.service != c.services.last().unwrap().id);
     let drained = c.nodes.iter().position(|n| &*n.hostname == "w1").unwrap();
     c.nodes[drained].availability = Availability::Drain;
     let active = plan(&c, "w1", NodeChange::Availability(Availability::Active));
-    assert!(active.steps[0].touches.starts_with("1 task of a global service starts; "));
+    assert!(active.steps[0].task_summary.starts_with("1 task of a global service starts; "));
     // The node's tasks should be shut down, but their last reported state is running.
-    let mut c = three().node("w3").down("w3", "heartbeat failure").service("web", 2);
-    let gone = c.nodes.last().unwrap().id.clone();
+    let mut c =
+        three_manager_cluster().node("w3").down("w3", "heartbeat failure").service("web", 2);
+    let lost_node = c.nodes.last().unwrap().id.clone();
     for task in c.tasks.iter_mut().rev().take(2) {
-        (task.node, task.desired) = (Some(gone.clone()), TaskState::Shutdown);
+        (task.node, task.desired) = (Some(lost_node.clone()), TaskState::Shutdown);
     }
     let removed = plan(&c, "w3", NodeChange::Remove);
-    assert_eq!(removed.steps[0].touches, "the node is removed and 2 tasks are orphaned");
+    assert_eq!(removed.steps[0].task_summary, "the node is removed and 2 tasks are orphaned");
 }
 
 /// An interrupted join leaves a node entry that never ran a task.
 #[test]
 fn node_that_never_finished_joining_is_removed_with_a_simple_confirmation() {
-    let mut c = three();
+    let mut c = three_manager_cluster();
     c.nodes[4].state = NodeState::Unknown;
-    let known = plan(&c, "w2", NodeChange::Remove);
+    let joined = plan(&c, "w2", NodeChange::Remove);
     assert!(
-        !known.warnings.is_empty() && known.confirm != Confirm::Yes,
+        !joined.warnings.is_empty() && joined.confirm != ConfirmMode::Yes,
         "the state may be due to a leader change"
     );
     c.nodes[4].engine = "".into();
-    let never = plan(&c, "w2", NodeChange::Remove);
-    assert!(never.warnings.is_empty() && never.refused.is_empty(), "{:?}", never.warnings);
-    assert_eq!(never.confirm, Confirm::Yes);
-    assert_eq!(never.steps[0].touches, "the entry is removed; this node never ran any tasks");
+    let never_joined = plan(&c, "w2", NodeChange::Remove);
+    assert!(
+        never_joined.warnings.is_empty() && never_joined.skipped.is_empty(),
+        "{:?}",
+        never_joined.warnings
+    );
+    assert_eq!(never_joined.confirm, ConfirmMode::Yes);
+    assert_eq!(
+        never_joined.steps[0].task_summary,
+        "the entry is removed; this node never ran any tasks"
+    );
 }
 
 #[test]
 fn blast_radius_of_a_down_node_lists_its_last_known_tasks() {
     let mut c = cluster().manager("m1").node("n2").service("web", 2);
     c.nodes[1].state = skep::cluster::NodeState::Down;
-    let on = c.tasks.iter().filter(|task| task.node.as_ref() == Some(&c.nodes[1].id)).count();
-    assert_eq!(on, 1);
-    let said = skep::triage::blast(&c.store(), &c.nodes[1]).sentences();
+    let task_count =
+        c.tasks.iter().filter(|task| task.node.as_ref() == Some(&c.nodes[1].id)).count();
+    assert_eq!(task_count, 1);
+    let text = skep::triage::blast_radius(&c.store(), &c.nodes[1]).describe();
     assert!(
-        said.iter().any(|s| s == "already down: 1 task was running when the node was last seen")
+        text.iter().any(|s| s == "already down: 1 task was running when the node was last seen")
     );
-    assert!(!said.iter().any(|s| s.contains("no tasks are running")), "{said:?}");
+    assert!(!text.iter().any(|s| s.contains("no tasks are running")), "{text:?}");
 }
 
 /// Plans `change` for `w1`, simulates its effect with `edit`, and returns the updated tracker.
-fn followed(c: &mut Cluster, change: NodeChange, edit: impl FnOnce(&mut Cluster)) -> Follow {
+fn track_change(
+    c: &mut Cluster,
+    change: NodeChange,
+    edit: impl FnOnce(&mut Cluster),
+) -> ActionTracker {
     let plan = plan(c, "w1", change);
-    assert_eq!(plan.refused, Vec::<String>::new());
-    let mut follow = Follow::new(&plan.steps[0], NOW);
-    follow.sent(c.nodes[3].version + 1);
+    assert_eq!(plan.skipped, Vec::<String>::new());
+    let mut tracker = ActionTracker::new(&plan.steps[0], NOW);
+    tracker.mark_applied(c.nodes[3].version + 1);
     c.nodes[3].version += 1;
     edit(c);
-    follow.update(&c.store_at(NOW), NOW);
-    follow
+    tracker.update(&c.store_at(NOW), NOW);
+    tracker
 }
 
 #[test]
 fn promotion_waits_for_reachability_and_demotion_waits_for_leaving_raft() {
-    let mut c = three();
+    let mut c = three_manager_cluster();
     let manager = c.nodes[1].manager.clone();
-    let mut f = followed(&mut c, NodeChange::Role(Role::Manager), |c| {
+    let mut tracker = track_change(&mut c, NodeChange::Role(Role::Manager), |c| {
         c.nodes[3].role = Role::Manager;
     });
-    assert_eq!(f.phase, Phase::Converging, "only the node's spec has changed");
+    assert_eq!(tracker.phase, Phase::Converging, "only the node's spec has changed");
     c.nodes[3].manager.clone_from(&manager);
     c.nodes[3].manager.as_mut().unwrap().reachability = Reachability::Unreachable;
-    f.update(&c.store_at(NOW), NOW);
-    assert_eq!(f.phase, Phase::Converging, "the new manager is unreachable");
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!(tracker.phase, Phase::Converging, "the new manager is unreachable");
     c.nodes[3].manager = manager;
-    f.update(&c.store_at(NOW), NOW);
-    assert_eq!(f.phase, Phase::Done);
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!(tracker.phase, Phase::Done);
 
-    let mut f = followed(&mut c, NodeChange::Role(Role::Worker), |c| {
+    let mut tracker = track_change(&mut c, NodeChange::Role(Role::Worker), |c| {
         c.nodes[3].role = Role::Worker;
     });
-    assert_eq!(f.phase, Phase::Converging, "the node is still a Raft member");
+    assert_eq!(tracker.phase, Phase::Converging, "the node is still a Raft member");
     c.nodes[3].manager = None;
-    f.update(&c.store_at(NOW), NOW);
-    assert_eq!(f.phase, Phase::Done);
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!(tracker.phase, Phase::Done);
 }
 
 #[test]
 fn removal_succeeds_when_the_node_is_gone_and_relabeling_fails_if_a_label_is_missing() {
-    let mut c = three().node("w3");
+    let mut c = three_manager_cluster().node("w3");
     c.nodes[3].state = NodeState::Down;
-    let f = followed(&mut c, NodeChange::Remove, |c| drop(c.nodes.remove(3)));
-    assert_eq!(f.phase, Phase::Done);
+    let tracker = track_change(&mut c, NodeChange::Remove, |c| drop(c.nodes.remove(3)));
+    assert_eq!(tracker.phase, Phase::Done);
     let set = |key: &str, value: &str| (key.to_owned(), Some(value.to_owned()));
     let labels = NodeChange::Labels([set("zone", "b"), set("rack", "7")].into());
-    let f =
-        followed(&mut three(), labels, |c| c.nodes[3].labels = vec![("zone".into(), "b".into())]);
+    let tracker = track_change(&mut three_manager_cluster(), labels, |c| {
+        c.nodes[3].labels = vec![("zone".into(), "b".into())]
+    });
     assert!(
-        matches!(&f.phase, Phase::Failed(why) if why.contains("labels differ")),
+        matches!(&tracker.phase, Phase::Failed(message) if message.contains("labels differ")),
         "{:?}",
-        f.phase
+        tracker.phase
     );
 }
 
 /// Tasks that already ran elsewhere do not count as moved, and stopping tasks do not count as gone.
 #[test]
 fn drain_finishes_when_replacements_run_and_old_tasks_have_stopped() {
-    let mut c = three();
+    let mut c = three_manager_cluster();
     let (w1, w2) = (c.nodes[3].id.clone(), c.nodes[4].id.clone());
     for task in &mut c.tasks {
         task.node = Some(if task.slot <= 2 { w1.clone() } else { w2.clone() });
     }
     let drain = NodeChange::Availability(Availability::Drain);
-    let mut f = followed(&mut c, drain, |c| {
+    let mut tracker = track_change(&mut c, drain, |c| {
         c.nodes[3].availability = Availability::Drain;
         for task in c.tasks.iter_mut().filter(|t| t.node.as_ref() == Some(&w1)) {
             (task.state, task.desired) = (TaskState::Shutdown, TaskState::Shutdown);
         }
     });
-    assert_eq!((&f.phase, f.done, f.total), (&Phase::Converging, 0, 2));
+    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 2));
     // A task that was assigned to the node just as it was drained fails there and is ignored.
     let mut late = c.clone().task(1, TaskState::Rejected, "No such image: web:2", -1);
     (late.tasks[4].node, late.tasks[4].created) = (Some(w1.clone()), Some(NOW));
-    f.update(&late.store_at(NOW), NOW);
-    assert_eq!((&f.phase, f.done, f.total), (&Phase::Converging, 0, 2));
+    tracker.update(&late.store_at(NOW), NOW);
+    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 2));
     for slot in [1, 2] {
         c = c.task(slot, TaskState::Running, "", -1);
         c.tasks.last_mut().unwrap().node = Some(w2.clone());
     }
     c.tasks[0].state = TaskState::Running;
-    f.update(&c.store_at(NOW), NOW);
-    assert_eq!((&f.phase, f.done, f.total), (&Phase::Converging, 2, 2), "a task is still stopping");
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!(
+        (&tracker.phase, tracker.done, tracker.total),
+        (&Phase::Converging, 2, 2),
+        "a task is still stopping"
+    );
     c.tasks[0].state = TaskState::Shutdown;
-    f.update(&c.store_at(NOW), NOW);
-    assert_eq!(f.phase, Phase::Done);
+    tracker.update(&c.store_at(NOW), NOW);
+    assert_eq!(tracker.phase, Phase::Done);
 }
 
 #[test]
 fn drain_warns_that_replacements_will_fail_if_the_current_spec_is_failing() {
     let drain = NodeChange::Availability(Availability::Drain);
     // An update to a missing image is paused. Two of the three tasks still run the previous spec.
-    let mut c = three().service("api", 3).update(UpdateState::Paused, "update paused");
+    let mut c =
+        three_manager_cluster().service("api", 3).update(UpdateState::Paused, "update paused");
     c.last().template = 2;
     c.tasks.pop();
     c = c.task(3, TaskState::Rejected, "No such image: api:2", 100).remade();
@@ -787,47 +834,50 @@ fn drain_warns_that_replacements_will_fail_if_the_current_spec_is_failing() {
         task.node = Some(if is_api && task.slot < 3 { w1.clone() } else { w2.clone() });
     }
     let step = plan(&c, "w1", drain.clone()).steps.remove(0);
-    assert_eq!(step.touches, "2 tasks stop and their replacements fail");
-    let warnings = skep::triage::blast(&c.store(), &c.nodes[3]).warnings();
-    let told = "api: replacement tasks will fail like the last one: No such image: api:2";
-    assert_eq!(warnings, [told]);
+    assert_eq!(step.task_summary, "2 tasks stop and their replacements fail");
+    let warnings = skep::triage::blast_radius(&c.store(), &c.nodes[3]).warnings();
+    let expected = "api: replacement tasks will fail like the last one: No such image: api:2";
+    assert_eq!(warnings, [expected]);
     // No warning is given for an engine restart, a single failure next to running tasks of the same
     // spec, or a task that failed after running for a while.
     let last = c.tasks.len() - 1;
-    for (err, age, beside) in [
+    for (err, age, has_running_sibling) in [
         ("No such container: api.3.6n2w07hobtl0r8lfqm2yu2767", 5, false),
         ("task: non-zero exit (3)", 5, true),
         ("task: non-zero exit (3)", 90, false),
     ] {
-        let mut once = c.clone();
-        let failed = &mut once.tasks[last];
+        let mut single_failure = c.clone();
+        let failed = &mut single_failure.tasks[last];
         (failed.state, failed.err, failed.exit_code) = (TaskState::Failed, err.into(), Some(3));
         (failed.created, failed.since) = (Some(ago(100 + age)), Some(ago(100)));
-        if beside {
-            std::sync::Arc::make_mut(&mut once.tasks[last - 1].spec).template = 2;
-            once.tasks[last - 1].since = Some(ago(2));
+        if has_running_sibling {
+            std::sync::Arc::make_mut(&mut single_failure.tasks[last - 1].spec).template = 2;
+            single_failure.tasks[last - 1].since = Some(ago(2));
         }
-        let step = plan(&once, "w1", drain.clone()).steps.remove(0);
-        assert!(step.touches.ends_with("move to other nodes"), "{err}: {}", step.touches);
+        let step = plan(&single_failure, "w1", drain.clone()).steps.remove(0);
+        assert!(step.task_summary.ends_with("move to other nodes"), "{err}: {}", step.task_summary);
     }
     // No warning is given if the slot failed once and has been running since.
-    let mut healed = c.clone();
-    healed.tasks.push(skep::cluster::Task {
+    let mut recovered = c.clone();
+    recovered.tasks.push(skep::cluster::Task {
         id: "runs-since".into(),
         state: TaskState::Running,
         desired: TaskState::Running,
         since: Some(ago(60)),
-        ..healed.tasks.last().unwrap().clone()
+        ..recovered.tasks.last().unwrap().clone()
     });
-    let step = plan(&healed, "w1", drain).steps.remove(0);
-    assert_eq!(step.touches, "2 tasks move to other nodes");
+    let step = plan(&recovered, "w1", drain).steps.remove(0);
+    assert_eq!(step.task_summary, "2 tasks move to other nodes");
 }
 
 #[test]
 fn promotion_warns_about_a_down_node_and_an_even_manager_count() {
-    let plan =
-        plan(&three().down("w1", "heartbeat failure"), "w1", NodeChange::Role(Role::Manager));
+    let plan = plan(
+        &three_manager_cluster().down("w1", "heartbeat failure"),
+        "w1",
+        NodeChange::Role(Role::Manager),
+    );
     assert!(warns!(plan, Risk::UnreachableManager(NodeState::Down)), "{plan:?}");
     assert!(warns!(plan, Risk::EvenManagerCount(4)), "{plan:?}");
-    assert_eq!(plan.confirm, Confirm::Type("w1".into()));
+    assert_eq!(plan.confirm, ConfirmMode::Type("w1".into()));
 }

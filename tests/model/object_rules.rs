@@ -3,99 +3,99 @@
 
 use skep::{
     cluster::{
-        Attachment, Delta, Drift, Mode, Part, Port, PublishMode, Reference, Store, Subject,
-        TaskState, Timestamp, UpdateState, all_without_spare, not_spared, without_spare,
+        Attachment, Delta, Drift, Mode, Port, PublishMode, Reference, StatePart, Store, Subject,
+        TaskState, Timestamp, UpdateState, services_at_risk, services_at_risk_on, worst_node_loss,
     },
-    triage::{Severity, Thresholds, Triage, blast, problems},
+    triage::{Severity, Thresholds, Triage, blast_radius, problems},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster, drift, listed};
 
-fn calm() -> Cluster {
+fn healthy_cluster() -> Cluster {
     cluster().manager("m1").manager("m2").manager("m3").node("n4").service("web", 4)
 }
 
-fn told_at(store: &Store, rule: &str, now: Timestamp) -> Option<String> {
+fn message_at(store: &Store, rule: &str, now: Timestamp) -> Option<String> {
     let all = problems(store, now, &Thresholds::default());
-    let mut all = all.iter().flat_map(|p| std::iter::once(p).chain(&p.folded));
+    let mut all = all.iter().flat_map(|p| std::iter::once(p).chain(&p.related));
     all.find(|p| p.rule == rule).map(|p| p.message.clone())
 }
 
-fn told(store: &Store, rule: &str) -> Option<String> {
-    told_at(store, rule, NOW)
+fn rule_message(store: &Store, rule: &str) -> Option<String> {
+    message_at(store, rule, NOW)
 }
 
-fn is_told(c: &Cluster, rule: &str) -> bool {
-    told(&c.store(), rule).is_some()
+fn is_reported(c: &Cluster, rule: &str) -> bool {
+    rule_message(&c.store(), rule).is_some()
 }
 
 /// An object is not reported as missing if it was never looked up, if its list is unavailable, or
 /// if it disappeared only moments ago.
 #[test]
 fn object_is_reported_missing_only_once_confirmed() {
-    let mut c = calm();
-    assert!(!is_told(&c, "secret-gone"), "the secret is unlisted but has not been looked up");
-    c.absent = vec![(Part::Secrets, "id-of-db_password"), (Part::Networks, "id-of-back")];
-    assert!(is_told(&c, "secret-gone") && is_told(&c, "network-gone"));
+    let mut c = healthy_cluster();
+    assert!(!is_reported(&c, "secret-gone"), "the secret is unlisted but has not been looked up");
+    c.absent = vec![(StatePart::Secrets, "id-of-db_password"), (StatePart::Networks, "id-of-back")];
+    assert!(is_reported(&c, "secret-gone") && is_reported(&c, "network-gone"));
     let mut store = c.store();
-    store.apply(Delta::Unread(Part::Secrets, "refused".into()), NOW);
-    assert_eq!(told(&store, "secret-gone"), None);
-    assert!(told(&store, "network-gone").is_some(), "the network list is still available");
+    store.apply(Delta::Unavailable(StatePart::Secrets, "refused".into()), NOW);
+    assert_eq!(rule_message(&store, "secret-gone"), None);
+    assert!(rule_message(&store, "network-gone").is_some(), "the network list is still available");
     let mut host = cluster().network("host", "").networks.remove(0);
     host.id = "id-of-back".into();
     store.apply(Delta::UnlistedNetwork(host), NOW);
-    assert_eq!(told(&store, "network-gone"), None, "every node has the host network");
+    assert_eq!(rule_message(&store, "network-gone"), None, "every node has the host network");
     // The service may have been read just before it stopped using the secret that was removed.
-    let mut just = calm().store();
-    just.apply(Delta::Absent(Part::Secrets, "id-of-db_password".into()), NOW);
-    assert_eq!(told(&just, "secret-gone"), None);
-    assert!(told_at(&just, "secret-gone", NOW.shifted(20_000_000_000)).is_some());
+    let mut just_removed = healthy_cluster().store();
+    just_removed.apply(Delta::Absent(StatePart::Secrets, "id-of-db_password".into()), NOW);
+    assert_eq!(rule_message(&just_removed, "secret-gone"), None);
+    assert!(message_at(&just_removed, "secret-gone", NOW.add_nanos(20_000_000_000)).is_some());
     let mut changed = c.services.clone();
     changed[0].secrets.clear();
     changed[0].version += 1;
-    just.apply(listed(&changed), NOW);
-    assert_eq!(told_at(&just, "secret-gone", NOW.shifted(20_000_000_000)), None);
+    just_removed.apply(listed(&changed), NOW);
+    assert_eq!(message_at(&just_removed, "secret-gone", NOW.add_nanos(20_000_000_000)), None);
 }
 
 /// The problem opens and resolves without any update to the service list.
 #[test]
 fn triage_reacts_to_a_secret_disappearing_and_returning() {
-    let c = calm().secret("db_password");
+    let c = healthy_cluster().secret("db_password");
     let mut store = c.store();
     let mut triage = Triage::new(Thresholds::default());
-    let open = |triage: &Triage| {
-        triage.problems().iter().any(|p| p.rule == "secret-gone" && p.resolved.is_none())
+    let is_open = |triage: &Triage| {
+        triage.problems().iter().any(|p| p.rule == "secret-gone" && p.resolved_at.is_none())
     };
     triage.update(&mut store, NOW);
-    assert!(!open(&triage));
+    assert!(!is_open(&triage));
     store.apply(Delta::Secrets(vec![]), NOW);
-    store.apply(Delta::Absent(Part::Secrets, "id-of-db_password".into()), NOW);
+    store.apply(Delta::Absent(StatePart::Secrets, "id-of-db_password".into()), NOW);
     triage.update(&mut store, NOW);
-    let later = |secs: i64| NOW.shifted(secs * 1_000_000_000);
+    let later = |secs: i64| NOW.add_nanos(secs * 1_000_000_000);
     triage.update(&mut store, later(16));
-    assert!(open(&triage));
+    assert!(is_open(&triage));
     store.apply(Delta::Secrets(c.secrets.clone()), later(17));
     triage.update(&mut store, later(17));
-    assert!(!open(&triage));
+    assert!(!is_open(&triage));
 }
 
-fn full(c: &mut Cluster) {
+fn fill_network(c: &mut Cluster) {
     c.networks[0].subnets[0].reserved = 3;
     c.last().vips = vec![("id-of-back".into(), "10.9.0.2/28".into())];
-    for (at, task) in (3_u8..).zip(&mut c.tasks) {
-        let address = [10, 9, 0, at].into();
+    for (index, task) in (3_u8..).zip(&mut c.tasks) {
+        let address = [10, 9, 0, index].into();
         task.attachments = [Attachment { network: "id-of-back".into(), address }].into();
     }
 }
 
 #[test]
 fn network_full_ignores_addresses_held_temporarily_by_an_update() {
-    let mut c = calm().network("back", "10.9.0.0/28");
-    full(&mut c);
-    assert!(is_told(&c, "network-full"));
+    let mut c = healthy_cluster().network("back", "10.9.0.0/28");
+    fill_network(&mut c);
+    assert!(is_reported(&c, "network-full"));
     let mut larger = c.clone();
     larger.networks[0].subnets[0].reserved = 0;
-    assert!(!is_told(&larger, "network-full"), "only 9 of 13 addresses are in use");
+    assert!(!is_reported(&larger, "network-full"), "only 9 of 13 addresses are in use");
     // During an update, the old tasks hold their addresses until they exit.
     let mut updating = larger.clone();
     for slot in 1..=4 {
@@ -107,137 +107,144 @@ fn network_full_ignores_addresses_held_temporarily_by_an_update() {
     }
     let store = updating.store();
     let network = store.network("id-of-back").unwrap();
-    assert_eq!(store.address_use(network).used(), 13, "all addresses are temporarily in use");
-    assert_eq!(told(&store, "network-full"), None);
+    assert_eq!(store.address_usage(network).used(), 13, "all addresses are temporarily in use");
+    assert_eq!(rule_message(&store, "network-full"), None);
     let mut store = c.store();
-    store.apply(Delta::Unread(Part::Tasks, "refused".into()), NOW);
-    assert_eq!(told(&store, "network-full"), None);
+    store.apply(Delta::Unavailable(StatePart::Tasks, "refused".into()), NOW);
+    assert_eq!(rule_message(&store, "network-full"), None);
     let mut v6 = c.clone();
     v6.networks[0].subnets[0].subnet = "fd00::/64".into();
-    assert!(!is_told(&v6, "network-full"));
+    assert!(!is_reported(&v6, "network-full"));
 }
 
 #[test]
 fn full_network_is_grouped_under_the_service_that_gets_no_address() {
-    let mut c = calm().network("back", "10.9.0.0/28");
-    full(&mut c);
+    let mut c = healthy_cluster().network("back", "10.9.0.0/28");
+    fill_network(&mut c);
     c.networks[0].subnets[0].reserved = 4;
     c.last().mode = Mode::Replicated(5);
     let c = c.task(5, TaskState::New, "", 60);
     let all = problems(&c.store(), NOW, &Thresholds::default());
-    let loud: Vec<_> = all.iter().filter(|p| p.severity > Severity::Advice).collect();
-    let [one] = loud.as_slice() else { panic!("{loud:#?}") };
-    assert_eq!((one.object.as_str(), one.cause), ("web", Some("address-exhaustion")));
-    assert!(one.folded.iter().any(|folded| folded.rule == "network-full"), "{one:?}");
+    let alerts: Vec<_> = all.iter().filter(|p| p.severity > Severity::Advice).collect();
+    let [problem] = alerts.as_slice() else { panic!("{alerts:#?}") };
+    assert_eq!((problem.object.as_str(), problem.cause), ("web", Some("address-exhaustion")));
+    assert!(problem.related.iter().any(|folded| folded.rule == "network-full"), "{problem:?}");
 }
 
 /// Each gets its own finding, which appears on the screen for its object type.
 #[test]
 fn network_and_stack_findings_have_their_own_subjects() {
-    let mut c = calm().network("back", "10.9.0.0/28").network("side", "10.9.1.0/29");
-    full(&mut c);
-    let both = c.tasks[0].attachments.iter().cloned().chain(
-        (2..8)
-            .map(|at| Attachment { network: "id-of-side".into(), address: [10, 9, 1, at].into() }),
-    );
+    let mut c = healthy_cluster().network("back", "10.9.0.0/28").network("side", "10.9.1.0/29");
+    fill_network(&mut c);
+    let both = c.tasks[0].attachments.iter().cloned().chain((2..8).map(|index| Attachment {
+        network: "id-of-side".into(),
+        address: [10, 9, 1, index].into(),
+    }));
     c.tasks[0].attachments = both.collect();
     c.last().networks.push("id-of-side".into());
     c = c.service("shop_web", 2).service("shop_api", 2);
     c.last().image = "shop/api:1.9".into();
     let all = problems(&c.store(), NOW, &Thresholds::default());
-    let of = |rule: &str| -> Vec<(Subject, String)> {
-        let mine = all.iter().filter(|p| p.rule == rule);
-        mine.map(|p| (p.subject.clone(), p.object.clone())).collect()
+    let subjects = |rule: &str| -> Vec<(Subject, String)> {
+        let matching = all.iter().filter(|p| p.rule == rule);
+        matching.map(|p| (p.subject.clone(), p.object.clone())).collect()
     };
     let network =
         |name: &str| (Subject::Network(format!("id-of-{name}").as_str().into()), name.to_owned());
-    assert_eq!(of("network-full"), [network("back"), network("side")]);
-    assert_eq!(of("stack-versions"), [(Subject::Stack("shop".into()), "shop".to_owned())]);
+    assert_eq!(subjects("network-full"), [network("back"), network("side")]);
+    assert_eq!(subjects("stack-versions"), [(Subject::Stack("shop".into()), "shop".to_owned())]);
     let keys: Vec<String> = all.iter().map(|p| p.key()).collect();
     assert!(keys.contains(&"network-full id-of-side".to_owned()), "{keys:?}");
 }
 
 #[test]
 fn shared_port_conflicts_only_if_the_routing_mesh_is_involved() {
-    let port = |c: &mut Cluster, protocol: &str, mode| {
+    let publish = |c: &mut Cluster, protocol: &str, mode| {
         let protocol = protocol.into();
         c.last().ports.push(Port { protocol, target: 80, published: 8080, mode });
     };
-    let both = |one: (&str, PublishMode), other: (&str, PublishMode)| {
-        let mut c = calm();
-        port(&mut c, one.0, one.1);
+    let conflicts = |first: (&str, PublishMode), second: (&str, PublishMode)| {
+        let mut c = healthy_cluster();
+        publish(&mut c, first.0, first.1);
         c = c.service("api", 4);
-        port(&mut c, other.0, other.1);
-        is_told(&c, "port-twice")
+        publish(&mut c, second.0, second.1);
+        is_reported(&c, "port-twice")
     };
     let (mesh, host) = (PublishMode::Ingress, PublishMode::Host);
-    assert!(both(("tcp", mesh.clone()), ("tcp", mesh.clone())));
-    assert!(both(("tcp", host.clone()), ("tcp", mesh.clone())));
+    assert!(conflicts(("tcp", mesh.clone()), ("tcp", mesh.clone())));
+    assert!(conflicts(("tcp", host.clone()), ("tcp", mesh.clone())));
     assert!(
-        !both(("tcp", mesh.clone()), ("udp", mesh.clone())),
+        !conflicts(("tcp", mesh.clone()), ("udp", mesh.clone())),
         "TCP and UDP can share a port, as in DNS"
     );
     assert!(
-        !both(("tcp", host.clone()), ("tcp", host.clone())),
+        !conflicts(("tcp", host.clone()), ("tcp", host.clone())),
         "the services can run on different nodes"
     );
     // A single service may publish the same port twice.
-    let mut c = calm();
-    port(&mut c, "tcp", mesh);
-    port(&mut c, "tcp", host);
-    assert!(!is_told(&c, "port-twice"));
+    let mut c = healthy_cluster();
+    publish(&mut c, "tcp", mesh);
+    publish(&mut c, "tcp", host);
+    assert!(!is_reported(&c, "port-twice"));
 }
 
 #[test]
 fn mixed_versions_in_a_stack_are_not_reported_during_a_deploy() {
-    let mut c = calm().service("shop_web", 2).service("shop_api", 2);
+    let mut c = healthy_cluster().service("shop_web", 2).service("shop_api", 2);
     c.last().image = "shop/api:1.9@sha256:11".into();
-    assert!(is_told(&c, "stack-versions"));
+    assert!(is_reported(&c, "stack-versions"));
     let mut written = c.clone();
     written.last().updated = Some(ago(120));
-    assert!(is_told(&written, "stack-versions"), "the spec has not changed");
+    assert!(is_reported(&written, "stack-versions"), "the spec has not changed");
     let mut recent = c.clone().update(UpdateState::Completed, "update completed");
     recent.last().updated = Some(ago(120));
-    assert!(!is_told(&recent, "stack-versions"), "the deploy may not have reached every service");
-    let store = recent.store();
-    let later = NOW.shifted(600_000_000_000);
     assert!(
-        told_at(&store, "stack-versions", later).is_some(),
+        !is_reported(&recent, "stack-versions"),
+        "the deploy may not have reached every service"
+    );
+    let store = recent.store();
+    let later = NOW.add_nanos(600_000_000_000);
+    assert!(
+        message_at(&store, "stack-versions", later).is_some(),
         "the deploy should have finished by now"
     );
     let updating = c.clone().update(UpdateState::Updating, "update in progress");
-    assert!(!is_told(&updating, "stack-versions"));
+    assert!(!is_reported(&updating, "stack-versions"));
     let mut same = c.clone();
     same.last().image = "shop/api:1.8@sha256:22".into();
-    assert!(!is_told(&same, "stack-versions"), "another rule covers digests");
-    let mut others = c.clone();
-    others.last().image = "shop/web:2".into();
-    assert!(!is_told(&others, "stack-versions"));
-    let mut alone = c.clone();
-    for service in &mut alone.services {
+    assert!(!is_reported(&same, "stack-versions"), "another rule covers digests");
+    let mut other_image = c.clone();
+    other_image.last().image = "shop/web:2".into();
+    assert!(!is_reported(&other_image, "stack-versions"));
+    let mut standalone = c.clone();
+    for service in &mut standalone.services {
         service.stack = None;
     }
-    assert!(!is_told(&alone, "stack-versions"), "services outside a stack are unrelated");
-    let mut apart = c;
-    apart.last().stack = Some("other".into());
-    assert!(!is_told(&apart, "stack-versions"));
+    assert!(!is_reported(&standalone, "stack-versions"), "services outside a stack are unrelated");
+    let mut other_stack = c;
+    other_stack.last().stack = Some("other".into());
+    assert!(!is_reported(&other_stack, "stack-versions"));
 }
 
 #[test]
 fn drift_is_reported_unless_caused_by_scaling_or_a_rollout() {
-    let told = |c: &Cluster, drift: Drift| is_told(&with_drift(c, drift), "stack-drift");
-    let c = calm().service("shop_web", 2);
+    let reports_drift =
+        |c: &Cluster, drift: Drift| is_reported(&with_drift(c, drift), "stack-drift");
+    let c = healthy_cluster().service("shop_web", 2);
     let image = "TaskTemplate.ContainerSpec.Image";
-    assert!(told(&c, drift(image, ago(120))));
-    assert!(!told(&c, drift(image, ago(20))), "the deploy may not have reached every service");
+    assert!(reports_drift(&c, drift(image, ago(120))));
     assert!(
-        !told(&c, drift("Mode.Replicated.Replicas", ago(120))),
+        !reports_drift(&c, drift(image, ago(20))),
+        "the deploy may not have reached every service"
+    );
+    assert!(
+        !reports_drift(&c, drift("Mode.Replicated.Replicas", ago(120))),
         "an autoscaler may set the replica count"
     );
     let unknown = Drift { deploy: None, ..drift(image, ago(120)) };
-    assert!(!told(&c, unknown), "no deploy was recorded");
+    assert!(!reports_drift(&c, unknown), "no deploy was recorded");
     let updating = c.update(UpdateState::Updating, "update in progress");
-    assert!(!told(&updating, drift(image, ago(120))), "a rollout is in progress");
+    assert!(!reports_drift(&updating, drift(image, ago(120))), "a rollout is in progress");
 }
 
 fn with_drift(c: &Cluster, drift: Drift) -> Cluster {
@@ -248,32 +255,32 @@ fn with_drift(c: &Cluster, drift: Drift) -> Cluster {
 
 #[test]
 fn object_is_reported_unused_only_when_certain() {
-    let rotated = || calm().secret("db_password").secret("db-1").secret("db-2");
+    let rotated = || healthy_cluster().secret("db_password").secret("db-1").secret("db-2");
     let mut c = rotated();
     c.last().secrets.push(Reference { id: "id-of-db-2".into(), name: "db-2".into() });
-    assert!(is_told(&c, "secret-unused"));
+    assert!(is_reported(&c, "secret-unused"));
     // A rollback would need the previous secret.
-    c.last().named_before = vec!["id-of-db-1".into()];
-    assert!(!is_told(&c, "secret-unused"));
+    c.last().previous_references = vec!["id-of-db-1".into()];
+    assert!(!is_reported(&c, "secret-unused"));
     // A recently created secret may be meant for an upcoming deploy.
     let mut new = rotated();
     new.secrets.iter_mut().for_each(|s| s.created = Some(ago(3_600)));
-    assert!(!is_told(&new, "secret-unused"));
+    assert!(!is_reported(&new, "secret-unused"));
     let mut store = rotated().store();
-    assert!(told(&store, "secret-unused").is_some());
-    store.apply(Delta::Unread(Part::Services, "refused".into()), NOW);
-    assert_eq!(told(&store, "secret-unused"), None, "the service list is unavailable");
+    assert!(rule_message(&store, "secret-unused").is_some());
+    store.apply(Delta::Unavailable(StatePart::Services, "refused".into()), NOW);
+    assert_eq!(rule_message(&store, "secret-unused"), None, "the service list is unavailable");
     let mut store = rotated().store();
-    store.apply(Delta::Gaps(Part::Services, "1 of 2 can't be read".into()), NOW);
-    assert_eq!(told(&store, "secret-unused"), None);
+    store.apply(Delta::Incomplete(StatePart::Services, "1 of 2 can't be read".into()), NOW);
+    assert_eq!(rule_message(&store, "secret-unused"), None);
     let mut store = rotated().store();
-    store.apply(Delta::Gaps(Part::Secrets, "1 of 4 can't be read".into()), NOW);
-    assert_eq!(told(&store, "secret-unused"), None);
+    store.apply(Delta::Incomplete(StatePart::Secrets, "1 of 4 can't be read".into()), NOW);
+    assert_eq!(rule_message(&store, "secret-unused"), None);
 
     let network = |change: fn(&mut Cluster)| {
-        let mut c = calm().network("front", "10.9.1.0/24");
+        let mut c = healthy_cluster().network("front", "10.9.1.0/24");
         change(&mut c);
-        is_told(&c, "network-unused")
+        is_reported(&c, "network-unused")
     };
     assert!(network(|_| {}));
     assert!(!network(|c| c.networks[0].ingress = true));
@@ -282,16 +289,17 @@ fn object_is_reported_unused_only_when_certain() {
     assert!(!network(|c| c.networks[0]
         .labels
         .push(("com.docker.swarm.predefined".into(), "true".into()))));
-    assert!(!is_told(&calm().config("conf"), "network-unused"));
-    assert!(is_told(&calm().config("conf"), "config-unused"));
+    assert!(!is_reported(&healthy_cluster().config("conf"), "network-unused"));
+    assert!(is_reported(&healthy_cluster().config("conf"), "config-unused"));
 }
 
 /// A service lacks redundancy if losing one node would take its last replica, or more than half of
 /// its replicas.
 #[test]
 fn lack_of_redundancy_is_reported_per_service_and_per_node() {
-    let mut c = calm().service("db", 1).service("job", 1).service("agent", 2).service("pair", 2);
-    let node = |at: usize| c.nodes[at].id.clone();
+    let mut c =
+        healthy_cluster().service("db", 1).service("job", 1).service("agent", 2).service("pair", 2);
+    let node = |index: usize| c.nodes[index].id.clone();
     let (m1, m2) = (node(0), node(1));
     for service in &mut c.services {
         match &*service.name {
@@ -315,38 +323,48 @@ fn lack_of_redundancy_is_reported_per_service_and_per_node() {
         });
     }
     let store = c.store();
-    let names = |all: Vec<(skep::cluster::ServiceId, skep::cluster::Loss)>| -> Vec<String> {
-        let of = |(id, loss): (skep::cluster::ServiceId, skep::cluster::Loss)| {
-            let name = &store.service(&id).unwrap().name;
-            let kind = if loss.is_whole() { "last" } else { "half" };
-            format!("{name} {kind} {}/{}", loss.keeps, loss.desired)
+    let names =
+        |all: Vec<(skep::cluster::ServiceId, skep::cluster::NodeLossImpact)>| -> Vec<String> {
+            let describe =
+                |(id, loss): (skep::cluster::ServiceId, skep::cluster::NodeLossImpact)| {
+                    let name = &store.service(&id).unwrap().name;
+                    let kind = if loss.is_total() { "last" } else { "half" };
+                    format!("{name} {kind} {}/{}", loss.remaining, loss.desired)
+                };
+            all.into_iter().map(describe).collect()
         };
-        all.into_iter().map(of).collect()
-    };
-    assert_eq!(names(all_without_spare(&store)), ["db last 0/1", "web half 1/4"]);
-    assert_eq!(names(not_spared(&store, &m1)), ["db last 0/1", "web half 1/4"]);
-    assert_eq!(names(not_spared(&store, &m2)), [""; 0], "losing exactly half is acceptable");
-    let loss = without_spare(&store, store.service(&web).unwrap()).unwrap();
-    assert_eq!((loss.node, loss.loses), (m1.clone(), 3));
-    let said = blast(&store, store.node(&m1).unwrap()).sentences();
-    assert!(
-        said.iter().any(|s| s == "1 service drops below half of its replicas: web"),
-        "{said:?}"
+    assert_eq!(names(services_at_risk(&store)), ["db last 0/1", "web half 1/4"]);
+    assert_eq!(names(services_at_risk_on(&store, &m1)), ["db last 0/1", "web half 1/4"]);
+    assert_eq!(
+        names(services_at_risk_on(&store, &m2)),
+        [""; 0],
+        "losing exactly half is acceptable"
     );
-    assert!(told(&store, "half-on-one").is_some_and(|said| said.contains("web drops to 1 of 4")));
+    let loss = worst_node_loss(&store, store.service(&web).unwrap()).unwrap();
+    assert_eq!((loss.node, loss.lost), (m1.clone(), 3));
+    let text = blast_radius(&store, store.node(&m1).unwrap()).describe();
     assert!(
-        told(&store, "single-replica").is_some_and(|said| said.contains("db has only one replica"))
+        text.iter().any(|s| s == "1 service drops below half of its replicas: web"),
+        "{text:?}"
+    );
+    assert!(
+        rule_message(&store, "half-on-one")
+            .is_some_and(|text| text.contains("web drops to 1 of 4"))
+    );
+    assert!(
+        rule_message(&store, "single-replica")
+            .is_some_and(|text| text.contains("db has only one replica"))
     );
     let mut nightly = cluster().manager("m1").node("n2").service("nightly", 1);
     nightly.last().health_check = false;
-    assert!(is_told(&nightly, "single-replica"));
+    assert!(is_reported(&nightly, "single-replica"));
     let nightly = nightly.task(1, TaskState::Complete, "", 86_400);
-    assert!(!is_told(&nightly, "single-replica"), "the service runs to completion");
+    assert!(!is_reported(&nightly, "single-replica"), "the service runs to completion");
     // An uneven spread is expected during an update.
-    let moving = calm().update(UpdateState::Updating, "update in progress");
-    assert!(!is_told(&moving, "half-on-one"));
+    let updating = healthy_cluster().update(UpdateState::Updating, "update in progress");
+    assert!(!is_reported(&updating, "half-on-one"));
     assert!(
-        !is_told(&cluster().manager("m1").service("db", 1), "single-replica"),
+        !is_reported(&cluster().manager("m1").service("db", 1), "single-replica"),
         "the cluster has only one node"
     );
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{
-        Attachment, Delta, EndpointMode, Kind, Mount, NetworkId, Part, Port, PublishMode,
-        Reference, Service, ServiceId, Store, TaskState,
+        Attachment, DataKind, Delta, EndpointMode, Mount, NetworkId, Port, PublishMode, Reference,
+        Service, ServiceId, StatePart, Store, TaskState,
     },
-    commands::{Taken, snapshot_json},
+    commands::{ClusterSnapshot, snapshot_json},
     engine::{
         ServiceReader, TaskReader, decode_configs, decode_networks, decode_secrets, decode_service,
     },
@@ -30,7 +30,7 @@ fn recorded_lists_are_decoded() {
         assert_eq!(names, ["back", "ingress"], "{engine}: node-local networks should be excluded");
         let (back, ingress) = (&networks[0], &networks[1]);
         assert_eq!((&*back.driver, &*back.scope), ("overlay", "swarm"));
-        assert_eq!((&*back.subnets[0].gateway, back.addresses()), ("10.0.1.1", Some(253)));
+        assert_eq!((&*back.subnets[0].gateway, back.address_capacity()), ("10.0.1.1", Some(253)));
         assert!(back.created.is_some() && !back.is_encrypted() && !back.is_predefined());
         assert!(ingress.ingress && !back.ingress && !back.internal && !back.attachable);
 
@@ -51,12 +51,12 @@ fn recorded_lists_are_decoded() {
 
         let mut reader = TaskReader::default();
         let tasks = reader.feed(fixture(engine, "tasks").as_bytes()).unwrap();
-        let of_web = || tasks.iter().filter(|t| t.service == web.id);
-        for task in of_web().filter(|t| t.state == TaskState::Running) {
+        let web_tasks = || tasks.iter().filter(|t| t.service == web.id);
+        for task in web_tasks().filter(|t| t.state == TaskState::Running) {
             let networks: Vec<&NetworkId> = task.attachments.iter().map(|a| &a.network).collect();
             assert_eq!(networks, [&ingress.id, &back.id], "{engine}");
         }
-        let ended = of_web().filter(|t| t.state.is_terminal());
+        let ended = web_tasks().filter(|t| t.state.is_terminal());
         assert!(
             ended.into_iter().all(|t| t.attachments.is_empty()),
             "finished tasks release their addresses"
@@ -76,9 +76,9 @@ fn invalid_element_does_not_affect_the_rest_of_the_list() {
         {"ID":"c","Spec":{"Name":"c","Data":7}},
         {"ID":"e","Spec":{"Name":"e","Data":null,"Driver":{"Name":"vault"}}}]"#;
     let secrets = decode_secrets(json.as_bytes()).unwrap();
-    let read: Vec<(&str, Option<&str>)> =
+    let decoded: Vec<(&str, Option<&str>)> =
         secrets.iter().map(|s| (s.id.as_str(), s.driver.as_deref())).collect();
-    assert_eq!((read, secrets.gaps.count), (vec![("a", None), ("e", Some("vault"))], 2));
+    assert_eq!((decoded, secrets.gaps.count), (vec![("a", None), ("e", Some("vault"))], 2));
     let configs = decode_configs(json.as_bytes()).unwrap();
     assert_eq!((configs.len(), configs.gaps.count), (2, 2));
 }
@@ -129,12 +129,16 @@ fn network_and_tmpfs_mounts_are_not_local_volumes() {
         assert_eq!(store.relations().volume("data").unwrap().is_local(), is_local, "{options}");
         is_local
     };
-    let with = |options: &str| {
+    let is_local_with = |options: &str| {
         is_local(&format!(r#"{{"DriverConfig":{{"Name":"local","Options":{options}}}}}"#))
     };
     assert!(is_local("null") && is_local(r#"{"DriverConfig":null}"#));
-    assert!(with("null") && with("{}") && with(r#"{"type":"none","o":"bind","device":"/srv"}"#));
-    assert!(with(r#"{"type":"ext4","device":"/dev/sdb"}"#));
+    assert!(
+        is_local_with("null")
+            && is_local_with("{}")
+            && is_local_with(r#"{"type":"none","o":"bind","device":"/srv"}"#)
+    );
+    assert!(is_local_with(r#"{"type":"ext4","device":"/dev/sdb"}"#));
     for remote in [
         r#"{"type":"nfs","o":"addr=10.0.0.99,rw","device":":/x"}"#,
         r#"{"type":"nfs4","device":":/x"}"#,
@@ -142,7 +146,7 @@ fn network_and_tmpfs_mounts_are_not_local_volumes() {
         r#"{"type":"glusterfs","device":"nas:/x"}"#,
         r#"{"type":"tmpfs","device":"tmpfs"}"#,
     ] {
-        assert!(!with(remote), "{remote}");
+        assert!(!is_local_with(remote), "{remote}");
     }
 }
 
@@ -178,12 +182,15 @@ fn names<'s>(store: &'s Store, ids: &'s [ServiceId]) -> Vec<&'s str> {
 fn relations_are_derived_from_service_specs() {
     let store = shop().store();
     let relations = store.relations();
-    let on = |id: &str| names(&store, relations.on_network(&id.into()));
-    assert_eq!(on("id-of-back"), ["alone", "shop_api", "shop_web"]);
-    assert_eq!(on("id-of-front"), ["shop_web"]);
-    assert_eq!(on("id-of-nothing"), [""; 0]);
-    let with = |id: &str| names(&store, relations.with_secret(&id.into()));
-    assert_eq!((with("id-of-key-1").len(), with("id-of-key-2")), (0, vec!["shop_api", "shop_web"]));
+    let network_users = |id: &str| names(&store, relations.on_network(&id.into()));
+    assert_eq!(network_users("id-of-back"), ["alone", "shop_api", "shop_web"]);
+    assert_eq!(network_users("id-of-front"), ["shop_web"]);
+    assert_eq!(network_users("id-of-nothing"), [""; 0]);
+    let secret_users = |id: &str| names(&store, relations.with_secret(&id.into()));
+    assert_eq!(
+        (secret_users("id-of-key-1").len(), secret_users("id-of-key-2")),
+        (0, vec!["shop_api", "shop_web"])
+    );
     assert_eq!(names(&store, relations.with_config(&"id-of-conf".into())), ["shop_web"]);
     let publishers = |port: u32| -> Vec<&str> {
         relations.publishers(port).map(|p| &*store.service(&p.service).unwrap().name).collect()
@@ -234,9 +241,9 @@ fn volume_is_listed_on_nodes_where_tasks_had_containers() {
     let api = ServiceId::from("id-of-shop_api");
     c.tasks.retain(|t| t.service != api || t.slot == 1);
     let mut old = c.tasks.iter().find(|t| t.service == api).unwrap().clone();
-    let refused = "starting container failed: error while mounting volume";
+    let mount_error = "starting container failed: error while mounting volume";
     for (id, node, container, err) in
-        [("t1", "n3", true, ""), ("t2", "m1", false, ""), ("t3", "m1", true, refused)]
+        [("t1", "n3", true, ""), ("t2", "m1", false, ""), ("t3", "m1", true, mount_error)]
     {
         old.id = id.into();
         old.err = err.into();
@@ -245,8 +252,8 @@ fn volume_is_listed_on_nodes_where_tasks_had_containers() {
         old.state = TaskState::Failed;
         c.tasks.push(old.clone());
     }
-    for (at, task) in c.tasks.iter_mut().filter(|t| t.service == api).enumerate() {
-        if at == 0 {
+    for (index, task) in c.tasks.iter_mut().filter(|t| t.service == api).enumerate() {
+        if index == 0 {
             task.node = Some("id-of-n2".into());
         }
         let mut spec = (*task.spec).clone();
@@ -255,13 +262,14 @@ fn volume_is_listed_on_nodes_where_tasks_had_containers() {
     }
     let store = c.store();
     let data = store.relations().volume("data").unwrap();
-    let on: Vec<&str> = store.nodes_with(data).into_iter().map(|id| store.hostname(id)).collect();
-    assert_eq!(on, ["n2", "n3"]);
+    let hostnames: Vec<&str> =
+        store.nodes_with_volume(data).into_iter().map(|id| store.hostname(id)).collect();
+    assert_eq!(hostnames, ["n2", "n3"]);
 }
 
 fn attach(c: &mut Cluster, network: &str) {
-    for (at, task) in (10_u8..).zip(&mut c.tasks) {
-        let address = [10, 0, 2, at].into();
+    for (index, task) in (10_u8..).zip(&mut c.tasks) {
+        let address = [10, 0, 2, index].into();
         task.attachments = [Attachment { network: network.into(), address }].into();
     }
 }
@@ -275,14 +283,14 @@ fn address_usage_counts_tasks_vips_and_nodes() {
     c.services[0].vips = vec![("id-of-front".into(), "10.0.2.2/29".into())];
     let store = c.store();
     let front = store.network("id-of-front").unwrap();
-    let found = store.address_use(front);
-    assert_eq!((found.tasks, found.vips, found.nodes, found.capacity), (2, 1, 2, Some(5)));
-    assert_eq!((found.used(), found.percent()), (5, Some(100)));
-    assert!(store.address_use_at_most(front) >= found.used());
+    let usage = store.address_usage(front);
+    assert_eq!((usage.tasks, usage.vips, usage.nodes, usage.capacity), (2, 1, 2, Some(5)));
+    assert_eq!((usage.used(), usage.percent()), (5, Some(100)));
+    assert!(store.max_address_usage(front) >= usage.used());
     c.networks[1].ingress = true;
     let nodes = |c: &Cluster| {
         let store = c.store();
-        store.address_use(store.network("id-of-front").unwrap()).nodes
+        store.address_usage(store.network("id-of-front").unwrap()).nodes
     };
     assert_eq!(nodes(&c), 2, "only two addresses are left, so the third node gets none");
     c.networks[1].subnets[0].subnet = "10.0.2.0/28".into();
@@ -293,23 +301,27 @@ fn address_usage_counts_tasks_vips_and_nodes() {
 fn referenced_object_is_absent_only_after_a_lookup_confirms_it() {
     let c = shop();
     let mut store = c.store();
-    let gone = |store: &Store| store.absent_since(Part::Secrets, "id-of-key-2").is_some();
-    store.take_touched();
+    let is_absent = |store: &Store| store.absent_since(StatePart::Secrets, "id-of-key-2").is_some();
+    store.take_dirty();
     store.apply(Delta::Secrets(vec![]), NOW);
-    assert!(!gone(&store), "the secret list may be older than the service");
-    store.take_touched();
-    store.apply(Delta::Absent(Part::Secrets, "id-of-key-2".into()), NOW);
-    assert!(gone(&store));
-    let touched: Vec<ServiceId> = store.take_touched().services.into_iter().collect();
+    assert!(!is_absent(&store), "the secret list may be older than the service");
+    store.take_dirty();
+    store.apply(Delta::Absent(StatePart::Secrets, "id-of-key-2".into()), NOW);
+    assert!(is_absent(&store));
+    let touched: Vec<ServiceId> = store.take_dirty().services.into_iter().collect();
     assert_eq!(touched.len(), 2, "both services reference the secret: {touched:?}");
     // If the list is unavailable, the secret's existence is unknown.
-    let mut refused = store.clone();
-    refused.apply(Delta::Unread(Part::Secrets, "refused".into()), NOW);
-    assert!(!gone(&refused) && !refused.lists(Part::Secrets) && refused.lists(Part::Configs));
+    let mut unavailable = store.clone();
+    unavailable.apply(Delta::Unavailable(StatePart::Secrets, "refused".into()), NOW);
+    assert!(
+        !is_absent(&unavailable)
+            && !unavailable.has_list(StatePart::Secrets)
+            && unavailable.has_list(StatePart::Configs)
+    );
     // The secret reappears with the same ID, as it would after a restore.
     store.apply(Delta::Secrets(c.secrets.clone()), NOW);
-    assert!(!gone(&store));
-    assert_eq!(store.take_touched().services.len(), 2);
+    assert!(!is_absent(&store));
+    assert_eq!(store.take_dirty().services.len(), 2);
     // A network that is built into every node exists even though it is never listed.
     let mut host = c.networks[0].clone();
     (host.id, host.name) = ("host".into(), "host".into());
@@ -325,50 +337,50 @@ fn revisions_advance_only_for_what_changed() {
     let c = shop();
     let mut store = c.store();
     let before = store.revision();
-    let same = |store: &mut Store| {
+    let apply_same_lists = |store: &mut Store| {
         store.apply(Delta::Networks(c.networks.clone()), NOW);
         store.apply(Delta::Secrets(c.secrets.clone()), NOW);
         store.apply(Delta::Configs(c.configs.clone()), NOW);
     };
-    same(&mut store);
+    apply_same_lists(&mut store);
     assert_eq!(store.revision(), before);
     let mut secrets = c.secrets.clone();
     secrets[0].labels.push(("team".into(), "hive".into()));
     store.apply(Delta::Secrets(secrets), NOW);
-    assert_eq!(store.revision_of(Kind::Secrets), store.revision());
-    assert!(store.revision_of(Kind::Configs) <= before);
-    assert!(store.revision_of(Kind::Services) <= before);
+    assert_eq!(store.revision_of(DataKind::Secrets), store.revision());
+    assert!(store.revision_of(DataKind::Configs) <= before);
+    assert!(store.revision_of(DataKind::Services) <= before);
     // Changing a service's references updates the relations.
     let mut services: Vec<Service> = c.services.clone();
     services[0].secrets.clear();
     services[0].version += 1;
     store.apply(listed(&services), NOW);
-    let with = store.relations().with_secret(&"id-of-key-2".into());
-    assert_eq!(names(&store, with), ["shop_api"]);
+    let secret_users = store.relations().with_secret(&"id-of-key-2".into());
+    assert_eq!(names(&store, secret_users), ["shop_api"]);
     // Switching to a different swarm clears all objects.
     let mut other = c.info();
     other.id = "another".into();
     store.apply(Delta::Cluster(other), NOW);
     assert_eq!((store.networks().len(), store.secrets().len()), (0, 0));
-    assert!(!store.lists(Part::Networks) && store.relations().stacks().is_empty());
+    assert!(!store.has_list(StatePart::Networks) && store.relations().stacks().is_empty());
 }
 
 /// Uses 5,000 services, about 300 stacks and 200 networks.
 #[test]
 fn relations_are_correct_for_a_large_swarm() {
     let mut c = cluster().manager("m1");
-    for at in 0..5_000 {
-        c = c.service(&format!("stack{}_svc{at}", at / 17), 0).port(20_000 + at as u32);
-        c.last().networks = vec![format!("id-of-net{}", at % 200).as_str().into()];
-        c.last().mounts = vec![volume(&format!("data{}", at % 500), "")];
+    for index in 0..5_000 {
+        c = c.service(&format!("stack{}_svc{index}", index / 17), 0).port(20_000 + index as u32);
+        c.last().networks = vec![format!("id-of-net{}", index % 200).as_str().into()];
+        c.last().mounts = vec![volume(&format!("data{}", index % 500), "")];
         let mode = PublishMode::Ingress;
         c.last().ports.push(Port { protocol: "udp".into(), target: 1, published: 7, mode });
     }
     let store = c.store();
     let relations = store.relations();
-    for at in 0..200 {
-        let on = relations.on_network(&format!("id-of-net{at}").as_str().into());
-        assert_eq!(on.len(), 25);
+    for index in 0..200 {
+        let users = relations.on_network(&format!("id-of-net{index}").as_str().into());
+        assert_eq!(users.len(), 25);
     }
     assert_eq!((relations.stacks().len(), relations.volumes().len()), (295, 500));
     let services: usize = relations.stacks().iter().map(|s| store.progress(s).services).sum();
@@ -381,38 +393,39 @@ fn relations_are_correct_for_a_large_swarm() {
 #[test]
 fn snapshot_distinguishes_unknown_from_empty() {
     let snapshot = |store: Store| -> serde_json::Value {
-        let (name, at) = ("prod".to_owned(), "unix:///run/docker.sock".to_owned());
+        let (name, endpoint) = ("prod".to_owned(), "unix:///run/docker.sock".to_owned());
         let age = std::time::Duration::ZERO;
-        let taken = Taken::new(store, NOW, name, at, age, &Thresholds::default());
-        let json: serde_json::Value = serde_json::from_str(&snapshot_json(&[taken])).unwrap();
+        let captured =
+            ClusterSnapshot::new(store, NOW, name, endpoint, age, &Thresholds::default());
+        let json: serde_json::Value = serde_json::from_str(&snapshot_json(&[captured])).unwrap();
         json["clusters"][0].clone()
     };
-    let said = snapshot(shop().store());
-    assert_eq!(said["stacks"][1]["services"], 2);
+    let output = snapshot(shop().store());
+    assert_eq!(output["stacks"][1]["services"], 2);
     assert_eq!(
-        said["networks"][0]["services"],
+        output["networks"][0]["services"],
         serde_json::json!(["alone", "shop_api", "shop_web"])
     );
-    assert_eq!(said["secrets"][0]["services"], serde_json::json!([]));
-    assert_eq!(said["volumes"][0]["nodes"], serde_json::json!(["m1", "n2"]));
+    assert_eq!(output["secrets"][0]["services"], serde_json::json!([]));
+    assert_eq!(output["volumes"][0]["nodes"], serde_json::json!(["m1", "n2"]));
     let empty = snapshot(cluster().manager("m1").store());
     for array in ["stacks", "networks", "secrets", "configs", "volumes"] {
         assert_eq!(empty[array], serde_json::json!([]), "{array}");
     }
     for (part, nulls) in [
-        (Part::Networks, vec!["networks"]),
-        (Part::Secrets, vec!["secrets"]),
-        (Part::Configs, vec!["configs"]),
-        (Part::Services, vec!["stacks", "volumes"]),
+        (StatePart::Networks, vec!["networks"]),
+        (StatePart::Secrets, vec!["secrets"]),
+        (StatePart::Configs, vec!["configs"]),
+        (StatePart::Services, vec!["stacks", "volumes"]),
     ] {
         let mut store = shop().store();
-        store.apply(Delta::Unread(part, "refused".into()), NOW);
-        let said = snapshot(store);
+        store.apply(Delta::Unavailable(part, "refused".into()), NOW);
+        let output = snapshot(store);
         for array in ["stacks", "networks", "secrets", "configs", "volumes"] {
-            assert_eq!(said[array].is_null(), nulls.contains(&array), "{part:?} {array}");
+            assert_eq!(output[array].is_null(), nulls.contains(&array), "{part:?} {array}");
         }
     }
     let mut store = shop().store();
-    store.apply(Delta::Unread(Part::Tasks, "refused".into()), NOW);
+    store.apply(Delta::Unavailable(StatePart::Tasks, "refused".into()), NOW);
     assert!(snapshot(store)["volumes"][0]["nodes"].is_null());
 }

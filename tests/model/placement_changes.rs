@@ -5,13 +5,13 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use skep::{
     action::plan::{Risk, StackChange, StackPlan, StackWarning},
-    cluster::{Mode, Port, PublishMode, TaskState, template_of},
+    cluster::{Mode, Port, PublishMode, TaskState, template_fingerprint},
     grant::ClusterNo,
 };
 
 use crate::{
     cluster_fixture::Cluster,
-    stacks::{recording, sent, stored, swarm},
+    stacks::{recording, sent_spec, stored, swarm},
 };
 
 /// Plans a deploy. `common` edits both the stored and the new spec, and `change` only the new one.
@@ -20,11 +20,11 @@ fn plan(
     common: impl Fn(&mut Value),
     change: impl FnOnce(&mut Value),
 ) -> StackChange {
-    let (mut before, mut after) = (stored(), sent());
+    let (mut before, mut after) = (stored(), sent_spec());
     common(&mut before);
     common(&mut after);
     change(&mut after);
-    let template = template_of(&before).unwrap();
+    let template = template_fingerprint(&before).unwrap();
     cluster.last().template = template;
     for task in &mut cluster.tasks {
         Arc::make_mut(&mut task.spec).template = template;
@@ -55,7 +55,7 @@ fn constrain_global(constraint: &str) -> StackChange {
 #[test]
 fn global_tasks_on_excluded_nodes_stop_without_a_rollout() {
     let change = constrain_global("node.hostname==m1");
-    assert_eq!((change.restarts, change.unplaced), (Some(1), Some(0)), "{}", change.touches);
+    assert_eq!((change.restarts, change.unplaced), (Some(1), Some(0)), "{}", change.task_summary);
 }
 
 #[test]

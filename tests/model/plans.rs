@@ -3,10 +3,12 @@
 use serde_json::json;
 use skep::{
     action::plan::{
-        Change, Confirm, Confirmation, Document, NotApproved, Plan, Risk, ScaleTo, Shortage,
+        ApprovalError, Change, ConfirmMode, Confirmation, Document, Plan, Risk, ScaleTo, Shortage,
     },
-    cluster::{Limit, Mode, NodeState, PublishMode, TaskState, UpdateState, template_of},
-    commands::permit,
+    cluster::{
+        CapacityLimit, Mode, NodeState, PublishMode, TaskState, UpdateState, template_fingerprint,
+    },
+    commands::write_grant,
     grant::ClusterNo,
 };
 
@@ -26,7 +28,7 @@ pub fn risks(plan: &Plan) -> Vec<Risk> {
 }
 
 fn document(name: &str, replicas: u64) -> Document {
-    Document::read(&json!({
+    Document::from_service(&json!({
         "ID": format!("id-of-{name}"), "Version": { "Index": 7 },
         "Spec": { "Name": name, "TaskTemplate": {
             "ContainerSpec": { "Image": "api:1" },
@@ -47,9 +49,9 @@ fn plan(change: Change, cluster: &Cluster) -> Plan {
 #[test]
 fn scale_warns_when_replicas_exceed_the_placement_limit() {
     let plan = plan(Change::Scale(ScaleTo::Exactly(5)), &swarm());
-    let why = "the limit is 1 per node, with 2 eligible nodes";
+    let message = "the limit is 1 per node, with 2 eligible nodes";
     assert!(
-        warns!(plan, Risk::Unschedulable(s) if s.fitting == 2 && s.to_string() == why),
+        warns!(plan, Risk::Unschedulable(s) if s.fitting == 2 && s.to_string() == message),
         "{:?}",
         plan.warnings
     );
@@ -59,25 +61,25 @@ fn scale_warns_when_replicas_exceed_the_placement_limit() {
 #[test]
 fn scale_summary_separates_starting_from_pending_replicas() {
     let swarm = || swarm().node("n4");
-    let touches = |document: &Document, c: &Cluster, to| {
+    let impact = |document: &Document, c: &Cluster, to| {
         let change = Change::Scale(ScaleTo::Exactly(to));
         let plan = Plan::new(ClusterNo(0), std::slice::from_ref(document), &change, &c.store());
-        plan.steps[0].touches.split("; currently on").next().unwrap().to_owned()
+        plan.steps[0].task_summary.split("; currently on").next().unwrap().to_owned()
     };
     let mut document = document("web", 2);
-    assert_eq!(touches(&document, &swarm(), 3), "1 replica starts");
-    assert_eq!(touches(&document, &swarm(), 4), "1 replica starts, 1 stays pending");
-    assert_eq!(touches(&document, &swarm(), 5), "1 replica starts, 2 stay pending");
-    assert_eq!(touches(&document, &self::swarm(), 5), "3 replicas stay pending");
+    assert_eq!(impact(&document, &swarm(), 3), "1 replica starts");
+    assert_eq!(impact(&document, &swarm(), 4), "1 replica starts, 1 stays pending");
+    assert_eq!(impact(&document, &swarm(), 5), "1 replica starts, 2 stay pending");
+    assert_eq!(impact(&document, &self::swarm(), 5), "3 replicas stay pending");
     document.spec["TaskTemplate"]["Placement"]["MaxReplicas"] = 0.into();
-    assert_eq!(touches(&document, &swarm(), 5), "3 replicas start");
+    assert_eq!(impact(&document, &swarm(), 5), "3 replicas start");
     document.spec["EndpointSpec"] = json!({ "Ports": [
         { "PublishMode": "host", "PublishedPort": 80, "TargetPort": 80 }] });
-    assert_eq!(touches(&document, &swarm(), 5), "1 replica starts, 2 stay pending");
+    assert_eq!(impact(&document, &swarm(), 5), "1 replica starts, 2 stay pending");
     document.spec["EndpointSpec"] = json!({});
     document.spec["TaskTemplate"]["Resources"]["Reservations"]["MemoryBytes"] =
         (1_u64 << 50).into();
-    assert_eq!(touches(&document, &swarm(), 5), "3 replicas stay pending");
+    assert_eq!(impact(&document, &swarm(), 5), "3 replicas stay pending");
 }
 
 /// The nodes go down while the user reads the plan. A warning whose numbers merely change does not
@@ -105,7 +107,11 @@ fn plan_is_outdated_when_pending_tasks_start_running() {
         (task.state, task.node) = (TaskState::Pending, None);
     }
     let shown = plan(Change::Force, &waiting);
-    assert!(shown.is_outdated_by(&plan(Change::Force, &swarm())), "{:?}", shown.steps[0].touches);
+    assert!(
+        shown.is_outdated_by(&plan(Change::Force, &swarm())),
+        "{:?}",
+        shown.steps[0].task_summary
+    );
     assert!(!shown.is_outdated_by(&plan(Change::Force, &waiting)));
 }
 
@@ -116,7 +122,7 @@ fn nodes_in_unknown_state_cause_no_warning() {
         let mut swarm = swarm();
         swarm.nodes.iter_mut().for_each(|node| node.state = state.clone());
         let plan = plan(Change::Scale(ScaleTo::Exactly(1)), &swarm);
-        warns!(plan, Risk::Unschedulable(Shortage { limit: Limit::Nodes, .. }))
+        warns!(plan, Risk::Unschedulable(Shortage { limit: CapacityLimit::Nodes, .. }))
     };
     assert!(warned(NodeState::Down) && !warned(NodeState::Unknown));
 }
@@ -124,16 +130,16 @@ fn nodes_in_unknown_state_cause_no_warning() {
 #[test]
 fn scale_to_zero_and_bulk_changes_require_typed_confirmation() {
     let zero = plan(Change::Scale(ScaleTo::Exactly(0)), &swarm());
-    assert_eq!(zero.confirm, Confirm::Type("web".into()));
+    assert_eq!(zero.confirm, ConfirmMode::Type("web".into()));
     let two = [document("web", 2), document("api", 2)];
     let set = Plan::new(ClusterNo(0), &two, &Change::Force, &swarm().store());
-    assert_eq!(set.confirm, Confirm::Type("2 services".into()));
-    let grant = permit(ClusterNo(0), false, false).unwrap();
-    let no = set.clone().approve(&grant, &Confirmation::Yes).unwrap_err();
-    assert_eq!(no, NotApproved::Answer);
+    assert_eq!(set.confirm, ConfirmMode::Type("2 services".into()));
+    let grant = write_grant(ClusterNo(0), false, false).unwrap();
+    let error = set.clone().approve(&grant, &Confirmation::Yes).unwrap_err();
+    assert_eq!(error, ApprovalError::NotConfirmed);
     for typed in ["", "web", "2", "3 services", "2 service"] {
-        let no = set.clone().approve(&grant, &Confirmation::Typed(typed.into())).unwrap_err();
-        assert_eq!(no, NotApproved::Answer, "{typed:?}");
+        let error = set.clone().approve(&grant, &Confirmation::Typed(typed.into())).unwrap_err();
+        assert_eq!(error, ApprovalError::NotConfirmed, "{typed:?}");
     }
     assert!(set.approve(&grant, &Confirmation::Typed(" 2 services ".into())).is_ok());
 }
@@ -149,17 +155,17 @@ fn plan_warns_before_repeating_a_recent_failure() {
     std::sync::Arc::make_mut(&mut on_nine.tasks[0].spec).image = "api:9".into();
     let to_nine = plan(Change::Image("api:9".into()), &on_nine);
     let error = "No such image: api:9";
-    let again = Risk::ImageFailedBefore { image: "api:9".into(), error: error.into() };
-    assert!(risks(&to_nine).contains(&again), "{:?}", to_nine.warnings);
-    assert_eq!(to_nine.confirm, Confirm::Type("web".into()));
+    let expected = Risk::ImageFailedBefore { image: "api:9".into(), error: error.into() };
+    assert!(risks(&to_nine).contains(&expected), "{:?}", to_nine.warnings);
+    assert_eq!(to_nine.confirm, ConfirmMode::Type("web".into()));
     for change in [Change::Force, Change::Scale(ScaleTo::Exactly(3))] {
         let plan = plan(change, &c);
         let fails =
             Risk::NewTasksFail { service: "web".into(), error: error.into(), is_certain: true };
         assert!(risks(&plan).contains(&fails), "{:?}", plan.warnings);
     }
-    let less = plan(Change::Scale(ScaleTo::Exactly(1)), &swarm());
-    assert!(!warns!(less, Risk::NewTasksFail { .. }), "{:?}", less.warnings);
+    let scale_down = plan(Change::Scale(ScaleTo::Exactly(1)), &swarm());
+    assert!(!warns!(scale_down, Risk::NewTasksFail { .. }), "{:?}", scale_down.warnings);
 }
 
 /// `docker service scale` keeps running replicas, as long as they stay evenly spread across nodes.
@@ -179,32 +185,32 @@ fn scale_down_counts_the_running_tasks_it_stops() {
         c.last().mode = Mode::Replicated(all);
         (c, document("web", all))
     };
-    let touches = |(c, document): (Cluster, Document), change: Change| {
+    let impact = |(c, document): (Cluster, Document), change: Change| {
         let plan = Plan::new(ClusterNo(0), &[document], &change, &c.store());
-        plan.steps[0].touches.split("; currently on").next().unwrap().to_owned()
+        plan.steps[0].task_summary.split("; currently on").next().unwrap().to_owned()
     };
     let to = |replicas| Change::Scale(ScaleTo::Exactly(replicas));
     let four = || swarm(&[0, 1, 2, 3], 2);
-    assert_eq!(touches(four(), to(4)), "2 replicas are removed: no running task stops");
-    assert_eq!(touches(four(), to(3)), "3 replicas are removed: 1 running task stops");
-    assert_eq!(touches(swarm(&[0, 1, 2], 1), to(3)), "1 replica is removed: no running task stops");
-    assert_eq!(touches(swarm(&[0, 1, 2], 0), to(2)), "1 of 3 replicas stops");
+    assert_eq!(impact(four(), to(4)), "2 replicas are removed: no running task stops");
+    assert_eq!(impact(four(), to(3)), "3 replicas are removed: 1 running task stops");
+    assert_eq!(impact(swarm(&[0, 1, 2], 1), to(3)), "1 replica is removed: no running task stops");
+    assert_eq!(impact(swarm(&[0, 1, 2], 0), to(2)), "1 of 3 replicas stops");
     // A task that is still starting is kept if it is the only one on its node.
     let (mut c, document) = swarm(&[0, 0, 1], 0);
     c.tasks[2].state = TaskState::Preparing;
-    assert_eq!(touches((c, document), to(2)), "1 of 3 replicas stops");
+    assert_eq!(impact((c, document), to(2)), "1 of 3 replicas stops");
     // Restore a spec with a different image and fewer replicas.
     let (c, document) = swarm(&[0, 1, 2, 3, 0, 1], 1);
     let mut earlier = document.spec.clone();
     earlier["Mode"]["Replicated"]["Replicas"] = 4.into();
     earlier["TaskTemplate"]["ContainerSpec"]["Image"] = "api:0".into();
     earlier["TaskTemplate"]["Placement"]["MaxReplicas"] = 0.into();
-    let said = touches((c, document), Change::Spec(Box::new(earlier)));
-    assert!(said.starts_with("4 running tasks are replaced"), "{said}");
+    let text = impact((c, document), Change::Spec(Box::new(earlier)));
+    assert!(text.starts_with("4 running tasks are replaced"), "{text}");
     assert!(
-        said.ends_with("; 3 replicas are removed: 2 running tasks stop")
-            && !said.contains("start;"),
-        "{said}"
+        text.ends_with("; 3 replicas are removed: 2 running tasks stop")
+            && !text.contains("start;"),
+        "{text}"
     );
 }
 
@@ -221,7 +227,7 @@ fn rollback_does_not_blame_the_image_for_a_failing_mount() {
     document.previous = Some(document.spec.clone());
     document.spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
         json!([{ "Type": "bind", "Source": "/srv/queue", "Target": "/queue" }]);
-    let back = |template: u64| {
+    let roll_back = |template: u64| {
         let mut c = c.clone();
         std::sync::Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = template;
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &Change::Rollback, &c.store());
@@ -229,8 +235,12 @@ fn rollback_does_not_blame_the_image_for_a_failing_mount() {
             warns!(plan, Risk::RollbackKeepsFailingImage { image, .. } if image == "api:1");
         (plan.confirm, blames)
     };
-    assert_eq!(back(2), (Confirm::Yes, false));
-    assert_eq!(back(1), (Confirm::Type("web".into()), true), "a task with the same spec failed");
+    assert_eq!(roll_back(2), (ConfirmMode::Yes, false));
+    assert_eq!(
+        roll_back(1),
+        (ConfirmMode::Type("web".into()), true),
+        "a task with the same spec failed"
+    );
 }
 
 #[test]
@@ -254,8 +264,11 @@ fn replicas_that_fit_exactly_cause_no_warning() {
         let change = Change::Scale(ScaleTo::Exactly(replicas));
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &change, &c.store());
         (
-            warns!(plan, Risk::Unschedulable(Shortage { limit: Limit::Port(80), .. })),
-            warns!(plan, Risk::Unschedulable(Shortage { limit: Limit::Resource { .. }, .. })),
+            warns!(plan, Risk::Unschedulable(Shortage { limit: CapacityLimit::Port(80), .. })),
+            warns!(
+                plan,
+                Risk::Unschedulable(Shortage { limit: CapacityLimit::Resource { .. }, .. })
+            ),
         )
     };
     assert_eq!(warned(3), (false, false), "3 nodes with 6 GiB in total, 2 GiB reserved");
@@ -272,7 +285,7 @@ fn only_fixed_host_ports_limit_replicas() {
             { "PublishMode": mode, "PublishedPort": published, "TargetPort": 80 }] });
         let change = Change::Scale(ScaleTo::Exactly(9));
         let plan = Plan::new(ClusterNo(0), &[document], &change, &swarm().store());
-        warns!(plan, Risk::Unschedulable(Shortage { limit: Limit::Port(_), .. }))
+        warns!(plan, Risk::Unschedulable(Shortage { limit: CapacityLimit::Port(_), .. }))
     };
     assert!(warned("host", 80));
     assert!(!warned("host", 0) && !warned("ingress", 80));
@@ -288,7 +301,7 @@ fn image_update_warns_about_running_update_and_missing_digest() {
 
 #[test]
 fn invalid_changes_are_rejected() {
-    let refused = |change: Change| plan(change, &swarm()).refused.join(";");
+    let refused = |change: Change| plan(change, &swarm()).skipped.join(";");
     assert!(refused(Change::Rollback).contains("no previous spec"));
     assert!(refused(Change::Scale(ScaleTo::Exactly(2))).contains("already at 2"));
     assert!(refused(Change::Scale(ScaleTo::By(-3))).contains("below zero"));
@@ -303,7 +316,7 @@ fn invalid_changes_are_rejected() {
     store.last().mode = Mode::Global;
     let plan =
         Plan::new(ClusterNo(0), &[global], &Change::Scale(ScaleTo::Exactly(3)), &store.store());
-    assert!(plan.is_empty() && plan.refused[0].contains("scale can only be used with replicated"));
+    assert!(plan.is_empty() && plan.skipped[0].contains("scale can only be used with replicated"));
 }
 
 /// The engine would reject the update only after confirmation. It accepts a rollback to the port,
@@ -317,15 +330,15 @@ fn port_published_by_another_service_is_rejected() {
             json!({ "Ports": [{ "PublishedPort": port, "TargetPort": 80 }] });
         document
     };
-    let now = Document { previous: Some(with_port(8081).spec), ..with_port(8080) };
-    let of = |change: Change| {
-        Plan::new(ClusterNo(0), std::slice::from_ref(&now), &change, &swarm.store())
+    let current = Document { previous: Some(with_port(8081).spec), ..with_port(8080) };
+    let plan_for = |change: Change| {
+        Plan::new(ClusterNo(0), std::slice::from_ref(&current), &change, &swarm.store())
     };
-    let edit = |port| of(Change::Spec(Box::new(with_port(port).spec)));
-    let said = ["p2: port 8081 is already published by web"];
-    assert_eq!(edit(8081).refused, said);
-    assert_eq!(of(Change::Rollback).refused, said);
-    assert_eq!(edit(8082).refused, [""; 0]);
+    let edit = |port| plan_for(Change::Spec(Box::new(with_port(port).spec)));
+    let text = ["p2: port 8081 is already published by web"];
+    assert_eq!(edit(8081).skipped, text);
+    assert_eq!(plan_for(Change::Rollback).skipped, text);
+    assert_eq!(edit(8082).skipped, [""; 0]);
     // When both services roll back together, web releases the port.
     let web = Document {
         name: "web".into(),
@@ -333,8 +346,8 @@ fn port_published_by_another_service_is_rejected() {
         previous: Some(with_port(8080).spec),
         ..with_port(8081)
     };
-    let both = Plan::new(ClusterNo(0), &[now.clone(), web], &Change::Rollback, &swarm.store());
-    assert_eq!((both.steps.len(), both.refused.len()), (2, 0), "{:?}", both.refused);
+    let both = Plan::new(ClusterNo(0), &[current.clone(), web], &Change::Rollback, &swarm.store());
+    assert_eq!((both.steps.len(), both.skipped.len()), (2, 0), "{:?}", both.skipped);
 }
 
 #[test]
@@ -348,33 +361,33 @@ fn invalid_replica_counts_fail_to_parse() {
 
 #[test]
 fn read_only_has_no_grant() {
-    assert!(permit(ClusterNo(0), true, false).is_none());
-    assert!(permit(ClusterNo(0), true, true).is_none());
+    assert!(write_grant(ClusterNo(0), true, false).is_none());
+    assert!(write_grant(ClusterNo(0), true, true).is_none());
 }
 
 /// A grant for a writable cluster must not authorize changes to a production cluster.
 #[test]
 fn grant_approves_only_plans_for_its_own_cluster() {
     let plan = || plan(Change::Scale(ScaleTo::Exactly(3)), &swarm());
-    let other = permit(ClusterNo(1), false, false).unwrap();
-    let no = plan().approve(&other, &Confirmation::Yes).unwrap_err();
-    assert_eq!(no, NotApproved::OtherCluster);
-    let ours = permit(ClusterNo(0), false, false).unwrap();
+    let other = write_grant(ClusterNo(1), false, false).unwrap();
+    let error = plan().approve(&other, &Confirmation::Yes).unwrap_err();
+    assert_eq!(error, ApprovalError::WrongCluster);
+    let ours = write_grant(ClusterNo(0), false, false).unwrap();
     assert_eq!(plan().approve(&ours, &Confirmation::Yes).unwrap().plan().cluster(), ClusterNo(0));
-    let production = permit(ClusterNo(0), false, true).unwrap();
-    let no = plan().approve(&production, &Confirmation::Yes).unwrap_err();
-    assert_eq!(no, NotApproved::Answer);
+    let production = write_grant(ClusterNo(0), false, true).unwrap();
+    let error = plan().approve(&production, &Confirmation::Yes).unwrap_err();
+    assert_eq!(error, ApprovalError::NotConfirmed);
 }
 
-const SUM: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+const DIGEST: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 #[test]
 fn changing_the_tag_drops_the_old_digest() {
     let mut document = document("web", 2);
-    document.spec["TaskTemplate"]["ContainerSpec"]["Image"] = format!("api:1@{SUM}").into();
+    document.spec["TaskTemplate"]["ContainerSpec"]["Image"] = format!("api:1@{DIGEST}").into();
     let mut edited = document.spec.clone();
-    edited["TaskTemplate"]["ContainerSpec"]["Image"] = format!("api:2@{SUM}").into();
-    for change in [Change::Image(format!("api:2@{SUM}")), Change::Spec(Box::new(edited))] {
+    edited["TaskTemplate"]["ContainerSpec"]["Image"] = format!("api:2@{DIGEST}").into();
+    for change in [Change::Image(format!("api:2@{DIGEST}")), Change::Spec(Box::new(edited))] {
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &change, &swarm().store());
         let step = &plan.steps[0];
         assert_eq!(step.after["TaskTemplate"]["ContainerSpec"]["Image"], "api:2");
@@ -384,11 +397,11 @@ fn changing_the_tag_drops_the_old_digest() {
     }
     let short = Change::Image("api:2@sha256:0123".into());
     let refused = Plan::new(ClusterNo(0), &[document], &short, &swarm().store());
-    assert!(refused.is_empty() && refused.refused[0].contains("invalid digest"));
+    assert!(refused.is_empty() && refused.skipped[0].contains("invalid digest"));
 }
 
 /// Returns a service whose tasks hold a host port, a large reservation, or every allowed placement.
-fn holding(hold: &str) -> (Cluster, Document) {
+fn service_holding(resource: &str) -> (Cluster, Document) {
     let mut cluster = swarm();
     let mut document = document("web", 2);
     document.spec["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.role==worker"] });
@@ -396,7 +409,7 @@ fn holding(hold: &str) -> (Cluster, Document) {
     for (task, node) in cluster.tasks.iter_mut().zip([1, 2]) {
         task.node = Some(cluster.nodes[node].id.clone());
     }
-    match hold {
+    match resource {
         "port" => {
             cluster = cluster.port(8080);
             cluster.last().ports[0].mode = PublishMode::Host;
@@ -418,7 +431,7 @@ fn holding(hold: &str) -> (Cluster, Document) {
 
 #[test]
 fn start_first_update_warns_when_old_tasks_block_new_ones() {
-    let never = |cluster: &Cluster, document: &Document| {
+    let warns_of_deadlock = |cluster: &Cluster, document: &Document| {
         let plan = Plan::new(
             ClusterNo(0),
             std::slice::from_ref(document),
@@ -427,20 +440,23 @@ fn start_first_update_warns_when_old_tasks_block_new_ones() {
         );
         warns!(plan, Risk::StartFirstBlocked { .. })
     };
-    for hold in ["port", "reservation", "place"] {
-        let (mut cluster, mut document) = holding(hold);
-        assert!(never(&cluster, &document), "{hold}");
+    for resource in ["port", "reservation", "place"] {
+        let (mut cluster, mut document) = service_holding(resource);
+        assert!(warns_of_deadlock(&cluster, &document), "{resource}");
         // The update can proceed with a spare node, or if the old task stops first.
         let more = cluster.clone().node("n4");
-        assert!(!never(&more, &document), "{hold}, a free node");
+        assert!(!warns_of_deadlock(&more, &document), "{resource}, a free node");
         cluster.last().mode = Mode::Global;
         let global = cluster.node("n4");
-        assert!(never(&global, &document), "{hold}: a global task can't move to another node");
+        assert!(
+            warns_of_deadlock(&global, &document),
+            "{resource}: a global task can't move to another node"
+        );
         document.spec["UpdateConfig"]["Order"] = "stop-first".into();
-        assert!(!never(&global, &document), "{hold}, stop-first");
+        assert!(!warns_of_deadlock(&global, &document), "{resource}, stop-first");
     }
-    let (cluster, document) = holding("nothing");
-    assert!(!never(&cluster, &document));
+    let (cluster, document) = service_holding("nothing");
+    assert!(!warns_of_deadlock(&cluster, &document));
 }
 
 /// The engine waits indefinitely for whichever task can't be scheduled.
@@ -451,7 +467,7 @@ fn update_warns_it_cannot_finish_when_replicas_exceed_capacity() {
     for (task, node) in c.tasks.iter_mut().zip([Some(1), Some(2), None]) {
         task.node = node.map(|at: usize| c.nodes[at].id.clone());
     }
-    let of = |c: &Cluster, document: &Document, change: &Change| {
+    let plan_for = |c: &Cluster, document: &Document, change: &Change| {
         Plan::new(ClusterNo(0), std::slice::from_ref(document), change, &c.store())
     };
     let three = document("web", 3);
@@ -459,29 +475,29 @@ fn update_warns_it_cannot_finish_when_replicas_exceed_capacity() {
     let two_fit = |desired, is_certain| Risk::UpdateCannotFinish {
         is_rollback: false,
         is_certain,
-        room: 2,
+        capacity: 2,
         desired,
         can_scale: true,
     };
-    let plan = of(&c, &three, &Change::Force);
-    let touches = &plan.steps[0].touches;
+    let plan = plan_for(&c, &three, &Change::Force);
+    let impact = &plan.steps[0].task_summary;
     assert!(risks(&plan).contains(&two_fit(3, true)), "{:?}", plan.warnings);
-    assert!(touches.starts_with("up to 2 running tasks are replaced, 1 at a time"), "{touches}");
-    assert!(!touches.contains("start;") && !touches.contains("starts"), "{touches}");
+    assert!(impact.starts_with("up to 2 running tasks are replaced, 1 at a time"), "{impact}");
+    assert!(!impact.contains("start;") && !impact.contains("starts"), "{impact}");
 
-    let plan = of(&c.clone().node("n4"), &three, &Change::Force);
-    assert!(!stalls(&plan) && plan.steps[0].touches.contains("; 1 task starts"), "{plan:?}");
+    let plan = plan_for(&c.clone().node("n4"), &three, &Change::Force);
+    assert!(!stalls(&plan) && plan.steps[0].task_summary.contains("; 1 task starts"), "{plan:?}");
 
     // A replica that the same write adds may take the capacity that a replaced task frees.
     let mut more = document("web", 2).spec;
     more["Mode"]["Replicated"]["Replicas"] = 3.into();
     more["TaskTemplate"]["ForceUpdate"] = 1.into();
-    let plan = of(&swarm(), &document("web", 2), &Change::Spec(Box::new(more)));
+    let plan = plan_for(&swarm(), &document("web", 2), &Change::Spec(Box::new(more)));
     assert!(risks(&plan).contains(&two_fit(3, false)), "{:?}", plan.warnings);
 
-    let mut beside = three.clone();
-    beside.spec["UpdateConfig"] = json!({ "Order": "start-first" });
-    let plan = of(&c, &beside, &Change::Force);
+    let mut start_first = three.clone();
+    start_first.spec["UpdateConfig"] = json!({ "Order": "start-first" });
+    let plan = plan_for(&c, &start_first, &Change::Force);
     assert!(
         warns!(plan, Risk::StartFirstBlocked { stop_first_works: false, .. }),
         "{:?}",
@@ -491,17 +507,17 @@ fn update_warns_it_cannot_finish_when_replicas_exceed_capacity() {
     // A label change affects no task, and scaling down to the capacity lets the update finish.
     let mut label = three.spec.clone();
     label["Labels"] = json!({ "a": "b" });
-    assert!(!stalls(&of(&c, &three, &Change::Spec(Box::new(label)))));
-    let mut half_way = c.update(UpdateState::Updating, "update in progress");
-    half_way.last().template = 7;
-    let scaled = |to| of(&half_way, &three, &Change::Scale(ScaleTo::Exactly(to)));
+    assert!(!stalls(&plan_for(&c, &three, &Change::Spec(Box::new(label)))));
+    let mut updating = c.update(UpdateState::Updating, "update in progress");
+    updating.last().template = 7;
+    let scaled = |to| plan_for(&updating, &three, &Change::Scale(ScaleTo::Exactly(to)));
     assert!(risks(&scaled(4)).contains(&two_fit(4, true)) && !stalls(&scaled(2)));
 }
 
 /// The engine stops old tasks even if their replacements can't be scheduled.
 #[test]
 fn update_warns_when_new_tasks_are_unschedulable() {
-    let (mut c, mut before) = holding("nothing");
+    let (mut c, mut before) = service_holding("nothing");
     before.spec["UpdateConfig"] = json!({});
     c.nodes[1].generic = vec![("gpu".into(), 1)];
     let plan_of = |c: &Cluster, change: &dyn Fn(&mut serde_json::Value)| {
@@ -510,33 +526,34 @@ fn update_warns_when_new_tasks_are_unschedulable() {
         let documents = std::slice::from_ref(&before);
         Plan::new(ClusterNo(0), documents, &Change::Spec(Box::new(after)), &c.store())
     };
-    let reserve = |what: serde_json::Value| {
+    let reserve = |reservations: serde_json::Value| {
         move |spec: &mut serde_json::Value| {
-            spec["TaskTemplate"]["Resources"]["Reservations"] = what.clone();
+            spec["TaskTemplate"]["Resources"]["Reservations"] = reservations.clone();
         }
     };
     let gpus = |n: u64| json!({ "GenericResources": [{ "DiscreteResourceSpec": { "Kind": "gpu", "Value": n } }] });
     let memory = reserve(json!({ "MemoryBytes": 200_u64 << 30 }));
     let plan = plan_of(&c, &memory);
-    let why = "New tasks will stay pending: no node has 200 GiB of memory to reserve (n";
-    let is_expected =
-        |text: String| text.starts_with(why) && text.ends_with(" has the most, 8 GiB of memory).");
+    let message = "New tasks will stay pending: no node has 200 GiB of memory to reserve (n";
+    let is_expected = |text: String| {
+        text.starts_with(message) && text.ends_with(" has the most, 8 GiB of memory).")
+    };
     assert!(plan.warnings.iter().any(|w| is_expected(w.to_string())), "{:?}", plan.warnings);
     assert_eq!(
-        plan.steps[0].touches,
+        plan.steps[0].task_summary,
         "1 running task stops and no replacement can start; 1 task keeps running"
     );
-    assert_eq!(plan.confirm, Confirm::Yes);
+    assert_eq!(plan.confirm, ConfirmMode::Yes);
     let at_once = plan_of(&c, &|spec| {
         memory(spec);
         spec["UpdateConfig"]["Parallelism"] = 0.into();
     });
-    assert_eq!(at_once.confirm, Confirm::Type("web".into()), "no task keeps running");
+    assert_eq!(at_once.confirm, ConfirmMode::Type("web".into()), "no task keeps running");
     let start_first = plan_of(&c, &|spec| {
         memory(spec);
         spec["UpdateConfig"]["Order"] = "start-first".into();
     });
-    assert_eq!(start_first.steps[0].touches, "no task can be replaced; 2 tasks keep running");
+    assert_eq!(start_first.steps[0].task_summary, "no task can be replaced; 2 tasks keep running");
 
     // The tasks of a global service do not wait for each other.
     let mut global = c.clone();
@@ -547,13 +564,13 @@ fn update_warns_when_new_tasks_are_unschedulable() {
     after["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.hostname==n9"] });
     let change = Change::Spec(Box::new(after));
     let nowhere = Plan::new(ClusterNo(0), &[document], &change, &global.store());
-    assert_eq!(nowhere.steps[0].touches, "2 running tasks stop and no replacement can start");
+    assert_eq!(nowhere.steps[0].task_summary, "2 running tasks stop and no replacement can start");
 
-    let warned = |c: &Cluster, change: &dyn Fn(&mut serde_json::Value), why: &str| {
+    let warned = |c: &Cluster, change: &dyn Fn(&mut serde_json::Value), message: &str| {
         let plan = plan_of(c, change);
         assert!(
-            warns!(plan, risk @ Risk::Unschedulable(_) if risk.to_string().contains(why)),
-            "{why}: {:?}",
+            warns!(plan, risk @ Risk::Unschedulable(_) if risk.to_string().contains(message)),
+            "{message}: {:?}",
             plan.warnings
         );
     };
@@ -583,7 +600,7 @@ fn update_warns_when_new_tasks_are_unschedulable() {
     }
     let fits = plan_of(&c, &reserve(json!({ "MemoryBytes": 4_u64 << 30 })));
     assert!(!warns!(fits, Risk::Unschedulable(_)), "{:?}", fits.warnings);
-    assert!(fits.steps[0].touches.starts_with("2 running tasks are replaced"));
+    assert!(fits.steps[0].task_summary.starts_with("2 running tasks are replaced"));
     warned(&c, &reserve(json!({ "MemoryBytes": 5_u64 << 30 })), "has the most, 4 GiB");
     let label = plan_of(&c, &|spec| spec["Labels"] = json!({ "a": "b" }));
     assert!(label.warnings.is_empty(), "{:?}", label.warnings);
@@ -592,7 +609,7 @@ fn update_warns_when_new_tasks_are_unschedulable() {
 /// The only node without an old task is filled by another service.
 #[test]
 fn start_first_update_warns_when_no_node_has_spare_capacity() {
-    let (c, document) = holding("reservation");
+    let (c, document) = service_holding("reservation");
     let mut c = c.node("n4").service("other", 1);
     c.tasks[2].node = Some(c.nodes[3].id.clone());
     let mut plan = |cpus: u64| {
@@ -600,19 +617,21 @@ fn start_first_update_warns_when_no_node_has_spare_capacity() {
         Plan::new(ClusterNo(0), std::slice::from_ref(&document), &Change::Force, &c.store())
     };
     let full = plan(3);
-    let why = "no node has 2.5 CPU to reserve";
+    let message = "no node has 2.5 CPU to reserve";
     assert!(
-        warns!(full, Risk::NoRoomBesideOldTasks(s) if s.to_string().starts_with(why)),
+        warns!(full, Risk::NoCapacityForStartFirst(s) if s.to_string().starts_with(message)),
         "{:?}",
         full.warnings
     );
-    assert_eq!(full.steps[0].touches, "no task can be replaced; 2 tasks keep running");
+    assert_eq!(full.steps[0].task_summary, "no task can be replaced; 2 tasks keep running");
     let free = plan(1);
-    assert!(free.steps[0].touches.starts_with("2 running tasks are replaced"));
+    assert!(free.steps[0].task_summary.starts_with("2 running tasks are replaced"));
     assert!(
         !warns!(
             free,
-            Risk::NoRoomBesideOldTasks(_) | Risk::Unschedulable(_) | Risk::StartFirstBlocked { .. }
+            Risk::NoCapacityForStartFirst(_)
+                | Risk::Unschedulable(_)
+                | Risk::StartFirstBlocked { .. }
         ),
         "{:?}",
         free.warnings
@@ -628,34 +647,34 @@ fn rollback_replaces_only_updated_tasks() {
     previous["TaskTemplate"]["ContainerSpec"]["Image"] = "api:0".into();
     previous["RollbackConfig"] = json!({ "Parallelism": 0 });
     for (slot, task) in cluster.tasks.iter_mut().enumerate() {
-        let made_from = if slot == 0 { &document.spec } else { &previous };
+        let source_spec = if slot == 0 { &document.spec } else { &previous };
         let spec = std::sync::Arc::make_mut(&mut task.spec);
-        spec.template = template_of(made_from).unwrap();
+        spec.template = template_fingerprint(source_spec).unwrap();
         spec.constraints = vec!["node.role==worker".into()];
     }
     document.previous = Some(previous);
-    let touches = |document: &Document, change| {
+    let impact = |document: &Document, change| {
         Plan::new(ClusterNo(0), std::slice::from_ref(document), &change, &cluster.store())
             .steps
             .remove(0)
-            .touches
+            .task_summary
     };
-    let said = touches(&document, Change::Rollback);
-    assert!(said.starts_with("1 running task is replaced, all at once"), "{said}");
+    let text = impact(&document, Change::Rollback);
+    assert!(text.starts_with("1 running task is replaced, all at once"), "{text}");
     assert!(
-        touches(&document, Change::Image("api:0".into())).starts_with("1 running task is"),
+        impact(&document, Change::Image("api:0".into())).starts_with("1 running task is"),
         "an update to the previous image behaves like a rollback"
     );
-    let other = touches(&document, Change::Image("api:2".into()));
+    let other = impact(&document, Change::Image("api:2".into()));
     assert!(other.starts_with("4 running tasks are"), "{other}");
     // The service has been scaled since, so the previous spec also has the new image.
     let mut scaled = document.clone();
     scaled.spec["Mode"]["Replicated"]["Replicas"] = 5.into();
     scaled.previous = Some(document.spec);
-    let said = touches(&scaled, Change::Image("api:0".into()));
+    let text = impact(&scaled, Change::Image("api:0".into()));
     assert!(
-        said.starts_with("1 running task is replaced") && said.contains("; 1 task starts"),
-        "{said}"
+        text.starts_with("1 running task is replaced") && text.contains("; 1 task starts"),
+        "{text}"
     );
 }
 
@@ -666,7 +685,7 @@ fn rollback_to_another_constraint_moves_tasks() {
     let mut document = document("web", 2);
     for task in &mut cluster.tasks {
         let spec = std::sync::Arc::make_mut(&mut task.spec);
-        spec.template = template_of(&document.spec).unwrap();
+        spec.template = template_fingerprint(&document.spec).unwrap();
     }
     let back_to = |constraint: &str| {
         let mut previous = document.spec.clone();
@@ -674,7 +693,7 @@ fn rollback_to_another_constraint_moves_tasks() {
         document.previous = Some(previous);
         let swarm = cluster.store();
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &Change::Rollback, &swarm);
-        plan.steps[0].touches.clone()
+        plan.steps[0].task_summary.clone()
     };
     let mut back_to = back_to;
     assert!(back_to("node.hostname==n2").starts_with("2 running tasks are replaced"));
@@ -686,13 +705,13 @@ fn rollback_to_another_constraint_moves_tasks() {
 fn undo_preserves_later_changes_by_others() {
     let before = document("web", 2);
     let written = Change::Image("api:9".into()).apply(&before).unwrap();
-    let mut now = Document { spec: written.clone(), ..before.clone() };
-    now.spec["Labels"] = json!({ "hot": "fix" });
+    let mut current = Document { spec: written.clone(), ..before.clone() };
+    current.spec["Labels"] = json!({ "hot": "fix" });
     let undo = Change::Undo(Box::new(written), Box::new(before.spec.clone()));
-    let plan = Plan::new(ClusterNo(0), &[now], &undo, &swarm().store());
-    let mut wanted = before.spec;
-    wanted["Labels"] = json!({ "hot": "fix" });
-    assert_eq!((&*plan.title, &plan.steps[0].after), ("roll back web", &wanted));
+    let plan = Plan::new(ClusterNo(0), &[current], &undo, &swarm().store());
+    let mut expected = before.spec;
+    expected["Labels"] = json!({ "hot": "fix" });
+    assert_eq!((&*plan.title, &plan.steps[0].after), ("roll back web", &expected));
 }
 
 #[test]

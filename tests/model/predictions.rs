@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Change, Confirm, Confirmation, Document, Impact, NodeChange, Plan, Risk, ScaleTo, Severity,
-        Warning,
+        Change, ConfirmMode, Confirmation, Document, Impact, NodeChange, Plan, Risk, ScaleTo,
+        Severity, Warning,
     },
     cluster::{
         Availability, Constraint, Mode, NoRestart, RestartCondition, RestartPolicy, TaskState,
@@ -42,7 +42,7 @@ fn plan_service(c: &Cluster, spec: &Value, change: &Change) -> Plan {
     let mut previous = spec.clone();
     previous["TaskTemplate"]["ContainerSpec"]["Image"] = "shop/api:1.7".into();
     let raw = json!({ "ID": "id-of-db", "Version": { "Index": 7 }, "Spec": spec, "PreviousSpec": previous });
-    Plan::new(ClusterNo(0), &[Document::read(&raw).unwrap()], change, &c.store())
+    Plan::new(ClusterNo(0), &[Document::from_service(&raw).unwrap()], change, &c.store())
 }
 
 fn plan_node(c: &Cluster, change: NodeChange) -> Plan {
@@ -52,7 +52,7 @@ fn plan_node(c: &Cluster, change: NodeChange) -> Plan {
     });
     Plan::new(
         ClusterNo(0),
-        &[Document::read_node(&raw).unwrap()],
+        &[Document::from_node(&raw).unwrap()],
         &Change::Node(change),
         &c.store(),
     )
@@ -91,7 +91,7 @@ fn every_change_that_may_move_a_local_volume_warns_and_requires_the_name() {
     plans.extend([drain(&c), remove_label(&c)]);
     for plan in plans {
         assert!(warns_about_volume(&plan), "{}: {:?}", plan.title, plan.warnings);
-        assert!(matches!(plan.confirm, Confirm::Type(_)), "{}", plan.title);
+        assert!(matches!(plan.confirm, ConfirmMode::Type(_)), "{}", plan.title);
     }
 }
 
@@ -102,7 +102,11 @@ fn volume_that_cannot_be_left_behind_causes_no_warning() {
     let scaled = plan_service(&local, &spec(&[]), &Change::Scale(ScaleTo::Exactly(2)));
     let shared = plan_service(&database("nfs"), &spec(&[]), &Change::Force);
     for plan in [pinned, scaled, shared] {
-        assert!(!warns_about_volume(&plan) && plan.confirm == Confirm::Yes, "{:?}", plan.warnings);
+        assert!(
+            !warns_about_volume(&plan) && plan.confirm == ConfirmMode::Yes,
+            "{:?}",
+            plan.warnings
+        );
     }
 }
 
@@ -164,7 +168,7 @@ fn constraint_with_an_unknown_key_predicts_an_outage() {
         &plan,
         |risk| matches!(risk, Risk::Unschedulable(shortage) if shortage.fitting == 0)
     ));
-    assert_eq!(plan.confirm, Confirm::Type("db".into()));
+    assert_eq!(plan.confirm, ConfirmMode::Type("db".into()));
 }
 
 /// Returns a database with `policy` whose slot was restarted at each of `restarts`, in seconds ago.
@@ -203,9 +207,9 @@ fn eviction_warns_when_the_restart_policy_prevents_a_replacement() {
     ] {
         let c = restarted(policy.clone(), restarts);
         for plan in [drain(&c), remove_label(&c)] {
-            let leaving = &plan.steps[0].leaving[0];
+            let leaving = &plan.steps[0].evictions[0];
             assert_eq!(leaving.no_restart, expected, "{policy:?} after {restarts:?}");
-            assert_eq!(leaving.moves(), u64::from(expected.is_none()));
+            assert_eq!(leaving.successful_moves(), u64::from(expected.is_none()));
             assert_eq!(
                 has(&plan, |risk| matches!(risk, Risk::NotRestarted { .. })),
                 expected.is_some()
@@ -242,8 +246,8 @@ fn warning_keys_ignore_counts_but_not_services() {
 #[test]
 fn prompt_accepts_yes_in_any_case_unless_a_name_is_required() {
     for line in ["y\n", "Y", " yes ", "YES"] {
-        assert_eq!(Confirm::Yes.parse_answer(line), Confirmation::Yes, "{line}");
-        assert_ne!(Confirm::Type("db".into()).parse_answer(line), Confirmation::Yes, "{line}");
+        assert_eq!(ConfirmMode::Yes.parse_answer(line), Confirmation::Yes, "{line}");
+        assert_ne!(ConfirmMode::Type("db".into()).parse_answer(line), Confirmation::Yes, "{line}");
     }
-    assert_ne!(Confirm::Yes.parse_answer("\n"), Confirmation::Yes);
+    assert_ne!(ConfirmMode::Yes.parse_answer("\n"), Confirmation::Yes);
 }

@@ -10,7 +10,7 @@ use skep::{
     grant::ClusterNo,
 };
 
-use crate::stacks::{plan, recording, sent, stored, swarm};
+use crate::stacks::{plan, recording, sent_spec, stored, swarm};
 
 /// `{"password":"a"}` and `{"password":"b"}`.
 const TOKEN_A: &str = "eyJwYXNzd29yZCI6ImEifQ==";
@@ -19,7 +19,7 @@ const TOKEN_B: &str = "eyJwYXNzd29yZCI6ImIifQ==";
 const ANONYMOUS: &str = "e30=";
 
 fn deploy(token: &str) -> Recording {
-    let mut deploy = recording(sent(), stored());
+    let mut deploy = recording(sent_spec(), stored());
     deploy.writes[0].credentials = Some(Credentials(token.into()));
     deploy
 }
@@ -52,18 +52,18 @@ fn jobs_and_finished_one_shots_are_skipped() {
 #[test]
 fn same_credentials_are_sent_again_only_after_another_write() {
     let id = "id-of-shop_web";
-    let service = deploy(TOKEN_A).read.by_id(StackObject::Service, id).unwrap().clone();
-    let fingerprint =
-        CredentialHasher::new("swarm").fingerprint(TOKEN_A, &Document::read(&service).unwrap());
+    let service = deploy(TOKEN_A).known_objects.by_id(StackObject::Service, id).unwrap().clone();
+    let fingerprint = CredentialHasher::new("swarm")
+        .fingerprint(TOKEN_A, &Document::from_service(&service).unwrap());
     let sent = BTreeMap::from([(id.to_owned(), fingerprint)]);
     let writes = |mut deploy: Recording| {
-        deploy.note_sent_credentials("swarm", &sent);
+        deploy.mark_current_credentials("swarm", &sent);
         plan(&deploy).steps().len()
     };
     assert_eq!(writes(deploy(TOKEN_A)), 0);
     assert_eq!(writes(deploy(TOKEN_B)), 1);
     let (mut redeployed, mut service) = (deploy(TOKEN_A), service);
     service["PreviousSpec"] = stored();
-    redeployed.read.note(StackObject::Service, service);
+    redeployed.known_objects.insert(StackObject::Service, service);
     assert_eq!(writes(redeployed), 1);
 }

@@ -18,14 +18,16 @@ use std::{
 
 use serde_json::Value;
 use skep::{
-    cluster::{AuditResult, Entry, Gravity, Meaning, SpecInForce, StackDeploy, Subject, Timestamp},
+    cluster::{
+        AuditResult, CurrentSpec, Entry, EntryCategory, EntryLevel, StackDeploy, Subject, Timestamp,
+    },
     commands::keymap,
-    config::{Borders, ConfigFile, Depth, NodeConfig, TerminalColours, Themes},
-    keep::{DeployedFiles, History, Past, Versions},
+    config::{Borders, ColorDepth, ConfigFile, NodeConfig, TerminalColors, Themes},
+    state::{DeployedFiles, History, LoadedHistory, SpecHistory},
     triage::Quiet,
     ui::{
         Keymap,
-        actions::{KeyContext, today},
+        actions::{KeyContext, canonical_id},
     },
 };
 use tempfile::TempDir;
@@ -65,14 +67,14 @@ fn open_state() -> (TempDir, History) {
     let history = History {
         timeline: Some(dir.path().join("timeline")),
         audit: dir.path().join("audit.jsonl"),
-        versions: Versions::new(Some(dir.path().join("versions"))),
+        versions: SpecHistory::new(Some(dir.path().join("versions"))),
     };
     (dir, history)
 }
 
-fn load(history: &History) -> Past {
+fn load(history: &History) -> LoadedHistory {
     let past = history.load(SWARM, NOW);
-    assert!(past.unread.is_empty(), "{:?}", past.unread);
+    assert!(past.read_errors.is_empty(), "{:?}", past.read_errors);
     past
 }
 
@@ -95,16 +97,16 @@ fn audit_file_yields_one_entry_per_write_and_shell() {
     let found: Vec<_> = entries.iter().map(|e| (&*e.name, e.subject.clone(), e.meaning)).collect();
     let expected = [
         // The release did not record the IDs of objects that it created.
-        ("shop_default", Subject::Network("".into()), Meaning::Action),
-        ("shop_api", service(""), Meaning::Action),
-        ("shop_web", service(""), Meaning::Action),
-        ("shop_api.1", task(FIRST_API_TASK, API), Meaning::Other),
-        ("shop_api", service(API), Meaning::Action),
-        ("shop_web", service(WEB), Meaning::Action),
-        ("shop_api", service(API), Meaning::Action),
-        ("shop_web.1", task(SECOND_WEB_TASK, WEB), Meaning::Other),
-        ("shop_api", service(API), Meaning::Action),
-        ("shop_web", service(WEB), Meaning::Action),
+        ("shop_default", Subject::Network("".into()), EntryCategory::Action),
+        ("shop_api", service(""), EntryCategory::Action),
+        ("shop_web", service(""), EntryCategory::Action),
+        ("shop_api.1", task(FIRST_API_TASK, API), EntryCategory::Other),
+        ("shop_api", service(API), EntryCategory::Action),
+        ("shop_web", service(WEB), EntryCategory::Action),
+        ("shop_api", service(API), EntryCategory::Action),
+        ("shop_web.1", task(SECOND_WEB_TASK, WEB), EntryCategory::Other),
+        ("shop_api", service(API), EntryCategory::Action),
+        ("shop_web", service(WEB), EntryCategory::Action),
     ];
     assert_eq!(found, expected);
     assert!(entries.iter().all(|entry| entry.who.as_deref() == Some("ann")));
@@ -124,7 +126,7 @@ fn audit_results_keep_their_meaning() {
 #[test]
 fn write_without_a_response_is_still_pending() {
     let (_dir, history) = open_state();
-    let pending = history.unanswered(SWARM, "ann", NOW);
+    let pending = history.unresolved_writes(SWARM, "ann", NOW);
     let [(at, line)] = pending.as_slice() else { panic!("{pending:?}") };
     assert_eq!(Some(*at), Timestamp::parse("2026-12-25T23:13:38.139188799Z"));
     assert_eq!(line["service_id"], WEB);
@@ -137,22 +139,23 @@ fn timeline_keeps_every_entry() {
     let entries = load(&History { audit: dir.path().join("missing"), ..history }).entries;
     let found: Vec<_> =
         entries.iter().map(|e| (&*e.name, e.subject.clone(), e.gravity, e.meaning)).collect();
-    let started = |name, id, service| (name, task(id, service), Gravity::Good, Meaning::Other);
+    let started =
+        |name, id, service| (name, task(id, service), EntryLevel::Good, EntryCategory::Other);
     let expected = [
-        ("shop_default", Subject::Other, Gravity::Note, Meaning::Other),
-        ("shop_api", service(API), Gravity::Note, Meaning::Change),
-        ("shop_web", service(WEB), Gravity::Note, Meaning::Change),
+        ("shop_default", Subject::Other, EntryLevel::Note, EntryCategory::Other),
+        ("shop_api", service(API), EntryLevel::Note, EntryCategory::Change),
+        ("shop_web", service(WEB), EntryLevel::Note, EntryCategory::Change),
         started("shop_api.1", FIRST_API_TASK, API),
         started("shop_web.1", "vztf1fuir3plaaeqq4d77vb9m", WEB),
-        ("shop_api", service(API), Gravity::Note, Meaning::Change),
-        ("shop_api", service(API), Gravity::Note, Meaning::Update),
-        ("shop_web", service(WEB), Gravity::Note, Meaning::Change),
-        ("shop_web", service(WEB), Gravity::Note, Meaning::Update),
+        ("shop_api", service(API), EntryLevel::Note, EntryCategory::Change),
+        ("shop_api", service(API), EntryLevel::Note, EntryCategory::Update),
+        ("shop_web", service(WEB), EntryLevel::Note, EntryCategory::Change),
+        ("shop_web", service(WEB), EntryLevel::Note, EntryCategory::Update),
         started("shop_web.1", SECOND_WEB_TASK, WEB),
         started("shop_api.1", "frf7hjv4i5f8cu44lv3az82tc", API),
-        ("shop_api", service(API), Gravity::Good, Meaning::Update),
-        ("shop_web", service(WEB), Gravity::Good, Meaning::Update),
-        ("shop_api", service(API), Gravity::Note, Meaning::Change),
+        ("shop_api", service(API), EntryLevel::Good, EntryCategory::Update),
+        ("shop_web", service(WEB), EntryLevel::Good, EntryCategory::Update),
+        ("shop_api", service(API), EntryLevel::Note, EntryCategory::Change),
         started("shop_api.2", "s4cad5ygzgylwuxpanw0kitaw", API),
     ];
     assert_eq!(found, expected);
@@ -165,15 +168,14 @@ fn problems_stay_acknowledged_or_muted_and_keep_their_onset() {
     let (_dir, history) = open_state();
     let past = load(&history);
     let [mail, queue] = [MAIL, QUEUE].map(|id| format!("trouble {id}"));
-    let quieted: Vec<_> = past.quieted.iter().map(|q| (&q.key, &q.quiet, &*q.like)).collect();
+    let quieted: Vec<_> = past.muted.iter().map(|q| (&q.key, &q.quiet, &*q.like)).collect();
     let muted = Quiet::Muted(Timestamp::from_nanos(1_798_243_966_229_586_102));
     let fingerprint = "service-down critical no-node-constraint";
     assert_eq!(
         quieted,
         [(&mail, &Quiet::Acknowledged, fingerprint), (&queue, &muted, fingerprint)]
     );
-    let onsets: Vec<_> =
-        past.beginnings.iter().map(|b| (&b.key, b.since.nanos(), b.exactly)).collect();
+    let onsets: Vec<_> = past.onsets.iter().map(|b| (&b.key, b.since.nanos(), b.exactly)).collect();
     assert_eq!(
         onsets,
         [(&mail, 1_798_240_242_029_440_007, true), (&queue, 1_798_240_241_971_853_140, true)]
@@ -198,7 +200,7 @@ fn spec_history_keeps_versions_authors_and_finished_deploys() {
     let mail = vec![(14, "lab/app:1.0", 1, None, vec![])];
     let queue = vec![(11, "lab/app:1.0", 1, None, vec![])];
     for (id, expected) in [(API, api), (WEB, web), (MAIL, mail), (QUEUE, queue)] {
-        let stored = history.versions.of(SWARM, &id.into()).unwrap();
+        let stored = history.versions.load(SWARM, &id.into()).unwrap();
         let found = stored.iter().map(|v| {
             let replicas = v.spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap();
             (v.version, &*v.image, replicas, v.action.as_deref(), v.deploys.clone())
@@ -216,10 +218,10 @@ fn spec_history_keeps_versions_authors_and_finished_deploys() {
 fn unchanged_spec_is_not_stored_again() {
     let (_dir, history) = open_state();
     for id in [API, WEB, MAIL, QUEUE] {
-        let before = history.versions.of(SWARM, &id.into()).unwrap();
-        let current = SpecInForce::new(id.into(), 100, &before.last().unwrap().spec);
+        let before = history.versions.load(SWARM, &id.into()).unwrap();
+        let current = CurrentSpec::new(id.into(), 100, &before.last().unwrap().spec);
         history.versions.add(SWARM, &[current], NOW).unwrap();
-        assert_eq!(history.versions.of(SWARM, &id.into()).unwrap(), before, "{id}");
+        assert_eq!(history.versions.load(SWARM, &id.into()).unwrap(), before, "{id}");
     }
 }
 
@@ -228,9 +230,9 @@ fn interrupted_deploy_keeps_its_progress() {
     let (_dir, history) = open_state();
     let unfinished = history.versions.unfinished_deploy(SWARM, "shop").unwrap();
     assert_eq!(unfinished.deploy, deploy_at(1_798_240_418_107_848_612));
-    assert_eq!(unfinished.writes, ["deploy shop_api", "deploy shop_web"]);
-    assert_eq!(unfinished.done, 1);
-    assert!(!unfinished.is_under_way);
+    assert_eq!(unfinished.changes, ["deploy shop_api", "deploy shop_web"]);
+    assert_eq!(unfinished.applied, 1);
+    assert!(!unfinished.is_in_progress);
 }
 
 #[test]
@@ -247,9 +249,9 @@ fn compose_files_are_remembered() {
 #[test]
 fn shell_that_was_left_running_is_found() {
     let (_dir, history) = open_state();
-    let left = history.shells().left(SWARM);
+    let left = history.shells().claim_orphaned(SWARM);
     let [held] = left.as_slice() else { panic!("{left:?}") };
-    let note = held.note();
+    let note = held.record();
     assert_eq!(note.mark, "phOblBUtoPmFz0TO");
     assert_eq!(note.node, "u18wqrxh1hzkw8yjb908zojrh");
     assert_eq!(note.task, "shop_web.1");
@@ -279,7 +281,7 @@ fn config_keeps_general_settings() {
     assert!(!config.history.specs);
     assert_eq!(config.rollout.watch.as_secs(), 7 * 60);
 
-    let themes = Themes::embedded(TerminalColours { depth: Depth::True, dark: None });
+    let themes = Themes::embedded(TerminalColors { depth: ColorDepth::True, dark: None });
     assert_eq!(themes.get(config.theme.as_deref()).unwrap().name(), "color-blind");
 }
 
@@ -295,8 +297,8 @@ fn config_keeps_key_bindings() {
         (KeyContext::Log, "Space", Some("page-down")),
         (KeyContext::Log, "v", Some("mark")),
     ] {
-        let bound = keymap.of(context, &Keymap::press(key).unwrap());
-        assert_eq!(bound.map(|action| action.id), action.map(today), "{key}");
+        let bound = keymap.lookup(context, &Keymap::parse_key(key).unwrap());
+        assert_eq!(bound.map(|action| action.id), action.map(canonical_id), "{key}");
     }
 }
 
@@ -329,9 +331,12 @@ fn config_keeps_clusters_and_node_access() {
         Some((node.ssh.as_deref()?, node.jump?, node.socket.as_deref()?))
     }
     let ConfigFile { nodes, clusters, .. } = config();
-    assert_eq!(ssh(&nodes.all), Some(("ops@{hostname}.example:22", false, "/run/docker.sock")));
     assert_eq!(
-        ssh(&nodes.own["node2"]),
+        ssh(&nodes.defaults),
+        Some(("ops@{hostname}.example:22", false, "/run/docker.sock"))
+    );
+    assert_eq!(
+        ssh(&nodes.overrides["node2"]),
         Some(("admin@{addr}", true, "/run/user/1000/docker.sock"))
     );
     assert_eq!(nodes.debug_image.as_deref(), Some("busybox:1.36"));
@@ -343,7 +348,7 @@ fn config_keeps_clusters_and_node_access() {
     assert!(prod.read_only && prod.production && prod.tls_skip_verify);
     assert_eq!(prod.colour.as_deref(), Some("red"));
     assert_eq!(prod.tls_dir.as_deref(), Some(Path::new("/etc/skep/prod")));
-    assert_eq!(ssh(&prod.nodes.all), Some(("deploy@{id}", true, "/srv/docker.sock")));
+    assert_eq!(ssh(&prod.nodes.defaults), Some(("deploy@{id}", true, "/srv/docker.sock")));
     assert_eq!(prod.nodes.debug_image.as_deref(), Some("alpine:3"));
-    assert_eq!(prod.nodes.own["node3"].endpoint.as_deref(), Some("tcp://node3.example:2376"));
+    assert_eq!(prod.nodes.overrides["node3"].endpoint.as_deref(), Some("tcp://node3.example:2376"));
 }

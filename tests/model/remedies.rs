@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use serde_json::json;
 use skep::{
-    action::plan::{Change, Confirm, Document, Plan, Risk},
+    action::plan::{Change, ConfirmMode, Document, Plan, Risk},
     cluster::{Port, PublishMode, Resources, Subject, TaskState, UpdateState},
     grant::ClusterNo,
-    triage::{Began, Problem, Remedy, Severity, Thresholds, problems},
+    triage::{Onset, Problem, Remedy, Severity, Thresholds, problems},
 };
 
 use crate::{
@@ -15,12 +15,12 @@ use crate::{
     plans::{risks, warns},
 };
 
-fn first(cluster: &Cluster) -> Arc<Problem> {
+fn most_urgent_problem(cluster: &Cluster) -> Arc<Problem> {
     problems(&cluster.store(), NOW, &Thresholds::default()).remove(0)
 }
 
 fn offers(cluster: &Cluster, remedy: Remedy) -> bool {
-    first(cluster).remedies.iter().any(|(r, _)| *r == remedy)
+    most_urgent_problem(cluster).remedies.iter().any(|(r, _)| *r == remedy)
 }
 
 /// Builds a service whose only task failed with the given state and error.
@@ -55,8 +55,11 @@ fn rollback_is_offered_only_to_a_different_spec_that_did_not_fail() {
 fn logs_are_offered_only_if_a_container_ran() {
     assert!(offers(&failing(TaskState::Failed, "task: non-zero exit (3)"), Remedy::Logs));
     assert!(!offers(&failing(TaskState::Rejected, "No such image: api:1.9"), Remedy::Logs));
-    let unmade = "starting container failed: unable to find user nosuchuser";
-    assert!(!offers(&failing(TaskState::Failed, unmade), Remedy::Logs), "the container never ran");
+    let start_error = "starting container failed: unable to find user nosuchuser";
+    assert!(
+        !offers(&failing(TaskState::Failed, start_error), Remedy::Logs),
+        "the container never ran"
+    );
 }
 
 #[test]
@@ -70,23 +73,23 @@ fn rollback_plan_reports_an_identical_or_previously_failing_spec() {
     c.last().previous = Some(spec("api:1.9"));
     c.last().previous_template = Some(2);
     let mut c = c.update(UpdateState::RollbackCompleted, "rollback completed");
-    let of =
+    let spec_json =
         |image: &str| json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": image}}});
     let document = |previous: &str| Document {
         target: c.services[0].id.clone().into(),
         name: "web".into(),
         version: 7,
-        spec: of("api:1.8"),
-        previous: Some(of(previous)),
+        spec: spec_json("api:1.8"),
+        previous: Some(spec_json(previous)),
     };
     let plan =
         |c: &Cluster, d: Document| Plan::new(ClusterNo(0), &[d], &Change::Rollback, &c.store());
-    let back = plan(&c, document("api:1.9"));
+    let rollback = plan(&c, document("api:1.9"));
     let undoes = Risk::RollbackUndoesRollback { error: Some("task: non-zero exit (7)".into()) };
-    assert!(risks(&back).contains(&undoes), "{:?}", back.warnings);
+    assert!(risks(&rollback).contains(&undoes), "{:?}", rollback.warnings);
     let same = document("api:1.8");
-    let nothing = plan(&c, same);
-    assert!(nothing.is_empty() && nothing.refused[0].contains("the previous spec is identical"));
+    let no_op = plan(&c, same);
+    assert!(no_op.is_empty() && no_op.skipped[0].contains("the previous spec is identical"));
     let update = document("api:1.9");
     c.last().update = None;
     assert!(!warns!(plan(&c, update), Risk::RollbackUndoesRollback { .. }));
@@ -96,24 +99,32 @@ fn rollback_plan_reports_an_identical_or_previously_failing_spec() {
 fn problem_of_a_service_that_never_ran_starts_at_its_creation() {
     let mut c = failing(TaskState::Rejected, "No such image: api:1.9");
     c.last().created = Some(ago(1_440));
-    assert_eq!(first(&c).since, Began::At(ago(1_440)));
-    assert!(first(&c).why.starts_with("The service has never run."), "{}", first(&c).why);
+    assert_eq!(most_urgent_problem(&c).since, Onset::At(ago(1_440)));
+    assert!(
+        most_urgent_problem(&c).explanation.starts_with("The service has never run."),
+        "{}",
+        most_urgent_problem(&c).explanation
+    );
     for age in [2, 8, 14] {
         c = c.task(1, TaskState::Rejected, "No such image: api:1.9", age);
     }
-    let full = first(&c);
-    assert_eq!(full.since, Began::At(ago(1_440)), "even when the task history is full");
-    assert!(full.why.starts_with("The service has never run, according to"), "{}", full.why);
+    let full = most_urgent_problem(&c);
+    assert_eq!(full.since, Onset::At(ago(1_440)), "even when the task history is full");
+    assert!(
+        full.explanation.starts_with("The service has never run, according to"),
+        "{}",
+        full.explanation
+    );
     // This no longer applies once a task has run.
     let ran = c.clone().task(1, TaskState::Failed, "task: non-zero exit (1)", 30);
-    assert_ne!(first(&ran).since, Began::At(ago(1_440)));
+    assert_ne!(most_urgent_problem(&ran).since, Onset::At(ago(1_440)));
     let updated = c.update(UpdateState::Updating, "update in progress");
-    assert_ne!(first(&updated).since, Began::At(ago(1_440)));
+    assert_ne!(most_urgent_problem(&updated).since, Onset::At(ago(1_440)));
 }
 
 #[test]
 fn change_time_ignores_writes_that_leave_the_spec_unchanged() {
-    let changed = |c: &Cluster| c.store().changed(&c.services[0]);
+    let changed = |c: &Cluster| c.store().spec_changed_at(&c.services[0]);
     let mut c = cluster().manager("m1").service("web", 1);
     // Regaining quorum rewrites the service without changing its spec.
     c.last().updated = Some(ago(5));
@@ -131,7 +142,7 @@ fn change_time_ignores_writes_that_leave_the_spec_unchanged() {
     assert_eq!(changed(&c), None);
     let mut store = c.store();
     let subject = Subject::Service(c.services[0].id.clone());
-    store.recall(vec![skep::cluster::Entry {
+    store.load_history(vec![skep::cluster::Entry {
         seq: 0,
         kept: true,
         at: ago(700),
@@ -139,17 +150,17 @@ fn change_time_ignores_writes_that_leave_the_spec_unchanged() {
         name: "web".into(),
         text: "image api:1.8 → api:1.9".into(),
         subject,
-        gravity: skep::cluster::Gravity::Note,
-        meaning: skep::cluster::Meaning::Change,
+        gravity: skep::cluster::EntryLevel::Note,
+        meaning: skep::cluster::EntryCategory::Change,
         who: None,
     }]);
-    assert_eq!(store.changed(&c.services[0]), Some(ago(700)));
+    assert_eq!(store.spec_changed_at(&c.services[0]), Some(ago(700)));
 }
 
 /// Builds a start-first update whose new task does not fit next to the old one.
-fn stuck(fill: impl FnOnce(&mut Cluster), err: &str) -> Cluster {
+fn stuck(setup: impl FnOnce(&mut Cluster), err: &str) -> Cluster {
     let mut c = cluster().manager("n1").service("web", 1);
-    fill(&mut c);
+    setup(&mut c);
     let mut c = c.update(UpdateState::Updating, "update in progress");
     c.last().update_config.order = "start-first".into();
     c.last().template = 2;
@@ -179,26 +190,23 @@ fn stuck_start_first_update_suggests_stop_first() {
         Arc::make_mut(&mut c.tasks[0].spec).max_per_node = 1;
     };
     let host = stuck(port, "no suitable node (host-mode port already in use on 1 node)");
-    let fat = stuck(memory, "no suitable node (insufficient resources on 1 node)");
+    let oversized = stuck(memory, "no suitable node (insufficient resources on 1 node)");
     let full = stuck(max, "no suitable node (max replicas per node limit exceed)");
-    for c in [host, fat, full] {
-        let found = first(&c);
-        assert_eq!(found.rule, "update-stuck", "{found:?}");
-        let (remedy, words) = &found.remedies[0];
-        assert_eq!(*remedy, Remedy::Update, "{found:?}");
-        assert_eq!(
-            words,
-            "switch to stop-first to unblock the update (Ctrl-e: UpdateConfig.Order)"
-        );
-        let scale = found.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Scale);
-        assert!(!scale, "{:?}", found.remedies);
-        assert!(!found.message.contains("one per node"), "{}", found.message);
+    for c in [host, oversized, full] {
+        let problem = most_urgent_problem(&c);
+        assert_eq!(problem.rule, "update-stuck", "{problem:?}");
+        let (remedy, hint) = &problem.remedies[0];
+        assert_eq!(*remedy, Remedy::Update, "{problem:?}");
+        assert_eq!(hint, "switch to stop-first to unblock the update (Ctrl-e: UpdateConfig.Order)");
+        let scale = problem.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Scale);
+        assert!(!scale, "{:?}", problem.remedies);
+        assert!(!problem.message.contains("one per node"), "{}", problem.message);
     }
 }
 
 #[test]
 fn recent_rollback_takes_precedence_over_missing_replicas() {
-    let at = |age: i64| {
+    let problem_after = |age: i64| {
         let mut c = cluster().manager("m1").node("n2").service("web", 2);
         c.tasks.pop();
         c.last().limits = Resources::default();
@@ -209,12 +217,12 @@ fn recent_rollback_takes_precedence_over_missing_replicas() {
         c.last().update.as_mut().unwrap().completed = Some(ago(age));
         // The failed task ran the spec that was rolled back.
         Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 77;
-        first(&c)
+        most_urgent_problem(&c)
     };
-    let recent = at(60);
+    let recent = problem_after(60);
     assert_eq!((recent.rule, recent.severity), ("update-rolled-back", Severity::Warning));
     assert!(recent.message.starts_with("web 1/2: update rolled back"), "{}", recent.message);
-    assert_eq!(at(3_600).rule, "service-below");
+    assert_eq!(problem_after(3_600).rule, "service-below");
 }
 
 #[test]
@@ -225,8 +233,8 @@ fn single_restart_attempt_uses_the_singular() {
     for age in [310, 300] {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
     }
-    let told = first(&c);
-    assert!(told.message.contains("its only restart attempt is used up"), "{told:?}");
+    let problem = most_urgent_problem(&c);
+    assert!(problem.message.contains("its only restart attempt is used up"), "{problem:?}");
 }
 
 /// The spec stores the limit in bytes.
@@ -235,9 +243,10 @@ fn suggested_memory_limit_is_given_in_bytes() {
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     c.last().limits = Resources { memory: 8 << 20, ..Resources::default() };
-    let told = first(&c.task(1, TaskState::Failed, "task: non-zero exit (137)", 20));
-    let (_, words) = told.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Update).unwrap();
-    assert!(words.ends_with("MemoryBytes, 16777216 for 16 MiB)"), "{words}");
+    let problem =
+        most_urgent_problem(&c.task(1, TaskState::Failed, "task: non-zero exit (137)", 20));
+    let (_, hint) = problem.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Update).unwrap();
+    assert!(hint.ends_with("MemoryBytes, 16777216 for 16 MiB)"), "{hint}");
 }
 
 #[test]
@@ -250,8 +259,8 @@ fn rollback_remedy_notes_when_the_problem_predates_the_change() {
         let web = c.last();
         (web.spec, web.previous) = (spec("api:1.9"), Some(spec("api:1.8")));
         (web.previous_template, web.updated) = (Some(template), Some(ago(changed)));
-        let told = first(&c);
-        told.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Rollback).unwrap().1.clone()
+        let problem = most_urgent_problem(&c);
+        problem.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Rollback).unwrap().1.clone()
     };
     assert_eq!(
         advice(43, 2),
@@ -277,14 +286,14 @@ fn rollback_warns_if_the_previous_spec_was_failing_when_replaced() {
         let web = c.last();
         (web.previous, web.previous_template) = (Some(spec("api:1.8")), Some(2));
         web.updated = Some(ago(30));
-        let of = |image| serde_json::from_str(&spec(image)).unwrap();
+        let spec_json = |image| serde_json::from_str(&spec(image)).unwrap();
         let (target, name) = (web.id.clone().into(), "web".into());
         let document = Document {
             target,
             name,
             version: 7,
-            spec: of("api:1.9"),
-            previous: Some(of("api:1.8")),
+            spec: spec_json("api:1.9"),
+            previous: Some(spec_json("api:1.8")),
         };
         let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
         warns!(plan, Risk::RollbackTargetWasFailing { error } if error == "task: non-zero exit (7)")
@@ -294,7 +303,7 @@ fn rollback_warns_if_the_previous_spec_was_failing_when_replaced() {
 }
 
 /// Adds a task that runs the current spec of [`paused_twice`].
-fn of_last_update(c: Cluster, slot: u64, state: TaskState, err: &str) -> Cluster {
+fn with_current_task(c: Cluster, slot: u64, state: TaskState, err: &str) -> Cluster {
     let age = if state == TaskState::Running { 300 } else { 20 };
     let mut c = c.task(slot, state, err, age);
     let spec = Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec);
@@ -312,7 +321,7 @@ fn paused_twice(running: u64) -> Cluster {
     let web = c.last();
     (web.template, web.previous_template, web.image) = (3, Some(2), "shop/api:1.O".into());
     (web.spec, web.previous) = (spec("shop/api:1.O"), Some("{}".into()));
-    let c = of_last_update(c, 2, TaskState::Rejected, "No such image: shop/api:1.O");
+    let c = with_current_task(c, 2, TaskState::Rejected, "No such image: shop/api:1.O");
     let mut c = c.update(UpdateState::Paused, "update paused");
     c.last().update.as_mut().unwrap().started = Some(ago(23));
     c.last().updated = Some(ago(20));
@@ -321,10 +330,10 @@ fn paused_twice(running: u64) -> Cluster {
 
 #[test]
 fn rollback_is_not_enough_if_only_tasks_of_an_even_older_spec_run() {
-    let problem = first(&paused_twice(1));
-    assert!(problem.why.contains("An earlier update also did not finish"), "{problem:?}");
+    let problem = most_urgent_problem(&paused_twice(1));
+    assert!(problem.explanation.contains("An earlier update also did not finish"), "{problem:?}");
     assert!(
-        matches!(problem.since, Began::By(_)),
+        matches!(problem.since, Onset::By(_)),
         "the problem predates the last change: {problem:?}"
     );
     assert_eq!(
@@ -332,36 +341,37 @@ fn rollback_is_not_enough_if_only_tasks_of_an_even_older_spec_run() {
         (Remedy::Update, "go back to shop/api:1.8, which is still running".into())
     );
     assert!(
-        !first(&paused_twice(2)).why.contains("earlier update"),
+        !most_urgent_problem(&paused_twice(2)).explanation.contains("earlier update"),
         "the previous spec is running"
     );
 
-    let back = |c: Cluster| {
+    let plan_rollback = |c: Cluster| {
         let spec = |env: &[&str]| {
             let container = json!({ "Image": "shop/api:1.O", "Env": env });
             json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": container } })
         };
         let raw = json!({ "ID": "id-of-web", "Version": { "Index": 7 },
             "Spec": spec(&["LOG=debug"]), "PreviousSpec": spec(&[]) });
-        let documents = [Document::read(&raw).unwrap()];
+        let documents = [Document::from_service(&raw).unwrap()];
         let plan = Plan::new(ClusterNo(0), &documents, &Change::Rollback, &c.store());
         let is_warned =
             warns!(plan, Risk::RollbackTargetNeverRan { running, .. } if running == "shop/api:1.8");
         (is_warned, plan.confirm)
     };
-    assert_eq!(back(paused_twice(1)), (true, Confirm::Type("web".into())));
-    assert_eq!(back(paused_twice(2)), (false, Confirm::Yes));
+    assert_eq!(plan_rollback(paused_twice(1)), (true, ConfirmMode::Type("web".into())));
+    assert_eq!(plan_rollback(paused_twice(2)), (false, ConfirmMode::Yes));
     // Two updates were made in quick succession, and nothing is failing.
     let mut healthy = paused_twice(1).update(UpdateState::Updating, "update in progress");
     healthy.tasks.truncate(1);
     assert_eq!(
-        back(of_last_update(healthy.clone(), 2, TaskState::Running, "")),
-        (false, Confirm::Yes)
+        plan_rollback(with_current_task(healthy.clone(), 2, TaskState::Running, "")),
+        (false, ConfirmMode::Yes)
     );
-    let pulls = of_last_update(healthy, 2, TaskState::Preparing, "failed to resolve reference");
-    assert!(back(pulls).0, "Docker 29 keeps retrying a failed pull");
+    let pulling =
+        with_current_task(healthy, 2, TaskState::Preparing, "failed to resolve reference");
+    assert!(plan_rollback(pulling).0, "Docker 29 keeps retrying a failed pull");
     // The service was scaled during an update, and one of the update's tasks was killed.
-    let mut scaled = of_last_update(paused_twice(1), 3, TaskState::Running, "");
+    let mut scaled = with_current_task(paused_twice(1), 3, TaskState::Running, "");
     scaled.last().previous_template = Some(3);
-    assert!(!back(scaled).0);
+    assert!(!plan_rollback(scaled).0);
 }

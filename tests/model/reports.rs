@@ -4,34 +4,35 @@ use std::{sync::Arc, time::Duration};
 
 use skep::{
     cluster::{
-        Delta, Entry, Gravity, Meaning, Part, Since, Store, Subject, TaskState, Timestamp,
-        failures_after,
+        Delta, Entry, EntryCategory, EntryLevel, Since, StatePart, Store, Subject, TaskState,
+        Timestamp, failures_after,
     },
-    commands::{Taken, check},
+    commands::{ClusterSnapshot, check},
     triage::{
         Thresholds,
-        incident::{no_log, witnesses},
+        incident::{evidence_tasks, logs_unavailable_reason},
     },
 };
 
 use super::cluster_fixture::{Cluster, NOW, ago, cluster};
 
-fn taken(store: Store) -> Taken {
+fn snapshot_of(store: Store) -> ClusterSnapshot {
     let (name, endpoint) = ("prod".into(), "unix:///x".into());
-    Taken::new(store, NOW, name, endpoint, Duration::ZERO, &Thresholds::default())
+    ClusterSnapshot::new(store, NOW, name, endpoint, Duration::ZERO, &Thresholds::default())
 }
 
 fn report(store: Store) -> String {
-    taken(store).incident(Since::At(ago(7_200))).markdown()
+    snapshot_of(store).incident(Since::At(ago(7_200))).markdown()
 }
 
-fn entry(age: i64, (kind, name): (&str, &str), text: &str, meaning: Meaning) -> Entry {
+fn entry(age: i64, (kind, name): (&str, &str), text: &str, meaning: EntryCategory) -> Entry {
     let subject = match kind {
         "task" => Subject::Task(format!("{name}-{age}").as_str().into(), "id-of-web".into()),
         "service" => Subject::Service("id-of-web".into()),
         _ => Subject::Other,
     };
-    let gravity = if meaning == Meaning::Failure { Gravity::Bad } else { Gravity::Note };
+    let gravity =
+        if meaning == EntryCategory::Failure { EntryLevel::Bad } else { EntryLevel::Note };
     let (kind, name, text) = (kind.into(), name.into(), text.into());
     Entry {
         seq: 0,
@@ -59,16 +60,17 @@ fn looping() -> Cluster {
 
 #[test]
 fn repeated_events_collapse_into_one_row_between_changes() {
-    let mut past = vec![entry(4_000, ("service", "web"), "image a:1 → a:2", Meaning::Change)];
-    let fails = |age: i64| {
+    let mut history =
+        vec![entry(4_000, ("service", "web"), "image a:1 → a:2", EntryCategory::Change)];
+    let failure = |age: i64| {
         let text = format!("→ failed on n{}: task: non-zero exit (3)", age % 3);
-        entry(age, ("task", "web.1"), &text, Meaning::Failure)
+        entry(age, ("task", "web.1"), &text, EntryCategory::Failure)
     };
-    past.extend((0..900).map(|n| fails(3_990 - 2 * n)));
-    past.push(entry(2_000, ("service", "web"), "image a:2 → a:3", Meaning::Change));
-    past.extend((0..600).map(|n| fails(1_990 - 2 * n)));
+    history.extend((0..900).map(|n| failure(3_990 - 2 * n)));
+    history.push(entry(2_000, ("service", "web"), "image a:2 → a:3", EntryCategory::Change));
+    history.extend((0..600).map(|n| failure(1_990 - 2 * n)));
     let mut store = cluster().manager("m1").service("web", 1).store();
-    store.recall(past);
+    store.load_history(history);
     let report = report(store);
     let rows: Vec<&str> = report.lines().filter(|l| l.contains("| web")).collect();
     assert_eq!(rows.len(), 4, "{rows:#?}");
@@ -76,17 +78,18 @@ fn repeated_events_collapse_into_one_row_between_changes() {
     assert!(rows[1].contains("(900 times until ") && rows[1].contains("latest shown"));
     assert!(rows[2].ends_with("| service | web | image a:2 → a:3 |"), "{}", rows[2]);
     assert!(rows[3].contains("(600 times until "), "{}", rows[3]);
-    assert!(rows[1].starts_with(&format!("| {} |", ago(3_990).date_clock())), "{}", rows[1]);
+    assert!(rows[1].starts_with(&format!("| {} |", ago(3_990).format_date_time())), "{}", rows[1]);
 }
 
 #[test]
 fn many_minor_events_do_not_push_a_change_out_of_the_report() {
-    let mut past = vec![entry(4_000, ("service", "web"), "image a:1 → a:2", Meaning::Change)];
-    past.extend((0..2_000).map(|n| {
-        entry(3_900 - n, ("task", &format!("job.{n}")), "→ failed: no", Meaning::Failure)
+    let mut history =
+        vec![entry(4_000, ("service", "web"), "image a:1 → a:2", EntryCategory::Change)];
+    history.extend((0..2_000).map(|n| {
+        entry(3_900 - n, ("task", &format!("job.{n}")), "→ failed: no", EntryCategory::Failure)
     }));
     let mut store = cluster().manager("m1").service("web", 1).store();
-    store.recall(past);
+    store.load_history(history);
     let report = report(store);
     assert!(report.contains("image a:1 → a:2"), "{report}");
     assert!(report.contains("The oldest 1501 rows are omitted."), "{report}");
@@ -96,77 +99,81 @@ fn many_minor_events_do_not_push_a_change_out_of_the_report() {
 #[test]
 fn finding_includes_its_remedy_and_last_log_lines() {
     let store = looping().store();
-    let mut taken = taken(store);
-    let tasks = witnesses(&taken.store, &taken.problems);
+    let mut snapshot = snapshot_of(store);
+    let tasks = evidence_tasks(&snapshot.store, &snapshot.problems);
     assert_eq!(tasks.len(), 1, "expected one task per problem");
-    let told = |taken: &Taken| taken.incident(Since::At(ago(3_600))).markdown();
+    let render = |snapshot: &ClusterSnapshot| snapshot.incident(Since::At(ago(3_600))).markdown();
     assert!(
-        told(&taken).contains("- next step (view logs): read the task's last output"),
+        render(&snapshot).contains("- next step (view logs): read the task's last output"),
         "{}",
-        told(&taken)
+        render(&snapshot)
     );
     let lines = vec![(ago(11), "no \u{1b}[31mdatabase`".to_owned()), (ago(10), "bye".to_owned())];
-    taken.logs.insert(tasks[0].clone(), Ok(lines));
-    let said = told(&taken);
+    snapshot.logs.insert(tasks[0].clone(), Ok(lines));
+    let output = render(&snapshot);
     assert!(
-        said.contains(
+        output.contains(
             "- last log lines of web.1:\n  - 14:03:01 `no ␛[31mdatabase'`\n  - 14:03:02 `bye`"
         ),
-        "{said}"
+        "{output}"
     );
-    taken.logs.insert(tasks[0].clone(), Err("its node is not responding".into()));
-    let said = told(&taken);
-    assert!(said.contains("- logs of web.1 are unavailable: its node is not responding"), "{said}");
+    snapshot.logs.insert(tasks[0].clone(), Err("its node is not responding".into()));
+    let output = render(&snapshot);
+    assert!(
+        output.contains("- logs of web.1 are unavailable: its node is not responding"),
+        "{output}"
+    );
 }
 
 /// Unavailable data may hide something worse than a warning, whatever the reason it is unavailable.
 #[test]
 fn check_is_unknown_if_a_warning_coincides_with_missing_required_data() {
-    let refused = |part, why: &str| Delta::Unread(part, why.into());
-    let gaps = Delta::Gaps(Part::Nodes, "1 of 3 can't be read".into());
-    let silent = Delta::Silent(Part::Nodes, "no answer".into(), NOW);
-    let optional = refused(Part::Networks, "refused");
+    let unavailable = |part, reason: &str| Delta::Unavailable(part, reason.into());
+    let gaps = Delta::Incomplete(StatePart::Nodes, "1 of 3 can't be read".into());
+    let silent = Delta::Unresponsive(StatePart::Nodes, "no answer".into(), NOW);
+    let optional = unavailable(StatePart::Networks, "refused");
     for (delta, expected, is_incomplete) in [
-        (refused(Part::Nodes, "refused"), 3, true),
+        (unavailable(StatePart::Nodes, "refused"), 3, true),
         (gaps, 3, true),
         (silent, 3, true),
         (optional, 1, true),
-        (refused(Part::Info, "refused"), 1, false),
+        (unavailable(StatePart::Info, "refused"), 1, false),
     ] {
-        let told = format!("{delta:?}");
+        let case = format!("{delta:?}");
         let mut store = looping().store();
         store.apply(delta, NOW);
-        let taken = taken(store);
-        assert_eq!(taken.incomplete().is_some(), is_incomplete, "{told}");
-        let (verdict, said) = check(&[Ok(taken)], false);
-        assert_eq!(verdict.code(), expected, "{told}: {said}");
+        let snapshot = snapshot_of(store);
+        assert_eq!(snapshot.incomplete_reason().is_some(), is_incomplete, "{case}");
+        let (verdict, output) = check(&[Ok(snapshot)], false);
+        assert_eq!(verdict.code(), expected, "{case}: {output}");
     }
 }
 
 #[test]
 fn unavailable_lists_are_shown_as_unknown_instead_of_zero() {
     let mut store = cluster().manager("m1").store();
-    for part in [Part::Services, Part::Tasks] {
-        store.apply(Delta::Unread(part, "2 of 2 can't be read".into()), NOW);
+    for part in [StatePart::Services, StatePart::Tasks] {
+        store.apply(Delta::Unavailable(part, "2 of 2 can't be read".into()), NOW);
     }
-    let taken = taken(store);
-    let report = taken.incident(Since::At(ago(60))).markdown();
+    let snapshot = snapshot_of(store);
+    let report = snapshot.incident(Since::At(ago(60))).markdown();
     assert!(!report.contains("0 of 0") && !report.contains("0 running"), "{report}");
     assert!(report.contains("| services | unknown: 2 of 2 can't be read |"), "{report}");
-    let (_, said) = check(&[Ok(taken)], false);
-    assert!(said.contains("1 node; services unknown: 2 of 2"), "{said}");
+    let (_, output) = check(&[Ok(snapshot)], false);
+    assert!(output.contains("1 node; services unknown: 2 of 2"), "{output}");
 }
 
 #[test]
 fn relative_report_period_uses_the_managers_clock() {
     let store = cluster().manager("m1").service("web", 1).store();
     let (name, endpoint) = ("prod".into(), "unix:///x".into());
-    let taken = Taken::new(store, NOW, name, endpoint, Duration::ZERO, &Thresholds::default());
-    let covers = |since| taken.incident(since).since;
-    assert_eq!(covers(Since::Ago(Duration::from_secs(900))), ago(900));
-    assert_eq!(covers(Since::At(ago(60))), ago(60));
+    let snapshot =
+        ClusterSnapshot::new(store, NOW, name, endpoint, Duration::ZERO, &Thresholds::default());
+    let period_start = |since| snapshot.incident(since).since;
+    assert_eq!(period_start(Since::Ago(Duration::from_secs(900))), ago(900));
+    assert_eq!(period_start(Since::At(ago(60))), ago(60));
     assert!(
-        covers(Since::Ago(Duration::MAX)) < ago(900),
+        period_start(Since::Ago(Duration::MAX)) < ago(900),
         "the maximum duration should not overflow"
     );
 }
@@ -174,31 +181,33 @@ fn relative_report_period_uses_the_managers_clock() {
 /// A manager whose clock is five years ahead must not produce a report dated in the future.
 #[test]
 fn report_date_uses_the_local_clock() {
-    let mut taken = taken(looping().store());
-    let text = |taken: &Taken| taken.incident(Since::At(ago(60))).markdown();
-    assert!(!text(&taken).contains("| clock |"));
+    let mut snapshot = snapshot_of(looping().store());
+    let text = |snapshot: &ClusterSnapshot| snapshot.incident(Since::At(ago(60))).markdown();
+    assert!(!text(&snapshot).contains("| clock |"));
     let years = 5 * 365 * 24 * 3_600;
-    taken.skew = years * 1_000_000_000;
-    let (said, ours) = (text(&taken), ago(years).date_clock());
-    assert!(said.contains(&format!("| generated | {ours} by skep")), "{said}");
-    assert!(said.contains("| clock | local clock is 5y behind; all other times use"), "{said}");
-    assert!(check(&[Ok(taken)], false).1.contains("; local clock is 5y behind"));
+    snapshot.skew = years * 1_000_000_000;
+    let (output, local_time) = (text(&snapshot), ago(years).format_date_time());
+    assert!(output.contains(&format!("| generated | {local_time} by skep")), "{output}");
+    assert!(output.contains("| clock | local clock is 5y behind; all other times use"), "{output}");
+    assert!(check(&[Ok(snapshot)], false).1.contains("; local clock is 5y behind"));
 }
 
 #[test]
 fn report_omits_old_and_transient_events_and_escapes_markdown() {
     let mut store = looping().store();
-    let scaled = |age| entry(age, ("action", "web"), &format!("scale {age}"), Meaning::Action);
-    let passing = Entry {
-        gravity: Gravity::Quiet,
-        ..entry(60, ("task", "web.1"), "new → preparing", Meaning::Other)
+    let scaled =
+        |age| entry(age, ("action", "web"), &format!("scale {age}"), EntryCategory::Action);
+    let transient = Entry {
+        gravity: EntryLevel::Quiet,
+        ..entry(60, ("task", "web.1"), "new → preparing", EntryCategory::Other)
     };
-    let hostile = entry(70, ("service", "web"), "image [a](http://b) | `c` <d>", Meaning::Change);
+    let hostile =
+        entry(70, ("service", "web"), "image [a](http://b) | `c` <d>", EntryCategory::Change);
     let lost = Entry {
-        gravity: Gravity::Bad,
-        ..entry(80, ("node", "n2"), "ready → down", Meaning::NodeLost)
+        gravity: EntryLevel::Bad,
+        ..entry(80, ("node", "n2"), "ready → down", EntryCategory::NodeLost)
     };
-    store.recall(vec![scaled(9_000), scaled(100), passing, hostile, lost]);
+    store.load_history(vec![scaled(9_000), scaled(100), transient, hostile, lost]);
     let report = report(store);
     assert!(report.contains("scale 100") && !report.contains("scale 9000"), "{report}");
     assert!(!report.contains("new → preparing"), "{report}");
@@ -209,28 +218,31 @@ fn report_omits_old_and_transient_events_and_escapes_markdown() {
 
 #[test]
 fn logs_are_not_requested_from_a_down_node() {
-    let on = |node: &str, state: skep::cluster::NodeState| {
+    let skip_reason = |node: &str, state: skep::cluster::NodeState| {
         let mut c = looping();
         c.nodes.iter_mut().find(|n| &*n.hostname == node).unwrap().state = state;
         let n2 = c.nodes[1].id.clone();
         let task = c.tasks.last_mut().unwrap();
         task.node = Some(n2);
         let id = task.id.clone();
-        no_log(&c.store(), &id)
+        logs_unavailable_reason(&c.store(), &id)
     };
-    assert_eq!(on("n2", skep::cluster::NodeState::Down).as_deref(), Some("node n2 is down"));
-    assert_eq!(on("n2", skep::cluster::NodeState::Ready), None);
-    assert_eq!(on("m1", skep::cluster::NodeState::Down), None);
+    assert_eq!(
+        skip_reason("n2", skep::cluster::NodeState::Down).as_deref(),
+        Some("node n2 is down")
+    );
+    assert_eq!(skip_reason("n2", skep::cluster::NodeState::Ready), None);
+    assert_eq!(skip_reason("m1", skep::cluster::NodeState::Down), None);
 }
 
 #[test]
 fn task_starts_and_exits_collapse_into_separate_rows() {
-    let text = |age, text: &str| entry(age, ("task", "cron.1"), text, Meaning::Other);
-    let past = [300, 200, 100].into_iter().flat_map(|age| {
+    let text = |age, text: &str| entry(age, ("task", "cron.1"), text, EntryCategory::Other);
+    let history = [300, 200, 100].into_iter().flat_map(|age| {
         [text(age, "starting → running on n1"), text(age - 9, "running → complete on n1")]
     });
     let mut store = cluster().manager("m1").service("cron", 1).store();
-    store.recall(past.map(|e| Entry { gravity: Gravity::Good, ..e }).collect());
+    store.load_history(history.map(|e| Entry { gravity: EntryLevel::Good, ..e }).collect());
     let report = report(store);
     let rows: Vec<&str> = report.lines().filter(|l| l.contains("| cron.1")).collect();
     assert!(rows.len() == 2 && rows.iter().all(|row| row.contains("(3 times until ")), "{rows:#?}");
@@ -241,14 +253,14 @@ fn task_starts_and_exits_collapse_into_separate_rows() {
 fn tasks_lost_with_their_node_do_not_count_against_the_spec() {
     let failed = |age: i64, code: u8| {
         let text = format!("→ failed on n2: task: non-zero exit ({code})");
-        entry(age, ("task", "web.1"), &text, Meaning::Failure)
+        entry(age, ("task", "web.1"), &text, EntryCategory::Failure)
     };
-    let count = |past: Vec<Entry>| {
+    let count = |history: Vec<Entry>| {
         let mut store = cluster().manager("m1").service("web", 1).store();
-        store.recall(past);
+        store.load_history(history);
         failures_after(&store, &"id-of-web".into(), "shop/api:1.8", (ago(1_000).into(), None))
     };
-    let lost = || entry(900, ("node", "n2"), "ready → down", Meaning::NodeLost);
+    let lost = || entry(900, ("node", "n2"), "ready → down", EntryCategory::NodeLost);
     assert_eq!(count(vec![lost(), failed(800, 255), failed(790, 1)]), 1);
     assert_eq!(count(vec![failed(800, 255), failed(790, 1)]), 2, "no node was lost");
 }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Change, Confirm, Document, OnFailure, Plan, Risk, ScaleTo},
+    action::plan::{Change, ConfirmMode, Document, OnFailure, Plan, Risk, ScaleTo},
     cluster::{Mode, RestartCondition, RestartPolicy, TaskState, UpdateState},
     grant::ClusterNo,
 };
@@ -16,7 +16,7 @@ use crate::{
 };
 
 fn document(mode: Value) -> Document {
-    Document::read(&json!({
+    Document::from_service(&json!({
         "ID": "id-of-work", "Version": { "Index": 7 },
         "Spec": { "Name": "work", "Labels": {}, "Mode": mode,
             "TaskTemplate": { "ContainerSpec": { "Image": "shop/api:1.8" } } },
@@ -33,13 +33,13 @@ fn plan(c: &Cluster, document: &Document, change: &Change) -> Plan {
 }
 
 /// Returns the plan's task summary, its warnings, and whether it requires typing the name.
-fn told(c: &Cluster, document: &Document, change: &Change) -> (String, Vec<Risk>, bool) {
+fn describe_plan(c: &Cluster, document: &Document, change: &Change) -> (String, Vec<Risk>, bool) {
     let plan = plan(c, document, change);
-    let typed = matches!(plan.confirm, Confirm::Type(_));
-    (plan.steps[0].touches.clone(), risks(&plan), typed)
+    let typed = matches!(plan.confirm, ConfirmMode::Type(_));
+    (plan.steps[0].task_summary.clone(), risks(&plan), typed)
 }
 
-fn label(document: &Document) -> Change {
+fn add_label(document: &Document) -> Change {
     let mut spec = document.spec.clone();
     spec["Labels"]["a"] = "b".into();
     Change::Spec(Box::new(spec))
@@ -58,13 +58,14 @@ fn completed_one_shot_reruns_only_if_its_template_changes() {
     for condition in [RestartCondition::None, RestartCondition::OnFailure] {
         let c = work(1, condition, 5).task(1, TaskState::Complete, "", 300);
         for change in [Change::Force, Change::Image("shop/api:1.9".into())] {
-            let (text, warnings, _) = told(&c, &replicated(1), &change);
+            let (text, warnings, _) = describe_plan(&c, &replicated(1), &change);
             assert_eq!(text, "no running task is replaced; 1 task starts");
             assert!(warnings.contains(&Risk::OneShotRerun { tasks: 1 }), "{warnings:?}");
         }
-        let (text, warnings, _) = told(&c, &replicated(1), &label(&replicated(1)));
+        let (text, warnings, _) = describe_plan(&c, &replicated(1), &add_label(&replicated(1)));
         assert_eq!((text.as_str(), warnings), ("no tasks are affected", vec![]));
-        let (text, warnings, _) = told(&c, &replicated(1), &Change::Scale(ScaleTo::Exactly(2)));
+        let (text, warnings, _) =
+            describe_plan(&c, &replicated(1), &Change::Scale(ScaleTo::Exactly(2)));
         assert_eq!((text.as_str(), warnings), ("1 replica starts", vec![]));
     }
 }
@@ -75,7 +76,8 @@ fn template_change_runs_a_waiting_periodic_task_immediately() {
     c = c.task(1, TaskState::Ready, "", 3_600);
     let task = c.tasks.last_mut().unwrap();
     (task.desired, task.created) = (TaskState::Ready, Some(ago(3_600)));
-    let (text, warnings, _) = told(&c, &replicated(1), &Change::Image("shop/api:1.9".into()));
+    let (text, warnings, _) =
+        describe_plan(&c, &replicated(1), &Change::Image("shop/api:1.9".into()));
     assert_eq!(text, "no running task is replaced; 1 task starts");
     assert!(warnings.contains(&Risk::ScheduledRunStartsEarly { tasks: 1 }), "{warnings:?}");
 }
@@ -86,7 +88,7 @@ fn redeploy_also_starts_missing_tasks() {
     for slot in 1..3 {
         c = c.task(slot, TaskState::Running, "", 300);
     }
-    let (text, ..) = told(&c, &replicated(3), &Change::Force);
+    let (text, ..) = describe_plan(&c, &replicated(3), &Change::Force);
     assert!(text.starts_with("2 running tasks are replaced, 1 at a time"), "{text}");
     assert!(text.contains("; 1 task starts; currently on "), "{text}");
 }
@@ -101,8 +103,8 @@ fn any_change_to_a_job_reruns_all_of_its_tasks() {
     }
     let job = document(json!({ "ReplicatedJob": { "MaxConcurrent": 3, "TotalCompletions": 3 } }));
     let scale = |n| Change::Scale(ScaleTo::Exactly(n));
-    for (change, runs) in [(label(&job), 3), (scale(5), 5), (scale(2), 2), (Change::Force, 3)] {
-        let (text, warnings, _) = told(&c, &job, &change);
+    for (change, runs) in [(add_label(&job), 3), (scale(5), 5), (scale(2), 2), (Change::Force, 3)] {
+        let (text, warnings, _) = describe_plan(&c, &job, &change);
         assert_eq!(text, format!("the job runs again: {runs} tasks start"), "{change:?}");
         assert!(warnings.contains(&Risk::JobRerun { completed: 3 }), "{warnings:?}");
     }
@@ -123,16 +125,16 @@ fn any_write_resumes_a_paused_update() {
         (UpdateState::Completed, false),
     ] {
         let c = c.clone().update(state, "update paused due to failure");
-        for change in [label(&replicated(4)), Change::Scale(ScaleTo::Exactly(5))] {
-            let (text, warnings, typed) = told(&c, &replicated(4), &change);
-            let resumes = Risk::ResumesPausedUpdate { tasks: 2 };
-            assert_eq!(warnings.contains(&resumes), is_paused, "{warnings:?}");
+        for change in [add_label(&replicated(4)), Change::Scale(ScaleTo::Exactly(5))] {
+            let (text, warnings, typed) = describe_plan(&c, &replicated(4), &change);
+            let expected = Risk::ResumesPausedUpdate { tasks: 2 };
+            assert_eq!(warnings.contains(&expected), is_paused, "{warnings:?}");
             assert_eq!(text.starts_with("2 running tasks are replaced"), is_paused, "{text}");
             assert_eq!(typed, is_paused);
         }
-        let (_, warnings, typed) = told(&c, &replicated(4), &Change::Image("a:3".into()));
-        let resumes = warnings.iter().any(|risk| matches!(risk, Risk::ResumesPausedUpdate { .. }));
-        assert!(!resumes && !typed, "a new image replaces every task: {warnings:?}");
+        let (_, warnings, typed) = describe_plan(&c, &replicated(4), &Change::Image("a:3".into()));
+        let expected = warnings.iter().any(|risk| matches!(risk, Risk::ResumesPausedUpdate { .. }));
+        assert!(!expected && !typed, "a new image replaces every task: {warnings:?}");
     }
 }
 
@@ -142,7 +144,7 @@ fn service_scaled_to_zero_is_not_described_as_a_job() {
     for slot in 1..3 {
         c = c.task(slot, TaskState::Running, "", 300);
     }
-    let (text, ..) = told(&c, &replicated(2), &Change::Scale(ScaleTo::Exactly(0)));
+    let (text, ..) = describe_plan(&c, &replicated(2), &Change::Scale(ScaleTo::Exactly(0)));
     assert!(text.starts_with("2 of 2 replicas stop"), "{text}");
 }
 
@@ -150,16 +152,16 @@ fn service_scaled_to_zero_is_not_described_as_a_job() {
 #[test]
 fn early_exit_warning_appears_only_if_it_would_trigger_a_rollback() {
     let c = work(1, RestartCondition::None, 5).task(1, TaskState::Complete, "", 300);
-    let warned = |policy: Value| {
+    let warns = |policy: Value| {
         let mut document = replicated(1);
         document.spec["UpdateConfig"] = policy;
         let plan = plan(&c, &document, &Change::Force);
-        warns!(plan, Risk::EarlyExitFailsUpdate { then: OnFailure::RollBack, .. })
+        warns!(plan, Risk::EarlyExitFailsUpdate { on_failure: OnFailure::RollBack, .. })
     };
-    assert!(warned(json!({ "FailureAction": "rollback" })));
-    assert!(warned(json!({ "FailureAction": "rollback", "MaxFailureRatio": 0.5 })));
-    assert!(!warned(json!({ "FailureAction": "rollback", "MaxFailureRatio": 1 })));
-    assert!(!warned(json!({ "FailureAction": "continue" })));
+    assert!(warns(json!({ "FailureAction": "rollback" })));
+    assert!(warns(json!({ "FailureAction": "rollback", "MaxFailureRatio": 0.5 })));
+    assert!(!warns(json!({ "FailureAction": "rollback", "MaxFailureRatio": 1 })));
+    assert!(!warns(json!({ "FailureAction": "continue" })));
 }
 
 #[test]
@@ -172,6 +174,6 @@ fn resumed_update_does_not_count_tasks_that_are_already_stopping() {
     c.tasks.last_mut().unwrap().desired = TaskState::Shutdown;
     c.last().template = 2;
     let c = c.update(UpdateState::Paused, "update paused due to failure");
-    let (_, warnings, _) = told(&c, &replicated(2), &label(&replicated(2)));
+    let (_, warnings, _) = describe_plan(&c, &replicated(2), &add_label(&replicated(2)));
     assert!(warnings.contains(&Risk::ResumesPausedUpdate { tasks: 1 }), "{warnings:?}");
 }

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use skep::{
-    cluster::{Availability, HealthCheck, Mode, RestartCondition, TaskCheck, TaskState},
-    triage::{Began, Severity, Thresholds, problems},
+    cluster::{Availability, HealthCheck, Mode, RestartCondition, TaskHealthCheck, TaskState},
+    triage::{Onset, Severity, Thresholds, problems},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
@@ -22,7 +22,7 @@ fn service(replicas: u64, condition: RestartCondition, max_attempts: u64) -> Clu
 }
 
 /// Adds a task that exited with code 0 five minutes ago, after `lifetime` seconds.
-fn exited(c: Cluster, lifetime: i64, health: TaskCheck) -> Cluster {
+fn exited(c: Cluster, lifetime: i64, health: TaskHealthCheck) -> Cluster {
     let mut c = c.task(1, TaskState::Complete, "", 300);
     let task = c.tasks.last_mut().unwrap();
     task.created = Some(ago(300 + lifetime));
@@ -39,16 +39,16 @@ fn findings(c: &Cluster) -> Vec<(&'static str, Option<&'static str>)> {
 #[test]
 fn published_server_that_exits_zero_is_reported_down() {
     for condition in [RestartCondition::OnFailure, RestartCondition::None] {
-        let c = exited(service(1, condition, 0).port(80), 20, TaskCheck::OfImage);
+        let c = exited(service(1, condition, 0).port(80), 20, TaskHealthCheck::Inherited);
         assert_eq!(findings(&c), DOWN);
         assert_eq!(c.store().health().missing, 1);
-        assert_eq!(problems(&c.store(), NOW, &Thresholds::default())[0].since, Began::At(ago(300)));
+        assert_eq!(problems(&c.store(), NOW, &Thresholds::default())[0].since, Onset::At(ago(300)));
     }
 }
 
 #[test]
 fn healthy_server_without_ports_that_exits_zero_is_reported_down() {
-    let check = TaskCheck::Own(HealthCheck::DEFAULT);
+    let check = TaskHealthCheck::Defined(HealthCheck::DEFAULT);
     assert_eq!(findings(&exited(service(1, RestartCondition::OnFailure, 0), 600, check)), DOWN);
 }
 
@@ -56,10 +56,10 @@ fn healthy_server_without_ports_that_exits_zero_is_reported_down() {
 fn one_shots_are_not_reported() {
     let slow_start = HealthCheck { start_period: Duration::from_secs(900), ..HealthCheck::DEFAULT };
     for (lifetime, health) in [
-        (7_200, TaskCheck::OfImage),
-        (7_200, TaskCheck::Off),
-        (80, TaskCheck::Own(HealthCheck::DEFAULT)),
-        (600, TaskCheck::Own(slow_start)),
+        (7_200, TaskHealthCheck::Inherited),
+        (7_200, TaskHealthCheck::Disabled),
+        (80, TaskHealthCheck::Defined(HealthCheck::DEFAULT)),
+        (600, TaskHealthCheck::Defined(slow_start)),
     ] {
         let c = exited(service(1, RestartCondition::OnFailure, 0), lifetime, health);
         assert_eq!(findings(&c), [], "{lifetime} {health:?}");

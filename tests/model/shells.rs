@@ -3,14 +3,14 @@
 use skep::{
     action::{
         audit::{Audit, ShellRecord},
-        plan::{Confirm, Confirmation, NotApproved, ShellPlan},
+        plan::{ApprovalError, ConfirmMode, Confirmation, ShellPlan},
     },
     cluster::{AuditResult, Store, TaskState, Timestamp},
-    commands::{find_task, permit_shell},
+    commands::{find_task, shell_grant},
     connect::{NodeSettings, SshPrompts},
     grant::{ClusterNo, ShellGrant},
-    keep::{History, Shells, Versions},
-    session::{NodeEngines, OpenShells, ShellFault, ShellMeans, ShellStarter},
+    session::{NodeEngines, OpenShells, ShellError, ShellIo, ShellStarter},
+    state::{History, ShellStore, SpecHistory},
 };
 
 use crate::cluster_fixture::cluster;
@@ -21,7 +21,7 @@ fn store() -> Store {
 }
 
 fn grant(production: bool) -> ShellGrant {
-    permit_shell(ClusterNo(0), false, production).unwrap()
+    shell_grant(ClusterNo(0), false, production).unwrap()
 }
 
 fn plan(grant: &ShellGrant) -> ShellPlan {
@@ -32,17 +32,23 @@ fn plan(grant: &ShellGrant) -> ShellPlan {
 #[test]
 fn task_is_found_by_any_name_that_docker_prints() {
     let store = store();
-    let named = |called: &str| find_task(&store, called).map(|task| store.task_name(task));
-    assert_eq!(named("web.2"), Ok("web.2".into()));
+    let resolve = |name: &str| find_task(&store, name).map(|task| store.task_name(task));
+    assert_eq!(resolve("web.2"), Ok("web.2".into()));
     let id = find_task(&store, "web.2").unwrap().id.clone();
-    for called in [format!("web.2.{id}"), id.to_string()] {
-        assert_eq!(named(&called), Ok("web.2".into()), "{called}");
+    for name in [format!("web.2.{id}"), id.to_string()] {
+        assert_eq!(resolve(&name), Ok("web.2".into()), "{name}");
     }
-    assert_eq!(named("db"), Ok("db.1".into()), "the running task should win over the failed one");
-    let many = named("web").unwrap_err();
-    assert!(many.starts_with("'web' is ambiguous. Specify one of: web.1 (task"), "{many}");
-    assert!(named("task0").unwrap_err().contains("is ambiguous"), "the prefix matches several IDs");
-    assert_eq!(named("nothing").unwrap_err(), "no such task: nothing");
+    assert_eq!(resolve("db"), Ok("db.1".into()), "the running task should win over the failed one");
+    let ambiguous = resolve("web").unwrap_err();
+    assert!(
+        ambiguous.starts_with("'web' is ambiguous. Specify one of: web.1 (task"),
+        "{ambiguous}"
+    );
+    assert!(
+        resolve("task0").unwrap_err().contains("is ambiguous"),
+        "the prefix matches several IDs"
+    );
+    assert_eq!(resolve("nothing").unwrap_err(), "no such task: nothing");
 }
 
 #[test]
@@ -50,44 +56,47 @@ fn shell_requires_a_running_task_on_a_reachable_linux_node() {
     let swarm = cluster().manager("m1").service("web", 0);
     let store = swarm.task(1, TaskState::Failed, "boom", 60).store();
     let task = find_task(&store, "web.1").unwrap();
-    let why = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
-    assert_eq!(why, "web.1 is not running (state: failed)");
+    let error = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
+    assert_eq!(error, "web.1 is not running (state: failed)");
     let store = cluster().manager("m1").node("n2").service("web", 2).down("n2", "lost").store();
-    let on_lost = store.tasks().find(|task| !store.is_running(task)).unwrap();
-    let why = ShellPlan::new(&grant(false), on_lost, Vec::new(), &store).unwrap_err();
-    assert!(why.ends_with("is unreachable because node n2 is down"), "{why}");
+    let unreachable_task = store.tasks().find(|task| !store.is_running(task)).unwrap();
+    let error = ShellPlan::new(&grant(false), unreachable_task, Vec::new(), &store).unwrap_err();
+    assert!(error.ends_with("is unreachable because node n2 is down"), "{error}");
     let mut swarm = cluster().manager("m1").service("web", 1);
     swarm.nodes[0].os = "windows".into();
     let store = swarm.store();
     let task = find_task(&store, "web.1").unwrap();
-    let why = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
+    let error = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
     assert!(
-        why.contains("on a Windows node")
-            && why.contains("docker exec -it")
-            && why.ends_with("on m1"),
-        "{why}"
+        error.contains("on a Windows node")
+            && error.contains("docker exec -it")
+            && error.ends_with("on m1"),
+        "{error}"
     );
 }
 
 #[test]
 fn shell_approval_needs_the_typed_name_in_production_and_a_matching_cluster() {
-    let (easy, strict) = (grant(false), grant(true));
-    assert!(plan(&easy).approve(&easy, &Confirmation::Yes).is_ok());
-    let asked = plan(&strict);
-    assert_eq!(asked.confirm, Confirm::Type("web.2".into()));
+    let (regular, production) = (grant(false), grant(true));
+    assert!(plan(&regular).approve(&regular, &Confirmation::Yes).is_ok());
+    let production_plan = plan(&production);
+    assert_eq!(production_plan.confirm, ConfirmMode::Type("web.2".into()));
     for answer in [Confirmation::Yes, Confirmation::Typed("web".into())] {
-        assert_eq!(asked.clone().approve(&strict, &answer).err(), Some(NotApproved::Answer));
+        assert_eq!(
+            production_plan.clone().approve(&production, &answer).err(),
+            Some(ApprovalError::NotConfirmed)
+        );
     }
-    assert!(asked.approve(&strict, &Confirmation::Typed("web.2".into())).is_ok());
+    assert!(production_plan.approve(&production, &Confirmation::Typed("web.2".into())).is_ok());
     assert_eq!(
-        plan(&easy).approve(&strict, &Confirmation::Yes).err(),
-        Some(NotApproved::Answer),
+        plan(&regular).approve(&production, &Confirmation::Yes).err(),
+        Some(ApprovalError::NotConfirmed),
         "the plan was created before the cluster was known to be production"
     );
-    let other = permit_shell(ClusterNo(1), false, false).unwrap();
-    let refused = plan(&easy).approve(&other, &Confirmation::Yes).err();
-    assert_eq!(refused, Some(NotApproved::OtherCluster));
-    assert!(permit_shell(ClusterNo(0), true, false).is_none(), "read-only");
+    let other = shell_grant(ClusterNo(1), false, false).unwrap();
+    let error = plan(&regular).approve(&other, &Confirmation::Yes).err();
+    assert_eq!(error, Some(ApprovalError::WrongCluster));
+    assert!(shell_grant(ClusterNo(0), true, false).is_none(), "read-only");
 }
 
 #[test]
@@ -97,10 +106,10 @@ fn shell_session_is_audited_and_loaded_into_history() {
     let audit = Audit::new(path.clone(), "ann".into());
     let shell = plan(&grant(false));
     let now = Timestamp::from(jiff::Timestamp::now());
-    let began = now.to_string();
-    audit.record_shell("swarm1", &shell, &began, None).unwrap();
+    let started_at = now.to_string();
+    audit.record_shell("swarm1", &shell, &started_at, None).unwrap();
     let end = ShellRecord { result: AuditResult::Exited, exit: Some(7), detail: String::new() };
-    audit.record_shell("swarm1", &shell, &began, Some(&end)).unwrap();
+    audit.record_shell("swarm1", &shell, &started_at, Some(&end)).unwrap();
     let lines: Vec<serde_json::Value> = std::fs::read_to_string(&path)
         .unwrap()
         .lines()
@@ -109,7 +118,7 @@ fn shell_session_is_audited_and_loaded_into_history() {
     let names = |line: &serde_json::Value| -> Vec<String> {
         line.as_object().unwrap().keys().cloned().collect()
     };
-    let first = [
+    let start_fields = [
         "format",
         "at",
         "who",
@@ -125,16 +134,16 @@ fn shell_session_is_audited_and_loaded_into_history() {
         "began",
         "result",
     ];
-    assert_eq!(names(&lines[0]), first, "fields may be added but never renamed");
-    assert_eq!(names(&lines[1])[first.len()..], ["ended", "exit", "detail"]);
+    assert_eq!(names(&lines[0]), start_fields, "fields may be added but never renamed");
+    assert_eq!(names(&lines[1])[start_fields.len()..], ["ended", "exit", "detail"]);
     assert_eq!((&lines[1]["action"], &lines[1]["exit"]), (&"shell".into(), &7.into()));
-    let past =
-        History { timeline: None, audit: path, versions: Versions::default() }.load("swarm1", now);
-    let told: Vec<_> =
-        past.entries.iter().map(|e| (&*e.name, &*e.text, e.who.as_deref())).collect();
+    let history = History { timeline: None, audit: path, versions: SpecHistory::default() }
+        .load("swarm1", now);
+    let entries: Vec<_> =
+        history.entries.iter().map(|e| (&*e.name, &*e.text, e.who.as_deref())).collect();
     let host = &shell.host;
     let text = format!("shell on {host} (exit 7): bash, else sh");
-    assert_eq!(told, [("web.2", &*text, Some("ann"))]);
+    assert_eq!(entries, [("web.2", &*text, Some("ann"))]);
 }
 
 #[tokio::test]
@@ -142,15 +151,15 @@ async fn shell_approved_for_one_cluster_is_not_started_in_another() {
     let approved = plan(&grant(false)).approve(&grant(false), &Confirmation::Yes).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let starter = ShellStarter {
-        grant: permit_shell(ClusterNo(1), false, false).unwrap(),
+        grant: shell_grant(ClusterNo(1), false, false).unwrap(),
         audit: Audit::new(dir.path().join("audit.jsonl"), "ann".into()),
-        shells: Shells::new(None),
-        open: OpenShells::new().0,
+        records: ShellStore::new(None),
+        open_shells: OpenShells::new().0,
         swarm: "other".into(),
         nodes: NodeEngines::start(NodeSettings::default()).0,
         debug_image: None,
-        ask: SshPrompts::Never,
+        ssh_prompts: SshPrompts::Never,
     };
-    let refused = starter.start(&approved, ShellMeans { size: None, stdin: false }).await.err();
-    assert_eq!(refused, Some(ShellFault::NotStarted(NotApproved::OtherCluster.to_string())));
+    let error = starter.start(&approved, ShellIo { size: None, stdin: false }).await.err();
+    assert_eq!(error, Some(ShellError::NotStarted(ApprovalError::WrongCluster.to_string())));
 }

@@ -12,7 +12,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{NOW, ago, unfinished},
-    stacks::{plan, recording, sent, stored, swarm, write},
+    stacks::{plan, recording, sent_spec, stored, swarm, write},
 };
 
 fn with(mut spec: Value, field: &str, value: Value) -> Value {
@@ -21,7 +21,7 @@ fn with(mut spec: Value, field: &str, value: Value) -> Value {
 }
 
 fn rejections(plan: StackPlan) -> Vec<Rejection> {
-    let reasons = plan.impossible.into_iter().map(|blocker| match blocker {
+    let reasons = plan.blockers.into_iter().map(|blocker| match blocker {
         Blocker::Rejected { reason, .. } => reason,
         other => panic!("{other:?}"),
     });
@@ -39,7 +39,7 @@ fn plan_at(api: &str, body: Value, current: Value) -> StackPlan {
 #[test]
 fn templates_are_rejected_only_if_the_engine_rejects_them() {
     let error = |template: &str| {
-        let body = with(sent(), "Env", json!([format!("A={template}")]));
+        let body = with(sent_spec(), "Env", json!([format!("A={template}")]));
         rejections(plan(&recording(body, stored()))).pop().map(|reason| match reason {
             Rejection::InvalidTemplate { error, .. } => error,
             other => panic!("{other:?}"),
@@ -76,7 +76,7 @@ fn templates_are_rejected_only_if_the_engine_rejects_them() {
 #[test]
 fn invalid_values_block_the_deploy() {
     let reason = |change: &dyn Fn(&mut Value)| {
-        let mut body = sent();
+        let mut body = sent_spec();
         change(&mut body);
         rejections(plan(&recording(body, stored()))).remove(0)
     };
@@ -96,7 +96,7 @@ fn invalid_values_block_the_deploy() {
 
 #[test]
 fn service_on_a_bridge_network_blocks_the_deploy() {
-    let mut body = sent();
+    let mut body = sent_spec();
     body["TaskTemplate"]["Networks"] = json!([{ "Target": "shop_n" }]);
     let mut deploy = recording(body, stored());
     let network = json!({ "Name": "shop_n", "Driver": "bridge" });
@@ -107,11 +107,11 @@ fn service_on_a_bridge_network_blocks_the_deploy() {
 #[test]
 fn edits_are_validated_and_adjusted_like_deploys() {
     let service = json!({ "ID": "id-of-shop_web", "Version": { "Index": 7 }, "Spec": stored() });
-    let documents = [Document::read(&service).unwrap()];
+    let documents = [Document::from_service(&service).unwrap()];
     let edit =
         |spec| Plan::new(ClusterNo(0), &documents, &Change::Spec(Box::new(spec)), &swarm().store());
     let invalid = edit(with(stored(), "Hostname", "{{.Name}}".into()));
-    assert!(invalid.is_empty() && invalid.refused.len() == 1);
+    assert!(invalid.is_empty() && invalid.skipped.len() == 1);
     let mounts = json!([{ "Source": "/a", "Target": "/a", "Consistency": "cached" }]);
     let adjusted = edit(with(stored(), "Mounts", mounts));
     let expected = with(stored(), "Mounts", json!([{ "Source": "/a", "Target": "/a" }]));
@@ -123,7 +123,7 @@ fn dropped_and_normalized_fields_leave_the_next_plan_empty() {
     let mut mount = json!({ "Type": "bind", "Source": "/tmp", "Target": "/t" });
     let current = with(stored(), "Mounts", json!([mount]));
     mount["Consistency"] = "cached".into();
-    let mut body = with(sent(), "Mounts", json!([mount]));
+    let mut body = with(sent_spec(), "Mounts", json!([mount]));
     body["EndpointSpec"]["Ports"][0]["Protocol"] = "TCP".into();
     let plan = plan(&recording(body, current));
     assert!(!plan.has_changes());
@@ -139,14 +139,16 @@ fn dropped_and_normalized_fields_leave_the_next_plan_empty() {
 #[test]
 fn dropped_fields_depend_on_the_api_version() {
     let current = with(stored(), "Healthcheck", json!({ "Retries": 1 }));
-    let body = with(sent(), "Healthcheck", json!({ "Retries": 1, "StartInterval": 1_000_000 }));
+    let body =
+        with(sent_spec(), "Healthcheck", json!({ "Retries": 1, "StartInterval": 1_000_000 }));
     assert!(!plan_at("1.43", body.clone(), current.clone()).has_changes());
     assert!(plan_at("1.44", body, current).has_changes());
 
     let options = json!({ "Subpath": "a" });
     let mount =
         json!({ "Type": "volume", "Source": "v", "Target": "/v", "VolumeOptions": options });
-    let subpath = |api| rejections(plan_at(api, with(sent(), "Mounts", json!([mount])), stored()));
+    let subpath =
+        |api| rejections(plan_at(api, with(sent_spec(), "Mounts", json!([mount])), stored()));
     assert!(matches!(subpath("1.44")[..], [Rejection::UnsupportedField { field: "Subpath", .. }]));
     assert_eq!(subpath("1.45"), []);
 }
@@ -160,8 +162,10 @@ fn changed_volume_options_are_shown_without_secrets() {
             json!({ "Type": "volume", "Source": "data", "Target": "/d", "VolumeOptions": options });
         with(spec, "Mounts", json!([mount]))
     };
-    let plan =
-        plan(&recording(mounted(sent(), "/new", "hunter3"), mounted(stored(), "/old", "hunter2")));
+    let plan = plan(&recording(
+        mounted(sent_spec(), "/new", "hunter3"),
+        mounted(stored(), "/old", "hunter2"),
+    ));
     let change = plan.changes[0].warnings.iter().find_map(|warning| match warning {
         StackWarning::Service(Warning { risk: Risk::VolumeOptionsIgnored(change), .. }) => {
             Some(change)
@@ -175,7 +179,7 @@ fn changed_volume_options_are_shown_without_secrets() {
 
 #[test]
 fn own_aborted_deploy_does_not_outdate_the_next_plan() {
-    let deploy = recording(with(sent(), "Env", json!(["A=2"])), stored());
+    let deploy = recording(with(sent_spec(), "Env", json!(["A=2"])), stored());
     let mut swarm = swarm();
     swarm.drifts = vec![unfinished(ago(1))];
     let later = StackPlan::new(ClusterNo(0), &deploy, &swarm.store());

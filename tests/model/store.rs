@@ -3,18 +3,20 @@
 
 use proptest::prelude::*;
 use skep::cluster::{
-    Delta, EngineEvent, Kind, ListId, Mode, NodeState, Part, Scope, ServiceId, Store, Task,
-    TaskState, Timestamp,
+    DataKind, Delta, EngineEvent, ListId, ListScope, Mode, NodeState, ServiceId, StatePart, Store,
+    Task, TaskState, Timestamp,
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster, listed, shop};
 
 /// Dumps the store's contents in a deterministic order.
-fn said(store: &Store) -> String {
+fn dump(store: &Store) -> String {
     let mut lines: Vec<String> =
         store.nodes().map(|n| format!("{n:?} {:?}", store.node_tally(&n.id))).collect();
     lines.extend(
-        store.services().map(|s| format!("{s:?} {:?} {:?}", store.tally(&s.id), store.missing(s))),
+        store
+            .services()
+            .map(|s| format!("{s:?} {:?} {:?}", store.tally(&s.id), store.service_progress(s))),
     );
     lines.extend(store.tasks().map(|t| format!("{t:?}")));
     for service in store.services() {
@@ -39,26 +41,26 @@ enum Step {
     /// A task list for some services, either complete or aborted.
     List { services: Vec<usize>, part: usize, complete: bool },
     /// A full task list that is aborted after this many tasks.
-    Broken(usize),
+    AbortedList(usize),
     /// A node flips between ready and down.
-    Flip(usize),
+    ToggleNode(usize),
     /// A node leaves.
-    Leave(usize),
+    RemoveNode(usize),
     /// A service list that omits the service at this index.
-    Services(usize),
+    RemoveService(usize),
     /// An outdated version of a task, in a different state.
-    Move { task: usize, state: usize, age: u64 },
+    StaleTask { task: usize, state: usize, age: u64 },
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         (prop::collection::vec(0..5_usize, 1..4), 0..20_usize, any::<bool>())
             .prop_map(|(services, part, complete)| Step::List { services, part, complete }),
-        (0..20_usize).prop_map(Step::Broken),
-        (0..5_usize).prop_map(Step::Flip),
-        (0..5_usize).prop_map(Step::Leave),
-        (0..5_usize).prop_map(Step::Services),
-        (0..20_usize, 0..6_usize, 0..5_u64).prop_map(|(task, state, age)| Step::Move {
+        (0..20_usize).prop_map(Step::AbortedList),
+        (0..5_usize).prop_map(Step::ToggleNode),
+        (0..5_usize).prop_map(Step::RemoveNode),
+        (0..5_usize).prop_map(Step::RemoveService),
+        (0..20_usize, 0..6_usize, 0..5_u64).prop_map(|(task, state, age)| Step::StaleTask {
             task,
             state,
             age
@@ -76,7 +78,7 @@ const STATES: [TaskState; 6] = [
     TaskState::Orphaned,
 ];
 
-fn play(store: &mut Store, truth: &Cluster, steps: &[Step]) {
+fn replay_and_resync(store: &mut Store, truth: &Cluster, steps: &[Step]) {
     let mut next = 1;
     let mut list = || {
         next += 1;
@@ -90,7 +92,7 @@ fn play(store: &mut Store, truth: &Cluster, steps: &[Step]) {
                     .filter_map(|i| truth.services.get(*i))
                     .map(|s| s.id.clone())
                     .collect();
-                let mine: Vec<Task> = truth
+                let tasks: Vec<Task> = truth
                     .tasks
                     .iter()
                     .filter(|t| ids.contains(&t.service))
@@ -98,38 +100,38 @@ fn play(store: &mut Store, truth: &Cluster, steps: &[Step]) {
                     .cloned()
                     .collect();
                 let list = list();
-                store.apply(Delta::TasksBegin(list, Scope::Services(ids)), NOW);
-                store.apply(Delta::Tasks(list, mine), NOW);
+                store.apply(Delta::TasksBegin(list, ListScope::Services(ids)), NOW);
+                store.apply(Delta::Tasks(list, tasks), NOW);
                 store.apply(
                     if *complete { Delta::TasksEnd(list) } else { Delta::TasksAbort(list) },
                     NOW,
                 );
             }
-            Step::Broken(part) => {
+            Step::AbortedList(part) => {
                 let list = list();
-                store.apply(Delta::TasksBegin(list, Scope::All), NOW);
-                let some = truth.tasks.iter().take(*part).cloned().collect();
-                store.apply(Delta::Tasks(list, some), NOW);
+                store.apply(Delta::TasksBegin(list, ListScope::All), NOW);
+                let partial = truth.tasks.iter().take(*part).cloned().collect();
+                store.apply(Delta::Tasks(list, partial), NOW);
                 store.apply(Delta::TasksAbort(list), NOW);
             }
-            Step::Flip(node) => {
+            Step::ToggleNode(node) => {
                 let mut nodes = truth.nodes.clone();
                 let count = nodes.len();
                 let node = &mut nodes[node % count];
                 node.state = if node.is_up() { NodeState::Down } else { NodeState::Ready };
                 store.apply(Delta::Nodes(nodes), NOW);
             }
-            Step::Leave(node) => {
+            Step::RemoveNode(node) => {
                 let mut nodes = truth.nodes.clone();
                 nodes.remove(node % truth.nodes.len());
                 store.apply(Delta::Nodes(nodes), NOW);
             }
-            Step::Services(without) => {
+            Step::RemoveService(without) => {
                 let mut services = truth.services.clone();
                 services.remove(without % truth.services.len());
                 store.apply(listed(&services), NOW);
             }
-            Step::Move { task, state, age } => {
+            Step::StaleTask { task, state, age } => {
                 let mut task = truth.tasks[task % truth.tasks.len()].clone();
                 // Send only older versions, because `truth` has the newest version of each task.
                 task.version = task.version.saturating_sub(*age + 1);
@@ -138,7 +140,7 @@ fn play(store: &mut Store, truth: &Cluster, steps: &[Step]) {
                     task.node = Some(node.id.clone());
                 }
                 let list = list();
-                let scope = Scope::Services(vec![task.service.clone()]);
+                let scope = ListScope::Services(vec![task.service.clone()]);
                 store.apply(Delta::TasksBegin(list, scope), NOW);
                 store.apply(Delta::Tasks(list, vec![task]), NOW);
                 store.apply(Delta::TasksAbort(list), NOW);
@@ -148,9 +150,9 @@ fn play(store: &mut Store, truth: &Cluster, steps: &[Step]) {
     let list = list();
     store.apply(Delta::Nodes(truth.nodes.clone()), NOW);
     store.apply(listed(&truth.services), NOW);
-    store.apply(Delta::TasksBegin(list, Scope::All), NOW);
-    for piece in truth.tasks.chunks(3) {
-        store.apply(Delta::Tasks(list, piece.to_vec()), NOW);
+    store.apply(Delta::TasksBegin(list, ListScope::All), NOW);
+    for chunk in truth.tasks.chunks(3) {
+        store.apply(Delta::Tasks(list, chunk.to_vec()), NOW);
     }
     store.apply(Delta::TasksEnd(list), NOW);
 }
@@ -163,8 +165,8 @@ proptest! {
         let truth = shop();
         let mut store = if loaded { truth.store() } else { Store::default() };
         store.apply(Delta::Cluster(truth.info()), NOW);
-        play(&mut store, &truth, &before);
-        prop_assert_eq!(said(&store), said(&truth.store()));
+        replay_and_resync(&mut store, &truth, &before);
+        prop_assert_eq!(dump(&store), dump(&truth.store()));
     }
 }
 
@@ -172,15 +174,15 @@ proptest! {
 fn aborted_list_removes_nothing() {
     let truth = shop();
     let mut store = truth.store();
-    let before = said(&store);
-    store.apply(Delta::TasksBegin(ListId(9), Scope::All), NOW);
+    let before = dump(&store);
+    store.apply(Delta::TasksBegin(ListId(9), ListScope::All), NOW);
     store.apply(Delta::Tasks(ListId(9), truth.tasks[..2].to_vec()), NOW);
     store.apply(Delta::TasksAbort(ListId(9)), NOW);
-    assert_eq!(said(&store), before);
+    assert_eq!(dump(&store), before);
     // Chunks that arrive after the abort are ignored.
     store.apply(Delta::Tasks(ListId(9), truth.tasks.clone()), NOW);
     store.apply(Delta::TasksEnd(ListId(9)), NOW);
-    assert_eq!(said(&store), before);
+    assert_eq!(dump(&store), before);
 }
 
 #[test]
@@ -188,9 +190,9 @@ fn older_list_does_not_resurrect_a_removed_task() {
     let truth = cluster().manager("m1").service("web", 2);
     let mut store = truth.store();
     let (old, new) = (ListId(5), ListId(6));
-    store.apply(Delta::TasksBegin(old, Scope::All), NOW);
+    store.apply(Delta::TasksBegin(old, ListScope::All), NOW);
     let web = truth.services[0].id.clone();
-    store.apply(Delta::TasksBegin(new, Scope::Services(vec![web])), NOW);
+    store.apply(Delta::TasksBegin(new, ListScope::Services(vec![web])), NOW);
     store.apply(Delta::Tasks(new, truth.tasks[..1].to_vec()), NOW);
     store.apply(Delta::TasksEnd(new), NOW);
     store.apply(Delta::Tasks(old, truth.tasks.clone()), NOW);
@@ -206,11 +208,17 @@ fn tasks_of_a_removed_service_are_dropped_while_still_stopping() {
     let mut store = truth.store();
     assert_eq!((store.task_count(), store.tasks_on(&node).count()), (2, 2));
     // They stay dropped if a later list includes them again.
-    tell_list(&mut store, 9, Scope::All, &truth.tasks, None);
+    apply_task_list(&mut store, 9, ListScope::All, &truth.tasks, None);
     assert_eq!(store.task_count(), 2);
     // The network attachment tasks of standalone containers have no service, and are kept.
-    let alone = Task { id: "alone".into(), service: "".into(), ..truth.tasks[0].clone() };
-    tell_list(&mut store, 10, Scope::All, &[&truth.tasks[..], &[alone]].concat(), None);
+    let standalone = Task { id: "alone".into(), service: "".into(), ..truth.tasks[0].clone() };
+    apply_task_list(
+        &mut store,
+        10,
+        ListScope::All,
+        &[&truth.tasks[..], &[standalone]].concat(),
+        None,
+    );
     assert_eq!(store.task_count(), 3);
 }
 
@@ -222,13 +230,13 @@ fn task_transition_is_added_to_the_journal() {
     task.version += 100;
     task.state = TaskState::Failed;
     task.err = "task: non-zero exit (3)".into();
-    let on = store.hostname(task.node.as_ref().unwrap()).to_owned();
+    let hostname = store.hostname(task.node.as_ref().unwrap()).to_owned();
     let list = ListId(2);
-    store.apply(Delta::TasksBegin(list, Scope::Services(vec![task.service.clone()])), NOW);
+    store.apply(Delta::TasksBegin(list, ListScope::Services(vec![task.service.clone()])), NOW);
     store.apply(Delta::Tasks(list, vec![task]), NOW);
     let entry = store.journal().iter().next_back().unwrap();
-    let told = format!("{} {}", entry.name, entry.text);
-    assert_eq!(told, format!("web.2 running → failed on {on}: task: non-zero exit (3)"));
+    let text = format!("{} {}", entry.name, entry.text);
+    assert_eq!(text, format!("web.2 running → failed on {hostname}: task: non-zero exit (3)"));
 }
 
 #[test]
@@ -242,14 +250,19 @@ fn journal_entries_from_one_list_are_sorted_by_time() {
         task.state = TaskState::Failed;
         task.since = Some(crate::cluster_fixture::ago(age));
     }
-    store.apply(Delta::TasksBegin(list, Scope::All), NOW);
+    store.apply(Delta::TasksBegin(list, ListScope::All), NOW);
     store.apply(Delta::Tasks(list, tasks), NOW);
     store.apply(Delta::TasksEnd(list), NOW);
     // An entry that is recorded long after it happened is sorted into place too.
-    store.note(crate::cluster_fixture::ago(2), "skep", "late".into(), skep::cluster::Gravity::Note);
-    let told: Vec<(Timestamp, u64)> = store.journal().iter().map(|e| e.key()).collect();
-    assert!(told.is_sorted() && told.len() == 5, "{told:?}");
-    assert!(told.iter().all(|key| store.journal().get(*key).unwrap().key() == *key));
+    store.record_note(
+        crate::cluster_fixture::ago(2),
+        "skep",
+        "late".into(),
+        skep::cluster::EntryLevel::Note,
+    );
+    let keys: Vec<(Timestamp, u64)> = store.journal().iter().map(|e| e.key()).collect();
+    assert!(keys.is_sorted() && keys.len() == 5, "{keys:?}");
+    assert!(keys.iter().all(|key| store.journal().get(*key).unwrap().key() == *key));
 }
 
 #[test]
@@ -258,7 +271,7 @@ fn tasks_on_a_lost_node_do_not_run() {
     assert_eq!(truth.store().total().running, 4);
     let store = truth.down("n2", "heartbeat failure").store();
     assert_eq!(store.total().running, 2);
-    assert_eq!(store.missing(store.service_named("web").unwrap()).running, 2);
+    assert_eq!(store.service_progress(store.service_by_name("web").unwrap()).running, 2);
 }
 
 #[test]
@@ -278,7 +291,7 @@ fn identical_lists_do_not_advance_the_revision() {
     let mut store = truth.store();
     let before = store.revision();
     for delta in truth.deltas(7) {
-        store.apply(delta, NOW.shifted(1));
+        store.apply(delta, NOW.add_nanos(1));
     }
     assert_eq!(store.revision(), before, "an unchanged store should not trigger a redraw");
 }
@@ -287,39 +300,45 @@ fn identical_lists_do_not_advance_the_revision() {
 fn task_handle_never_refers_to_a_different_task() {
     let truth = cluster().manager("m1").service("web", 2);
     let mut store = truth.store();
-    let (gone, kept) = (&truth.tasks[0], &truth.tasks[1]);
-    let place = store.place_of(&gone.id).unwrap();
-    let tell = |store: &mut Store, list: u64, tasks: Vec<Task>| {
+    let (removed, survivor) = (&truth.tasks[0], &truth.tasks[1]);
+    let handle = store.task_ref(&removed.id).unwrap();
+    let apply_tasks = |store: &mut Store, list: u64, tasks: Vec<Task>| {
         let list = ListId(list);
-        store.apply(Delta::TasksBegin(list, Scope::All), NOW);
+        store.apply(Delta::TasksBegin(list, ListScope::All), NOW);
         store.apply(Delta::Tasks(list, tasks), NOW);
         store.apply(Delta::TasksEnd(list), NOW);
     };
-    tell(&mut store, 2, vec![kept.clone()]);
-    assert!(store.task_at(place).is_none());
-    let mut new = gone.clone();
+    apply_tasks(&mut store, 2, vec![survivor.clone()]);
+    assert!(store.task_at(handle).is_none());
+    let mut new = removed.clone();
     new.id = "new".into();
-    tell(&mut store, 3, vec![kept.clone(), new]);
+    apply_tasks(&mut store, 3, vec![survivor.clone(), new]);
     assert!(
-        store.task_at(place).is_none(),
+        store.task_at(handle).is_none(),
         "the handle should stay invalid after its slot is reused"
     );
-    let taken = store.place_of(&"new".into()).unwrap();
-    assert_eq!(store.task_at(taken).unwrap().id.as_str(), "new");
+    let new_handle = store.task_ref(&"new".into()).unwrap();
+    assert_eq!(store.task_at(new_handle).unwrap().id.as_str(), "new");
     let mut other = truth.info();
     other.id = "cluster-2".into();
     store.apply(Delta::Cluster(other), NOW);
-    tell(&mut store, 1, truth.tasks.clone());
-    assert!(store.task_at(taken).is_none(), "the handle should be invalid in another swarm");
+    apply_tasks(&mut store, 1, truth.tasks.clone());
+    assert!(store.task_at(new_handle).is_none(), "the handle should be invalid in another swarm");
 }
 
 /// Applies a task list for `scope`. `gaps` describes any tasks that could not be decoded.
-fn tell_list(store: &mut Store, list: u64, scope: Scope, tasks: &[Task], gaps: Option<&str>) {
+fn apply_task_list(
+    store: &mut Store,
+    list: u64,
+    scope: ListScope,
+    tasks: &[Task],
+    gaps: Option<&str>,
+) {
     let list = ListId(list);
     store.apply(Delta::TasksBegin(list, scope), NOW);
     store.apply(Delta::Tasks(list, tasks.to_vec()), NOW);
-    if let Some(why) = gaps {
-        store.apply(Delta::TasksGaps(list, why.into()), NOW);
+    if let Some(reason) = gaps {
+        store.apply(Delta::TasksIncomplete(list, reason.into()), NOW);
     }
     store.apply(Delta::TasksEnd(list), NOW);
 }
@@ -328,16 +347,22 @@ fn tell_list(store: &mut Store, list: u64, scope: Scope, tasks: &[Task], gaps: O
 fn unreadable_tasks_are_unknown_until_a_full_list_decodes() {
     let truth = cluster().manager("m1").service("web", 2);
     let (mut store, all) = (truth.store(), &truth.tasks);
-    tell_list(&mut store, 2, Scope::All, &all[..1], Some("1 of 2 can't be read"));
-    assert_eq!(store.unread().why(Part::Tasks), Some("1 of 2 can't be read"));
-    assert!(!store.tasks_known() && store.is_loaded() && store.unread().has_gaps());
+    apply_task_list(&mut store, 2, ListScope::All, &all[..1], Some("1 of 2 can't be read"));
+    assert_eq!(store.unavailable().reason(StatePart::Tasks), Some("1 of 2 can't be read"));
+    assert!(!store.tasks_known() && store.is_loaded() && store.unavailable().has_read_errors());
     // A list for a single service neither replaces the error nor clears it.
     let web: ServiceId = truth.services[0].id.clone();
-    tell_list(&mut store, 3, Scope::Services(vec![web.clone()]), &[], Some("1 of 1 can't be read"));
-    tell_list(&mut store, 4, Scope::Services(vec![web]), all, None);
-    assert_eq!(store.unread().why(Part::Tasks), Some("1 of 2 can't be read"));
-    tell_list(&mut store, 5, Scope::All, all, None);
-    assert_eq!(store.unread().why(Part::Tasks), None);
+    apply_task_list(
+        &mut store,
+        3,
+        ListScope::Services(vec![web.clone()]),
+        &[],
+        Some("1 of 1 can't be read"),
+    );
+    apply_task_list(&mut store, 4, ListScope::Services(vec![web]), all, None);
+    assert_eq!(store.unavailable().reason(StatePart::Tasks), Some("1 of 2 can't be read"));
+    apply_task_list(&mut store, 5, ListScope::All, all, None);
+    assert_eq!(store.unavailable().reason(StatePart::Tasks), None);
     assert!(store.tasks_known());
     assert_eq!(store.total().running, 2);
 }
@@ -346,14 +371,14 @@ fn unreadable_tasks_are_unknown_until_a_full_list_decodes() {
 fn timed_out_tasks_are_known_again_after_the_next_full_list() {
     let truth = cluster().manager("m1").service("web", 2);
     let mut store = truth.store();
-    store.apply(Delta::TasksBegin(ListId(2), Scope::All), NOW);
-    store.apply(Delta::Silent(Part::Tasks, "no answer".into(), NOW), NOW);
+    store.apply(Delta::TasksBegin(ListId(2), ListScope::All), NOW);
+    store.apply(Delta::Unresponsive(StatePart::Tasks, "no answer".into(), NOW), NOW);
     store.apply(Delta::Tasks(ListId(2), truth.tasks.clone()), NOW);
     store.apply(Delta::TasksEnd(ListId(2)), NOW);
     assert!(!store.tasks_known(), "the list started before the timeout");
-    assert_eq!(store.unread().silent(), Some((Part::Tasks, NOW)));
-    tell_list(&mut store, 3, Scope::All, &truth.tasks, None);
-    assert!(store.tasks_known() && store.unread().why(Part::Tasks).is_none());
+    assert_eq!(store.unavailable().unresponsive(), Some((StatePart::Tasks, NOW)));
+    apply_task_list(&mut store, 3, ListScope::All, &truth.tasks, None);
+    assert!(store.tasks_known() && store.unavailable().reason(StatePart::Tasks).is_none());
 }
 
 /// The last known nodes are kept because their names are still needed, and their age is shown.
@@ -361,13 +386,20 @@ fn timed_out_tasks_are_known_again_after_the_next_full_list() {
 fn nodes_are_kept_and_marked_outdated_after_a_timeout() {
     let truth = cluster().manager("m1").node("n2").service("web", 2);
     let mut store = truth.store();
-    store.apply(Delta::Silent(Part::Nodes, "GET /nodes: no".into(), NOW), NOW);
-    store.apply(Delta::Silent(Part::Tasks, "GET /tasks: no".into(), NOW.shifted(1)), NOW);
+    store.apply(Delta::Unresponsive(StatePart::Nodes, "GET /nodes: no".into(), NOW), NOW);
+    store.apply(
+        Delta::Unresponsive(StatePart::Tasks, "GET /tasks: no".into(), NOW.add_nanos(1)),
+        NOW,
+    );
     assert_eq!((store.nodes().len(), store.nodes_known(), store.tasks_known()), (2, false, false));
-    assert_eq!(store.unread().silent(), Some((Part::Nodes, NOW)), "expected the oldest timeout");
-    let said = "nodes outdated: GET /nodes: no; tasks unknown: GET /tasks: no";
-    assert_eq!(store.unread().sentence().as_deref(), Some(said));
-    store.apply(Delta::Read(Part::Nodes), NOW);
+    assert_eq!(
+        store.unavailable().unresponsive(),
+        Some((StatePart::Nodes, NOW)),
+        "expected the oldest timeout"
+    );
+    let expected = "nodes outdated: GET /nodes: no; tasks unknown: GET /tasks: no";
+    assert_eq!(store.unavailable().summary().as_deref(), Some(expected));
+    store.apply(Delta::Available(StatePart::Nodes), NOW);
     assert!(store.nodes_known());
 }
 
@@ -376,19 +408,24 @@ fn nodes_are_kept_and_marked_outdated_after_a_timeout() {
 fn node_that_never_joined_does_not_count_toward_desired_tasks() {
     let mut c = cluster().manager("m1").node("n2").node("n3").service("agent", 0);
     c.last().mode = Mode::Global;
-    for (at, state) in
+    for (index, state) in
         [TaskState::Running, TaskState::Running, TaskState::Pending].into_iter().enumerate()
     {
         c = c.task(0, state, "", 100);
-        c.tasks.last_mut().unwrap().node = Some(c.nodes[at].id.clone());
+        c.tasks.last_mut().unwrap().node = Some(c.nodes[index].id.clone());
     }
     let engine = std::mem::replace(&mut c.nodes[2].engine, "".into());
     c.nodes[2].state = NodeState::Unknown;
     let mut store = c.store();
     let health = |store: &Store| (store.health().converged, store.health().missing);
     let counts = |store: &Store| {
-        let m = store.missing(store.services().next().unwrap());
-        (m.running, m.desired, store.node_tally(&c.nodes[2].id).wanted, store.total().wanted)
+        let missing = store.service_progress(store.services().next().unwrap());
+        (
+            missing.running,
+            missing.desired,
+            store.node_tally(&c.nodes[2].id).desired,
+            store.total().desired,
+        )
     };
     assert_eq!((health(&store), counts(&store)), ((1, 0), (2, 2, 0, 2)));
     // Every node is briefly unknown after a leader change. An engine version shows that it joined.
@@ -403,14 +440,14 @@ fn node_that_never_joined_does_not_count_toward_desired_tasks() {
 }
 
 /// Applies `deltas` and returns the kinds whose revision advanced.
-fn moved(store: &mut Store, deltas: Vec<Delta>) -> Vec<Kind> {
-    let before = Kind::ALL.map(|kind| store.revision_of(kind));
+fn changed_kinds(store: &mut Store, deltas: Vec<Delta>) -> Vec<DataKind> {
+    let before = DataKind::ALL.map(|kind| store.revision_of(kind));
     for delta in deltas {
         store.apply(delta, NOW);
     }
-    let has_moved =
-        |(kind, before): (Kind, u64)| (store.revision_of(kind) > before).then_some(kind);
-    Kind::ALL.into_iter().zip(before).filter_map(has_moved).collect()
+    let if_changed =
+        |(kind, before): (DataKind, u64)| (store.revision_of(kind) > before).then_some(kind);
+    DataKind::ALL.into_iter().zip(before).filter_map(if_changed).collect()
 }
 
 /// This lets a screen that shows one kind skip its refresh when only other kinds change.
@@ -418,29 +455,32 @@ fn moved(store: &mut Store, deltas: Vec<Delta>) -> Vec<Kind> {
 fn only_changed_kinds_get_a_new_revision() {
     let truth = shop();
     let mut store = truth.store();
-    assert_eq!(moved(&mut store, truth.deltas(2)), [], "nothing changed");
+    assert_eq!(changed_kinds(&mut store, truth.deltas(2)), [], "nothing changed");
 
     let mut nodes = truth.nodes.clone();
     nodes[0].engine = "29.0.0".into();
-    assert_eq!(moved(&mut store, vec![Delta::Nodes(nodes.clone())]), [Kind::Nodes]);
+    assert_eq!(changed_kinds(&mut store, vec![Delta::Nodes(nodes.clone())]), [DataKind::Nodes]);
     nodes[1].state = NodeState::Down;
-    let kinds = moved(&mut store, vec![Delta::Nodes(nodes)]);
+    let kinds = changed_kinds(&mut store, vec![Delta::Nodes(nodes)]);
     assert_eq!(
         kinds,
-        [Kind::Nodes, Kind::Tasks, Kind::Journal],
+        [DataKind::Nodes, DataKind::Tasks, DataKind::Journal],
         "the node's tasks no longer count as running"
     );
 
     let mut services = truth.services.clone();
     services[0].labels.push(("team".into(), "hive".into()));
-    assert_eq!(moved(&mut store, vec![listed(&services)]), [Kind::Services]);
+    assert_eq!(changed_kinds(&mut store, vec![listed(&services)]), [DataKind::Services]);
 
     let mut tasks = truth.tasks.clone();
     tasks[0].version += 100;
     let list = ListId(3);
-    let told =
-        vec![Delta::TasksBegin(list, Scope::All), Delta::Tasks(list, tasks), Delta::TasksEnd(list)];
-    assert_eq!(moved(&mut store, told), [Kind::Tasks]);
+    let deltas = vec![
+        Delta::TasksBegin(list, ListScope::All),
+        Delta::Tasks(list, tasks),
+        Delta::TasksEnd(list),
+    ];
+    assert_eq!(changed_kinds(&mut store, deltas), [DataKind::Tasks]);
 
     let event = EngineEvent {
         at: NOW,
@@ -449,17 +489,20 @@ fn only_changed_kinds_get_a_new_revision() {
         id: "s1".into(),
         attributes: vec![],
     };
-    assert_eq!(moved(&mut store, vec![Delta::Event(event)]), [Kind::Journal]);
+    assert_eq!(changed_kinds(&mut store, vec![Delta::Event(event)]), [DataKind::Journal]);
 
-    let refused = Delta::Unread(Part::Networks, "refused".into());
-    assert_eq!(moved(&mut store, vec![refused]), [Kind::Swarm, Kind::Networks]);
-    assert_eq!(moved(&mut store, vec![Delta::Read(Part::Networks)]), [Kind::Swarm, Kind::Networks]);
+    let unavailable = Delta::Unavailable(StatePart::Networks, "refused".into());
+    assert_eq!(changed_kinds(&mut store, vec![unavailable]), [DataKind::Swarm, DataKind::Networks]);
+    assert_eq!(
+        changed_kinds(&mut store, vec![Delta::Available(StatePart::Networks)]),
+        [DataKind::Swarm, DataKind::Networks]
+    );
 
-    let all = store.revision_of_all(&Kind::ALL);
+    let all = store.revision_of_all(&DataKind::ALL);
     assert_eq!(all, store.revision());
     let mut other = truth.info();
     other.id = "another".into();
-    assert_eq!(moved(&mut store, vec![Delta::Cluster(other)]), Kind::ALL);
+    assert_eq!(changed_kinds(&mut store, vec![Delta::Cluster(other)]), DataKind::ALL);
 }
 
 #[test]
@@ -467,13 +510,13 @@ fn service_is_found_by_name_or_id_prefix() {
     let swarm =
         cluster().manager("m1").service("web", 1).service("web2", 1).service("id-of-web", 1);
     let store = swarm.store();
-    let called = |called: &str| store.service_called(called).map(|service| &*service.name);
-    assert_eq!(called("web"), Some("web"));
-    assert_eq!(called("id-of-web2"), Some("web2"));
-    assert_eq!(called("id-of-id"), Some("id-of-web"));
+    let lookup = |lookup: &str| store.resolve_service(lookup).map(|service| &*service.name);
+    assert_eq!(lookup("web"), Some("web"));
+    assert_eq!(lookup("id-of-web2"), Some("web2"));
+    assert_eq!(lookup("id-of-id"), Some("id-of-web"));
     // A name takes precedence over an ID, and an ambiguous prefix matches nothing.
-    assert_eq!(called("id-of-web"), Some("id-of-web"));
-    assert_eq!([called("id-of"), called(""), called("we")], [None; 3]);
+    assert_eq!(lookup("id-of-web"), Some("id-of-web"));
+    assert_eq!([lookup("id-of"), lookup(""), lookup("we")], [None; 3]);
 }
 
 /// The engine accepts any number and leaves the tasks pending forever.
@@ -497,24 +540,30 @@ fn service_creation_and_removal_are_journaled_once_with_or_without_events() {
         let (kind, id) = ("service".into(), "id-of-web".into());
         Delta::Event(EngineEvent { at: NOW, kind, action: action.into(), id, attributes: vec![] })
     };
-    let with = || listed(&cluster().manager("m1").service("web", 1).services);
-    for (deltas, told) in [
-        (vec![with(), listed(&[])], ["created", "no longer listed"]),
-        (vec![event("create"), with(), event("remove"), listed(&[])], ["created", "removed"]),
-        (vec![with(), event("create"), event("remove"), listed(&[])], ["created", "removed"]),
+    let list_with_web = || listed(&cluster().manager("m1").service("web", 1).services);
+    for (deltas, expected) in [
+        (vec![list_with_web(), listed(&[])], ["created", "no longer listed"]),
+        (
+            vec![event("create"), list_with_web(), event("remove"), listed(&[])],
+            ["created", "removed"],
+        ),
+        (
+            vec![list_with_web(), event("create"), event("remove"), listed(&[])],
+            ["created", "removed"],
+        ),
         (
             vec![
-                with(),
-                Delta::Gaps(Part::Services, "odd".into()),
+                list_with_web(),
+                Delta::Incomplete(StatePart::Services, "odd".into()),
                 listed(&[]),
-                Delta::Unread(Part::Events, "403".into()),
+                Delta::Unavailable(StatePart::Events, "403".into()),
             ],
             ["created", "events may be missing from now on: 403"],
         ),
     ] {
         let mut store = cluster().manager("m1").store();
         deltas.into_iter().for_each(|delta| store.apply(delta, NOW));
-        assert_eq!(store.journal().iter().map(|e| &*e.text).collect::<Vec<_>>(), told);
+        assert_eq!(store.journal().iter().map(|e| &*e.text).collect::<Vec<_>>(), expected);
     }
 }
 
@@ -527,28 +576,28 @@ fn error_that_arrives_without_a_state_change_is_journaled_once() {
         c.tasks.last_mut().unwrap().err = format!("no suitable node ({nodes} nodes)").into();
         c.deltas(nodes).into_iter().for_each(|delta| store.apply(delta, NOW));
     }
-    let told = store.journal().iter().filter(|entry| entry.text.contains("no suitable node"));
-    assert_eq!(told.count(), 1);
+    let entries = store.journal().iter().filter(|entry| entry.text.contains("no suitable node"));
+    assert_eq!(entries.count(), 1);
 }
 
 #[test]
 fn change_stored_by_an_earlier_session_does_not_hide_a_later_change() {
-    let scaled = |from: u8, to: u8, at| {
+    let scaled = |from: u8, to: u8, age| {
         let spec = |n| format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{n}}}}}}}"#).into();
         let mut c = cluster().manager("m1").service("web", 1);
         let web = c.last();
-        (web.previous, web.spec, web.updated) = (Some(spec(from)), spec(to), Some(ago(at)));
+        (web.previous, web.spec, web.updated) = (Some(spec(from)), spec(to), Some(ago(age)));
         web.version = to.into();
         c
     };
     let mut earlier = scaled(0, 1, 900).store();
     scaled(1, 2, 600).deltas(2).into_iter().for_each(|delta| earlier.apply(delta, NOW));
-    let kept =
+    let stored =
         || earlier.journal().iter().map(|e| skep::cluster::Entry { kept: true, ..e.clone() });
     // Regaining quorum also advances `UpdatedAt`.
-    for (now, changed) in [(scaled(2, 3, 5), 5), (scaled(1, 2, 5), 600)] {
-        let mut store = now.store();
-        store.recall(kept().collect());
-        assert_eq!(store.changed(&now.services[0]), Some(ago(changed)));
+    for (current, changed) in [(scaled(2, 3, 5), 5), (scaled(1, 2, 5), 600)] {
+        let mut store = current.store();
+        store.load_history(stored().collect());
+        assert_eq!(store.spec_changed_at(&current.services[0]), Some(ago(changed)));
     }
 }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use skep::{
     cluster::{
-        Delta, EngineEvent, FailureAction, Gravity, NodeState, RestartCondition, RestartPolicy,
+        Delta, EngineEvent, EntryLevel, FailureAction, NodeState, RestartCondition, RestartPolicy,
         TaskState, UpdateState,
     },
     triage::{Severity, Thresholds, problems},
@@ -20,16 +20,16 @@ fn updated(condition: RestartCondition, delay: u64, replicas: u64, state: Update
     c.tasks.clear();
     let delay = Duration::from_secs(delay);
     c.last().restart = RestartPolicy { condition, delay, ..RestartPolicy::default() };
-    let what = match state {
+    let prefix = match state {
         UpdateState::Paused => "update paused",
         UpdateState::RollbackPaused => "rollback paused",
         _ => "update rolled back",
     };
-    c.update(state, &format!("{what} due to failure or early termination of task x"))
+    c.update(state, &format!("{prefix} due to failure or early termination of task x"))
 }
 
 /// Adds a task that runs the current spec, or a different spec if `is_current` is false.
-fn ran(c: Cluster, slot: u64, state: TaskState, age: i64, is_current: bool) -> Cluster {
+fn with_task(c: Cluster, slot: u64, state: TaskState, age: i64, is_current: bool) -> Cluster {
     let err = if state == TaskState::Failed { "task: non-zero exit (1)" } else { "" };
     let mut c = c.task(slot, state, err, age);
     if !is_current {
@@ -39,7 +39,7 @@ fn ran(c: Cluster, slot: u64, state: TaskState, age: i64, is_current: bool) -> C
 }
 
 /// Makes the update's status message name the last task.
-fn named(mut c: Cluster) -> Cluster {
+fn blaming_last_task(mut c: Cluster) -> Cluster {
     let id = c.tasks.last().unwrap().id.to_string();
     let update = c.last().update.as_mut().unwrap();
     update.message = update.message.replace("task x", &format!("task {id}")).as_str().into();
@@ -47,10 +47,10 @@ fn named(mut c: Cluster) -> Cluster {
 }
 
 /// Returns the reported problems, without the advice that every fixture triggers.
-fn said(c: &Cluster) -> Vec<(&'static str, Severity, String)> {
+fn alerts(c: &Cluster) -> Vec<(&'static str, Severity, String)> {
     let all = problems(&c.store(), NOW, &Thresholds::default());
-    let of_update = |rule: &str| rule == "update-paused-done";
-    let all = all.into_iter().filter(|p| p.severity > Severity::Advice || of_update(p.rule));
+    let is_update_advice = |rule: &str| rule == "update-paused-done";
+    let all = all.into_iter().filter(|p| p.severity > Severity::Advice || is_update_advice(p.rule));
     all.map(|p| (p.rule, p.severity, p.message.clone())).collect()
 }
 
@@ -64,20 +64,20 @@ fn update_paused_by_completed_work_is_only_advice() {
     for (condition, delay) in policies {
         for state in [UpdateState::Paused, UpdateState::RollbackPaused] {
             let c = updated(condition.clone(), delay, 1, state.clone());
-            let c = ran(c, 1, TaskState::Complete, 900, false);
-            let mut c = named(ran(c, 1, TaskState::Complete, 120, true));
+            let c = with_task(c, 1, TaskState::Complete, 900, false);
+            let mut c = blaming_last_task(with_task(c, 1, TaskState::Complete, 120, true));
             if delay > 5 {
-                c = ran(c, 1, TaskState::Ready, 120, true);
+                c = with_task(c, 1, TaskState::Ready, 120, true);
                 c.tasks.last_mut().unwrap().desired = TaskState::Ready;
             }
-            let said = said(&c);
-            let [(rule, severity, message)] = &said[..] else {
-                panic!("{condition} {state}: {said:?}")
+            let reported = alerts(&c);
+            let [(rule, severity, message)] = &reported[..] else {
+                panic!("{condition} {state}: {reported:?}")
             };
             assert_eq!((*rule, *severity), ("update-paused-done", Severity::Advice));
-            let want =
+            let expected =
                 format!("migrate: Docker shows the update as {state}, but all tasks completed");
-            assert_eq!(*message, want);
+            assert_eq!(*message, expected);
         }
     }
 }
@@ -85,17 +85,21 @@ fn update_paused_by_completed_work_is_only_advice() {
 #[test]
 fn update_paused_by_a_failure_or_server_exit_is_critical_while_tasks_are_missing() {
     let c = updated(RestartCondition::None, 5, 1, UpdateState::Paused);
-    let failed = named(ran(c.clone(), 1, TaskState::Failed, 120, true));
-    assert!(said(&failed).iter().all(|s| s.1 == Severity::Critical), "{:?}", said(&failed));
-    assert!(!said(&failed).is_empty());
+    let failed = blaming_last_task(with_task(c.clone(), 1, TaskState::Failed, 120, true));
+    assert!(alerts(&failed).iter().all(|s| s.1 == Severity::Critical), "{:?}", alerts(&failed));
+    assert!(!alerts(&failed).is_empty());
     let c = updated(RestartCondition::Any, 5, 1, UpdateState::Paused);
-    let c = named(ran(c, 1, TaskState::Complete, 120, true));
-    assert_eq!((said(&c)[0].0, said(&c)[0].1), ("update-paused", Severity::Critical));
-    let mut just = ran(c.clone(), 1, TaskState::Running, 3, true);
-    just.last().updated = Some(ago(4));
-    assert_eq!(said(&just)[0].1, Severity::Critical, "the new task may fail like the previous one");
-    let server = ran(c, 1, TaskState::Running, 110, true);
-    assert_eq!((said(&server)[0].0, said(&server)[0].1), ("update-paused", Severity::Warning));
+    let c = blaming_last_task(with_task(c, 1, TaskState::Complete, 120, true));
+    assert_eq!((alerts(&c)[0].0, alerts(&c)[0].1), ("update-paused", Severity::Critical));
+    let mut just_restarted = with_task(c.clone(), 1, TaskState::Running, 3, true);
+    just_restarted.last().updated = Some(ago(4));
+    assert_eq!(
+        alerts(&just_restarted)[0].1,
+        Severity::Critical,
+        "the new task may fail like the previous one"
+    );
+    let server = with_task(c, 1, TaskState::Running, 110, true);
+    assert_eq!((alerts(&server)[0].0, alerts(&server)[0].1), ("update-paused", Severity::Warning));
 }
 
 /// A service is read before its tasks, so a failure is reported only once the task's exit is known.
@@ -105,23 +109,26 @@ fn stopped_update_is_judged_by_how_its_task_exited() {
         for condition in [RestartCondition::None, RestartCondition::OnFailure] {
             let stopped = |age: i64| {
                 let c = updated(condition.clone(), 5, 1, state.clone());
-                let mut c = named(ran(c, 1, TaskState::Running, age + 4, true));
+                let mut c = blaming_last_task(with_task(c, 1, TaskState::Running, age + 4, true));
                 c.last().updated = Some(ago(age));
                 c
             };
-            assert_eq!(said(&stopped(1)), [], "{state}");
-            assert!(!said(&stopped(20)).is_empty(), "{state}: a lasting state should be reported");
+            assert_eq!(alerts(&stopped(1)), [], "{state}");
+            assert!(
+                !alerts(&stopped(20)).is_empty(),
+                "{state}: a lasting state should be reported"
+            );
             // The update's task was created after the last task list was read.
             let mut unknown = stopped(1);
             unknown.tasks.clear();
-            let unknown = ran(unknown, 1, TaskState::Complete, 900, false);
+            let unknown = with_task(unknown, 1, TaskState::Complete, 900, false);
             let all = problems(&unknown.store_at(ago(2)), NOW, &Thresholds::default());
             assert!(all.iter().all(|p| p.severity == Severity::Advice), "{state}: {all:?}");
             let mut failed = stopped(1);
             let task = failed.tasks.last_mut().unwrap();
             (task.state, task.err) = (TaskState::Failed, "task: non-zero exit (1)".into());
             task.desired = TaskState::Shutdown;
-            assert!(!said(&failed).is_empty(), "{state}");
+            assert!(!alerts(&failed).is_empty(), "{state}");
         }
     }
 }
@@ -133,15 +140,19 @@ fn update_paused_by_a_drain_does_not_blame_the_spec() {
         (UpdateState::Paused, "update-paused", "resume the update"),
         (UpdateState::RollbackPaused, "rollback-paused", "resume the rollback"),
     ];
-    for (state, rule, go_on) in paused {
+    for (state, rule, resume_hint) in paused {
         let c = updated(RestartCondition::Any, 5, 1, state);
-        let c = named(ran(c, 1, TaskState::Shutdown, 120, true));
-        let c = ran(c, 1, TaskState::Running, 110, true);
+        let c = blaming_last_task(with_task(c, 1, TaskState::Shutdown, 120, true));
+        let c = with_task(c, 1, TaskState::Running, 110, true);
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        let told = all.iter().find(|p| p.rule == rule).expect("the pause should be reported");
-        assert_eq!((told.severity, told.since.exactly()), (Severity::Warning, Some(ago(120))));
-        assert!(told.why.contains("for example by a node drain"), "{}", told.why);
-        assert!(told.remedies[0].1.contains(go_on), "{:?}", told.remedies);
+        let problem = all.iter().find(|p| p.rule == rule).expect("the pause should be reported");
+        assert_eq!((problem.severity, problem.since.exact()), (Severity::Warning, Some(ago(120))));
+        assert!(
+            problem.explanation.contains("for example by a node drain"),
+            "{}",
+            problem.explanation
+        );
+        assert!(problem.remedies[0].1.contains(resume_hint), "{:?}", problem.remedies);
     }
 }
 
@@ -149,43 +160,46 @@ fn update_paused_by_a_drain_does_not_blame_the_spec() {
 fn paused_update_reports_how_many_tasks_have_not_run_the_new_spec() {
     let mut c = updated(RestartCondition::None, 5, 3, UpdateState::Paused);
     for slot in 1..=3 {
-        c = ran(c, slot, TaskState::Complete, 900, false);
+        c = with_task(c, slot, TaskState::Complete, 900, false);
     }
-    let c = named(ran(c, 1, TaskState::Complete, 120, true));
-    let said = said(&c);
-    assert_eq!(said.len(), 1, "{said:?}");
-    assert_eq!((said[0].0, said[0].1), ("update-paused", Severity::Warning));
-    assert_eq!(said[0].2, "migrate 0/3, 3 done: update paused, 2 of 3 have not run the new spec");
+    let c = blaming_last_task(with_task(c, 1, TaskState::Complete, 120, true));
+    let reported = alerts(&c);
+    assert_eq!(reported.len(), 1, "{reported:?}");
+    assert_eq!((reported[0].0, reported[0].1), ("update-paused", Severity::Warning));
+    assert_eq!(
+        reported[0].2,
+        "migrate 0/3, 3 done: update paused, 2 of 3 have not run the new spec"
+    );
 }
 
 #[test]
 fn rollback_caused_by_completed_work_mentions_the_zero_exit() {
     let c = updated(RestartCondition::None, 5, 1, UpdateState::RollbackCompleted);
-    let c = ran(c, 1, TaskState::Complete, 900, true);
-    let c = ran(c, 1, TaskState::Complete, 125, false);
-    let mut c = ran(c, 1, TaskState::Complete, 120, true);
+    let c = with_task(c, 1, TaskState::Complete, 900, true);
+    let c = with_task(c, 1, TaskState::Complete, 125, false);
+    let mut c = with_task(c, 1, TaskState::Complete, 120, true);
     let update = c.last().update.as_mut().unwrap();
     (update.message, update.completed) = ("rollback completed".into(), Some(ago(118)));
-    let want = "migrate 0/1, 1 done: update rolled back although its tasks exited with code 0";
-    assert_eq!(said(&c), [("update-rolled-back", Severity::Warning, want.to_owned())]);
+    let expected = "migrate 0/1, 1 done: update rolled back although its tasks exited with code 0";
+    assert_eq!(alerts(&c), [("update-rolled-back", Severity::Warning, expected.to_owned())]);
 }
 
 #[test]
 fn failed_update_is_reported_while_it_is_being_rolled_back() {
-    let rolling = |message: &str| {
+    let rolling_back = |message: &str| {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4");
         c = c.service("web", 4).update(UpdateState::RollbackStarted, message);
-        let mut c = ran(c, 1, TaskState::Failed, 100, false);
+        let mut c = with_task(c, 1, TaskState::Failed, 100, false);
         for task in c.tasks.iter_mut().filter(|t| t.state == TaskState::Running) {
             (task.created, task.updated, task.since) =
                 (Some(ago(99)), Some(ago(99)), Some(ago(99)));
         }
-        said(&c)
+        alerts(&c)
     };
-    let failed = rolling("update rolled back due to failure or early termination of task x");
-    let want = "web 4/4: update failed, rolling back: task: non-zero exit (1)";
-    assert_eq!(failed, [("update-rolled-back", Severity::Warning, want.to_owned())]);
-    assert_eq!(rolling("rollback in progress"), [], "a manual rollback is not a problem");
+    let failed = rolling_back("update rolled back due to failure or early termination of task x");
+    let expected = "web 4/4: update failed, rolling back: task: non-zero exit (1)";
+    assert_eq!(failed, [("update-rolled-back", Severity::Warning, expected.to_owned())]);
+    assert_eq!(rolling_back("rollback in progress"), [], "a manual rollback is not a problem");
 }
 
 #[test]
@@ -197,60 +211,64 @@ fn slow_crash_loop_keeps_its_severity_between_failures() {
         for slot in 1..=2 {
             for round in 0..3 {
                 let age = phase + 5 + 30 * round;
-                c = ran(c, slot, TaskState::Failed, age, true);
+                c = with_task(c, slot, TaskState::Failed, age, true);
                 c.tasks.last_mut().unwrap().created = Some(ago(age + 30));
             }
-            c = ran(c, slot, TaskState::Running, phase, true);
+            c = with_task(c, slot, TaskState::Running, phase, true);
         }
-        let said = said(&c);
+        let reported = alerts(&c);
         assert_eq!(
-            (said[0].0, said[0].1),
+            (reported[0].0, reported[0].1),
             ("service-down", Severity::Critical),
-            "{phase} {said:?}"
+            "{phase} {reported:?}"
         );
-        assert!(said[0].2.starts_with("web keeps failing (2/2 now)"), "{phase} {said:?}");
+        assert!(reported[0].2.starts_with("web keeps failing (2/2 now)"), "{phase} {reported:?}");
     }
 }
 
 #[test]
 fn update_whose_tasks_all_fail_is_reported_in_every_phase_of_the_loop() {
-    let ended = |state: UpdateState, phase: i64, age: i64| {
+    let alerts_for = |state: UpdateState, phase: i64, age: i64| {
         let mut c = crash_loop(3, 1, phase).update(state, "update completed");
         c.last().update_config.on_failure = FailureAction::Continue;
         let update = c.last().update.as_mut().unwrap();
         (update.started, update.completed) = (Some(ago(age + 12)), Some(ago(age)));
-        said(&c)
+        alerts(&c)
     };
     for phase in 0..6 {
-        let all = ended(UpdateState::Completed, phase, 58);
+        let all = alerts_for(UpdateState::Completed, phase, 58);
         assert_eq!((all.len(), all[0].0), (1, "update-endless"), "{phase} {all:?}");
         assert!(all[0].2.contains(": update completed, but all new tasks are failing"), "{all:?}");
-        assert_eq!(ended(UpdateState::Updating, phase, 58)[0].0, "update-endless", "{phase}");
+        assert_eq!(alerts_for(UpdateState::Updating, phase, 58)[0].0, "update-endless", "{phase}");
         // After an hour, it is no longer known whether the tasks failed from the start.
-        assert_eq!(ended(UpdateState::Completed, phase, 3_600)[0].0, "service-down", "{phase}");
+        assert_eq!(
+            alerts_for(UpdateState::Completed, phase, 3_600)[0].0,
+            "service-down",
+            "{phase}"
+        );
     }
 }
 
-/// Builds a crash loop in which each task runs for `life` seconds and restarts after 5 seconds.
+/// Builds a crash loop in which each task runs for `run_secs` seconds and restarts after 5 seconds.
 /// `phase` is the time since the last start. The manager retains four failed tasks per slot.
-fn crash_loop(replicas: u64, life: i64, phase: i64) -> Cluster {
+fn crash_loop(replicas: u64, run_secs: i64, phase: i64) -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", replicas);
     c.tasks.clear();
     for slot in 1..=replicas {
-        let shift = i64::try_from(slot).unwrap() * 7 % (life + 5);
-        let phase = (phase + shift) % (life + 5);
+        let shift = i64::try_from(slot).unwrap() * 7 % (run_secs + 5);
+        let phase = (phase + shift) % (run_secs + 5);
         // The newest failure happened either before the last restart delay or just now.
-        let newest = if phase < life { phase + 5 } else { phase - life };
+        let newest = if phase < run_secs { phase + 5 } else { phase - run_secs };
         for round in 0..4 {
-            let age = newest + (life + 5) * round;
-            c = ran(c, slot, TaskState::Failed, age, true);
-            c.tasks.last_mut().unwrap().created = Some(ago(age + life + 5));
+            let age = newest + (run_secs + 5) * round;
+            c = with_task(c, slot, TaskState::Failed, age, true);
+            c.tasks.last_mut().unwrap().created = Some(ago(age + run_secs + 5));
         }
-        if phase < life {
-            c = ran(c, slot, TaskState::Running, phase, true);
+        if phase < run_secs {
+            c = with_task(c, slot, TaskState::Running, phase, true);
         } else {
             // The next task is waiting for its restart delay.
-            c = ran(c, slot, TaskState::Ready, phase - life, true);
+            c = with_task(c, slot, TaskState::Ready, phase - run_secs, true);
             c.tasks.last_mut().unwrap().desired = TaskState::Ready;
         }
     }
@@ -259,24 +277,24 @@ fn crash_loop(replicas: u64, life: i64, phase: i64) -> Cluster {
 
 #[test]
 fn crash_loop_with_tasks_that_run_for_minutes_keeps_its_severity() {
-    let lives = [(1, 100), (2, 100), (1, 150), (3, 150), (1, 200), (6, 200)];
+    let cases = [(1, 100), (2, 100), (1, 150), (3, 150), (1, 200), (6, 200)];
     // Four failures at these intervals span more than 15 minutes.
     let slower = [(1, 226), (1, 240), (2, 300), (1, 420), (3, 600), (1, 840)];
-    for (replicas, life) in lives.into_iter().chain(slower) {
-        for phase in (0..life + 5).step_by(9) {
-            let said = said(&crash_loop(replicas, life, phase));
-            let first = said.first().map(|s| (s.0, s.1));
-            let want = Some(("service-down", Severity::Critical));
+    for (replicas, run_secs) in cases.into_iter().chain(slower) {
+        for phase in (0..run_secs + 5).step_by(9) {
+            let reported = alerts(&crash_loop(replicas, run_secs, phase));
+            let first = reported.first().map(|s| (s.0, s.1));
+            let expected = Some(("service-down", Severity::Critical));
             assert_eq!(
-                first, want,
-                "{replicas} replicas running for {life} s, at {phase}: {said:?}"
+                first, expected,
+                "{replicas} replicas running for {run_secs} s, at {phase}: {reported:?}"
             );
-            assert!(said[0].2.starts_with("web keeps failing"), "{said:?}");
-            let every = match life + 5 {
+            assert!(reported[0].2.starts_with("web keeps failing"), "{reported:?}");
+            let interval_text = match run_secs + 5 {
                 secs @ 0..180 => format!("times, every ~{secs}s"),
                 secs => format!("times, every ~{}m", (secs + 30) / 60),
             };
-            assert!(said[0].2.ends_with(&every), "{said:?}");
+            assert!(reported[0].2.ends_with(&interval_text), "{reported:?}");
         }
     }
 }
@@ -284,16 +302,16 @@ fn crash_loop_with_tasks_that_run_for_minutes_keeps_its_severity() {
 /// Three failures at regular intervals are enough to count as a loop.
 #[test]
 fn slow_crash_loop_is_detected_before_task_history_is_full() {
-    for (kept, life) in [(3, 100), (3, 240), (3, 600), (4, 240)] {
-        for phase in (0..life + 5).step_by(9) {
-            let mut c = crash_loop(1, life, phase);
-            let drop = c.tasks.iter().map(|t| t.since).min().unwrap();
-            c.tasks.retain(|t| kept == 4 || t.since != drop);
-            c.last().created = Some(ago(6 * life));
-            let said = said(&c);
+    for (retained, run_secs) in [(3, 100), (3, 240), (3, 600), (4, 240)] {
+        for phase in (0..run_secs + 5).step_by(9) {
+            let mut c = crash_loop(1, run_secs, phase);
+            let oldest = c.tasks.iter().map(|t| t.since).min().unwrap();
+            c.tasks.retain(|t| retained == 4 || t.since != oldest);
+            c.last().created = Some(ago(6 * run_secs));
+            let reported = alerts(&c);
             assert_eq!(
-                said[0].0, "service-down",
-                "{kept} tasks that ran for {life} s, at {phase}: {said:?}"
+                reported[0].0, "service-down",
+                "{retained} tasks that ran for {run_secs} s, at {phase}: {reported:?}"
             );
         }
     }
@@ -306,13 +324,13 @@ fn occasional_failures_of_a_running_service_are_not_a_crash_loop() {
     {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
         c.tasks.clear();
-        for (at, age) in ages.iter().enumerate() {
-            c = ran(c, 1, TaskState::Failed, *age, true);
-            let before = ages.get(at + 1).copied().unwrap_or(90_000);
+        for (index, age) in ages.iter().enumerate() {
+            c = with_task(c, 1, TaskState::Failed, *age, true);
+            let before = ages.get(index + 1).copied().unwrap_or(90_000);
             c.tasks.last_mut().unwrap().created = Some(ago(before - 5));
         }
-        let c = ran(c, 1, TaskState::Running, ages[0] - 5, true);
-        assert_eq!(said(&c), [], "{ages:?}");
+        let c = with_task(c, 1, TaskState::Running, ages[0] - 5, true);
+        assert_eq!(alerts(&c), [], "{ages:?}");
     }
 }
 
@@ -321,13 +339,13 @@ fn occasional_failures_of_a_running_service_are_not_a_crash_loop() {
 fn two_startup_failures_do_not_count_as_a_crash_loop_later() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 2);
     c.tasks.clear();
-    for (ended, took) in [(310, 2), (303, 7)] {
-        c = ran(c, 1, TaskState::Failed, ended, true);
-        c.tasks.last_mut().unwrap().created = Some(ago(ended + took));
+    for (failed_ago, duration) in [(310, 2), (303, 7)] {
+        c = with_task(c, 1, TaskState::Failed, failed_ago, true);
+        c.tasks.last_mut().unwrap().created = Some(ago(failed_ago + duration));
     }
-    let c = ran(c, 1, TaskState::Running, 298, true);
-    let c = ran(c, 2, TaskState::Preparing, 2, true);
-    assert_eq!(said(&c), []);
+    let c = with_task(c, 1, TaskState::Running, 298, true);
+    let c = with_task(c, 2, TaskState::Preparing, 2, true);
+    assert_eq!(alerts(&c), []);
 }
 
 /// The slot failed once and then ran for an hour, until its node was lost a moment ago. The
@@ -336,12 +354,12 @@ fn two_startup_failures_do_not_count_as_a_crash_loop_later() {
 fn old_failure_is_not_blamed_for_an_outage_caused_by_a_lost_node() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("n4").service("web", 1);
     c.tasks.clear();
-    c = ran(c, 1, TaskState::Failed, 3_700, true);
-    c = ran(c, 1, TaskState::Running, 3_600, true);
+    c = with_task(c, 1, TaskState::Failed, 3_700, true);
+    c = with_task(c, 1, TaskState::Running, 3_600, true);
     c.tasks[1].node = Some(c.nodes[3].id.clone());
     (c.nodes[3].state, c.nodes[3].updated) = (NodeState::Down, Some(ago(3)));
-    let c = ran(c, 1, TaskState::Preparing, 2, true);
-    let rules: Vec<_> = said(&c).into_iter().map(|s| s.0).collect();
+    let c = with_task(c, 1, TaskState::Preparing, 2, true);
+    let rules: Vec<_> = alerts(&c).into_iter().map(|s| s.0).collect();
     assert_eq!(rules, ["node-down"]);
 }
 
@@ -351,37 +369,39 @@ fn service_stays_down_until_a_task_runs_again() {
     let cluster = || {
         let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
         c.tasks.clear();
-        ran(c, 1, TaskState::Shutdown, 60, true)
+        with_task(c, 1, TaskState::Shutdown, 60, true)
     };
     for state in [UpdateState::RollbackStarted, UpdateState::Updating] {
-        let c = ran(cluster(), 1, TaskState::Failed, 20, false).update(state.clone(), "");
-        let c = ran(c, 1, TaskState::Starting, 8, true);
-        let down: Vec<_> = said(&c).into_iter().map(|s| (s.0, s.1)).collect();
+        let c = with_task(cluster(), 1, TaskState::Failed, 20, false).update(state.clone(), "");
+        let c = with_task(c, 1, TaskState::Starting, 8, true);
+        let down: Vec<_> = alerts(&c).into_iter().map(|s| (s.0, s.1)).collect();
         assert_eq!(down, [("service-down", Severity::Critical)], "{state:?}");
-        let c = ran(cluster().update(state.clone(), ""), 1, TaskState::Starting, 8, true);
-        assert_eq!(said(&c), [], "{state:?}: a normal start gets a grace period");
+        let c = with_task(cluster().update(state.clone(), ""), 1, TaskState::Starting, 8, true);
+        assert_eq!(alerts(&c), [], "{state:?}: a normal start gets a grace period");
     }
 }
 
 /// After two failures right after startup, a third start does not count as a recovery.
 #[test]
 fn service_that_failed_twice_on_startup_is_down_until_a_task_runs_longer() {
-    for life in [2, 6, 10] {
-        for up in [0, 1, life, 2 * life + 2] {
+    for run_secs in [2, 6, 10] {
+        for uptime in [0, 1, run_secs, 2 * run_secs + 2] {
             let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
             c.tasks.clear();
             // The second task started after the restart delay.
-            for (ended, took) in [(up + 5 + life + 5, life), (up + 5, life + 5)] {
-                c = ran(c, 1, TaskState::Failed, ended, true);
-                c.tasks.last_mut().unwrap().created = Some(ago(ended + took));
+            for (failed_ago, duration) in
+                [(uptime + 5 + run_secs + 5, run_secs), (uptime + 5, run_secs + 5)]
+            {
+                c = with_task(c, 1, TaskState::Failed, failed_ago, true);
+                c.tasks.last_mut().unwrap().created = Some(ago(failed_ago + duration));
             }
-            let c = ran(c, 1, TaskState::Running, up, true);
-            let rules: Vec<_> = said(&c).into_iter().map(|s| (s.0, s.1)).collect();
+            let c = with_task(c, 1, TaskState::Running, uptime, true);
+            let rules: Vec<_> = alerts(&c).into_iter().map(|s| (s.0, s.1)).collect();
             let down = [("service-down", Severity::Critical)];
-            let want = if up > 2 * life { &[][..] } else { &down[..] };
+            let expected = if uptime > 2 * run_secs { &[][..] } else { &down[..] };
             assert!(
-                rules.starts_with(want) && rules.is_empty() == want.is_empty(),
-                "{life} {up}: {rules:?}"
+                rules.starts_with(expected) && rules.is_empty() == expected.is_empty(),
+                "{run_secs} {uptime}: {rules:?}"
             );
         }
     }
@@ -392,12 +412,12 @@ fn service_that_failed_after_a_long_healthy_run_recovers_quickly() {
     // The service ran for a long time, failed four times in quick succession, and is running again.
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
     c.tasks.clear();
-    for (age, life) in [(260, 250), (250, 2), (243, 2), (236, 2)] {
-        c = ran(c, 1, TaskState::Failed, age, true);
-        c.tasks.last_mut().unwrap().created = Some(ago(age + life + 5));
+    for (age, run_secs) in [(260, 250), (250, 2), (243, 2), (236, 2)] {
+        c = with_task(c, 1, TaskState::Failed, age, true);
+        c.tasks.last_mut().unwrap().created = Some(ago(age + run_secs + 5));
     }
-    let c = ran(c, 1, TaskState::Running, 230, true);
-    let down: Vec<_> = said(&c).into_iter().filter(|s| s.1 == Severity::Critical).collect();
+    let c = with_task(c, 1, TaskState::Running, 230, true);
+    let down: Vec<_> = alerts(&c).into_iter().filter(|s| s.1 == Severity::Critical).collect();
     assert_eq!(down, []);
 }
 
@@ -412,12 +432,12 @@ fn service_fixed_by_an_update_is_not_judged_by_the_replaced_tasks() {
             let start = newest + 15 * i64::try_from(6 - slot).unwrap();
             for round in 0..3 {
                 let age = start + 1 + 35 * round;
-                c = ran(c, slot, TaskState::Failed, age, false);
+                c = with_task(c, slot, TaskState::Failed, age, false);
                 c.tasks.last_mut().unwrap().created = Some(ago(age + 35));
             }
-            c = ran(c, slot, TaskState::Running, start, true);
+            c = with_task(c, slot, TaskState::Running, start, true);
         }
-        assert_eq!(said(&c), [], "{newest} s after the last task was replaced");
+        assert_eq!(alerts(&c), [], "{newest} s after the last task was replaced");
     }
 }
 
@@ -427,38 +447,42 @@ fn new_task_in_a_slot_that_never_failed_counts_as_healthy() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 6);
     c.tasks.retain(|t| t.slot != 1 && t.slot != 6);
     for age in [400, 435, 470, 505] {
-        c = ran(c, 1, TaskState::Failed, age, true);
+        c = with_task(c, 1, TaskState::Failed, age, true);
         c.tasks.last_mut().unwrap().created = Some(ago(age + 35));
     }
-    c = ran(c, 1, TaskState::Running, 395, true);
+    c = with_task(c, 1, TaskState::Running, 395, true);
     for age in [400, 435, 470, 505] {
-        c = ran(c, 2, TaskState::Failed, age, true);
+        c = with_task(c, 2, TaskState::Failed, age, true);
         c.tasks.last_mut().unwrap().created = Some(ago(age + 35));
     }
     c.tasks
         .iter_mut()
         .filter(|t| t.slot == 2 && t.state == TaskState::Running)
         .for_each(|t| (t.created, t.since) = (Some(ago(400)), Some(ago(395))));
-    let c = ran(c, 6, TaskState::Running, 3, true);
-    assert_eq!(said(&c), []);
+    let c = with_task(c, 6, TaskState::Running, 3, true);
+    assert_eq!(alerts(&c), []);
 }
 
 /// The failed task is eventually pruned, but the pause keeps its start time and severity.
 #[test]
 fn paused_update_is_reported_consistently_while_it_lasts() {
-    let told = |c: &Cluster| {
+    let start_and_severity = |c: &Cluster| {
         let all = problems(&c.store(), NOW, &Thresholds::default());
         let paused = all.iter().find(|p| p.rule == "update-paused").unwrap();
-        (paused.since.exactly(), paused.severity)
+        (paused.since.exact(), paused.severity)
     };
     let mut c = updated(RestartCondition::Any, 5, 1, UpdateState::Paused);
     c.last().updated = Some(ago(100));
-    c = ran(c, 1, TaskState::Running, 90, true);
-    let with_failed = ran(c.clone(), 1, TaskState::Failed, 101, true);
-    assert_eq!(told(&with_failed), (Some(ago(100)), Severity::Warning), "all replicas are running");
-    assert_eq!(told(&c), told(&with_failed));
+    c = with_task(c, 1, TaskState::Running, 90, true);
+    let with_failed = with_task(c.clone(), 1, TaskState::Failed, 101, true);
+    assert_eq!(
+        start_and_severity(&with_failed),
+        (Some(ago(100)), Severity::Warning),
+        "all replicas are running"
+    );
+    assert_eq!(start_and_severity(&c), start_and_severity(&with_failed));
     c.tasks.clear();
-    assert_eq!(told(&c), (Some(ago(100)), Severity::Critical));
+    assert_eq!(start_and_severity(&c), (Some(ago(100)), Severity::Critical));
 }
 
 /// Docker 29 keeps retrying a failed pull and leaves the task in `preparing`.
@@ -467,21 +491,24 @@ fn update_that_cannot_pull_its_image_is_reported_while_old_tasks_run() {
     let err = "failed to resolve reference \"docker.io/shop/web:2\": failed to do request: Head \"https://registry-1.docker.io/v2/shop/web/manifests/2\": dial tcp: lookup registry-1.docker.io: no such host";
     let updating = |age: i64| {
         let mut c = updated(RestartCondition::Any, 5, 1, UpdateState::Updating);
-        c = ran(c, 1, TaskState::Running, 900, false);
+        c = with_task(c, 1, TaskState::Running, 900, false);
         c = c.task(1, TaskState::Preparing, err, age);
-        said(&c)
+        alerts(&c)
     };
     assert_eq!(updating(20), []);
-    let told = updating(40);
-    assert_eq!((told[0].0, told[0].1), ("update-stuck", Severity::Warning));
+    let reported = updating(40);
+    assert_eq!((reported[0].0, reported[0].1), ("update-stuck", Severity::Warning));
     let message = "migrate 1/1: update stuck: ";
-    assert!(told[0].2.starts_with(message) && told[0].2.contains("registry"), "{told:?}");
+    assert!(
+        reported[0].2.starts_with(message) && reported[0].2.contains("registry"),
+        "{reported:?}"
+    );
 }
 
 /// The event for a manual rollback has no previous update state.
 #[test]
 fn only_an_automatic_rollback_is_logged_as_an_error() {
-    let gravity = |before: Option<&str>| {
+    let level_for = |before: Option<&str>| {
         let old = before.map(|state| ("updatestate.old".into(), state.into()));
         let new = Some(("updatestate.new".into(), "rollback_started".into()));
         let mut store = cluster().manager("m1").service("web", 1).store();
@@ -497,5 +524,5 @@ fn only_an_automatic_rollback_is_logged_as_an_error() {
         );
         store.journal().iter().next_back().unwrap().gravity
     };
-    assert_eq!([Some("updating"), None].map(gravity), [Gravity::Bad, Gravity::Note]);
+    assert_eq!([Some("updating"), None].map(level_for), [EntryLevel::Bad, EntryLevel::Note]);
 }

@@ -7,9 +7,9 @@ use ratatui::{
     style::{Color, Style},
 };
 use skep::{
-    config::{Borders, Depth, TerminalColours, Themes},
-    session::{Event, ManagerLine, Reach, Way},
-    ui::{Appearance, KeyChange, Keymap, OpenCluster, Opening},
+    config::{Borders, ColorDepth, TerminalColors, Themes},
+    session::{Event, ManagerStatus, Reachability, Transport},
+    ui::{Appearance, KeyOverride, Keymap, OpenCluster, StartupOptions},
 };
 
 use crate::{
@@ -24,14 +24,14 @@ fn background(driver: &Driver) -> Color {
 #[test]
 fn theme_preview_is_reverted_by_esc_and_applied_by_enter() {
     let mut driver = Driver::new(&shop(), false);
-    let own = background(&driver);
+    let original = background(&driver);
     let nord = Color::Rgb(0x2e, 0x34, 0x40);
     driver.keys(":theme no");
     assert_eq!(background(&driver), nord, "typing should preview the theme");
     driver.keys("<esc>");
-    assert_eq!(background(&driver), own, "Esc should restore the original theme");
+    assert_eq!(background(&driver), original, "Esc should restore the original theme");
     driver.keys(":theme <down><down>");
-    assert_ne!(background(&driver), own, "moving the selection should preview the theme");
+    assert_ne!(background(&driver), original, "moving the selection should preview the theme");
     driver.keys("<up><up><up><esc>:theme nord<enter>");
     assert_eq!(background(&driver), nord);
     assert!(driver.screen(120, 40).contains("set theme = \"nord\" in the config file"));
@@ -48,8 +48,8 @@ fn palette_lists_recent_commands_and_suggests_the_shortcut() {
     assert!(driver.screen(120, 40).contains("the shortcut for nodes is 3"));
     driver.keys(":logs shop_db<enter>:");
     let screen = driver.screen(120, 40);
-    let again: Vec<&str> = screen.lines().filter(|l| l.contains(" recent ")).collect();
-    assert!(again[0].contains("› logs shop_db") && again[1].contains("nodes"), "{screen}");
+    let recent: Vec<&str> = screen.lines().filter(|l| l.contains(" recent ")).collect();
+    assert!(recent[0].contains("› logs shop_db") && recent[1].contains("nodes"), "{screen}");
     driver.keys("<down><enter>");
     assert!(driver.screen(120, 40).contains("╭ Nodes"));
 }
@@ -57,14 +57,14 @@ fn palette_lists_recent_commands_and_suggests_the_shortcut() {
 #[test]
 fn custom_key_bindings_replace_the_defaults() {
     let keys = [("scale", vec!["F5".to_owned()]), ("help", vec!["s".to_owned()])];
-    let changes = keys.each_ref().map(|(action, keys)| KeyChange { context: None, action, keys });
+    let changes = keys.each_ref().map(|(action, keys)| KeyOverride { context: None, action, keys });
     let keymap = Keymap::new(None, &changes).unwrap();
-    let opening = Opening { keymap: Arc::new(keymap), ..Opening::default() };
-    let mut driver = Driver::opened(opening, vec![OpenCluster::default()]);
+    let options = StartupOptions { keymap: Arc::new(keymap), ..StartupOptions::default() };
+    let mut driver = Driver::with_options(options, vec![OpenCluster::default()]);
     driver.connect(0);
     let mut deltas = vec![skep::cluster::Delta::Cluster(shop().info())];
     deltas.extend(shop().deltas(1));
-    driver.heard(deltas);
+    driver.send_deltas(deltas);
     assert!(driver.screen(120, 40).contains(" help s"), "{}", driver.screen(120, 40));
     driver.keys("?");
     assert!(!driver.screen(120, 40).contains("Help ·"));
@@ -74,7 +74,7 @@ fn custom_key_bindings_replace_the_defaults() {
 
 #[test]
 fn example_config_has_valid_key_bindings() {
-    let example: String = skep::config::EXAMPLE
+    let example: String = skep::config::EXAMPLE_CONFIG
         .lines()
         .map(|line| line.strip_prefix("#: ").unwrap_or(line).to_owned() + "\n")
         .collect();
@@ -85,29 +85,29 @@ fn example_config_has_valid_key_bindings() {
 
 /// Run-length encodes the styles of a screen. Each run is a letter for the style, followed by a
 /// cell count. A legend of the letters comes last.
-fn colours(buffer: &Buffer) -> String {
+fn encode_styles(buffer: &Buffer) -> String {
     let mut styles: Vec<Style> = Vec::new();
     let mut out = String::new();
     for row in buffer.content.chunks(buffer.area.width as usize) {
         for run in row.chunk_by(|a, b| a.style() == b.style()) {
             let style = run[0].style();
-            let at = styles.iter().position(|s| *s == style).unwrap_or_else(|| {
+            let index = styles.iter().position(|s| *s == style).unwrap_or_else(|| {
                 styles.push(style);
                 styles.len() - 1
             });
-            let letter = char::from_u32(u32::from(b'A') + at as u32).unwrap();
+            let letter = char::from_u32(u32::from(b'A') + index as u32).unwrap();
             let _ = write!(out, "{letter}{}", run.len());
         }
         out.push('\n');
     }
-    let hex = |colour: Option<Color>| match colour {
+    let hex = |color: Option<Color>| match color {
         Some(Color::Rgb(r, g, b)) => format!("#{r:02x}{g:02x}{b:02x}"),
         _ => "-".to_owned(),
     };
-    for (at, style) in styles.iter().enumerate() {
-        let letter = char::from_u32(u32::from(b'A') + at as u32).unwrap();
-        let more = style.add_modifier;
-        let _ = writeln!(out, "{letter} {} on {} {more:?}", hex(style.fg), hex(style.bg));
+    for (index, style) in styles.iter().enumerate() {
+        let letter = char::from_u32(u32::from(b'A') + index as u32).unwrap();
+        let modifiers = style.add_modifier;
+        let _ = writeln!(out, "{letter} {} on {} {modifiers:?}", hex(style.fg), hex(style.bg));
     }
     out
 }
@@ -116,39 +116,42 @@ fn colours(buffer: &Buffer) -> String {
 fn borders_setting_selects_rounded_or_plain_corners() {
     for (borders, corner) in [(Borders::Rounded, "╭ Nodes"), (Borders::Plain, "┌ Nodes")] {
         let appearance = Appearance { borders, ..Appearance::default() };
-        let opening = Opening { appearance, ..Opening::default() };
-        let mut driver = Driver::opened(opening, vec![OpenCluster::default()]);
+        let options = StartupOptions { appearance, ..StartupOptions::default() };
+        let mut driver = Driver::with_options(options, vec![OpenCluster::default()]);
         driver.connect(0);
         driver.keys("3");
         assert!(driver.screen(80, 24).contains(corner), "{}", driver.screen(80, 24));
     }
     let file = skep::config::ConfigFile::parse("borders = \"plain\"").unwrap();
     assert_eq!(file.borders, Borders::Plain);
-    let wrong = skep::config::ConfigFile::parse("\nborders = \"thick\"").unwrap_err();
-    assert!(wrong.0 == 2 && wrong.1.contains("plain"), "{wrong:?}");
+    let error = skep::config::ConfigFile::parse("\nborders = \"thick\"").unwrap_err();
+    assert!(error.0 == 2 && error.1.contains("plain"), "{error:?}");
 }
 
 #[test]
 fn view_colors_match_snapshots_in_dark_and_light_themes() {
-    let themes = Themes::embedded(TerminalColours { depth: Depth::True, dark: None });
+    let themes = Themes::embedded(TerminalColors { depth: ColorDepth::True, dark: None });
     for name in ["dark", "light"] {
         let appearance = Appearance {
             theme: themes.get(Some(name)).unwrap(),
             themes: Arc::new(themes.clone()),
             ..Appearance::default()
         };
-        let opening = Opening { appearance, ..Opening::default() };
-        let mut driver = Driver::opened(opening, vec![OpenCluster::default()]);
+        let options = StartupOptions { appearance, ..StartupOptions::default() };
+        let mut driver = Driver::with_options(options, vec![OpenCluster::default()]);
         driver.connect(0);
         let mut deltas = vec![skep::cluster::Delta::Cluster(shop().info())];
         deltas.extend(shop().deltas(1));
-        driver.heard(deltas);
+        driver.send_deltas(deltas);
         for (view, keys) in ["1", "2", "3", "4", "5", "6", "7", "8", "8w"].iter().enumerate() {
             driver.keys(keys);
-            driver.later(0);
+            driver.advance_secs(0);
             for (width, height) in [(80, 24), (120, 40), (200, 60)] {
-                let shot = format!("colours_{name}_{}_{width}x{height}", view + 1);
-                insta::assert_snapshot!(shot, colours(&driver.buffer(width, height)));
+                let snapshot_name = format!("colours_{name}_{}_{width}x{height}", view + 1);
+                insta::assert_snapshot!(
+                    snapshot_name,
+                    encode_styles(&driver.buffer(width, height))
+                );
             }
         }
     }
@@ -157,16 +160,15 @@ fn view_colors_match_snapshots_in_dark_and_light_themes() {
 #[test]
 fn help_hint_disappears_after_help_is_opened() {
     let path = std::path::PathBuf::from("/state/help-used");
-    let opening = Opening { hint: Some(path.clone()), ..Opening::default() };
-    let mut driver = Driver::opened(opening, vec![OpenCluster::default()]);
+    let options = StartupOptions { help_marker: Some(path.clone()), ..StartupOptions::default() };
+    let mut driver = Driver::with_options(options, vec![OpenCluster::default()]);
     assert!(driver.screen(80, 24).contains("all keys: ?"));
     driver.keys("?<esc>");
     assert!(!driver.screen(80, 24).contains("all keys"));
-    let made = driver
-        .effects
-        .iter()
-        .any(|e| matches!(e, skep::ui::Effect::Write { path: p, fresh: true, .. } if *p == path));
-    assert!(made, "a marker file should suppress the hint in later sessions");
+    let wrote_marker = driver.effects.iter().any(
+        |e| matches!(e, skep::ui::Effect::Write { path: p, create_new: true, .. } if *p == path),
+    );
+    assert!(wrote_marker, "a marker file should suppress the hint in later sessions");
 }
 
 #[test]
@@ -197,11 +199,11 @@ fn palette_scale_command_accepts_a_replica_count() {
         assert!(screen.contains("scale shop_db …"), "{typed}: {screen}");
     }
     let mut driver = Driver::new(&shop(), false);
-    for (typed, said) in
+    for (typed, expected) in
         [("8090", "no service publishes port 8090"), ("foo bar", "Unknown command: foo")]
     {
         driver.keys(&format!(":{typed}<enter>"));
-        assert!(driver.screen(120, 40).contains(said), "{}", driver.screen(120, 40));
+        assert!(driver.screen(120, 40).contains(expected), "{}", driver.screen(120, 40));
         driver.keys("<esc>");
     }
 }
@@ -209,8 +211,8 @@ fn palette_scale_command_accepts_a_replica_count() {
 #[test]
 fn palette_keeps_long_names_distinguishable() {
     let mut c = cluster().manager("m1");
-    for place in ["eu-west", "us-east"] {
-        c = c.service(&format!("payments-production_checkout-gateway-{place}"), 1);
+    for region in ["eu-west", "us-east"] {
+        c = c.service(&format!("payments-production_checkout-gateway-{region}"), 1);
     }
     for width in [120, 80] {
         let mut driver = Driver::new(&c, false);
@@ -222,17 +224,22 @@ fn palette_keeps_long_names_distinguishable() {
 
 #[test]
 fn insecure_transports_are_highlighted() {
-    let style = |way: Way| {
+    let style = |transport: Transport| {
         let mut driver = Driver::new(&shop(), true);
-        let line = ManagerLine { endpoint: "there".into(), way, node: None, reach: Reach::Untried };
+        let line = ManagerStatus {
+            endpoint: "there".into(),
+            transport,
+            node: None,
+            reachability: Reachability::Untried,
+        };
         driver.send(Event::Managers(vec![line]));
         driver.keys("8");
         let screen = driver.screen(160, 40);
         let (y, row) = screen.lines().enumerate().find(|(_, row)| row.contains("there ")).unwrap();
-        let x = row.split_once(&way.to_string()).unwrap().0.chars().count();
+        let x = row.split_once(&transport.to_string()).unwrap().0.chars().count();
         driver.buffer(160, 40)[(x as u16, y as u16)].style()
     };
-    assert_ne!(style(Way::TcpPlain), style(Way::TcpLocal));
-    assert_eq!(style(Way::TcpPlain), style(Way::TlsUnverified));
-    assert_eq!(style(Way::TcpLocal), style(Way::Tls));
+    assert_ne!(style(Transport::TcpPlain), style(Transport::TcpLocal));
+    assert_eq!(style(Transport::TcpPlain), style(Transport::TlsUnverified));
+    assert_eq!(style(Transport::TcpLocal), style(Transport::Tls));
 }

@@ -8,10 +8,10 @@ use crate::{
 };
 
 /// Returns the column headers of the first table on the screen.
-fn heads(driver: &Driver, width: u16, height: u16) -> Vec<String> {
+fn column_headers(driver: &Driver, width: u16, height: u16) -> Vec<String> {
     let screen = driver.screen(width, height);
-    let head = screen.lines().find(|l| l.contains(" NAME") || l.contains(" TASK")).unwrap();
-    let words = head.split_whitespace().filter(|w| w.chars().any(char::is_uppercase));
+    let header_row = screen.lines().find(|l| l.contains(" NAME") || l.contains(" TASK")).unwrap();
+    let words = header_row.split_whitespace().filter(|w| w.chars().any(char::is_uppercase));
     words.map(|w| w.trim_matches(['│', '▴', '▾']).to_owned()).collect()
 }
 
@@ -20,27 +20,27 @@ fn services_table_shows_ports_at_80_columns() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2");
     let screen = driver.screen(80, 24);
-    assert!(heads(&driver, 80, 24).contains(&"PORTS".to_owned()), "{screen}");
+    assert!(column_headers(&driver, 80, 24).contains(&"PORTS".to_owned()), "{screen}");
     assert!(screen.contains("443→80") && screen.contains(":80"), "{screen}");
     for column in ["REPLICAS", "IMAGE", "UPDATE"] {
-        assert!(heads(&driver, 80, 24).contains(&column.to_owned()), "{screen}");
+        assert!(column_headers(&driver, 80, 24).contains(&column.to_owned()), "{screen}");
     }
 }
 
 #[test]
 fn columns_do_not_depend_on_the_data() {
-    let calm = cluster().manager("m1").manager("m2").service("web", 2);
-    let mut noisy = shop();
-    noisy.services[0].ports.clear();
-    noisy = noisy.task(9, TaskState::Failed, "a very long error that goes on and on and on", 3);
+    let healthy = cluster().manager("m1").manager("m2").service("web", 2);
+    let mut failing = shop();
+    failing.services[0].ports.clear();
+    failing = failing.task(9, TaskState::Failed, "a very long error that goes on and on and on", 3);
     for view in ["2", "3", "4"] {
         for (width, height) in [(80, 24), (120, 40), (200, 60)] {
-            let of = |c| {
+            let headers_for = |c| {
                 let mut driver = Driver::new(c, true);
                 driver.keys(view);
-                heads(&driver, width, height)
+                column_headers(&driver, width, height)
             };
-            assert_eq!(of(&calm), of(&noisy), "view {view} at {width}");
+            assert_eq!(headers_for(&healthy), headers_for(&failing), "view {view} at {width}");
         }
     }
 }
@@ -78,7 +78,7 @@ fn key_values_are_not_truncated_at_80_columns() {
     for node in &mut swarm.nodes {
         (node.nano_cpus, node.memory) = (16_000_000_000, 64 << 30);
     }
-    for (view, whole) in [
+    for (view, expected) in [
         ("3", &["swarm-manager-1", "swarm-worker-01", "manager"][..]),
         ("4", &["er-01 ", "er-02 ", "137", "task: non-zero"]),
         (
@@ -98,7 +98,7 @@ fn key_values_are_not_truncated_at_80_columns() {
         let mut driver = Driver::new(&swarm, true);
         driver.keys(view);
         let screen = driver.screen(80, 24);
-        for text in whole {
+        for text in expected {
             assert!(screen.contains(text), "{text}\n{screen}");
         }
     }
@@ -109,8 +109,8 @@ fn error_column_takes_priority_over_desired_state_and_image() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("4");
     let screen = driver.screen(80, 24);
-    let heads = heads(&driver, 80, 24);
-    assert!(heads.contains(&"ERROR".to_owned()), "{screen}");
-    assert!(!heads.contains(&"DESIRED".to_owned()) && !heads.contains(&"IMAGE".to_owned()));
+    let headers = column_headers(&driver, 80, 24);
+    assert!(headers.contains(&"ERROR".to_owned()), "{screen}");
+    assert!(!headers.contains(&"DESIRED".to_owned()) && !headers.contains(&"IMAGE".to_owned()));
     assert!(screen.contains("task: non-zero exit"), "{screen}");
 }

@@ -5,8 +5,8 @@ use skep::{
     cluster::{ContainerId, NodeId, TaskState},
     engine::decode_containers,
     session::{
-        Command, Event, FollowedLog, LogFrame, LogWriterId, NoReach, NodeReach, NodeSeen, Output,
-        Token,
+        Command, Event, FollowedLog, LogFrame, LogSourceId, NodeAccess, NodeAccessError,
+        NodeAccessStatus, Output, Token,
     },
     ui::Effect,
 };
@@ -23,14 +23,14 @@ fn swarm() -> Cluster {
     c = c.task(1, TaskState::Failed, "task: non-zero exit (137)", 60);
     c = c.task(2, TaskState::Shutdown, "", 600);
     let node = c.nodes[1].id.clone();
-    for (at, task) in c.tasks.iter_mut().enumerate() {
+    for (index, task) in c.tasks.iter_mut().enumerate() {
         task.node = Some(node.clone());
-        task.container = Some(format!("c{at}c{at}").as_str().into());
+        task.container = Some(format!("c{index}c{index}").as_str().into());
     }
     c
 }
 
-fn line(id: &str, name: &str, status: &str, labels: Value) -> Value {
+fn container_json(id: &str, name: &str, status: &str, labels: Value) -> Value {
     let state = match status.split_whitespace().next() {
         Some("Exited") => "exited",
         Some("Created") => "created",
@@ -44,18 +44,23 @@ fn line(id: &str, name: &str, status: &str, labels: Value) -> Value {
     })
 }
 
-fn of_task(c: &Cluster, at: usize, status: &str) -> Value {
-    let task = &c.tasks[at];
+fn task_container(c: &Cluster, index: usize, status: &str) -> Value {
+    let task = &c.tasks[index];
     let labels = json!({
         "com.docker.swarm.task.id": task.id.as_str(),
         "com.docker.swarm.task.name": format!("web.{}.{}", task.slot, task.id),
         "com.docker.swarm.node.id": c.nodes[1].id.as_str(),
     });
-    line(&format!("c{at}c{at}"), &format!("web.{}.{}", task.slot, task.id), status, labels)
+    container_json(
+        &format!("c{index}c{index}"),
+        &format!("web.{}.{}", task.slot, task.id),
+        status,
+        labels,
+    )
 }
 
 /// Returns one container of each kind that the view distinguishes.
-fn all(c: &Cluster) -> Vec<Value> {
+fn sample_containers(c: &Cluster) -> Vec<Value> {
     let labels = |task: &str, node: &str| {
         json!({
             "com.docker.swarm.task.id": task,
@@ -63,44 +68,49 @@ fn all(c: &Cluster) -> Vec<Value> {
             "com.docker.swarm.node.id": node,
         })
     };
-    let here = c.nodes[1].id.as_str();
+    let node_id = c.nodes[1].id.as_str();
     vec![
-        of_task(c, 0, "Up 12 days"),
-        of_task(c, 1, "Up 12 days (unhealthy)"),
-        of_task(c, 2, "Exited (137) 60 seconds ago"),
-        of_task(c, 3, "Exited (143) 10 minutes ago"),
-        line("d0d0", "old.3.gone", "Exited (1) 2 days ago", labels("gone", here)),
-        line("d1d1", "old.3.far", "Up 2 days", labels("far", "another-node")),
-        line("d2d2", "exporter", "Up 2 days", json!({})),
-        line("d3d3", "shop-db-1", "Up 2 days", json!({ "com.docker.compose.project": "shop" })),
-        line("d4d4", "backup", "Exited (1) 3 hours ago", json!({})),
+        task_container(c, 0, "Up 12 days"),
+        task_container(c, 1, "Up 12 days (unhealthy)"),
+        task_container(c, 2, "Exited (137) 60 seconds ago"),
+        task_container(c, 3, "Exited (143) 10 minutes ago"),
+        container_json("d0d0", "old.3.gone", "Exited (1) 2 days ago", labels("gone", node_id)),
+        container_json("d1d1", "old.3.far", "Up 2 days", labels("far", "another-node")),
+        container_json("d2d2", "exporter", "Up 2 days", json!({})),
+        container_json(
+            "d3d3",
+            "shop-db-1",
+            "Up 2 days",
+            json!({ "com.docker.compose.project": "shop" }),
+        ),
+        container_json("d4d4", "backup", "Exited (1) 3 hours ago", json!({})),
         // The labels claim a task, but that task has a different container.
-        line("d5d5", "liar", "Up 2 days", labels(c.tasks[0].id.as_str(), here)),
+        container_json("d5d5", "liar", "Up 2 days", labels(c.tasks[0].id.as_str(), node_id)),
     ]
 }
 
-fn listed(driver: &mut Driver, node: &NodeId, all: &[Value]) {
-    let json = Value::Array(all.to_vec()).to_string();
+fn send_containers(driver: &mut Driver, node: &NodeId, containers: &[Value]) {
+    let json = Value::Array(containers.to_vec()).to_string();
     let listed = decode_containers(json.as_bytes()).unwrap();
     driver.send(Event::Containers(node.clone(), Box::new(Ok(listed))));
 }
 
 /// Returns the node of each container list request, in order. `None` stops the listing.
-fn asked(driver: &Driver) -> Vec<Option<String>> {
-    let of = |effect: &Effect| match effect {
+fn requested_nodes(driver: &Driver) -> Vec<Option<String>> {
+    let requested_node = |effect: &Effect| match effect {
         Effect::Session(_, Command::Containers(node)) => {
             Some(node.as_ref().map(ToString::to_string))
         }
         _ => None,
     };
-    driver.effects.iter().filter_map(of).collect()
+    driver.effects.iter().filter_map(requested_node).collect()
 }
 
 /// Opens the Containers view of n2 and fills it with every kind of container.
 fn open(c: &Cluster) -> Driver {
     let mut driver = Driver::new(c, true);
     driver.keys("3ji");
-    listed(&mut driver, &c.nodes[1].id, &all(c));
+    send_containers(&mut driver, &c.nodes[1].id, &sample_containers(c));
     driver
 }
 
@@ -121,19 +131,19 @@ fn failing_containers_sort_first_and_non_swarm_containers_are_marked() {
         );
     }
     let rows = rows(&driver, 160);
-    let is = |at: usize, words: &[&str]| {
-        assert!(words.iter().all(|word| rows[at].contains(word)), "{words:?}: {rows:#?}");
+    let assert_row = |index: usize, expected: &[&str]| {
+        assert!(expected.iter().all(|word| rows[index].contains(word)), "{expected:?}: {rows:#?}");
     };
-    is(0, &["✗", "web.2", "task", "unhealthy"]);
-    is(1, &["✗", "backup", "outside", "Exited (1)"]);
-    is(2, &["✗", "web.1", "task", "Exited (137)"]);
-    is(3, &["·", "exporter", "outside"]);
-    is(4, &["·", "liar", "outside"]);
-    is(5, &["·", "old.3.far", "other Swarm"]);
-    is(6, &["·", "shop-db-1", "outside, shop"]);
-    is(7, &["·", "web.1", "task", "Up 12 days"]);
-    is(8, &["–", "old.3", "old task"]);
-    is(9, &["–", "web.2", "task", "Exited (143)"]);
+    assert_row(0, &["✗", "web.2", "task", "unhealthy"]);
+    assert_row(1, &["✗", "backup", "outside", "Exited (1)"]);
+    assert_row(2, &["✗", "web.1", "task", "Exited (137)"]);
+    assert_row(3, &["·", "exporter", "outside"]);
+    assert_row(4, &["·", "liar", "outside"]);
+    assert_row(5, &["·", "old.3.far", "other Swarm"]);
+    assert_row(6, &["·", "shop-db-1", "outside, shop"]);
+    assert_row(7, &["·", "web.1", "task", "Up 12 days"]);
+    assert_row(8, &["–", "old.3", "old task"]);
+    assert_row(9, &["–", "web.2", "task", "Exited (143)"]);
 }
 
 #[test]
@@ -141,35 +151,43 @@ fn containers_are_requested_only_while_visible() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("1234567890");
-    driver.later(5);
-    assert_eq!(asked(&driver), [], "the view has not been opened");
+    driver.advance_secs(5);
+    assert_eq!(requested_nodes(&driver), [], "the view has not been opened");
     driver.keys("3ji");
     let n2 = Some(c.nodes[1].id.to_string());
-    assert_eq!(asked(&driver), vec![n2.clone()]);
-    listed(&mut driver, &c.nodes[1].id, &all(&c));
+    assert_eq!(requested_nodes(&driver), vec![n2.clone()]);
+    send_containers(&mut driver, &c.nodes[1].id, &sample_containers(&c));
     driver.keys("d<esc>y<esc>");
-    driver.later(5);
-    assert_eq!(asked(&driver), vec![n2.clone()], "opening a page should not stop the listing");
+    driver.advance_secs(5);
+    assert_eq!(
+        requested_nodes(&driver),
+        vec![n2.clone()],
+        "opening a page should not stop the listing"
+    );
     driver.keys("p");
-    assert_eq!(asked(&driver), [n2.clone(), None], "pausing should stop the listing");
+    assert_eq!(requested_nodes(&driver), [n2.clone(), None], "pausing should stop the listing");
     let m1 = c.nodes[0].id.clone();
-    listed(&mut driver, &c.nodes[1].id, &[]);
+    send_containers(&mut driver, &c.nodes[1].id, &[]);
     assert!(driver.screen(160, 30).contains("exporter"), "a paused list should keep its rows");
     driver.keys("p");
-    assert_eq!(asked(&driver), [n2.clone(), None, n2.clone()]);
+    assert_eq!(requested_nodes(&driver), [n2.clone(), None, n2.clone()]);
     driver.keys("w");
-    assert_eq!(asked(&driver).last(), Some(&None), "opening the wall should stop the listing");
+    assert_eq!(
+        requested_nodes(&driver).last(),
+        Some(&None),
+        "opening the wall should stop the listing"
+    );
     driver.keys("w1");
-    driver.later(5);
-    assert_eq!(asked(&driver).last(), Some(&None));
+    driver.advance_secs(5);
+    assert_eq!(requested_nodes(&driver).last(), Some(&None));
     // The command defaults to the connected manager and accepts the name of any other node.
     let mut driver = Driver::new(&c, true);
     driver.keys(":containers<enter>");
-    assert_eq!(asked(&driver), [Some(m1.to_string())]);
+    assert_eq!(requested_nodes(&driver), [Some(m1.to_string())]);
     driver.keys(":containers n2<enter>");
-    assert_eq!(asked(&driver).last(), Some(&n2));
+    assert_eq!(requested_nodes(&driver).last(), Some(&n2));
     driver.keys(":co<enter>");
-    assert_eq!(asked(&driver).last(), Some(&n2), "the view should stay on the same node");
+    assert_eq!(requested_nodes(&driver).last(), Some(&n2), "the view should stay on the same node");
 }
 
 #[test]
@@ -177,10 +195,10 @@ fn opening_containers_from_a_task_selects_its_container() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("4/web.1<enter>i");
-    listed(&mut driver, &c.nodes[1].id, &all(&c));
+    send_containers(&mut driver, &c.nodes[1].id, &sample_containers(&c));
     let rows = rows(&driver, 160);
-    let under = rows.iter().find(|row| row.contains('›')).expect("a row should be selected");
-    assert!(under.contains("web.1") && under.contains("Up 12 days"), "{rows:#?}");
+    let selected = rows.iter().find(|row| row.contains('›')).expect("a row should be selected");
+    assert!(selected.contains("web.1") && selected.contains("Up 12 days"), "{rows:#?}");
 }
 
 #[test]
@@ -190,19 +208,19 @@ fn unreachable_node_shows_the_reason_and_a_hint() {
     driver.keys("3ji");
     let node = c.nodes[1].id.clone();
     assert!(driver.screen(80, 24).contains("Containers on n2 ?"), "{}", driver.screen(80, 24));
-    let seen = NodeSeen { reach: NodeReach::Reaching, machine: None };
-    driver.send(Event::Node(node.clone(), Box::new(seen)));
+    let status = NodeAccessStatus { access: NodeAccess::Connecting, machine: None };
+    driver.send(Event::Node(node.clone(), Box::new(status)));
     assert!(driver.screen(80, 24).contains("connecting to the node"));
-    let no = |why: &str| NoReach {
-        why: why.into(),
+    let unreachable = |reason: &str| NodeAccessError {
+        reason: reason.into(),
         hint: "say how to log in".into(),
-        answerable: true,
-        gone: false,
+        needs_prompt: true,
+        node_removed: false,
     };
-    let told = |driver: &mut Driver, why| {
-        driver.send(Event::Containers(node.clone(), Box::new(Err(no(why)))));
+    let send_error = |driver: &mut Driver, reason| {
+        driver.send(Event::Containers(node.clone(), Box::new(Err(unreachable(reason)))));
     };
-    told(&mut driver, "no \u{1b}[2Jroute");
+    send_error(&mut driver, "no \u{1b}[2Jroute");
     let screen = driver.screen(80, 24);
     assert!(
         screen.contains("cannot list containers on n2: no ") && screen.contains("say how"),
@@ -210,18 +228,18 @@ fn unreachable_node_shows_the_reason_and_a_hint() {
     );
     assert!(!screen.contains('\u{1b}'));
     // Existing rows stay on the screen and are marked as stale.
-    listed(&mut driver, &node, &all(&c));
+    send_containers(&mut driver, &node, &sample_containers(&c));
     assert!(!driver.screen(80, 24).contains("no longer updating"));
-    told(&mut driver, "cable cut");
+    send_error(&mut driver, "cable cut");
     let screen = driver.screen(80, 24);
     assert!(screen.contains("no longer updating: cable cut") && screen.contains("exporter"));
-    listed(&mut driver, &node, &[]);
+    send_containers(&mut driver, &node, &[]);
     assert!(driver.screen(80, 24).contains("no containers"));
     // Unreadable entries are reported. A list from a different node is ignored.
-    listed(&mut driver, &node, &[json!({ "Id": 7 }), all(&c).remove(6)]);
+    send_containers(&mut driver, &node, &[json!({ "Id": 7 }), sample_containers(&c).remove(6)]);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("1 more can't be read") && screen.contains("exporter"), "{screen}");
-    listed(&mut driver, &c.nodes[0].id, &all(&c));
+    send_containers(&mut driver, &c.nodes[0].id, &sample_containers(&c));
     assert!(!driver.screen(80, 24).contains("shop-db-1"));
 }
 
@@ -231,9 +249,9 @@ fn containers_are_not_marked_non_swarm_while_tasks_are_unavailable() {
     let mut driver = Driver::unconnected(true);
     driver.connect(0);
     let nodes = c.deltas(1).remove(0);
-    driver.heard(vec![skep::cluster::Delta::Cluster(c.info()), nodes]);
+    driver.send_deltas(vec![skep::cluster::Delta::Cluster(c.info()), nodes]);
     driver.keys(":containers n2<enter>");
-    listed(&mut driver, &c.nodes[1].id, &all(&c));
+    send_containers(&mut driver, &c.nodes[1].id, &sample_containers(&c));
     let screen = driver.screen(160, 30);
     let web = screen.lines().find(|line| line.contains("web.1")).expect("web.1 should be listed");
     assert!(!web.contains("outside") && web.contains('?'), "{screen}");
@@ -243,7 +261,7 @@ fn containers_are_not_marked_non_swarm_while_tasks_are_unavailable() {
 fn containers_can_be_filtered_and_sorted() {
     let c = swarm();
     let mut driver = open(&c);
-    for (filter, found) in [
+    for (filter, count) in [
         ("outside", 4),
         ("old task", 1),
         ("exporter", 1),
@@ -253,7 +271,7 @@ fn containers_can_be_filtered_and_sorted() {
     ] {
         driver.keys(&format!("/{filter}<enter>"));
         let screen = driver.screen(160, 30);
-        assert!(screen.contains(&format!(" {found}/10 ")), "{filter}: {screen}");
+        assert!(screen.contains(&format!(" {count}/10 ")), "{filter}: {screen}");
         driver.keys("<esc>");
     }
     // Two characters would match too many IDs, so IDs are not searched.
@@ -284,7 +302,7 @@ fn document() -> Value {
 }
 
 /// Returns the most recent request to inspect a container.
-fn asked_document(driver: &Driver) -> Option<(Token, NodeId, ContainerId)> {
+fn inspect_request(driver: &Driver) -> Option<(Token, NodeId, ContainerId)> {
     driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Session(_, Command::ContainerDocument(token, node, id)) => {
             Some((*token, node.clone(), id.clone()))
@@ -298,7 +316,7 @@ fn container_page_shows_details_and_masks_secrets() {
     let c = swarm();
     let mut driver = open(&c);
     driver.keys("/exporter<enter><enter>");
-    let (token, node, id) = asked_document(&driver).expect("the container should be inspected");
+    let (token, node, id) = inspect_request(&driver).expect("the container should be inspected");
     assert_eq!((node, id.as_str()), (c.nodes[1].id.clone(), "d2d2"));
     driver.send(Event::Raw(token, Ok(Box::new(document()))));
     insta::assert_snapshot!("container_page", driver.screen(100, 50));
@@ -310,9 +328,9 @@ fn container_page_shows_details_and_masks_secrets() {
     assert!(screen.contains("hunter2") && screen.contains("t0k3n"), "{screen}");
     // The page refreshes, and reports when the engine no longer lists the container.
     driver.effects.clear();
-    driver.later(3);
-    let (token, ..) = asked_document(&driver).expect("the container should be inspected again");
-    listed(&mut driver, &c.nodes[1].id, &[]);
+    driver.advance_secs(3);
+    let (token, ..) = inspect_request(&driver).expect("the container should be inspected again");
+    send_containers(&mut driver, &c.nodes[1].id, &[]);
     driver.send(Event::Raw(token, Err("no such container".into())));
     let screen = driver.screen(100, 60);
     assert!(screen.contains("removed") && screen.contains("no such container"), "{screen}");
@@ -323,7 +341,7 @@ fn raw_view_masks_secrets_and_copy_uses_the_container_name() {
     let c = swarm();
     let mut driver = open(&c);
     driver.keys("/exporter<enter>y");
-    let (token, ..) = asked_document(&driver).expect("the container should be inspected");
+    let (token, ..) = inspect_request(&driver).expect("the container should be inspected");
     driver.send(Event::Raw(token, Ok(Box::new(document()))));
     let screen = driver.screen(100, 90);
     assert!(screen.contains("Env:") && !screen.contains("hunter2"), "{screen}");
@@ -339,12 +357,13 @@ fn control_characters_in_container_fields_are_sanitized() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("3ji");
-    let mut evil = line("d9d9", EVIL, EVIL, json!({ "com.docker.compose.project": EVIL }));
+    let mut evil =
+        container_json("d9d9", EVIL, EVIL, json!({ "com.docker.compose.project": EVIL }));
     for key in ["Image", "Command", "State"] {
         evil[key] = EVIL.into();
     }
     evil["Ports"] = json!([{ "IP": EVIL, "PrivatePort": 1, "PublicPort": 2, "Type": EVIL }]);
-    listed(&mut driver, &c.nodes[1].id, &[evil]);
+    send_containers(&mut driver, &c.nodes[1].id, &[evil]);
     for keys in ["", "d", "<esc>c", "<esc>/\u{202e}"] {
         driver.keys(keys);
         for (width, height) in [(80, 24), (240, 60), (40, 10)] {
@@ -366,13 +385,13 @@ fn view_handles_100_000_containers() {
     driver.keys("3ji");
     let many: Vec<Value> =
         (0..100_000).map(|n| json!({ "Id": format!("e{n}"), "Status": "Up 1 second" })).collect();
-    listed(&mut driver, &c.nodes[1].id, &many);
+    send_containers(&mut driver, &c.nodes[1].id, &many);
     driver.keys("G/e99999<enter>");
     assert!(driver.screen(80, 24).contains(" 1/100000 "), "{}", driver.screen(80, 24));
 }
 
 /// Returns the most recent request to follow logs.
-fn followed(driver: &Driver) -> Option<(Token, Vec<FollowedLog>)> {
+fn logs_request(driver: &Driver) -> Option<(Token, Vec<FollowedLog>)> {
     driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Session(_, Command::Logs(token, logs)) => Some((*token, logs.clone())),
         _ => None,
@@ -385,36 +404,40 @@ fn container_log_is_read_from_its_own_node() {
     let node = c.nodes[1].id.clone();
     let mut driver = open(&c);
     driver.keys("/exporter<enter>l");
-    let (token, logs) = followed(&driver).expect("the log should be requested");
-    let of = |id: &str| LogWriterId::Container(node.clone(), ContainerId::from(id));
-    assert_eq!(logs, [FollowedLog { of: of("d2d2"), alive: true }]);
-    assert_eq!(asked(&driver).last(), Some(&None), "opening the log should stop the listing");
+    let (token, logs) = logs_request(&driver).expect("the log should be requested");
+    let writer = |id: &str| LogSourceId::Container(node.clone(), ContainerId::from(id));
+    assert_eq!(logs, [FollowedLog { source: writer("d2d2"), alive: true }]);
+    assert_eq!(
+        requested_nodes(&driver).last(),
+        Some(&None),
+        "opening the log should stop the listing"
+    );
     let frame = |secs: i64, text: &str| LogFrame {
-        at: Some(NOW.shifted(-secs * 1_000_000_000)),
+        at: Some(NOW.add_nanos(-secs * 1_000_000_000)),
         output: Output::Stdout,
         text: text.into(),
     };
-    driver.send(Event::Lines(token, of("d2d2"), vec![frame(9, "one"), frame(8, "two")]));
+    driver.send(Event::Lines(token, writer("d2d2"), vec![frame(9, "one"), frame(8, "two")]));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Logs of exporter container on n2"), "{screen}");
     assert!(screen.contains("one") && screen.contains("two"), "{screen}");
     driver.keys("gk");
     let older = |effect: &Effect| match effect {
-        Effect::Session(_, Command::OlderLogs(_, asked)) => Some(asked.clone()),
+        Effect::Session(_, Command::OlderLogs(_, request)) => Some(request.clone()),
         _ => None,
     };
     let older = driver.effects.iter().find_map(older).expect("older lines should be requested");
-    assert_eq!(older, [(of("d2d2"), NOW.shifted(-9_000_000_000), 2)]);
-    let why = Some("no such container".to_owned());
-    driver.send(Event::LogTrouble(token, of("d2d2"), why));
+    assert_eq!(older, [(writer("d2d2"), NOW.add_nanos(-9_000_000_000), 2)]);
+    let reason = Some("no such container".to_owned());
+    driver.send(Event::LogError(token, writer("d2d2"), reason));
     assert!(driver.screen(80, 24).contains("cannot read exporter: no such container"));
     // Back in the list, the log of an exited container is read to its end instead of followed.
     driver.keys("<esc><esc>");
-    listed(&mut driver, &node, &all(&c));
+    send_containers(&mut driver, &node, &sample_containers(&c));
     driver.keys("/backup<enter>l");
-    let (again, logs) = followed(&driver).expect("the log should be requested");
-    assert!(again != token);
-    assert_eq!(logs, [FollowedLog { of: of("d4d4"), alive: false }]);
+    let (new_token, logs) = logs_request(&driver).expect("the log should be requested");
+    assert!(new_token != token);
+    assert_eq!(logs, [FollowedLog { source: writer("d4d4"), alive: false }]);
 }
 
 #[test]
@@ -422,15 +445,20 @@ fn status_is_abbreviated_to_fit_80_columns() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("3ji");
-    let all = [
-        line("d6d6", "a-long-name-of-a-project-1", "Up 22 minutes (health: starting)", json!({})),
-        line("d7d7", "b", "Exited (137) About an hour ago", json!({})),
-        line("d8d8", "c", "Up Less than a second", json!({})),
+    let containers = [
+        container_json(
+            "d6d6",
+            "a-long-name-of-a-project-1",
+            "Up 22 minutes (health: starting)",
+            json!({}),
+        ),
+        container_json("d7d7", "b", "Exited (137) About an hour ago", json!({})),
+        container_json("d8d8", "c", "Up Less than a second", json!({})),
     ];
-    listed(&mut driver, &c.nodes[1].id, &all);
+    send_containers(&mut driver, &c.nodes[1].id, &containers);
     let screen = driver.screen(80, 24);
-    for said in ["Up 22m (starting) ", "Exited (137) 1h ago ", "Up Less than a second "] {
-        assert!(screen.contains(said), "{said}: {screen}");
+    for expected in ["Up 22m (starting) ", "Exited (137) 1h ago ", "Up Less than a second "] {
+        assert!(screen.contains(expected), "{expected}: {screen}");
     }
     assert!(driver.screen(160, 24).contains("Up 22 minutes (health: starting)"));
 }
@@ -440,7 +468,7 @@ fn container_page_opens_logs_and_help_and_explains_unavailable_keys() {
     let c = swarm();
     let mut driver = Driver::new(&c, false);
     driver.keys("3ji");
-    listed(&mut driver, &c.nodes[1].id, &all(&c));
+    send_containers(&mut driver, &c.nodes[1].id, &sample_containers(&c));
     driver.keys("/exporter<enter>d!");
     let screen = driver.screen(100, 30);
     assert!(screen.contains("A shell requires a task"), "{screen}");
@@ -452,10 +480,10 @@ fn container_page_opens_logs_and_help_and_explains_unavailable_keys() {
     driver.keys("<esc>l");
     let screen = driver.screen(100, 30);
     assert!(screen.contains("Logs of exporter container on n2"), "{screen}");
-    let of = LogWriterId::Container(c.nodes[1].id.clone(), ContainerId::from("d2d2"));
+    let writer = LogSourceId::Container(c.nodes[1].id.clone(), ContainerId::from("d2d2"));
     assert_eq!(
-        followed(&driver).expect("the log should be requested").1,
-        [FollowedLog { of, alive: true }]
+        logs_request(&driver).expect("the log should be requested").1,
+        [FollowedLog { source: writer, alive: true }]
     );
 }
 
@@ -464,7 +492,7 @@ fn returning_to_the_list_restores_the_selection() {
     let c = swarm();
     let mut driver = open(&c);
     driver.keys("jjjl");
-    let under = |driver: &Driver| {
+    let selected = |driver: &Driver| {
         let rows = rows(driver, 160);
         rows.into_iter().find(|row| row.contains('›')).unwrap_or_default()
     };
@@ -475,15 +503,15 @@ fn returning_to_the_list_restores_the_selection() {
         driver.screen(80, 24).contains("nothing is selected"),
         "keys should not act on a stale row"
     );
-    listed(&mut driver, &c.nodes[1].id, &all(&c));
-    assert!(under(&driver).contains("exporter"), "{}", driver.screen(160, 30));
+    send_containers(&mut driver, &c.nodes[1].id, &sample_containers(&c));
+    assert!(selected(&driver).contains("exporter"), "{}", driver.screen(160, 30));
 }
 
 #[test]
 fn shell_is_offered_only_for_the_container_of_a_running_task() {
     let c = swarm();
     let node = c.nodes[1].id.clone();
-    for (filter, keys, asks) in [
+    for (filter, keys, is_offered) in [
         ("c0c0", "!", true),
         ("c0c0", "d!", true),
         // An exited container, then a container that does not belong to a task.
@@ -493,10 +521,10 @@ fn shell_is_offered_only_for_the_container_of_a_running_task() {
     ] {
         let mut driver = Driver::new(&c, false);
         driver.keys("3ji");
-        listed(&mut driver, &node, &all(&c));
+        send_containers(&mut driver, &node, &sample_containers(&c));
         driver.keys(&format!("/{filter}<enter>{keys}"));
         let screen = driver.screen(120, 40);
-        assert_eq!(screen.contains("Shell in web.1"), asks, "{filter} {keys}: {screen}");
+        assert_eq!(screen.contains("Shell in web.1"), is_offered, "{filter} {keys}: {screen}");
     }
     let mut driver = open(&c);
     driver.keys("/c0<enter>!");

@@ -1,51 +1,51 @@
 //! The Contexts list, which offers clusters that are not open yet.
 
 use skep::{
-    commands::permit,
+    commands::write_grant,
     grant::ClusterNo,
     session::SessionEvent,
-    ui::{Effect, OpenCluster, Openable, Opening},
+    ui::{AvailableCluster, Effect, OpenCluster, StartupOptions},
 };
 
 use crate::driver::Driver;
 
 fn driver() -> Driver {
-    let cluster = |no: usize, name: &str, spare: bool| OpenCluster {
+    let cluster = |index: usize, name: &str, spare: bool| OpenCluster {
         endpoint: format!("ssh://ops@{name}"),
         name: Some(name.into()),
-        grant: permit(ClusterNo(no), no == 2, false),
-        spare,
+        grant: write_grant(ClusterNo(index), index == 2, false),
+        reserved: spare,
         ..OpenCluster::default()
     };
-    let openable = |no: Option<usize>, name: &str, source: &'static str| Openable {
-        no: no.map(ClusterNo),
+    let openable = |index: Option<usize>, name: &str, source: &'static str| AvailableCluster {
+        cluster_no: index.map(ClusterNo),
         name: name.into(),
         source,
         endpoint: format!("ssh://ops@{name}"),
-        answer: no.is_none().then(|| Err("it has no docker endpoint".into())),
+        probe_result: index.is_none().then(|| Err("it has no docker endpoint".into())),
     };
     let openable = vec![
         openable(Some(1), "staging", "config"),
         openable(Some(2), "lab \u{1b}[31m", "docker"),
         openable(None, "broken", "docker"),
     ];
-    let opening = Opening { openable, ..Opening::default() };
+    let options = StartupOptions { available_clusters: openable, ..StartupOptions::default() };
     let clusters =
         vec![cluster(0, "prod", false), cluster(1, "staging", true), cluster(2, "lab", true)];
-    Driver::opened(opening, clusters)
+    Driver::with_options(options, clusters)
 }
 
 /// Drains the effects and returns the numbers of the clusters to open and of those to probe.
-fn asked(driver: &mut Driver) -> (Vec<usize>, Vec<usize>) {
-    let (mut opened, mut greeted) = (Vec::new(), Vec::new());
+fn take_opened_and_probed(driver: &mut Driver) -> (Vec<usize>, Vec<usize>) {
+    let (mut opened, mut probed) = (Vec::new(), Vec::new());
     for effect in driver.effects.drain(..) {
         match effect {
-            Effect::Open(no) => opened.push(no.0),
-            Effect::Greet(no) => greeted.push(no.0),
+            Effect::Open(index) => opened.push(index.0),
+            Effect::Probe(index) => probed.push(index.0),
             _ => {}
         }
     }
-    (opened, greeted)
+    (opened, probed)
 }
 
 fn header(driver: &Driver) -> String {
@@ -56,29 +56,33 @@ fn header(driver: &Driver) -> String {
 fn contexts_are_probed_when_listed_and_opened_with_enter() {
     let mut driver = driver();
     assert_eq!(
-        asked(&mut driver),
+        take_opened_and_probed(&mut driver),
         (vec![], vec![]),
         "nothing should be probed until the list opens"
     );
     driver.keys(":ctx<enter>");
-    assert_eq!(asked(&mut driver), (vec![], vec![1, 2]));
+    assert_eq!(take_opened_and_probed(&mut driver), (vec![], vec![1, 2]));
     let answer = Ok("manager n1 of Swarm abc, engine 28.5.2, 3 ms, by ssh".into());
-    driver.told(SessionEvent::Greeted { no: ClusterNo(1), answer });
+    driver.send_session_event(SessionEvent::Probed { cluster_no: ClusterNo(1), result: answer });
     insta::assert_snapshot!("contexts_80x24", driver.screen(80, 24));
     insta::assert_snapshot!("contexts_120x40", driver.screen(120, 40));
     // Enter on a context that can't be opened leaves the list on the screen.
     driver.keys("jj<enter>");
     assert!(driver.screen(80, 24).contains("Contexts"));
-    assert_eq!(asked(&mut driver).0, Vec::<usize>::new());
+    assert_eq!(take_opened_and_probed(&mut driver).0, Vec::<usize>::new());
     driver.keys("gg<enter>");
-    assert_eq!(asked(&mut driver).0, [1]);
+    assert_eq!(take_opened_and_probed(&mut driver).0, [1]);
     assert!(header(&driver).contains("staging"), "{}", header(&driver));
     // A context is opened only once. After that, it behaves like any other open cluster.
     driver.keys(":ctx<enter>");
-    assert_eq!(asked(&mut driver), (vec![], vec![2]), "an open cluster should not be probed");
+    assert_eq!(
+        take_opened_and_probed(&mut driver),
+        (vec![], vec![2]),
+        "an open cluster should not be probed"
+    );
     assert!(driver.screen(80, 24).contains("open (Enter to switch)"));
     driver.keys("<enter>[");
-    assert_eq!(asked(&mut driver).0, Vec::<usize>::new());
+    assert_eq!(take_opened_and_probed(&mut driver).0, Vec::<usize>::new());
     assert!(header(&driver).contains("prod"), "{}", header(&driver));
 }
 
@@ -88,9 +92,12 @@ fn contexts_are_probed_when_listed_and_opened_with_enter() {
 fn unreachable_context_is_not_opened() {
     let mut driver = driver();
     driver.keys(":ctx<enter>");
-    driver.told(SessionEvent::Greeted { no: ClusterNo(1), answer: Err("no answer".into()) });
+    driver.send_session_event(SessionEvent::Probed {
+        cluster_no: ClusterNo(1),
+        result: Err("no answer".into()),
+    });
     driver.keys("<enter>");
-    assert_eq!(asked(&mut driver).0, Vec::<usize>::new());
+    assert_eq!(take_opened_and_probed(&mut driver).0, Vec::<usize>::new());
     assert!(driver.screen(80, 24).contains("no answer"), "{}", driver.screen(80, 24));
 }
 
@@ -98,12 +105,16 @@ fn unreachable_context_is_not_opened() {
 fn context_for_an_already_open_swarm_switches_to_that_swarm() {
     let mut driver = driver();
     driver.keys(":contexts<enter><enter>");
-    assert_eq!(asked(&mut driver).0, [1]);
+    assert_eq!(take_opened_and_probed(&mut driver).0, [1]);
     let (gone, into) = (ClusterNo(1), ClusterNo(0));
-    driver.told(SessionEvent::Merged { gone, into, read_only: false });
+    driver.send_session_event(SessionEvent::Merged { from: gone, into, read_only: false });
     assert!(header(&driver).contains("prod"), "{}", header(&driver));
     driver.keys(":ctx<enter>");
-    assert_eq!(asked(&mut driver), (vec![], vec![2]));
+    assert_eq!(take_opened_and_probed(&mut driver), (vec![], vec![2]));
     driver.keys("<enter>");
-    assert_eq!(asked(&mut driver).0, Vec::<usize>::new(), "the context should not be opened again");
+    assert_eq!(
+        take_opened_and_probed(&mut driver).0,
+        Vec::<usize>::new(),
+        "the context should not be opened again"
+    );
 }

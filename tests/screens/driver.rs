@@ -8,12 +8,12 @@ use ratatui::{
     Terminal, TerminalOptions, Viewport, backend::TestBackend, buffer::Buffer, layout::Rect,
 };
 use skep::{
-    action::plan::{Document, ReadObject},
+    action::plan::{Document, ReadBack},
     cluster::{Delta, Timestamp},
-    commands::{permit, permit_shell},
+    commands::{shell_grant, write_grant},
     grant::ClusterNo,
-    session::{Command, Event, Generation, Link, SessionEvent, Token},
-    ui::{App, Effect, Msg, OpenCluster, Opening, draw},
+    session::{Command, ConnectionStatus, Event, Generation, SessionEvent, Token},
+    ui::{App, Effect, Msg, OpenCluster, StartupOptions, draw},
 };
 
 use crate::cluster_fixture::{Cluster, NOW};
@@ -31,42 +31,48 @@ impl Driver {
         let mut deltas = vec![Delta::Cluster(cluster.info())];
         deltas.extend(cluster.deltas(1));
         deltas.push(Delta::Drifts(cluster.drifts.clone()));
-        driver.heard(deltas);
+        driver.send_deltas(deltas);
         driver
     }
 
     pub fn unconnected(read_only: bool) -> Self {
         let open = OpenCluster {
             endpoint: "unix:///test.sock".into(),
-            grant: permit(ClusterNo(0), read_only, false),
-            shell: permit_shell(ClusterNo(0), read_only, false),
+            grant: write_grant(ClusterNo(0), read_only, false),
+            shell: shell_grant(ClusterNo(0), read_only, false),
             ..OpenCluster::default()
         };
-        Self::with(vec![open])
+        Self::with_clusters(vec![open])
     }
 
     /// Creates a driver for several clusters, all of them disconnected.
-    pub fn with(open_clusters: Vec<OpenCluster>) -> Self {
-        Self::opened(Opening::default(), open_clusters)
+    pub fn with_clusters(open_clusters: Vec<OpenCluster>) -> Self {
+        Self::with_options(StartupOptions::default(), open_clusters)
     }
 
     /// Like `with`, but takes custom startup options.
-    pub fn opened(opening: Opening, open_clusters: Vec<OpenCluster>) -> Self {
-        let opening = Opening { who: "tester".into(), ..opening };
-        Self { app: App::new(opening, open_clusters, NOW), now: NOW, effects: Vec::new() }
+    pub fn with_options(options: StartupOptions, open_clusters: Vec<OpenCluster>) -> Self {
+        let options = StartupOptions { user: "tester".into(), ..options };
+        Self { app: App::new(options, open_clusters, NOW), now: NOW, effects: Vec::new() }
     }
 
     pub fn connect(&mut self, skew: i64) {
         let endpoint = "unix:///test.sock".to_owned();
-        let link = Link::Live { endpoint, skew, round_trip: Duration::from_millis(1) };
-        self.send(Event::Link(Generation(1), link));
+        let status =
+            ConnectionStatus::Live { endpoint, skew, round_trip: Duration::from_millis(1) };
+        self.send(Event::Connection(Generation(1), status));
     }
 
     /// Simulates a lost connection.
-    pub fn lose(&mut self) {
-        let (endpoint, why) = ("unix:///test.sock".to_owned(), "gone".to_owned());
-        let lost = Link::Lost { endpoint, why, wait: Duration::from_secs(1), leaderless: None };
-        self.send(Event::Link(Generation(1), lost));
+    pub fn disconnect(&mut self) {
+        let (endpoint, reason) = ("unix:///test.sock".to_owned(), "gone".to_owned());
+        let lost = ConnectionStatus::Lost {
+            endpoint,
+            reason,
+            retry_in: Duration::from_secs(1),
+            leaderless: None,
+        };
+        self.send(Event::Connection(Generation(1), lost));
     }
 
     pub fn send(&mut self, event: Event) {
@@ -74,21 +80,21 @@ impl Driver {
     }
 
     pub fn send_to(&mut self, cluster: usize, event: Event) {
-        self.told(SessionEvent::Cluster(ClusterNo(cluster), event));
+        self.send_session_event(SessionEvent::Cluster(ClusterNo(cluster), event));
     }
 
-    pub fn told(&mut self, told: SessionEvent) {
+    pub fn send_session_event(&mut self, told: SessionEvent) {
         let effects = self.app.update(Msg::Session(told), self.now);
         self.effects.extend(effects);
     }
 
-    pub fn heard(&mut self, deltas: Vec<Delta>) {
+    pub fn send_deltas(&mut self, deltas: Vec<Delta>) {
         let at = self.now;
-        self.send(Event::Heard(Generation(1), deltas, at));
+        self.send(Event::Update(Generation(1), deltas, at));
     }
 
-    pub fn later(&mut self, secs: i64) {
-        self.now = self.now.shifted(secs * 1_000_000_000);
+    pub fn advance_secs(&mut self, secs: i64) {
+        self.now = self.now.add_nanos(secs * 1_000_000_000);
         let effects = self.app.update(Msg::Tick, self.now);
         self.effects.extend(effects);
     }
@@ -106,43 +112,43 @@ impl Driver {
     pub fn keys(&mut self, keys: &str) {
         let mut rest = keys;
         while let Some(c) = rest.chars().next() {
-            let (code, modifiers, used) =
+            let (code, modifiers, consumed) =
                 match rest.strip_prefix('<').and_then(|r| r.split_once('>')) {
                     Some((name, _)) => {
-                        let (code, modifiers) = named(name);
+                        let (code, modifiers) = parse_key_name(name);
                         (code, modifiers, name.len() + 2)
                     }
                     None => (KeyCode::Char(c), KeyModifiers::NONE, c.len_utf8()),
                 };
-            rest = &rest[used..];
-            self.app.drawn(self.now);
+            rest = &rest[consumed..];
+            self.app.mark_drawn(self.now);
             if code == KeyCode::Char('y') {
-                self.now = self.now.shifted(400_000_000);
+                self.now = self.now.add_nanos(400_000_000);
             }
             self.press(KeyEvent::new(code, modifiers));
         }
     }
 
     /// Returns the token of the most recent request for documents.
-    pub fn asked_documents(&self) -> Option<Token> {
+    pub fn documents_request(&self) -> Option<Token> {
         self.effects.iter().rev().find_map(|e| match e {
             Effect::Session(_, Command::Documents(token, _)) => Some(*token),
             _ => None,
         })
     }
 
-    pub fn answer_documents(&mut self, documents: Vec<Document>) {
-        let token = self.asked_documents().expect("documents should have been requested");
+    pub fn respond_with_documents(&mut self, documents: Vec<Document>) {
+        let token = self.documents_request().expect("documents should have been requested");
         self.send(Event::Documents(token, Ok(documents)));
     }
 
     /// Responds to the most recent read-back request with a single document.
-    pub fn answer_read_back(&mut self, document: Document) {
+    pub fn respond_to_read_back(&mut self, document: Document) {
         let asked = self.effects.iter().rev().find_map(|e| match e {
             Effect::Session(_, Command::ReadBack(token, _)) => Some(*token),
             _ => None,
         });
-        let found = (document.target.clone(), ReadObject::There(Box::new(document)));
+        let found = (document.target.clone(), ReadBack::Found(Box::new(document)));
         self.send(Event::ReadBack(
             asked.expect("a read-back should have been requested"),
             vec![found],
@@ -180,7 +186,7 @@ impl Driver {
     }
 }
 
-fn named(name: &str) -> (KeyCode, KeyModifiers) {
+fn parse_key_name(name: &str) -> (KeyCode, KeyModifiers) {
     let plain = KeyModifiers::NONE;
     match name {
         "enter" => (KeyCode::Enter, plain),

@@ -2,7 +2,7 @@
 
 use skep::{
     cluster::TaskState,
-    ui::{OpenCluster, Opening},
+    ui::{OpenCluster, StartupOptions},
 };
 
 use crate::{
@@ -10,19 +10,19 @@ use crate::{
     driver::Driver,
 };
 
-fn line<'s>(screen: &'s str, has: &str) -> &'s str {
-    screen.lines().find(|l| l.contains(has)).unwrap_or_else(|| panic!("no {has}:\n{screen}"))
+fn line_containing<'s>(screen: &'s str, needle: &str) -> &'s str {
+    screen.lines().find(|l| l.contains(needle)).unwrap_or_else(|| panic!("no {needle}:\n{screen}"))
 }
 
 /// Returns a cluster whose `web` service failed at each of these ages, in seconds.
-fn failed(at: &[i64]) -> Cluster {
+fn with_failures(ages: &[i64]) -> Cluster {
     let c = cluster().manager("m1").service("web", 1);
-    at.iter().fold(c, |c, secs| c.task(1, TaskState::Failed, "task: non-zero exit (3)", *secs))
+    ages.iter().fold(c, |c, secs| c.task(1, TaskState::Failed, "task: non-zero exit (3)", *secs))
 }
 
 #[test]
 fn list_and_chart_use_the_time_range_in_the_title() {
-    let mut driver = Driver::new(&failed(&[7_200, 300]), true);
+    let mut driver = Driver::new(&with_failures(&[7_200, 300]), true);
     driver.keys("5");
     for (key, title, chart) in [
         ("", "Events 2 any time", "2 failures in the last 2h"),
@@ -39,13 +39,16 @@ fn list_and_chart_use_the_time_range_in_the_title() {
 
 #[test]
 fn events_age_out_of_the_time_range() {
-    let mut driver = Driver::new(&failed(&[590, 300]), true);
+    let mut driver = Driver::new(&with_failures(&[590, 300]), true);
     driver.keys("5>>>>");
     assert!(driver.screen(120, 40).contains("Events 2/2 last 10m"));
-    driver.later(11);
+    driver.advance_secs(11);
     let screen = driver.screen(120, 40);
     assert!(screen.contains("Events 1/2 last 10m"), "{screen}");
-    assert!(!screen.contains(&ago(590).clock()) && screen.contains(&ago(300).clock()), "{screen}");
+    assert!(
+        !screen.contains(&ago(590).format_time()) && screen.contains(&ago(300).format_time()),
+        "{screen}"
+    );
 }
 
 #[test]
@@ -54,26 +57,26 @@ fn scrolling_up_pauses_the_events_view() {
     driver.keys("5");
     let (title, footer) = ("Events 5", 39);
     let screen = driver.screen(120, 40);
-    assert!(!line(&screen, title).contains("PAUSED"));
+    assert!(!line_containing(&screen, title).contains("PAUSED"));
     assert!(!screen.lines().nth(footer).unwrap().contains("follow"));
     driver.keys("k");
     let screen = driver.screen(120, 40);
-    assert!(line(&screen, title).contains("PAUSED +0"), "{screen}");
+    assert!(line_containing(&screen, title).contains("PAUSED +0"), "{screen}");
     assert!(screen.lines().nth(footer).unwrap().starts_with(" G follow"), "{screen}");
-    driver.later(1);
+    driver.advance_secs(1);
     let mut shop = shop();
     shop = shop.task(3, TaskState::Failed, "task: non-zero exit (1)", 0);
-    shop.tasks.last_mut().unwrap().since = Some(NOW.shifted(1));
-    driver.heard(shop.deltas(2));
+    shop.tasks.last_mut().unwrap().since = Some(NOW.add_nanos(1));
+    driver.send_deltas(shop.deltas(2));
     let screen = driver.screen(120, 40);
-    assert!(line(&screen, "Events 6").contains("PAUSED +1"), "{screen}");
+    assert!(line_containing(&screen, "Events 6").contains("PAUSED +1"), "{screen}");
     driver.keys("1");
     assert!(
-        line(&driver.screen(120, 40), "Events 6").contains("PAUSED +1"),
+        line_containing(&driver.screen(120, 40), "Events 6").contains("PAUSED +1"),
         "the Overview pane should be paused too"
     );
     driver.keys("5G");
-    assert!(!line(&driver.screen(120, 40), "Events 6").contains("PAUSED"));
+    assert!(!line_containing(&driver.screen(120, 40), "Events 6").contains("PAUSED"));
 }
 
 #[test]
@@ -83,13 +86,15 @@ fn scrolling_up_pauses_events_in_the_clusters_view() {
         endpoint: format!("unix:///{name}.sock"),
         ..OpenCluster::default()
     });
-    let mut driver = Driver::opened(Opening::default(), open.to_vec());
+    let mut driver = Driver::with_options(StartupOptions::default(), open.to_vec());
     driver.connect(0);
-    driver.heard([vec![skep::cluster::Delta::Cluster(shop().info())], shop().deltas(1)].concat());
+    driver.send_deltas(
+        [vec![skep::cluster::Delta::Cluster(shop().info())], shop().deltas(1)].concat(),
+    );
     driver.keys("8<tab><tab><tab>");
-    assert!(!line(&driver.screen(120, 40), "All events").contains("PAUSED"));
+    assert!(!line_containing(&driver.screen(120, 40), "All events").contains("PAUSED"));
     driver.keys("k");
     let screen = driver.screen(120, 40);
-    assert!(line(&screen, "All events").contains("PAUSED +0"));
+    assert!(line_containing(&screen, "All events").contains("PAUSED +0"));
     assert!(screen.lines().nth(39).unwrap().starts_with(" G follow"), "{screen}");
 }

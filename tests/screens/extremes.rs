@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Document, NodeChange, Plan, ScaleTo},
     cluster::{Availability, Since},
-    commands::{Taken, check, snapshot_json, snapshot_text},
+    commands::{ClusterSnapshot, check, snapshot_json, snapshot_text},
     engine::{ServiceReader, TaskReader, decode_nodes},
     grant::ClusterNo,
     session::Command,
@@ -19,7 +19,7 @@ use crate::{
     driver::Driver,
 };
 
-/// The first `FIT` values fit every numeric field, except that the last of them is too large for a
+/// The first `IN_RANGE_COUNT` values fit every numeric field, except that the last of them is too large for a
 /// port.
 const NUMBERS: [&str; 9] = [
     "0",
@@ -32,7 +32,7 @@ const NUMBERS: [&str; 9] = [
     "9223372036854775808",
     "18446744073709551615",
 ];
-const FIT: usize = 5;
+const IN_RANGE_COUNT: usize = 5;
 
 const TIMES: [&str; 5] = [
     "0001-01-01T00:00:00Z",
@@ -82,14 +82,14 @@ fn lists() -> [Vec<Value>; 3] {
 
 /// Replaces numbers and timestamps with the values from `pick`. A field is identified by its key
 /// and its parent's key, so a task template and the tasks created from it get the same values.
-fn change(value: &mut Value, path: [&str; 2], pick: &mut Pick<'_>) {
+fn replace_values(value: &mut Value, path: [&str; 2], pick: &mut Pick<'_>) {
     match value {
-        Value::Object(all) => {
-            for (key, value) in all {
-                change(value, [path[1], key], pick);
+        Value::Object(items) => {
+            for (key, value) in items {
+                replace_values(value, [path[1], key], pick);
             }
         }
-        Value::Array(all) => all.iter_mut().for_each(|value| change(value, path, pick)),
+        Value::Array(items) => items.iter_mut().for_each(|value| replace_values(value, path, pick)),
         Value::String(text) if text.parse::<jiff::Timestamp>().is_err() => {}
         Value::Number(_) | Value::String(_) => {
             if let Some(new) = pick(path, value.is_number()) {
@@ -104,8 +104,8 @@ fn change(value: &mut Value, path: [&str; 2], pick: &mut Pick<'_>) {
 type Pick<'p> = dyn FnMut([&str; 2], bool) -> Option<Value> + 'p;
 
 /// Decodes the lists as skep does, which skips unreadable entries.
-fn read([services, tasks, nodes]: &[Vec<Value>; 3]) -> Cluster {
-    let bytes = |all: &Vec<Value>| serde_json::to_vec(all).unwrap();
+fn decode([services, tasks, nodes]: &[Vec<Value>; 3]) -> Cluster {
+    let bytes = |items: &Vec<Value>| serde_json::to_vec(items).unwrap();
     let services = ServiceReader::default().read(&bytes(services)).unwrap();
     let mut read = cluster();
     read.services = services.iter().map(|service| (**service).clone()).collect();
@@ -115,18 +115,19 @@ fn read([services, tasks, nodes]: &[Vec<Value>; 3]) -> Cluster {
 }
 
 /// Generates every non-interactive report and every kind of plan.
-fn tell(cluster: &Cluster, [services, _, nodes]: &[Vec<Value>; 3]) {
+fn run_reports_and_plans(cluster: &Cluster, [services, _, nodes]: &[Vec<Value>; 3]) {
     let (name, thresholds) = (String::from("prod"), Thresholds::default());
-    let taken = Taken::new(cluster.store(), NOW, name.clone(), name, Duration::ZERO, &thresholds);
-    let _ = taken.incident(Since::At(ago(7_200))).markdown();
-    let taken = [taken];
-    let _ = (snapshot_json(&taken), snapshot_text(&taken));
-    let _ = check(&taken.map(Ok), true);
+    let snapshot =
+        ClusterSnapshot::new(cluster.store(), NOW, name.clone(), name, Duration::ZERO, &thresholds);
+    let _ = snapshot.incident(Since::At(ago(7_200))).markdown();
+    let snapshot = [snapshot];
+    let _ = (snapshot_json(&snapshot), snapshot_text(&snapshot));
+    let _ = check(&snapshot.map(Ok), true);
     let store = cluster.store();
     let documents: Vec<Document> =
-        services.iter().filter_map(|service| Document::read(service).ok()).collect();
-    let no = ClusterNo(0);
-    for wanted in [
+        services.iter().filter_map(|service| Document::from_service(service).ok()).collect();
+    let cluster_no = ClusterNo(0);
+    for change in [
         Change::Scale(ScaleTo::Exactly(0)),
         Change::Scale(ScaleTo::Exactly(7)),
         Change::Scale(ScaleTo::By(1)),
@@ -135,55 +136,55 @@ fn tell(cluster: &Cluster, [services, _, nodes]: &[Vec<Value>; 3]) {
         Change::Rollback,
     ] {
         for document in &documents {
-            let _ = Plan::new(no, std::slice::from_ref(document), &wanted, &store);
+            let _ = Plan::new(cluster_no, std::slice::from_ref(document), &change, &store);
         }
-        let _ = Plan::new(no, &documents, &wanted, &store);
+        let _ = Plan::new(cluster_no, &documents, &change, &store);
     }
     let drain = Change::Node(NodeChange::Availability(Availability::Drain));
-    for node in nodes.iter().filter_map(|node| Document::read_node(node).ok()) {
-        let _ = Plan::new(no, &[node], &drain, &store);
+    for node in nodes.iter().filter_map(|node| Document::from_node(node).ok()) {
+        let _ = Plan::new(cluster_no, &[node], &drain, &store);
     }
 }
 
 /// Renders every view, the details pages and a plan.
-fn show(cluster: &Cluster, services: &[Value]) {
+fn render_views(cluster: &Cluster, services: &[Value]) {
     let mut driver = Driver::new(cluster, false);
     for keys in [
         "1", "w", "w", "2", "ooooooo", "d", "<esc>jd", "<esc>jd", "<esc>jd", "<esc>jd", "<esc>3",
         "ooooooo", "d", "<esc>4", "d", "<esc>7", "jjj", "8", "9", "0",
     ] {
         driver.keys(keys);
-        driver.later(1);
+        driver.advance_secs(1);
         driver.screen(160, 50);
     }
     driver.keys("2gf");
-    let asked = driver.effects.iter().rev().find_map(|effect| match effect {
+    let requested = driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Session(_, Command::Documents(_, targets)) => Some(targets.clone()),
         _ => None,
     });
-    assert!(asked.is_some() || cluster.services.iter().any(|service| service.is_unread));
-    let documents = services.iter().filter_map(|service| Document::read(service).ok());
+    assert!(requested.is_some() || cluster.services.iter().any(|service| service.is_unreadable));
+    let documents = services.iter().filter_map(|service| Document::from_service(service).ok());
     let found: Vec<Document> = documents
-        .filter(|one| asked.iter().flatten().any(|target| *target == one.target))
+        .filter(|document| requested.iter().flatten().any(|target| *target == document.target))
         .collect();
     if !found.is_empty() {
-        driver.answer_documents(found);
+        driver.respond_with_documents(found);
         driver.screen(160, 50);
         driver.keys("y");
-        driver.later(1);
+        driver.advance_secs(1);
         driver.screen(160, 50);
     }
 }
 
 /// Runs all reports and views on the recorded Swarm, with its values replaced by `pick`.
-fn bears(pick: &mut Pick<'_>) {
+fn run_with_values(pick: &mut Pick<'_>) {
     let mut lists = lists();
     for value in lists.iter_mut().flatten() {
-        change(value, ["", ""], pick);
+        replace_values(value, ["", ""], pick);
     }
-    let cluster = read(&lists);
-    tell(&cluster, &lists);
-    show(&cluster, &lists[0]);
+    let cluster = decode(&lists);
+    run_reports_and_plans(&cluster, &lists);
+    render_views(&cluster, &lists[0]);
 }
 
 #[test]
@@ -191,27 +192,27 @@ fn extreme_numbers_and_timestamps_do_not_panic() {
     for round in 0..ROUNDS {
         let mut random = fastrand::Rng::with_seed(round);
         let mut chosen: HashMap<[String; 2], Option<Value>> = HashMap::new();
-        bears(&mut |path, is_number| {
-            let one = chosen.entry(path.map(str::to_owned)).or_insert_with(|| {
+        run_with_values(&mut |path, is_number| {
+            let replacement = chosen.entry(path.map(str::to_owned)).or_insert_with(|| {
                 if !is_number {
                     return (random.u8(0..8) == 0)
                         .then(|| (*random.choice(&TIMES).unwrap()).into());
                 }
                 // An out-of-range value makes its whole object unreadable, so most rounds avoid
                 // those.
-                let fit = FIT - usize::from(path[1].ends_with("Port"));
-                let all = if round % 8 == 7 { &NUMBERS[..] } else { &NUMBERS[..fit] };
-                let number = random.choice(all).filter(|_| random.u8(0..4) > 0)?;
+                let in_range_count = IN_RANGE_COUNT - usize::from(path[1].ends_with("Port"));
+                let items = if round % 8 == 7 { &NUMBERS[..] } else { &NUMBERS[..in_range_count] };
+                let number = random.choice(items).filter(|_| random.u8(0..4) > 0)?;
                 serde_json::from_str(number).ok()
             });
-            one.clone()
+            replacement.clone()
         });
     }
 }
 
 #[test]
 fn overflowing_update_duration_does_not_panic() {
-    bears(&mut |path, _| match path {
+    run_with_values(&mut |path, _| match path {
         [_, "Replicas"] => Some(2_000_000_000.into()),
         ["UpdateConfig", "Parallelism"] => Some(1.into()),
         ["UpdateConfig", "Delay"] => Some(i64::MAX.into()),

@@ -24,7 +24,7 @@ fn filter_selects_the_row_whose_name_matches() {
     // Once the user moves the cursor, updates don't move it back.
     driver.keys("k");
     assert!(selected(&driver).contains("edge_proxy"), "{}", selected(&driver));
-    driver.heard(c.deltas(2));
+    driver.send_deltas(c.deltas(2));
     assert!(selected(&driver).contains("edge_proxy"), "{}", selected(&driver));
 }
 
@@ -39,20 +39,20 @@ fn sort_column_is_always_visible() {
 }
 
 /// Applies `filter` to `view` at 80x24. Returns the match count from the title, and the screen.
-fn found(cluster: &Cluster, view: &str, filter: &str) -> (usize, String) {
+fn apply_filter(cluster: &Cluster, view: &str, filter: &str) -> (usize, String) {
     let mut driver = Driver::new(cluster, true);
     driver.keys(&format!("{view}/{filter}<enter>"));
     let screen = driver.screen(80, 24);
     let title = screen.lines().find(|l| l.starts_with('╭')).unwrap_or("").to_owned();
-    let shown = title.split_whitespace().find_map(|w| w.split_once('/')?.0.parse().ok());
-    (shown.unwrap_or_else(|| panic!("the title has no match count:\n{screen}")), screen)
+    let matched = title.split_whitespace().find_map(|w| w.split_once('/')?.0.parse().ok());
+    (matched.unwrap_or_else(|| panic!("the title has no match count:\n{screen}")), screen)
 }
 
 #[track_caller]
-fn finds(cluster: &Cluster, view: &str, all: &[(&str, usize)]) {
-    for (filter, count) in all {
-        let (shown, screen) = found(cluster, view, filter);
-        assert_eq!(shown, *count, "{filter}\n{screen}");
+fn assert_match_counts(cluster: &Cluster, view: &str, cases: &[(&str, usize)]) {
+    for (filter, count) in cases {
+        let (matched, screen) = apply_filter(cluster, view, filter);
+        assert_eq!(matched, *count, "{filter}\n{screen}");
     }
 }
 
@@ -64,7 +64,7 @@ fn service_filter_matches_any_attribute() {
         ("com.docker.stack.namespace".into(), "shop".into()),
     ];
     c.services[1].constraints = vec!["node.labels.disk==ssd".into()];
-    let by = [
+    let cases = [
         (":443", 1),
         ("443", 1),
         ("443->80", 1),
@@ -86,7 +86,7 @@ fn service_filter_matches_any_attribute() {
         ("!443", 3),
         ("/^team=/", 1),
     ];
-    finds(&c, "2", &by);
+    assert_match_counts(&c, "2", &cases);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn node_filter_matches_any_attribute() {
     let mut c = shop();
     c.nodes[3].labels.push(("rack".into(), "b12".into()));
     c.nodes[4].engine_labels.push(("gpu".into(), "a100".into()));
-    let by = [
+    let cases = [
         ("leader", 1),
         ("manager", 3),
         ("worker", 2),
@@ -110,7 +110,7 @@ fn node_filter_matches_any_attribute() {
         ("reachable", 3),
         ("id-of-node-4", 1),
     ];
-    finds(&c, "3", &by);
+    assert_match_counts(&c, "3", &cases);
 }
 
 #[test]
@@ -120,12 +120,12 @@ fn task_filter_matches_any_attribute() {
     c.tasks[web].container = Some("ab12cd34ef56".into());
     let db = c.tasks.iter().position(|t| t.service.as_str() == "id-of-shop_db").unwrap();
     (c.tasks[db].state, c.tasks[db].exit_code) = (TaskState::Complete, Some(0));
-    let at = |address: &str| skep::cluster::Attachment {
+    let attachment = |address: &str| skep::cluster::Attachment {
         network: "id-of-back".into(),
         address: address.parse().unwrap(),
     };
-    c.tasks[web].attachments = Box::new([at("10.0.4.7"), at("fd00::7")]);
-    let by = [
+    c.tasks[web].attachments = Box::new([attachment("10.0.4.7"), attachment("fd00::7")]);
+    let cases = [
         ("ab12cd", 1),
         ("ab12cd34ef56", 1),
         ("12cd", 0),
@@ -139,11 +139,11 @@ fn task_filter_matches_any_attribute() {
         ("0.4.7", 0),
         ("fd00::7", 1),
     ];
-    finds(&c, "4", &by);
+    assert_match_counts(&c, "4", &cases);
     // Typing more can add matches: "10" is not treated as an address, but "10.0.4" is.
     let mut driver = Driver::new(&c, true);
     driver.keys("4/10");
-    driver.later(1);
+    driver.advance_secs(1);
     driver.keys(".0.4<enter>");
     assert!(driver.screen(120, 40).contains("Tasks 1/16 "), "{}", driver.screen(120, 40));
 }
@@ -157,15 +157,15 @@ fn task_filter_is_reapplied_when_a_node_goes_down() {
     let node = c.nodes.iter_mut().find(|n| &*n.hostname == "node-4").unwrap();
     node.version += 1_000;
     node.state = skep::cluster::NodeState::Down;
-    driver.heard(vec![Delta::Nodes(c.nodes)]);
-    driver.later(2);
+    driver.send_deltas(vec![Delta::Nodes(c.nodes)]);
+    driver.advance_secs(2);
     let screen = driver.screen(120, 40);
     assert!(screen.matches("running? node down").count() > 3, "{screen}");
 }
 
 #[test]
 fn problem_filter_matches_any_attribute() {
-    let by = [
+    let cases = [
         ("critical", 2),
         ("advice", 1),
         ("update-paused", 1),
@@ -175,31 +175,31 @@ fn problem_filter_matches_any_attribute() {
         ("new", 2),
         ("heartbeat", 1),
     ];
-    finds(&shop(), "7", &by);
+    assert_match_counts(&shop(), "7", &cases);
 }
 
 #[test]
 fn event_filter_matches_kind_and_name() {
-    finds(&shop(), "5", &[("task", 4), ("service", 1), ("shop_api", 5)]);
+    assert_match_counts(&shop(), "5", &[("task", 4), ("service", 1), ("shop_api", 5)]);
 }
 
 #[test]
 fn empty_result_names_the_filter_and_the_searched_fields() {
-    for (view, hides, searched) in [
+    for (view, message, searched) in [
         ("2", "/zzz hides all 4 services", "name, ID, stack"),
         ("3", "/zzz hides all 5 nodes", "name, ID, role"),
         ("4", "/zzz hides all 16 tasks", "name, ID, node"),
         ("5", "/zzz hides all 5 events", "kind, name"),
         ("7", "/zzz hides all 3 problems", "rule, cause"),
     ] {
-        let (shown, screen) = found(&shop(), view, "zzz");
-        assert_eq!(shown, 0);
-        assert!(screen.contains(&format!("{hides}. Press Esc to show them.")), "{screen}");
+        let (matched, screen) = apply_filter(&shop(), view, "zzz");
+        assert_eq!(matched, 0);
+        assert!(screen.contains(&format!("{message}. Press Esc to show them.")), "{screen}");
         assert!(screen.contains("Searched: ") && screen.contains(searched), "{screen}");
     }
     // The time range can also hide all events.
     let mut driver = Driver::new(&shop(), true);
-    driver.later(3_600);
+    driver.advance_secs(3_600);
     driver.keys("5>>>>");
     let screen = driver.screen(80, 24);
     assert!(screen.contains("last 10m hides all 5 events. Press Esc to show them."), "{screen}");

@@ -54,7 +54,7 @@ fn every_view_sanitizes_control_characters() {
     ] {
         let mut driver = Driver::new(&evil, false);
         driver.keys(keys);
-        driver.later(1);
+        driver.advance_secs(1);
         for (width, height) in [(80, 24), (200, 60), (40, 10)] {
             let screen = driver.screen(width, height);
             let bad = screen.chars().find(|c| {

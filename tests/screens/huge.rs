@@ -14,9 +14,9 @@ use crate::{
     views::document,
 };
 
-const MEGABYTES: usize = 3 << 20;
+const LOG_LINE_LEN: usize = 3 << 20;
 /// Large enough to take minutes if a view rescans the text repeatedly.
-const LARGE: usize = 1 << 19;
+const FIELD_LEN: usize = 1 << 19;
 
 /// Returns a cluster with `text` in every free-form field.
 fn huge(text: &str) -> Cluster {
@@ -37,19 +37,19 @@ fn huge(text: &str) -> Cluster {
 
 #[test]
 fn huge_fields_do_not_slow_down_any_view() {
-    for text in ["x".repeat(LARGE), "a word ".repeat(LARGE / 7)] {
+    for text in ["x".repeat(FIELD_LEN), "a word ".repeat(FIELD_LEN / 7)] {
         let mut driver = Driver::new(&huge(&text), false);
         for keys in [
             "1", "2", "3", "4", "5", "6", "7", "<tab>", "<esc>7jj", "3jb", "<esc>W", "<esc>2d",
             "<esc>3jd", "<esc>4d", "<esc>2u", "<esc>f",
         ] {
             driver.keys(keys);
-            driver.later(1);
+            driver.advance_secs(1);
             driver.screen(80, 24);
         }
-        let mut read = document("shop_web", 2);
-        read.name = text.as_str().into();
-        driver.answer_documents(vec![read]);
+        let mut response = document("shop_web", 2);
+        response.name = text.as_str().into();
+        driver.respond_with_documents(vec![response]);
         assert!(driver.screen(80, 24).contains("Plan: redeploy"));
         // Cover the message line too, since an engine can return a whole page as its error.
         driver.keys("<esc>:no ");
@@ -62,12 +62,12 @@ fn huge_fields_do_not_slow_down_any_view() {
 fn multi_megabyte_log_line_does_not_slow_down_the_log_view() {
     let mut driver = Driver::new(&huge("short"), false);
     driver.keys("2l");
-    let asked = driver.effects.iter().rev().find_map(|e| match e {
-        Effect::Session(_, Command::Logs(token, tasks)) => Some((*token, tasks[0].of.clone())),
+    let request = driver.effects.iter().rev().find_map(|e| match e {
+        Effect::Session(_, Command::Logs(token, tasks)) => Some((*token, tasks[0].source.clone())),
         _ => None,
     });
-    let (token, task) = asked.unwrap();
-    for line in ["x".repeat(MEGABYTES), format!("{{\"msg\":\"{}\"}}", "y".repeat(900_000))] {
+    let (token, task) = request.unwrap();
+    for line in ["x".repeat(LOG_LINE_LEN), format!("{{\"msg\":\"{}\"}}", "y".repeat(900_000))] {
         let frame = LogFrame { at: Some(ago(5)), output: Output::Stdout, text: line.into_bytes() };
         driver.send(Event::Lines(token, task.clone(), vec![frame]));
         for keys in ["", "<space>", "w", "<enter>", "<enter>", "w", "/y<enter>", "/<esc>"] {

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The UI states to test: a name, the key context, and the keys that lead to the state.
-const PLACES: [(&str, KeyContext, &str); 12] = [
+const UI_STATES: [(&str, KeyContext, &str); 12] = [
     ("Overview, services", KeyContext::Table, "j"),
     ("Overview, nodes", KeyContext::Table, "<tab>j"),
     ("Overview, tasks", KeyContext::Table, "<tab><tab>j"),
@@ -34,7 +34,7 @@ const PLACES: [(&str, KeyContext, &str); 12] = [
 ];
 
 /// Movement actions, which have no effect at the top or bottom of a list.
-const MOVES: [&str; 10] = [
+const MOVEMENT_ACTIONS: [&str; 10] = [
     "up",
     "down",
     "top",
@@ -47,7 +47,7 @@ const MOVES: [&str; 10] = [
     "previous-error",
 ];
 
-fn there(keys: &str, read_only: bool) -> Driver {
+fn driver_after(keys: &str, read_only: bool) -> Driver {
     let mut driver = Driver::new(&shop(), read_only);
     let events = (0..40).map(|i| {
         Delta::Event(EngineEvent {
@@ -58,12 +58,12 @@ fn there(keys: &str, read_only: bool) -> Driver {
             attributes: vec![],
         })
     });
-    driver.heard(events.collect());
-    driver.later(1);
+    driver.send_deltas(events.collect());
+    driver.advance_secs(1);
     driver.keys(keys);
     let logs = driver.effects.iter().rev().find_map(|e| match e {
         Effect::Session(_, Command::Logs(token, tasks)) if !tasks.is_empty() => {
-            Some((*token, tasks[0].of.clone()))
+            Some((*token, tasks[0].source.clone()))
         }
         _ => None,
     });
@@ -94,39 +94,39 @@ fn body_and_bottom(driver: &Driver) -> (Vec<Cell>, String) {
 }
 
 fn press(driver: &mut Driver, key: &str) {
-    let event = Keymap::press(key).unwrap_or_else(|| panic!("{key} is not a valid key"));
+    let event = Keymap::parse_key(key).unwrap_or_else(|| panic!("{key} is not a valid key"));
     driver.press(event);
 }
 
 /// A UI state and its screen contents before the key under test is pressed.
-struct Start<'p> {
+struct StartState<'p> {
     keys: &'p str,
-    from: &'p str,
+    position_keys: &'p str,
     read_only: bool,
     body: Vec<Cell>,
 }
 
-impl<'p> Start<'p> {
-    fn new(keys: &'p str, from: &'p str, read_only: bool) -> Self {
-        let mut start = Self { keys, from, read_only, body: Vec::new() };
+impl<'p> StartState<'p> {
+    fn new(keys: &'p str, position_keys: &'p str, read_only: bool) -> Self {
+        let mut start = Self { keys, position_keys, read_only, body: Vec::new() };
         start.body = body_and_bottom(&start.driver()).0;
         start
     }
 
     fn driver(&self) -> Driver {
-        let mut driver = there(self.keys, self.read_only);
-        driver.keys(self.from);
+        let mut driver = driver_after(self.keys, self.read_only);
+        driver.keys(self.position_keys);
         driver.effects.clear();
         driver
     }
 
     /// Returns true if `key` has an effect other than an error message.
-    fn has_use_for(&self, key: &str) -> bool {
+    fn responds_to(&self, key: &str) -> bool {
         let mut driver = self.driver();
         press(&mut driver, key);
-        let told =
-            |e: &Effect| !matches!(e, Effect::Session(_, Command::Watch(_) | Command::Attend));
-        if driver.effects.iter().any(told) {
+        let is_significant =
+            |e: &Effect| !matches!(e, Effect::Session(_, Command::Watch(_) | Command::UserActive));
+        if driver.effects.iter().any(is_significant) {
             return true;
         }
         // The filter prompt and the start of a range selection appear only in the bottom line.
@@ -137,26 +137,28 @@ impl<'p> Start<'p> {
 
 #[test]
 fn help_lists_exactly_the_keys_that_work() {
-    offered_and_done(false);
+    assert_help_matches_keys(false);
 }
 
 #[test]
 fn help_lists_exactly_the_keys_that_work_in_read_only_mode() {
-    offered_and_done(true);
+    assert_help_matches_keys(true);
 }
 
 /// Asserts that in every UI state, a key has an effect if and only if the help lists it.
-fn offered_and_done(read_only: bool) {
-    let mut wrong = Vec::new();
+fn assert_help_matches_keys(read_only: bool) {
+    let mut mismatches = Vec::new();
     let keymap = Keymap::default();
-    for (name, context, place) in PLACES {
-        let starts = ["", "g", "G"].map(|from| Start::new(place, from, read_only));
-        let mut driver = there(place, read_only);
+    for (name, context, state_keys) in UI_STATES {
+        let starts = ["", "g", "G"]
+            .map(|position_keys| StartState::new(state_keys, position_keys, read_only));
+        let mut driver = driver_after(state_keys, read_only);
         let footer = driver.screen(400, 50).lines().last().unwrap_or("").to_owned();
         driver.keys("?");
         let help = driver.screen(160, 100);
         for action in ACTIONS.iter() {
-            let line = format!("{:>14}  {}", keymap.shown(action, context), action.words);
+            let line =
+                format!("{:>14}  {}", keymap.keys_or_command(action, context), action.description);
             let listed = help.contains(&line);
             assert!(
                 !(read_only && action.writes && listed),
@@ -169,52 +171,54 @@ fn offered_and_done(read_only: bool) {
                 continue;
             }
             for key in action.keys_in(context) {
-                let shown = action.footer && footer.contains(&format!(" {key} {}", action.short));
-                let ends = if MOVES.contains(&action.id) { 3 } else { 1 };
-                let does = starts[..ends].iter().any(|start| start.has_use_for(key));
-                if does != listed || (shown && !does) {
-                    wrong.push(format!(
+                let in_footer =
+                    action.footer && footer.contains(&format!(" {key} {}", action.label));
+                let start_count = if MOVEMENT_ACTIONS.contains(&action.id) { 3 } else { 1 };
+                let has_effect = starts[..start_count].iter().any(|start| start.responds_to(key));
+                if has_effect != listed || (in_footer && !has_effect) {
+                    mismatches.push(format!(
                         "{name}, {}: {key} ({}) is {} and does {}",
                         if read_only { "read-only" } else { "read-write" },
                         action.id,
                         if listed { "offered" } else { "not offered" },
-                        if does { "something" } else { "nothing" },
+                        if has_effect { "something" } else { "nothing" },
                     ));
                 }
             }
         }
     }
-    assert!(wrong.is_empty(), "{} mismatches:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{} mismatches:\n{}", mismatches.len(), mismatches.join("\n"));
 }
 
 /// No key in a log may open a plan, a prompt or an editor.
 #[test]
 fn log_view_uses_pager_keys() {
     let log = "2/shop_web<enter>l6k";
-    for (key, as_key) in
+    for (key, equivalent) in
         [("f", "PgDn"), ("b", "PgUp"), ("d", "Ctrl-d"), ("u", "Ctrl-u"), ("F", "G")]
     {
-        for from in ["", "g", "<pgup>"] {
-            let [one, other] = [key, as_key].map(|key| {
-                let mut driver = there(log, false);
-                driver.keys(from);
+        for position_keys in ["", "g", "<pgup>"] {
+            let [actual, expected] = [key, equivalent].map(|key| {
+                let mut driver = driver_after(log, false);
+                driver.keys(position_keys);
                 press(&mut driver, key);
                 driver.screen(160, 50)
             });
-            assert_eq!(one, other, "{key} and {as_key} after {from:?}");
+            assert_eq!(actual, expected, "{key} and {equivalent} after {position_keys:?}");
         }
     }
     let keys: Vec<&str> =
         ACTIONS.iter().filter(|a| a.writes).flat_map(|a| a.keys.iter().copied()).collect();
     for key in keys.into_iter().chain(["D", "Delete", "+", "-", "Ctrl-r", "r", "s"]) {
-        let mut driver = there(log, false);
+        let mut driver = driver_after(log, false);
         press(&mut driver, key);
-        let asks = |e: &Effect| matches!(e, Effect::Session(_, Command::Documents(..)));
-        assert!(!driver.effects.iter().any(asks), "{key}");
+        let requests_documents =
+            |e: &Effect| matches!(e, Effect::Session(_, Command::Documents(..)));
+        assert!(!driver.effects.iter().any(requests_documents), "{key}");
         let screen = driver.screen(160, 50);
         assert!(!["replicas:", "image:", "labels:"].iter().any(|p| screen.contains(p)), "{screen}");
     }
-    let mut driver = there(log, false);
+    let mut driver = driver_after(log, false);
     driver.keys("s");
     assert!(driver.screen(160, 50).contains("scale is not bound to a key in a log"));
 }
@@ -223,51 +227,52 @@ fn log_view_uses_pager_keys() {
 /// view.
 #[test]
 fn edit_labels_and_redraw_keys_work_in_their_contexts() {
-    let mut driver = there("2/shop_api<enter>", false);
+    let mut driver = driver_after("2/shop_api<enter>", false);
     driver.keys("e");
-    assert!(driver.asked_documents().is_some());
-    let mut driver = there("3j", false);
+    assert!(driver.documents_request().is_some());
+    let mut driver = driver_after("3j", false);
     driver.keys("t");
     assert!(driver.screen(120, 40).contains("Labels of"));
-    for place in ["2j", "7", "2/shop_web<enter>l6k", "8", "2d", "?", "w"] {
-        let mut driver = there(place, false);
+    for state_keys in ["2j", "7", "2/shop_web<enter>l6k", "8", "2d", "?", "w"] {
+        let mut driver = driver_after(state_keys, false);
         driver.keys("<c-l>");
         let redrawn = |e: &Effect| matches!(e, Effect::Redraw);
-        assert!(driver.effects.iter().any(redrawn), "{place}");
+        assert!(driver.effects.iter().any(redrawn), "{state_keys}");
     }
 }
 
 #[test]
 fn help_in_the_clusters_view_lists_the_keys_of_that_view() {
-    let mut driver = there("8", false);
+    let mut driver = driver_after("8", false);
     driver.keys("?");
     let help = driver.screen(160, 100);
     assert!(help.contains("Clusters · read-write"), "{help}");
     let keymap = Keymap::default();
     for action in ACTIONS.iter() {
-        let line = format!("{:>14}  {}", keymap.shown(action, KeyContext::Clusters), action.words);
+        let line = format!(
+            "{:>14}  {}",
+            keymap.keys_or_command(action, KeyContext::Clusters),
+            action.description
+        );
         // These keys need a second cluster or an action to dismiss, and there is neither.
-        let has_more = ["next-cluster", "previous-cluster", "dismiss"].contains(&action.id);
-        let works = action.contexts.contains(&KeyContext::Clusters) && !has_more;
+        let is_unavailable = ["next-cluster", "previous-cluster", "dismiss"].contains(&action.id);
+        let works = action.contexts.contains(&KeyContext::Clusters) && !is_unavailable;
         assert_eq!(help.contains(&line), works, "{}", action.id);
     }
 }
 
 #[test]
 fn esc_that_dismisses_a_message_does_not_also_go_back() {
-    for (view, leads_to) in [("2", "Services"), ("7", "Problems"), ("8", "Managers of")] {
+    for (view, title) in [("2", "Services"), ("7", "Problems"), ("8", "Managers of")] {
         let mut driver = Driver::new(&shop(), true);
         driver.keys(view);
         driver.keys("s");
-        let said = driver.screen(120, 40).lines().last().unwrap().to_owned();
-        driver.later(1);
+        let message = driver.screen(120, 40).lines().last().unwrap().to_owned();
+        driver.advance_secs(1);
         driver.keys("<esc>");
         let screen = driver.screen(120, 40);
-        assert_ne!(screen.lines().last().unwrap(), said, "Esc should dismiss the message");
-        assert!(
-            !screen.contains("Tasks of"),
-            "view {view} ({leads_to}) should stay open:\n{screen}"
-        );
+        assert_ne!(screen.lines().last().unwrap(), message, "Esc should dismiss the message");
+        assert!(!screen.contains("Tasks of"), "view {view} ({title}) should stay open:\n{screen}");
         driver.keys("<esc>");
         assert!(driver.screen(120, 40).contains("Tasks of"), "a second Esc should go back");
     }

@@ -3,7 +3,7 @@
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use skep::{
     cluster::ServiceId,
-    session::{Command, Event, Generation, Link, Outcome},
+    session::{Command, ConnectionStatus, Event, Generation, Outcome},
     ui::{Effect, OpenCluster},
 };
 
@@ -13,7 +13,7 @@ use crate::{
     views::document,
 };
 
-fn follows(driver: &Driver) -> bool {
+fn is_following_logs(driver: &Driver) -> bool {
     let tasks = |e: &Effect| matches!(e, Effect::Session(_, Command::Logs(_, t)) if !t.is_empty());
     driver.effects.iter().any(tasks)
 }
@@ -24,14 +24,14 @@ fn logs_key_opens_the_log_of_the_selection() {
         let mut driver = Driver::new(&shop(), true);
         driver.keys(from);
         driver.keys("6");
-        driver.later(1);
+        driver.advance_secs(1);
         let screen = driver.screen(120, 40);
         assert!(screen.contains("╭ Log"), "{from}\n{screen}");
-        assert!(follows(&driver), "{from}\n{screen}");
+        assert!(is_following_logs(&driver), "{from}\n{screen}");
     }
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2/zzz<enter>6");
-    assert!(!follows(&driver), "no log should open without a selection");
+    assert!(!is_following_logs(&driver), "no log should open without a selection");
 }
 
 #[test]
@@ -40,19 +40,20 @@ fn actions_card_does_not_cover_the_newest_event() {
         for view in ["1", "5"] {
             let mut driver = Driver::new(&shop(), false);
             driver.keys("2/shop_api<enter>s5<enter>");
-            driver.answer_documents(vec![document("shop_api", 3)]);
+            driver.respond_with_documents(vec![document("shop_api", 3)]);
             driver.keys("y");
-            let taken = Outcome::Taken { version: 9, warnings: Vec::new() };
-            driver.send(Event::Outcome(ServiceId::from("id-of-shop_api").into(), Box::new(taken)));
+            let accepted = Outcome::Applied { version: 9, warnings: Vec::new() };
+            driver
+                .send(Event::Outcome(ServiceId::from("id-of-shop_api").into(), Box::new(accepted)));
             driver.keys("<esc>");
             driver.keys(view);
             if view == "1" {
                 driver.keys("<tab><tab><tab>");
             }
             let screen = driver.screen(width, height);
-            let at = |has: &str| screen.lines().position(|l| l.contains(has));
-            let newest = at("scale shop_api 3 → 5 by tester");
-            assert!(newest.is_some() && newest < at(" Actions "), "{view}\n{screen}");
+            let row_of = |needle: &str| screen.lines().position(|l| l.contains(needle));
+            let newest = row_of("scale shop_api 3 → 5 by tester");
+            assert!(newest.is_some() && newest < row_of(" Actions "), "{view}\n{screen}");
         }
     }
 }
@@ -88,11 +89,11 @@ fn no_key_in_the_log_view_starts_a_write() {
         let mut driver = Driver::new(&shop(), false);
         driver.keys("2/shop_web<enter>l6");
         driver.press(KeyEvent::new(code, modifiers));
-        driver.later(1);
+        driver.advance_secs(1);
         driver.keys("y");
         let writes = |e: &Effect| {
-            let asked = matches!(e, Effect::Session(_, Command::Documents(..)));
-            asked || format!("{e:?}").contains("CarryOut")
+            let requests_documents = matches!(e, Effect::Session(_, Command::Documents(..)));
+            requests_documents || format!("{e:?}").contains("CarryOut")
         };
         assert!(!driver.effects.iter().any(writes), "{code:?} {modifiers:?}");
         let screen = driver.screen(120, 40);
@@ -119,25 +120,25 @@ fn every_view_renders_at_any_height() {
 
 #[test]
 fn header_distinguishes_clusters_with_a_common_prefix() {
-    let open = |no| OpenCluster {
-        name: Some(format!("prod-region-{no}")),
-        endpoint: format!("ssh://region-{no}"),
+    let open = |index| OpenCluster {
+        name: Some(format!("prod-region-{index}")),
+        endpoint: format!("ssh://region-{index}"),
         ..OpenCluster::default()
     };
-    let mut driver = Driver::with((1..=30).map(open).collect());
+    let mut driver = Driver::with_clusters((1..=30).map(open).collect());
     driver.connect(0);
     let shop = shop();
     let mut deltas = vec![skep::cluster::Delta::Cluster(shop.info())];
     deltas.extend(shop.deltas(1));
-    driver.heard(deltas);
-    for no in 16..30 {
-        let (endpoint, why) = (format!("ssh://region-{}", no + 1), "gone".to_owned());
+    driver.send_deltas(deltas);
+    for index in 16..30 {
+        let (endpoint, reason) = (format!("ssh://region-{}", index + 1), "gone".to_owned());
         let wait = std::time::Duration::from_secs(1);
-        let lost = Link::Lost { endpoint, why, wait, leaderless: None };
-        driver.send_to(no, Event::Link(Generation(1), lost));
+        let lost = ConnectionStatus::Lost { endpoint, reason, retry_in: wait, leaderless: None };
+        driver.send_to(index, Event::Connection(Generation(1), lost));
     }
-    driver.later(1);
-    let head = |width| driver.screen(width, 30).lines().next().unwrap_or_default().to_owned();
-    assert!(head(80).contains("egion-17 +13 "), "{}", head(80));
-    assert!(head(220).contains(" ✗ prod-region-17 +13 "), "{}", head(220));
+    driver.advance_secs(1);
+    let header = |width| driver.screen(width, 30).lines().next().unwrap_or_default().to_owned();
+    assert!(header(80).contains("egion-17 +13 "), "{}", header(80));
+    assert!(header(220).contains(" ✗ prod-region-17 +13 "), "{}", header(220));
 }

@@ -16,20 +16,20 @@ impl Driver {
         self.effects.extend(effects);
     }
 
-    fn click(&mut self, at: (u16, u16), size: (u16, u16)) {
-        self.mouse(MouseEventKind::Down(MouseButton::Left), at, size);
-        self.mouse(MouseEventKind::Up(MouseButton::Left), at, size);
+    fn click(&mut self, position: (u16, u16), size: (u16, u16)) {
+        self.mouse(MouseEventKind::Down(MouseButton::Left), position, size);
+        self.mouse(MouseEventKind::Up(MouseButton::Left), position, size);
     }
 
-    /// Returns the column and row of the first occurrence of `said`.
-    fn find(&self, said: &str, size: (u16, u16)) -> (u16, u16) {
+    /// Returns the column and row of the first occurrence of `text`.
+    fn find(&self, text: &str, size: (u16, u16)) -> (u16, u16) {
         let screen = self.screen(size.0, size.1);
-        let (row, line) = screen.lines().enumerate().find(|(_, l)| l.contains(said)).expect(said);
-        let before = &line[..line.find(said).unwrap()];
+        let (row, line) = screen.lines().enumerate().find(|(_, l)| l.contains(text)).expect(text);
+        let before = &line[..line.find(text).unwrap()];
         (before.chars().count() as u16, row as u16)
     }
 
-    fn cursor(&self, size: (u16, u16)) -> String {
+    fn selected_row(&self, size: (u16, u16)) -> String {
         let screen = self.screen(size.0, size.1);
         screen.lines().find(|l| l.contains('›')).unwrap_or("").to_owned()
     }
@@ -40,9 +40,9 @@ const LARGE: (u16, u16) = (140, 44);
 #[test]
 fn click_selects_and_double_click_drills_down() {
     let mut driver = Driver::new(&shop(), false);
-    let at = driver.find("shop_db", LARGE);
-    driver.click(at, LARGE);
-    assert!(driver.cursor(LARGE).contains("shop_db"));
+    let position = driver.find("shop_db", LARGE);
+    driver.click(position, LARGE);
+    assert!(driver.selected_row(LARGE).contains("shop_db"));
     assert!(driver.screen(140, 44).contains("Tasks of shop_db"));
     let node = driver.find("mgr-3", LARGE);
     driver.click(node, LARGE);
@@ -55,10 +55,10 @@ fn click_selects_and_double_click_drills_down() {
 #[test]
 fn two_slow_clicks_are_not_a_double_click() {
     let mut driver = Driver::new(&shop(), false);
-    let at = driver.find("shop_db", LARGE);
-    driver.click(at, LARGE);
-    driver.later(1);
-    driver.click(at, LARGE);
+    let position = driver.find("shop_db", LARGE);
+    driver.click(position, LARGE);
+    driver.advance_secs(1);
+    driver.click(position, LARGE);
     assert!(driver.screen(140, 44).contains("╭ Services"));
 }
 
@@ -66,11 +66,11 @@ fn two_slow_clicks_are_not_a_double_click() {
 fn dragging_a_border_resizes_panes() {
     let mut driver = Driver::new(&shop(), false);
     let top = |d: &Driver| d.find("╭ Tasks", LARGE).1;
-    let (was, column) = (top(&driver), driver.find("╭ Nodes", LARGE).0);
-    driver.mouse(MouseEventKind::Down(MouseButton::Left), (20, was), LARGE);
-    driver.mouse(MouseEventKind::Drag(MouseButton::Left), (20, was + 5), LARGE);
-    driver.mouse(MouseEventKind::Up(MouseButton::Left), (20, was + 5), LARGE);
-    assert_eq!(top(&driver), was + 5);
+    let (original_top, column) = (top(&driver), driver.find("╭ Nodes", LARGE).0);
+    driver.mouse(MouseEventKind::Down(MouseButton::Left), (20, original_top), LARGE);
+    driver.mouse(MouseEventKind::Drag(MouseButton::Left), (20, original_top + 5), LARGE);
+    driver.mouse(MouseEventKind::Up(MouseButton::Left), (20, original_top + 5), LARGE);
+    assert_eq!(top(&driver), original_top + 5);
     driver.mouse(MouseEventKind::Down(MouseButton::Left), (column, 6), LARGE);
     driver.mouse(MouseEventKind::Drag(MouseButton::Left), (column - 20, 6), LARGE);
     driver.mouse(MouseEventKind::Up(MouseButton::Left), (column - 20, 6), LARGE);
@@ -97,14 +97,18 @@ fn tabs_and_scroll_wheel_work_on_a_small_screen() {
     driver.click(tab, small);
     assert!(driver.screen(80, 24).contains("▸Nodes"));
     driver.keys("2");
-    let at = driver.find("shop_db", small);
-    driver.mouse(MouseEventKind::ScrollDown, at, small);
-    let last = driver.cursor(small);
+    let position = driver.find("shop_db", small);
+    driver.mouse(MouseEventKind::ScrollDown, position, small);
+    let last = driver.selected_row(small);
     driver.keys("G");
-    assert_eq!(driver.cursor(small), last, "one wheel notch should reach the last of four rows");
+    assert_eq!(
+        driver.selected_row(small),
+        last,
+        "one wheel notch should reach the last of four rows"
+    );
     driver.keys("?");
     let before = driver.screen(80, 24);
-    driver.mouse(MouseEventKind::ScrollDown, at, small);
+    driver.mouse(MouseEventKind::ScrollDown, position, small);
     assert_ne!(driver.screen(80, 24), before, "the wheel should scroll the help page");
 }
 
@@ -122,8 +126,8 @@ fn random_mouse_input_never_panics_or_writes() {
     ];
     for _ in 0..3_000 {
         let size = (rng.u16(1..200), rng.u16(1..60));
-        let at = (rng.u16(0..=size.0), rng.u16(0..=size.1));
-        driver.mouse(*rng.choice(&kinds).unwrap(), at, size);
+        let position = (rng.u16(0..=size.0), rng.u16(0..=size.1));
+        driver.mouse(*rng.choice(&kinds).unwrap(), position, size);
         if rng.u8(..) < 30 {
             driver.keys(rng.choice(["1", "2", "3", "4", "5", "7", "8", "<tab>", "<esc>"]).unwrap());
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use skep::{
     cluster::{Disk, Machine, NodeId},
     grant::ClusterNo,
-    session::{Command, Event, NodeReach, NodeSeen},
+    session::{Command, Event, NodeAccess, NodeAccessStatus},
     ui::{Effect, OpenCluster},
 };
 
@@ -19,17 +19,17 @@ fn nodes() -> Cluster {
 }
 
 /// Returns the nodes that the UI most recently asked the session to stay connected to.
-fn looked_at(driver: &Driver) -> Option<Vec<String>> {
+fn requested_nodes(driver: &Driver) -> Option<Vec<String>> {
     driver.effects.iter().rev().find_map(|effect| match effect {
-        Effect::Session(ClusterNo(0), Command::Look(nodes)) => {
+        Effect::Session(ClusterNo(0), Command::WatchNodes(nodes)) => {
             Some(nodes.iter().map(ToString::to_string).collect())
         }
         _ => None,
     })
 }
 
-fn id(c: &Cluster, at: usize) -> NodeId {
-    c.nodes[at].id.clone()
+fn id(c: &Cluster, index: usize) -> NodeId {
+    c.nodes[index].id.clone()
 }
 
 fn machine(kernel: &str) -> Machine {
@@ -41,7 +41,7 @@ fn machine(kernel: &str) -> Machine {
         cgroup: Some("2".into()),
         cpus: Some(4),
         memory: Some(8 << 30),
-        available: Some(2 << 30),
+        available_memory: Some(2 << 30),
         load: Some([0.25, 0.5, 0.75]),
         disk: Some(Disk { total: 100 << 30, free: 3 << 30 }),
         ..Machine::default()
@@ -49,7 +49,7 @@ fn machine(kernel: &str) -> Machine {
 }
 
 fn seen(driver: &mut Driver, node: NodeId, machine: Machine) {
-    let seen = NodeSeen { reach: NodeReach::Local, machine: Some(Arc::new(machine)) };
+    let seen = NodeAccessStatus { access: NodeAccess::Local, machine: Some(Arc::new(machine)) };
     driver.send(Event::Node(node, Box::new(seen)));
 }
 
@@ -58,37 +58,37 @@ fn only_nodes_being_viewed_are_connected() {
     let c = nodes();
     let mut driver = Driver::new(&c, true);
     driver.keys("1245678");
-    driver.later(1);
-    assert_eq!(looked_at(&driver), None, "no node has been viewed yet");
+    driver.advance_secs(1);
+    assert_eq!(requested_nodes(&driver), None, "no node has been viewed yet");
     driver.keys("<esc>3");
     driver.screen(120, 40);
-    driver.later(1);
+    driver.advance_secs(1);
     assert_eq!(
-        looked_at(&driver),
+        requested_nodes(&driver),
         Some(vec![id(&c, 0).to_string()]),
         "the list should need only the connected manager"
     );
     driver.keys("jd");
-    driver.later(1);
+    driver.advance_secs(1);
     let mut both = vec![id(&c, 0).to_string(), id(&c, 1).to_string()];
     both.sort();
-    assert_eq!(looked_at(&driver), Some(both), "opening a node's page should add that node");
+    assert_eq!(requested_nodes(&driver), Some(both), "opening a node's page should add that node");
     driver.keys("<esc>1");
-    driver.later(1);
-    assert_eq!(looked_at(&driver), Some(Vec::new()));
+    driver.advance_secs(1);
+    assert_eq!(requested_nodes(&driver), Some(Vec::new()));
 }
 
 #[test]
 fn nodes_view_connects_to_all_rows_when_node_access_is_configured() {
     let c = nodes();
-    let open = OpenCluster { logs_in_to_nodes: true, ..OpenCluster::default() };
-    let mut driver = Driver::with(vec![open]);
+    let open = OpenCluster { has_node_access: true, ..OpenCluster::default() };
+    let mut driver = Driver::with_clusters(vec![open]);
     driver.connect(0);
-    driver.heard([vec![skep::cluster::Delta::Cluster(c.info())], c.deltas(1)].concat());
+    driver.send_deltas([vec![skep::cluster::Delta::Cluster(c.info())], c.deltas(1)].concat());
     driver.keys("3");
     driver.screen(120, 40);
-    driver.later(1);
-    assert_eq!(looked_at(&driver).map(|nodes| nodes.len()), Some(3));
+    driver.advance_secs(1);
+    assert_eq!(requested_nodes(&driver).map(|nodes| nodes.len()), Some(3));
 }
 
 #[test]
@@ -96,33 +96,35 @@ fn node_page_shows_access_status_and_marks_unknown_metrics() {
     let c = nodes();
     let mut driver = Driver::new(&c, true);
     driver.keys("3jd");
-    let has = |driver: &Driver, words: &[&str]| {
+    let assert_line = |driver: &Driver, expected: &[&str]| {
         let screen = driver.screen(80, 60);
-        let line = screen.lines().any(|line| words.iter().all(|word| line.contains(word)));
-        assert!(line, "{words:?}: {screen}");
+        let line = screen.lines().any(|line| expected.iter().all(|word| line.contains(word)));
+        assert!(line, "{expected:?}: {screen}");
     };
-    has(&driver, &["access", "connecting"]);
-    let why = "ssh://n2: no \u{1b}[2Jroute".to_owned();
-    let reach = NodeReach::None { why, hint: "say how to log in".into() };
-    driver.send(Event::Node(id(&c, 1), Box::new(NodeSeen { reach, machine: None })));
-    has(&driver, &["access", "none: ssh://n2: no ", "route"]);
-    has(&driver, &["say how to log in"]);
+    assert_line(&driver, &["access", "connecting"]);
+    let reason = "ssh://n2: no \u{1b}[2Jroute".to_owned();
+    let reach = NodeAccess::Unreachable { reason, hint: "say how to log in".into() };
+    driver
+        .send(Event::Node(id(&c, 1), Box::new(NodeAccessStatus { access: reach, machine: None })));
+    assert_line(&driver, &["access", "none: ssh://n2: no ", "route"]);
+    assert_line(&driver, &["say how to log in"]);
     assert!(!driver.screen(80, 60).contains('\u{1b}'));
     seen(&mut driver, id(&c, 0), machine("6.1.0"));
     seen(&mut driver, id(&c, 2), machine("6.1.0"));
     seen(&mut driver, id(&c, 1), machine("5.15.0"));
-    has(&driver, &["kernel", "5.15.0 (most nodes: 6.1.0)"]);
-    has(&driver, &["load", "0.25, 0.50, 0.75", "4 CPUs"]);
-    has(&driver, &["memory used", "6/8 GiB, 2 GiB free"]);
-    has(&driver, &["disk used", "97/100 GiB, 3 GiB free"]);
+    assert_line(&driver, &["kernel", "5.15.0 (most nodes: 6.1.0)"]);
+    assert_line(&driver, &["load", "0.25, 0.50, 0.75", "4 CPUs"]);
+    assert_line(&driver, &["memory used", "6/8 GiB, 2 GiB free"]);
+    assert_line(&driver, &["disk used", "97/100 GiB, 3 GiB free"]);
     // This host reports neither uptime nor pressure.
-    has(&driver, &["uptime", "?"]);
-    has(&driver, &["pressure", "cpu ?, memory ?, io ?"]);
-    let unread = Some("over tcp only the engine is asked".into());
-    let bare = Machine { memory: Some(8 << 30), unread, ..Machine::default() };
+    assert_line(&driver, &["uptime", "?"]);
+    assert_line(&driver, &["pressure", "cpu ?, memory ?, io ?"]);
+    let unavailable_reason = Some("over tcp only the engine is asked".into());
+    let bare =
+        Machine { memory: Some(8 << 30), read_error: unavailable_reason, ..Machine::default() };
     seen(&mut driver, id(&c, 1), bare);
-    has(&driver, &["memory used", "? of 8 GiB"]);
-    has(&driver, &["unavailable", "over tcp"]);
+    assert_line(&driver, &["memory used", "? of 8 GiB"]);
+    assert_line(&driver, &["unavailable", "over tcp"]);
 }
 
 #[test]
@@ -130,13 +132,13 @@ fn nodes_view_marks_a_kernel_that_differs_from_the_majority() {
     let c = nodes();
     let mut driver = Driver::new(&c, true);
     driver.keys("3");
-    for (at, kernel) in ["6.1.0", "6.1.0", "5.15.0"].into_iter().enumerate() {
-        seen(&mut driver, id(&c, at), machine(kernel));
+    for (index, kernel) in ["6.1.0", "6.1.0", "5.15.0"].into_iter().enumerate() {
+        seen(&mut driver, id(&c, index), machine(kernel));
     }
     let screen = driver.screen(220, 20);
     let line = |name: &str| {
-        let head = screen.lines().skip_while(|line| !line.contains("KERNEL")).skip(1);
-        head.clone().find(|line| line.contains(name)).unwrap_or_else(|| panic!("{name}: {screen}"))
+        let rows = screen.lines().skip_while(|line| !line.contains("KERNEL")).skip(1);
+        rows.clone().find(|line| line.contains(name)).unwrap_or_else(|| panic!("{name}: {screen}"))
     };
     assert!(line("n3").contains("5.15.0 !") && line("n2").contains("6.1.0 "), "{screen}");
     assert!(line("m1").contains("0.25") && line("m1").contains("2 GiB"), "{screen}");
@@ -147,38 +149,38 @@ fn nodes_view_marks_a_kernel_that_differs_from_the_majority() {
 fn versions_page_compares_all_nodes() {
     let mut c = nodes().node("n4").node("n5");
     c.nodes[4].engine = "20.10.24+dfsg1".into();
-    let open = OpenCluster { logs_in_to_nodes: true, ..OpenCluster::default() };
-    for (open, reached) in [(OpenCluster::default(), 1), (open, 5)] {
-        let mut driver = Driver::with(vec![open]);
+    let open = OpenCluster { has_node_access: true, ..OpenCluster::default() };
+    for (open, connected_count) in [(OpenCluster::default(), 1), (open, 5)] {
+        let mut driver = Driver::with_clusters(vec![open]);
         driver.connect(0);
-        driver.heard([vec![skep::cluster::Delta::Cluster(c.info())], c.deltas(1)].concat());
+        driver.send_deltas([vec![skep::cluster::Delta::Cluster(c.info())], c.deltas(1)].concat());
         driver.keys(":versions<enter>");
-        assert_eq!(looked_at(&driver).map(|nodes| nodes.len()), Some(reached));
+        assert_eq!(requested_nodes(&driver).map(|nodes| nodes.len()), Some(connected_count));
         let screen = driver.screen(80, 30);
         assert!(screen.contains("unknown for 5 nodes"), "{screen}");
-        for (at, kernel) in ["6.1.0", "6.1.0", "5.15.0"].into_iter().enumerate() {
-            seen(&mut driver, id(&c, at), machine(kernel));
+        for (index, kernel) in ["6.1.0", "6.1.0", "5.15.0"].into_iter().enumerate() {
+            seen(&mut driver, id(&c, index), machine(kernel));
         }
-        if reached == 5 {
+        if connected_count == 5 {
             insta::assert_snapshot!("versions_80x30", driver.screen(80, 30));
             insta::assert_snapshot!("versions_160x30", driver.screen(160, 30));
         }
         let screen = driver.screen(80, 30);
-        let has = |words: &[&str]| {
-            let line = screen.lines().any(|line| words.iter().all(|word| line.contains(word)));
-            assert!(line, "{words:?}: {screen}");
+        let assert_line = |expected: &[&str]| {
+            let line = screen.lines().any(|line| expected.iter().all(|word| line.contains(word)));
+            assert!(line, "{expected:?}: {screen}");
         };
-        has(&["ENGINE", "KERNEL", "SYSTEM", "NODES"]);
-        has(&["28.5.2", "6.1.0", "Debian 12", "overlay2", " 2 "]);
-        has(&["28.5.2", "!5.15.0", "Debian 12", " 1 "]);
-        has(&["!20.10.24+dfs…", " ? ", " 1 "]);
-        has(&["differs from most nodes"]);
-        has(&["   m1 n2"]);
-        has(&["unknown for 2 nodes"]);
+        assert_line(&["ENGINE", "KERNEL", "SYSTEM", "NODES"]);
+        assert_line(&["28.5.2", "6.1.0", "Debian 12", "overlay2", " 2 "]);
+        assert_line(&["28.5.2", "!5.15.0", "Debian 12", " 1 "]);
+        assert_line(&["!20.10.24+dfs…", " ? ", " 1 "]);
+        assert_line(&["differs from most nodes"]);
+        assert_line(&["   m1 n2"]);
+        assert_line(&["unknown for 2 nodes"]);
         driver.keys("<esc>");
-        driver.later(1);
+        driver.advance_secs(1);
         assert_eq!(
-            looked_at(&driver).map(|nodes| nodes.len()),
+            requested_nodes(&driver).map(|nodes| nodes.len()),
             Some(0),
             "closing the page should release the nodes"
         );

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep::{
-    cluster::{Delta, ListId, Mount, NetworkId, Part, TaskState},
+    cluster::{Delta, ListId, Mount, NetworkId, StatePart, TaskState},
     session::{Command, Event, RawKind, Token},
     ui::Effect,
 };
@@ -15,7 +15,7 @@ use crate::{
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
 
-fn check(name: &str, driver: &Driver) {
+fn assert_snapshots(name: &str, driver: &Driver) {
     for (width, height) in SIZES {
         insta::assert_snapshot!(format!("{name}_{width}x{height}"), driver.screen(width, height));
     }
@@ -65,7 +65,7 @@ fn driver() -> Driver {
 }
 
 /// Returns the selected row.
-fn under_cursor(driver: &Driver) -> String {
+fn selected_row(driver: &Driver) -> String {
     let screen = driver.screen(120, 40);
     let line = screen.lines().find(|line| line.contains('›')).unwrap_or_default();
     line.to_owned()
@@ -83,7 +83,7 @@ fn object_views_match_snapshots() {
     ] {
         let mut driver = driver();
         driver.keys(keys);
-        check(name, &driver);
+        assert_snapshots(name, &driver);
     }
 }
 
@@ -109,7 +109,7 @@ fn stack_drift_appears_in_the_row_and_on_the_page() {
     driver.keys("9j");
     let image = "TaskTemplate.ContainerSpec.Image";
     driver.send(Event::Drifts(vec![drift(image, ago(7_200))]));
-    driver.later(2);
+    driver.advance_secs(2);
     let row = |width, height| {
         let screen = driver.screen(width, height);
         screen.lines().find(|line| line.contains('›')).unwrap_or_default().to_owned()
@@ -123,7 +123,7 @@ fn stack_drift_appears_in_the_row_and_on_the_page() {
 /// Each lookup takes the search term and at most six other keystrokes.
 #[test]
 fn palette_finds_any_object_within_six_keystrokes() {
-    for (word, more, seen) in [
+    for (query, extra_keys, expected) in [
         // Which service publishes port 8080?
         ("8080", "<enter>", "edge_proxy"),
         // Which services mount this secret or volume?
@@ -145,15 +145,15 @@ fn palette_finds_any_object_within_six_keystrokes() {
         ("shop", "<enter><enter>", "Services of stack shop"),
     ] {
         let mut driver = driver();
-        driver.keys(&format!(":{word}{more}"));
+        driver.keys(&format!(":{query}{extra_keys}"));
         let screen = driver.screen(120, 40);
-        assert!(screen.contains(seen), "{word}\n{screen}");
-        let keys = 1 + more.matches('<').count();
-        assert!(keys <= 6, "{word}: {keys} keys");
+        assert!(screen.contains(expected), "{query}\n{screen}");
+        let keys = 1 + extra_keys.matches('<').count();
+        assert!(keys <= 6, "{query}: {keys} keys");
     }
     let mut driver = driver();
     driver.keys(":10.0.1.77<enter>");
-    assert!(under_cursor(&driver).contains("edge_proxy.1"), "{}", under_cursor(&driver));
+    assert!(selected_row(&driver).contains("edge_proxy.1"), "{}", selected_row(&driver));
 }
 
 /// Users usually type a service's name without its stack prefix.
@@ -171,7 +171,7 @@ fn service_short_name_ranks_above_objects_named_after_it() {
     let stack = || vec![("com.docker.stack.namespace".into(), "shop".into())];
     cluster.configs.iter_mut().for_each(|config| config.labels = stack());
     cluster.secrets.iter_mut().for_each(|secret| secret.labels = stack());
-    for (typed, first) in [
+    for (typed, expected_first) in [
         ("web", "shop_web service"),
         ("WEB", "shop_web service"),
         ("we", "blog_webhook service"),
@@ -185,10 +185,10 @@ fn service_short_name_ranks_above_objects_named_after_it() {
         let mut driver = Driver::new(&cluster, false);
         driver.keys(&format!(":{typed}"));
         let screen = driver.screen(80, 24);
-        let chosen =
-            screen.lines().find_map(|line| line.split_once("│› ")).map_or("", |(_, it)| it);
-        let words: Vec<&str> = chosen.split_whitespace().collect();
-        assert!(words.join(" ").starts_with(first), "{typed}\n{screen}");
+        let selected =
+            screen.lines().find_map(|line| line.split_once("│› ")).map_or("", |(_, rest)| rest);
+        let words: Vec<&str> = selected.split_whitespace().collect();
+        assert!(words.join(" ").starts_with(expected_first), "{typed}\n{screen}");
     }
 }
 
@@ -196,7 +196,7 @@ fn service_short_name_ranks_above_objects_named_after_it() {
 fn stack_drills_down_to_its_services_and_plans_cover_all_of_them() {
     let mut driver = driver();
     driver.keys("9j");
-    let stack = under_cursor(&driver);
+    let stack = selected_row(&driver);
     assert!(stack.contains("shop"), "{stack}");
     driver.keys("<enter>");
     let screen = driver.screen(120, 40);
@@ -205,13 +205,13 @@ fn stack_drills_down_to_its_services_and_plans_cover_all_of_them() {
     driver.keys("<esc>");
     assert!(driver.screen(120, 40).contains("Stacks 2"), "{}", driver.screen(120, 40));
     driver.keys("f");
-    let asked = driver.effects.iter().rev().find_map(|effect| match effect {
+    let requests = driver.effects.iter().rev().find_map(|effect| match effect {
         skep::ui::Effect::Session(_, skep::session::Command::Documents(_, targets)) => {
             Some(targets.len())
         }
         _ => None,
     });
-    assert_eq!(asked, Some(3));
+    assert_eq!(requests, Some(3));
     // The Services view is no longer limited to the stack.
     driver.keys("<esc>2");
     assert!(driver.screen(120, 40).contains("Services 4"));
@@ -252,8 +252,8 @@ fn reach_page_shows_whether_one_service_can_reach_another() {
     let mut cluster = objects();
     let proxy = cluster.services.iter_mut().find(|s| &*s.name == "edge_proxy").unwrap();
     proxy.vips.push((NetworkId::from("id-of-back"), "10.0.1.5/24".into()));
-    let lonely = cluster.services.iter_mut().find(|s| &*s.name == "shop_db").unwrap();
-    lonely.networks.clear();
+    let isolated = cluster.services.iter_mut().find(|s| &*s.name == "shop_db").unwrap();
+    isolated.networks.clear();
     let mut driver = Driver::new(&cluster, false);
     // Each Enter completes one name.
     driver.keys(":reach shop_w<enter>edge<enter>");
@@ -269,7 +269,7 @@ fn reach_page_shows_whether_one_service_can_reach_another() {
 /// Filters also match attributes that have no column.
 #[test]
 fn object_filter_matches_any_attribute() {
-    for (view, filter, left) in [
+    for (view, filter, expected) in [
         ("networks", "encrypted", "front"),
         ("networks", "shop_api", "shop_net"),
         ("secrets", "unused", "tls-1"),
@@ -280,7 +280,7 @@ fn object_filter_matches_any_attribute() {
         let mut driver = driver();
         driver.keys(&format!(":{view}<enter>/{filter}<enter>"));
         assert!(
-            under_cursor(&driver).contains(left),
+            selected_row(&driver).contains(expected),
             "{view}/{filter}: {}",
             driver.screen(120, 40)
         );
@@ -299,25 +299,26 @@ fn compare_shows_the_diff_between_two_configs() {
     let mut cluster = objects().config("app-1").config("app-2").config("app-10");
     for (name, days) in [("app-1", 9), ("app-2", 5), ("app-10", 1)] {
         let config = cluster.configs.iter_mut().find(|c| &*c.name == name).unwrap();
-        config.created = config.created.map(|at| at.shifted(-days * 86_400_000_000_000));
+        config.created = config.created.map(|at| at.add_nanos(-days * 86_400_000_000_000));
     }
-    let asked = |driver: &Driver| -> Vec<(Token, String)> {
-        let asked = driver.effects.iter().filter_map(|effect| match effect {
+    let requests = |driver: &Driver| -> Vec<(Token, String)> {
+        let requests = driver.effects.iter().filter_map(|effect| match effect {
             Effect::Session(_, Command::Raw(token, RawKind::Config, id)) => {
                 Some((*token, id.clone()))
             }
             _ => None,
         });
-        asked.collect()
+        requests.collect()
     };
-    let ids =
-        |driver: &Driver| -> Vec<String> { asked(driver).into_iter().map(|(_, id)| id).collect() };
+    let ids = |driver: &Driver| -> Vec<String> {
+        requests(driver).into_iter().map(|(_, id)| id).collect()
+    };
     // By default, a config is compared with its previous version, chosen by age and not by name.
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":configs<enter>/app-2<enter>=");
     assert_eq!(ids(&driver), ["id-of-app-1", "id-of-app-2"]);
     let contents = ["a = 1\npassword = old\n", "a = 1\npassword = new\nb = 2\n"];
-    for ((token, _), content) in asked(&driver).into_iter().zip(contents) {
+    for ((token, _), content) in requests(&driver).into_iter().zip(contents) {
         driver.send(Event::Raw(token, Ok(document(content))));
     }
     let hidden = driver.screen(80, 24);
@@ -343,7 +344,7 @@ fn compare_shows_the_diff_between_two_configs() {
     // If one config is unreadable, the reason appears instead of a diff.
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":compare app-1 app-2<enter>x");
-    let [old, new] = asked(&driver).try_into().unwrap();
+    let [old, new] = requests(&driver).try_into().unwrap();
     driver.send(Event::Raw(old.0, Err("gone \u{1b}[31m".into())));
     driver.send(Event::Raw(new.0, Ok(document("a"))));
     let screen = driver.screen(80, 24);
@@ -364,11 +365,11 @@ fn logs_of_marked_configs_cover_all_services_that_use_them() {
     driver.keys(":configs<enter><space><space>l");
     let screen = driver.screen(120, 40);
     assert!(screen.contains("services of 2 marked configs"), "{screen}");
-    let asked = driver.effects.iter().rev().find_map(|effect| match effect {
+    let requests = driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Session(_, Command::Logs(_, tasks)) if !tasks.is_empty() => Some(tasks.len()),
         _ => None,
     });
-    assert_eq!(asked, Some(7), "expected the tasks of shop_web and shop_db");
+    assert_eq!(requests, Some(7), "expected the tasks of shop_web and shop_db");
 }
 
 /// Published ports are irrelevant on the host network.
@@ -389,21 +390,27 @@ fn host_network_service_is_reachable_at_its_node_addresses() {
 
 #[test]
 fn unreadable_lists_are_shown_as_unknown_not_empty() {
-    let why = "2 of 2 can't be read (it has no ID)";
+    let reason = "2 of 2 can't be read (it has no ID)";
     let mut driver = Driver::unconnected(false);
     driver.connect(0);
-    let nothing = cluster();
-    let mut deltas = vec![Delta::Cluster(nothing.info())];
-    for part in [Part::Nodes, Part::Services, Part::Networks, Part::Secrets, Part::Configs] {
-        deltas.push(Delta::Gaps(part, why.into()));
+    let empty = cluster();
+    let mut deltas = vec![Delta::Cluster(empty.info())];
+    for part in [
+        StatePart::Nodes,
+        StatePart::Services,
+        StatePart::Networks,
+        StatePart::Secrets,
+        StatePart::Configs,
+    ] {
+        deltas.push(Delta::Incomplete(part, reason.into()));
     }
-    for delta in nothing.deltas(1) {
+    for delta in empty.deltas(1) {
         if matches!(delta, Delta::TasksEnd(_)) {
-            deltas.push(Delta::TasksGaps(ListId(1), why.into()));
+            deltas.push(Delta::TasksIncomplete(ListId(1), reason.into()));
         }
         deltas.push(delta);
     }
-    driver.heard(deltas);
+    driver.send_deltas(deltas);
     for (keys, title) in [
         ("1", "Services"),
         ("2", "Services"),
@@ -416,14 +423,14 @@ fn unreadable_lists_are_shown_as_unknown_not_empty() {
         (":volumes<enter>", "Volumes"),
     ] {
         driver.keys(keys);
-        driver.later(1);
+        driver.advance_secs(1);
         let screen = driver.screen(160, 40);
         assert!(screen.contains(&format!(" {title} ? ")), "{title}\n{screen}");
-        assert!(screen.contains(&format!("unavailable: {why}")), "{title}\n{screen}");
+        assert!(screen.contains(&format!("unavailable: {reason}")), "{title}\n{screen}");
         assert!(screen.contains("nodes ?  services ?  tasks ?"), "{title}\n{screen}");
     }
     driver.keys("0");
-    driver.later(1);
+    driver.advance_secs(1);
     let screen = driver.screen(80, 24);
     let unknown = screen.lines().filter(|line| line.starts_with('│') && line.contains("  ?  "));
     assert_eq!(unknown.count(), 8, "{screen}");

@@ -66,9 +66,11 @@ fn stack_row_and_page_show_completed_jobs_as_done() {
 #[test]
 fn page_of_a_service_scaled_to_zero_shows_the_time_and_previous_count() {
     let mut c = cluster().manager("m1").service("web", 0);
-    let of = |n: u64| format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{n}}}}}}}"#).as_str().into();
+    let spec_with_replicas =
+        |n: u64| format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{n}}}}}}}"#).as_str().into();
     let service = c.last();
-    (service.spec, service.previous, service.updated) = (of(0), Some(of(3)), Some(ago(240)));
+    (service.spec, service.previous, service.updated) =
+        (spec_with_replicas(0), Some(spec_with_replicas(3)), Some(ago(240)));
     let mut driver = Driver::new(&c, true);
     driver.keys("2d");
     let screen = driver.screen(120, 60);
@@ -86,9 +88,9 @@ fn invalid_image_error_is_not_truncated() {
         driver.press(KeyEvent::new(KeyCode::Backspace, KeyModifiers::NONE));
     }
     driver.keys("shop/web:2@sha256:0123456789abcdef0123456789abcdef<enter>");
-    driver.answer_documents(vec![document("shop_web", 6)]);
+    driver.respond_with_documents(vec![document("shop_web", 6)]);
     let screen = driver.screen(80, 24);
-    let said = screen.split_whitespace().filter(|w| *w != "│").collect::<Vec<_>>().join(" ");
-    assert!(said.contains("invalid digest '"), "{screen}");
-    assert!(said.contains("and 64 hexadecimal digits"), "{screen}");
+    let text = screen.split_whitespace().filter(|w| *w != "│").collect::<Vec<_>>().join(" ");
+    assert!(text.contains("invalid digest '"), "{screen}");
+    assert!(text.contains("and 64 hexadecimal digits"), "{screen}");
 }

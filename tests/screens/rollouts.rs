@@ -15,8 +15,8 @@ use crate::{
     driver::Driver,
 };
 
-fn spec(image: &str, careful: bool) -> Value {
-    let policy = if careful {
+fn spec(image: &str, canary: bool) -> Value {
+    let policy = if canary {
         json!({ "Parallelism": 1, "Delay": 300_000_000_000_u64, "Monitor": 300_000_000_000_u64,
             "FailureAction": "rollback", "MaxFailureRatio": 0, "Order": "stop-first" })
     } else {
@@ -28,7 +28,7 @@ fn spec(image: &str, careful: bool) -> Value {
 }
 
 fn document(spec: &Value, version: u64) -> Document {
-    Document::read(
+    Document::from_service(
         &json!({ "ID": "id-of-shop_api", "Version": { "Index": version }, "Spec": spec }),
     )
     .unwrap()
@@ -39,18 +39,18 @@ fn shop() -> Cluster {
 }
 
 /// Returns a cluster in which one of four tasks was updated a minute ago.
-fn under_way() -> Cluster {
+fn canary_in_progress() -> Cluster {
     let mut c = shop();
     c.tasks.retain(|task| task.slot != 2);
     c = c.update(UpdateState::Updating, "update in progress").task(2, TaskState::Running, "", 60);
     Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 2;
     let service = c.last();
     (service.version, service.template) = (100, 2);
-    let watch = Duration::from_secs(300);
+    let monitor = Duration::from_secs(300);
     service.update_config = UpdateConfig {
         parallelism: 1,
-        delay: watch,
-        monitor: watch,
+        delay: monitor,
+        monitor: monitor,
         on_failure: FailureAction::Rollback,
         order: "stop-first".into(),
     };
@@ -63,23 +63,23 @@ fn under_way() -> Cluster {
 fn planned() -> Driver {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2u<c-u>shop/api:1.9<enter>");
-    driver.answer_documents(vec![document(&spec("shop/api:1.8", false), 7)]);
+    driver.respond_with_documents(vec![document(&spec("shop/api:1.8", false), 7)]);
     driver
 }
 
 /// Confirms the plan on the screen and reports that the engine accepted the write.
-fn taken(driver: &mut Driver, version: u64) {
+fn accept_write(driver: &mut Driver, version: u64) {
     driver.keys("y");
     let target = document(&spec("", true), 7).target;
-    let taken = Outcome::Taken { version, warnings: Vec::new() };
+    let taken = Outcome::Applied { version, warnings: Vec::new() };
     driver.send(Event::Outcome(target, Box::new(taken)));
 }
 
 fn rolling_out() -> Driver {
     let mut driver = planned();
     driver.keys("<tab>");
-    taken(&mut driver, 100);
-    driver.heard(under_way().deltas(2));
+    accept_write(&mut driver, 100);
+    driver.send_deltas(canary_in_progress().deltas(2));
     driver
 }
 
@@ -95,7 +95,7 @@ fn tab_toggles_canary_rollout_in_a_plan() {
     assert!(driver.screen(80, 24).contains("Tab canary"), "{}", driver.screen(80, 24));
     // A change that can't use a canary has no Tab hint, and pressing Tab explains why.
     driver.keys("<esc><esc>s5<enter>");
-    driver.answer_documents(vec![document(&spec("shop/api:1.8", false), 7)]);
+    driver.respond_with_documents(vec![document(&spec("shop/api:1.8", false), 7)]);
     assert!(!driver.screen(80, 24).contains("Tab canary"), "{}", driver.screen(80, 24));
     driver.keys("<tab>");
     assert!(
@@ -110,55 +110,55 @@ fn canary_card_counts_down_and_offers_next_steps() {
     let mut driver = rolling_out();
     insta::assert_snapshot!("careful_card_80", driver.screen(80, 24));
     insta::assert_snapshot!("careful_card_140", driver.screen(140, 50));
-    driver.later(9);
+    driver.advance_secs(9);
     assert!(driver.screen(80, 24).contains("next task in 3m50s"), "{}", driver.screen(80, 24));
 
     // Try continuing at full speed, rolling back and opening the log.
-    let asked = |driver: &Driver| {
+    let request_count = |driver: &Driver| {
         driver
             .effects
             .iter()
             .filter(|e| matches!(e, Effect::Session(_, Command::Documents(..))))
             .count()
     };
-    let before = asked(&driver);
+    let before = request_count(&driver);
     driver.keys("<c-g>");
-    driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
+    driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
     let screen = driver.screen(140, 50);
     assert!(screen.contains("Plan: promote canary: shop_api"), "{screen}");
     assert!(screen.contains("3 running tasks are replaced, 2 at a time"), "{screen}");
     driver.keys("<esc><c-r>");
-    driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
+    driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
     let screen = driver.screen(140, 50);
     assert!(
         screen.contains("Plan: roll back shop_api") && screen.contains("+ Image: shop/api:1.8"),
         "{screen}"
     );
-    assert_eq!(asked(&driver), before + 2);
+    assert_eq!(request_count(&driver), before + 2);
     driver.keys("<esc><c-x>");
     assert!(driver.screen(140, 50).contains("Logs of shop_api"), "{}", driver.screen(140, 50));
 }
 
 #[test]
 fn completed_canary_offers_to_restore_the_update_policy() {
-    let mut driver = Driver::new(&under_way(), false);
+    let mut driver = Driver::new(&canary_in_progress(), false);
     assert!(driver.screen(80, 24).contains("next task in 4m"), "found: {}", driver.screen(80, 24));
-    let mut c = under_way();
+    let mut c = canary_in_progress();
     for task in &mut c.tasks {
         Arc::make_mut(&mut task.spec).template = 2;
     }
     let update = c.last().update.as_mut().unwrap();
     (update.state, update.completed) = (UpdateState::Completed, Some(ago(0)));
     c.last().version = 101;
-    driver.heard(c.deltas(2));
+    driver.send_deltas(c.deltas(2));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("converged") && screen.contains("Ctrl-g restore policy"), "{screen}");
     driver.keys("<c-g>");
-    driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 101)]);
+    driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 101)]);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Plan: restore the update policy of shop_api"), "{screen}");
     // Read-only mode shows the same card without the key hints.
-    let driver = Driver::new(&under_way(), true);
+    let driver = Driver::new(&canary_in_progress(), true);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("next task in 4m") && !screen.contains("Ctrl-g"), "{screen}");
 }
@@ -167,13 +167,13 @@ fn completed_canary_offers_to_restore_the_update_policy() {
 fn card_keeps_tracking_the_rollout_after_switching_to_full_speed() {
     let mut driver = rolling_out();
     driver.keys("<c-g>");
-    driver.answer_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
-    taken(&mut driver, 101);
-    let mut c = under_way();
+    driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
+    accept_write(&mut driver, 101);
+    let mut c = canary_in_progress();
     c.last().version = 101;
     c.last().update_config = UpdateConfig::default();
     c.last().spec = spec("shop/api:1.9", false).to_string().as_str().into();
-    driver.heard(c.deltas(3));
+    driver.send_deltas(c.deltas(3));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("promote canary: update image of shop_api"), "{screen}");
     assert!(screen.contains("1/4 new, 4 running"), "{screen}");
@@ -185,20 +185,20 @@ fn card_counts_old_tasks_after_a_rollback() {
     let mut driver = rolling_out();
     let failed = "update rolled back due to failure or early termination of task x";
     let mut list = 3;
-    let mut hear = |driver: &mut Driver, state, left: Option<u64>| {
+    let mut send_update = |driver: &mut Driver, state, missing_slot: Option<u64>| {
         let mut c = shop().update(state, failed);
         (c.last().version, c.last().image) = (100 + list, "shop/api:1.8".into());
         c.last().spec = spec("shop/api:1.8", false).to_string().as_str().into();
-        c.tasks.retain(|task| Some(task.slot) != left);
-        driver.heard(c.deltas(list));
+        c.tasks.retain(|task| Some(task.slot) != missing_slot);
+        driver.send_deltas(c.deltas(list));
         list += 1;
         driver.screen(80, 24)
     };
-    let screen = hear(&mut driver, UpdateState::RollbackStarted, Some(2));
+    let screen = send_update(&mut driver, UpdateState::RollbackStarted, Some(2));
     assert!(screen.contains("rolling back") && screen.contains("3/4 on the old spec"), "{screen}");
-    let screen = hear(&mut driver, UpdateState::RollbackCompleted, Some(2));
+    let screen = send_update(&mut driver, UpdateState::RollbackCompleted, Some(2));
     assert!(screen.contains("failed") && screen.contains("3/4 on the old spec"), "{screen}");
     // The task list may arrive after the service list.
-    let screen = hear(&mut driver, UpdateState::RollbackCompleted, None);
+    let screen = send_update(&mut driver, UpdateState::RollbackCompleted, None);
     assert!(screen.contains("4/4 on the old spec") && !screen.contains("/4 new"), "{screen}");
 }

@@ -1,25 +1,26 @@
 //! Shells in task containers: the prompt, confirmation, terminal handover and status messages.
 
 use skep::{
-    commands::{permit, permit_shell},
+    commands::{shell_grant, write_grant},
     grant::ClusterNo,
     session::{
-        Event, Generation, Link, ShellEnd, ShellFact, ShellFault, ShellLink, ShellNews, Token,
+        ConnectionStatus, Event, Generation, ShellError, ShellHandle, ShellOutcome, ShellWarning,
+        ShellWarningKind, Token,
     },
-    ui::{Effect, Msg, OpenCluster, ShellOver},
+    ui::{Effect, Msg, OpenCluster, ShellExit},
 };
 use tokio::sync::{mpsc, watch};
 
 use crate::{cluster_fixture::shop, driver::Driver};
 
-fn on_a_task(read_only: bool) -> Driver {
+fn with_task_selected(read_only: bool) -> Driver {
     let mut driver = Driver::new(&shop(), read_only);
     driver.keys("4/shop_web.2<enter>");
     driver
 }
 
-fn link(name: &str) -> ShellLink {
-    ShellLink {
+fn shell_connection(name: &str) -> ShellHandle {
+    ShellHandle {
         input: mpsc::channel(1).0,
         output: mpsc::channel(1).1,
         size: watch::channel(None).0,
@@ -28,7 +29,7 @@ fn link(name: &str) -> ShellLink {
 }
 
 /// Returns the token of the most recent request to start a shell.
-fn started(driver: &Driver) -> Option<Token> {
+fn shell_request(driver: &Driver) -> Option<Token> {
     driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Shell(_, token, approved) => {
             assert_eq!(approved.plan().name, "shop_web.2");
@@ -39,16 +40,16 @@ fn started(driver: &Driver) -> Option<Token> {
 }
 
 /// Reports that the shell exited and returns the screen.
-fn over(driver: &mut Driver, end: ShellEnd) -> String {
-    let over = ShellOver { name: "shop_web.2".into(), end };
-    driver.app.update(Msg::ShellOver(ClusterNo(0), over), driver.now);
+fn end_shell(driver: &mut Driver, end: ShellOutcome) -> String {
+    let over = ShellExit { name: "shop_web.2".into(), end };
+    driver.app.update(Msg::ShellExit(ClusterNo(0), over), driver.now);
     driver.screen(120, 24)
 }
 
 /// Sends a shell event and returns the screen.
-fn news(driver: &mut Driver, what: ShellFact) -> String {
-    let news = ShellNews { cluster: ClusterNo(0), name: "shop_web.2".into(), what };
-    driver.app.update(Msg::ShellNews(news), driver.now);
+fn send_shell_event(driver: &mut Driver, kind: ShellWarningKind) -> String {
+    let news = ShellWarning { cluster: ClusterNo(0), name: "shop_web.2".into(), kind };
+    driver.app.update(Msg::ShellEvent(news), driver.now);
     driver.screen(120, 24)
 }
 
@@ -58,34 +59,35 @@ fn is_handed_over(driver: &Driver) -> bool {
 
 #[test]
 fn confirmed_shell_takes_over_the_terminal() {
-    let mut driver = on_a_task(false);
+    let mut driver = with_task_selected(false);
     driver.keys("!");
     insta::assert_snapshot!("shell_asked", driver.screen(80, 24));
     driver.keys("<enter>");
-    assert!(started(&driver).is_none(), "Enter should not confirm");
+    assert!(shell_request(&driver).is_none(), "Enter should not confirm");
     driver.keys("y");
-    let token = started(&driver).expect("y should confirm");
+    let token = shell_request(&driver).expect("y should confirm");
     insta::assert_snapshot!("shell_starting", driver.screen(80, 24));
-    driver.send(Event::Shell(token, Box::new(Ok(link("shop_web.2")))));
+    driver.send(Event::Shell(token, Box::new(Ok(shell_connection("shop_web.2")))));
     assert!(is_handed_over(&driver));
-    let said = over(&mut driver, ShellEnd::Exited(Some(7)));
-    assert!(said.contains("shop_web.2: the shell exited with code 7"), "{said}");
+    let screen = end_shell(&mut driver, ShellOutcome::Exited(Some(7)));
+    assert!(screen.contains("shop_web.2: the shell exited with code 7"), "{screen}");
     // The shell's node becomes unreachable.
-    let said = over(&mut driver, ShellEnd::Lost("no route".into()));
-    assert!(said.contains("lost the connection to the shell: no route"), "{said}");
-    let said = news(&mut driver, ShellFact::Left("no route".into()));
-    let left = "processes may still be running in shop_web.2: no route; skep will keep trying";
-    assert!(said.contains(left), "{said}");
+    let screen = end_shell(&mut driver, ShellOutcome::Lost("no route".into()));
+    assert!(screen.contains("lost the connection to the shell: no route"), "{screen}");
+    let screen = send_shell_event(&mut driver, ShellWarningKind::CleanupFailed("no route".into()));
+    let expected = "processes may still be running in shop_web.2: no route; skep will keep trying";
+    assert!(screen.contains(expected), "{screen}");
 }
 
 #[test]
 fn failure_to_record_a_shell_is_reported() {
-    let mut driver = on_a_task(false);
-    over(&mut driver, ShellEnd::Exited(Some(7)));
-    let said = news(&mut driver, ShellFact::Unrecorded("disk full".into()));
-    assert!(said.contains("shop_web.2: can't write to the audit log: disk full"), "{said}");
-    let said = news(&mut driver, ShellFact::Unnoted("disk full".into()));
-    assert!(said.contains("can't save its record: disk full"), "{said}");
+    let mut driver = with_task_selected(false);
+    end_shell(&mut driver, ShellOutcome::Exited(Some(7)));
+    let screen = send_shell_event(&mut driver, ShellWarningKind::AuditFailed("disk full".into()));
+    assert!(screen.contains("shop_web.2: can't write to the audit log: disk full"), "{screen}");
+    let screen =
+        send_shell_event(&mut driver, ShellWarningKind::RecordNotSaved("disk full".into()));
+    assert!(screen.contains("can't save its record: disk full"), "{screen}");
     driver.keys("5");
     let events = driver.screen(140, 24);
     assert!(events.contains("shop_web.2: can't write to the audit log: disk full"), "{events}");
@@ -93,73 +95,78 @@ fn failure_to_record_a_shell_is_reported() {
 
 #[test]
 fn canceled_shell_does_not_take_over_the_terminal() {
-    let mut driver = on_a_task(false);
+    let mut driver = with_task_selected(false);
     driver.keys("!y");
-    let token = started(&driver).unwrap();
+    let token = shell_request(&driver).unwrap();
     driver.keys("<esc>");
-    driver.send(Event::Shell(token, Box::new(Ok(link("shop_web.2")))));
+    driver.send(Event::Shell(token, Box::new(Ok(shell_connection("shop_web.2")))));
     assert!(!is_handed_over(&driver));
 }
 
 #[test]
 fn container_without_a_shell_offers_a_debug_container_with_its_own_confirmation() {
-    let mut driver = on_a_task(false);
+    let mut driver = with_task_selected(false);
     driver.keys("!y");
-    let token = started(&driver).unwrap();
+    let token = shell_request(&driver).unwrap();
     driver.effects.clear();
-    let fault = ShellFault::NoShell(vec!["alpine:3.20".into(), "alpine:3.19".into()]);
-    driver.send(Event::Shell(token, Box::new(Err(fault))));
+    let error = ShellError::NoShell(vec!["alpine:3.20".into(), "alpine:3.19".into()]);
+    driver.send(Event::Shell(token, Box::new(Err(error))));
     insta::assert_snapshot!("shell_beside", driver.screen(80, 24));
-    assert!(started(&driver).is_none());
+    assert!(shell_request(&driver).is_none());
     driver.keys("y");
-    let beside = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Shell(_, _, approved) => approved.plan().beside.clone(),
+    let debug_image = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Shell(_, _, approved) => approved.plan().debug_image.clone(),
         _ => None,
     });
-    assert_eq!(beside.as_deref(), Some("alpine:3.20"));
+    assert_eq!(debug_image.as_deref(), Some("alpine:3.20"));
 }
 
 #[test]
 fn shell_start_failure_shows_the_reason() {
-    let mut driver = on_a_task(false);
+    let mut driver = with_task_selected(false);
     driver.keys("!y");
-    let token = started(&driver).unwrap();
-    let why = "shop_web.2 runs on node-2, which can't be reached: no login; run ssh-add";
-    let fault = ShellFault::NotReached(why.into());
-    driver.send(Event::Shell(token, Box::new(Err(fault))));
+    let token = shell_request(&driver).unwrap();
+    let reason = "shop_web.2 runs on node-2, which can't be reached: no login; run ssh-add";
+    let error = ShellError::Unreachable(reason.into());
+    driver.send(Event::Shell(token, Box::new(Err(error))));
     let screen = driver.screen(120, 24);
-    assert!(screen.contains(why), "{screen}");
+    assert!(screen.contains(reason), "{screen}");
 }
 
 /// The message contains commands that the user may want to copy.
 #[test]
 fn shell_error_stays_fully_visible_until_a_key_is_pressed() {
-    let mut driver = on_a_task(false);
+    let mut driver = with_task_selected(false);
     driver.keys("!y");
-    let token = started(&driver).unwrap();
-    let why = "shop_web.2 runs on node-2, which can't be reached: ssh://ops@node-2.example.org: the host key is not \
+    let token = shell_request(&driver).unwrap();
+    let reason = "shop_web.2 runs on node-2, which can't be reached: ssh://ops@node-2.example.org: the host key is not \
                known (No ED25519 host key is known for node-2.example.org): run 'ssh ops@node-2.example.org' once and \
                compare its fingerprint; run 'skep nodes --login', which asks at the terminal once for all nodes";
-    driver.send(Event::Shell(token, Box::new(Err(ShellFault::NotReached(why.into())))));
-    let whole = |driver: &Driver| {
+    driver.send(Event::Shell(token, Box::new(Err(ShellError::Unreachable(reason.into())))));
+    let is_fully_visible = |driver: &Driver| {
         let screen = driver.screen(80, 24);
-        screen.split_whitespace().collect::<Vec<_>>().join(" ").contains(why)
+        screen.split_whitespace().collect::<Vec<_>>().join(" ").contains(reason)
     };
-    driver.later(600);
-    assert!(whole(&driver), "{}", driver.screen(80, 24));
+    driver.advance_secs(600);
+    assert!(is_fully_visible(&driver), "{}", driver.screen(80, 24));
     // A transient message covers the error only briefly.
     let (endpoint, round_trip) = ("ssh://m2".to_owned(), std::time::Duration::ZERO);
-    driver.send(Event::Link(Generation(2), Link::Live { endpoint, skew: 0, round_trip }));
-    assert!(driver.screen(80, 24).contains("now connected via ssh://m2") && !whole(&driver));
-    driver.later(7);
-    assert!(whole(&driver), "{}", driver.screen(80, 24));
+    driver.send(Event::Connection(
+        Generation(2),
+        ConnectionStatus::Live { endpoint, skew: 0, round_trip },
+    ));
+    assert!(
+        driver.screen(80, 24).contains("now connected via ssh://m2") && !is_fully_visible(&driver)
+    );
+    driver.advance_secs(7);
+    assert!(is_fully_visible(&driver), "{}", driver.screen(80, 24));
     driver.keys("j");
     assert!(!driver.screen(80, 24).contains("all nodes"), "{}", driver.screen(80, 24));
 }
 
 #[test]
 fn shell_is_unavailable_in_read_only_mode() {
-    let mut driver = on_a_task(true);
+    let mut driver = with_task_selected(true);
     driver.keys("!");
     let screen = driver.screen(120, 24);
     assert!(screen.contains("read-only: changes are disabled"), "{screen}");
@@ -167,37 +174,37 @@ fn shell_is_unavailable_in_read_only_mode() {
     let help = driver.screen(120, 60);
     assert!(!help.contains("a shell in the task's container"), "{help}");
     driver.keys("<esc>d!y");
-    assert!(started(&driver).is_none());
+    assert!(shell_request(&driver).is_none());
 }
 
 #[test]
 fn shell_in_production_requires_typing_the_task_name() {
     let open = OpenCluster {
         endpoint: "unix:///test.sock".into(),
-        grant: permit(ClusterNo(0), false, true),
-        shell: permit_shell(ClusterNo(0), false, true),
+        grant: write_grant(ClusterNo(0), false, true),
+        shell: shell_grant(ClusterNo(0), false, true),
         production: true,
         ..OpenCluster::default()
     };
-    let mut driver = Driver::with(vec![open]);
+    let mut driver = Driver::with_clusters(vec![open]);
     driver.connect(0);
     let cluster = shop();
     let mut deltas = vec![skep::cluster::Delta::Cluster(cluster.info())];
     deltas.extend(cluster.deltas(1));
-    driver.heard(deltas);
+    driver.send_deltas(deltas);
     driver.keys("4/shop_web.2<enter>!y<enter>");
-    assert!(started(&driver).is_none());
+    assert!(shell_request(&driver).is_none());
     insta::assert_snapshot!("shell_production", driver.screen(80, 24));
     driver.keys("<c-u>shop_web.2<enter>");
-    assert!(started(&driver).is_some());
+    assert!(shell_request(&driver).is_some());
 }
 
 #[test]
 fn shell_opens_from_the_task_page() {
-    let mut driver = on_a_task(false);
+    let mut driver = with_task_selected(false);
     driver.keys("d");
     let page = driver.screen(100, 30);
     assert!(page.contains("! shell"), "{page}");
     driver.keys("!y");
-    assert!(started(&driver).is_some());
+    assert!(shell_request(&driver).is_some());
 }

@@ -12,7 +12,7 @@ use crate::{
     driver::Driver,
 };
 
-fn after(keys: &str) -> Driver {
+fn driver_after(keys: &str) -> Driver {
     let mut driver = Driver::new(&shop(), false);
     driver.keys(keys);
     driver
@@ -24,8 +24,8 @@ fn selected_row(driver: &Driver) -> String {
 
 #[test]
 fn error_in_the_log_of_a_crash_is_visible_and_bold() {
-    let mut driver = after("7");
-    driver.later(1);
+    let mut driver = driver_after("7");
+    driver.advance_secs(1);
     let task = driver.effects.iter().find_map(|effect| match effect {
         Effect::Session(_, Command::LastLines(task)) => Some(task.clone()),
         _ => None,
@@ -54,13 +54,13 @@ fn selection_stays_on_its_problem_when_a_worse_one_arrives() {
     };
     let mut driver = Driver::new(&swarm(), false);
     driver.keys("7");
-    driver.later(400);
+    driver.advance_secs(400);
     let mut worse = swarm();
     let node = worse.nodes.last_mut().unwrap();
     (node.version, node.state, node.updated) = (9_000, NodeState::Down, Some(driver.now));
-    driver.heard(worse.deltas(2));
-    driver.later(1);
-    driver.later(11);
+    driver.send_deltas(worse.deltas(2));
+    driver.advance_secs(1);
+    driver.advance_secs(11);
     assert!(selected_row(&driver).contains("db"), "{}", driver.screen(80, 24));
     driver.keys("k");
     assert!(selected_row(&driver).contains("n2"), "{}", driver.screen(80, 24));
@@ -68,17 +68,19 @@ fn selection_stays_on_its_problem_when_a_worse_one_arrives() {
 
 #[test]
 fn typing_replaces_the_old_filter_unless_the_cursor_moves_first() {
-    assert!(selected_row(&after("2/api<enter>/db<enter>")).contains("shop_db"));
-    assert!(after("2/shop<enter>/<end>_w<enter>").screen(80, 24).contains("/shop_w "));
+    assert!(selected_row(&driver_after("2/api<enter>/db<enter>")).contains("shop_db"));
+    assert!(driver_after("2/shop<enter>/<end>_w<enter>").screen(80, 24).contains("/shop_w "));
 }
 
 #[test]
 fn shell_on_a_service_needs_exactly_one_running_task() {
     let shell_in = |service: &str| {
-        after(&format!("2/{service}<enter>!y")).effects.iter().find_map(|effect| match effect {
-            Effect::Shell(_, _, approved) => Some(approved.plan().name.clone()),
-            _ => None,
-        })
+        driver_after(&format!("2/{service}<enter>!y")).effects.iter().find_map(
+            |effect| match effect {
+                Effect::Shell(_, _, approved) => Some(approved.plan().name.clone()),
+                _ => None,
+            },
+        )
     };
     assert_eq!(shell_in("shop_db").as_deref(), Some("shop_db.1"));
     assert_eq!(shell_in("shop_web"), None);
@@ -95,14 +97,14 @@ fn truncated_event_keeps_the_exit_code() {
 
 #[test]
 fn changes_filter_hides_task_states() {
-    let screen = after("5V").screen(80, 24);
+    let screen = driver_after("5V").screen(80, 24);
     assert!(screen.contains("shop/api:1.7") && !screen.contains("shop_api.1"), "{screen}");
 }
 
 #[test]
 fn footer_shows_edit_shell_and_the_event_filter_where_they_apply() {
     let has_key = |keys: &str, key: char| {
-        after(keys).screen(80, 24).lines().last().unwrap().contains(&format!(" {key} "))
+        driver_after(keys).screen(80, 24).lines().last().unwrap().contains(&format!(" {key} "))
     };
     assert!(has_key("2", 'e') && !has_key("3", 'e'));
     assert!(has_key("2/shop_db<enter>", '!') && !has_key("2/shop_web<enter>", '!'));

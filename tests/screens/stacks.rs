@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Document, KnownObjects, PastDeploy, PastService, ReadObject, RecordedWrite, Recording,
+        Document, KnownObjects, PastDeploy, PastService, ReadBack, RecordedWrite, Recording,
         SkipReason, StackObject, StackPlan, StackWarning, Target, WriteTarget,
     },
     cluster::{Delta, FailureAction, StackDeploy, TaskState, UpdateConfig, UpdateState},
-    commands::permit,
+    commands::write_grant,
     grant::ClusterNo,
     session::{Command, DeployedFiles, Event, Outcome, StackRequest, Token},
     ui::{Effect, Msg, OpenCluster},
@@ -22,7 +22,7 @@ use crate::{
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
 
-fn check(name: &str, driver: &Driver) {
+fn assert_snapshots(name: &str, driver: &Driver) {
     for (width, height) in SIZES {
         insta::assert_snapshot!(format!("{name}_{width}x{height}"), driver.screen(width, height));
     }
@@ -36,17 +36,20 @@ fn spec(name: &str, image: &str, replicas: u64) -> Value {
     })
 }
 
-fn listed(name: &str, spec: Value) -> Value {
+fn object_json(name: &str, spec: Value) -> Value {
     json!({ "ID": format!("id-of-{name}"), "Version": { "Index": 7 }, "Spec": spec })
 }
 
-fn known() -> KnownObjects {
-    let mut read = KnownObjects::default();
-    read.note(StackObject::Network, json!({ "Id": "net1", "Name": "shop_default" }));
+fn known_objects() -> KnownObjects {
+    let mut objects = KnownObjects::default();
+    objects.insert(StackObject::Network, json!({ "Id": "net1", "Name": "shop_default" }));
     for (name, replicas) in [("shop_api", 3), ("shop_db", 1), ("shop_web", 6)] {
-        read.note(StackObject::Service, listed(name, spec(name, &format!("{name}:1"), replicas)));
+        objects.insert(
+            StackObject::Service,
+            object_json(name, spec(name, &format!("{name}:1"), replicas)),
+        );
     }
-    read
+    objects
 }
 
 /// Returns a deploy that updates two services, creates one and leaves one unchanged.
@@ -67,7 +70,7 @@ fn deploy() -> Recording {
             write(service, existing("shop_web"), web),
             write(service, new("r4"), spec("shop_mail", "mail:1", 2)),
         ],
-        read: known(),
+        known_objects: known_objects(),
         warnings: vec![StackWarning::Docker("Ignoring unsupported options: build".into())],
         command: "docker stack deploy --compose-file compose.yml -- shop".into(),
         ..Recording::default()
@@ -82,7 +85,7 @@ fn commands(driver: &Driver) -> impl DoubleEndedIterator<Item = &Command> {
 }
 
 /// Returns the most recent request to record a stack operation.
-fn asked(driver: &Driver) -> Option<(Token, &StackRequest)> {
+fn stack_request(driver: &Driver) -> Option<(Token, &StackRequest)> {
     commands(driver).rev().find_map(|command| match command {
         Command::RecordStack(token, request) => Some((*token, request)),
         _ => None,
@@ -90,13 +93,13 @@ fn asked(driver: &Driver) -> Option<(Token, &StackRequest)> {
 }
 
 fn record(driver: &mut Driver, recorded: Result<Recording, &str>) {
-    let (token, _) = asked(driver).expect("a recording should have been requested");
+    let (token, _) = stack_request(driver).expect("a recording should have been requested");
     let recorded = recorded.map(Box::new).map_err(str::to_owned);
     driver.send(Event::StackRecorded(token, recorded));
 }
 
-fn writes(driver: &Driver) -> usize {
-    commands(driver).filter(|c| matches!(c, Command::Deploy(_) | Command::CarryOut(_))).count()
+fn write_count(driver: &Driver) -> usize {
+    commands(driver).filter(|c| matches!(c, Command::Deploy(_) | Command::Apply(_))).count()
 }
 
 fn with_plan() -> Driver {
@@ -106,8 +109,8 @@ fn with_plan() -> Driver {
     driver
 }
 
-fn taken(driver: &mut Driver, target: Target) {
-    let outcome = Outcome::Taken { version: 8, warnings: Vec::new() };
+fn accept_write(driver: &mut Driver, target: Target) {
+    let outcome = Outcome::Applied { version: 8, warnings: Vec::new() };
     driver.send(Event::Outcome(target, Box::new(outcome)));
 }
 
@@ -143,19 +146,19 @@ fn stack_is_deployed_from_compose_files() {
     driver.send(deployed("/srv/shop/newer.yml"));
     assert!(driver.screen(80, 24).contains("files: /srv/shop/new.ymlx"));
     driver.keys("<c-u>shop/compose.yml --prune<enter>");
-    check("stack_recording", &driver);
-    let Some((_, StackRequest::Deploy(deployed, _))) = asked(&driver) else { panic!() };
+    assert_snapshots("stack_recording", &driver);
+    let Some((_, StackRequest::Deploy(deployed, _))) = stack_request(&driver) else { panic!() };
     assert_eq!((deployed.stack.as_str(), deployed.prune), ("shop", true));
 
     // Docker's error is shown verbatim, next to the input.
-    let said = "docker: services.web Additional property include is not allowed";
-    record(&mut driver, Err(said));
-    assert!(driver.screen(80, 24).contains(said), "{}", driver.screen(80, 24));
+    let error = "docker: services.web Additional property include is not allowed";
+    record(&mut driver, Err(error));
+    assert!(driver.screen(80, 24).contains(error), "{}", driver.screen(80, 24));
     driver.keys("<enter>");
     record(&mut driver, Ok(deploy()));
-    check("stack_plan", &driver);
+    assert_snapshots("stack_plan", &driver);
     driver.keys("x");
-    check("stack_plan_unfolded", &driver);
+    assert_snapshots("stack_plan_unfolded", &driver);
     assert!(!driver.screen(200, 60).contains("abcdef"), "secret values should be masked");
     // Esc returns to the file prompt.
     driver.keys("<esc>");
@@ -163,21 +166,24 @@ fn stack_is_deployed_from_compose_files() {
     driver.keys("<enter>");
     record(&mut driver, Ok(deploy()));
     driver.keys("<enter>");
-    assert_eq!(writes(&driver), 0, "Enter should not confirm");
+    assert_eq!(write_count(&driver), 0, "Enter should not confirm");
     driver.keys("y");
-    assert_eq!(writes(&driver), 1);
-    let kept = commands(&driver).find_map(|command| match command {
-        Command::KeepFiles(kept) => Some(kept),
+    assert_eq!(write_count(&driver), 1);
+    let stored = commands(&driver).find_map(|command| match command {
+        Command::StoreFiles(stored) => Some(stored),
         _ => None,
     });
-    assert!(kept.is_some_and(|kept| kept.files[0].ends_with("shop/compose.yml")), "{kept:?}");
+    assert!(
+        stored.is_some_and(|stored| stored.files[0].ends_with("shop/compose.yml")),
+        "{stored:?}"
+    );
 }
 
 #[test]
 fn esc_cancels_a_recording() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9jucompose.yml<enter>");
-    let (token, _) = asked(&driver).unwrap();
+    let (token, _) = stack_request(&driver).unwrap();
     driver.keys("<esc>");
     assert!(commands(&driver).any(|command| matches!(command, Command::StopRecording)));
     driver.send(Event::StackRecorded(token, Ok(Box::new(deploy()))));
@@ -189,23 +195,23 @@ fn esc_cancels_a_recording() {
 
 #[test]
 fn quitting_warns_about_a_failed_deploy_in_another_cluster() {
-    let open = |no: usize, name: &str| OpenCluster {
+    let open = |index: usize, name: &str| OpenCluster {
         endpoint: format!("unix:///{name}.sock"),
         name: Some(name.into()),
-        grant: permit(ClusterNo(no), false, false),
+        grant: write_grant(ClusterNo(index), false, false),
         ..OpenCluster::default()
     };
-    let mut driver = Driver::with(vec![open(0, "prod"), open(1, "lab")]);
+    let mut driver = Driver::with_clusters(vec![open(0, "prod"), open(1, "lab")]);
     driver.connect(0);
     let shop = shop();
-    driver.heard([vec![Delta::Cluster(shop.info())], shop.deltas(1)].concat());
+    driver.send_deltas([vec![Delta::Cluster(shop.info())], shop.deltas(1)].concat());
     driver.keys("9jucompose.yml<enter>");
     record(&mut driver, Ok(deploy()));
     driver.keys("y");
-    taken(&mut driver, service("shop_api"));
+    accept_write(&mut driver, service("shop_api"));
     for target in [Target::New(StackObject::Service, "shop_mail".into()), service("shop_web")] {
-        let refused = Outcome::Refused("invalid reference format".into());
-        driver.send(Event::Outcome(target, Box::new(refused)));
+        let rejected = Outcome::Rejected("invalid reference format".into());
+        driver.send(Event::Outcome(target, Box::new(rejected)));
     }
     driver.keys("]q");
     let screen = driver.screen(80, 24);
@@ -216,34 +222,35 @@ fn quitting_warns_about_a_failed_deploy_in_another_cluster() {
 fn one_card_tracks_the_whole_deploy() {
     let mut driver = with_plan();
     driver.keys("y");
-    taken(&mut driver, service("shop_api"));
+    accept_write(&mut driver, service("shop_api"));
     assert!(driver.screen(80, 24).contains("1 of 3 applied"), "{}", driver.screen(80, 24));
     // Other actions can't write to a service that the deploy has yet to update.
-    let before = writes(&driver);
+    let before = write_count(&driver);
     driver.keys("2/shop_web<enter>f");
-    let document = Document::read(&listed("shop_web", spec("shop_web", "shop_web:1", 6)));
-    driver.answer_documents(vec![document.unwrap()]);
+    let document =
+        Document::from_service(&object_json("shop_web", spec("shop_web", "shop_web:1", 6)));
+    driver.respond_with_documents(vec![document.unwrap()]);
     driver.keys("y");
-    assert_eq!(writes(&driver), before, "{}", driver.screen(80, 24));
+    assert_eq!(write_count(&driver), before, "{}", driver.screen(80, 24));
     driver.keys("<esc>");
-    let refused = Outcome::Refused("invalid reference format".into());
+    let rejected = Outcome::Rejected("invalid reference format".into());
     let mail = Target::New(StackObject::Service, "shop_mail".into());
-    driver.send(Event::Outcome(mail, Box::new(refused)));
-    let not_sent = Outcome::Refused("nothing was sent: create service shop_mail failed".into());
+    driver.send(Event::Outcome(mail, Box::new(rejected)));
+    let not_sent = Outcome::Rejected("nothing was sent: create service shop_mail failed".into());
     driver.send(Event::Outcome(service("shop_web"), Box::new(not_sent)));
-    check("stack_stopped", &driver);
+    assert_snapshots("stack_stopped", &driver);
 
     // Quitting asks first, because only this process knows what to undo.
     driver.keys("q");
-    check("stack_quit", &driver);
+    assert_snapshots("stack_quit", &driver);
     assert!(!driver.effects.iter().any(|effect| matches!(effect, Effect::Quit)));
     driver.keys("<esc>");
 
     // A separate plan undoes all the applied steps.
     driver.keys("<c-r>");
-    let Some((_, StackRequest::WayBack(stack, done))) = asked(&driver) else { panic!() };
+    let Some((_, StackRequest::Undo(stack, done))) = stack_request(&driver) else { panic!() };
     assert_eq!((stack.as_str(), done.targets().len()), ("shop", 1));
-    record(&mut driver, Ok(Recording { is_way_back: true, ..deploy() }));
+    record(&mut driver, Ok(Recording { is_rollback: true, ..deploy() }));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Plan: undo the deploy of shop"), "{screen}");
 }
@@ -252,8 +259,11 @@ fn one_card_tracks_the_whole_deploy() {
 fn deploy_conflict_produces_a_new_plan() {
     let mut driver = with_plan();
     driver.keys("y");
-    let now = Document::read(&listed("shop_api", spec("shop_api", "shop_api:9", 3))).unwrap();
-    driver.send(Event::Outcome(service("shop_api"), Box::new(Outcome::Conflict(Box::new(now)))));
+    let current =
+        Document::from_service(&object_json("shop_api", spec("shop_api", "shop_api:9", 3)))
+            .unwrap();
+    driver
+        .send(Event::Outcome(service("shop_api"), Box::new(Outcome::Conflict(Box::new(current)))));
     assert!(
         !driver.screen(80, 24).contains("Reading"),
         "replanning should not take keyboard focus yet"
@@ -270,25 +280,30 @@ fn deploy_conflict_produces_a_new_plan() {
 fn stack_removal_requires_typing_the_name() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9j<delete>");
-    assert!(matches!(asked(&driver), Some((_, StackRequest::Removal(name))) if name == "shop"));
-    record(&mut driver, Ok(Recording::removal("shop", known())));
-    check("stack_removal", &driver);
+    assert!(
+        matches!(stack_request(&driver), Some((_, StackRequest::Removal(name))) if name == "shop")
+    );
+    record(&mut driver, Ok(Recording::removal("shop", known_objects())));
+    assert_snapshots("stack_removal", &driver);
     driver.keys("y<enter>");
-    assert_eq!(writes(&driver), 0);
+    assert_eq!(write_count(&driver), 0);
     driver.keys("<c-u>shop<enter>");
-    assert_eq!(writes(&driver), 1);
+    assert_eq!(write_count(&driver), 1);
     // Removal also works from the palette.
     driver.keys(":stack rm edge<enter>");
-    assert!(matches!(asked(&driver), Some((_, StackRequest::Removal(name))) if name == "edge"));
+    assert!(
+        matches!(stack_request(&driver), Some((_, StackRequest::Removal(name))) if name == "edge")
+    );
 }
 
 #[test]
 fn new_stack_name_defaults_to_its_directory() {
-    let name = |driver: &Driver| asked(driver).map(|(_, request)| request.stack().to_owned());
+    let name =
+        |driver: &Driver| stack_request(driver).map(|(_, request)| request.stack().to_owned());
     let mut driver = Driver::new(&shop(), false);
     driver.keys(":stack deploy infra/Mail/compose.yml<enter>");
     assert_eq!(name(&driver), None, "the default name should be shown before recording");
-    check("stack_new", &driver);
+    assert_snapshots("stack_new", &driver);
     driver.keys("<enter>");
     assert_eq!(name(&driver).as_deref(), Some("Mail"));
     driver.keys("<esc><esc>:stack deploy infra/Mail/compose.yml post<enter>");
@@ -329,20 +344,20 @@ fn card_lists_each_service_that_has_not_converged() {
     driver.keys("y");
     let mail = Target::New(StackObject::Service, "shop_mail".into());
     for target in [service("shop_api"), mail, service("shop_web")] {
-        taken(&mut driver, target);
+        accept_write(&mut driver, target);
     }
-    driver.later(1);
-    check("stack_failed", &driver);
+    driver.advance_secs(1);
+    assert_snapshots("stack_failed", &driver);
 }
 
 #[test]
 fn long_error_does_not_hide_other_lines_of_the_card() {
     let mut driver = with_plan();
     driver.keys("y");
-    taken(&mut driver, service("shop_api"));
+    accept_write(&mut driver, service("shop_api"));
     let mail = Target::New(StackObject::Service, "shop_mail".into());
-    let refused = Outcome::Refused("the engine says a lot about it; ".repeat(9));
-    driver.send(Event::Outcome(mail, Box::new(refused)));
+    let rejected = Outcome::Rejected("the engine says a lot about it; ".repeat(9));
+    driver.send(Event::Outcome(mail, Box::new(rejected)));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("│   applied: deploy shop_api"), "{screen}");
     assert!(screen.contains("… 2 more lines"), "{screen}");
@@ -365,13 +380,13 @@ fn rolling_out() -> Cluster {
     }
     Arc::make_mut(&mut c.tasks.iter_mut().rev().nth(2).unwrap().spec).template = 2;
     c = c.update(UpdateState::Updating, "update in progress");
-    let watch = Duration::from_secs(300);
+    let monitor = Duration::from_secs(300);
     let service = c.last();
     (service.version, service.template) = (100, 2);
     service.update_config = UpdateConfig {
         parallelism: 1,
-        delay: watch,
-        monitor: watch,
+        delay: monitor,
+        monitor: monitor,
         on_failure: FailureAction::Rollback,
         order: "stop-first".into(),
     };
@@ -384,35 +399,37 @@ fn stack_deploy_supports_canary_rollout() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Tab canary"), "{screen}");
     driver.keys("<tab>");
-    check("stack_careful_plan", &driver);
+    assert_snapshots("stack_careful_plan", &driver);
     driver.keys("<tab>");
     assert_eq!(driver.screen(80, 24), screen);
     driver.keys("<tab>y");
     let mail = Target::New(StackObject::Service, "shop_mail".into());
     for target in [service("shop_api"), mail, service("shop_web")] {
-        let outcome = Outcome::Taken { version: 100, warnings: Vec::new() };
+        let outcome = Outcome::Applied { version: 100, warnings: Vec::new() };
         driver.send(Event::Outcome(target, Box::new(outcome)));
     }
-    driver.heard(rolling_out().deltas(2));
-    check("stack_careful_card", &driver);
+    driver.send_deltas(rolling_out().deltas(2));
+    assert_snapshots("stack_careful_card", &driver);
 
     // Rolling back and continuing at full speed each get their own plan.
     driver.keys("<c-r>");
-    assert!(matches!(asked(&driver), Some((_, StackRequest::WayBack(..)))));
+    assert!(matches!(stack_request(&driver), Some((_, StackRequest::Undo(..)))));
     driver.keys("<esc><c-g>");
-    let Some((_, StackRequest::OwnPolicies { policies, goes_on, .. })) = asked(&driver) else {
+    let Some((_, StackRequest::RestorePolicies { policies, is_promotion: goes_on, .. })) =
+        stack_request(&driver)
+    else {
         panic!("{}", driver.screen(80, 24))
     };
     assert_eq!((policies.len(), policies[0].service.as_str()), (1, "id-of-shop_api"));
     assert!(goes_on);
-    let mut careful = deploy();
-    careful.watch = Some(Duration::from_secs(300));
-    let plan = StackPlan::new(ClusterNo(0), &careful, &shop().store());
-    let now = plan.steps().into_iter().find(|step| step.name == "shop_api").unwrap().after;
-    let now = Document::read(&listed("shop_api", now)).unwrap();
-    let found = vec![(now, policies[0].policy.clone())];
-    record(&mut driver, Ok(Recording::own_policies("shop", found)));
-    check("stack_at_full_speed", &driver);
+    let mut canary = deploy();
+    canary.watch = Some(Duration::from_secs(300));
+    let plan = StackPlan::new(ClusterNo(0), &canary, &shop().store());
+    let current = plan.steps().into_iter().find(|step| step.name == "shop_api").unwrap().after;
+    let current = Document::from_service(&object_json("shop_api", current)).unwrap();
+    let found = vec![(current, policies[0].policy.clone())];
+    record(&mut driver, Ok(Recording::restore_policies("shop", found)));
+    assert_snapshots("stack_at_full_speed", &driver);
 }
 
 #[test]
@@ -422,9 +439,9 @@ fn read_only_mode_shows_stack_plans_but_never_writes() {
         ["9ju", "9j<delete>", ":stack deploy a.yml shop<enter><esc>", ":stack rm shop<enter><esc>"]
     {
         driver.keys(keys);
-        assert!(asked(&driver).is_none(), "{keys}");
+        assert!(stack_request(&driver).is_none(), "{keys}");
         driver.effects.extend(driver.app.update(Msg::Tick, driver.now));
-        driver.later(60);
+        driver.advance_secs(60);
     }
     driver.keys(":stack deploy a.yml shop<enter>");
     let screen = driver.screen(80, 24);
@@ -434,7 +451,7 @@ fn read_only_mode_shows_stack_plans_but_never_writes() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains("2 to update") && !screen.contains("y apply"), "{screen}");
     driver.keys("yshop<enter>");
-    assert_eq!(writes(&driver), 0);
+    assert_eq!(write_count(&driver), 0);
 }
 
 /// The deploy would fail halfway through.
@@ -444,7 +461,7 @@ fn blocked_deploy_cannot_be_confirmed() {
     driver.keys("9jucompose.yml<enter>");
     let mut recording = deploy();
     let config = |data: &str| json!({ "Name": "shop_cfg", "Data": data });
-    recording.read.note(StackObject::Config, listed("shop_cfg", config("b2xk")));
+    recording.known_objects.insert(StackObject::Config, object_json("shop_cfg", config("b2xk")));
     let target = WriteTarget::Existing { id: "id-of-shop_cfg".into(), version: 7 };
     let (kind, body) = (StackObject::Config, config("bmV3"));
     recording.writes.push(RecordedWrite { kind, target, body, credentials: None });
@@ -452,14 +469,14 @@ fn blocked_deploy_cannot_be_confirmed() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains("✗ Deploy blocked"), "{screen}");
     driver.keys("y");
-    assert_eq!(writes(&driver), 0);
+    assert_eq!(write_count(&driver), 0);
 
     // Rotating the config unblocks the deploy.
     driver.keys("R");
     let screen = driver.screen(80, 40);
     assert!(screen.contains("+ config shop_cfg-"), "{screen}");
     driver.keys("y");
-    assert_eq!(writes(&driver), 1);
+    assert_eq!(write_count(&driver), 1);
 }
 
 /// Secrets can't be read back, so a changed secret is detected only when the engine rejects the
@@ -469,9 +486,10 @@ fn changed_secret_produces_a_plan_that_rotates_it() {
     let with_secret = || {
         let mut recording = deploy();
         let secret = |data: &str| json!({ "Name": "shop_db_pass", "Data": data });
-        recording
-            .read
-            .note(StackObject::Secret, listed("shop_db_pass", json!({ "Name": "shop_db_pass" })));
+        recording.known_objects.insert(
+            StackObject::Secret,
+            object_json("shop_db_pass", json!({ "Name": "shop_db_pass" })),
+        );
         let target = WriteTarget::Existing { id: "id-of-shop_db_pass".into(), version: 7 };
         let (kind, body) = (StackObject::Secret, secret("bmV3"));
         recording.writes.insert(0, RecordedWrite { kind, target, body, credentials: None });
@@ -482,26 +500,26 @@ fn changed_secret_produces_a_plan_that_rotates_it() {
     record(&mut driver, Ok(with_secret()));
     driver.keys("y");
     let secret = Target::Object(StackObject::Secret, "id-of-shop_db_pass".into());
-    let said = "the engine answered 400: rpc error: code = InvalidArgument desc = only updates to Labels are allowed";
-    driver.send(Event::Outcome(secret, Box::new(Outcome::Refused(said.into()))));
+    let error = "the engine answered 400: rpc error: code = InvalidArgument desc = only updates to Labels are allowed";
+    driver.send(Event::Outcome(secret, Box::new(Outcome::Rejected(error.into()))));
     let mail = Target::New(StackObject::Service, "shop_mail".into());
     for target in [service("shop_api"), mail, service("shop_web")] {
         let not_sent =
-            Outcome::Refused("nothing was sent: check secret shop_db_pass failed".into());
+            Outcome::Rejected("nothing was sent: check secret shop_db_pass failed".into());
         driver.send(Event::Outcome(target, Box::new(not_sent)));
     }
-    let Some((_, StackRequest::Deploy(_, rotation))) = asked(&driver) else { panic!() };
+    let Some((_, StackRequest::Deploy(_, rotation))) = stack_request(&driver) else { panic!() };
     assert_eq!(rotation.secrets, ["shop_db_pass"]);
     let rotation = rotation.clone();
     let mut recording = with_secret();
-    recording.rotate_wanted(&rotation);
+    recording.apply_rotation(&rotation);
     record(&mut driver, Ok(recording));
-    check("stack_changed_secret", &driver);
-    let before = writes(&driver);
+    assert_snapshots("stack_changed_secret", &driver);
+    let before = write_count(&driver);
     driver.keys("<esc>");
     let screen = driver.screen(80, 24);
     assert!(screen.contains("--rotate-secret shop_db_pass"), "{screen}");
-    assert_eq!(writes(&driver), before, "nothing should be written without confirmation");
+    assert_eq!(write_count(&driver), before, "nothing should be written without confirmation");
 }
 
 /// `r` on a stack lists its earlier deploys and builds one plan for all of its services.
@@ -514,9 +532,9 @@ fn stack_rolls_back_to_an_earlier_deploy() {
         _ => None,
     });
     let token = token.expect("the deploy history should be requested");
-    let past = |secs, who: Option<&str>, image: &str| PastDeploy {
+    let past = |secs, user: Option<&str>, image: &str| PastDeploy {
         stack: "shop".into(),
-        deploy: StackDeploy { at: ago(secs), who: who.map(Into::into) },
+        deploy: StackDeploy { at: ago(secs), who: user.map(Into::into) },
         until: None,
         services: vec![PastService {
             id: Some("id-of-shop_web".into()),
@@ -526,7 +544,7 @@ fn stack_rolls_back_to_an_earlier_deploy() {
         changes: vec![format!("web: image shop_web:3 → {image}")],
         is_undone: false,
         is_policy_only: false,
-        stay: vec![StackWarning::Skipped {
+        skipped: vec![StackWarning::Skipped {
             kind: StackObject::Service,
             name: "shop_mail".into(),
             reason: SkipReason::CreatedLater,
@@ -534,22 +552,23 @@ fn stack_rolls_back_to_an_earlier_deploy() {
     };
     let deploys = vec![past(7_200, Some("ann"), "shop_web:2"), past(90_000, None, "shop_web:1")];
     driver.send(Event::PastDeploys(token, Ok(deploys)));
-    check("stack_past", &driver);
+    assert_snapshots("stack_past", &driver);
     driver.keys("j<enter>");
-    let Some((_, StackRequest::PastDeploy(wanted))) = asked(&driver) else { panic!() };
-    assert_eq!(wanted.deploy.at, ago(90_000));
-    let now = ReadObject::There(Box::new(
-        Document::read(&listed("shop_web", spec("shop_web", "shop_web:3", 6))).unwrap(),
+    let Some((_, StackRequest::PastDeploy(requested))) = stack_request(&driver) else { panic!() };
+    assert_eq!(requested.deploy.at, ago(90_000));
+    let current = ReadBack::Found(Box::new(
+        Document::from_service(&object_json("shop_web", spec("shop_web", "shop_web:3", 6)))
+            .unwrap(),
     ));
-    let recording = Recording::past_deploy(wanted, &[now]);
+    let recording = Recording::past_deploy(requested, &[current]);
     record(&mut driver, Ok(recording));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Plan: roll back stack shop"), "{screen}");
     assert!(screen.contains("image shop_web:3 → shop_web:1"), "{screen}");
     assert!(screen.contains("Skips service shop_mail"), "{screen}");
-    driver.later(1);
+    driver.advance_secs(1);
     driver.keys("y");
-    assert_eq!(writes(&driver), 1);
+    assert_eq!(write_count(&driver), 1);
 }
 
 #[test]
@@ -571,13 +590,13 @@ fn stack_removal_is_replanned_when_tasks_start() {
     idle.tasks.clear();
     let mut driver = Driver::new(&idle, false);
     driver.keys(":stack rm shop<enter>");
-    record(&mut driver, Ok(Recording::removal("shop", known())));
-    driver.heard(shop().deltas(2));
+    record(&mut driver, Ok(Recording::removal("shop", known_objects())));
+    driver.send_deltas(shop().deltas(2));
     driver.keys("shop<enter>");
     let screen = driver.screen(120, 40);
-    assert!(writes(&driver) == 0 && screen.contains("New plan:"), "{screen}");
+    assert!(write_count(&driver) == 0 && screen.contains("New plan:"), "{screen}");
     driver.keys("shop<enter>");
-    assert_eq!(writes(&driver), 1);
+    assert_eq!(write_count(&driver), 1);
 }
 
 #[test]
@@ -589,10 +608,10 @@ fn deploy_card_reports_a_failed_audit_write() {
         _ => None,
     });
     for step in steps.unwrap() {
-        driver.send(Event::Unrecorded(step.target.clone(), "disk full".into()));
-        taken(&mut driver, step.target);
+        driver.send(Event::AuditFailed(step.target.clone(), "disk full".into()));
+        accept_write(&mut driver, step.target);
     }
-    driver.later(30);
+    driver.advance_secs(30);
     let screen = driver.screen(120, 40);
     let is_in_card = |line: &str| {
         line.contains("not recorded in the audit file: disk full") && line.contains('│')
@@ -615,14 +634,14 @@ fn deploy_write_with_a_lost_response_is_resolved_once() {
         record(&mut driver, Ok(deploy()));
         driver.keys("y");
         driver.send(Event::Outcome(service("shop_api"), Box::new(Outcome::Unknown("lost".into()))));
-        let api = swarm.services.iter_mut().find(|one| &*one.name == "shop_api").unwrap();
+        let api = swarm.services.iter_mut().find(|service| &*service.name == "shop_api").unwrap();
         (api.version, api.spec) = (version, spec("shop_api", image, 3).to_string().into());
         for list in 2..5 {
-            driver.heard(swarm.deltas(list));
-            driver.later(40);
+            driver.send_deltas(swarm.deltas(list));
+            driver.advance_secs(40);
         }
         let results = commands(&driver).filter_map(|command| match command {
-            Command::Learned(learned) => {
+            Command::RecordOutcome(learned) => {
                 assert_eq!(
                     learned.written.is_some(),
                     learned.result == skep::cluster::AuditResult::Applied

@@ -1,14 +1,14 @@
 //! Alternative words and spellings in the palette and in theme names.
 
-use skep::config::{Depth, TerminalColours, Themes};
+use skep::config::{ColorDepth, TerminalColors, Themes};
 
 use crate::{cluster_fixture::shop, driver::Driver, views::document};
 
 fn screen_after(command: &str) -> String {
     let mut driver = Driver::new(&shop(), false);
     driver.keys(&format!("2:{command}<enter>"));
-    if driver.asked_documents().is_some() {
-        driver.answer_documents(vec![document("shop_api", 3)]);
+    if driver.documents_request().is_some() {
+        driver.respond_with_documents(vec![document("shop_api", 3)]);
     }
     // The last row is a hint that names the key for the command.
     driver.screen(80, 24).lines().take(23).collect::<Vec<_>>().join("\n")
@@ -32,12 +32,12 @@ fn synonym_does_the_same_as_its_command() {
 fn synonym_cannot_write_in_read_only_mode() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2:restart shop_api<enter>");
-    assert!(driver.asked_documents().is_none());
+    assert!(driver.documents_request().is_none());
 }
 
 #[test]
 fn theme_names_ignore_case_and_spelling() {
-    let themes = Themes::embedded(TerminalColours { depth: Depth::True, dark: None });
+    let themes = Themes::embedded(TerminalColors { depth: ColorDepth::True, dark: None });
     for (typed, name) in [("Nord", "nord"), ("Colour-Blind", "color-blind")] {
         assert_eq!(themes.get(Some(typed)).unwrap().name(), name);
     }

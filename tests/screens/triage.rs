@@ -2,12 +2,12 @@
 
 use skep::{
     cluster::{
-        Delta, Entry, Gravity, Meaning, NodeState, Reachability, ServiceId, Subject, TaskState,
-        UpdateState,
+        Delta, Entry, EntryCategory, EntryLevel, NodeState, Reachability, ServiceId, Subject,
+        TaskState, UpdateState,
     },
-    session::{Command, Event, Generation, Link, LogFrame, Outcome, Output},
+    session::{Command, ConnectionStatus, Event, Generation, LogFrame, Outcome, Output},
     triage::Quiet,
-    ui::{Effect, Msg, OpenCluster, Opening, user_files::FileNews},
+    ui::{Effect, Msg, OpenCluster, StartupOptions, user_files::FileEvent},
 };
 
 use crate::{
@@ -16,11 +16,11 @@ use crate::{
     views::document,
 };
 
-fn line<'s>(screen: &'s str, has: &str) -> &'s str {
-    screen.lines().find(|l| l.contains(has)).unwrap_or_else(|| panic!("no {has}:\n{screen}"))
+fn line<'s>(screen: &'s str, needle: &str) -> &'s str {
+    screen.lines().find(|l| l.contains(needle)).unwrap_or_else(|| panic!("no {needle}:\n{screen}"))
 }
 
-fn told(driver: &Driver) -> Vec<&Command> {
+fn session_commands(driver: &Driver) -> Vec<&Command> {
     let session = driver.effects.iter().filter_map(|e| match e {
         Effect::Session(_, command) => Some(command),
         _ => None,
@@ -66,11 +66,11 @@ fn problem_can_be_acknowledged_and_muted_until_the_mute_expires() {
         line(&screen, " ✗ ").contains("node-5"),
         "the problem strip should show the next problem"
     );
-    let kept = told(&driver).into_iter().rev().find_map(|c| match c {
-        Command::Quieted(quieted) => Some(quieted.clone()),
+    let stored = session_commands(&driver).into_iter().rev().find_map(|c| match c {
+        Command::StoreMuted(muted) => Some(muted.clone()),
         _ => None,
     });
-    assert_eq!(kept.unwrap()[0].quiet, Quiet::Acknowledged);
+    assert_eq!(stored.unwrap()[0].quiet, Quiet::Acknowledged);
     // The cursor followed the problem to its new position, below the active problems.
     driver.keys("a");
     assert!(line(&driver.screen(120, 40), "›").contains("✗ critical"));
@@ -78,8 +78,8 @@ fn problem_can_be_acknowledged_and_muted_until_the_mute_expires() {
     assert!(line(&driver.screen(120, 40), "until").contains("15:03:12"));
     driver.keys("m");
     assert!(line(&driver.screen(120, 40), "until").contains("22:03:12"));
-    driver.later(8 * 3_600 + 1);
-    driver.heard(Vec::new());
+    driver.advance_secs(8 * 3_600 + 1);
+    driver.send_deltas(Vec::new());
     assert!(line(&driver.screen(120, 40), "›").contains("✗ critical"));
 }
 
@@ -129,21 +129,21 @@ fn service_replacing_its_only_task_is_shown_as_updating_not_down() {
 fn problem_shows_the_last_log_lines_of_the_failed_task() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7");
-    driver.later(1);
-    let asked: Vec<_> = told(&driver)
+    driver.advance_secs(1);
+    let requested: Vec<_> = session_commands(&driver)
         .into_iter()
         .filter_map(|c| match c {
             Command::LastLines(task) => Some(task.clone()),
             _ => None,
         })
         .collect();
-    assert_eq!(asked.len(), 1, "the log should be requested only once");
+    assert_eq!(requested.len(), 1, "the log should be requested only once");
     let frame = LogFrame {
         at: Some(ago(13)),
         output: Output::Stderr,
         text: b"java.lang.OutOfMemoryError\x1b[2J".to_vec(),
     };
-    driver.send(Event::LastLines(asked[0].clone(), Ok(vec![frame])));
+    driver.send(Event::LastLines(requested[0].clone(), Ok(vec![frame])));
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "OutOfMemoryError").contains(" log "));
 }
@@ -165,30 +165,35 @@ fn stale_data_does_not_become_a_problem_while_disconnected() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("7");
     let mut cluster = shop();
-    let at = cluster.tasks.iter().position(|t| t.service.as_str() == "id-of-shop_db").unwrap();
-    let mut fresh = cluster.tasks[at].clone();
+    let index = cluster.tasks.iter().position(|t| t.service.as_str() == "id-of-shop_db").unwrap();
+    let mut fresh = cluster.tasks[index].clone();
     fresh.version += 1_000;
     fresh.state = TaskState::Preparing;
     (fresh.created, fresh.since) = (Some(driver.now), Some(driver.now));
-    cluster.tasks[at] = fresh;
-    driver.heard(cluster.deltas(9));
-    driver.later(1);
+    cluster.tasks[index] = fresh;
+    driver.send_deltas(cluster.deltas(9));
+    driver.advance_secs(1);
     let before = driver.screen(120, 40);
     assert!(!before.contains("shop_db 0/1"), "a new task should get time to start:\n{before}");
     let endpoint = "unix:///test.sock".to_owned();
     let wait = std::time::Duration::from_secs(5);
-    driver.send(Event::Link(
+    driver.send(Event::Connection(
         Generation(1),
-        Link::Lost { endpoint, why: "gone".into(), wait, leaderless: None },
+        ConnectionStatus::Lost {
+            endpoint,
+            reason: "gone".into(),
+            retry_in: wait,
+            leaderless: None,
+        },
     ));
-    driver.later(600);
+    driver.advance_secs(600);
     let lost = driver.screen(120, 40);
     assert!(!lost.contains("shop_db 0/1"), "{lost}");
     // The task is still preparing after the reconnect, so now it is a problem.
     driver.connect(0);
-    driver.heard(cluster.deltas(10));
-    let back = driver.screen(120, 40);
-    assert!(back.contains("shop_db 0/1"), "{back}");
+    driver.send_deltas(cluster.deltas(10));
+    let reconnected = driver.screen(120, 40);
+    assert!(reconnected.contains("shop_db 0/1"), "{reconnected}");
 }
 
 #[test]
@@ -202,7 +207,7 @@ fn blast_radius_page_matches_snapshots_and_requires_a_node() {
     assert!(driver.screen(120, 40).contains("no node is selected"));
 }
 
-fn entry(secs: i64, name: &str, text: &str, gravity: Gravity, meaning: Meaning) -> Entry {
+fn entry(secs: i64, name: &str, text: &str, gravity: EntryLevel, meaning: EntryCategory) -> Entry {
     Entry {
         seq: 0,
         kept: true,
@@ -220,11 +225,11 @@ fn entry(secs: i64, name: &str, text: &str, gravity: Gravity, meaning: Meaning) 
 #[test]
 fn timeline_includes_stored_history_and_can_be_filtered() {
     let mut driver = Driver::new(&shop(), true);
-    let past = vec![
-        entry(7_200, "mgr-2", "ready → down", Gravity::Bad, Meaning::NodeLost),
-        entry(7_000, "mgr-2", "down → ready", Gravity::Good, Meaning::NodeBack),
+    let history = vec![
+        entry(7_200, "mgr-2", "ready → down", EntryLevel::Bad, EntryCategory::NodeLost),
+        entry(7_000, "mgr-2", "down → ready", EntryLevel::Good, EntryCategory::NodeBack),
     ];
-    driver.send(Event::History(past, Vec::new()));
+    driver.send(Event::History(history, Vec::new()));
     driver.keys("5");
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "12:03:12").contains("ready → down"));
@@ -258,102 +263,108 @@ fn timeline_includes_stored_history_and_can_be_filtered() {
 fn applied_action_appears_in_the_timeline_with_its_user() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_web<enter>s7<enter>");
-    driver.answer_documents(vec![document("shop_web", 6)]);
+    driver.respond_with_documents(vec![document("shop_web", 6)]);
     driver.keys("y5");
     assert!(!driver.screen(120, 40).contains("6 → 7 by tester"), "the outcome is not known yet");
-    let taken = Outcome::Taken { version: 9, warnings: Vec::new() };
-    driver.send(Event::Outcome(ServiceId::from("id-of-shop_web").into(), Box::new(taken)));
+    let accepted = Outcome::Applied { version: 9, warnings: Vec::new() };
+    driver.send(Event::Outcome(ServiceId::from("id-of-shop_web").into(), Box::new(accepted)));
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "action").contains("scale shop_web 6 → 7 by tester"));
     assert!(
-        !told(&driver).iter().any(|c| matches!(c, Command::Remember(entries)
-            if entries.iter().any(|e| e.meaning == Meaning::Action))),
+        !session_commands(&driver).iter().any(|c| matches!(c, Command::StoreTimeline(entries)
+            if entries.iter().any(|e| e.meaning == EntryCategory::Action))),
         "actions are already in the audit file and should not be stored twice"
     );
 }
 
 fn written(driver: &Driver) -> Option<(std::path::PathBuf, String, bool)> {
     driver.effects.iter().find_map(|e| match e {
-        Effect::Write { path, text, fresh, .. } => Some((path.clone(), text.clone(), *fresh)),
+        Effect::Write { path, text, create_new: fresh, .. } => {
+            Some((path.clone(), text.clone(), *fresh))
+        }
         _ => None,
     })
 }
 
 /// Starts the UI with a working directory inside the user's home directory.
-fn in_a_folder(read_only: bool) -> Driver {
-    let folder = "/home/ann/incidents/2026-11-21 checkout down".into();
-    let opening = Opening { folder, home: Some("/home/ann".into()), ..Opening::default() };
+fn with_working_dir(read_only: bool) -> Driver {
+    let dir = "/home/ann/incidents/2026-11-21 checkout down".into();
+    let opening = StartupOptions {
+        working_dir: dir,
+        home: Some("/home/ann".into()),
+        ..StartupOptions::default()
+    };
     let open = OpenCluster {
         endpoint: "unix:///test.sock".into(),
-        grant: skep::commands::permit(skep::grant::ClusterNo(0), read_only, false),
+        grant: skep::commands::write_grant(skep::grant::ClusterNo(0), read_only, false),
         ..OpenCluster::default()
     };
-    let mut driver = Driver::opened(opening, vec![open]);
+    let mut driver = Driver::with_options(opening, vec![open]);
     driver.connect(0);
     let mut deltas = vec![Delta::Cluster(shop().info())];
     deltas.extend(shop().deltas(1));
-    driver.heard(deltas);
+    driver.send_deltas(deltas);
     driver
 }
 
 #[test]
 fn incident_report_is_written_to_a_new_file() {
-    let mut driver = in_a_folder(true);
+    let mut driver = with_working_dir(true);
     driver.keys("R");
     assert!(written(&driver).is_none(), "the report should wait for the log");
     assert!(driver.screen(80, 24).contains("reading 1 log for the report…"));
-    let asked = told(&driver).into_iter().find_map(|c| match c {
+    let requested = session_commands(&driver).into_iter().find_map(|c| match c {
         Command::LastLines(task) => Some(task.clone()),
         _ => None,
     });
     let line =
         LogFrame { at: Some(ago(12)), output: Output::Stderr, text: b"out of memory".to_vec() };
-    driver.send(Event::LastLines(asked.unwrap(), Ok(vec![line])));
+    driver.send(Event::LastLines(requested.unwrap(), Ok(vec![line])));
     let (path, text, fresh) = written(&driver).unwrap();
     let name = "incident-test_sock-20261121T140312Z.md";
-    let folder = std::path::Path::new("/home/ann/incidents/2026-11-21 checkout down");
-    assert_eq!(path, folder.join(name));
+    let dir = std::path::Path::new("/home/ann/incidents/2026-11-21 checkout down");
+    assert_eq!(path, dir.join(name));
     assert!(fresh);
     assert!(
         !driver.screen(80, 24).contains("saved a report"),
         "success should be reported only after the write"
     );
     let done = driver.effects.iter().find_map(|e| match e {
-        Effect::Write { done, .. } => Some(done.clone()),
+        Effect::Write { success_message: done, .. } => Some(done.clone()),
         _ => None,
     });
-    driver.app.update(Msg::File(FileNews::Written(done.unwrap())), driver.now);
+    driver.app.update(Msg::File(FileEvent::Written(done.unwrap())), driver.now);
     // The full path is shown, wrapped onto a second line if necessary.
     let screen = driver.screen(80, 24);
     let shown: String =
         screen.lines().rev().take(2).collect::<Vec<_>>().into_iter().rev().collect();
     let shown = shown.split_whitespace().collect::<Vec<_>>().join(" ");
-    let said =
+    let expected =
         format!("saved a report of the last hour to ~/incidents/2026-11-21 checkout down/{name}");
-    assert_eq!(shown, said, "{screen}");
+    assert_eq!(shown, expected, "{screen}");
     // Once the user has had time to read the message, the next key dismisses it.
-    driver.later(1);
+    driver.advance_secs(1);
     driver.keys("j");
     assert!(!driver.screen(80, 24).contains("the last hour"), "{}", driver.screen(80, 24));
-    for says in [
+    for expected_text in [
         "# Incident report",
         "### critical: shop\\_api 2/3: update paused",
         "- next step (",
         "- last log lines of shop\\_api.1:\n  - 14:03:00 `out of memory`",
         "## Timeline",
     ] {
-        assert!(text.contains(says), "{says}:\n{text}");
+        assert!(text.contains(expected_text), "{expected_text}:\n{text}");
     }
 }
 
 #[test]
 fn slow_log_does_not_block_the_report() {
-    let mut driver = in_a_folder(true);
+    let mut driver = with_working_dir(true);
     driver.keys("R");
-    driver.later(4);
+    driver.advance_secs(4);
     assert!(written(&driver).is_none());
     driver.keys("R");
-    driver.later(1);
+    driver.advance_secs(1);
     let (_, text, _) = written(&driver).unwrap();
     assert!(text.contains("- logs of shop\\_api.1 are unavailable: timed out after 5s"), "{text}");
     let reports = driver.effects.iter().filter(|e| matches!(e, Effect::Write { .. })).count();
@@ -367,25 +378,25 @@ fn new_timeline_entries_are_stored_exactly_once() {
     for secs in 1..=3 {
         cluster.nodes[1].version += 1;
         cluster.nodes[1].labels = vec![("x".into(), secs.to_string().as_str().into())];
-        driver.heard(cluster.deltas(10 + secs));
-        driver.later(1);
+        driver.send_deltas(cluster.deltas(10 + secs));
+        driver.advance_secs(1);
     }
-    let kept: Vec<Entry> = told(&driver)
+    let stored: Vec<Entry> = session_commands(&driver)
         .into_iter()
         .filter_map(|c| match c {
-            Command::Remember(entries) => Some(entries.clone()),
+            Command::StoreTimeline(entries) => Some(entries.clone()),
             _ => None,
         })
         .flatten()
         .collect();
-    let mut once: Vec<_> = kept.iter().map(|e| (e.at, e.text.clone())).collect();
-    once.dedup();
-    assert_eq!(once.len(), kept.len());
-    assert!(!kept.is_empty() && kept.iter().all(|e| e.gravity != Gravity::Quiet));
+    let mut unique: Vec<_> = stored.iter().map(|e| (e.at, e.text.clone())).collect();
+    unique.dedup();
+    assert_eq!(unique.len(), stored.len());
+    assert!(!stored.is_empty() && stored.iter().all(|e| e.gravity != EntryLevel::Quiet));
 }
 
 /// Returns the shop fixture after its down node recovered while the Problems view was closed.
-fn with_something_over() -> (Driver, crate::cluster_fixture::Cluster) {
+fn with_resolved_problem() -> (Driver, crate::cluster_fixture::Cluster) {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7");
     driver.screen(80, 24);
@@ -393,25 +404,25 @@ fn with_something_over() -> (Driver, crate::cluster_fixture::Cluster) {
     driver.keys("j");
     assert!(line(&driver.screen(80, 24), "›").contains("node-5"));
     driver.keys("<esc>");
-    let c = node_returns(&mut driver);
+    let c = recover_node(&mut driver);
     (driver, c)
 }
 
 /// Reports that node-5, the down node of the shop fixture, is ready again.
-fn node_returns(driver: &mut Driver) -> crate::cluster_fixture::Cluster {
+fn recover_node(driver: &mut Driver) -> crate::cluster_fixture::Cluster {
     let mut c = shop();
     for node in c.nodes.iter_mut().filter(|n| &*n.hostname == "node-5") {
         node.version += 1_000;
         node.state = NodeState::Ready;
     }
-    driver.heard(c.deltas(2));
-    driver.later(2);
+    driver.send_deltas(c.deltas(2));
+    driver.advance_secs(2);
     c
 }
 
 #[test]
 fn problems_view_selects_the_worst_and_lists_resolved_problems_last() {
-    let (mut driver, mut c) = with_something_over();
+    let (mut driver, mut c) = with_resolved_problem();
     driver.keys("7");
     let screen = driver.screen(80, 24);
     assert!(line(&screen, "›").contains("✗ critical"), "{screen}");
@@ -428,8 +439,8 @@ fn problems_view_selects_the_worst_and_lists_resolved_problems_last() {
     assert!(line(&driver.screen(80, 24), "›").contains("✗ critical"));
     // The resolved problem disappears when its node is removed.
     c.nodes.retain(|n| &*n.hostname != "node-5");
-    driver.heard(c.deltas(3));
-    driver.later(2);
+    driver.send_deltas(c.deltas(3));
+    driver.advance_secs(2);
     let screen = driver.screen(160, 50);
     assert!(!screen.contains("✓ resolved"), "{screen}");
 }
@@ -439,12 +450,12 @@ fn selection_moves_to_the_worst_problem_when_its_own_is_resolved() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7j");
     assert!(line(&driver.screen(80, 24), "›").contains("node-5"));
-    node_returns(&mut driver);
+    recover_node(&mut driver);
     let worst = line(&driver.screen(80, 24), "✗ critical").to_owned();
     assert!(line(&driver.screen(80, 24), "›").contains(worst.trim_matches('│')), "{worst}");
     // A resolved problem that the user selects stays selected. `7` returns to the worst one.
     driver.keys("G");
-    driver.later(2);
+    driver.advance_secs(2);
     assert!(line(&driver.screen(80, 24), "›").contains("✓ resolved"));
     driver.keys("7");
     assert!(line(&driver.screen(80, 24), "›").contains("✗ critical"));
@@ -508,10 +519,10 @@ fn long_names() -> crate::cluster_fixture::Cluster {
         c.last().image =
             "registry.example.com:5000/ecommerce/storefront-with-a-long-name:1.8".into();
     }
-    let of = "id-of-ecommerce-production_checkout-worker-eu";
-    c.tasks.retain(|t| t.service.as_str() != of);
-    let at = c.services.iter().position(|s| s.id.as_str() == of).unwrap();
-    let worker = c.services.remove(at);
+    let worker_id = "id-of-ecommerce-production_checkout-worker-eu";
+    c.tasks.retain(|t| t.service.as_str() != worker_id);
+    let index = c.services.iter().position(|s| s.id.as_str() == worker_id).unwrap();
+    let worker = c.services.remove(index);
     c.services.push(worker);
     for slot in 1..=2 {
         for age in [10, 20, 30, 40] {
@@ -570,14 +581,14 @@ fn swarm_that_stops_responding_without_a_majority_reports_quorum_lost() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
     c.nodes[2].state = NodeState::Down;
     let mut driver = Driver::new(&c, false);
-    driver.later(1);
+    driver.advance_secs(1);
     assert!(driver.screen(120, 40).contains("quorum at risk"));
     c.nodes[1].manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     c.nodes[1].version += 100;
-    driver.heard(vec![Delta::Nodes(c.nodes.clone())]);
-    driver.later(1);
+    driver.send_deltas(vec![Delta::Nodes(c.nodes.clone())]);
+    driver.advance_secs(1);
     assert!(driver.screen(120, 40).contains("managers 1/3"));
-    driver.later(8);
+    driver.advance_secs(8);
     let screen = driver.screen(120, 40);
     assert!(screen.contains("silent") && screen.contains("quorum lost"), "{screen}");
 }

@@ -4,8 +4,8 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use serde_json::json;
 use skep::{
     action::{execute::Outcome, plan::Document},
-    cluster::{Delta, EngineEvent, ListId, Mode, Scope, ServiceId, TaskState},
-    session::{Command, Event, Generation, Link, LogFrame, Output},
+    cluster::{Delta, EngineEvent, ListId, ListScope, Mode, ServiceId, TaskState},
+    session::{Command, ConnectionStatus, Event, Generation, LogFrame, Output},
     ui::Effect,
 };
 
@@ -16,7 +16,7 @@ use crate::{
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
 
-fn check(name: &str, driver: &Driver) {
+fn assert_snapshots(name: &str, driver: &Driver) {
     for (width, height) in SIZES {
         insta::assert_snapshot!(format!("{name}_{width}x{height}"), driver.screen(width, height));
     }
@@ -35,7 +35,7 @@ pub fn document(name: &str, replicas: u64) -> Document {
             "UpdateConfig": { "Parallelism": 2, "FailureAction": "pause" },
         },
     });
-    Document::read(&raw).unwrap()
+    Document::from_service(&raw).unwrap()
 }
 
 /// Returns a driver whose timeline has an engine event and a task failure.
@@ -43,7 +43,7 @@ fn with_events() -> Driver {
     let cluster = shop();
     let mut driver = Driver::new(&cluster, false);
     let pair = |k: &str, v: &str| (k.into(), v.into());
-    driver.heard(vec![Delta::Event(EngineEvent {
+    driver.send_deltas(vec![Delta::Event(EngineEvent {
         at: ago(5),
         kind: "service".into(),
         action: "update".into(),
@@ -62,8 +62,8 @@ fn with_events() -> Driver {
     task.exit_code = Some(3);
     task.since = Some(NOW);
     let list = ListId(2);
-    let scope = Scope::Services(vec![task.service.clone()]);
-    driver.heard(vec![
+    let scope = ListScope::Services(vec![task.service.clone()]);
+    driver.send_deltas(vec![
         Delta::TasksBegin(list, scope),
         Delta::Tasks(list, vec![task]),
         Delta::TasksAbort(list),
@@ -84,7 +84,7 @@ fn main_views_match_snapshots() {
     ] {
         let mut driver = with_events();
         driver.keys(key);
-        check(name, &driver);
+        assert_snapshots(name, &driver);
     }
 }
 
@@ -94,64 +94,64 @@ fn task_history_is_collapsed_under_the_current_task_and_expands() {
     driver.keys("2/shop_api<enter><enter>");
     assert!(driver.screen(120, 40).contains("+3"));
     driver.keys("h");
-    check("task_history", &driver);
+    assert_snapshots("task_history", &driver);
 }
 
 #[test]
 fn scale_plan_is_confirmed_with_y_and_then_tracked() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>s5<enter>");
-    driver.answer_documents(vec![document("shop_api", 3)]);
-    check("plan_scale", &driver);
+    driver.respond_with_documents(vec![document("shop_api", 3)]);
+    assert_snapshots("plan_scale", &driver);
     driver.keys("<enter>");
     assert!(driver.screen(120, 40).contains("Press y to confirm"));
     driver.keys("y");
-    let taken = Outcome::Taken { version: 1, warnings: vec![] };
-    driver.send(Event::Outcome(ServiceId::from("id-of-shop_api").into(), Box::new(taken)));
-    check("following", &driver);
+    let accepted = Outcome::Applied { version: 1, warnings: vec![] };
+    driver.send(Event::Outcome(ServiceId::from("id-of-shop_api").into(), Box::new(accepted)));
+    assert_snapshots("following", &driver);
 }
 
 #[test]
 fn failed_audit_write_is_shown_until_the_action_is_dismissed() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>s5<enter>");
-    driver.answer_documents(vec![document("shop_api", 3)]);
+    driver.respond_with_documents(vec![document("shop_api", 3)]);
     driver.keys("y");
     let target: skep::action::plan::Target = ServiceId::from("id-of-shop_api").into();
-    let why = "No space left on device (os error 28): /state/audit.jsonl";
-    driver.send(Event::Unrecorded(target.clone(), why.into()));
-    let said = "not recorded in the audit file: No space left on device";
-    let times = |driver: &Driver| driver.screen(120, 40).matches(said).count();
+    let reason = "No space left on device (os error 28): /state/audit.jsonl";
+    driver.send(Event::AuditFailed(target.clone(), reason.into()));
+    let expected = "not recorded in the audit file: No space left on device";
+    let occurrences = |driver: &Driver| driver.screen(120, 40).matches(expected).count();
     assert_eq!(
-        times(&driver),
+        occurrences(&driver),
         2,
         "expected in both the toast and the card:\n{}",
         driver.screen(120, 40)
     );
     // A later storage error from the same full disk does not replace the message.
-    driver.send(Event::NotKept("the new spec can't be kept".into()));
-    assert_eq!(times(&driver), 2, "{}", driver.screen(120, 40));
-    let refused = Outcome::Refused("no such image".into());
-    driver.send(Event::Outcome(target, Box::new(refused)));
-    driver.later(60);
-    assert_eq!(times(&driver), 1, "{}", driver.screen(120, 40));
+    driver.send(Event::SaveFailed("the new spec can't be kept".into()));
+    assert_eq!(occurrences(&driver), 2, "{}", driver.screen(120, 40));
+    let rejected = Outcome::Rejected("no such image".into());
+    driver.send(Event::Outcome(target, Box::new(rejected)));
+    driver.advance_secs(60);
+    assert_eq!(occurrences(&driver), 1, "{}", driver.screen(120, 40));
     driver.keys("x");
-    assert_eq!(times(&driver), 0, "{}", driver.screen(120, 40));
+    assert_eq!(occurrences(&driver), 0, "{}", driver.screen(120, 40));
 }
 
 #[test]
 fn scaling_to_zero_requires_typing_the_name() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>s0<enter>");
-    driver.answer_documents(vec![document("shop_api", 3)]);
+    driver.respond_with_documents(vec![document("shop_api", 3)]);
     driver.keys("y<enter>");
-    check("plan_zero", &driver);
+    assert_snapshots("plan_zero", &driver);
     let sent = |d: &Driver| format!("{:?}", d.effects).contains("CarryOut");
     assert!(!sent(&driver));
     driver.keys("<esc>");
     assert!(driver.screen(120, 40).contains("replicas:"), "Esc should return to the prompt");
     driver.keys("<enter>");
-    driver.answer_documents(vec![document("shop_api", 3)]);
+    driver.respond_with_documents(vec![document("shop_api", 3)]);
     driver.keys("shop_api<enter>");
     assert!(sent(&driver));
 }
@@ -160,19 +160,19 @@ fn scaling_to_zero_requires_typing_the_name() {
 fn version_conflict_shows_a_new_plan() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>s5<enter>");
-    driver.answer_documents(vec![document("shop_api", 3)]);
+    driver.respond_with_documents(vec![document("shop_api", 3)]);
     driver.keys("y");
-    let now = document("shop_api", 4);
-    let outcome = Outcome::Conflict(Box::new(now));
+    let current = document("shop_api", 4);
+    let outcome = Outcome::Conflict(Box::new(current));
     driver.send(Event::Outcome(ServiceId::from("id-of-shop_api").into(), Box::new(outcome)));
-    check("conflict", &driver);
+    assert_snapshots("conflict", &driver);
 }
 
 #[test]
 fn editor_changes_survive_a_version_conflict() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>e");
-    driver.answer_documents(vec![document("shop_api", 3)]);
+    driver.respond_with_documents(vec![document("shop_api", 3)]);
     driver.keys("EndpointSpec: {Mode: dnsrr}<enter><c-s>");
     driver.keys("y");
     let outcome = Outcome::Conflict(Box::new(document("shop_api", 4)));
@@ -190,45 +190,45 @@ fn action_does_not_complete_while_disconnected() {
     let swarm = cluster().manager("m1").node("n2").service("web", 3);
     let mut driver = Driver::new(&swarm, false);
     driver.keys("2s3<enter>");
-    driver.answer_documents(vec![document("web", 2)]);
+    driver.respond_with_documents(vec![document("web", 2)]);
     driver.keys("y");
-    let taken = Outcome::Taken { version: 1, warnings: vec![] };
-    driver.send(Event::Outcome(ServiceId::from("id-of-web").into(), Box::new(taken)));
-    driver.later(1);
-    driver.lose();
-    driver.later(60);
+    let accepted = Outcome::Applied { version: 1, warnings: vec![] };
+    driver.send(Event::Outcome(ServiceId::from("id-of-web").into(), Box::new(accepted)));
+    driver.advance_secs(1);
+    driver.disconnect();
+    driver.advance_secs(60);
     let is_done = |driver: &Driver| driver.screen(120, 40).contains("✓ scale web");
     assert!(!is_done(&driver), "{}", driver.screen(120, 40));
     driver.connect(0);
-    driver.later(1);
+    driver.advance_secs(1);
     assert!(!is_done(&driver), "{}", driver.screen(120, 40));
-    driver.later(10);
+    driver.advance_secs(10);
     assert!(!is_done(&driver), "the tasks have not been listed since the reconnect");
-    driver.heard(swarm.deltas(9));
-    driver.later(0);
+    driver.send_deltas(swarm.deltas(9));
+    driver.advance_secs(0);
     assert!(is_done(&driver), "{}", driver.screen(120, 40));
 }
 
 #[test]
 fn unknown_outcome_is_resolved_after_reconnecting() {
-    for (replicas, says) in
+    for (replicas, expected) in
         [(5, "converging"), (3, "not applied yet"), (7, "another update has changed")]
     {
         let mut driver = Driver::new(&shop(), false);
         driver.keys("2/shop_api<enter>s5<enter>");
-        driver.answer_documents(vec![document("shop_api", 3)]);
+        driver.respond_with_documents(vec![document("shop_api", 3)]);
         driver.keys("y");
-        driver.lose();
+        driver.disconnect();
         let unknown = Outcome::Unknown("connection lost".into());
         driver.send(Event::Outcome(ServiceId::from("id-of-shop_api").into(), Box::new(unknown)));
         assert!(driver.screen(120, 40).contains("outcome unknown"));
         driver.connect(0);
         let mut found = document("shop_api", replicas);
         found.version += u64::from(replicas != 3);
-        driver.answer_read_back(found);
+        driver.respond_to_read_back(found);
         let screen = driver.screen(120, 40);
-        assert!(screen.contains(says), "{replicas}: {screen}");
-        driver.later(61);
+        assert!(screen.contains(expected), "{replicas}: {screen}");
+        driver.advance_secs(61);
         let late = driver.screen(120, 40);
         assert_eq!(late.contains("not applied (conn"), replicas == 3, "{late}");
         let writes =
@@ -244,25 +244,25 @@ fn describe_pages_match_snapshots() {
     {
         let mut driver = with_events();
         driver.keys(keys);
-        check(name, &driver);
+        assert_snapshots(name, &driver);
     }
     let mut driver = with_events();
     driver.keys("2/shop_web<enter><enter>d");
-    check("describe_task", &driver);
+    assert_snapshots("describe_task", &driver);
 }
 
 #[test]
 fn help_palette_and_editor_match_snapshots() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("?");
-    check("help", &driver);
+    assert_snapshots("help", &driver);
     let mut driver = Driver::new(&shop(), false);
     driver.keys(":sc");
-    check("palette", &driver);
+    assert_snapshots("palette", &driver);
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>u<c-e>");
-    driver.answer_documents(vec![document("shop_api", 3)]);
-    check("editor", &driver);
+    driver.respond_with_documents(vec![document("shop_api", 3)]);
+    assert_snapshots("editor", &driver);
     driver.keys("Nonsense: 1<enter><c-s>");
     assert!(driver.screen(120, 40).contains("line 1: unknown field 'Nonsense'"));
     driver.keys("<esc>");
@@ -279,7 +279,7 @@ fn editor_pages_through_a_long_spec() {
     let mut long = document("shop_api", 3);
     let env: Vec<String> = (0..60).map(|n| format!("N{n}=1")).collect();
     long.spec["TaskTemplate"]["ContainerSpec"]["Env"] = env.into();
-    driver.answer_documents(vec![long]);
+    driver.respond_with_documents(vec![long]);
     let shown = |driver: &Driver| -> Vec<usize> {
         let screen = driver.screen(80, 24);
         let number =
@@ -335,31 +335,27 @@ fn service_logs_match_snapshots() {
         let frames = vec![frame("GET / 200", Output::Stdout), frame("warn: slow", Output::Stderr)];
         driver.send(Event::Lines(token, task.id.clone().into(), frames));
     }
-    let of_web = |t: &&skep::cluster::Task| t.service.as_str() == "id-of-shop_web";
-    let first = cluster.tasks.iter().find(of_web).unwrap().id.clone();
-    driver.send(Event::LogTrouble(
-        token,
-        first.into(),
-        Some("node node-5 is not available".into()),
-    ));
-    check("logs", &driver);
+    let is_web_task = |t: &&skep::cluster::Task| t.service.as_str() == "id-of-shop_web";
+    let first = cluster.tasks.iter().find(is_web_task).unwrap().id.clone();
+    driver.send(Event::LogError(token, first.into(), Some("node node-5 is not available".into())));
+    assert_snapshots("logs", &driver);
 }
 
 #[test]
 fn lost_connection_shows_the_last_state_dimmed_with_its_age() {
     let mut driver = Driver::new(&shop(), false);
-    driver.later(20);
-    let lost = Link::Lost {
+    driver.advance_secs(20);
+    let lost = ConnectionStatus::Lost {
         endpoint: "unix:///test.sock".into(),
-        why: "unix:///test.sock: connection refused; nothing listens there, is dockerd running?"
+        reason: "unix:///test.sock: connection refused; nothing listens there, is dockerd running?"
             .into(),
-        wait: std::time::Duration::from_secs(4),
+        retry_in: std::time::Duration::from_secs(4),
         leaderless: None,
     };
-    driver.send(Event::Link(Generation(2), lost));
-    check("lost", &driver);
+    driver.send(Event::Connection(Generation(2), lost));
+    assert_snapshots("lost", &driver);
     let before = driver.screen(120, 40);
-    driver.heard(vec![Delta::Nodes(vec![])]);
+    driver.send_deltas(vec![Delta::Nodes(vec![])]);
     assert_eq!(
         driver.screen(120, 40),
         before,
@@ -369,7 +365,7 @@ fn lost_connection_shows_the_last_state_dimmed_with_its_age() {
 
 #[test]
 fn connecting_screen_does_not_look_like_an_empty_cluster() {
-    check("connecting", &Driver::unconnected(false));
+    assert_snapshots("connecting", &Driver::unconnected(false));
 }
 
 #[test]
@@ -397,10 +393,10 @@ fn pause_freezes_the_screen_and_shows_an_indicator() {
     let cluster = shop();
     let mut driver = Driver::new(&cluster, false);
     driver.keys("p");
-    driver.later(5);
+    driver.advance_secs(5);
     let mut deltas = cluster.clone().node("node-6").deltas(2);
     deltas.truncate(1);
-    driver.heard(deltas);
+    driver.send_deltas(deltas);
     let screen = driver.screen(120, 40);
     assert!(screen.contains("PAUSED 5s") && !screen.contains("node-6"), "{screen}");
     driver.keys("p");
@@ -436,18 +432,22 @@ fn selection_stays_on_its_object_when_rows_move() {
     let mut cluster = shop();
     let mut driver = Driver::new(&cluster, false);
     driver.keys("2oG");
-    let on = |d: &Driver| {
+    let selected_row = |d: &Driver| {
         let screen = d.screen(120, 40);
         screen.lines().find(|l| l.contains('›')).unwrap_or("").to_owned()
     };
     let name =
         |line: &str| line.split_whitespace().find(|w| w.contains('_')).unwrap_or("").to_owned();
-    let before = name(&on(&driver));
+    let before = name(&selected_row(&driver));
     cluster = cluster.service("zzz_late", 1).service("aaa_early", 1);
-    driver.heard(cluster.deltas(2));
-    assert_eq!(name(&on(&driver)), before);
+    driver.send_deltas(cluster.deltas(2));
+    assert_eq!(name(&selected_row(&driver)), before);
     driver.keys("O");
-    assert_eq!(name(&on(&driver)), before, "the selection should survive reversing the sort");
+    assert_eq!(
+        name(&selected_row(&driver)),
+        before,
+        "the selection should survive reversing the sort"
+    );
 }
 
 #[test]
@@ -464,49 +464,59 @@ fn views_render_at_any_size() {
 #[test]
 fn tiny_screen_and_healthy_overview_match_snapshots() {
     insta::assert_snapshot!("tiny_50x5", Driver::new(&shop(), false).screen(50, 5));
-    let calm = Cluster::default().manager("m1").service("web", 2);
-    insta::assert_snapshot!("calm_80x24", Driver::new(&calm, false).screen(80, 24));
+    let healthy = Cluster::default().manager("m1").service("web", 2);
+    insta::assert_snapshot!("calm_80x24", Driver::new(&healthy, false).screen(80, 24));
 }
 
 #[test]
 fn clusters_view_and_header_summarize_several_clusters() {
-    use skep::session::{ManagerLine, Reach, Way};
-    let open = |no, name: &str, production| skep::ui::OpenCluster {
+    use skep::session::{ManagerStatus, Reachability, Transport};
+    let open = |index, name: &str, production| skep::ui::OpenCluster {
         name: Some(name.into()),
         endpoint: format!("ssh://ops@{name}-1"),
-        grant: skep::commands::permit(skep::grant::ClusterNo(no), false, false),
+        grant: skep::commands::write_grant(skep::grant::ClusterNo(index), false, false),
         production,
         ..skep::ui::OpenCluster::default()
     };
-    let mut driver =
-        Driver::with(vec![open(0, "prod", true), open(1, "staging", false), open(2, "lab", false)]);
+    let mut driver = Driver::with_clusters(vec![
+        open(0, "prod", true),
+        open(1, "staging", false),
+        open(2, "lab", false),
+    ]);
     let cluster = shop();
     driver.connect(0);
     let mut deltas = vec![skep::cluster::Delta::Cluster(cluster.info())];
     deltas.extend(cluster.deltas(1));
-    driver.heard(deltas);
-    let line = |host: &str, node: Option<&str>, reach| ManagerLine {
+    driver.send_deltas(deltas);
+    let line = |host: &str, node: Option<&str>, reach| ManagerStatus {
         endpoint: format!("ssh://ops@{host}"),
-        way: Way::SshSocket,
+        transport: Transport::SshSocket,
         node: node.map(Into::into),
-        reach,
+        reachability: reach,
     };
     let ms = std::time::Duration::from_millis;
     driver.send(Event::Managers(vec![
-        line("prod-1", Some("id-of-mgr-1"), Reach::InUse { round_trip: ms(12) }),
-        line("prod-2", Some("id-of-mgr-2"), Reach::Ready { round_trip: ms(31) }),
+        line("prod-1", Some("id-of-mgr-1"), Reachability::InUse { round_trip: ms(12) }),
+        line("prod-2", Some("id-of-mgr-2"), Reachability::Ready { round_trip: ms(31) }),
         line(
             "prod-9",
             None,
-            Reach::Out { why: "ssh: connect to host prod-9 port 22: No route to host".into() },
+            Reachability::Unreachable {
+                reason: "ssh: connect to host prod-9 port 22: No route to host".into(),
+            },
         ),
     ]));
-    let why = "ssh://ops@lab-1: the host key is not known: run 'ssh ops@lab-1' once".to_owned();
+    let reason = "ssh://ops@lab-1: the host key is not known: run 'ssh ops@lab-1' once".to_owned();
     let wait = std::time::Duration::from_secs(4);
-    let lost = Link::Lost { endpoint: "ssh://ops@lab-1".into(), why, wait, leaderless: None };
-    driver.send_to(2, Event::Link(Generation(1), lost));
+    let lost = ConnectionStatus::Lost {
+        endpoint: "ssh://ops@lab-1".into(),
+        reason,
+        retry_in: wait,
+        leaderless: None,
+    };
+    driver.send_to(2, Event::Connection(Generation(1), lost));
     driver.keys("8");
-    check("clusters", &driver);
+    assert_snapshots("clusters", &driver);
     // Each cluster's header mentions problems in the other clusters.
     driver.keys("<esc>]");
     assert!(
@@ -522,7 +532,7 @@ fn clusters_view_and_header_summarize_several_clusters() {
 
 #[test]
 fn production_requires_typing_the_name_for_every_plan() {
-    let grant = skep::commands::permit(skep::grant::ClusterNo(0), false, true);
+    let grant = skep::commands::write_grant(skep::grant::ClusterNo(0), false, true);
     let open = skep::ui::OpenCluster {
         name: Some("prod".into()),
         endpoint: "unix:///test.sock".into(),
@@ -530,14 +540,14 @@ fn production_requires_typing_the_name_for_every_plan() {
         production: true,
         ..skep::ui::OpenCluster::default()
     };
-    let mut driver = Driver::with(vec![open]);
+    let mut driver = Driver::with_clusters(vec![open]);
     driver.connect(0);
     let cluster = shop();
     let mut deltas = vec![skep::cluster::Delta::Cluster(cluster.info())];
     deltas.extend(cluster.deltas(1));
-    driver.heard(deltas);
+    driver.send_deltas(deltas);
     driver.keys("2/shop_api<enter>s5<enter>");
-    driver.answer_documents(vec![document("shop_api", 3)]);
+    driver.respond_with_documents(vec![document("shop_api", 3)]);
     driver.keys("y<enter>");
     let sent = |d: &Driver| d.effects.iter().any(|e| format!("{e:?}").contains("CarryOut"));
     assert!(!sent(&driver), "y alone should not confirm");
@@ -547,13 +557,13 @@ fn production_requires_typing_the_name_for_every_plan() {
 
 #[test]
 fn stats_page_shows_the_cost_of_watching() {
-    use skep::session::{Spent, Usage};
+    use skep::session::{RequestStats, Usage};
     let mut driver = Driver::new(&shop(), true);
     driver.keys(":stats<enter>");
-    let asks = |e: &Effect| matches!(e, Effect::Session(_, Command::Usage));
-    assert!(driver.effects.iter().any(asks), "usage should be requested");
+    let requests_usage = |e: &Effect| matches!(e, Effect::Session(_, Command::Usage));
+    assert!(driver.effects.iter().any(requests_usage), "usage should be requested");
     let ms = std::time::Duration::from_millis;
-    let spent = |name, requests, bytes, time, interval| Spent {
+    let request_usage = |name, requests, bytes, time, interval| RequestStats {
         name,
         requests,
         bytes,
@@ -564,20 +574,20 @@ fn stats_page_shows_the_cost_of_watching() {
     driver.send(Event::Usage(Box::new(Usage {
         share: 0.05,
         rate: Some(131_072.0),
-        over: ms(60_000),
-        calm: true,
+        elapsed: ms(60_000),
+        is_idle: true,
         events: 12,
         failures: 0,
         requests: 80,
         bytes: 900_000,
         queued: 3,
-        spent: vec![
-            spent("services, counted", 15, 180_000, 45, 5_000),
-            spent("services", 0, 0, 0, 15_000),
-            spent("all tasks", 1, 250_000_000, 1_900, 120_000),
+        stats: vec![
+            request_usage("services, counted", 15, 180_000, 45, 5_000),
+            request_usage("services", 0, 0, 0, 15_000),
+            request_usage("all tasks", 1, 250_000_000, 1_900, 120_000),
         ],
     })));
-    check("stats", &driver);
+    assert_snapshots("stats", &driver);
 }
 
 #[test]
@@ -621,31 +631,31 @@ fn incremental_filter_matches_a_fresh_filter() {
     };
     let mut typed = Driver::new(&cluster, true);
     typed.keys("4");
-    let (mut most, mut list) = (0, 100);
+    let (mut max_rows, mut list) = (0, 100);
     for text in ["shop_w", "api:1.8", "node-4", "task0000", "weird", "!run", "!weird"] {
         typed.keys("/<c-u>");
         // Change tasks between keystrokes and after the last one, so that they start or stop
         // matching.
-        for at in 0..text.len() + 10 {
-            let so_far = &text[..text.len().min(at + 1)];
-            typed.keys(text.get(at..=at).unwrap_or(""));
+        for index in 0..text.len() + 10 {
+            let prefix = &text[..text.len().min(index + 1)];
+            typed.keys(text.get(index..=index).unwrap_or(""));
             list += 1;
             let changed = list as usize * 3 % cluster.tasks.len();
             let task = &mut cluster.tasks[changed];
             task.err = if task.err.is_empty() { "a weird shop_w" } else { "" }.into();
             task.version += 1_000;
-            typed.heard(cluster.deltas(list));
-            typed.later(2);
+            typed.send_deltas(cluster.deltas(list));
+            typed.advance_secs(2);
             let mut fresh = Driver::new(&cluster, true);
             fresh.now = typed.now;
-            fresh.keys(&format!("4/{so_far}"));
-            fresh.later(0);
-            assert_eq!(rows(&typed), rows(&fresh), "{so_far}");
-            most = most.max(rows(&typed).len());
+            fresh.keys(&format!("4/{prefix}"));
+            fresh.advance_secs(0);
+            assert_eq!(rows(&typed), rows(&fresh), "{prefix}");
+            max_rows = max_rows.max(rows(&typed).len());
         }
         typed.keys("<enter>");
     }
-    assert!(most > 5, "the filters should match some rows");
+    assert!(max_rows > 5, "the filters should match some rows");
 }
 
 #[test]
@@ -686,14 +696,21 @@ fn long_cluster_names_do_not_hide_a_lost_connection_in_the_header() {
         production: true,
         ..skep::ui::OpenCluster::default()
     };
-    let mut driver =
-        Driver::with(vec![open("production-us-east-virginia"), open("production-eu-west")]);
+    let mut driver = Driver::with_clusters(vec![
+        open("production-us-east-virginia"),
+        open("production-eu-west"),
+    ]);
     driver.connect(0);
-    driver.heard(shop().deltas(1));
-    for no in 0..2 {
-        let (why, wait) = ("no route".into(), std::time::Duration::ZERO);
-        let lost = Link::Lost { endpoint: "ssh://m".into(), why, wait, leaderless: None };
-        driver.send_to(no, Event::Link(Generation(1), lost));
+    driver.send_deltas(shop().deltas(1));
+    for index in 0..2 {
+        let (reason, wait) = ("no route".into(), std::time::Duration::ZERO);
+        let lost = ConnectionStatus::Lost {
+            endpoint: "ssh://m".into(),
+            reason,
+            retry_in: wait,
+            leaderless: None,
+        };
+        driver.send_to(index, Event::Connection(Generation(1), lost));
     }
     for width in 70..100 {
         let screen = driver.screen(width, 24);

@@ -4,9 +4,9 @@ use std::{cell::RefCell, io::Write, rc::Rc, time::Duration};
 
 use ratatui::{Terminal, TerminalOptions, Viewport, backend::CrosstermBackend, layout::Rect};
 use skep::{
-    cluster::{Delta, ListId, Mode, NodeState, RestartCondition, Scope, TaskState},
-    session::{Command, Event, Generation, Link},
-    ui::{Effect, Keymap, OpenCluster, Opening, WallSettings, actions::ACTIONS, draw},
+    cluster::{Delta, ListId, ListScope, Mode, NodeState, RestartCondition, TaskState},
+    session::{Command, ConnectionStatus, Event, Generation},
+    ui::{Effect, Keymap, OpenCluster, StartupOptions, WallSettings, actions::ACTIONS, draw},
 };
 
 use crate::{
@@ -16,31 +16,34 @@ use crate::{
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
 
-fn on_the_wall(cluster: &Cluster, wall: WallSettings) -> Driver {
+fn open_wall(cluster: &Cluster, wall: WallSettings) -> Driver {
     let open = OpenCluster { endpoint: "unix:///test.sock".into(), ..OpenCluster::default() };
-    let opening = Opening { wall: WallSettings { open: true, ..wall }, ..Opening::default() };
-    let mut driver = Driver::opened(opening, vec![open]);
+    let options = StartupOptions {
+        wall: WallSettings { open_at_startup: true, ..wall },
+        ..StartupOptions::default()
+    };
+    let mut driver = Driver::with_options(options, vec![open]);
     driver.connect(0);
     let mut deltas = vec![Delta::Cluster(cluster.info())];
     deltas.extend(cluster.deltas(1));
-    driver.heard(deltas);
-    driver.later(1);
+    driver.send_deltas(deltas);
+    driver.advance_secs(1);
     driver
 }
 
-fn lose(driver: &mut Driver, generation: u64) {
-    let lost = Link::Lost {
+fn disconnect(driver: &mut Driver, generation: u64) {
+    let lost = ConnectionStatus::Lost {
         endpoint: "unix:///test.sock".into(),
-        why: "unix:///test.sock: connection refused: is the engine running?".into(),
-        wait: Duration::from_secs(4),
+        reason: "unix:///test.sock: connection refused: is the engine running?".into(),
+        retry_in: Duration::from_secs(4),
         leaderless: None,
     };
-    driver.send(Event::Link(Generation(generation), lost));
+    driver.send(Event::Connection(Generation(generation), lost));
 }
 
 #[test]
 fn wall_pages_match_snapshots() {
-    let mut driver = on_the_wall(&shop(), WallSettings::default());
+    let mut driver = open_wall(&shop(), WallSettings::default());
     for page in ["figures", "problems", "services", "nodes", "failures"] {
         for (width, height) in SIZES {
             let name = format!("wall_{page}_{width}x{height}");
@@ -48,8 +51,8 @@ fn wall_pages_match_snapshots() {
         }
         driver.keys("j");
     }
-    lose(&mut driver, 2);
-    driver.later(1);
+    disconnect(&mut driver, 2);
+    driver.advance_secs(1);
     for (width, height) in SIZES {
         insta::assert_snapshot!(
             format!("wall_lost_{width}x{height}"),
@@ -70,7 +73,7 @@ fn huge_service_name_does_not_hide_other_problems() {
             c = c.task(slot, TaskState::Failed, "task: non-zero exit (3)", age);
         }
     }
-    let mut driver = on_the_wall(&c, WallSettings::default());
+    let mut driver = open_wall(&c, WallSettings::default());
     driver.keys("j");
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Problems") && screen.contains("shop_api"), "{screen}");
@@ -84,12 +87,12 @@ fn no_key_on_the_wall_starts_a_write() {
     driver.effects.clear();
     for action in ACTIONS.iter().filter(|a| !["quit", "wall", "back"].contains(&a.id)) {
         for key in action.contexts.iter().flat_map(|context| action.keys_in(*context)) {
-            driver.press(Keymap::press(key).unwrap());
+            driver.press(Keymap::parse_key(key).unwrap());
         }
     }
     driver.keys("y<enter>");
     let harmless = |e: &Effect| {
-        matches!(e, Effect::Redraw | Effect::Session(_, Command::Watch(_) | Command::Attend))
+        matches!(e, Effect::Redraw | Effect::Session(_, Command::Watch(_) | Command::UserActive))
     };
     let other: Vec<_> = driver.effects.iter().filter(|e| !harmless(e)).collect();
     assert!(other.is_empty(), "{other:?}");
@@ -99,12 +102,12 @@ fn no_key_on_the_wall_starts_a_write() {
 
 #[test]
 fn pages_rotate_automatically_until_held() {
-    let mut driver = on_the_wall(&shop(), WallSettings::default());
+    let mut driver = open_wall(&shop(), WallSettings::default());
     let title = |d: &Driver| d.screen(120, 40).lines().next().unwrap_or("").to_owned();
     let mut seen = Vec::new();
     for _ in 0..60 {
-        driver.later(1);
-        driver.heard(vec![]);
+        driver.advance_secs(1);
+        driver.send_deltas(vec![]);
         seen.push(title(&driver).split_whitespace().nth(3).unwrap_or("").to_owned());
     }
     seen.dedup();
@@ -112,66 +115,66 @@ fn pages_rotate_automatically_until_held() {
     driver.keys("<space>");
     let held = driver.screen(120, 40).lines().nth(3).map(str::to_owned);
     for _ in 0..60 {
-        driver.later(1);
-        driver.heard(vec![]);
+        driver.advance_secs(1);
+        driver.send_deltas(vec![]);
     }
     assert_eq!(driver.screen(120, 40).lines().nth(3).map(str::to_owned), held);
 }
 
 /// Advances the clock by `secs` seconds and sends an empty update every second.
-fn watch(driver: &mut Driver, secs: u32) {
+fn run_for(driver: &mut Driver, secs: u32) {
     for _ in 0..secs {
-        driver.later(1);
-        driver.heard(vec![]);
+        driver.advance_secs(1);
+        driver.send_deltas(vec![]);
     }
 }
 
 /// Sets the state of the named nodes and sends the new node list.
-fn nodes(driver: &mut Driver, cluster: &mut Cluster, names: &[&str], state: NodeState) {
+fn set_node_state(driver: &mut Driver, cluster: &mut Cluster, names: &[&str], state: NodeState) {
     for node in cluster.nodes.iter_mut().filter(|node| names.contains(&&*node.hostname)) {
         node.state = state.clone();
         node.version += 100;
     }
-    driver.heard(vec![Delta::Nodes(cluster.nodes.clone())]);
+    driver.send_deltas(vec![Delta::Nodes(cluster.nodes.clone())]);
 }
 
 #[test]
 fn alerts_fire_only_for_current_problems() {
     let wall = WallSettings { on_critical: vec!["page-me".into()], ..WallSettings::default() };
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("w1").node("w2");
-    let mut driver = on_the_wall(&c, wall);
-    let told = |d: &Driver| -> Vec<String> {
-        let said = |e: &Effect| match e {
+    let mut driver = open_wall(&c, wall);
+    let alerts = |d: &Driver| -> Vec<String> {
+        let message = |e: &Effect| match e {
             Effect::Run { env, .. } => env.iter().find(|(k, _)| *k == "SKEP_MESSAGE").cloned(),
             _ => None,
         };
-        d.effects.iter().filter_map(said).map(|(_, said)| said).collect()
+        d.effects.iter().filter_map(message).map(|(_, message)| message).collect()
     };
-    watch(&mut driver, 10);
-    nodes(&mut driver, &mut c, &["w1"], NodeState::Down);
-    watch(&mut driver, 2);
-    nodes(&mut driver, &mut c, &["w1"], NodeState::Ready);
-    watch(&mut driver, 10);
-    assert!(told(&driver).is_empty(), "a brief outage should not alert: {:?}", told(&driver));
-    nodes(&mut driver, &mut c, &["m3"], NodeState::Down);
-    watch(&mut driver, 10);
-    assert_eq!(told(&driver).len(), 1);
-    nodes(&mut driver, &mut c, &["w1"], NodeState::Down);
-    watch(&mut driver, 20);
-    nodes(&mut driver, &mut c, &["w1"], NodeState::Ready);
-    watch(&mut driver, 60);
+    run_for(&mut driver, 10);
+    set_node_state(&mut driver, &mut c, &["w1"], NodeState::Down);
+    run_for(&mut driver, 2);
+    set_node_state(&mut driver, &mut c, &["w1"], NodeState::Ready);
+    run_for(&mut driver, 10);
+    assert!(alerts(&driver).is_empty(), "a brief outage should not alert: {:?}", alerts(&driver));
+    set_node_state(&mut driver, &mut c, &["m3"], NodeState::Down);
+    run_for(&mut driver, 10);
+    assert_eq!(alerts(&driver).len(), 1);
+    set_node_state(&mut driver, &mut c, &["w1"], NodeState::Down);
+    run_for(&mut driver, 20);
+    set_node_state(&mut driver, &mut c, &["w1"], NodeState::Ready);
+    run_for(&mut driver, 60);
     assert_eq!(
-        told(&driver).len(),
+        alerts(&driver).len(),
         1,
         "a problem resolved during the cooldown should not alert: {:?}",
-        told(&driver)
+        alerts(&driver)
     );
-    nodes(&mut driver, &mut c, &["w2"], NodeState::Down);
-    watch(&mut driver, 10);
-    assert!(told(&driver)[1].contains("w2"), "{:?}", told(&driver));
-    nodes(&mut driver, &mut c, &["m2"], NodeState::Down);
-    watch(&mut driver, 10);
-    let all = told(&driver);
+    set_node_state(&mut driver, &mut c, &["w2"], NodeState::Down);
+    run_for(&mut driver, 10);
+    assert!(alerts(&driver)[1].contains("w2"), "{:?}", alerts(&driver));
+    set_node_state(&mut driver, &mut c, &["m2"], NodeState::Down);
+    run_for(&mut driver, 10);
+    let all = alerts(&driver);
     assert!(
         all.len() == 3 && all[2].contains("quorum lost"),
         "quorum loss should skip the cooldown: {all:?}"
@@ -187,8 +190,8 @@ fn new_critical_problem_triggers_an_alert() {
         ..WallSettings::default()
     };
     let mut c = cluster().manager("m1").manager("m2").manager("m3").node("w1").service("web", 2);
-    let mut driver = on_the_wall(&c, wall);
-    watch(&mut driver, 30);
+    let mut driver = open_wall(&c, wall);
+    run_for(&mut driver, 30);
     let calls = |d: &Driver| -> Vec<Vec<(&'static str, String)>> {
         let run = |e: &Effect| match e {
             Effect::Run { command, env } => {
@@ -205,16 +208,16 @@ fn new_critical_problem_triggers_an_alert() {
         node.state = NodeState::Down;
         node.hostname = format!("{name}\u{1b}[31m").as_str().into();
         node.version += 100;
-        driver.heard(vec![Delta::Nodes(c.nodes.clone())]);
-        watch(&mut driver, 7);
+        driver.send_deltas(vec![Delta::Nodes(c.nodes.clone())]);
+        run_for(&mut driver, 7);
         assert_eq!(calls(&driver).len(), 1, "after {} of 2 node failures", at + 1);
     }
     let first = calls(&driver).remove(0);
-    let said = |key: &str| &first.iter().find(|(k, _)| *k == key).unwrap().1;
-    assert_eq!(said("SKEP_RULE"), "node-down");
-    assert!(!said("SKEP_MESSAGE").contains('\u{1b}'), "{}", said("SKEP_MESSAGE"));
+    let env_var = |key: &str| &first.iter().find(|(k, _)| *k == key).unwrap().1;
+    assert_eq!(env_var("SKEP_RULE"), "node-down");
+    assert!(!env_var("SKEP_MESSAGE").contains('\u{1b}'), "{}", env_var("SKEP_MESSAGE"));
     assert!(driver.effects.iter().any(|e| matches!(e, Effect::Bell)));
-    watch(&mut driver, 70);
+    run_for(&mut driver, 70);
     assert_eq!(calls(&driver).len(), 2, "the second alert should fire after the cooldown");
 }
 
@@ -231,31 +234,34 @@ fn outage_at_startup_alerts_once() {
         (runs, d.effects.iter().filter(|e| matches!(e, Effect::Bell)).count())
     };
     let c = cluster().manager("m1").manager("m2").manager("m3").node("w1").down("w1", "gone");
-    let mut driver = on_the_wall(&c, wall());
-    watch(&mut driver, 4);
+    let mut driver = open_wall(&c, wall());
+    run_for(&mut driver, 4);
     assert_eq!(count(&driver), (0, 0), "the alert should wait in case the outage is brief");
-    watch(&mut driver, 3);
+    run_for(&mut driver, 3);
     assert_eq!(count(&driver), (1, 1));
-    lose(&mut driver, 1);
-    driver.later(2);
+    disconnect(&mut driver, 1);
+    driver.advance_secs(2);
     driver.connect(0);
-    driver.heard(c.deltas(2));
-    watch(&mut driver, 200);
+    driver.send_deltas(c.deltas(2));
+    run_for(&mut driver, 200);
     assert_eq!(count(&driver), (1, 1), "a reconnect should not repeat the alert");
 
     let open = OpenCluster { endpoint: "unix:///test.sock".into(), ..OpenCluster::default() };
-    let opening = Opening { wall: WallSettings { open: true, ..wall() }, ..Opening::default() };
-    let mut driver = Driver::opened(opening, vec![open]);
-    lose(&mut driver, 1);
-    driver.later(1);
-    driver.later(16);
-    driver.later(100);
+    let options = StartupOptions {
+        wall: WallSettings { open_at_startup: true, ..wall() },
+        ..StartupOptions::default()
+    };
+    let mut driver = Driver::with_options(options, vec![open]);
+    disconnect(&mut driver, 1);
+    driver.advance_secs(1);
+    driver.advance_secs(16);
+    driver.advance_secs(100);
     assert_eq!(count(&driver), (1, 1), "a cluster that never connects should alert once");
 
     // A user who opens the wall interactively can already see the outage.
     let mut driver = Driver::new(&c, true);
     driver.keys("w");
-    watch(&mut driver, 10);
+    run_for(&mut driver, 10);
     assert_eq!(count(&driver), (0, 0));
 }
 
@@ -264,25 +270,28 @@ fn outage_at_startup_alerts_once() {
 fn connection_lost_right_after_the_first_load_triggers_an_alert() {
     let wall = WallSettings { on_critical: vec!["page-me".into()], ..WallSettings::default() };
     let open = OpenCluster { endpoint: "unix:///test.sock".into(), ..OpenCluster::default() };
-    let opening = Opening { wall: WallSettings { open: true, ..wall }, ..Opening::default() };
-    let mut driver = Driver::opened(opening, vec![open]);
+    let options = StartupOptions {
+        wall: WallSettings { open_at_startup: true, ..wall },
+        ..StartupOptions::default()
+    };
+    let mut driver = Driver::with_options(options, vec![open]);
     driver.connect(0);
     let mut deltas = vec![Delta::Cluster(shop().info())];
     deltas.extend(shop().deltas(1));
-    driver.heard(deltas);
-    lose(&mut driver, 1);
-    driver.later(1);
+    driver.send_deltas(deltas);
+    disconnect(&mut driver, 1);
+    driver.advance_secs(1);
     let runs = |d: &Driver| d.effects.iter().filter(|e| matches!(e, Effect::Run { .. })).count();
     assert_eq!(runs(&driver), 0, "the alert should wait in case the connection recovers");
-    driver.later(15);
+    driver.advance_secs(15);
     assert_eq!(runs(&driver), 1);
 }
 
 /// A writer that feeds a terminal emulator and counts the bytes.
 #[derive(Clone)]
-struct Cable(Rc<RefCell<vt100::Parser>>, Rc<RefCell<u64>>);
+struct EmulatorWriter(Rc<RefCell<vt100::Parser>>, Rc<RefCell<u64>>);
 
-impl Write for Cable {
+impl Write for EmulatorWriter {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.borrow_mut().process(bytes);
         *self.1.borrow_mut() += bytes.len() as u64;
@@ -302,25 +311,26 @@ const STEP: i64 = 10;
 #[test]
 fn wall_stays_correct_and_bounded_for_ten_days() {
     let mut c = shop();
-    let mut driver = on_the_wall(&c, WallSettings::default());
+    let mut driver = open_wall(&c, WallSettings::default());
     let (cols, rows) = (120_u16, 40_u16);
     let cells = |n: u16| n.try_into().unwrap();
     let parser = Rc::new(RefCell::new(vt100::Parser::new(cells(rows), cells(cols), 0)));
-    let cable = Cable(Rc::clone(&parser), Rc::default());
+    let writer = EmulatorWriter(Rc::clone(&parser), Rc::default());
     let options = TerminalOptions { viewport: Viewport::Fixed(Rect::new(0, 0, cols, rows)) };
     let mut terminal =
-        Terminal::with_options(CrosstermBackend::new(cable.clone()), options).unwrap();
+        Terminal::with_options(CrosstermBackend::new(writer.clone()), options).unwrap();
     let (mut generation, mut lost_until, mut losses) = (1, 0, 0);
     let mut pages = std::collections::BTreeSet::new();
-    let mut places = std::collections::BTreeSet::new();
+    let mut offsets = std::collections::BTreeSet::new();
     let mut rng = fastrand::Rng::with_seed(3);
     for minute in (0..10 * 24 * 60_i64).step_by(STEP as usize) {
-        driver.later(60 * STEP);
+        driver.advance_secs(60 * STEP);
         if lost_until == minute && minute > 0 {
             generation += 1;
             let endpoint = "unix:///test.sock".to_owned();
-            let link = Link::Live { endpoint, skew: 0, round_trip: Duration::from_millis(1) };
-            driver.send(Event::Link(Generation(generation), link));
+            let status =
+                ConnectionStatus::Live { endpoint, skew: 0, round_trip: Duration::from_millis(1) };
+            driver.send(Event::Connection(Generation(generation), status));
         }
         if minute >= lost_until {
             // A random task fails or recovers.
@@ -331,18 +341,18 @@ fn wall_stays_correct_and_bounded_for_ten_days() {
             let list = ListId(10 + minute as u64);
             let at = driver.now;
             let deltas = vec![
-                Delta::TasksBegin(list, Scope::All),
+                Delta::TasksBegin(list, ListScope::All),
                 Delta::Tasks(list, c.tasks.clone()),
                 Delta::TasksEnd(list),
             ];
-            driver.send(Event::Heard(Generation(generation), deltas, at));
-            driver.later(0);
+            driver.send(Event::Update(Generation(generation), deltas, at));
+            driver.advance_secs(0);
         }
         if minute >= lost_until && rng.u16(..) < 40 * STEP as u16 {
             lost_until = minute + STEP * rng.i64(2..60);
             losses += 1;
-            lose(&mut driver, generation);
-            driver.later(1);
+            disconnect(&mut driver, generation);
+            driver.advance_secs(1);
         }
         terminal.draw(|frame| draw(&driver.app, frame)).unwrap();
         let screen = parser.borrow().screen().contents();
@@ -354,38 +364,41 @@ fn wall_stays_correct_and_bounded_for_ten_days() {
         } else {
             assert!(first.contains("live"), "minute {minute}:\n{screen}");
             pages.insert(first.split_whitespace().nth(3).unwrap_or("").to_owned());
-            places.insert(first.len() - first.trim_start().len());
+            offsets.insert(first.len() - first.trim_start().len());
         }
     }
     assert!(losses > 5, "{losses}");
     assert_eq!(pages.len(), 5, "{pages:?}");
-    assert!(places.len() > 1, "the content should shift to prevent burn-in");
+    assert!(offsets.len() > 1, "the content should shift to prevent burn-in");
     // The journal stays bounded and frames stay small.
     assert!(driver.app.cluster().model.store.journal().iter().len() <= 10_000);
-    let a_frame = *cable.1.borrow() / (10 * 24 * 60 / STEP as u64);
-    assert!(a_frame < 8_000, "{a_frame} bytes per frame");
+    let bytes_per_frame = *writer.1.borrow() / (10 * 24 * 60 / STEP as u64);
+    assert!(bytes_per_frame < 8_000, "{bytes_per_frame} bytes per frame");
 }
 
 #[test]
 fn services_with_long_names_stay_distinguishable() {
     let mut c = cluster().manager("m1");
-    let places = ["eu-west", "eu-east", "us-west", "us-east"];
-    for place in places {
-        c = c.service(&format!("payments-production_checkout-gateway-{place}"), 1);
+    let regions = ["eu-west", "eu-east", "us-west", "us-east"];
+    for region in regions {
+        c = c.service(&format!("payments-production_checkout-gateway-{region}"), 1);
     }
-    let mut driver = on_the_wall(&c, WallSettings::default());
+    let mut driver = open_wall(&c, WallSettings::default());
     driver.keys("jj");
     for (width, height) in SIZES {
         let screen = driver.screen(width, height);
-        for place in places {
-            assert!(screen.contains(&format!("-{place}")), "{place} at {width}x{height}: {screen}");
+        for region in regions {
+            assert!(
+                screen.contains(&format!("-{region}")),
+                "{region} at {width}x{height}: {screen}"
+            );
         }
     }
 }
 
 /// Returns a cluster with a completed one-shot service, a failed one, a service waiting for its
 /// next run and a completed job.
-fn work() -> Cluster {
+fn one_shot_services() -> Cluster {
     let mut c = cluster().manager("m1").service("shop_migrate", 0);
     c.last().mode = Mode::Replicated(1);
     c.last().restart.condition = RestartCondition::None;
@@ -407,7 +420,7 @@ fn work() -> Cluster {
 
 #[test]
 fn completed_work_is_not_shown_as_down() {
-    let mut driver = on_the_wall(&work(), WallSettings::default());
+    let mut driver = open_wall(&one_shot_services(), WallSettings::default());
     assert!(driver.screen(80, 24).contains("services converged"));
     driver.keys("jj");
     insta::assert_snapshot!("wall_done_120x40", driver.screen(120, 40));
@@ -418,29 +431,37 @@ fn completed_work_is_not_shown_as_down() {
 
 /// Opens thirty clusters. `c27` has two services down, `c29` is unreachable, and the rest are
 /// healthy.
-fn thirty(is_wall: bool) -> Driver {
-    let open = |no| OpenCluster { name: Some(format!("c{no}")), ..OpenCluster::default() };
-    let wall = WallSettings { open: is_wall, ..WallSettings::default() };
-    let mut driver =
-        Driver::opened(Opening { wall, ..Opening::default() }, (0..30).map(open).collect());
+fn thirty_clusters(is_wall: bool) -> Driver {
+    let open = |index| OpenCluster { name: Some(format!("c{index}")), ..OpenCluster::default() };
+    let wall = WallSettings { open_at_startup: is_wall, ..WallSettings::default() };
+    let mut driver = Driver::with_options(
+        StartupOptions { wall, ..StartupOptions::default() },
+        (0..30).map(open).collect(),
+    );
     let (endpoint, wait) = ("unix:///test.sock".to_owned(), Duration::from_secs(1));
-    for no in 0..29 {
+    for index in 0..29 {
         let mut c = cluster().manager("m1").service("web", 1).service("db", 1);
-        c.tasks.retain(|_| no != 27);
-        let link = Link::Live { endpoint: endpoint.clone(), skew: 0, round_trip: wait };
-        driver.send_to(no, Event::Link(Generation(1), link));
+        c.tasks.retain(|_| index != 27);
+        let status =
+            ConnectionStatus::Live { endpoint: endpoint.clone(), skew: 0, round_trip: wait };
+        driver.send_to(index, Event::Connection(Generation(1), status));
         let deltas = [Delta::Cluster(c.info())].into_iter().chain(c.deltas(1)).collect();
-        driver.send_to(no, Event::Heard(Generation(1), deltas, driver.now));
+        driver.send_to(index, Event::Update(Generation(1), deltas, driver.now));
     }
-    let lost = Link::Lost { endpoint, why: "no route".into(), wait, leaderless: None };
-    driver.send_to(29, Event::Link(Generation(1), lost));
-    driver.later(1);
+    let lost = ConnectionStatus::Lost {
+        endpoint,
+        reason: "no route".into(),
+        retry_in: wait,
+        leaderless: None,
+    };
+    driver.send_to(29, Event::Connection(Generation(1), lost));
+    driver.advance_secs(1);
     driver
 }
 
 #[test]
 fn lost_cluster_is_shown_on_every_wall_page() {
-    let mut driver = thirty(true);
+    let mut driver = thirty_clusters(true);
     while !driver.screen(80, 24).contains("all clusters") {
         driver.keys("j");
     }
@@ -457,7 +478,7 @@ fn lost_cluster_is_shown_on_every_wall_page() {
 
 #[test]
 fn clusters_view_lists_a_lost_cluster_first() {
-    let mut driver = thirty(false);
+    let mut driver = thirty_clusters(false);
     driver.keys("8");
     let screen = driver.screen(80, 24);
     assert!(screen.lines().next().unwrap().contains("✗ c29 +1"), "{screen}");

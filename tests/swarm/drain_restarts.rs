@@ -1,14 +1,14 @@
 //! Compares the predicted effect of restart policies on a drain with what the engine does.
 
 use skep::{
-    cluster::{NoRestart, leaving},
+    cluster::{NoRestart, simulate_eviction},
     connect::{Connector, Endpoint},
     session::load_once,
 };
 
 use super::{
     lab::{Lab, wait},
-    tui::LATER,
+    tui::LONG_TIMEOUT,
 };
 
 /// Each service's name, its restart policy, and the reason why a drain does not replace its task.
@@ -35,27 +35,27 @@ pub fn restart_policy_decides_replacement(lab: &Lab) {
     let connector = Connector::new(Endpoint::Unix(lab.path("n1/docker.sock")));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let store = runtime.block_on(load_once(connector)).expect("the manager responds").0;
-    let on_node4 = store.tasks_of(&store.service_named("no-restart").unwrap().id).next().unwrap();
+    let on_node4 = store.tasks_of(&store.service_by_name("no-restart").unwrap().id).next().unwrap();
     let node4 = store.node(on_node4.node.as_ref().unwrap()).unwrap();
-    let predictions = leaving(&store, node4, |_| true);
+    let predictions = simulate_eviction(&store, node4, |_| true);
 
     set_availability("node4", "drain");
     for (name, _, reason) in SERVICES {
-        let id = &store.service_named(name).unwrap().id;
+        let id = &store.service_by_name(name).unwrap().id;
         let predicted = predictions.iter().find(|leaving| leaving.service == *id).unwrap();
         // The engine stops a task and creates its replacement in one transaction.
-        wait(LATER, "the task is evicted", || !live_tasks(lab, name).contains("node4"));
+        wait(LONG_TIMEOUT, "the task is evicted", || !live_tasks(lab, name).contains("node4"));
         let is_replaced = !live_tasks(lab, name).is_empty();
         assert_eq!(predicted.not_restarted, u64::from(!is_replaced), "{name}");
         assert_eq!(predicted.no_restart, reason, "{name}");
     }
-    lab.converged("attempt-left", "1");
+    lab.wait_for_replicas("attempt-left", "1");
 
     set_availability("node4", "active");
     for (name, ..) in SERVICES {
         lab.docker(1, &["service", "rm", name]);
     }
-    lab.converged("web", "3");
+    lab.wait_for_replicas("web", "3");
 }
 
 /// Lists the ID, node and state of the service's tasks that the Swarm has not shut down.
@@ -69,7 +69,7 @@ fn crash_once(lab: &Lab, service: &str) {
     let task = lab.docker(1, &["service", "ps", "--quiet", service]);
     let filter = format!("--filter=label=com.docker.swarm.service.name={service}");
     lab.docker(4, &["kill", &lab.docker(4, &["ps", "--quiet", &filter])]);
-    wait(LATER, "the task is replaced", || {
+    wait(LONG_TIMEOUT, "the task is replaced", || {
         let tasks = live_tasks(lab, service);
         !tasks.contains(&task[..12]) && tasks.contains("Running")
     });

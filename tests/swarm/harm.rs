@@ -1,22 +1,23 @@
 //! Detects output that a terminal would interpret, or that hides or reorders text.
 
 /// A marker that distinguishes escape sequences injected by the tests from skep's own.
-const MARK: &str = "7777";
+const INJECTION_MARKER: &str = "7777";
 
 /// Returns an excerpt around the first control character, invisible character or injected line.
 /// CRLF is allowed because the terminal translates newlines to it.
-pub fn harm(text: &str) -> Option<String> {
+pub fn find_unsafe_output(text: &str) -> Option<String> {
     let text = text.replace("\r\n", "\n");
     if let Some(line) = text.lines().find(|l| l.starts_with("pwned")) {
         return Some(format!("injected line: {line:?}"));
     }
-    let at = text.char_indices().find(|(_, c)| *c != '\n' && *c != '\t' && is_bad(*c))?.0;
-    let from = text[..at].char_indices().rev().nth(40).map_or(0, |(i, _)| i);
-    let near: String = text[from..].chars().take(80).collect();
-    Some(format!("{near:?}"))
+    let offset =
+        text.char_indices().find(|(_, c)| *c != '\n' && *c != '\t' && is_unsafe_char(*c))?.0;
+    let start = text[..offset].char_indices().rev().nth(40).map_or(0, |(i, _)| i);
+    let excerpt: String = text[start..].chars().take(80).collect();
+    Some(format!("{excerpt:?}"))
 }
 
-fn is_bad(c: char) -> bool {
+fn is_unsafe_char(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{ad}' | '\u{61c}' | '\u{feff}' | '\u{200b}'..='\u{200f}'
             | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{fe00}'..='\u{fe0f}'
@@ -24,12 +25,12 @@ fn is_bad(c: char) -> bool {
 }
 
 /// Strips the escape sequences that a full-screen program may legitimately emit.
-pub fn without_own_sequences(raw: &str) -> String {
+pub fn strip_allowed_sequences(raw: &str) -> String {
     let mut out = String::new();
     let mut rest = raw;
-    while let Some(at) = rest.find('\x1b') {
-        out += &rest[..at];
-        let sequence = &rest[at + 1..];
+    while let Some(offset) = rest.find('\x1b') {
+        out += &rest[..offset];
+        let sequence = &rest[offset + 1..];
         let end = match sequence.chars().next() {
             Some('[') => {
                 sequence[1..].find(|c: char| ('\x40'..='\x7e').contains(&c)).map(|i| i + 2)
@@ -41,12 +42,12 @@ pub fn without_own_sequences(raw: &str) -> String {
             Some('7' | '8' | '=' | '>') => Some(1),
             _ => None,
         };
-        let ours = end.map(|end| &sequence[..end]).filter(|s| !s.contains(MARK));
-        let Some(ours) = ours else {
+        let allowed = end.map(|end| &sequence[..end]).filter(|s| !s.contains(INJECTION_MARKER));
+        let Some(allowed) = allowed else {
             // Keep an unexpected sequence so that `harm` detects it.
-            return out + &rest[at..];
+            return out + &rest[offset..];
         };
-        rest = &sequence[ours.len()..];
+        rest = &sequence[allowed.len()..];
     }
     out + rest
 }

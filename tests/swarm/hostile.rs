@@ -4,10 +4,10 @@
 use std::{process::Command, time::Duration};
 
 use super::{
-    harm::{harm, without_own_sequences},
+    harm::{find_unsafe_output, strip_allowed_sequences},
     lab::{Lab, wait},
-    scenarios::open,
-    tui::{LATER, SOON, Tui},
+    scenarios::open_tui,
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
 /// A hostname with sequences that set the title, the clipboard and colors (in C0 and C1 form),
@@ -17,15 +17,18 @@ const NAME: &str =
 const NODE: u32 = 5;
 
 /// Restores the node's hostname on drop, even if the scenario panics.
-struct Renamed<'a>(&'a Lab);
+struct HostnameGuard<'a>(&'a Lab);
 
-impl Renamed<'_> {
+impl HostnameGuard<'_> {
     /// Sets the hostname inside the node's UTS namespace.
-    fn to(&self, name: &str) {
-        let engine = format!("^dockerd --data-root {}/n{NODE}/data", self.0.path("").display());
-        let engine = engine.replace("//", "/");
-        let found =
-            Command::new("pgrep").args(["-f", &engine]).output().expect("failed to run pgrep");
+    fn set_hostname(&self, name: &str) {
+        let dockerd_pattern =
+            format!("^dockerd --data-root {}/n{NODE}/data", self.0.path("").display());
+        let dockerd_pattern = dockerd_pattern.replace("//", "/");
+        let found = Command::new("pgrep")
+            .args(["-f", &dockerd_pattern])
+            .output()
+            .expect("failed to run pgrep");
         let pid = String::from_utf8_lossy(&found.stdout).lines().next().map(str::to_owned);
         let write = "printf %s \"$0\" > /proc/sys/kernel/hostname";
         let status = Command::new("nsenter")
@@ -43,23 +46,23 @@ impl Renamed<'_> {
     }
 }
 
-impl Drop for Renamed<'_> {
+impl Drop for HostnameGuard<'_> {
     fn drop(&mut self) {
-        self.to(&format!("node{NODE}"));
+        self.set_hostname(&format!("node{NODE}"));
     }
 }
 
-pub fn hostname(lab: &Lab) {
+pub fn hostname_is_sanitized(lab: &Lab) {
     let id = lab.docker(1, &["node", "ls", "--quiet", "--filter", &format!("name=node{NODE}")]);
-    let listed =
+    let reported_hostname =
         || lab.docker(1, &["node", "inspect", id.trim(), "--format", "{{.Description.Hostname}}"]);
-    let renamed = Renamed(lab);
-    renamed.to(NAME);
+    let guard = HostnameGuard(lab);
+    guard.set_hostname(NAME);
     // A node reports its description every 20 seconds.
     wait(Duration::from_secs(60), "the Swarm reports the new hostname", || {
-        listed().contains("pwned")
+        reported_hostname().contains("pwned")
     });
-    let here = format!("node.id=={}", id.trim());
+    let constraint = format!("node.id=={}", id.trim());
     let script = r"while true; do printf 'hi\033]0;pwned\007\n'; sleep 0.3; done";
     lab.docker(
         1,
@@ -71,7 +74,7 @@ pub fn hostname(lab: &Lab) {
             "--name",
             "harm",
             "--constraint",
-            &here,
+            &constraint,
             "--stop-grace-period",
             "1s",
             "lab/app:1.0",
@@ -80,13 +83,13 @@ pub fn hostname(lab: &Lab) {
             script,
         ],
     );
-    lab.converged("harm", "1");
+    lab.wait_for_replicas("harm", "1");
     let host = lab.endpoint(1);
-    wait(SOON, "the log has lines", || {
+    wait(SHORT_TIMEOUT, "the log has lines", || {
         let mut tui = Tui::start(200, 50, &["-H", &host, "logs", "harm", "--tail", "3"]);
-        tui.ended(LATER);
+        tui.wait_for_exit(LONG_TIMEOUT);
         let text = String::from_utf8(tui.raw()).expect("UTF-8");
-        assert_eq!(harm(&text), None);
+        assert_eq!(find_unsafe_output(&text), None);
         text.contains("harm.1@evil␛]0;pwned␇") && text.contains("| hi")
     });
     for args in [
@@ -97,20 +100,22 @@ pub fn hostname(lab: &Lab) {
     ] {
         let args: Vec<&str> = [&["-H", &host], args].concat();
         let mut tui = Tui::start(200, 50, &args);
-        tui.ended(LATER);
+        tui.wait_for_exit(LONG_TIMEOUT);
         let text = String::from_utf8(tui.raw()).expect("UTF-8");
         assert!(text.contains("evil"), "{args:?}: {text}");
-        assert_eq!(harm(&text), None, "{args:?}");
+        assert_eq!(find_unsafe_output(&text), None, "{args:?}");
     }
-    let mut tui = open(lab, 1);
+    let mut tui = open_tui(lab, 1);
     tui.keys("3");
-    tui.line(SOON, &["evil␛", "worker", "ready"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["evil␛", "worker", "ready"]);
     tui.keys("4");
-    tui.line(SOON, &["harm.1", "evil␛"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["harm.1", "evil␛"]);
     let raw = String::from_utf8(tui.raw()).expect("UTF-8");
-    assert_eq!(harm(&without_own_sequences(&raw).replace("pwned", "")), None);
+    assert_eq!(find_unsafe_output(&strip_allowed_sequences(&raw).replace("pwned", "")), None);
     tui.quit();
     lab.docker(1, &["service", "rm", "harm"]);
-    drop(renamed);
-    wait(Duration::from_secs(60), "the hostname is restored", || listed().trim() == "node5");
+    drop(guard);
+    wait(Duration::from_secs(60), "the hostname is restored", || {
+        reported_hostname().trim() == "node5"
+    });
 }

@@ -20,35 +20,35 @@ pub struct Lab {
     engines: String,
     managers: u32,
     workers: u32,
-    _claim: File,
+    _lock: File,
 }
 
 /// The engines of nodes 1, 2, … unless `SKEP_ENGINES` overrides them.
-const ENGINES: &str = "bookworm trixie sid bookworm trixie";
+const DEFAULT_ENGINES: &str = "bookworm trixie sid bookworm trixie";
 
 /// A Go template for the task list that is printed after a scenario fails.
 const TASK: &str =
     "{{.ID}} {{.Name}} {{.Node}} desired {{.DesiredState}}, current {{.CurrentState}} {{.Error}}";
 
 /// The maximum number of labs that can run on one machine at the same time.
-const AT_MOST: u32 = 100;
+const MAX_LABS: u32 = 100;
 
 impl Lab {
     /// Starts the lab, and panics if that is not possible.
     pub fn up() -> Self {
-        let engines = std::env::var("SKEP_ENGINES").unwrap_or_else(|_| ENGINES.into());
-        Self::start_up(&engines, None, [3, 2])
+        let engines = std::env::var("SKEP_ENGINES").unwrap_or_else(|_| DEFAULT_ENGINES.into());
+        Self::launch(&engines, None, [3, 2])
     }
 
     /// Starts a separate lab with one manager and one worker.
-    pub fn second(&self) -> Self {
-        self.beside([1, 1])
+    pub fn start_small_lab(&self) -> Self {
+        self.start_separate_lab([1, 1])
     }
 
     /// Starts a separate lab of `[managers, workers]` nodes that all run this lab's first engine.
-    pub fn beside(&self, size: [u32; 2]) -> Self {
+    pub fn start_separate_lab(&self, size: [u32; 2]) -> Self {
         let first = self.engines.split(' ').next().unwrap_or_default();
-        Self::start_up(first, Some(self), size)
+        Self::launch(first, Some(self), size)
     }
 
     /// Makes the node's join attempts stall. It can fetch the root certificate and its own
@@ -65,17 +65,20 @@ impl Lab {
     }
 
     /// Starts a lab and assigns `engines` to its nodes round-robin. Unpacked engines are shared
-    /// with `beside`.
-    fn start_up(engines: &str, beside: Option<&Self>, [managers, workers]: [u32; 2]) -> Self {
-        let mut each = engines.split_whitespace().cycle();
-        let all = (0..managers + workers).map_while(|_| each.next()).collect::<Vec<_>>().join(" ");
-        let (number, dir, claim) = claim();
-        if let Some(first) = beside {
+    /// with `parent`.
+    fn launch(engines: &str, parent: Option<&Self>, [managers, workers]: [u32; 2]) -> Self {
+        let mut engine_cycle = engines.split_whitespace().cycle();
+        let node_engines = (0..managers + workers)
+            .map_while(|_| engine_cycle.next())
+            .collect::<Vec<_>>()
+            .join(" ");
+        let (number, dir, lock) = lock_lab_dir();
+        if let Some(first) = parent {
             let _ = std::os::unix::fs::symlink(first.path("engines"), dir.join("engines"));
         }
         let (net, bridge) = (format!("10.79.{number}"), format!("swskep{number}"));
-        let lab = Self { dir, net, bridge, engines: all, managers, workers, _claim: claim };
-        let begun = Instant::now();
+        let lab = Self { dir, net, bridge, engines: node_engines, managers, workers, _lock: lock };
+        let started_at = Instant::now();
         let out = lab.run(&["up", &managers.to_string(), &workers.to_string()]);
         assert!(
             out.status.success(),
@@ -85,14 +88,14 @@ impl Lab {
         );
         println!(
             "swarm up in {:.1} s\n{}",
-            begun.elapsed().as_secs_f64(),
+            started_at.elapsed().as_secs_f64(),
             String::from_utf8_lossy(&out.stdout)
         );
         lab
     }
 
     /// Returns the name of the host side of the node's veth pair.
-    pub fn cable(&self, node: u32) -> String {
+    pub fn host_interface(&self, node: u32) -> String {
         format!("{}v{node}", self.bridge)
     }
 
@@ -100,17 +103,17 @@ impl Lab {
     pub fn versions(&self) -> Vec<(String, String)> {
         let format = "{{.Hostname}} {{.EngineVersion}}";
         let list = self.docker(1, &["node", "ls", "--format", format]);
-        let of = |line: &str| {
+        let parse_line = |line: &str| {
             let (host, version) = line.split_once(' ')?;
             let major_minor = version.splitn(3, '.').take(2).collect::<Vec<_>>().join(".");
             Some((host.to_owned(), major_minor))
         };
-        list.lines().filter_map(of).collect()
+        list.lines().filter_map(parse_line).collect()
     }
 
     /// Returns the hostname of a node that runs Engine 29 or later. These engines report a failed
     /// image pull and retry it, whereas older ones reject the task.
-    pub fn retries_pulls(&self) -> Option<String> {
+    pub fn node_that_retries_pulls(&self) -> Option<String> {
         let retries = |version: &str| {
             version.split('.').next().and_then(|v| v.parse::<u32>().ok()).is_some_and(|v| v >= 29)
         };
@@ -164,12 +167,12 @@ impl Lab {
     }
 
     /// Returns the SSH endpoint of the node's engine.
-    pub fn ssh(&self, node: u32) -> String {
+    pub fn ssh_endpoint(&self, node: u32) -> String {
         format!("ssh://root@{}{}/n{node}/docker.sock", self.address(node), self.dir.display())
     }
 
     /// Returns the number of SSH logins that the node has accepted.
-    pub fn logins(&self, node: u32) -> usize {
+    pub fn login_count(&self, node: u32) -> usize {
         let log = std::fs::read_to_string(self.path(&format!("n{node}/sshd.log")));
         log.unwrap_or_default().matches("Accepted publickey").count()
     }
@@ -186,7 +189,7 @@ impl Lab {
     }
 
     /// Returns the PID of the node's init process. Killing it stops the whole node.
-    fn init(&self, node: u32) -> String {
+    fn init_pid(&self, node: u32) -> String {
         let pid = std::fs::read_to_string(self.path(&format!("n{node}/unshare.pid")))
             .expect("the node should be running");
         let child =
@@ -196,7 +199,7 @@ impl Lab {
 
     /// Returns a closure that kills all of the node's processes. It is faster than the lab script.
     pub fn power_off(&self, node: u32) -> impl FnOnce() {
-        let init = self.init(node);
+        let init = self.init_pid(node);
         move || {
             let status = Command::new("kill").args(["-9", &init]).status();
             assert!(status.expect("failed to run kill").success());
@@ -211,21 +214,21 @@ impl Lab {
                 Command::new("pgrep").args(["-f", &engine]).output().expect("failed to run pgrep");
             String::from_utf8_lossy(&out.stdout).lines().next().map(str::to_owned)
         };
-        let old = pid().expect("dockerd should be running");
+        let old_pid = pid().expect("dockerd should be running");
         let read = |name: &str| {
-            std::fs::read(format!("/proc/{old}/{name}")).expect("dockerd should be running")
+            std::fs::read(format!("/proc/{old_pid}/{name}")).expect("dockerd should be running")
         };
-        let (words, environment) = (read("cmdline"), read("environ"));
+        let (args, environment) = (read("cmdline"), read("environ"));
         let path = environment.split(|b| *b == 0).find_map(|v| v.strip_prefix(b"PATH="));
         let path = String::from_utf8_lossy(path.expect("dockerd should have a PATH")).into_owned();
-        Command::new("kill").args(["-TERM", &old]).status().expect("failed to run kill");
+        Command::new("kill").args(["-TERM", &old_pid]).status().expect("failed to run kill");
         wait(Duration::from_secs(30), "the engine has exited", || pid().is_none());
-        let words = words.split(|b| *b == 0).filter(|w| !w.is_empty());
-        let words: Vec<String> = words.map(|w| String::from_utf8_lossy(w).into_owned()).collect();
+        let args = args.split(|b| *b == 0).filter(|w| !w.is_empty());
+        let args: Vec<String> = args.map(|w| String::from_utf8_lossy(w).into_owned()).collect();
         let log = std::fs::File::options().append(true).open(self.path(&format!("n{node}/log")));
         let mut engine = Command::new("nsenter")
-            .args(["--target", &self.init(node), "--mount", "--uts", "--net", "--pid", "--"])
-            .args(words)
+            .args(["--target", &self.init_pid(node), "--mount", "--uts", "--net", "--pid", "--"])
+            .args(args)
             .env("PATH", path)
             .stdin(std::process::Stdio::null())
             .stdout(std::process::Stdio::null())
@@ -245,13 +248,13 @@ impl Lab {
         self.docker(node, &["info", "--format", "{{.SystemTime}}"])
     }
 
-    /// Returns the nodes that any manager's events have reported as down since `begun`.
-    pub fn nodes_lost_since(&self, begun: &str) -> Vec<String> {
+    /// Returns the nodes that any manager's events have reported as down since `since`.
+    pub fn nodes_lost_since(&self, since: &str) -> Vec<String> {
         let mut lost = Vec::new();
         for manager in 1..=self.managers {
             let until = self.now(manager);
             let format = "{{index .Actor.Attributes \"state.new\"}} {{.Actor.Attributes.name}}";
-            let args = ["events", "--since", begun, "--until", &until, "--filter", "type=node"];
+            let args = ["events", "--since", since, "--until", &until, "--filter", "type=node"];
             let out = self.docker(manager, &[&args[..], &["--format", format]].concat());
             lost.extend(out.lines().filter_map(|l| l.strip_prefix("down ").map(str::to_owned)));
         }
@@ -278,7 +281,7 @@ impl Lab {
     }
 
     /// Creates a service whose containers sleep, and waits for it to converge.
-    pub fn service(&self, name: &str, replicas: u32, more: &[&str]) {
+    pub fn service(&self, name: &str, replicas: u32, extra_args: &[&str]) {
         let replicas = replicas.to_string();
         let mut args = vec![
             "service",
@@ -296,44 +299,45 @@ impl Lab {
             "--restart-delay",
             "1s",
         ];
-        args.extend(more);
+        args.extend(extra_args);
         args.extend(["lab/app:1.0", "sleep", "100000"]);
         self.docker(1, &args);
-        self.converged(name, &replicas);
+        self.wait_for_replicas(name, &replicas);
     }
 
     /// Creates the `web` service, which most scenarios share and which exists for the whole run.
-    pub fn web(&self) {
+    pub fn create_web_service(&self) {
         self.service("web", 3, &["--label", "team=hive", "--env", "DB_PASSWORD=hunter2"]);
     }
 
     /// Waits until Docker reports that all `replicas` of the service are running.
-    pub fn converged(&self, name: &str, replicas: &str) {
-        let wanted = format!("{replicas}/{replicas}");
+    pub fn wait_for_replicas(&self, name: &str, replicas: &str) {
+        let expected = format!("{replicas}/{replicas}");
         let filter = format!("name={name}");
-        wait(Duration::from_secs(60), &format!("{name} has {wanted}"), || {
+        wait(Duration::from_secs(60), &format!("{name} has {expected}"), || {
             let args = ["service", "ls", "--filter", &filter, "--format", "{{.Replicas}}"];
-            self.try_docker(1, &args).stdout.trim_ascii() == wanted.as_bytes()
+            self.try_docker(1, &args).stdout.trim_ascii() == expected.as_bytes()
         });
     }
 
     /// Prints the nodes and their tasks, and the engine log of any node that failed to stop a task.
-    fn tell(&self) {
+    fn print_diagnostics(&self) {
         let names: Vec<String> =
             (1..=self.managers + self.workers).map(|node| format!("node{node}")).collect();
-        let mut of_nodes = vec!["node", "ps", "--format", TASK];
-        of_nodes.extend(names.iter().map(String::as_str));
-        let answers = (1..=self.managers)
-            .map(|manager| [&["node", "ls"][..], &of_nodes].map(|a| self.try_docker(manager, a)));
-        let Some([nodes, tasks]) = answers.into_iter().find(|[nodes, _]| nodes.status.success())
+        let mut node_ps_args = vec!["node", "ps", "--format", TASK];
+        node_ps_args.extend(names.iter().map(String::as_str));
+        let outputs = (1..=self.managers).map(|manager| {
+            [&["node", "ls"][..], &node_ps_args].map(|a| self.try_docker(manager, a))
+        });
+        let Some([nodes, tasks]) = outputs.into_iter().find(|[nodes, _]| nodes.status.success())
         else {
             return println!("no manager is responding");
         };
         let tasks = String::from_utf8_lossy(&tasks.stdout).into_owned();
         println!("{}\n{tasks}", String::from_utf8_lossy(&nodes.stdout));
         for (node, name) in (1..).zip(&names) {
-            let stays = format!(" {name} desired Shutdown, current Running");
-            if tasks.contains(&stays) {
+            let not_stopped = format!(" {name} desired Shutdown, current Running");
+            if tasks.contains(&not_stopped) {
                 let log = std::fs::read_to_string(self.path(&format!("n{node}/log")));
                 let log = log.unwrap_or_default();
                 let last: Vec<&str> = log.lines().rev().take(20).collect();
@@ -345,8 +349,8 @@ impl Lab {
     /// Tries to restore the lab after a failed scenario so that later scenarios are not affected.
     /// Every node ends up running, joined, active and in its original role, and `web` is the only
     /// service.
-    pub fn mend(&self) {
-        self.tell();
+    pub fn reset(&self) {
+        self.print_diagnostics();
         let nodes = 1..=self.managers + self.workers;
         for node in nodes.clone() {
             self.run(&["heal", &node.to_string()]);
@@ -355,8 +359,8 @@ impl Lab {
                 self.run(&["start", &node.to_string()]);
             }
         }
-        let begun = Instant::now();
-        while begun.elapsed() < Duration::from_secs(60) && !self.is_whole() {
+        let started_at = Instant::now();
+        while started_at.elapsed() < Duration::from_secs(60) && !self.is_healthy() {
             nodes.clone().for_each(|node| self.rejoin_if_left(node));
             for manager in nodes.clone() {
                 for node in nodes.clone() {
@@ -372,37 +376,38 @@ impl Lab {
         for id in String::from_utf8_lossy(&services).lines() {
             self.try_docker(1, &["service", "rm", id]);
         }
-        let has_web = std::panic::catch_unwind(AssertUnwindSafe(|| self.web())).is_ok();
+        let has_web =
+            std::panic::catch_unwind(AssertUnwindSafe(|| self.create_web_service())).is_ok();
         println!(
             "        lab reset: {}",
-            if has_web && self.is_whole() { "healthy" } else { "still unhealthy" }
+            if has_web && self.is_healthy() { "healthy" } else { "still unhealthy" }
         );
     }
 
     /// Rejoins the node if it has left the Swarm, and removes its stale entries.
     fn rejoin_if_left(&self, node: u32) {
-        let told = |on: u32, args: &[&str]| {
-            String::from_utf8_lossy(&self.try_docker(on, args).stdout).trim().to_owned()
+        let docker_output = |target: u32, args: &[&str]| {
+            String::from_utf8_lossy(&self.try_docker(target, args).stdout).trim().to_owned()
         };
-        let state = told(node, &["info", "--format", "{{.Swarm.LocalNodeState}}"]);
+        let state = docker_output(node, &["info", "--format", "{{.Swarm.LocalNodeState}}"]);
         if !matches!(state.as_str(), "inactive" | "error" | "pending") {
             return;
         }
         let role = if node <= self.managers { "manager" } else { "worker" };
-        for through in (1..=self.managers).filter(|m| *m != node) {
-            let token = told(through, &["swarm", "join-token", "--quiet", role]);
+        for manager in (1..=self.managers).filter(|m| *m != node) {
+            let token = docker_output(manager, &["swarm", "join-token", "--quiet", role]);
             if token.is_empty() {
                 continue;
             }
             self.try_docker(node, &["swarm", "leave", "--force"]);
-            let address = format!("{}:2377", self.address(through));
+            let address = format!("{}:2377", self.address(manager));
             let out = self.try_docker(node, &["swarm", "join", "--token", &token, &address]);
             let format = "{{.ID}} {{.Hostname}} {{.Status}}";
-            let entries = told(through, &["node", "ls", "--format", format]);
+            let entries = docker_output(manager, &["node", "ls", "--format", format]);
             let name = format!(" node{node} Down");
             for id in entries.lines().filter_map(|line| line.strip_suffix(&name)) {
-                self.try_docker(through, &["node", "demote", id]);
-                self.try_docker(through, &["node", "rm", "--force", id]);
+                self.try_docker(manager, &["node", "demote", id]);
+                self.try_docker(manager, &["node", "rm", "--force", id]);
             }
             if out.status.success() {
                 return;
@@ -410,14 +415,14 @@ impl Lab {
         }
     }
 
-    fn is_whole(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         let format = "{{.Status}} {{.Availability}} {{.ManagerStatus}}";
         let list = self.try_docker(1, &["node", "ls", "--format", format]).stdout;
         let list = String::from_utf8_lossy(&list);
-        let (all, managers): (Vec<&str>, _) =
+        let (workers, managers): (Vec<&str>, _) =
             list.lines().map(str::trim).partition(|l| *l == "Ready Active");
         managers.len() == self.managers as usize
-            && all.len() == self.workers as usize
+            && workers.len() == self.workers as usize
             && managers
                 .iter()
                 .all(|l| matches!(*l, "Ready Active Leader" | "Ready Active Reachable"))
@@ -439,27 +444,27 @@ impl Drop for Lab {
 /// reserves a subnet and a bridge name.
 ///
 /// The directory of a killed test run is reused, and the lab script stops its leftover processes.
-fn claim() -> (u32, PathBuf, File) {
-    for number in 0..AT_MOST {
+fn lock_lab_dir() -> (u32, PathBuf, File) {
+    for number in 0..MAX_LABS {
         let dir = std::env::temp_dir().join(format!("skep-lab-{number}"));
         std::fs::create_dir_all(&dir).expect("failed to create the lab directory");
-        let owner = File::create(dir.join("owner")).expect("failed to create the lock file");
+        let lock_file = File::create(dir.join("owner")).expect("failed to create the lock file");
         // A test run in another container can't see our processes, but it does see our locks.
-        if flock(&owner, FlockOperation::NonBlockingLockExclusive).is_ok() {
-            return (number, dir, owner);
+        if flock(&lock_file, FlockOperation::NonBlockingLockExclusive).is_ok() {
+            return (number, dir, lock_file);
         }
     }
-    panic!("{AT_MOST} labs are already running");
+    panic!("{MAX_LABS} labs are already running");
 }
 
-/// Polls until `is_so` returns true. Panics after `limit`.
-pub fn wait(limit: Duration, what: &str, mut is_so: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
+/// Polls until `condition` returns true. Panics after `timeout`.
+pub fn wait(timeout: Duration, description: &str, mut condition: impl FnMut() -> bool) {
+    let started_at = Instant::now();
+    while !condition() {
         assert!(
-            begun.elapsed() < limit,
-            "timed out after {} s waiting until {what}",
-            limit.as_secs()
+            started_at.elapsed() < timeout,
+            "timed out after {} s waiting until {description}",
+            timeout.as_secs()
         );
         std::thread::sleep(Duration::from_millis(50));
     }

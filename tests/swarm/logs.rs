@@ -11,15 +11,21 @@ use std::{
 
 use super::{
     lab::{Lab, wait},
-    scenarios::open,
-    tui::{LATER, SOON},
+    scenarios::open_tui,
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };
 
 /// A shell script that prints `n=0`, `n=1`, … at about 100 lines per second.
-pub const TALK: &str =
+pub const COUNTER_SCRIPT: &str =
     "i=0; while true; do echo n=$i; i=$((i+1)); [ $((i % 10)) = 0 ] && sleep 0.1; done";
 
-pub fn talkers(lab: &Lab, name: &str, replicas: u32, script: &str, more: &[&str]) {
+pub fn create_logging_service(
+    lab: &Lab,
+    name: &str,
+    replicas: u32,
+    script: &str,
+    extra_args: &[&str],
+) {
     let replicas_text = replicas.to_string();
     let mut args = vec![
         "service",
@@ -41,36 +47,36 @@ pub fn talkers(lab: &Lab, name: &str, replicas: u32, script: &str, more: &[&str]
         "--update-parallelism",
         "0",
     ];
-    args.extend(more);
+    args.extend(extra_args);
     args.extend(["lab/app:1.0", "sh", "-c", script]);
     lab.docker(1, &args);
 }
 
 /// Asserts that each task's line numbers are consecutive in a log file saved by skep. Returns the
 /// number of lines and the number of tasks.
-pub fn numbered(text: &str) -> (usize, usize) {
+pub fn assert_consecutive_lines(text: &str) -> (usize, usize) {
     let mut by_task: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for line in text.lines() {
-        let mut words = line.split(' ').skip(1);
-        let (Some(task), Some(n)) = (words.next(), words.next()) else { continue };
+        let mut fields = line.split(' ').skip(1);
+        let (Some(task), Some(n)) = (fields.next(), fields.next()) else { continue };
         if let Some(n) = n.strip_prefix("n=").and_then(|n| n.parse().ok()) {
             by_task.entry(task).or_default().push(n);
         }
     }
     for (task, numbers) in &by_task {
-        let wanted: Vec<u64> = (numbers[0]..numbers[0] + numbers.len() as u64).collect();
-        assert_eq!(*numbers, wanted, "{task}");
+        let expected: Vec<u64> = (numbers[0]..numbers[0] + numbers.len() as u64).collect();
+        assert_eq!(*numbers, expected, "{task}");
     }
     (by_task.values().map(Vec::len).sum(), by_task.len())
 }
 
 /// Runs `skep logs --follow --json` in the background and collects the line numbers by task.
-struct Reader {
+struct LogFollower {
     child: Child,
     lines: Arc<Mutex<BTreeMap<String, Vec<u64>>>>,
 }
 
-impl Reader {
+impl LogFollower {
     fn start(lab: &Lab, node: u32, services: &[String]) -> Self {
         let mut child = Command::new(env!("CARGO_BIN_EXE_skep"))
             .env("XDG_STATE_HOME", crate::state_home())
@@ -83,7 +89,7 @@ impl Reader {
             .expect("failed to run skep");
         let lines: Arc<Mutex<BTreeMap<String, Vec<u64>>>> = Arc::default();
         let out = BufReader::new(child.stdout.take().expect("stdout should be piped"));
-        let into = Arc::clone(&lines);
+        let shared_lines = Arc::clone(&lines);
         std::thread::spawn(move || {
             for line in out.lines().map_while(Result::ok) {
                 let line: serde_json::Value = serde_json::from_str(&line).expect("JSON");
@@ -92,22 +98,22 @@ impl Reader {
                     continue;
                 };
                 let id = line["task_id"].as_str().unwrap_or("").to_owned();
-                into.lock().unwrap().entry(id).or_default().push(n);
+                shared_lines.lock().unwrap().entry(id).or_default().push(n);
             }
         });
         Self { child, lines }
     }
 
-    fn total(&self) -> usize {
+    fn line_count(&self) -> usize {
         self.lines.lock().unwrap().values().map(Vec::len).sum()
     }
 
-    fn tasks(&self) -> usize {
+    fn task_count(&self) -> usize {
         self.lines.lock().unwrap().len()
     }
 
     /// Asserts that each task's lines are numbered 0, 1, 2, … and returns the total line count.
-    fn check(&self) -> usize {
+    fn assert_consecutive(&self) -> usize {
         let lines = self.lines.lock().unwrap();
         for (task, numbers) in lines.iter() {
             for (i, n) in numbers.iter().enumerate() {
@@ -118,91 +124,96 @@ impl Reader {
     }
 }
 
-impl Drop for Reader {
+impl Drop for LogFollower {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-pub fn none_lost(lab: &Lab) {
-    talkers(lab, "talk", 6, TALK, &[]);
-    lab.converged("talk", "6");
-    let reader = Reader::start(lab, 1, &["talk".into()]);
-    wait(LATER, "all tasks have logged", || reader.tasks() == 6);
+pub fn no_lines_lost_or_duplicated(lab: &Lab) {
+    create_logging_service(lab, "talk", 6, COUNTER_SCRIPT, &[]);
+    lab.wait_for_replicas("talk", "6");
+    let follower = LogFollower::start(lab, 1, &["talk".into()]);
+    wait(LONG_TIMEOUT, "all tasks have logged", || follower.task_count() == 6);
     std::thread::sleep(Duration::from_secs(5));
-    println!("        {} lines from 6 tasks, none lost or duplicated", reader.check());
+    println!(
+        "        {} lines from 6 tasks, none lost or duplicated",
+        follower.assert_consecutive()
+    );
     // Replace the tasks while following their logs.
     lab.docker(1, &["service", "update", "--detach", "--force", "talk"]);
-    wait(LATER, "the new tasks have logged", || reader.tasks() == 12);
+    wait(LONG_TIMEOUT, "the new tasks have logged", || follower.task_count() == 12);
     std::thread::sleep(Duration::from_secs(3));
-    println!("        {} lines after an update", reader.check());
+    println!("        {} lines after an update", follower.assert_consecutive());
     // Power-cycle a worker. Logs from the other nodes must continue.
-    let before = reader.total();
+    let before = follower.line_count();
     lab.crash(5);
     std::thread::sleep(Duration::from_secs(4));
-    assert!(reader.total() > before, "logs from the other nodes should continue");
+    assert!(follower.line_count() > before, "logs from the other nodes should continue");
     lab.start(5);
-    lab.converged("talk", "6");
+    lab.wait_for_replicas("talk", "6");
     std::thread::sleep(Duration::from_secs(3));
-    println!("        {} lines after a worker power cycle", reader.check());
+    println!("        {} lines after a worker power cycle", follower.assert_consecutive());
     // Restart an engine while its logs are streaming.
     lab.restart_engine(4);
-    lab.converged("talk", "6");
+    lab.wait_for_replicas("talk", "6");
     std::thread::sleep(Duration::from_secs(3));
-    println!("        {} lines after an engine restart", reader.check());
+    println!("        {} lines after an engine restart", follower.assert_consecutive());
     // Power-cycle the connected manager.
-    let before = reader.total();
+    let before = follower.line_count();
     lab.crash(1);
     lab.start(1);
-    let live = Instant::now();
-    wait(LATER, "logs resume after the manager restarts", || reader.total() > before + 500);
+    let restarted_at = Instant::now();
+    wait(LONG_TIMEOUT, "logs resume after the manager restarts", || {
+        follower.line_count() > before + 500
+    });
     println!(
         "        logs resumed {:.1} s after the manager restarted",
-        live.elapsed().as_secs_f64()
+        restarted_at.elapsed().as_secs_f64()
     );
     std::thread::sleep(Duration::from_secs(8));
-    println!("        {} lines after a manager power cycle", reader.check());
-    drop(reader);
+    println!("        {} lines after a manager power cycle", follower.assert_consecutive());
+    drop(follower);
     lab.docker(2, &["service", "rm", "talk"]);
 }
 
-pub fn many_and_fast(lab: &Lab) {
+pub fn handles_high_volume(lab: &Lab) {
     let names: Vec<String> = (0..20).map(|i| format!("many{i:02}")).collect();
     for name in &names {
-        talkers(lab, name, 3, TALK, &[]);
+        create_logging_service(lab, name, 3, COUNTER_SCRIPT, &[]);
     }
     for name in &names {
-        lab.converged(name, "3");
+        lab.wait_for_replicas(name, "3");
     }
-    let reader = Reader::start(lab, 1, &names);
-    wait(LATER, "all 60 tasks have logged", || reader.tasks() == 60);
+    let follower = LogFollower::start(lab, 1, &names);
+    wait(LONG_TIMEOUT, "all 60 tasks have logged", || follower.task_count() == 60);
     std::thread::sleep(Duration::from_secs(5));
-    let lines = reader.check();
+    let lines = follower.assert_consecutive();
     println!("        {lines} lines from 60 tasks, none lost or duplicated");
-    drop(reader);
+    drop(follower);
     // Repeat in the TUI by marking all services and using :tee to save their logs.
     let file = std::env::temp_dir().join(format!("skep-tee-{}.log", std::process::id()));
-    let mut tui = open(lab, 2);
-    tui.on_service("many");
+    let mut tui = open_tui(lab, 2);
+    tui.select_service("many");
     for _ in &names {
         tui.keys(" ");
     }
-    tui.shows(SOON, "20 marked");
+    tui.wait_for_text(SHORT_TIMEOUT, "20 marked");
     tui.keys("l");
-    tui.shows(LATER, "60 tasks");
+    tui.wait_for_text(LONG_TIMEOUT, "60 tasks");
     tui.keys(&format!(":tee {}\r", file.display()));
-    tui.shows(SOON, "writing to a file");
+    tui.wait_for_text(SHORT_TIMEOUT, "writing to a file");
     std::thread::sleep(Duration::from_secs(8));
-    let begun = Instant::now();
+    let started_at = Instant::now();
     tui.keys("?");
-    tui.shows(SOON, "any other key closes");
-    println!("        key latency while streaming: {} ms", begun.elapsed().as_millis());
+    tui.wait_for_text(SHORT_TIMEOUT, "any other key closes");
+    println!("        key latency while streaming: {} ms", started_at.elapsed().as_millis());
     tui.keys("?");
     tui.quit();
     let text = std::fs::read_to_string(&file).expect("failed to read the saved log");
     let _ = std::fs::remove_file(&file);
-    assert_eq!(numbered(&text).1, 60);
+    assert_eq!(assert_consecutive_lines(&text).1, 60);
     println!(
         "        {} lines from 60 tasks in the TUI, none lost or duplicated",
         text.lines().count()
@@ -211,32 +222,32 @@ pub fn many_and_fast(lab: &Lab) {
         lab.docker(1, &["service", "rm", name]);
     }
     // Every line is received from a task that logs a burst at full speed.
-    talkers(
+    create_logging_service(
         lab,
         "flood",
         1,
         "i=0; while [ $i -lt 200000 ]; do echo n=$i; i=$((i+1)); done; sleep 1000",
         &[],
     );
-    lab.converged("flood", "1");
-    let reader = Reader::start(lab, 1, &["flood".into()]);
-    let begun = Instant::now();
-    wait(LATER, "all lines are received", || reader.total() >= 200_000);
-    println!("        200000 lines from one task in {:.1} s", begun.elapsed().as_secs_f64());
-    assert_eq!(reader.check(), 200_000);
-    drop(reader);
+    lab.wait_for_replicas("flood", "1");
+    let follower = LogFollower::start(lab, 1, &["flood".into()]);
+    let started_at = Instant::now();
+    wait(LONG_TIMEOUT, "all lines are received", || follower.line_count() >= 200_000);
+    println!("        200000 lines from one task in {:.1} s", started_at.elapsed().as_secs_f64());
+    assert_eq!(follower.assert_consecutive(), 200_000);
+    drop(follower);
     // Compare the speed with Docker's, then check that skep exits quietly on a closed pipe.
     let time = |program: &str, args: &[&str]| {
-        let begun = Instant::now();
-        let done = Command::new(program)
+        let started_at = Instant::now();
+        let status = Command::new(program)
             .env("DOCKER_HOST", lab.endpoint(1))
             .env("XDG_STATE_HOME", crate::state_home())
             .args(args)
             .stdout(Stdio::null())
             .status()
             .expect("failed to run the command");
-        assert!(done.success());
-        begun.elapsed()
+        assert!(status.success());
+        started_at.elapsed()
     };
     let docker = time("docker", &["service", "logs", "flood"]);
     let skep = time(env!("CARGO_BIN_EXE_skep"), &["logs", "--tail", "all", "flood"]);
@@ -256,93 +267,99 @@ pub fn many_and_fast(lab: &Lab) {
     lab.docker(1, &["service", "rm", "flood"]);
 }
 
-pub fn on_screen(lab: &Lab) {
+pub fn shows_failed_tasks_and_lost_nodes(lab: &Lab) {
     // This service repeatedly logs an error and exits.
     let script = "echo starting; sleep 1; echo 'level=error msg=\"no such table\"' >&2; exit 3";
-    talkers(lab, "broken", 1, script, &[]);
-    wait(LATER, "the service has failed twice", || {
+    create_logging_service(lab, "broken", 1, script, &[]);
+    wait(LONG_TIMEOUT, "the service has failed twice", || {
         let list = lab.docker(1, &["service", "ps", "broken", "--format", "{{.CurrentState}}"]);
         list.lines().filter(|l| l.starts_with("Failed")).count() >= 2
     });
-    let mut tui = open(lab, 2);
-    tui.on_service("broken");
+    let mut tui = open_tui(lab, 2);
+    tui.select_service("broken");
     tui.keys("l");
     // The log includes the output and exit codes of the failed tasks.
-    tui.line(SOON, &["── .1 failed", "exit 3"]);
-    tui.shows(SOON, "no such table");
+    tui.wait_for_line(SHORT_TIMEOUT, &["── .1 failed", "exit 3"]);
+    tui.wait_for_text(SHORT_TIMEOUT, "no such table");
     tui.keys("E");
-    tui.line(SOON, &["›", "no such table"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["›", "no such table"]);
     tui.keys("E");
-    tui.line(SOON, &["›", "no such table"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["›", "no such table"]);
     tui.keys("G");
     tui.keys("\x1b");
     tui.keys("\x1b");
     tui.keys("2/\r");
     lab.docker(1, &["service", "rm", "broken"]);
     // When a node goes down, its tasks are reported and logs from other nodes continue.
-    talkers(lab, "spread", 4, TALK, &["--constraint", "node.role==worker"]);
-    lab.converged("spread", "4");
-    tui.on_service("spread");
+    create_logging_service(
+        lab,
+        "spread",
+        4,
+        COUNTER_SCRIPT,
+        &["--constraint", "node.role==worker"],
+    );
+    lab.wait_for_replicas("spread", "4");
+    tui.select_service("spread");
     tui.keys("l");
-    tui.shows(SOON, "n=");
+    tui.wait_for_text(SHORT_TIMEOUT, "n=");
     lab.crash(4);
-    tui.shows(LATER, "cannot read spread.");
+    tui.wait_for_text(LONG_TIMEOUT, "cannot read spread.");
     let last = || tui.screen().lines().rfind(|l| l.contains("n=")).map(str::to_owned);
     let before = last();
-    wait(LATER, "logs from the other node continue", || last() != before);
+    wait(LONG_TIMEOUT, "logs from the other node continue", || last() != before);
     lab.start(4);
     tui.quit();
     lab.docker(1, &["service", "rm", "spread"]);
-    lab.converged("web", "3");
+    lab.wait_for_replicas("web", "3");
 }
 
-pub fn the_rest(lab: &Lab) {
+pub fn handles_edge_cases(lab: &Lab) {
     // A log driver that stores nothing is reported.
-    talkers(lab, "mute", 1, "sleep 1000", &["--log-driver", "none"]);
-    lab.converged("mute", "1");
-    let mut tui = open(lab, 2);
-    tui.on_service("mute");
+    create_logging_service(lab, "mute", 1, "sleep 1000", &["--log-driver", "none"]);
+    lab.wait_for_replicas("mute", "1");
+    let mut tui = open_tui(lab, 2);
+    tui.select_service("mute");
     tui.keys("l");
-    tui.line(SOON, &["cannot read mute.1", "'none' stores no logs"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["cannot read mute.1", "'none' stores no logs"]);
     // Scrolling past the top loads older lines.
-    talkers(
+    create_logging_service(
         lab,
         "past",
         1,
         "i=0; while [ $i -lt 3000 ]; do echo n=$i; i=$((i+1)); done; sleep 1000",
         &[],
     );
-    lab.converged("past", "1");
-    tui.on_service("past");
+    lab.wait_for_replicas("past", "1");
+    tui.select_service("past");
     tui.keys("l");
-    tui.shows(SOON, "n=2999");
+    tui.wait_for_text(SHORT_TIMEOUT, "n=2999");
     tui.keys("g");
-    tui.line(SOON, &["›", "n=2500"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["›", "n=2500"]);
     for _ in 0..6 {
         tui.keys("gk");
         std::thread::sleep(Duration::from_millis(700));
     }
     tui.keys("g");
-    tui.until(SOON, "the cursor is on the first line", |s| {
+    tui.wait_until(SHORT_TIMEOUT, "the cursor is on the first line", |s| {
         s.lines().any(|l| l.contains('›') && l.trim_end_matches(['│', ' ']).ends_with("n=0"))
     });
     // Container output must not change the terminal's state.
-    let evil = concat!(
+    let malicious_script = concat!(
         r"printf '\033[2J\033[Hx\n\033]0;pwned\007\n\033]52;c;aGk=\033\\\n\033P1$r0m\033\\\n\033[?1049l\n\033[?2004l\n",
         r"\033[?1000h\n\033[?25h\n\302\2332J\n\342\200\256drow\n\000\001\010\377\376\n\033[41;1mred\n'; ",
         r"head -c 3000000 /dev/zero | busybox tr '\0' 'x'; echo; echo the end; sleep 1000"
     );
-    talkers(lab, "evil", 1, evil, &[]);
-    lab.converged("evil", "1");
+    create_logging_service(lab, "evil", 1, malicious_script, &[]);
+    lab.wait_for_replicas("evil", "1");
     let before = (tui.modes(), tui.raw().len());
-    tui.on_service("evil");
+    tui.select_service("evil");
     tui.keys("l");
-    tui.shows(SOON, "the end");
+    tui.wait_for_text(SHORT_TIMEOUT, "the end");
     tui.keys("WWgG");
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(tui.modes(), before.0);
     let raw = tui.raw()[before.1..].to_vec();
-    for bad in [
+    for sequence in [
         &b"pwned\x07"[..],
         b"\x1b]52",
         b"\x1bP",
@@ -351,7 +368,11 @@ pub fn the_rest(lab: &Lab) {
         b"\x1b[?1000h",
         b"\xc2\x9b",
     ] {
-        assert!(!raw.windows(bad.len()).any(|w| w == bad), "{}", String::from_utf8_lossy(bad));
+        assert!(
+            !raw.windows(sequence.len()).any(|w| w == sequence),
+            "{}",
+            String::from_utf8_lossy(sequence)
+        );
     }
     tui.quit();
     for name in ["mute", "past", "evil"] {

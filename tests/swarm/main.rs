@@ -61,7 +61,7 @@ pub fn state_home() -> PathBuf {
 
 /// Returns true if the slow tests are enabled.
 pub fn is_full() -> bool {
-    std::env::var("SKEP_SWARM").is_ok_and(|how| how == "full")
+    std::env::var("SKEP_SWARM").is_ok_and(|mode| mode == "full")
 }
 
 fn main() -> ExitCode {
@@ -72,35 +72,36 @@ fn main() -> ExitCode {
         println!("0 passed, 0 failed, {} skipped", scenarios::ALL.len());
         return ExitCode::SUCCESS;
     }
-    let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
+    let filters: Vec<String> =
+        std::env::args().skip(1).filter(|arg| !arg.starts_with('-')).collect();
     let lab = lab::Lab::up();
     let (mut passed, mut failed) = (0, Vec::new());
-    let long = if is_full() { scenarios::LONG } else { &[] };
+    let slow = if is_full() { scenarios::SLOW } else { &[] };
     let (first, second) = scenarios::ALL.split_at(scenarios::ALL.len() / 2);
-    let half: Vec<_> = match std::env::var("SKEP_HALF").as_deref() {
-        Err(_) => scenarios::ALL.iter().chain(long).collect(),
+    let selected: Vec<_> = match std::env::var("SKEP_HALF").as_deref() {
+        Err(_) => scenarios::ALL.iter().chain(slow).collect(),
         Ok("1") => first.iter().collect(),
-        Ok("2") => second.iter().chain(long).collect(),
+        Ok("2") => second.iter().chain(slow).collect(),
         Ok(other) => panic!("SKEP_HALF must be 1 or 2, not {other}"),
     };
-    for (name, scenario) in half {
-        if !wanted.is_empty() && !wanted.iter().any(|w| name.contains(w.as_str())) {
+    for (name, scenario) in selected {
+        if !filters.is_empty() && !filters.iter().any(|filter| name.contains(filter.as_str())) {
             continue;
         }
         if passed == 0 && failed.is_empty() && *name != scenarios::ALL[0].0 {
             // The first scenario normally creates the shared `web` service, but it was skipped.
-            lab.web();
+            lab.create_web_service();
         }
-        let begun = Instant::now();
+        let started_at = Instant::now();
         match catch_unwind(AssertUnwindSafe(|| scenario(&lab))) {
             Ok(()) => {
                 passed += 1;
-                println!("ok      {name} ({:.1} s)", begun.elapsed().as_secs_f64());
+                println!("ok      {name} ({:.1} s)", started_at.elapsed().as_secs_f64());
             }
             Err(_) => {
-                println!("FAILED  {name} ({:.1} s)", begun.elapsed().as_secs_f64());
+                println!("FAILED  {name} ({:.1} s)", started_at.elapsed().as_secs_f64());
                 failed.push(*name);
-                lab.mend();
+                lab.reset();
             }
         }
     }

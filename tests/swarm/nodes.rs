@@ -4,148 +4,153 @@ use std::time::Duration;
 
 use super::{
     lab::{Lab, wait},
-    scenarios::{open, skep},
-    tui::{LATER, SOON, Tui},
+    scenarios::{open_tui, skep},
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
     writes::scale_to,
 };
 
 /// Applies each node action and verifies it with Docker. Unsafe actions must be rejected.
-pub fn nodes(lab: &Lab) {
-    let of = |node: &str, what: &str| {
-        lab.docker(1, &["node", "inspect", node, "--format", what]).trim().to_owned()
+pub fn actions_apply_as_planned(lab: &Lab) {
+    let inspect_node = |node: &str, format: &str| {
+        lab.docker(1, &["node", "inspect", node, "--format", format]).trim().to_owned()
     };
     let create = ["service", "create", "--detach", "--no-resolve-image", "--name"];
     // The tasks of a removed service linger for a few seconds, so skep's first list includes them.
     let command = ["lab/app:1.0", "sleep", "100000"];
     lab.docker(1, &[&create[..], &["gone", "--mode", "global"], &command].concat());
-    lab.converged("gone", "5");
+    lab.wait_for_replicas("gone", "5");
     lab.docker(1, &["service", "rm", "gone"]);
-    let mut tui = open(lab, 1);
-    tui.shows(SOON, "nodes 5/5");
+    let mut tui = open_tui(lab, 1);
+    tui.wait_for_text(SHORT_TIMEOUT, "nodes 5/5");
     tui.keys("3");
-    let on = |tui: &mut Tui, node: &str| {
+    let select_node = |tui: &mut Tui, node: &str| {
         tui.keys(&format!("/\x15{node}\r"));
-        tui.until(SOON, "the node is selected", |s| {
+        tui.wait_until(SHORT_TIMEOUT, "the node is selected", |s| {
             s.lines().any(|l| l.contains('›') && l.contains(node))
         });
     };
-    on(&mut tui, "node4");
+    select_node(&mut tui, "node4");
     tui.keys("D");
-    tui.shows(SOON, "Plan: drain node4");
-    tui.shows(SOON, "+ Availability: drain");
-    tui.shows(SOON, "$ docker node update --availability drain node4");
-    assert_eq!(of("node4", "{{.Spec.Availability}}"), "active", "changed before confirmation");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: drain node4");
+    tui.wait_for_text(SHORT_TIMEOUT, "+ Availability: drain");
+    tui.wait_for_text(SHORT_TIMEOUT, "$ docker node update --availability drain node4");
+    assert_eq!(
+        inspect_node("node4", "{{.Spec.Availability}}"),
+        "active",
+        "changed before confirmation"
+    );
     // If the drain would take a service down, the node's name must be typed.
     tui.keys(if tui.screen().contains("type \"node4\"") { "node4\r" } else { "y" });
-    tui.shows(LATER, "✓ drain node4");
-    assert_eq!(of("node4", "{{.Spec.Availability}}"), "drain");
-    let left = lab.docker(1, &["node", "ps", "node4", "--filter", "desired-state=running", "-q"]);
-    assert_eq!(left.trim(), "", "the drained node should have no tasks");
+    tui.wait_for_text(LONG_TIMEOUT, "✓ drain node4");
+    assert_eq!(inspect_node("node4", "{{.Spec.Availability}}"), "drain");
+    let remaining =
+        lab.docker(1, &["node", "ps", "node4", "--filter", "desired-state=running", "-q"]);
+    assert_eq!(remaining.trim(), "", "the drained node should have no tasks");
     tui.keys("xD");
-    tui.shows(SOON, "availability is already set to drain");
+    tui.wait_for_text(SHORT_TIMEOUT, "availability is already set to drain");
     tui.keys("A");
-    tui.shows(SOON, "Plan: activate node4");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: activate node4");
     tui.keys("y");
-    tui.shows(LATER, "✓ activate node4");
-    assert_eq!(of("node4", "{{.Spec.Availability}}"), "active");
+    tui.wait_for_text(LONG_TIMEOUT, "✓ activate node4");
+    assert_eq!(inspect_node("node4", "{{.Spec.Availability}}"), "active");
     tui.keys("xP");
-    tui.shows(SOON, "Plan: pause node4");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: pause node4");
     tui.keys("y");
-    tui.shows(LATER, "✓ pause node4");
+    tui.wait_for_text(LONG_TIMEOUT, "✓ pause node4");
     tui.keys("xA");
-    tui.shows(SOON, "Plan: activate node4");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: activate node4");
     tui.keys("y");
-    tui.shows(LATER, "✓ activate node4");
+    tui.wait_for_text(LONG_TIMEOUT, "✓ activate node4");
     tui.keys("xt");
-    tui.shows(SOON, "Labels of node4");
+    tui.wait_for_text(SHORT_TIMEOUT, "Labels of node4");
     tui.keys("\x15zone=b \"note=two words\"\r");
-    tui.shows(SOON, "Plan: label node4");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: label node4");
     tui.keys("y");
-    tui.shows(LATER, "✓ label node4");
-    assert_eq!(of("node4", "{{.Spec.Labels.zone}} {{.Spec.Labels.note}}"), "b two words");
+    tui.wait_for_text(LONG_TIMEOUT, "✓ label node4");
+    assert_eq!(inspect_node("node4", "{{.Spec.Labels.zone}} {{.Spec.Labels.note}}"), "b two words");
     tui.keys("xt");
-    tui.shows(SOON, "Labels of node4");
+    tui.wait_for_text(SHORT_TIMEOUT, "Labels of node4");
     tui.keys("\x15\r");
-    tui.shows(SOON, "Plan: label node4");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: label node4");
     tui.keys("y");
-    tui.shows(LATER, "✓ label node4");
-    assert_eq!(of("node4", "{{.Spec.Labels}}"), "map[]");
+    tui.wait_for_text(LONG_TIMEOUT, "✓ label node4");
+    assert_eq!(inspect_node("node4", "{{.Spec.Labels}}"), "map[]");
     tui.keys("x+");
-    tui.shows(SOON, "4 managers tolerate no more failures than 3");
+    tui.wait_for_text(SHORT_TIMEOUT, "4 managers tolerate no more failures than 3");
     tui.keys("y");
-    tui.shows(LATER, "✓ promote node4");
-    tui.shows(LATER, "managers 4/4");
+    tui.wait_for_text(LONG_TIMEOUT, "✓ promote node4");
+    tui.wait_for_text(LONG_TIMEOUT, "managers 4/4");
     tui.keys("x-");
-    tui.shows(SOON, "Plan: demote node4");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: demote node4");
     tui.keys("y");
-    tui.shows(LATER, "✓ demote node4");
-    tui.shows(LATER, "managers 3/3");
+    tui.wait_for_text(LONG_TIMEOUT, "✓ demote node4");
+    tui.wait_for_text(LONG_TIMEOUT, "managers 3/3");
     tui.keys("x\x1b[3~");
-    tui.shows(SOON, "can't remove a node that is ready");
+    tui.wait_for_text(SHORT_TIMEOUT, "can't remove a node that is ready");
     // A demotion leaves two managers, which lose quorum if either one fails.
-    on(&mut tui, "node2");
+    select_node(&mut tui, "node2");
     tui.keys("-");
-    tui.shows(SOON, "type \"node2\" to confirm");
-    tui.shows(SOON, "One more manager failure would lose quorum");
+    tui.wait_for_text(SHORT_TIMEOUT, "type \"node2\" to confirm");
+    tui.wait_for_text(SHORT_TIMEOUT, "One more manager failure would lose quorum");
     tui.keys("\x1b");
     tui.quit();
-    managers_back(lab);
+    wait_for_managers(lab);
 }
 
-pub fn node_lost(lab: &Lab) {
-    let tui = open(lab, 1);
-    tui.shows(SOON, "nodes 5/5");
+pub fn lost_node_is_reported(lab: &Lab) {
+    let tui = open_tui(lab, 1);
+    tui.wait_for_text(SHORT_TIMEOUT, "nodes 5/5");
     lab.crash(5);
-    let known =
+    let is_down =
         || lab.docker(1, &["node", "inspect", "node5", "--format", "{{.Status.State}}"]) == "down";
-    wait(LATER, "the manager reports the node as down", known);
-    let seen = tui.shows(SOON, "nodes 4/5");
-    println!("        lost node shown {} ms after the manager reported it", seen.as_millis());
-    assert!(seen < Duration::from_millis(1_500), "{seen:?}");
-    tui.shows(SOON, "node node5 is down");
-    tui.line(LATER, &["web", "3/3"]);
+    wait(LONG_TIMEOUT, "the manager reports the node as down", is_down);
+    let latency = tui.wait_for_text(SHORT_TIMEOUT, "nodes 4/5");
+    println!("        lost node shown {} ms after the manager reported it", latency.as_millis());
+    assert!(latency < Duration::from_millis(1_500), "{latency:?}");
+    tui.wait_for_text(SHORT_TIMEOUT, "node node5 is down");
+    tui.wait_for_line(LONG_TIMEOUT, &["web", "3/3"]);
     assert_eq!(skep(&["-H", &lab.endpoint(1), "check"]).0, 2);
     lab.start(5);
-    tui.shows(LATER, "nodes 5/5");
-    tui.line(SOON, &["node5", "down → ready"]);
+    tui.wait_for_text(LONG_TIMEOUT, "nodes 5/5");
+    tui.wait_for_line(SHORT_TIMEOUT, &["node5", "down → ready"]);
     tui.quit();
 }
 
-pub fn manager_lost(lab: &Lab) {
+pub fn reconnects_after_manager_restart(lab: &Lab) {
     let mut wall = Tui::start(160, 50, &["--wall", "-H", &lab.endpoint(3)]);
-    wall.shows(SOON, "services converged");
-    let mut tui = open(lab, 3);
-    tui.line(SOON, &["web", "3/3"]);
-    tui.on_service("web");
+    wall.wait_for_text(SHORT_TIMEOUT, "services converged");
+    let mut tui = open_tui(lab, 3);
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3"]);
+    tui.select_service("web");
     lab.crash(3);
-    tui.shows(LATER, "✗ lost");
-    tui.shows(SOON, "retry in");
+    tui.wait_for_text(LONG_TIMEOUT, "✗ lost");
+    tui.wait_for_text(SHORT_TIMEOUT, "retry in");
     // The wall replaces its usual content with the connection failure.
-    wall.until(SOON, "the wall shows the lost connection", |s| {
+    wall.wait_until(SHORT_TIMEOUT, "the wall shows the lost connection", |s| {
         s.contains("retry in") && s.contains("nodes 5/5") && !s.contains("converged")
     });
     // The last known state stays on the screen.
-    tui.line(SOON, &["web", "lab/app"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "lab/app"]);
     tui.keys("s4\r");
-    tui.shows(SOON, "replicas:");
+    tui.wait_for_text(SHORT_TIMEOUT, "replicas:");
     tui.keys("\x1b");
     lab.start(3);
-    let back = tui.shows(LATER, "● live");
-    println!("        reconnected {} ms after the engine started", back.as_millis());
-    wall.until(SOON, "the wall has reconnected", |s| {
+    let reconnect_time = tui.wait_for_text(LONG_TIMEOUT, "● live");
+    println!("        reconnected {} ms after the engine started", reconnect_time.as_millis());
+    wall.wait_until(SHORT_TIMEOUT, "the wall has reconnected", |s| {
         s.contains(" live ") && !s.contains("retry in")
     });
     wall.keys("q");
-    assert_eq!(wall.ended(SOON), 0);
-    tui.until(SOON, "the same service is selected", |s| {
+    assert_eq!(wall.wait_for_exit(SHORT_TIMEOUT), 0);
+    tui.wait_until(SHORT_TIMEOUT, "the same service is selected", |s| {
         s.lines().any(|l| l.contains('›') && l.contains("web"))
     });
     tui.quit();
-    managers_back(lab);
+    wait_for_managers(lab);
 }
 
-pub fn managers_back(lab: &Lab) {
-    wait(LATER, "three managers are reachable", || {
+pub fn wait_for_managers(lab: &Lab) {
+    wait(LONG_TIMEOUT, "three managers are reachable", || {
         // The command fails until a leader is elected.
         let list = lab.try_docker(1, &["node", "ls", "--format", "{{.ManagerStatus}}"]).stdout;
         let list = String::from_utf8_lossy(&list);
@@ -153,7 +158,7 @@ pub fn managers_back(lab: &Lab) {
     });
 }
 
-pub fn write_in_flight(lab: &Lab) {
+pub fn interrupted_write_is_not_resent(lab: &Lab) {
     let replicas = || {
         lab.docker(
             1,
@@ -161,22 +166,22 @@ pub fn write_in_flight(lab: &Lab) {
         )
     };
     let before = replicas();
-    let mut tui = open(lab, 3);
-    tui.on_service("web");
+    let mut tui = open_tui(lab, 3);
+    tui.select_service("web");
     scale_to(&mut tui, "+1");
     lab.freeze(3);
     tui.keys("y");
-    tui.shows(SOON, "sending");
+    tui.wait_for_text(SHORT_TIMEOUT, "sending");
     let audit = crate::state_home().join("skep/audit.jsonl");
-    wait(SOON, "the request has been sent", || {
-        let said = std::fs::read_to_string(&audit).unwrap_or_default();
-        said.lines().last().is_some_and(|line| line.contains(r#""result":"sent""#))
+    wait(SHORT_TIMEOUT, "the request has been sent", || {
+        let entries = std::fs::read_to_string(&audit).unwrap_or_default();
+        entries.lines().last().is_some_and(|line| line.contains(r#""result":"sent""#))
     });
     lab.crash(3);
-    tui.shows(LATER, "outcome unknown");
+    tui.wait_for_text(LONG_TIMEOUT, "outcome unknown");
     lab.start(3);
-    tui.shows(LATER, "not applied yet");
+    tui.wait_for_text(LONG_TIMEOUT, "not applied yet");
     assert_eq!(replicas(), before);
     tui.quit();
-    managers_back(lab);
+    wait_for_managers(lab);
 }

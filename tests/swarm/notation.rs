@@ -19,39 +19,39 @@ fn request(lab: &Lab, method: &str, path: &str, body: &Value) -> (u16, Value) {
         body.len()
     );
     socket.write_all(format!("{head}{body}").as_bytes()).unwrap();
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).unwrap();
-    let status = answer.split(' ').nth(1).and_then(|word| word.parse().ok()).unwrap_or(0);
-    let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    let status = response.split(' ').nth(1).and_then(|word| word.parse().ok()).unwrap_or(0);
+    let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     (status, serde_json::from_str(body).unwrap_or_default())
 }
 
 /// Creates the networks, secrets and configs that the fixtures refer to. Returns the placeholder
 /// and real ID of each.
-fn objects(lab: &Lab) -> Vec<(String, String)> {
+fn create_objects(lab: &Lab) -> Vec<(String, String)> {
     let names = ["network-a", "network-b", "secret-a", "secret-b", "config-a", "config-b"];
-    let made = names.into_iter().map(|name| {
+    let created = names.into_iter().map(|name| {
         let kind = name.split('-').next().unwrap();
         let body = match kind {
             "network" => json!({ "Name": name, "Driver": "overlay" }),
             _ => json!({ "Name": name, "Data": "eA==" }),
         };
-        let (status, answer) = request(lab, "POST", &format!("/{kind}s/create"), &body);
-        assert_eq!(status, 201, "{name}: {answer}");
-        let id = answer["ID"].as_str().or(answer["Id"].as_str()).unwrap();
+        let (status, response) = request(lab, "POST", &format!("/{kind}s/create"), &body);
+        assert_eq!(status, 201, "{name}: {response}");
+        let id = response["ID"].as_str().or(response["Id"].as_str()).unwrap();
         (format!("id-of-{name}"), id.to_owned())
     });
-    made.collect()
+    created.collect()
 }
 
-fn replaced(value: &Value, pairs: impl Iterator<Item = (String, String)>) -> Value {
+fn replace_all(value: &Value, pairs: impl Iterator<Item = (String, String)>) -> Value {
     let text = pairs.fold(value.to_string(), |text, (from, to)| text.replace(&from, &to));
     serde_json::from_str(&text).unwrap()
 }
 
 /// The engine stores each field as recorded in the fixture for its version. Set `SKEP_GOLDEN=1` to
 /// regenerate the fixture.
-pub fn as_measured(lab: &Lab) {
+pub fn stored_specs_match_fixtures(lab: &Lab) {
     let version = lab.versions().into_iter().find(|(host, _)| host == "node1").unwrap().1;
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join(format!("tests/fixtures/{version}/notation.json"));
@@ -60,8 +60,8 @@ pub fn as_measured(lab: &Lab) {
         return;
     };
     let mut groups: Value = serde_json::from_str(&text).unwrap();
-    let ids = objects(lab);
-    let (mut wrong, mut number) = (Vec::new(), 0);
+    let ids = create_objects(lab);
+    let (mut mismatches, mut field_count) = (Vec::new(), 0);
     for group in groups.as_array_mut().unwrap() {
         let path = group["path"].as_str().unwrap().to_owned();
         for case in group["cases"].as_array_mut().unwrap() {
@@ -71,20 +71,20 @@ pub fn as_measured(lab: &Lab) {
             let parent = spec.pointer_mut(parent).unwrap().as_object_mut().unwrap();
             parent.remove(field);
             if !case[0].is_null() {
-                parent.insert(field.to_owned(), replaced(&case[0], ids.iter().cloned()));
+                parent.insert(field.to_owned(), replace_all(&case[0], ids.iter().cloned()));
             }
-            let (status, answer) = request(lab, "POST", "/services/create", &spec);
-            assert_eq!(status, 201, "{path} {}: {answer}", case[0]);
-            let service = format!("/services/{}", answer["ID"].as_str().unwrap());
-            let (_, there) = request(lab, "GET", &service, &Value::Null);
+            let (status, response) = request(lab, "POST", "/services/create", &spec);
+            assert_eq!(status, 201, "{path} {}: {response}", case[0]);
+            let service = format!("/services/{}", response["ID"].as_str().unwrap());
+            let (_, stored) = request(lab, "GET", &service, &Value::Null);
             request(lab, "DELETE", &service, &Value::Null);
             let names = ids.iter().map(|(name, id)| (id.clone(), name.clone()));
-            let there = there["Spec"].pointer(&path).cloned().unwrap_or_default();
-            let there = replaced(&there, names);
-            number += 1;
-            if there != case[1] {
-                wrong.push(format!("{path} {}: got {there}, expected {}", case[0], case[1]));
-                case[1] = there;
+            let stored = stored["Spec"].pointer(&path).cloned().unwrap_or_default();
+            let stored = replace_all(&stored, names);
+            field_count += 1;
+            if stored != case[1] {
+                mismatches.push(format!("{path} {}: got {stored}, expected {}", case[0], case[1]));
+                case[1] = stored;
             }
         }
     }
@@ -92,7 +92,7 @@ pub fn as_measured(lab: &Lab) {
         let kind = name.split('-').nth(2).unwrap();
         request(lab, "DELETE", &format!("/{kind}s/{id}"), &Value::Null);
     }
-    println!("        {number} fields on engine {version}");
+    println!("        {field_count} fields on engine {version}");
     if std::env::var_os("SKEP_GOLDEN").is_some() {
         let groups = groups.as_array().unwrap().iter().map(|group| {
             let cases = group["cases"].as_array().unwrap();
@@ -103,5 +103,5 @@ pub fn as_measured(lab: &Lab) {
         std::fs::write(&path, format!("[\n{}\n]\n", groups.join(",\n"))).unwrap();
         return;
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }

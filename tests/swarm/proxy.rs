@@ -9,11 +9,11 @@ use std::{
 
 use super::{
     lab::{Lab, wait},
-    tui::{SOON, Tui},
+    tui::{SHORT_TIMEOUT, Tui},
 };
 
 /// The API endpoints that the proxy controls, each through its own environment variable.
-const PARTS: [&str; 10] = [
+const API_ENDPOINTS: [&str; 10] = [
     "configs", "events", "info", "networks", "nodes", "ping", "secrets", "services", "tasks",
     "version",
 ];
@@ -26,14 +26,14 @@ struct Proxy {
 }
 
 impl Proxy {
-    /// Starts a proxy that denies writes and the endpoints in `refused`, and closes connections
-    /// that have been inactive for `idle`.
-    fn start(lab: &Lab, refused: &[&str], idle: &str) -> Self {
+    /// Starts a proxy that denies writes and the endpoints in `denied`, and closes connections
+    /// that have been inactive for `idle_timeout`.
+    fn start(lab: &Lab, denied: &[&str], idle_timeout: &str) -> Self {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let socket = lab.endpoint(1).replace("unix://", "unix@");
-        let rules = PARTS.map(|part| {
-            let path = if part == "ping" { "_ping" } else { part };
-            let name = part.to_uppercase();
+        let rules = API_ENDPOINTS.map(|resource| {
+            let path = if resource == "ping" { "_ping" } else { resource };
+            let name = resource.to_uppercase();
             format!(
                 "  http-request allow if {{ path,url_dec -m reg -i ^(/v[\\d\\.]+)?/{path} }} {{ env({name}) -m bool }}\n"
             )
@@ -42,7 +42,7 @@ impl Proxy {
             "global\n  maxconn 100\n  log stdout format raw daemon info\n\
              defaults\n  mode http\n  log global\n  option httplog\n  option http-server-close\n  retries 3\n\
              \x20 timeout http-request 10s\n  timeout queue 1m\n  timeout connect 10s\n\
-             \x20 timeout client {idle}\n  timeout server {idle}\n  timeout http-keep-alive 10s\n\
+             \x20 timeout client {idle_timeout}\n  timeout server {idle_timeout}\n  timeout http-keep-alive 10s\n\
              backend engine\n  server socket {socket}\n\
              frontend proxy\n  bind 127.0.0.1:{port}\n\
              \x20 http-request deny unless METH_GET || {{ env(POST) -m bool }}\n{}\
@@ -55,20 +55,21 @@ impl Proxy {
         std::fs::write(&config, text).unwrap();
         let mut command = Command::new("haproxy");
         command.arg("-db").arg("-f").arg(&config).env("POST", "0");
-        for part in PARTS {
-            command.env(part.to_uppercase(), if refused.contains(&part) { "0" } else { "1" });
+        for resource in API_ENDPOINTS {
+            command
+                .env(resource.to_uppercase(), if denied.contains(&resource) { "0" } else { "1" });
         }
         let out = std::fs::File::create(&log).unwrap();
         let child = command.stdin(Stdio::null()).stderr(out.try_clone().unwrap()).stdout(out);
         let child = child.spawn().expect("failed to run haproxy");
-        let listens = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
-        wait(Duration::from_secs(10), "the proxy is listening", listens);
+        let is_listening = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
+        wait(Duration::from_secs(10), "the proxy is listening", is_listening);
         // Omit the scheme, which the Docker CLI allows too.
         Self { child, config, log, endpoint: format!("127.0.0.1:{port}") }
     }
 
     /// Returns the number of closed event streams in the proxy's log.
-    fn ended_streams(&self) -> usize {
+    fn closed_stream_count(&self) -> usize {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         log.lines().filter(|line| line.contains("/events?")).count()
     }
@@ -98,45 +99,52 @@ impl Drop for Proxy {
 }
 
 /// Each denied endpoint is reported by name and does not affect the others.
-pub fn refusals(lab: &Lab) {
+pub fn denied_endpoints_are_reported(lab: &Lab) {
     lab.service("proxied", 1, &[]);
-    let whole = Proxy::start(lab, &[], "10m");
-    let (ours, said) = whole.skep(&["check"]);
-    assert!(ours < 3 && !said.contains("unknown"), "{said}");
-    drop(whole);
-    for part in ["info", "nodes", "tasks", "networks", "secrets", "configs", "ping"] {
-        let proxy = Proxy::start(lab, &[part], "10m");
-        let (code, said) = proxy.skep(&["check"]);
-        let judged = matches!(part, "nodes" | "tasks");
-        let wanted = if judged { 3 } else { ours };
-        assert_eq!(code, wanted, "{part}: {said}");
-        let why = format!("{part} unknown: GET /{part} is denied (403 Forbidden)");
-        assert_eq!(said.contains(&why), part != "ping", "{part}: {said}");
+    let permissive = Proxy::start(lab, &[], "10m");
+    let (baseline_code, output) = permissive.skep(&["check"]);
+    assert!(baseline_code < 3 && !output.contains("unknown"), "{output}");
+    drop(permissive);
+    for resource in ["info", "nodes", "tasks", "networks", "secrets", "configs", "ping"] {
+        let proxy = Proxy::start(lab, &[resource], "10m");
+        let (code, output) = proxy.skep(&["check"]);
+        let affects_health = matches!(resource, "nodes" | "tasks");
+        let expected_code = if affects_health { 3 } else { baseline_code };
+        assert_eq!(code, expected_code, "{resource}: {output}");
+        let expected_message =
+            format!("{resource} unknown: GET /{resource} is denied (403 Forbidden)");
+        assert_eq!(output.contains(&expected_message), resource != "ping", "{resource}: {output}");
         let (code, text) = proxy.skep(&["snapshot", "--json"]);
         // The snapshot exits with 3 if any of the Swarm's lists is unavailable.
-        let wanted = if matches!(part, "info" | "ping") { 0 } else { 3 };
-        assert!(code == wanted && text.contains("\"name\": \"proxied\""), "{part}: {text}");
-        if judged {
-            assert!(text.contains(&format!("\"{part}\": null")), "{part}: {text}");
+        let expected_code = if matches!(resource, "info" | "ping") { 0 } else { 3 };
+        assert!(
+            code == expected_code && text.contains("\"name\": \"proxied\""),
+            "{resource}: {text}"
+        );
+        if affects_health {
+            assert!(text.contains(&format!("\"{resource}\": null")), "{resource}: {text}");
         }
     }
     let proxy = Proxy::start(lab, &["services"], "10m");
-    let (code, said) = proxy.skep(&["check"]);
-    assert!(code == 3 && said.contains("denied GET /services (403 Forbidden)"), "{said}");
+    let (code, output) = proxy.skep(&["check"]);
+    assert!(code == 3 && output.contains("denied GET /services (403 Forbidden)"), "{output}");
     lab.docker(1, &["service", "rm", "proxied"]);
 }
 
 /// The TUI shows denied data as unknown, and silently reopens an event stream that the proxy closed
 /// for being idle.
-pub fn on_screen(lab: &Lab) {
+pub fn idle_stream_is_reopened(lab: &Lab) {
     lab.service("proxied", 1, &[]);
     let proxy = Proxy::start(lab, &["info", "nodes", "networks"], "2s");
     let mut tui = Tui::start(120, 40, &["-H", &proxy.endpoint]);
-    tui.shows(SOON, "● live");
-    tui.shows(SOON, "nodes ?");
-    let begun = Instant::now();
-    while proxy.ended_streams() < 3 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "the proxy should close idle streams");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "nodes ?");
+    let started_at = Instant::now();
+    while proxy.closed_stream_count() < 3 {
+        assert!(
+            started_at.elapsed() < Duration::from_secs(60),
+            "the proxy should close idle streams"
+        );
         let screen = tui.screen();
         assert!(screen.contains("● live") && !screen.contains("lost"), "{screen}");
         std::thread::sleep(Duration::from_millis(50));
@@ -144,11 +152,11 @@ pub fn on_screen(lab: &Lab) {
     // A change is detected even if it happens between two streams.
     lab.docker(1, &["service", "update", "--detach", "--label-add", "via=proxy", "proxied"]);
     tui.keys("5");
-    tui.shows(SOON, "via");
+    tui.wait_for_text(SHORT_TIMEOUT, "via");
     let screen = tui.screen();
     assert!(!screen.contains("connection"), "{screen}");
     tui.keys("3");
-    tui.shows(SOON, "unavailable: GET /nodes is denied (403 Forbidden)");
+    tui.wait_for_text(SHORT_TIMEOUT, "unavailable: GET /nodes is denied (403 Forbidden)");
     tui.quit();
     lab.docker(1, &["service", "rm", "proxied"]);
 }

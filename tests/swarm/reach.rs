@@ -11,9 +11,9 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 
 use super::{
     lab::{Lab, wait},
-    logs::{TALK, numbered, talkers},
-    nodes::managers_back,
-    tui::{LATER, SOON, Tui},
+    logs::{COUNTER_SCRIPT, assert_consecutive_lines, create_logging_service},
+    nodes::wait_for_managers,
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
 /// Wraps the system's `ssh` with a temporary config that stands in for `~/.ssh`.
@@ -57,14 +57,14 @@ impl Ssh {
             ssh.path("known").display()
         );
         fs::write(&config, text).unwrap();
-        let mut known = String::new();
+        let mut known_hosts = String::new();
         for lab in labs {
             let key = fs::read_to_string(lab.path("hostkey.pub")).unwrap();
             for node in 1..=5 {
-                known += &format!("{} {key}", lab.address(node));
+                known_hosts += &format!("{} {key}", lab.address(node));
             }
         }
-        fs::write(ssh.path("known"), known).unwrap();
+        fs::write(ssh.path("known"), known_hosts).unwrap();
         ssh
     }
 
@@ -81,31 +81,31 @@ impl Ssh {
     }
 
     pub fn skep(&self, args: &[&str]) -> (i32, String) {
-        skep_in(args, &self.env())
+        skep_with_env(args, &self.env())
     }
 
     pub fn open(&self, args: &[&str]) -> Tui {
-        Tui::start_in(120, 40, args, &self.env())
+        Tui::start_with_env(120, 40, args, &self.env())
     }
 
     /// Asserts that skep left no SSH process or runtime directory behind.
-    pub fn nothing_left(&self) {
-        let left = || {
+    pub fn assert_no_leftovers(&self) {
+        let leftovers = || {
             let pattern = format!("{}/skep-", self.dir.display());
             let running = Command::new("pgrep").args(["-a", "-f", &pattern]).output().unwrap();
-            let mut left = String::from_utf8_lossy(&running.stdout).into_owned();
+            let mut leftovers = String::from_utf8_lossy(&running.stdout).into_owned();
             for entry in fs::read_dir(&self.dir).unwrap().flatten() {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 if name.starts_with("skep-") {
-                    left += &name;
+                    leftovers += &name;
                 }
             }
-            left
+            leftovers
         };
-        let begun = Instant::now();
-        while !left().is_empty() {
-            let over = begun.elapsed() > Duration::from_secs(3);
-            assert!(!over, "skep left processes or files behind: {}", left());
+        let started_at = Instant::now();
+        while !leftovers().is_empty() {
+            let timed_out = started_at.elapsed() > Duration::from_secs(3);
+            assert!(!timed_out, "skep left processes or files behind: {}", leftovers());
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -117,7 +117,7 @@ impl Drop for Ssh {
     }
 }
 
-fn skep_in(args: &[&str], env: &[(String, String)]) -> (i32, String) {
+fn skep_with_env(args: &[&str], env: &[(String, String)]) -> (i32, String) {
     let out = Command::new(env!("CARGO_BIN_EXE_skep"))
         .env("XDG_STATE_HOME", crate::state_home())
         .env("XDG_CONFIG_HOME", crate::state_home())
@@ -132,140 +132,147 @@ fn skep_in(args: &[&str], env: &[(String, String)]) -> (i32, String) {
 }
 
 pub fn keygen(args: &[&str]) {
-    let done = Command::new("ssh-keygen").arg("-q").args(args).status();
-    assert!(done.expect("failed to run ssh-keygen").success());
+    let status = Command::new("ssh-keygen").arg("-q").args(args).status();
+    assert!(status.expect("failed to run ssh-keygen").success());
 }
 
-pub fn by_ssh(lab: &Lab) {
+pub fn connects_over_ssh(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let socket = |n: u32| lab.path(&format!("n{n}/docker.sock")).display().to_string();
-    let (code, text) = ssh.skep(&["-H", &lab.ssh(1), "snapshot"]);
+    let (code, text) = ssh.skep(&["-H", &lab.ssh_endpoint(1), "snapshot"]);
     assert!(code == 0 && text.contains("node5"), "{text}");
     let (code, text) = ssh.skep(&["-H", &format!("ssh://behind{}", socket(3)), "snapshot"]);
     assert!(code == 0 && text.contains("node5"), "connecting via a jump host failed: {text}");
-    let mut tui = ssh.open(&["-H", &lab.ssh(1)]);
-    tui.shows(SOON, "● live");
+    let mut tui = ssh.open(&["-H", &lab.ssh_endpoint(1)]);
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.keys("8");
-    tui.shows(SOON, "ssh, forwarded socket");
+    tui.wait_for_text(SHORT_TIMEOUT, "ssh, forwarded socket");
     // Managers without a configured endpoint are listed too.
-    tui.line(SOON, &["node2", "not configured"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["node2", "not configured"]);
     tui.quit();
     // With a key that forbids forwarding, skep falls back to dial-stdio.
-    let plain = ssh.path("plain");
-    keygen(&["-t", "ed25519", "-N", "", "-f", &plain.display().to_string()]);
+    let restricted_key = ssh.path("plain");
+    keygen(&["-t", "ed25519", "-N", "", "-f", &restricted_key.display().to_string()]);
     let authorized = lab.path("authorized_keys");
-    let before = fs::read_to_string(&authorized).unwrap();
-    let public = fs::read_to_string(ssh.path("plain.pub")).unwrap();
-    fs::write(&authorized, format!("{before}no-port-forwarding {public}")).unwrap();
+    let original_keys = fs::read_to_string(&authorized).unwrap();
+    let public_key = fs::read_to_string(ssh.path("plain.pub")).unwrap();
+    fs::write(&authorized, format!("{original_keys}no-port-forwarding {public_key}")).unwrap();
     let config = fs::read_to_string(ssh.path("config")).unwrap();
-    let only = format!(
+    let restricted_config = format!(
         "Host {}\n  HostName {}\n  User root\n  IdentityFile {}\n  IdentitiesOnly yes\n  UserKnownHostsFile {}\n",
         "nofwd",
         lab.address(2),
-        plain.display(),
+        restricted_key.display(),
         ssh.path("known").display()
     );
-    fs::write(ssh.path("config"), only).unwrap();
+    fs::write(ssh.path("config"), restricted_config).unwrap();
     let mut tui = ssh.open(&["-H", &format!("ssh://nofwd{}", socket(2))]);
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.keys("8");
-    tui.shows(SOON, "ssh, dial-stdio");
+    tui.wait_for_text(SHORT_TIMEOUT, "ssh, dial-stdio");
     tui.keys("2");
     lab.docker(
         1,
         &["service", "update", "--detach", "--no-resolve-image", "--label-add", "over=ssh", "web"],
     );
     tui.keys("5");
-    tui.shows(SOON, "label over=ssh added");
+    tui.wait_for_text(SHORT_TIMEOUT, "label over=ssh added");
     tui.quit();
-    fs::write(&authorized, before).unwrap();
+    fs::write(&authorized, original_keys).unwrap();
     fs::write(ssh.path("config"), config).unwrap();
-    ssh.nothing_left();
+    ssh.assert_no_leftovers();
     // Nothing is left behind after SIGKILL either.
-    let tui = ssh.open(&["-H", &lab.ssh(1), "-H", &lab.ssh(2)]);
-    tui.shows(SOON, "● live");
+    let tui = ssh.open(&["-H", &lab.ssh_endpoint(1), "-H", &lab.ssh_endpoint(2)]);
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     let killed = Command::new("kill").args(["-9", &tui.pid().to_string()]).status();
     assert!(killed.unwrap().success());
-    ssh.nothing_left();
+    ssh.assert_no_leftovers();
 }
 
-pub fn asked_before(lab: &Lab) {
+pub fn ssh_prompts_before_tui_starts(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
-    let known = fs::read_to_string(ssh.path("known")).unwrap();
+    let known_hosts = fs::read_to_string(ssh.path("known")).unwrap();
     // Without a terminal, an unknown host key is rejected with a hint on how to accept it.
     fs::write(ssh.path("known"), "").unwrap();
-    let (code, text) = ssh.skep(&["-H", &lab.ssh(1), "snapshot"]);
-    let fix = format!("Run 'ssh root@{}' once", lab.address(1));
-    assert!(code != 0 && text.contains("unknown host key") && text.contains(&fix), "{text}");
+    let (code, text) = ssh.skep(&["-H", &lab.ssh_endpoint(1), "snapshot"]);
+    let hint = format!("Run 'ssh root@{}' once", lab.address(1));
+    assert!(code != 0 && text.contains("unknown host key") && text.contains(&hint), "{text}");
     // On a terminal, ssh prompts before skep enters the alternate screen.
-    let mut tui = ssh.open(&["-H", &lab.ssh(1)]);
-    tui.shows(SOON, "Are you sure you want to continue connecting");
+    let mut tui = ssh.open(&["-H", &lab.ssh_endpoint(1)]);
+    tui.wait_for_text(SHORT_TIMEOUT, "Are you sure you want to continue connecting");
     assert!(!tui.in_alternate_screen());
     tui.keys("no\r");
-    assert_ne!(tui.ended(SOON), 0);
+    assert_ne!(tui.wait_for_exit(SHORT_TIMEOUT), 0);
     assert!(tui.screen().contains("unknown host key"), "{}", tui.screen());
-    let mut tui = ssh.open(&["-H", &lab.ssh(1)]);
-    tui.shows(SOON, "Are you sure you want to continue connecting");
+    let mut tui = ssh.open(&["-H", &lab.ssh_endpoint(1)]);
+    tui.wait_for_text(SHORT_TIMEOUT, "Are you sure you want to continue connecting");
     tui.keys("yes\r");
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.quit();
     // A changed host key is rejected without a prompt.
-    let other = ssh.path("other");
-    keygen(&["-t", "ed25519", "-N", "", "-f", &other.display().to_string()]);
-    let public = fs::read_to_string(ssh.path("other.pub")).unwrap();
-    fs::write(ssh.path("known"), format!("{} {public}", lab.address(1))).unwrap();
-    let mut tui = ssh.open(&["-H", &lab.ssh(1)]);
-    assert_ne!(tui.ended(SOON), 0);
-    let said = tui.screen().replace(['\n', '\r'], "");
-    assert!(said.contains("HAS CHANGED") && said.contains("ssh-keygen -f"), "{said}");
-    fs::write(ssh.path("known"), known).unwrap();
+    let other_key = ssh.path("other");
+    keygen(&["-t", "ed25519", "-N", "", "-f", &other_key.display().to_string()]);
+    let public_key = fs::read_to_string(ssh.path("other.pub")).unwrap();
+    fs::write(ssh.path("known"), format!("{} {public_key}", lab.address(1))).unwrap();
+    let mut tui = ssh.open(&["-H", &lab.ssh_endpoint(1)]);
+    assert_ne!(tui.wait_for_exit(SHORT_TIMEOUT), 0);
+    let output = tui.screen().replace(['\n', '\r'], "");
+    assert!(output.contains("HAS CHANGED") && output.contains("ssh-keygen -f"), "{output}");
+    fs::write(ssh.path("known"), known_hosts).unwrap();
     // An encrypted key needs either an agent or a passphrase prompt.
-    let locked = ssh.path("locked");
-    fs::copy(lab.path("key"), &locked).unwrap();
-    keygen(&["-p", "-N", "open sesame", "-f", &locked.display().to_string()]);
+    let encrypted_key = ssh.path("locked");
+    fs::copy(lab.path("key"), &encrypted_key).unwrap();
+    keygen(&["-p", "-N", "open sesame", "-f", &encrypted_key.display().to_string()]);
     let config = fs::read_to_string(ssh.path("config")).unwrap();
-    let with =
-        config.replace(&lab.path("key").display().to_string(), &locked.display().to_string());
-    fs::write(ssh.path("config"), with).unwrap();
-    let (code, text) = ssh.skep(&["-H", &lab.ssh(1), "snapshot"]);
+    let encrypted_config = config
+        .replace(&lab.path("key").display().to_string(), &encrypted_key.display().to_string());
+    fs::write(ssh.path("config"), encrypted_config).unwrap();
+    let (code, text) = ssh.skep(&["-H", &lab.ssh_endpoint(1), "snapshot"]);
     assert!(code != 0 && text.contains("ssh-add"), "{text}");
-    let mut tui = ssh.open(&["-H", &lab.ssh(1)]);
-    tui.shows(SOON, "Enter passphrase");
+    let mut tui = ssh.open(&["-H", &lab.ssh_endpoint(1)]);
+    tui.wait_for_text(SHORT_TIMEOUT, "Enter passphrase");
     assert!(!tui.in_alternate_screen());
     tui.keys("open sesame\r");
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.quit();
-    ssh.nothing_left();
+    ssh.assert_no_leftovers();
 }
 
-pub fn cut_link(lab: &Lab) {
+pub fn reconnects_after_network_loss(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
-    let before = lab.logins(2);
-    let mut tui = ssh.open(&["-H", &lab.ssh(2)]);
-    tui.shows(SOON, "● live");
+    let logins_before = lab.login_count(2);
+    let mut tui = ssh.open(&["-H", &lab.ssh_endpoint(2)]);
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     for key in ["1", "2", "3", "4", "5", "6", "7", "8"] {
         tui.keys(key);
         std::thread::sleep(Duration::from_millis(300));
     }
     tui.keys("2");
-    assert_eq!(lab.logins(2), before + 1, "all requests should share one login");
-    let begun = Instant::now();
+    assert_eq!(lab.login_count(2), logins_before + 1, "all requests should share one login");
+    let started_at = Instant::now();
     lab.run(&["cut", "2"]);
-    tui.shows(LATER, "✗ lost");
-    let told = begun.elapsed();
-    println!("        connection loss reported after {:.1} s", told.as_secs_f64());
-    assert!(told < Duration::from_secs(16), "{told:?}");
-    tui.line(SOON, &["web", "lab/app"]);
+    tui.wait_for_text(LONG_TIMEOUT, "✗ lost");
+    let detection_time = started_at.elapsed();
+    println!("        connection loss reported after {:.1} s", detection_time.as_secs_f64());
+    assert!(detection_time < Duration::from_secs(16), "{detection_time:?}");
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "lab/app"]);
     lab.run(&["heal", "2"]);
-    let back = tui.shows(LATER, "● live");
-    println!("        reconnected {:.1} s after the network was restored", back.as_secs_f64());
-    assert!(lab.logins(2) <= before + 2, "{} logins", lab.logins(2) - before);
+    let recovery_time = tui.wait_for_text(LONG_TIMEOUT, "● live");
+    println!(
+        "        reconnected {:.1} s after the network was restored",
+        recovery_time.as_secs_f64()
+    );
+    assert!(
+        lab.login_count(2) <= logins_before + 2,
+        "{} logins",
+        lab.login_count(2) - logins_before
+    );
     tui.quit();
-    ssh.nothing_left();
-    managers_back(lab);
+    ssh.assert_no_leftovers();
+    wait_for_managers(lab);
 }
 
-pub fn bad_input(lab: &Lab) {
+pub fn reports_invalid_endpoints(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let dir = ssh.path("docker");
     for name in ["broken", "gone"] {
@@ -279,46 +286,50 @@ pub fn bad_input(lab: &Lab) {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = format!("tcp://{}", silent.local_addr().unwrap());
     let dir_path = format!("unix://{}", dir.display());
-    let nobody = format!("ssh://root@{}", lab.address(99));
-    let nobody_says = format!("ssh: connect to host {}", lab.address(99));
-    for (bad, says) in [
+    let unreachable_host = format!("ssh://root@{}", lab.address(99));
+    let unreachable_error = format!("ssh: connect to host {}", lab.address(99));
+    for (bad, expected) in [
         (vec!["-c", "nothere"], "context 'nothere' not found"),
         (vec!["-c", "broken"], "meta.json: invalid context file"),
         (vec!["-c", "gone"], "meta.json: No such file"),
         (vec!["-H", &dir_path], "not a socket"),
-        (vec!["-H", &nobody], &nobody_says),
+        (vec!["-H", &unreachable_host], &unreachable_error),
         (vec!["-H", &silent], "no response to GET /_ping"),
         (vec!["-H", "tcp://[::1]:1"], "tcp://[::1]:1"),
     ] {
         let mut args = vec!["snapshot", "-H", &good];
         args.extend(&bad);
-        let (code, text) = skep_in(&args, &env);
+        let (code, text) = skep_with_env(&args, &env);
         // A context is a separate cluster, so its failure fails the command. An extra endpoint is
         // only an alternative route to the same cluster.
-        let wanted = if bad[0] == "-c" { 3 } else { 0 };
+        let expected_code = if bad[0] == "-c" { 3 } else { 0 };
         assert!(
-            code == wanted && text.contains(says) && text.contains("node5"),
+            code == expected_code && text.contains(expected) && text.contains("node5"),
             "{bad:?}: {code}\n{text}"
         );
     }
-    let (code, text) = skep_in(&["snapshot", "-H", &good, "-H", &good], &env);
+    let (code, text) = skep_with_env(&["snapshot", "-H", &good, "-H", &good], &env);
     assert!(
         code == 3 && text.contains("duplicate endpoint") && text.contains("node5"),
         "{code} {text}"
     );
-    for wrong in ["tcp://::1:2375", "ssh://u:secret@h", "ssh://-oProxyCommand=x"] {
-        let (code, text) = skep_in(&["snapshot", "-H", wrong], &env);
+    for invalid_endpoint in ["tcp://::1:2375", "ssh://u:secret@h", "ssh://-oProxyCommand=x"] {
+        let (code, text) = skep_with_env(&["snapshot", "-H", invalid_endpoint], &env);
         assert!(code == 64 && !text.contains("secret"), "{code} {text}");
     }
-    let (code, text) = ssh.skep(&["-H", &lab.ssh(4), "check"]);
-    let offer = format!("skep -H ssh://root@{}", lab.address(1));
-    assert!(code == 3 && text.contains("is a worker") && text.contains(&offer), "{code} {text}");
+    let (code, text) = ssh.skep(&["-H", &lab.ssh_endpoint(4), "check"]);
+    let suggestion = format!("skep -H ssh://root@{}", lab.address(1));
+    assert!(
+        code == 3 && text.contains("is a worker") && text.contains(&suggestion),
+        "{code} {text}"
+    );
     // If two clusters have the same name, the first one is used.
     let config = ssh.path("config.toml");
     let cluster =
         |endpoint: &str| format!("[[cluster]]\nname = \"prod\"\nendpoints = [\"{endpoint}\"]\n");
     fs::write(&config, cluster(&good) + &cluster("tcp://127.0.0.1:1")).unwrap();
-    let (code, text) = skep_in(&["--config", &config.display().to_string(), "snapshot"], &env);
+    let (code, text) =
+        skep_with_env(&["--config", &config.display().to_string(), "snapshot"], &env);
     assert!(
         code == 3 && text.contains("duplicate cluster 'prod'") && text.contains("node5"),
         "{text}"
@@ -365,7 +376,7 @@ impl Pki {
     }
 }
 
-pub fn tls(lab: &Lab) {
+pub fn verifies_tls_connections(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let pki = Pki::new(ssh.path("pki"));
     let address = lab.address(3);
@@ -374,21 +385,21 @@ pub fn tls(lab: &Lab) {
     pki.sign("", &address, false);
     lab.crash(3);
     lab.start_with(3, &pki.engine_args("server-"));
-    managers_back(lab);
+    wait_for_managers(lab);
     let endpoint = format!("tcp://{address}:2376");
-    let with = |dir: &Path| {
+    let tls_env = |dir: &Path| {
         vec![
             ("DOCKER_HOST".to_owned(), endpoint.clone()),
             ("DOCKER_TLS_VERIFY".to_owned(), "1".to_owned()),
             ("DOCKER_CERT_PATH".to_owned(), dir.display().to_string()),
         ]
     };
-    let (code, text) = skep_in(&["snapshot"], &with(&pki.dir));
+    let (code, text) = skep_with_env(&["snapshot"], &tls_env(&pki.dir));
     assert!(code == 0 && text.contains("node5"), "{text}");
-    let mut tui = Tui::start_in(120, 40, &[], &with(&pki.dir));
-    tui.shows(SOON, "● live");
+    let mut tui = Tui::start_with_env(120, 40, &[], &tls_env(&pki.dir));
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.keys("8");
-    tui.line(SOON, &["in use", "TLS"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["in use", "TLS"]);
     tui.quit();
     let variant = |name: &str, change: &dyn Fn(&Path)| {
         let dir = ssh.path(name);
@@ -422,42 +433,42 @@ pub fn tls(lab: &Lab) {
             "certificate",
         ),
     ];
-    for (dir, says) in cases {
+    for (dir, expected) in cases {
         // Repeat the check, because the engine's TLS alert races with the first request.
-        let tries = (0..20).map(|_| skep_in(&["snapshot"], &with(&dir)));
-        let mut said = String::new();
-        for (code, text) in tries {
+        let attempts = (0..20).map(|_| skep_with_env(&["snapshot"], &tls_env(&dir)));
+        let mut last_output = String::new();
+        for (code, text) in attempts {
             assert!(
-                code == 3 && text.contains("TLS:") && text.contains(says),
+                code == 3 && text.contains("TLS:") && text.contains(expected),
                 "{}: {text}",
                 dir.display()
             );
-            said = text;
+            last_output = text;
         }
-        print!("        {said}");
+        print!("        {last_output}");
     }
     // Connect to the TLS port without TLS, then to an engine whose certificate has expired.
-    let (code, text) = skep_in(&["-H", &format!("tcp://{address}:2376"), "snapshot"], &[]);
+    let (code, text) = skep_with_env(&["-H", &format!("tcp://{address}:2376"), "snapshot"], &[]);
     assert!(code == 3 && text.contains("the engine requires TLS"), "{text}");
     lab.crash(3);
     lab.start_with(3, &pki.engine_args("late-"));
-    let (code, text) = skep_in(&["snapshot"], &with(&pki.dir));
+    let (code, text) = skep_with_env(&["snapshot"], &tls_env(&pki.dir));
     assert!(code == 3 && text.contains("the engine's certificate has expired"), "{text}");
     // Plain TCP works, but the header shows a permanent warning.
     lab.crash(3);
     lab.start_with(3, "-H tcp://0.0.0.0:2375 --tls=false");
-    managers_back(lab);
+    wait_for_managers(lab);
     let mut tui = Tui::start(80, 24, &["-H", &format!("tcp://{address}")]);
-    tui.shows(SOON, "PLAIN TCP");
+    tui.wait_for_text(SHORT_TIMEOUT, "PLAIN TCP");
     tui.keys("8");
-    tui.shows(SOON, "in use");
+    tui.wait_for_text(SHORT_TIMEOUT, "in use");
     tui.quit();
     lab.crash(3);
     lab.start(3);
-    managers_back(lab);
+    wait_for_managers(lab);
 }
 
-pub fn contexts(lab: &Lab) {
+pub fn uses_docker_contexts(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let dir = ssh.path("docker").display().to_string();
     let mut env = ssh.env();
@@ -472,8 +483,8 @@ pub fn contexts(lab: &Lab) {
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
     };
     create("one", &format!("host={}", lab.endpoint(1)));
-    create("two", &format!("host={}", lab.ssh(2)));
-    create("four", &format!("host={}", lab.ssh(4)));
+    create("two", &format!("host={}", lab.ssh_endpoint(2)));
+    create("four", &format!("host={}", lab.ssh_endpoint(4)));
     let pki = Pki::new(ssh.path("pki"));
     pki.sign("", &lab.address(1), false);
     let d = pki.dir.display();
@@ -481,12 +492,12 @@ pub fn contexts(lab: &Lab) {
         "tls",
         &format!("host=tcp://127.0.0.1:1,ca={d}/ca.pem,cert={d}/cert.pem,key={d}/key.pem"),
     );
-    let (code, text) = skep_in(&["-c", "one", "-c", "two", "snapshot"], &env);
+    let (code, text) = skep_with_env(&["-c", "one", "-c", "two", "snapshot"], &env);
     assert!(
         code == 0 && text.matches("NODES").count() == 1,
         "two contexts for the same Swarm should print it once: {text}"
     );
-    let (code, text) = skep_in(&["contexts"], &env);
+    let (code, text) = skep_with_env(&["contexts"], &env);
     assert!(code == 0, "{text}");
     println!("{}", text.trim_end());
     let line = |name: &str| {
@@ -497,19 +508,19 @@ pub fn contexts(lab: &Lab) {
     assert!(line("four").contains("is a worker"), "{text}");
     assert!(line("tls").contains("connection refused"), "{text}");
     env.push(("DOCKER_CONTEXT".into(), "two".into()));
-    let (code, text) = skep_in(&["snapshot"], &env);
+    let (code, text) = skep_with_env(&["snapshot"], &env);
     assert!(code == 0 && text.contains("node5"), "{text}");
     env.pop();
     let used =
         Command::new("docker").envs(env.iter().cloned()).args(["context", "use", "one"]).output();
     assert!(used.unwrap().status.success());
-    let (code, text) = skep_in(&["check", "--json"], &env);
+    let (code, text) = skep_with_env(&["check", "--json"], &env);
     assert!(code <= 2 && text.contains("\"status\""), "{code} {text}");
-    ssh.nothing_left();
+    ssh.assert_no_leftovers();
 }
 
 /// Returns the number of the connected manager, which follows `● live` in the header.
-fn in_use(tui: &Tui) -> u32 {
+fn connected_manager(tui: &Tui) -> u32 {
     let screen = tui.screen();
     let after = screen.split("● live node").nth(1).unwrap_or_else(|| panic!("not live:\n{screen}"));
     after.chars().next().and_then(|c| c.to_digit(10)).expect("the header should name a lab node")
@@ -532,170 +543,176 @@ fn leader(lab: &Lab) -> u32 {
     panic!("the Swarm has no leader");
 }
 
-pub fn failover(lab: &Lab) {
+pub fn fails_over_during_update(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let leader = leader(lab);
     // This service logs numbered lines. It runs on workers, which stay up throughout.
-    talkers(lab, "numbers", 2, TALK, &["--constraint", "node.role==worker"]);
-    lab.converged("numbers", "2");
+    create_logging_service(
+        lab,
+        "numbers",
+        2,
+        COUNTER_SCRIPT,
+        &["--constraint", "node.role==worker"],
+    );
+    lab.wait_for_replicas("numbers", "2");
     // This one also avoids managers, because a new task on the lost manager would pause the update.
-    let slowly = ["--constraint", "node.role==worker", "--update-delay", "3s"];
-    talkers(lab, "front", 3, "sleep 100000", &slowly);
-    lab.converged("front", "3");
+    let slow_update_args = ["--constraint", "node.role==worker", "--update-delay", "3s"];
+    create_logging_service(lab, "front", 3, "sleep 100000", &slow_update_args);
+    lab.wait_for_replicas("front", "3");
     // Use the two followers, since losing one does not interrupt the Swarm.
-    let two: Vec<u32> = (1..=3).filter(|n| *n != leader).collect();
-    for (how, limit) in [("powered off", 5), ("cut off", 5)] {
-        let hosts: Vec<String> = two.iter().map(|n| lab.ssh(*n)).collect();
+    let followers: Vec<u32> = (1..=3).filter(|n| *n != leader).collect();
+    for (failure, limit) in [("powered off", 5), ("cut off", 5)] {
+        let hosts: Vec<String> = followers.iter().map(|n| lab.ssh_endpoint(*n)).collect();
         let mut tui = ssh.open(&["-H", &hosts[0], "-H", &hosts[1]]);
-        tui.shows(SOON, "● live");
-        tui.line(SOON, &["front", "/3"]);
-        let victim = in_use(&tui);
+        tui.wait_for_text(SHORT_TIMEOUT, "● live");
+        tui.wait_for_line(SHORT_TIMEOUT, &["front", "/3"]);
+        let victim = connected_manager(&tui);
         // Write the log to a file during the failover.
-        let file = ssh.path(&format!("{}.log", how.replace(' ', "-")));
-        tui.on_service("numbers");
+        let file = ssh.path(&format!("{}.log", failure.replace(' ', "-")));
+        tui.select_service("numbers");
         tui.keys("l");
-        tui.shows(SOON, "n=");
+        tui.wait_for_text(SHORT_TIMEOUT, "n=");
         tui.keys(&format!(":tee {}\r", file.display()));
-        tui.shows(SOON, "writing to a file");
-        tui.on_service("front");
+        tui.wait_for_text(SHORT_TIMEOUT, "writing to a file");
+        tui.select_service("front");
         tui.keys("f");
-        tui.shows(SOON, "Plan: redeploy");
+        tui.wait_for_text(SHORT_TIMEOUT, "Plan: redeploy");
         tui.keys("y");
-        tui.shows(SOON, "converging");
-        let begun = Instant::now();
-        if how == "powered off" {
+        tui.wait_for_text(SHORT_TIMEOUT, "converging");
+        let started_at = Instant::now();
+        if failure == "powered off" {
             lab.crash(victim);
         } else {
             lab.run(&["cut", &victim.to_string()]);
         }
-        let other = if victim == two[0] { two[1] } else { two[0] };
-        tui.shows(LATER, &format!("● live node{other}"));
-        let took = begun.elapsed();
-        println!("        {how}: failed over after {:.1} s", took.as_secs_f64());
-        assert!(took < Duration::from_secs(limit), "{took:?}");
-        tui.until(SOON, "the cursor and filter are preserved", |s| {
+        let other = if victim == followers[0] { followers[1] } else { followers[0] };
+        tui.wait_for_text(LONG_TIMEOUT, &format!("● live node{other}"));
+        let elapsed = started_at.elapsed();
+        println!("        {failure}: failed over after {:.1} s", elapsed.as_secs_f64());
+        assert!(elapsed < Duration::from_secs(limit), "{elapsed:?}");
+        tui.wait_until(SHORT_TIMEOUT, "the cursor and filter are preserved", |s| {
             s.contains("/front") && s.lines().any(|l| l.contains('›') && l.contains("front"))
         });
         tui.keys("8");
-        tui.line(SOON, &[&lab.address(victim), "unavailable"]);
+        tui.wait_for_line(SHORT_TIMEOUT, &[&lab.address(victim), "unavailable"]);
         tui.keys("5");
         // The event appears once the new connection has been stable for a while.
-        tui.shows(LATER, "now connected via");
+        tui.wait_for_text(LONG_TIMEOUT, "now connected via");
         tui.keys("2");
-        if how == "powered off" {
+        if failure == "powered off" {
             lab.start(victim);
         } else {
             lab.run(&["heal", &victim.to_string()]);
         }
         // The Swarm continues the update, and skep keeps tracking it.
-        tui.shows(LATER, "converged");
+        tui.wait_for_text(LONG_TIMEOUT, "converged");
         tui.keys("8");
-        tui.line(LATER, &[&lab.address(victim), "ready"]);
+        tui.wait_for_line(LONG_TIMEOUT, &[&lab.address(victim), "ready"]);
         // The log continued through the other manager without gaps or duplicates.
         let text = fs::read_to_string(&file).unwrap();
-        let (total, _) = numbered(&text);
+        let (total, _) = assert_consecutive_lines(&text);
         println!("        {total} log lines, none lost or duplicated");
         assert!(total > 500, "{total}");
         tui.quit();
-        managers_back(lab);
-        lab.converged("web", "3");
+        wait_for_managers(lab);
+        lab.wait_for_replicas("web", "3");
     }
     lab.docker(1, &["service", "rm", "numbers", "front"]);
-    ssh.nothing_left();
+    ssh.assert_no_leftovers();
 }
 
 /// A partitioned leader answers from memory and reports the other managers as unreachable. It
 /// responds faster than they do while they elect a new leader, but skep must not trust it.
-pub fn leader_cut_off(lab: &Lab) {
+pub fn ignores_partitioned_leader(lab: &Lab) {
     let leader = leader(lab);
     let hosts: Vec<String> = (1..=3).map(|n| lab.endpoint(n)).collect();
     let tui = Tui::start(120, 40, &["-H", &hosts[0], "-H", &hosts[1], "-H", &hosts[2]]);
-    tui.shows(SOON, "● live");
-    tui.shows(SOON, "managers 3/3");
-    let from_leader = in_use(&tui) == leader;
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "managers 3/3");
+    let from_leader = connected_manager(&tui) == leader;
     lab.run(&["cut", &leader.to_string()]);
-    let took = tui.until(LATER, "the majority's view is shown", |s| {
+    let elapsed = tui.wait_until(LONG_TIMEOUT, "the majority's view is shown", |s| {
         assert!(
             from_leader || !s.contains("managers 1/3"),
             "skep trusted the partitioned leader:\n{s}"
         );
         s.contains("managers 2/3")
     });
-    println!("        majority's view shown after {:.1} s", took.as_secs_f64());
-    assert_ne!(in_use(&tui), leader);
+    println!("        majority's view shown after {:.1} s", elapsed.as_secs_f64());
+    assert_ne!(connected_manager(&tui), leader);
     lab.run(&["heal", &leader.to_string()]);
-    tui.shows(LATER, "managers 3/3");
+    tui.wait_for_text(LONG_TIMEOUT, "managers 3/3");
     tui.quit();
-    managers_back(lab);
+    wait_for_managers(lab);
 }
 
-pub fn in_flight(lab: &Lab) {
+pub fn reports_interrupted_writes(lab: &Lab) {
     // Twenty attempts take three minutes.
-    let flights = if crate::is_full() { 20 } else { 3 };
+    let attempts = if crate::is_full() { 20 } else { 3 };
     let ssh = Ssh::new(&[lab]);
-    let hosts: Vec<String> = (1..=3).map(|n| lab.ssh(n)).collect();
-    let (mut carried_out, mut not) = (0, 0);
-    for flight in 0..flights {
+    let hosts: Vec<String> = (1..=3).map(|n| lab.ssh_endpoint(n)).collect();
+    let (mut applied, mut not_applied) = (0, 0);
+    for attempt in 0..attempts {
         let mut tui = ssh.open(&["-H", &hosts[0], "-H", &hosts[1], "-H", &hosts[2]]);
-        tui.shows(LATER, "● live");
-        tui.line(LATER, &["web", "3/3"]);
-        let victim = in_use(&tui);
+        tui.wait_for_text(LONG_TIMEOUT, "● live");
+        tui.wait_for_line(LONG_TIMEOUT, &["web", "3/3"]);
+        let victim = connected_manager(&tui);
         let witness = victim % 3 + 1;
-        let forced = || {
+        let force_update_count = || {
             let format = "{{.Spec.TaskTemplate.ForceUpdate}}";
             let out = lab.try_docker(witness, &["service", "inspect", "web", "--format", format]);
             String::from_utf8_lossy(&out.stdout).trim().parse::<u64>().ok()
         };
-        let before = forced().expect("failed to inspect the service");
-        tui.on_service("web");
+        let before = force_update_count().expect("failed to inspect the service");
+        tui.select_service("web");
         tui.keys("f");
-        tui.shows(SOON, "Plan: redeploy");
-        let off = lab.power_off(victim);
+        tui.wait_for_text(SHORT_TIMEOUT, "Plan: redeploy");
+        let power_off = lab.power_off(victim);
         tui.keys("y");
         // Vary the delay so that the power-off ranges from before the request is sent to after it
         // is applied.
-        std::thread::sleep(Duration::from_micros(3_000 * flight));
-        off();
+        std::thread::sleep(Duration::from_micros(3_000 * attempt));
+        power_off();
         // Sometimes the manager is down before skep can connect for the write.
-        let refused = "✗ redeploy web";
-        let told = ["converging", "verifying, ", "converged", "not applied", refused];
-        tui.until(LATER, "skep connects to another manager", |s| {
+        let rejected = "✗ redeploy web";
+        let outcomes = ["converging", "verifying, ", "converged", "not applied", rejected];
+        tui.wait_until(LONG_TIMEOUT, "skep connects to another manager", |s| {
             [witness, witness % 3 + 1].iter().any(|node| {
                 s.contains(&format!("● live node{node}"))
                     || s.contains(&format!("● live root@{}", lab.address(*node)))
             })
         });
-        tui.until(LATER, "the outcome is shown", |s| {
-            told.iter().any(|t| s.contains(t)) && !s.contains("sending")
+        tui.wait_until(LONG_TIMEOUT, "the outcome is shown", |s| {
+            outcomes.iter().any(|t| s.contains(t)) && !s.contains("sending")
         });
         let mut after = None;
-        wait(LATER, "the Swarm responds", || {
-            after = forced();
+        wait(LONG_TIMEOUT, "the Swarm responds", || {
+            after = force_update_count();
             after.is_some()
         });
         let screen = tui.screen();
-        let says_not = screen.contains("not applied") || screen.contains(refused);
+        let shows_not_applied = screen.contains("not applied") || screen.contains(rejected);
         let after = after.unwrap();
         assert!(
-            after == before + u64::from(!says_not),
-            "attempt {flight}: ForceUpdate {before} → {after} contradicts the screen\n{screen}"
+            after == before + u64::from(!shows_not_applied),
+            "attempt {attempt}: ForceUpdate {before} → {after} contradicts the screen\n{screen}"
         );
-        if says_not {
-            not += 1
+        if shows_not_applied {
+            not_applied += 1
         } else {
-            carried_out += 1
+            applied += 1
         }
         tui.quit();
         lab.start(victim);
-        managers_back(lab);
-        lab.converged("web", "3");
+        wait_for_managers(lab);
+        lab.wait_for_replicas("web", "3");
     }
-    println!("        {flights} interrupted writes: {carried_out} applied, {not} not applied");
-    ssh.nothing_left();
+    println!("        {attempts} interrupted writes: {applied} applied, {not_applied} not applied");
+    ssh.assert_no_leftovers();
 }
 
-pub fn two_clusters(lab: &Lab) {
-    let second = lab.second();
+pub fn clusters_fail_independently(lab: &Lab) {
+    let second = lab.start_small_lab();
     second.service("shop", 2, &[]);
     let ssh = Ssh::new(&[lab, &second]);
     let config = ssh.path("skep.toml");
@@ -703,51 +720,51 @@ pub fn two_clusters(lab: &Lab) {
         &config,
         format!(
             "[[cluster]]\nname = \"main\"\nendpoints = [\"{}\", \"{}\"]\n[[cluster]]\nname = \"live\"\nendpoints = [\"{}\"]\nproduction = true\ncolour = \"red\"\n",
-            lab.ssh(1), lab.ssh(2), second.ssh(1)
+            lab.ssh_endpoint(1), lab.ssh_endpoint(2), second.ssh_endpoint(1)
         ),
     )
     .unwrap();
     let mut tui = ssh.open(&["--config", &config.display().to_string()]);
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.keys("8");
-    tui.line(SOON, &["main", "5/5", "RW"]);
-    tui.line(SOON, &["live", "2/2", "PROD RW"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["main", "5/5", "RW"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["live", "2/2", "PROD RW"]);
     tui.keys(":cluster live\r");
-    tui.shows(SOON, "PRODUCTION live");
-    tui.on_service("shop");
+    tui.wait_for_text(SHORT_TIMEOUT, "PRODUCTION live");
+    tui.select_service("shop");
     // On a production cluster, even a plan that normally takes `y` requires typing the name.
     tui.keys("s3\r");
-    tui.shows(SOON, "type \"shop\" to confirm");
+    tui.wait_for_text(SHORT_TIMEOUT, "type \"shop\" to confirm");
     tui.keys("y");
     tui.keys("\x15shop\r");
-    tui.shows(LATER, "converged");
+    tui.wait_for_text(LONG_TIMEOUT, "converged");
     tui.keys("[");
-    tui.line(SOON, &["main", "● live"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["main", "● live"]);
     tui.keys("2");
-    tui.line(SOON, &["web", "3/3"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3"]);
     second.crash(1);
-    tui.shows(SOON, "✗ live");
-    tui.line(SOON, &["main", "● live"]);
+    tui.wait_for_text(SHORT_TIMEOUT, "✗ live");
+    tui.wait_for_line(SHORT_TIMEOUT, &["main", "● live"]);
     tui.keys("8");
-    tui.line(SOON, &["live", "lost"]);
-    tui.line(SOON, &["main", "5/5"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["live", "lost"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["main", "5/5"]);
     second.start(1);
-    tui.line(LATER, &["live", "PROD RW", "2/2"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["live", "PROD RW", "2/2"]);
     tui.keys("\x1b");
     tui.keys("]");
-    tui.shows(SOON, "PRODUCTION live");
-    tui.until(SOON, "the cursor is preserved", |s| {
+    tui.wait_for_text(SHORT_TIMEOUT, "PRODUCTION live");
+    tui.wait_until(SHORT_TIMEOUT, "the cursor is preserved", |s| {
         s.contains("/shop") && s.lines().any(|l| l.contains('›') && l.contains("shop"))
     });
     tui.quit();
     let (code, text) = ssh.skep(&["--config", &config.display().to_string(), "snapshot"]);
     assert!(code == 0 && text.contains("CLUSTER main") && text.contains("CLUSTER live"), "{text}");
-    ssh.nothing_left();
+    ssh.assert_no_leftovers();
 }
 
-pub fn figures(lab: &Lab) {
+pub fn measures_ssh_overhead(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
-    let host = lab.ssh(2);
+    let host = lab.ssh_endpoint(2);
     let median = |mut run: Box<dyn FnMut() -> Duration + '_>| {
         let mut times: Vec<Duration> = (0..5).map(|_| run()).collect();
         times.sort();
@@ -755,14 +772,14 @@ pub fn figures(lab: &Lab) {
     };
     let skep = median(Box::new(|| {
         let tui = ssh.open(&["-H", &host]);
-        let begun = Instant::now();
-        tui.line(SOON, &["web", "3/3"]);
-        let took = begun.elapsed();
+        let started_at = Instant::now();
+        tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3"]);
+        let elapsed = started_at.elapsed();
         tui.quit();
-        took
+        elapsed
     }));
     let docker = median(Box::new(|| {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let out = Command::new("docker")
             .envs(ssh.env())
             .env("DOCKER_HOST", &host)
@@ -770,7 +787,7 @@ pub fn figures(lab: &Lab) {
             .output()
             .unwrap();
         assert!(out.status.success());
-        begun.elapsed()
+        started_at.elapsed()
     }));
     println!(
         "        first full frame over ssh {} ms, docker service ls {} ms: {:.2}x",
@@ -780,27 +797,27 @@ pub fn figures(lab: &Lab) {
     );
     assert!(skep < docker * 3, "skep took {skep:?}, docker took {docker:?}");
     // Measure the node's traffic at the bridge end of its veth pair.
-    let wire = || -> u64 {
-        let read = |what: &str| -> u64 {
-            let path = format!("/sys/class/net/{}/statistics/{what}_bytes", lab.cable(2));
+    let total_bytes = || -> u64 {
+        let read = |label: &str| -> u64 {
+            let path = format!("/sys/class/net/{}/statistics/{label}_bytes", lab.host_interface(2));
             fs::read_to_string(path).unwrap().trim().parse().unwrap()
         };
         read("rx") + read("tx")
     };
-    let minute = |what: &str| {
-        let before = wire();
+    let bytes_per_minute = |label: &str| {
+        let before = total_bytes();
         std::thread::sleep(Duration::from_secs(20));
-        let bytes = (wire() - before) * 3;
-        println!("        traffic per minute, {what}: {} KB", bytes / 1_000);
+        let bytes = (total_bytes() - before) * 3;
+        println!("        traffic per minute, {label}: {} KB", bytes / 1_000);
         bytes
     };
-    let without = minute("without skep");
+    let baseline = bytes_per_minute("without skep");
     let tui = ssh.open(&["-H", &host]);
-    tui.line(SOON, &["web", "3/3"]);
-    let idle = minute("idle");
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3"]);
+    let idle = bytes_per_minute("idle");
     lab.docker(1, &["service", "update", "--detach", "--force", "web"]);
-    let busy = minute("busy");
+    let busy = bytes_per_minute("busy");
     // Traffic between managers varies by more than an idle skep adds, so don't compare the totals.
-    assert!(without > 0 && idle > 0 && busy > 0);
+    assert!(baseline > 0 && idle > 0 && busy > 0);
     tui.quit();
 }

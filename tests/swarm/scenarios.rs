@@ -7,130 +7,223 @@ use super::{
     lab::{Lab, wait},
     logs, node_reach, nodes, notation, objects, plans, production, proxy, quorum, reach, rollouts,
     sent, shell, stacks, triage,
-    tui::{LATER, SOON, Tui},
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
     versions, writes,
 };
 
 type Scenario = fn(&Lab);
 
 pub const ALL: &[(&str, Scenario)] = &[
-    ("cluster: shows nodes and services on all three engine versions", sees_everything),
-    ("quorum: reports the stale entries of a node that rejoined", quorum::joined_again),
-    ("endpoints: each kind of failure has its own message", endpoints),
-    ("cluster: external changes appear within a second", change_from_outside),
-    ("service: scales 3 → 5 → 0 → 2, and requires the name for 0", writes::scales),
+    ("cluster: shows nodes and services on all three engine versions", shows_nodes_and_services),
+    (
+        "quorum: reports the stale entries of a node that rejoined",
+        quorum::stale_entries_are_reported,
+    ),
+    ("endpoints: each kind of failure has its own message", reports_endpoint_errors),
+    ("cluster: external changes appear within a second", shows_external_changes),
+    ("service: scales 3 → 5 → 0 → 2, and requires the name for 0", writes::scales_service),
     ("service: updates an image and follows the rollout", writes::updates_image),
-    ("service: explains a missing image and rolls back", writes::bad_image),
-    ("service: forces an update", writes::forces),
+    ("service: explains a missing image and rolls back", writes::rolls_back_missing_image),
+    ("service: forces an update", writes::forces_update),
     ("service: edits a spec and reports the line of an error", writes::edits_spec),
     ("service: updates every field in a single edit", writes::edits_every_field),
-    ("service: a conflict shows a new plan and writes nothing", writes::conflict),
+    ("service: a conflict shows a new plan and writes nothing", writes::replans_after_conflict),
     (
         "service: follows jobs and global services, and rejects unsupported scaling",
-        writes::other_modes,
+        writes::handles_global_services_and_jobs,
     ),
-    ("service: scales all marked services", writes::marked_set),
-    ("service: removes a service and then its unused secret", writes::removes),
-    ("plans: apply only to the selected service, after confirmation", plans::meant),
-    ("plans: a blocked start-first update is predicted and reported", plans::start_first),
-    ("plans: failures after an accepted change are reported", plans::stay_true),
-    ("rollouts: a canary is promoted, or rolled back manually or automatically", rollouts::careful),
-    ("rollouts: a stack canary handles one failing service", rollouts::careful_stack),
-    ("stacks: the Compose corpus deploys as it does with Docker", stacks::as_docker_deploys),
-    ("stacks: ports move between services in one deploy", sent::ports_change_hands),
-    ("stacks: a name conflict blocks the deploy until it is resolved", sent::foreign_names),
-    ("stacks: stored specs match the fixtures", notation::as_measured),
-    ("stacks: a deploy writes only the objects that changed", stacks::only_differences),
+    ("service: scales all marked services", writes::scales_marked_services),
+    ("service: removes a service and then its unused secret", writes::removes_service_and_secret),
+    (
+        "plans: apply only to the selected service, after confirmation",
+        plans::apply_only_to_confirmed_target,
+    ),
+    (
+        "plans: a blocked start-first update is predicted and reported",
+        plans::blocked_start_first_update_is_reported,
+    ),
+    ("plans: failures after an accepted change are reported", plans::report_later_failures),
+    (
+        "rollouts: a canary is promoted, or rolled back manually or automatically",
+        rollouts::service_canary,
+    ),
+    ("rollouts: a stack canary handles one failing service", rollouts::stack_canary),
+    (
+        "stacks: the Compose corpus deploys as it does with Docker",
+        stacks::deploys_same_objects_as_docker,
+    ),
+    ("stacks: ports move between services in one deploy", sent::moves_ports_between_services),
+    (
+        "stacks: a name conflict blocks the deploy until it is resolved",
+        sent::name_conflicts_block_deploy,
+    ),
+    ("stacks: stored specs match the fixtures", notation::stored_specs_match_fixtures),
+    ("stacks: a deploy writes only the objects that changed", stacks::deploy_applies_only_changes),
     ("differential: generated plans match the engine", differential::plans_match_the_engine),
-    ("stacks: a deploy can be completed after the leader is lost", stacks::leader_lost),
-    ("versions: rolls back to a spec that the engine no longer has", versions::goes_back),
-    ("versions: rolls back a stack to an earlier deploy", versions::stack_goes_back),
-    ("versions: detects drift since a deploy by skep or Docker", versions::drifts),
-    ("stacks: a crash-looping service never converges", versions::crash_loop),
-    ("stacks: deploys, rolls back and removes from the TUI", stacks::on_the_screen),
-    ("read-only mode rejects all changes", read_only),
-    ("escape sequences in labels and logs are sanitized", hostile_text),
-    ("a malicious worker hostname is sanitized", hostile::hostname),
-    ("tasks larger than 100 KiB are decoded", large_tasks),
-    ("terminal: handles sizes down to 1x1", any_size),
-    ("terminal: is restored on signals and on suspend", signals),
-    ("shell: size, keys, paste and exit code work on each engine", shell::on_each_engine),
+    ("stacks: a deploy can be completed after the leader is lost", stacks::survives_leader_loss),
+    (
+        "versions: rolls back to a spec that the engine no longer has",
+        versions::rolls_back_to_older_spec,
+    ),
+    ("versions: rolls back a stack to an earlier deploy", versions::rolls_back_stack),
+    ("versions: detects drift since a deploy by skep or Docker", versions::detects_drift),
+    ("stacks: a crash-looping service never converges", versions::crash_loop_never_converges),
+    ("stacks: deploys, rolls back and removes from the TUI", stacks::deploys_from_tui),
+    ("read-only mode rejects all changes", read_only_rejects_changes),
+    ("escape sequences in labels and logs are sanitized", sanitizes_labels_and_logs),
+    ("a malicious worker hostname is sanitized", hostile::hostname_is_sanitized),
+    ("tasks larger than 100 KiB are decoded", decodes_large_tasks),
+    ("terminal: handles sizes down to 1x1", handles_any_terminal_size),
+    ("terminal: is restored on signals and on suspend", restores_terminal_on_signals),
+    (
+        "shell: size, keys, paste and exit code work on each engine",
+        shell::interactive_shell_on_each_engine,
+    ),
     (
         "shell: exec supports pipes and reports read-only, paused and ambiguous cases",
-        shell::in_pipes,
+        shell::exec_with_pipes,
     ),
-    ("shell: no process is left behind, even if skep is killed", shell::none_left),
-    ("shell: reaches another node over SSH and handles network loss", shell::across),
-    ("shell: the TUI releases and restores the terminal", shell::on_the_screen),
-    ("shell: starts a debug container if the image has no shell", shell::beside),
+    ("shell: no process is left behind, even if skep is killed", shell::cleans_up_shell_processes),
+    ("shell: reaches another node over SSH and handles network loss", shell::shell_on_remote_node),
+    ("shell: the TUI releases and restores the terminal", shell::shell_from_tui),
+    ("shell: starts a debug container if the image has no shell", shell::starts_debug_container),
     // This must run before any scenario updates the nodes. An exit code of 137 around the time of a
     // node update is attributed to an engine restart.
-    ("causes: reports the correct cause when several are plausible", causes::told_right),
-    ("triage: ranks each broken service first and names the cause", triage::broken_services),
-    ("triage: diagnoses failed updates", triage::failing_updates),
-    ("triage: routine changes to a healthy Swarm raise no alarms", triage::healthy),
-    ("calm: completed and periodic services are not reported", calm::done),
-    ("calm: a slow start is not reported while its health check is pending", calm::slow_starts),
-    ("production: routine operations raise no alarms", production::briefly),
-    ("triage: the timeline is recorded and survives a restart", triage::time_line),
-    ("triage: reports the impact of lost, partitioned and drained nodes", triage::lost_nodes),
-    ("objects: every kind matches docker inspect", objects::as_docker_says),
-    ("objects: cannot be removed while in use", objects::in_use),
-    ("objects: a full network is reported with an exact count", objects::full_network),
-    ("objects: external changes appear within a second", objects::seen_within_a_second),
-    ("nodes: drain, label, promote, demote and remove apply as planned", nodes::nodes),
+    ("causes: reports the correct cause when several are plausible", causes::reports_correct_cause),
+    (
+        "triage: ranks each broken service first and names the cause",
+        triage::diagnoses_broken_services,
+    ),
+    ("triage: diagnoses failed updates", triage::diagnoses_failed_updates),
+    (
+        "triage: routine changes to a healthy Swarm raise no alarms",
+        triage::routine_changes_raise_no_alarms,
+    ),
+    (
+        "calm: completed and periodic services are not reported",
+        calm::completed_services_are_not_reported,
+    ),
+    (
+        "calm: a slow start is not reported while its health check is pending",
+        calm::slow_starts_are_not_reported,
+    ),
+    (
+        "production: routine operations raise no alarms",
+        production::routine_operations_raise_no_alarms,
+    ),
+    ("triage: the timeline is recorded and survives a restart", triage::records_timeline),
+    (
+        "triage: reports the impact of lost, partitioned and drained nodes",
+        triage::diagnoses_lost_nodes,
+    ),
+    ("objects: every kind matches docker inspect", objects::match_docker_inspect),
+    ("objects: cannot be removed while in use", objects::cannot_be_removed_while_in_use),
+    ("objects: a full network is reported with an exact count", objects::full_network_is_reported),
+    ("objects: external changes appear within a second", objects::changes_appear_within_a_second),
+    (
+        "nodes: drain, label, promote, demote and remove apply as planned",
+        nodes::actions_apply_as_planned,
+    ),
     (
         "drain: the restart policy decides whether a task is replaced",
         drain_restarts::restart_policy_decides_replacement,
     ),
-    ("nodes: reports the loss and recovery of a node", nodes::node_lost),
-    ("nodes: reconnects after the connected manager restarts", nodes::manager_lost),
-    ("nodes: an interrupted write is verified and never resent", nodes::write_in_flight),
-    ("endpoints: dead endpoints are skipped without delay", quorum::dead_endpoints),
-    ("quorum: a loss is reported everywhere until quorum is restored", quorum::lost),
-    ("quorum: recovers after --force-new-cluster", quorum::made_anew),
-    ("ssh: connects by key, jump host, forwarding or dial-stdio, and cleans up", reach::by_ssh),
-    ("ssh: prompts for host keys and passphrases before the TUI starts", reach::asked_before),
-    ("ssh: reports a lost connection and reconnects with one login", reach::cut_link),
-    ("endpoints: reports workers, invalid contexts and invalid endpoints", reach::bad_input),
-    ("proxy: denied requests are reported and do not affect others", proxy::refusals),
-    ("proxy: an idle event stream is reopened silently", proxy::on_screen),
-    ("TLS: verifies connections and explains each kind of failure", reach::tls),
-    ("contexts: uses contexts from docker context create", reach::contexts),
-    ("failover: follows an update after the connected manager is lost", reach::failover),
-    ("failover: ignores a partitioned leader", reach::leader_cut_off),
-    ("failover: reports the correct outcome of interrupted writes", reach::in_flight),
-    ("clusters: an outage in one does not affect another", reach::two_clusters),
+    ("nodes: reports the loss and recovery of a node", nodes::lost_node_is_reported),
+    (
+        "nodes: reconnects after the connected manager restarts",
+        nodes::reconnects_after_manager_restart,
+    ),
+    (
+        "nodes: an interrupted write is verified and never resent",
+        nodes::interrupted_write_is_not_resent,
+    ),
+    ("endpoints: dead endpoints are skipped without delay", quorum::dead_endpoints_are_skipped),
+    ("quorum: a loss is reported everywhere until quorum is restored", quorum::loss_is_reported),
+    ("quorum: recovers after --force-new-cluster", quorum::recovers_after_force_new_cluster),
+    (
+        "ssh: connects by key, jump host, forwarding or dial-stdio, and cleans up",
+        reach::connects_over_ssh,
+    ),
+    (
+        "ssh: prompts for host keys and passphrases before the TUI starts",
+        reach::ssh_prompts_before_tui_starts,
+    ),
+    (
+        "ssh: reports a lost connection and reconnects with one login",
+        reach::reconnects_after_network_loss,
+    ),
+    (
+        "endpoints: reports workers, invalid contexts and invalid endpoints",
+        reach::reports_invalid_endpoints,
+    ),
+    (
+        "proxy: denied requests are reported and do not affect others",
+        proxy::denied_endpoints_are_reported,
+    ),
+    ("proxy: an idle event stream is reopened silently", proxy::idle_stream_is_reopened),
+    (
+        "TLS: verifies connections and explains each kind of failure",
+        reach::verifies_tls_connections,
+    ),
+    ("contexts: uses contexts from docker context create", reach::uses_docker_contexts),
+    (
+        "failover: follows an update after the connected manager is lost",
+        reach::fails_over_during_update,
+    ),
+    ("failover: ignores a partitioned leader", reach::ignores_partitioned_leader),
+    (
+        "failover: reports the correct outcome of interrupted writes",
+        reach::reports_interrupted_writes,
+    ),
+    ("clusters: an outage in one does not affect another", reach::clusters_fail_independently),
     (
         "node access: reaches the correct engine directly, via a manager or by dial-stdio",
-        node_reach::by_command,
+        node_reach::command_reaches_every_node,
     ),
     (
         "node access: the node page recovers from outages, and nothing is left behind",
-        node_reach::on_screen,
+        node_reach::describe_page_recovers_from_outages,
     ),
-    ("node access: confirms OOM kills and shows health check output", node_reach::causes),
+    (
+        "node access: confirms OOM kills and shows health check output",
+        node_reach::engine_confirms_exit_causes,
+    ),
     (
         "node access: lists containers and logs, and marks non-Swarm containers",
-        containers::of_a_node,
+        containers::lists_containers_and_logs,
     ),
-    ("ssh: measures the overhead", reach::figures),
-    ("logs: shows failed tasks, jumps to errors and names lost nodes", logs::on_screen),
-    ("logs: no lines are lost or duplicated across updates and outages", logs::none_lost),
-    ("logs: handles 60 tasks at once, and one task at full speed", logs::many_and_fast),
-    ("logs: handles unreadable drivers, older lines and malicious output", logs::the_rest),
+    ("ssh: measures the overhead", reach::measures_ssh_overhead),
+    (
+        "logs: shows failed tasks, jumps to errors and names lost nodes",
+        logs::shows_failed_tasks_and_lost_nodes,
+    ),
+    (
+        "logs: no lines are lost or duplicated across updates and outages",
+        logs::no_lines_lost_or_duplicated,
+    ),
+    ("logs: handles 60 tasks at once, and one task at full speed", logs::handles_high_volume),
+    (
+        "logs: handles unreadable drivers, older lines and malicious output",
+        logs::handles_edge_cases,
+    ),
 ];
 
 /// Slow scenarios, which run only with `SKEP_SWARM=full`.
-pub const LONG: &[(&str, Scenario)] = &[
-    ("stacks: sends the same requests as Docker for the Compose corpus", sent::same_writes),
-    ("production: a healthy Swarm raises no alarms for ten minutes", production::ten_minutes),
+pub const SLOW: &[(&str, Scenario)] = &[
+    (
+        "stacks: sends the same requests as Docker for the Compose corpus",
+        sent::sends_same_requests_as_docker,
+    ),
+    (
+        "production: a healthy Swarm raises no alarms for ten minutes",
+        production::no_alarms_for_ten_minutes,
+    ),
 ];
 
 /// Starts the TUI against `node` and waits until it is connected.
-pub fn open(lab: &Lab, node: u32) -> Tui {
+pub fn open_tui(lab: &Lab, node: u32) -> Tui {
     let tui = Tui::start(120, 40, &["-H", &lab.endpoint(node)]);
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui
 }
 
@@ -147,34 +240,34 @@ pub fn skep(args: &[&str]) -> (i32, String) {
     (out.status.code().unwrap_or(-1), text)
 }
 
-fn sees_everything(lab: &Lab) {
-    lab.web();
+fn shows_nodes_and_services(lab: &Lab) {
+    lab.create_web_service();
     for node in 1..=3 {
-        let mut tui = open(lab, node);
-        tui.shows(SOON, "nodes 5/5");
-        tui.shows(SOON, "managers 3/3");
-        tui.line(SOON, &["web", "3/3", "lab/app:1.0"]);
+        let mut tui = open_tui(lab, node);
+        tui.wait_for_text(SHORT_TIMEOUT, "nodes 5/5");
+        tui.wait_for_text(SHORT_TIMEOUT, "managers 3/3");
+        tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3", "lab/app:1.0"]);
         tui.keys("3");
-        tui.shows(SOON, "Nodes 5");
+        tui.wait_for_text(SHORT_TIMEOUT, "Nodes 5");
         // At the default width, the load and disk columns take the place of the engine version.
         tui.resize(160, 45);
         for (name, engine) in &lab.versions() {
-            tui.line(SOON, &[name, engine, "ready", "active"]);
+            tui.wait_for_line(SHORT_TIMEOUT, &[name, engine, "ready", "active"]);
         }
-        tui.line(SOON, &["leader"]);
+        tui.wait_for_line(SHORT_TIMEOUT, &["leader"]);
         tui.keys("1/web\rd");
-        tui.shows(SOON, "3 of 3 running");
+        tui.wait_for_text(SHORT_TIMEOUT, "3 of 3 running");
         tui.keys("\x1by");
-        tui.shows(SOON, "DB_PASSWORD=<hidden>");
+        tui.wait_for_text(SHORT_TIMEOUT, "DB_PASSWORD=<hidden>");
         assert!(!tui.screen().contains("hunter2"), "the password should be hidden");
         tui.keys("\x1b");
         // The name is copied to the terminal's clipboard with OSC 52.
         tui.keys("cn");
-        tui.shows(SOON, "copied web");
-        let copied = b"\x1b]52;c;d2Vi";
+        tui.wait_for_text(SHORT_TIMEOUT, "copied web");
+        let copy_sequence = b"\x1b]52;c;d2Vi";
         // The escape sequence may arrive after the frame that shows the toast.
-        tui.until(SOON, "the name is sent to the clipboard", |_| {
-            tui.raw().windows(copied.len()).any(|w| w == copied)
+        tui.wait_until(SHORT_TIMEOUT, "the name is sent to the clipboard", |_| {
+            tui.raw().windows(copy_sequence.len()).any(|w| w == copy_sequence)
         });
         tui.quit();
     }
@@ -185,9 +278,9 @@ fn sees_everything(lab: &Lab) {
     assert_eq!(skep(&["-H", &lab.endpoint(1), "check"]).0, 0);
 }
 
-fn endpoints(lab: &Lab) {
+fn reports_endpoint_errors(lab: &Lab) {
     let manager = format!("{}:2377", lab.address(1));
-    for (args, code, says) in [
+    for (args, code, expected_text) in [
         (vec!["-H", "unix:///no/such.sock", "check"], 3, "no such socket"),
         (vec!["-H", "tcp://127.0.0.1:9", "check"], 3, "connection refused"),
         (vec!["-H", &lab.endpoint(4), "check"], 3, "this node is a worker"),
@@ -196,8 +289,11 @@ fn endpoints(lab: &Lab) {
         (vec!["--nonsense"], 64, "--nonsense"),
         (vec!["-H", &lab.endpoint(1)], 1, "skep snapshot"),
     ] {
-        let (got, text) = skep(&args);
-        assert!(got == code && text.contains(says), "{args:?}: exit {got}\n{text}");
+        let (actual_code, text) = skep(&args);
+        assert!(
+            actual_code == code && text.contains(expected_text),
+            "{args:?}: exit {actual_code}\n{text}"
+        );
     }
     // Test a plain tcp:// endpoint by relaying it to a manager's socket.
     let path = lab.endpoint(1).replace("unix://", "");
@@ -206,32 +302,32 @@ fn endpoints(lab: &Lab) {
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let Ok(engine) = std::os::unix::net::UnixStream::connect(&path) else { continue };
-            let (mut a, mut b) = (
+            let (mut client_reader, mut engine_reader) = (
                 client.try_clone().expect("failed to clone the socket"),
                 engine.try_clone().expect("failed to clone the socket"),
             );
-            let (mut c, mut d) = (engine, client);
-            std::thread::spawn(move || std::io::copy(&mut a, &mut c));
-            std::thread::spawn(move || std::io::copy(&mut b, &mut d));
+            let (mut engine_writer, mut client_writer) = (engine, client);
+            std::thread::spawn(move || std::io::copy(&mut client_reader, &mut engine_writer));
+            std::thread::spawn(move || std::io::copy(&mut engine_reader, &mut client_writer));
         }
     });
     let (code, text) = skep(&["-H", &format!("tcp://127.0.0.1:{port}"), "snapshot"]);
     assert!(code == 0 && text.contains("node5"), "{text}");
 }
 
-fn change_from_outside(lab: &Lab) {
-    let tui = open(lab, 3);
-    tui.line(SOON, &["web", "3/3"]);
+fn shows_external_changes(lab: &Lab) {
+    let tui = open_tui(lab, 3);
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3"]);
     // Make the change through a manager that skep is not connected to.
     lab.docker(2, &["service", "scale", "--detach", "web=4"]);
-    let seen = tui.line(SOON, &["web", "/4"]);
-    println!("        external scaling seen after {} ms", seen.as_millis());
-    assert!(seen < Duration::from_millis(1_500), "{seen:?}");
-    tui.line(LATER, &["web", "4/4"]);
-    tui.shows(SOON, "replicas 3 → 4");
-    tui.line(SOON, &["web.4", "running"]);
+    let latency = tui.wait_for_line(SHORT_TIMEOUT, &["web", "/4"]);
+    println!("        external scaling seen after {} ms", latency.as_millis());
+    assert!(latency < Duration::from_millis(1_500), "{latency:?}");
+    tui.wait_for_line(LONG_TIMEOUT, &["web", "4/4"]);
+    tui.wait_for_text(SHORT_TIMEOUT, "replicas 3 → 4");
+    tui.wait_for_line(SHORT_TIMEOUT, &["web.4", "running"]);
     lab.docker(2, &["service", "scale", "--detach", "web=3"]);
-    tui.line(LATER, &["web", "3/3"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["web", "3/3"]);
     // A crash emits no event on the manager, so skep detects it by comparing task lists.
     let id = lab.docker(
         1,
@@ -252,38 +348,38 @@ fn change_from_outside(lab: &Lab) {
     let node: u32 = host.trim_start_matches("node").parse().expect("the hostname should be nodeN");
     let container = lab.docker(node, &["ps", "-q", "--filter", "name=web.1."]);
     lab.docker(node, &["kill", &container]);
-    let seen = tui.line(SOON, &["web.1", "running → failed"]);
-    println!("        crash seen after {} ms", seen.as_millis());
-    assert!(seen < Duration::from_millis(1_500), "{seen:?}");
-    lab.converged("web", "3");
+    let latency = tui.wait_for_line(SHORT_TIMEOUT, &["web.1", "running → failed"]);
+    println!("        crash seen after {} ms", latency.as_millis());
+    assert!(latency < Duration::from_millis(1_500), "{latency:?}");
+    lab.wait_for_replicas("web", "3");
     // A drain appears in both the nodes pane and the events.
     lab.docker(2, &["node", "update", "--availability", "drain", "node4"]);
-    let seen = tui.line(SOON, &["node4", "drain"]);
-    println!("        drain seen after {} ms", seen.as_millis());
-    assert!(seen < Duration::from_millis(1_500), "{seen:?}");
-    tui.shows(SOON, "availability active → drain");
+    let latency = tui.wait_for_line(SHORT_TIMEOUT, &["node4", "drain"]);
+    println!("        drain seen after {} ms", latency.as_millis());
+    assert!(latency < Duration::from_millis(1_500), "{latency:?}");
+    tui.wait_for_text(SHORT_TIMEOUT, "availability active → drain");
     lab.docker(2, &["node", "update", "--availability", "active", "node4"]);
-    tui.line(SOON, &["node4", "active"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["node4", "active"]);
     tui.quit();
-    lab.converged("web", "3");
+    lab.wait_for_replicas("web", "3");
 }
 
-fn read_only(lab: &Lab) {
+fn read_only_rejects_changes(lab: &Lab) {
     let version = lab.inspect("web", "{{.Version.Index}}");
     let mut tui = Tui::start(80, 24, &["--read-only", "-H", &lab.endpoint(1)]);
-    tui.shows(SOON, "● live");
-    tui.shows(SOON, " RO ");
-    tui.on_service("web");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, " RO ");
+    tui.select_service("web");
     for key in ["s", "u", "r", "f"] {
         tui.keys(key);
-        tui.shows(SOON, "read-only: changes are disabled");
+        tui.wait_for_text(SHORT_TIMEOUT, "read-only: changes are disabled");
     }
     assert!(!tui.screen().contains("Plan"), "{}", tui.screen());
     tui.quit();
     assert_eq!(lab.inspect("web", "{{.Version.Index}}"), version);
 }
 
-fn hostile_text(lab: &Lab) {
+fn sanitizes_labels_and_logs(lab: &Lab) {
     let script = r"while true; do printf '\033]0;pwned\007\033[31mred\033[2J\000nul\tend \342\200\256rtl\n'; sleep 0.3; done";
     lab.docker(
         1,
@@ -304,99 +400,102 @@ fn hostile_text(lab: &Lab) {
             script,
         ],
     );
-    lab.converged("hostile", "1");
-    let mut tui = open(lab, 1);
-    tui.on_service("hostile");
+    lab.wait_for_replicas("hostile", "1");
+    let mut tui = open_tui(lab, 1);
+    tui.select_service("hostile");
     tui.keys("d");
-    tui.shows(SOON, "evil=␛]0;pwned␇");
+    tui.wait_for_text(SHORT_TIMEOUT, "evil=␛]0;pwned␇");
     tui.keys("\x1b");
     tui.keys("l");
-    tui.shows(SOON, "Logs of hostile");
+    tui.wait_for_text(SHORT_TIMEOUT, "Logs of hostile");
     // Colors are preserved. Other control sequences are removed or made visible.
-    tui.shows(LATER, "red␀nul end rtl");
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "red␀nul end rtl");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     // Skip the output before the alternate screen, where skep queries the background color.
-    let all = tui.raw();
-    let taken = b"\x1b[?1049h";
-    let begin = all
-        .windows(taken.len())
-        .position(|w| w == taken)
+    let output = tui.raw();
+    let enter_alternate_screen = b"\x1b[?1049h";
+    let start = output
+        .windows(enter_alternate_screen.len())
+        .position(|w| w == enter_alternate_screen)
         .expect("skep should enter the alternate screen");
-    let raw = &all[begin..];
-    for bad in [&b"\x1b]0;"[..], b"\x07", b"\x1b[31mred", b"\x00", "\u{202e}".as_bytes()] {
-        assert!(!raw.windows(bad.len()).any(|w| w == bad), "{bad:?} reached the terminal");
+    let raw = &output[start..];
+    for forbidden in [&b"\x1b]0;"[..], b"\x07", b"\x1b[31mred", b"\x00", "\u{202e}".as_bytes()] {
+        assert!(
+            !raw.windows(forbidden.len()).any(|w| w == forbidden),
+            "{forbidden:?} reached the terminal"
+        );
     }
     tui.quit();
     lab.docker(1, &["service", "rm", "hostile"]);
 }
 
 /// Twelve 9 KB environment variables make each task larger than one chunk of the response.
-fn large_tasks(lab: &Lab) {
+fn decodes_large_tasks(lab: &Lab) {
     let value = "x{\"[".repeat(2_250);
-    let mut more = Vec::new();
+    let mut extra_args = Vec::new();
     for i in 0..12 {
-        more.extend(["--env".to_owned(), format!("V{i}={value}")]);
+        extra_args.extend(["--env".to_owned(), format!("V{i}={value}")]);
     }
-    let more: Vec<&str> = more.iter().map(String::as_str).collect();
-    lab.service("large", 2, &more);
-    lab.converged("large", "2");
-    let (code, said) = skep(&["-H", &lab.endpoint(1), "snapshot", "--json"]);
-    assert_eq!(code, 0, "{said}");
+    let extra_args: Vec<&str> = extra_args.iter().map(String::as_str).collect();
+    lab.service("large", 2, &extra_args);
+    lab.wait_for_replicas("large", "2");
+    let (code, output) = skep(&["-H", &lab.endpoint(1), "snapshot", "--json"]);
+    assert_eq!(code, 0, "{output}");
     let snapshot: serde_json::Value =
-        serde_json::from_str(&said).expect("the snapshot should be JSON");
+        serde_json::from_str(&output).expect("the snapshot should be JSON");
     let tasks =
         snapshot["clusters"][0]["tasks"].as_array().expect("tasks should be an array").iter();
-    let of_it = tasks.filter(|t| t["service"] == "large" && t["state"] == "running").count();
-    assert_eq!(of_it, 2, "{said}");
-    let mut tui = open(lab, 1);
+    let running = tasks.filter(|t| t["service"] == "large" && t["state"] == "running").count();
+    assert_eq!(running, 2, "{output}");
+    let mut tui = open_tui(lab, 1);
     tui.keys("2");
-    tui.on_service("large");
+    tui.select_service("large");
     tui.keys("\r");
-    tui.shows(SOON, "large.2");
+    tui.wait_for_text(SHORT_TIMEOUT, "large.2");
     tui.quit();
     lab.docker(1, &["service", "rm", "large"]);
 }
 
-fn any_size(lab: &Lab) {
-    let mut tui = open(lab, 1);
+fn handles_any_terminal_size(lab: &Lab) {
+    let mut tui = open_tui(lab, 1);
     for (cols, rows) in [(80, 24), (59, 15), (1, 1), (20, 5), (240, 70), (100, 26), (80, 24)] {
         tui.resize(cols, rows);
         for key in ["1", "2", "3", "4", "5", "6", "7", "?", "\x1b", "1", "d", "\x1b", ":", "\x1b"] {
             tui.keys(key);
         }
     }
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     // On a busy machine, the last Esc may have combined with the following key.
     tui.keys("1");
-    tui.line(SOON, &["web", "3/3"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3"]);
     tui.quit();
 }
 
-fn signals(lab: &Lab) {
+fn restores_terminal_on_signals(lab: &Lab) {
     for signal in ["TERM", "HUP"] {
-        let mut tui = open(lab, 1);
+        let mut tui = open_tui(lab, 1);
         assert!(tui.in_alternate_screen());
         let pid = tui.pid().to_string();
         Command::new("kill")
             .args([&format!("-{signal}"), &pid])
             .status()
             .expect("failed to run kill");
-        tui.ended(SOON);
+        tui.wait_for_exit(SHORT_TIMEOUT);
         assert!(!tui.in_alternate_screen(), "SIG{signal} should restore the terminal");
     }
     // Suspending requires a parent shell, because an orphaned process group ignores SIGTSTP.
     let mut tui = Tui::shell(120, 40);
     tui.keys(&format!("{} -H {}\r", env!("CARGO_BIN_EXE_skep"), lab.endpoint(1)));
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.keys("\x1a");
-    tui.shows(SOON, "Stopped");
+    tui.wait_for_text(SHORT_TIMEOUT, "Stopped");
     assert!(!tui.in_alternate_screen(), "Ctrl-Z should restore the terminal");
     tui.keys("fg\r");
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     assert!(tui.in_alternate_screen());
     tui.keys("q");
-    wait(SOON, "skep has restored the terminal", || !tui.in_alternate_screen());
+    wait(SHORT_TIMEOUT, "skep has restored the terminal", || !tui.in_alternate_screen());
     // The shell works normally, which shows that raw mode is off.
     tui.keys("echo still-$((40+2))\r");
-    tui.shows(SOON, "still-42");
+    tui.wait_for_text(SHORT_TIMEOUT, "still-42");
 }

@@ -14,27 +14,27 @@ use serde_json::Value;
 use super::{
     lab::Lab,
     scenarios::skep,
-    stacks::{corpus, is_old_cli, skep_stack, with_files, written},
+    stacks::{corpus, file_args, is_old_cli, skep_stack, write_compose_file},
 };
 
 /// A proxy for a manager's socket that records the path and body of each write.
-struct NotingProxy {
+struct RecordingProxy {
     endpoint: String,
     writes: Arc<Mutex<Vec<(String, Value)>>>,
 }
 
-impl NotingProxy {
+impl RecordingProxy {
     /// Starts the proxy, which keeps listening until the suite exits.
     fn start(lab: &Lab) -> Self {
         let path = lab.path("noting.sock");
         let _ = std::fs::remove_file(&path);
         let listener = UnixListener::bind(&path).unwrap();
         let writes = Arc::new(Mutex::new(Vec::new()));
-        let (noted, manager) = (Arc::clone(&writes), lab.endpoint(1).replace("unix://", ""));
+        let (recorded, manager) = (Arc::clone(&writes), lab.endpoint(1).replace("unix://", ""));
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let (noted, manager) = (Arc::clone(&noted), manager.clone());
-                std::thread::spawn(move || hand_on(client, &manager, &noted));
+                let (recorded, manager) = (Arc::clone(&recorded), manager.clone());
+                std::thread::spawn(move || forward_request(client, &manager, &recorded));
             }
         });
         Self { endpoint: format!("unix://{}", path.display()), writes }
@@ -42,15 +42,16 @@ impl NotingProxy {
 
     /// Returns the objects sent since the last call, keyed by request path and name. IDs are
     /// replaced with names.
-    fn objects(&self, lab: &Lab, stack: &str) -> BTreeMap<String, Value> {
+    fn take_objects(&self, lab: &Lab, stack: &str) -> BTreeMap<String, Value> {
         let writes = std::mem::take(&mut *self.writes.lock().unwrap());
         let mut ids = Vec::new();
         for kind in ["network", "secret", "config"] {
             let mut args = vec![kind, "ls", "--format", "{{.ID}} {{.Name}}"];
             args.extend((kind == "network").then_some("--no-trunc"));
-            let said = lab.docker(1, &args);
+            let output = lab.docker(1, &args);
             ids.extend(
-                said.lines()
+                output
+                    .lines()
                     .filter_map(|line| line.split_once(' '))
                     .map(|(id, name)| (id.to_owned(), name.to_owned())),
             );
@@ -65,7 +66,7 @@ impl NotingProxy {
             for list in ["Secrets", "Configs"] {
                 let list = body.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));
                 if let Some(Value::Array(items)) = list {
-                    items.sort_by_key(|one| one["File"]["Name"].to_string());
+                    items.sort_by_key(|reference| reference["File"]["Name"].to_string());
                 }
             }
             let path = path.split('?').next().unwrap_or_default();
@@ -77,7 +78,7 @@ impl NotingProxy {
 }
 
 /// Forwards a single request and streams the response back.
-fn hand_on(client: UnixStream, manager: &str, noted: &Mutex<Vec<(String, Value)>>) {
+fn forward_request(client: UnixStream, manager: &str, recorded: &Mutex<Vec<(String, Value)>>) {
     let Ok(mut server) = UnixStream::connect(manager) else { return };
     let mut reader = BufReader::new(client.try_clone().unwrap());
     let (mut head, mut length) = (Vec::new(), 0);
@@ -100,11 +101,11 @@ fn hand_on(client: UnixStream, manager: &str, noted: &Mutex<Vec<(String, Value)>
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body).unwrap();
-    let mut words = head[0].split(' ');
-    if let (Some("POST"), Some(path)) = (words.next(), words.next())
+    let mut request_line = head[0].split(' ');
+    if let (Some("POST"), Some(path)) = (request_line.next(), request_line.next())
         && let Ok(body) = serde_json::from_slice(&body)
     {
-        noted.lock().unwrap().push((path.to_owned(), body));
+        recorded.lock().unwrap().push((path.to_owned(), body));
     }
     let request = [head.concat().as_bytes(), b"Connection: close\r\n\r\n", &body].concat();
     if server.write_all(&request).is_ok() {
@@ -114,51 +115,51 @@ fn hand_on(client: UnixStream, manager: &str, noted: &Mutex<Vec<(String, Value)>
 }
 
 /// For every Compose file in the corpus, skep sends the same objects as Docker.
-pub fn same_writes(lab: &Lab) {
+pub fn sends_same_requests_as_docker(lab: &Lab) {
     if is_old_cli() {
         println!("        skipped: Docker CLI 20.10 rejects some of the files");
         return;
     }
-    let proxy = NotingProxy::start(lab);
-    let mut wrong = Vec::new();
+    let proxy = RecordingProxy::start(lab);
+    let mut mismatches = Vec::new();
     for (name, files) in corpus() {
-        let theirs = format!("d-{name}");
+        let docker_stack = format!("d-{name}");
         let sent = Command::new("docker")
             .env("DOCKER_HOST", &proxy.endpoint)
             .args(["stack", "deploy", "--resolve-image", "never"])
-            .args(with_files(&files))
-            .arg(&theirs)
+            .args(file_args(&files))
+            .arg(&docker_stack)
             .output()
             .unwrap();
         assert!(sent.status.success(), "{name}: {}", String::from_utf8_lossy(&sent.stderr));
-        let docker = proxy.objects(lab, &theirs);
-        lab.try_docker(1, &["stack", "rm", &theirs]);
+        let docker = proxy.take_objects(lab, &docker_stack);
+        lab.try_docker(1, &["stack", "rm", &docker_stack]);
 
         // Use a name that no other scenario uses, because a removed network can linger.
-        let ours = format!("w-{name}");
-        let mut args = vec!["-H", &proxy.endpoint, "stack", "deploy", &ours, "--yes"];
+        let skep_stack_name = format!("w-{name}");
+        let mut args = vec!["-H", &proxy.endpoint, "stack", "deploy", &skep_stack_name, "--yes"];
         args.extend(["--resolve-image", "never", "--timeout", "0s"]);
-        args.extend(with_files(&files));
-        let (_, said) = skep(&args);
-        let skep = proxy.objects(lab, &ours);
-        lab.try_docker(1, &["stack", "rm", &ours]);
+        args.extend(file_args(&files));
+        let (_, output) = skep(&args);
+        let skep = proxy.take_objects(lab, &skep_stack_name);
+        lab.try_docker(1, &["stack", "rm", &skep_stack_name]);
         assert!(!docker.is_empty(), "{name}");
         if docker != skep {
-            let differ = docker.iter().filter(|(title, body)| skep.get(*title) != Some(body));
-            let differ: Vec<String> = differ
+            let differences = docker.iter().filter(|(title, body)| skep.get(*title) != Some(body));
+            let differences: Vec<String> = differences
                 .map(|(title, body)| {
                     format!("{title}\ndocker {body}\nskep   {:?}", skep.get(title))
                 })
                 .collect();
-            wrong.push(format!("{name}: {}\n{said}", differ.join("\n")));
+            mismatches.push(format!("{name}: {}\n{output}", differences.join("\n")));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n\n"));
 }
 
 /// A renamed service keeps its port, and a port can move between services. Docker can do neither in
 /// a single deploy. Swapping two ports is impossible and is rejected before any write.
-pub fn ports_change_hands(lab: &Lab) {
+pub fn moves_ports_between_services(lab: &Lab) {
     let dir = lab.path("ports");
     std::fs::create_dir_all(&dir).unwrap();
     let file = |name: &str, services: &[(&str, u32)]| {
@@ -166,54 +167,54 @@ pub fn ports_change_hands(lab: &Lab) {
             format!("  {name}: {{ image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, ports: [\"{port}:80\"], deploy: {{ update_config: {{ monitor: 1s }} }} }}\n")
         });
         let text = format!("version: \"3.8\"\nservices:\n{}", services.collect::<String>());
-        written(&dir, name, &text)
+        write_compose_file(&dir, name, &text)
     };
     let deploy =
         |files: &[String]| skep_stack(lab, "deploy", "hands", files, &["--prune", "--yes"]);
-    let (code, said) = deploy(&file("1.yml", &[("old", 18201), ("other", 18202)]));
-    assert_eq!(code, 0, "{said}");
-    let (code, said) = deploy(&file("2.yml", &[("new", 18201), ("other", 18202)]));
+    let (code, output) = deploy(&file("1.yml", &[("old", 18201), ("other", 18202)]));
+    assert_eq!(code, 0, "{output}");
+    let (code, output) = deploy(&file("2.yml", &[("new", 18201), ("other", 18202)]));
     assert!(
-        code == 0 && said.contains("Port 18201 is down until hands_new takes it over"),
-        "{code} {said}"
+        code == 0 && output.contains("Port 18201 is down until hands_new takes it over"),
+        "{code} {output}"
     );
-    let (code, said) =
+    let (code, output) =
         deploy(&file("3.yml", &[("another", 18202), ("new", 18201), ("other", 18203)]));
-    assert_eq!(code, 0, "{said}");
+    assert_eq!(code, 0, "{output}");
     let swap = file("4.yml", &[("another", 18201), ("new", 18202), ("other", 18203)]);
-    let (code, said) = deploy(&swap);
-    assert!(code == 1 && said.contains("nothing was applied: service"), "{code} {said}");
+    let (code, output) = deploy(&swap);
+    assert!(code == 1 && output.contains("nothing was applied: service"), "{code} {output}");
     skep_stack(lab, "rm", "hands", &[], &["--yes"]);
 }
 
 /// A network or service name that is already taken blocks the deploy before any write. A removed
 /// stack's network name becomes available once its last task has stopped.
-pub fn foreign_names(lab: &Lab) {
+pub fn name_conflicts_block_deploy(lab: &Lab) {
     let dir = lab.path("names");
     std::fs::create_dir_all(&dir).unwrap();
     let service = "{ image: \"lab/app:1.0\", command: sleep 100000, networks: [n] }";
     let text = format!(
         "version: \"3.8\"\nservices:\n  web: {service}\nnetworks: {{ n: {{ name: foreign-net }} }}\n"
     );
-    let files = written(&dir, "names.yml", &text);
+    let files = write_compose_file(&dir, "names.yml", &text);
     let deploy = || skep_stack(lab, "deploy", "second", &files, &["--yes"]);
     assert_eq!(skep_stack(lab, "deploy", "first", &files, &["--yes"]).0, 0);
-    let by_hand =
+    let create_args =
         ["service", "create", "-d", "--name", "second_web", "lab/app:1.0", "sleep", "9999"];
-    lab.docker(1, &by_hand);
-    let (code, said) = skep_stack(lab, "plan", "second", &files, &[]);
+    lab.docker(1, &create_args);
+    let (code, output) = skep_stack(lab, "plan", "second", &files, &[]);
     assert!(
-        code == 1 && said.contains("network foreign-net already exists in stack first"),
-        "{code} {said}"
+        code == 1 && output.contains("network foreign-net already exists in stack first"),
+        "{code} {output}"
     );
-    assert!(said.contains("service second_web already exists outside any stack"), "{said}");
-    let (code, said) = deploy();
-    assert!(code == 1 && said.contains("nothing was applied"), "{code} {said}");
+    assert!(output.contains("service second_web already exists outside any stack"), "{output}");
+    let (code, output) = deploy();
+    assert!(code == 1 && output.contains("nothing was applied"), "{code} {output}");
 
     lab.docker(1, &["service", "rm", "second_web"]);
     // The stack's task takes ten seconds to stop.
     lab.docker(1, &["stack", "rm", "first"]);
-    let (code, said) = deploy();
-    assert!(code == 0 && said.contains("✓ create network foreign-net"), "{code} {said}");
+    let (code, output) = deploy();
+    assert!(code == 0 && output.contains("✓ create network foreign-net"), "{code} {output}");
     skep_stack(lab, "rm", "second", &[], &["--yes"]);
 }

@@ -11,25 +11,26 @@ use super::{
     lab::{Lab, wait},
     node_reach,
     reach::Ssh,
-    tui::{LATER, SOON, Tui},
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
 /// A long-running command that is easy to find in a process list.
-const BUSY: &str = "sleep 424242";
+const LONG_COMMAND: &str = "sleep 424242";
 
 /// Creates a global service whose tasks are named `shells.node1`, `shells.node2` and so on.
-fn everywhere(lab: &Lab) {
+fn create_global_service(lab: &Lab) {
     let args = ["service", "create", "--detach", "--no-resolve-image", "--name", "shells"];
-    let more = ["--mode", "global", "--stop-grace-period", "1s", "lab/app:1.0", "sleep", "100000"];
-    lab.docker(1, &[&args[..], &more].concat());
-    lab.converged("shells", "5");
+    let extra_args =
+        ["--mode", "global", "--stop-grace-period", "1s", "lab/app:1.0", "sleep", "100000"];
+    lab.docker(1, &[&args[..], &extra_args].concat());
+    lab.wait_for_replicas("shells", "5");
 }
 
-fn over(lab: &Lab) {
+fn remove_global_service(lab: &Lab) {
     lab.docker(1, &["service", "rm", "shells"]);
     for node in 1..=3 {
         let filter = "name=shells";
-        wait(LATER, "the service's containers are removed", || {
+        wait(LONG_TIMEOUT, "the service's containers are removed", || {
             lab.docker(node, &["ps", "--quiet", "--filter", filter]).is_empty()
         });
     }
@@ -51,85 +52,91 @@ fn run(mut command: Command, input: &[u8]) -> Output {
     let mut child = pipes.spawn().expect("failed to start skep");
     let mut stdin = child.stdin.take().expect("stdin should be piped");
     let input = input.to_vec();
-    let typing = std::thread::spawn(move || {
+    let writer = std::thread::spawn(move || {
         // The command may exit without reading its input.
         let _ = stdin.write_all(&input);
     });
     let out = child.wait_with_output().expect("failed to wait for skep");
-    typing.join().unwrap();
+    writer.join().unwrap();
     out
 }
 
 /// Returns the process list of the task's container on `node`.
-fn running(lab: &Lab, node: u32) -> String {
+fn container_processes(lab: &Lab, node: u32) -> String {
     let id = lab.docker(node, &["ps", "--quiet", "--filter", "name=shells"]);
     lab.docker(node, &["top", id.lines().next().expect("the task should have a container")])
 }
 
-fn nothing_left(lab: &Lab, node: u32) {
+fn assert_no_leftovers(lab: &Lab, node: u32) {
     wait(Duration::from_secs(20), "all shell processes have exited", || {
-        let all = running(lab, node);
-        !all.contains(BUSY) && all.lines().count() == 2
+        let processes = container_processes(lab, node);
+        !processes.contains(LONG_COMMAND) && processes.lines().count() == 2
     });
-    let notes = std::fs::read_dir(notes()).map_or(0, Iterator::count);
-    assert_eq!(notes, 0, "all shell records should be removed");
+    let record_count = std::fs::read_dir(shell_records_dir()).map_or(0, Iterator::count);
+    assert_eq!(record_count, 0, "all shell records should be removed");
 }
 
-fn notes() -> PathBuf {
+fn shell_records_dir() -> PathBuf {
     crate::state_home().join("skep/shells")
 }
 
 /// Runs `skep exec` on a terminal and waits for a shell in the task on `node`.
-fn shell_on(lab: &Lab, node: u32, cols: u16, rows: u16) -> Tui {
+fn open_shell(lab: &Lab, node: u32, cols: u16, rows: u16) -> Tui {
     let (host, task) = (lab.endpoint(node), format!("shells.node{node}"));
     let tui = Tui::start(cols, rows, &["-H", &host, "exec", &task]);
-    tui.until(SOON, "a prompt", |screen| screen.trim_end().ends_with('#'));
+    tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     tui
 }
 
-pub fn on_each_engine(lab: &Lab) {
-    everywhere(lab);
+pub fn interactive_shell_on_each_engine(lab: &Lab) {
+    create_global_service(lab);
     for node in 1..=3 {
-        let mut tui = shell_on(lab, node, 91, 27);
+        let mut tui = open_shell(lab, node, 91, 27);
         tui.keys("stty size\r");
-        tui.shows(SOON, "27 91");
+        tui.wait_for_text(SHORT_TIMEOUT, "27 91");
         tui.resize(103, 33);
         // The resize is a separate request, so it can arrive after the next input.
-        tui.until(SOON, "the new size", |screen| {
+        tui.wait_until(SHORT_TIMEOUT, "the new size", |screen| {
             screen.contains("33 103") || screen.trim_end().ends_with('#')
         });
         tui.keys("until [ \"$(stty size)\" = '33 103' ]; do :; done; echo size-$((1+1))\r");
-        tui.shows(SOON, "size-2");
+        tui.wait_for_text(SHORT_TIMEOUT, "size-2");
         tui.keys("echo äö✓-$((40+2))\r");
-        tui.shows(SOON, "äö✓-42");
+        tui.wait_for_text(SHORT_TIMEOUT, "äö✓-42");
         // Ctrl-p reaches the shell immediately, although it starts Docker's detach sequence.
         tui.keys("\x10\r");
-        tui.until(SOON, "the previous command is repeated", |screen| {
+        tui.wait_until(SHORT_TIMEOUT, "the previous command is repeated", |screen| {
             screen.matches("äö✓-42").count() == 2
         });
-        tui.keys(&format!("{BUSY}\r"));
-        wait(SOON, "the command is running", || running(lab, node).contains(BUSY));
+        tui.keys(&format!("{LONG_COMMAND}\r"));
+        wait(SHORT_TIMEOUT, "the command is running", || {
+            container_processes(lab, node).contains(LONG_COMMAND)
+        });
         tui.keys("\x03");
         tui.keys("echo ended-$((40+3))\r");
-        tui.shows(SOON, "ended-43");
+        tui.wait_for_text(SHORT_TIMEOUT, "ended-43");
         let line = format!("{}\r", "x".repeat(99));
         tui.keys("stty -echo; wc -c; stty echo\r");
         tui.keys(&line.repeat(10_000));
         tui.keys("\x04");
-        tui.shows(LATER, "1000000");
+        tui.wait_for_text(LONG_TIMEOUT, "1000000");
         tui.keys("exit 7\r");
-        assert_eq!(tui.ended(SOON), 7, "node{node}: skep should exit with the shell's code");
-        nothing_left(lab, node);
+        assert_eq!(
+            tui.wait_for_exit(SHORT_TIMEOUT),
+            7,
+            "node{node}: skep should exit with the shell's code"
+        );
+        assert_no_leftovers(lab, node);
     }
 }
 
-pub fn in_pipes(lab: &Lab) {
+pub fn exec_with_pipes(lab: &Lab) {
     for node in 1..=3 {
         let task = format!("shells.node{node}");
-        let all: Vec<u8> = (0..3_000_000_u32).map(|n| (n % 251) as u8).collect();
-        let out = run(exec(lab, node, &[&task, "--", "cat"]), &all);
+        let input: Vec<u8> = (0..3_000_000_u32).map(|n| (n % 251) as u8).collect();
+        let out = run(exec(lab, node, &[&task, "--", "cat"]), &input);
         assert!(
-            out.status.success() && out.stdout == all,
+            out.status.success() && out.stdout == input,
             "node{node}: cat should echo every byte"
         );
         let script = "echo out; echo err >&2; exit 7";
@@ -137,12 +144,12 @@ pub fn in_pipes(lab: &Lab) {
         assert_eq!(out.status.code(), Some(7));
         assert_eq!((&*out.stdout, &*out.stderr), (&b"out\n"[..], &b"err\n"[..]), "node{node}");
         let out = run(exec(lab, node, &[&task, "--", "nosuch"]), b"");
-        let said = String::from_utf8_lossy(&out.stderr);
-        assert_eq!(out.status.code(), Some(126), "node{node}: {said}");
-        assert_eq!(said, "skep: 'nosuch' not found in the container\n", "node{node}");
+        let stderr = String::from_utf8_lossy(&out.stderr);
+        assert_eq!(out.status.code(), Some(126), "node{node}: {stderr}");
+        assert_eq!(stderr, "skep: 'nosuch' not found in the container\n", "node{node}");
         // Output that resembles the engine's start error is still ordinary output.
-        let like_it = "echo OCI runtime exec failed; sleep 1; echo more; exit 3";
-        let out = run(exec(lab, node, &[&task, "--", "sh", "-c", like_it]), b"");
+        let fake_error_script = "echo OCI runtime exec failed; sleep 1; echo more; exit 3";
+        let out = run(exec(lab, node, &[&task, "--", "sh", "-c", fake_error_script]), b"");
         assert_eq!(out.status.code(), Some(3), "node{node}");
         assert_eq!(out.stdout, b"OCI runtime exec failed\nmore\n", "node{node}");
         // When stdout is closed, skep must disconnect. Otherwise the engine waits for a reader.
@@ -157,100 +164,120 @@ pub fn in_pipes(lab: &Lab) {
             .read_exact(&mut first)
             .expect("failed to read the output");
         let out = child.wait_with_output().expect("failed to wait for skep");
-        let said = String::from_utf8_lossy(&out.stderr);
-        assert!(out.status.code() == Some(141) && said.is_empty(), "node{node}: {said}");
+        let stderr = String::from_utf8_lossy(&out.stderr);
+        assert!(out.status.code() == Some(141) && stderr.is_empty(), "node{node}: {stderr}");
         // A failure to write the output is reported.
         let full = std::fs::OpenOptions::new().write(true).open("/dev/full").expect("/dev/full");
         let mut command = exec(lab, node, &[&task, "--", "echo", "hi"]);
         let out = command.stdin(Stdio::null()).stdout(full).output().expect("failed to run skep");
-        let said = String::from_utf8_lossy(&out.stderr);
-        assert!(out.status.code() == Some(1) && said.contains("No space left"), "{said}");
-        nothing_left(lab, node);
+        let stderr = String::from_utf8_lossy(&out.stderr);
+        assert!(out.status.code() == Some(1) && stderr.contains("No space left"), "{stderr}");
+        assert_no_leftovers(lab, node);
     }
     let out = run(exec(lab, 1, &["shells", "--", "true"]), b"");
-    let said = String::from_utf8_lossy(&out.stderr);
-    assert!(out.status.code() == Some(126) && said.contains("shells.node2 ("), "{said}");
+    let stderr = String::from_utf8_lossy(&out.stderr);
+    assert!(out.status.code() == Some(126) && stderr.contains("shells.node2 ("), "{stderr}");
     let read_only = run(exec(lab, 1, &["--read-only", "shells.node1"]), b"");
     assert_eq!(read_only.status.code(), Some(4));
     let id = lab.docker(1, &["ps", "--quiet", "--filter", "name=shells"]);
     lab.docker(1, &["pause", &id]);
     let out = run(exec(lab, 1, &["shells.node1", "--", "true"]), b"");
     lab.docker(1, &["unpause", &id]);
-    let said = String::from_utf8_lossy(&out.stderr);
-    assert!(out.status.code() == Some(126) && said.contains("docker unpause"), "{said}");
+    let stderr = String::from_utf8_lossy(&out.stderr);
+    assert!(out.status.code() == Some(126) && stderr.contains("docker unpause"), "{stderr}");
 }
 
-pub fn none_left(lab: &Lab) {
+pub fn cleans_up_shell_processes(lab: &Lab) {
     for node in 1..=3 {
         // The user disconnects with `~.`.
-        let mut tui = shell_on(lab, node, 80, 24);
-        tui.keys(&format!("{BUSY} &\r"));
-        wait(SOON, "the command is running", || running(lab, node).contains(BUSY));
+        let mut tui = open_shell(lab, node, 80, 24);
+        tui.keys(&format!("{LONG_COMMAND} &\r"));
+        wait(SHORT_TIMEOUT, "the command is running", || {
+            container_processes(lab, node).contains(LONG_COMMAND)
+        });
         tui.keys("~");
         tui.keys(".");
-        assert_eq!(tui.ended(LATER), 129);
-        nothing_left(lab, node);
+        assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 129);
+        assert_no_leftovers(lab, node);
         // One child lacks skep's marker variable, and another runs as a different user.
-        let mut tui = shell_on(lab, node, 80, 24);
-        tui.keys(&format!("env -i {BUSY} &\r"));
-        wait(SOON, "the command is running", || running(lab, node).contains(BUSY));
+        let mut tui = open_shell(lab, node, 80, 24);
+        tui.keys(&format!("env -i {LONG_COMMAND} &\r"));
+        wait(SHORT_TIMEOUT, "the command is running", || {
+            container_processes(lab, node).contains(LONG_COMMAND)
+        });
         tui.keys("echo 'bob:x:7:7::/:/bin/sh' >/etc/passwd; su bob -c 'sleep 434343' &\r");
-        wait(SOON, "the command is running", || running(lab, node).contains("sleep 434343"));
+        wait(SHORT_TIMEOUT, "the command is running", || {
+            container_processes(lab, node).contains("sleep 434343")
+        });
         tui.keys("\r");
         tui.keys("~");
         tui.keys(".");
-        assert_eq!(tui.ended(LATER), 129);
+        assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 129);
         assert!(!tui.screen().contains("skep:"), "{}", tui.screen());
-        nothing_left(lab, node);
+        assert_no_leftovers(lab, node);
         // No process has the marker any more, so skep can only report the leftover.
-        let mut tui = shell_on(lab, node, 80, 24);
-        tui.keys(&format!("exec env -i {BUSY}\r"));
-        wait(SOON, "the command is running", || running(lab, node).contains(BUSY));
+        let mut tui = open_shell(lab, node, 80, 24);
+        tui.keys(&format!("exec env -i {LONG_COMMAND}\r"));
+        wait(SHORT_TIMEOUT, "the command is running", || {
+            container_processes(lab, node).contains(LONG_COMMAND)
+        });
         tui.keys("\r");
         tui.keys("~");
         tui.keys(".");
-        assert_eq!(tui.ended(LATER), 129);
-        let told = tui.screen().replace('\n', "");
-        let begun = told.split("still running and must be killed on the node: sleep (PID ").nth(1);
-        let pid = begun.and_then(|rest| rest.split(')').next()).unwrap_or_else(|| panic!("{told}"));
-        let is_its = running(lab, node).lines().any(|l| l.contains(BUSY) && l.contains(pid));
-        assert!(is_its, "node{node}: {pid}, {}", running(lab, node));
+        assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 129);
+        let output = tui.screen().replace('\n', "");
+        let after_prefix =
+            output.split("still running and must be killed on the node: sleep (PID ").nth(1);
+        let pid = after_prefix
+            .and_then(|rest| rest.split(')').next())
+            .unwrap_or_else(|| panic!("{output}"));
+        let pid_matches = container_processes(lab, node)
+            .lines()
+            .any(|l| l.contains(LONG_COMMAND) && l.contains(pid));
+        assert!(pid_matches, "node{node}: {pid}, {}", container_processes(lab, node));
         // The container's own `sleep` survives, because PID 1 ignores signals from inside.
         let id = lab.docker(node, &["ps", "--quiet", "--filter", "name=shells"]);
         lab.docker(node, &["exec", &id, "busybox", "killall", "sleep"]);
-        nothing_left(lab, node);
+        assert_no_leftovers(lab, node);
         // skep is terminated, or its terminal is closed.
         for signal in ["-TERM", "-HUP"] {
-            let mut tui = shell_on(lab, node, 80, 24);
-            tui.keys(&format!("{BUSY}\r"));
-            wait(SOON, "the command is running", || running(lab, node).contains(BUSY));
+            let mut tui = open_shell(lab, node, 80, 24);
+            tui.keys(&format!("{LONG_COMMAND}\r"));
+            wait(SHORT_TIMEOUT, "the command is running", || {
+                container_processes(lab, node).contains(LONG_COMMAND)
+            });
             let pid = tui.pid().to_string();
             Command::new("kill").args([signal, &pid]).status().expect("failed to run kill");
-            tui.ended(LATER);
-            nothing_left(lab, node);
+            tui.wait_for_exit(LONG_TIMEOUT);
+            assert_no_leftovers(lab, node);
         }
         // After SIGKILL, the next skep process cleans up.
-        let mut tui = shell_on(lab, node, 80, 24);
-        tui.keys(&format!("{BUSY}\r"));
-        wait(SOON, "the command is running", || running(lab, node).contains(BUSY));
+        let mut tui = open_shell(lab, node, 80, 24);
+        tui.keys(&format!("{LONG_COMMAND}\r"));
+        wait(SHORT_TIMEOUT, "the command is running", || {
+            container_processes(lab, node).contains(LONG_COMMAND)
+        });
         let pid = tui.pid().to_string();
         Command::new("kill").args(["-KILL", &pid]).status().expect("failed to run kill");
-        tui.ended(SOON);
-        assert!(running(lab, node).contains(BUSY), "node{node}: the command should outlive skep");
+        tui.wait_for_exit(SHORT_TIMEOUT);
+        assert!(
+            container_processes(lab, node).contains(LONG_COMMAND),
+            "node{node}: the command should outlive skep"
+        );
         let task = format!("shells.node{node}");
         let out = run(exec(lab, node, &[&task, "--", "true"]), b"");
         assert!(out.status.success());
-        nothing_left(lab, node);
+        assert_no_leftovers(lab, node);
     }
 }
 
-/// Returns true if `BUSY` is running on any node.
-fn is_busy() -> bool {
-    let found = Command::new("pgrep").args(["-f", &format!("^{BUSY}")]).output();
+/// Returns true if `LONG_COMMAND` is running on any node.
+fn is_long_command_running() -> bool {
+    let found = Command::new("pgrep").args(["-f", &format!("^{LONG_COMMAND}")]).output();
     found.expect("failed to run pgrep").status.success()
 }
 
-pub fn across(lab: &Lab) {
+pub fn shell_on_remote_node(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let config = node_reach::config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
     let manager = lab.endpoint(1);
@@ -260,94 +287,99 @@ pub fn across(lab: &Lab) {
         assert_eq!(ssh.skep(&[&args(task)[..], &command].concat()), (7, "42\n".into()), "{task}");
     }
     let mut tui = ssh.open(&args("shells.node5"));
-    tui.until(SOON, "a prompt", |screen| screen.trim_end().ends_with('#'));
+    tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     tui.keys("stty size\r");
-    tui.shows(SOON, "40 120");
-    tui.keys(&format!("{BUSY}\r"));
-    wait(SOON, "the command is running", is_busy);
+    tui.wait_for_text(SHORT_TIMEOUT, "40 120");
+    tui.keys(&format!("{LONG_COMMAND}\r"));
+    wait(SHORT_TIMEOUT, "the command is running", is_long_command_running);
     lab.run(&["cut", "5"]);
-    tui.shows(Duration::from_secs(15), "connection lost");
-    assert_eq!(tui.ended(LATER), 125);
-    assert!(is_busy(), "the command should outlive the connection");
+    tui.wait_for_text(Duration::from_secs(15), "connection lost");
+    assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 125);
+    assert!(is_long_command_running(), "the command should outlive the connection");
     lab.run(&["heal", "5"]);
-    wait(LATER, "the next skep process stops the command", || {
+    wait(LONG_TIMEOUT, "the next skep process stops the command", || {
         ssh.skep(&[&args("shells.node1")[..], &["--", "true"]].concat());
-        !is_busy() && std::fs::read_dir(notes()).is_ok_and(|mut all| all.next().is_none())
+        !is_long_command_running()
+            && std::fs::read_dir(shell_records_dir())
+                .is_ok_and(|mut entries| entries.next().is_none())
     });
-    lab.converged("shells", "5");
+    lab.wait_for_replicas("shells", "5");
 }
 
-pub fn on_the_screen(lab: &Lab) {
+pub fn shell_from_tui(lab: &Lab) {
     let mut tui = Tui::start(100, 30, &["-H", &lab.endpoint(1)]);
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     let modes = tui.modes();
     tui.keys("4");
     tui.keys("/\x15shells.node1\r");
-    tui.until(SOON, "the task is selected", |screen| {
+    tui.wait_until(SHORT_TIMEOUT, "the task is selected", |screen| {
         screen.lines().any(|line| line.contains('›') && line.contains("shells.node1"))
     });
     tui.keys("!");
-    tui.shows(SOON, "Shell in shells.node1");
+    tui.wait_for_text(SHORT_TIMEOUT, "Shell in shells.node1");
     tui.keys("y");
-    tui.until(SOON, "a prompt", |screen| screen.trim_end().ends_with('#'));
+    tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     assert!(!tui.in_alternate_screen(), "the shell should use the main screen");
     tui.keys("stty size\r");
-    tui.shows(SOON, "30 100");
+    tui.wait_for_text(SHORT_TIMEOUT, "30 100");
     // skep resets any terminal modes that the shell leaves behind.
     tui.keys("printf '\\033[?1049h\\033[?25l\\033[?1000h\\033[?1h\\033[2;5r\\033[31m'; exit 5\r");
-    tui.shows(SOON, "exited with code 5");
+    tui.wait_for_text(SHORT_TIMEOUT, "exited with code 5");
     assert_eq!(tui.modes(), modes);
     tui.keys("?");
-    tui.shows(SOON, "a shell in the task's container");
+    tui.wait_for_text(SHORT_TIMEOUT, "a shell in the task's container");
     tui.keys("\x1b");
-    nothing_left(lab, 1);
+    assert_no_leftovers(lab, 1);
     // The container is killed while the shell is open.
     tui.keys("!");
-    tui.shows(SOON, "Shell in shells.node1");
+    tui.wait_for_text(SHORT_TIMEOUT, "Shell in shells.node1");
     tui.keys("y");
-    tui.until(SOON, "a prompt", |screen| screen.trim_end().ends_with('#'));
+    tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     let id = lab.docker(1, &["ps", "--quiet", "--filter", "name=shells"]);
     lab.docker(1, &["kill", &id]);
-    wait(SOON, "the TUI is restored", || tui.in_alternate_screen());
-    tui.shows(SOON, "shells.node1: the shell ");
-    lab.converged("shells", "5");
-    wait(LATER, "the replacement container is running", || {
+    wait(SHORT_TIMEOUT, "the TUI is restored", || tui.in_alternate_screen());
+    tui.wait_for_text(SHORT_TIMEOUT, "shells.node1: the shell ");
+    lab.wait_for_replicas("shells", "5");
+    wait(LONG_TIMEOUT, "the replacement container is running", || {
         !lab.docker(1, &["ps", "--quiet", "--filter", "name=shells"]).is_empty()
     });
     // skep is terminated while a shell is open.
     tui.keys("\x1b");
     tui.keys("4/\x15shells.node1\r");
     // Both the current state and the desired state must be `running`.
-    tui.until(LATER, "the task is running", |screen| {
+    tui.wait_until(LONG_TIMEOUT, "the task is running", |screen| {
         screen.lines().any(|line| line.contains('›') && line.matches("running").count() == 2)
     });
     tui.keys("!");
-    tui.shows(SOON, "Shell in shells.node1");
+    tui.wait_for_text(SHORT_TIMEOUT, "Shell in shells.node1");
     tui.keys("y");
-    tui.until(SOON, "a prompt", |screen| screen.trim_end().ends_with('#'));
-    tui.keys(&format!("{BUSY}\r"));
-    wait(SOON, "the command is running", || running(lab, 1).contains(BUSY));
+    tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
+    tui.keys(&format!("{LONG_COMMAND}\r"));
+    wait(SHORT_TIMEOUT, "the command is running", || {
+        container_processes(lab, 1).contains(LONG_COMMAND)
+    });
     let pid = tui.pid().to_string();
     Command::new("kill").args(["-TERM", &pid]).status().expect("failed to run kill");
-    tui.ended(LATER);
+    tui.wait_for_exit(LONG_TIMEOUT);
     assert!(!tui.in_alternate_screen());
-    nothing_left(lab, 1);
+    assert_no_leftovers(lab, 1);
     let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl")).unwrap();
-    let is_it = |line: &&str| line.contains(r#""action":"shell""#) && line.contains(r#""exit":5"#);
-    assert_eq!(audit.lines().filter(is_it).count(), 1);
+    let is_shell_exit =
+        |line: &&str| line.contains(r#""action":"shell""#) && line.contains(r#""exit":5"#);
+    assert_eq!(audit.lines().filter(is_shell_exit).count(), 1);
     assert!(!audit.contains("stty"), "shell input leaked into the audit file");
     let mut tui = Tui::start(100, 30, &["-H", &lab.endpoint(1), "--read-only"]);
-    tui.shows(SOON, "● live");
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.keys("4/\x15shells.node1\r");
-    tui.line(LATER, &["›", "shells.node1"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "shells.node1"]);
     tui.keys("!");
-    tui.shows(SOON, "read-only: changes are disabled");
+    tui.wait_for_text(SHORT_TIMEOUT, "read-only: changes are disabled");
     tui.quit();
-    over(lab);
+    remove_global_service(lab);
 }
 
 /// Imports an image that contains only `/busybox`, and therefore has no `sh`.
-fn bare(lab: &Lab, node: u32) {
+fn import_shell_less_image(lab: &Lab, node: u32) {
     let dir = lab.path("bare");
     std::fs::create_dir_all(&dir).unwrap();
     let found = Command::new("sh").args(["-c", "command -v busybox"]).output().unwrap();
@@ -361,41 +393,47 @@ fn bare(lab: &Lab, node: u32) {
     assert!(Command::new("sh").args(["-c", &import]).status().unwrap().success());
 }
 
-pub fn beside(lab: &Lab) {
+pub fn starts_debug_container(lab: &Lab) {
     for node in 1..=3 {
-        bare(lab, node);
-        let (name, place) = (format!("bare{node}"), format!("node.hostname==node{node}"));
+        import_shell_less_image(lab, node);
+        let (name, constraint) = (format!("bare{node}"), format!("node.hostname==node{node}"));
         let args = ["service", "create", "--detach", "--no-resolve-image", "--name", &name];
-        let more = ["--constraint", &place, "--stop-grace-period", "1s", "lab/bare:1.0"];
-        lab.docker(1, &[&args[..], &more, &["/busybox", "sleep", "100000"]].concat());
-        lab.converged(&name, "1");
+        let extra_args = ["--constraint", &constraint, "--stop-grace-period", "1s", "lab/bare:1.0"];
+        lab.docker(1, &[&args[..], &extra_args, &["/busybox", "sleep", "100000"]].concat());
+        lab.wait_for_replicas(&name, "1");
         let out = run(exec(lab, node, &[&name]), b"");
-        let said = String::from_utf8_lossy(&out.stderr);
-        assert!(out.status.code() == Some(126) && said.contains("'sh' not found"), "{said}");
+        let stderr = String::from_utf8_lossy(&out.stderr);
+        assert!(out.status.code() == Some(126) && stderr.contains("'sh' not found"), "{stderr}");
         let host = lab.endpoint(node);
-        let all = || lab.docker(node, &["ps", "--all", "--quiet", "--filter", "label=skep.debug"]);
+        let debug_containers =
+            || lab.docker(node, &["ps", "--all", "--quiet", "--filter", "label=skep.debug"]);
         // The newest image has no shell, so skep must fall back to the next one.
         let open = || {
             let mut tui = Tui::start(100, 30, &["-H", &host, "exec", &name]);
-            tui.shows(LATER, "Continue? [y/N]");
-            assert!(all().is_empty(), "no container should be created before confirmation");
+            tui.wait_for_text(LONG_TIMEOUT, "Continue? [y/N]");
+            assert!(
+                debug_containers().is_empty(),
+                "no container should be created before confirmation"
+            );
             tui.keys("y\r");
-            tui.until(LATER, "a prompt", |screen| screen.trim_end().ends_with('#'));
+            tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
             tui
         };
         let mut tui = open();
         tui.keys("stty size; ls /proc/1/root/; exit 3\r");
-        assert_eq!(tui.ended(LATER), 3, "{}", tui.screen());
+        assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 3, "{}", tui.screen());
         let screen = tui.screen();
         assert!(screen.contains("30 100") && screen.contains("busybox"), "{screen}");
-        assert!(all().is_empty(), "the debug container should be removed");
+        assert!(debug_containers().is_empty(), "the debug container should be removed");
         let tui = open();
         let pid = tui.pid().to_string();
         Command::new("kill").args(["-KILL", &pid]).status().expect("failed to run kill");
         drop(tui);
-        assert_eq!(all().lines().count(), 1);
+        assert_eq!(debug_containers().lines().count(), 1);
         run(exec(lab, node, &["web", "--", "true"]), b"");
-        wait(SOON, "the next skep process removes the container", || all().is_empty());
+        wait(SHORT_TIMEOUT, "the next skep process removes the container", || {
+            debug_containers().is_empty()
+        });
         lab.docker(1, &["service", "rm", &name]);
     }
 }

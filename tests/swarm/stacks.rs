@@ -12,13 +12,13 @@ use serde_json::Value;
 use super::{
     is_full,
     lab::{Lab, wait},
-    nodes::managers_back,
-    scenarios::{open, skep},
-    tui::{LATER, SOON},
+    nodes::wait_for_managers,
+    scenarios::{open_tui, skep},
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };
 
 /// The Compose files that both Docker and skep deploy in every run. A full run uses all files.
-const DOZEN: [&str; 12] = [
+const ALWAYS_COMPARED: [&str; 12] = [
     "anchors",
     "commands",
     "configs",
@@ -35,29 +35,29 @@ const DOZEN: [&str; 12] = [
 
 /// Compose files that Docker CLI 20.10 rejects, or merges into a spec that the engine rejects. They
 /// have global jobs, no `version`, and mounts in two files, respectively.
-const NEWER: [&str; 3] = ["jobs", "minimal", "several"];
+const NEEDS_NEWER_CLI: [&str; 3] = ["jobs", "minimal", "several"];
 
 /// Returns true if the installed Docker CLI is version 20.10.
 pub fn is_old_cli() -> bool {
-    let said = std::process::Command::new("docker").arg("--version").output().unwrap();
-    String::from_utf8_lossy(&said.stdout).contains("version 20.")
+    let output = std::process::Command::new("docker").arg("--version").output().unwrap();
+    String::from_utf8_lossy(&output.stdout).contains("version 20.")
 }
 
-fn folder() -> PathBuf {
+fn corpus_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/compose")
 }
 
 /// Returns the name and Compose files of each stack in the corpus.
 pub fn corpus() -> Vec<(String, Vec<String>)> {
-    let files = std::fs::read_dir(folder()).unwrap();
+    let files = std::fs::read_dir(corpus_dir()).unwrap();
     let mut names: Vec<String> = files
         .filter_map(|file| file.unwrap().file_name().into_string().ok())
         .filter_map(|file| file.strip_suffix(".yml").map(str::to_owned))
         .collect();
     names.sort();
-    let path = |name: &str| folder().join(format!("{name}.yml")).to_str().unwrap().to_owned();
-    let first = names.iter().filter(|name| !name.contains('.'));
-    let all = first.map(|name| {
+    let path = |name: &str| corpus_dir().join(format!("{name}.yml")).to_str().unwrap().to_owned();
+    let base_names = names.iter().filter(|name| !name.contains('.'));
+    let all = base_names.map(|name| {
         let mut files = vec![path(name)];
         let second = format!("{name}.2");
         files.extend(names.contains(&second).then(|| path(&second)));
@@ -66,49 +66,49 @@ pub fn corpus() -> Vec<(String, Vec<String>)> {
     all.collect()
 }
 
-pub fn with_files(files: &[String]) -> impl Iterator<Item = &str> {
+pub fn file_args(files: &[String]) -> impl Iterator<Item = &str> {
     files.iter().flat_map(|file| ["-c", file])
 }
 
-fn docker_deploys(lab: &Lab, name: &str, files: &[String]) {
+fn deploy_with_docker(lab: &Lab, name: &str, files: &[String]) {
     let args: Vec<&str> =
-        ["stack", "deploy"].into_iter().chain(with_files(files)).chain([name]).collect();
+        ["stack", "deploy"].into_iter().chain(file_args(files)).chain([name]).collect();
     lab.docker(1, &args);
 }
 
 pub fn skep_stack(
     lab: &Lab,
-    sub: &str,
+    subcommand: &str,
     name: &str,
     files: &[String],
-    more: &[&str],
+    extra_args: &[&str],
 ) -> (i32, String) {
     let endpoint = lab.endpoint(1);
-    let args: Vec<&str> = ["-H", &endpoint, "stack", sub, name]
+    let args: Vec<&str> = ["-H", &endpoint, "stack", subcommand, name]
         .into_iter()
-        .chain(with_files(files))
-        .chain(more.iter().copied())
+        .chain(file_args(files))
+        .chain(extra_args.iter().copied())
         .collect();
     skep(&args)
 }
 
-fn listed(lab: &Lab, kind: &str, name: &str) -> Vec<String> {
+fn list_ids(lab: &Lab, kind: &str, name: &str) -> Vec<String> {
     let label = format!("label=com.docker.stack.namespace={name}");
-    let said = lab.docker(1, &[kind, "ls", "-q", "--filter", &label]);
-    said.split_whitespace().map(str::to_owned).collect()
+    let output = lab.docker(1, &[kind, "ls", "-q", "--filter", &label]);
+    output.split_whitespace().map(str::to_owned).collect()
 }
 
 /// Returns the specs of a stack's services, networks, secrets and configs, with IDs replaced by
 /// names.
 fn objects(lab: &Lab, name: &str) -> BTreeMap<String, Value> {
-    let mut found = BTreeMap::new();
+    let mut specs = BTreeMap::new();
     let mut names = Vec::new();
     let inspect = |kind: &str, id: &str| -> Value {
-        let said = lab.docker(1, &[kind, "inspect", id]);
-        serde_json::from_str::<Value>(&said).unwrap()[0].clone()
+        let output = lab.docker(1, &[kind, "inspect", id]);
+        serde_json::from_str::<Value>(&output).unwrap()[0].clone()
     };
     for kind in ["network", "secret", "config"] {
-        for id in listed(lab, kind, name) {
+        for id in list_ids(lab, kind, name) {
             let object = inspect(kind, &id);
             let spec = if kind == "network" {
                 let mut part = serde_json::Map::new();
@@ -122,10 +122,10 @@ fn objects(lab: &Lab, name: &str) -> BTreeMap<String, Value> {
             let id = object["ID"].as_str().or(object["Id"].as_str()).unwrap().to_owned();
             let title = format!("{kind} {}", spec["Name"].as_str().unwrap());
             names.push((id, title.clone()));
-            found.insert(title, spec);
+            specs.insert(title, spec);
         }
     }
-    for id in listed(lab, "service", name) {
+    for id in list_ids(lab, "service", name) {
         let mut text = inspect("service", &id)["Spec"].to_string();
         for (id, title) in &names {
             text = text.replace(id.as_str(), title);
@@ -135,37 +135,37 @@ fn objects(lab: &Lab, name: &str) -> BTreeMap<String, Value> {
         for list in ["Secrets", "Configs"] {
             let list = spec.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));
             if let Some(Value::Array(items)) = list {
-                items.sort_by_key(|one| one["File"]["Name"].to_string());
+                items.sort_by_key(|reference| reference["File"]["Name"].to_string());
             }
         }
-        found.insert(format!("service {}", spec["Name"].as_str().unwrap()), spec);
+        specs.insert(format!("service {}", spec["Name"].as_str().unwrap()), spec);
     }
     // Replace the stack name so that differently named stacks can be compared.
-    let text = serde_json::to_string(&found).unwrap().replace(name, "STACK");
+    let text = serde_json::to_string(&specs).unwrap().replace(name, "STACK");
     serde_json::from_str(&text).unwrap()
 }
 
 /// For every file in the corpus, the plan is empty after a deploy by Docker, and a deploy by skep
 /// creates the same objects as Docker.
-pub fn as_docker_deploys(lab: &Lab) {
+pub fn deploys_same_objects_as_docker(lab: &Lab) {
     let mut all = corpus();
     assert!(all.len() >= 43, "{}", all.len());
     if is_old_cli() {
-        println!("        skipped with Docker CLI 20.10: {}", NEWER.join(", "));
-        all.retain(|(name, _)| !NEWER.contains(&name.as_str()));
+        println!("        skipped with Docker CLI 20.10: {}", NEEDS_NEWER_CLI.join(", "));
+        all.retain(|(name, _)| !NEEDS_NEWER_CLI.contains(&name.as_str()));
     }
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for (name, files) in &all {
         let stack = format!("c-{name}");
-        docker_deploys(lab, &stack, files);
-        let (code, said) = skep_stack(lab, "plan", &stack, files, &[]);
+        deploy_with_docker(lab, &stack, files);
+        let (code, output) = skep_stack(lab, "plan", &stack, files, &[]);
         if code != 0 {
-            wrong.push(format!("{name}: exit {code}\n{said}"));
+            mismatches.push(format!("{name}: exit {code}\n{output}"));
         }
         // A removed job leaves its tasks behind, and therefore its network.
-        let both = (is_full() && name != "jobs") || DOZEN.contains(&name.as_str());
-        let theirs = both.then(|| objects(lab, &stack));
-        if theirs.is_none() {
+        let is_compared = (is_full() && name != "jobs") || ALWAYS_COMPARED.contains(&name.as_str());
+        let docker_objects = is_compared.then(|| objects(lab, &stack));
+        if docker_objects.is_none() {
             lab.try_docker(1, &["stack", "rm", &stack]);
             continue;
         }
@@ -173,22 +173,26 @@ pub fn as_docker_deploys(lab: &Lab) {
         // Use a new name, because a 20.10 manager lists removed networks for a while. Don't wait
         // for convergence, because some of the images don't exist.
         let stack = format!("s-{name}");
-        let (code, said) = skep_stack(lab, "deploy", &stack, files, &["--yes", "--timeout", "0s"]);
-        if said.contains('✗') {
-            wrong.push(format!("{name}: deploy {code}\n{said}"));
+        let (code, output) =
+            skep_stack(lab, "deploy", &stack, files, &["--yes", "--timeout", "0s"]);
+        if output.contains('✗') {
+            mismatches.push(format!("{name}: deploy {code}\n{output}"));
         }
-        let ours = objects(lab, &stack);
-        for (title, spec) in theirs.into_iter().flatten() {
-            if ours.get(&title) != Some(&spec) {
-                wrong.push(format!("{title}:\ndocker {spec}\nskep   {:?}", ours.get(&title)));
+        let skep_objects = objects(lab, &stack);
+        for (title, spec) in docker_objects.into_iter().flatten() {
+            if skep_objects.get(&title) != Some(&spec) {
+                mismatches.push(format!(
+                    "{title}:\ndocker {spec}\nskep   {:?}",
+                    skep_objects.get(&title)
+                ));
             }
         }
         lab.try_docker(1, &["stack", "rm", &stack]);
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n\n"));
 }
 
-pub fn written(dir: &Path, file: &str, text: &str) -> Vec<String> {
+pub fn write_compose_file(dir: &Path, file: &str, text: &str) -> Vec<String> {
     let path = dir.join(file);
     std::fs::write(&path, text).unwrap();
     vec![path.to_str().unwrap().to_owned()]
@@ -196,35 +200,38 @@ pub fn written(dir: &Path, file: &str, text: &str) -> Vec<String> {
 
 /// An identical deploy preserves the rollback target, a change updates only the affected service,
 /// and a failure stops the deploy and names the failed step.
-pub fn only_differences(lab: &Lab) {
+pub fn deploy_applies_only_changes(lab: &Lab) {
     let dir = lab.path("stack");
     std::fs::create_dir_all(&dir).unwrap();
-    let text = |image: &str, more: &str| {
+    let text = |image: &str, extra_services: &str| {
         format!(
-            "version: \"3.8\"\nservices:\n  web: {{ image: \"lab/app:{image}\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ replicas: 2, update_config: {{ monitor: 1s }} }} }}\n  api: {{ image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ update_config: {{ monitor: 1s }} }} }}\n{more}"
+            "version: \"3.8\"\nservices:\n  web: {{ image: \"lab/app:{image}\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ replicas: 2, update_config: {{ monitor: 1s }} }} }}\n  api: {{ image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ update_config: {{ monitor: 1s }} }} }}\n{extra_services}"
         )
     };
-    let first = written(&dir, "first.yml", &text("1.0", ""));
-    let second = written(&dir, "second.yml", &text("1.1", ""));
+    let first = write_compose_file(&dir, "first.yml", &text("1.0", ""));
+    let second = write_compose_file(&dir, "second.yml", &text("1.1", ""));
     let image = || lab.inspect("twice_web", "{{.Spec.TaskTemplate.ContainerSpec.Image}}");
     let version = |name: &str| lab.inspect(name, "{{.Version.Index}}");
-    let (code, said) = skep_stack(lab, "deploy", "twice", &first, &["--yes"]);
-    assert!(code == 0 && said.contains("✓ twice_web: converged, 2 of 2 tasks"), "{code} {said}");
+    let (code, output) = skep_stack(lab, "deploy", "twice", &first, &["--yes"]);
+    assert!(
+        code == 0 && output.contains("✓ twice_web: converged, 2 of 2 tasks"),
+        "{code} {output}"
+    );
     let api = version("twice_api");
-    let (code, said) = skep_stack(lab, "deploy", "twice", &second, &["--yes"]);
-    assert!(code == 0 && said.contains("2 running tasks restart"), "{code} {said}");
+    let (code, output) = skep_stack(lab, "deploy", "twice", &second, &["--yes"]);
+    assert!(code == 0 && output.contains("2 running tasks restart"), "{code} {output}");
     assert_eq!(version("twice_api"), api, "an unchanged service should not be updated");
 
     // After an identical deploy, `docker service rollback` still restores the old image.
     let web = version("twice_web");
-    let (code, said) = skep_stack(lab, "deploy", "twice", &second, &["--yes"]);
-    assert!(code == 0 && said.contains("nothing to change"), "{code} {said}");
+    let (code, output) = skep_stack(lab, "deploy", "twice", &second, &["--yes"]);
+    assert!(code == 0 && output.contains("nothing to change"), "{code} {output}");
     assert_eq!(version("twice_web"), web);
     lab.docker(1, &["service", "rollback", "-d", "twice_web"]);
     assert!(image().ends_with(":1.0"), "{}", image());
     // An identical deploy by Docker overwrites the rollback target.
-    docker_deploys(lab, "twice", &second);
-    docker_deploys(lab, "twice", &second);
+    deploy_with_docker(lab, "twice", &second);
+    deploy_with_docker(lab, "twice", &second);
     lab.docker(1, &["service", "rollback", "-d", "twice_web"]);
     assert!(
         image().ends_with(":1.1"),
@@ -234,58 +241,61 @@ pub fn only_differences(lab: &Lab) {
 
     // The plan shows a manual change and reverts it, as Docker would.
     lab.docker(1, &["service", "scale", "-d", "twice_web=4"]);
-    let (code, said) = skep_stack(lab, "plan", "twice", &second, &[]);
-    assert!(code == 2 && said.contains("replicas 4 → 2"), "{code} {said}");
+    let (code, output) = skep_stack(lab, "plan", "twice", &second, &[]);
+    assert!(code == 2 && output.contains("replicas 4 → 2"), "{code} {output}");
 
     // When the engine rejects a step, the later steps are not sent. The invalid template field is
     // inside a block, where skep's own validation leaves it to the engine.
-    let more = "  b-refused: { image: \"lab/app:1.0\", command: sleep 100000, hostname: \"{{if true}}{{.No}}{{end}}\" }\n  z-last: { image: \"lab/app:1.0\", command: sleep 100000 }\n";
-    let third = written(&dir, "third.yml", &text("1.1", more));
-    let (code, said) = skep_stack(lab, "deploy", "twice", &third, &["--yes"]);
-    assert_eq!(code, 1, "{said}");
+    let extra_services = "  b-refused: { image: \"lab/app:1.0\", command: sleep 100000, hostname: \"{{if true}}{{.No}}{{end}}\" }\n  z-last: { image: \"lab/app:1.0\", command: sleep 100000 }\n";
+    let third = write_compose_file(&dir, "third.yml", &text("1.1", extra_services));
+    let (code, output) = skep_stack(lab, "deploy", "twice", &third, &["--yes"]);
+    assert_eq!(code, 1, "{output}");
     assert!(
-        said.contains("✗ create service twice_b-refused")
-            && said.contains("expanding hostname failed"),
-        "{said}"
+        output.contains("✗ create service twice_b-refused")
+            && output.contains("expanding hostname failed"),
+        "{output}"
     );
     assert!(
-        said.contains("not applied:") && said.contains("create service twice_z-last"),
-        "{said}"
+        output.contains("not applied:") && output.contains("create service twice_z-last"),
+        "{output}"
     );
-    let there = listed(lab, "service", "twice").len();
-    assert_eq!(there, 2);
+    let service_count = list_ids(lab, "service", "twice").len();
+    assert_eq!(service_count, 2);
 
     // Services that are missing from the files are removed only with `--prune`.
-    let only = written(
+    let only = write_compose_file(
         &dir,
         "only.yml",
         "version: \"3.8\"\nservices:\n  api: { image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, deploy: { update_config: { monitor: 1s } } }\n",
     );
-    let (code, said) = skep_stack(lab, "plan", "twice", &only, &[]);
-    assert!(code == 0 && said.contains("twice_web is not in the Compose files"), "{code} {said}");
-    let (code, said) = skep_stack(lab, "deploy", "twice", &only, &["--prune", "--yes"]);
-    assert!(code == 0 && said.contains("✓ remove twice_web"), "{code} {said}");
-    assert_eq!(listed(lab, "service", "twice").len(), 1);
+    let (code, output) = skep_stack(lab, "plan", "twice", &only, &[]);
+    assert!(
+        code == 0 && output.contains("twice_web is not in the Compose files"),
+        "{code} {output}"
+    );
+    let (code, output) = skep_stack(lab, "deploy", "twice", &only, &["--prune", "--yes"]);
+    assert!(code == 0 && output.contains("✓ remove twice_web"), "{code} {output}");
+    assert_eq!(list_ids(lab, "service", "twice").len(), 1);
     // `stack rm` waits until everything is removed, including the networks.
-    let (code, said) = skep_stack(lab, "rm", "twice", &[], &["--yes"]);
-    assert!(code == 0 && said.contains("✓ remove network twice_default"), "{code} {said}");
-    assert!(listed(lab, "network", "twice").is_empty());
-    let (code, said) = skep_stack(lab, "rm", "twice", &[], &["--yes"]);
-    assert!(code == 1 && said.contains("no such stack: twice"), "{code} {said}");
+    let (code, output) = skep_stack(lab, "rm", "twice", &[], &["--yes"]);
+    assert!(code == 0 && output.contains("✓ remove network twice_default"), "{code} {output}");
+    assert!(list_ids(lab, "network", "twice").is_empty());
+    let (code, output) = skep_stack(lab, "rm", "twice", &[], &["--yes"]);
+    assert!(code == 1 && output.contains("no such stack: twice"), "{code} {output}");
 
     // `docker stack rm` returns before the tasks stop. Until they do, the network is still listed
     // but can't be joined.
-    let (code, said) = skep_stack(lab, "deploy", "twice", &first, &["--yes"]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = skep_stack(lab, "deploy", "twice", &first, &["--yes"]);
+    assert_eq!(code, 0, "{output}");
     lab.docker(1, &["stack", "rm", "twice"]);
-    let (code, said) = skep_stack(lab, "deploy", "twice", &first, &["--yes"]);
-    assert!(code == 0 && said.contains("✓ create network twice_default"), "{code} {said}");
+    let (code, output) = skep_stack(lab, "deploy", "twice", &first, &["--yes"]);
+    assert!(code == 0 && output.contains("✓ create network twice_default"), "{code} {output}");
     skep_stack(lab, "rm", "twice", &[], &["--yes"]);
 }
 
 /// Powers off the leader during a deploy. skep must report each step correctly and send nothing
 /// twice, and running the same command again must complete the deploy.
-pub fn leader_lost(lab: &Lab) {
+pub fn survives_leader_loss(lab: &Lab) {
     let dir = lab.path("stack");
     std::fs::create_dir_all(&dir).unwrap();
     let service = |n| {
@@ -294,10 +304,11 @@ pub fn leader_lost(lab: &Lab) {
         )
     };
     let services: String = (0..20).map(service).collect();
-    let files = written(&dir, "many.yml", &format!("version: \"3.8\"\nservices:\n{services}"));
+    let files =
+        write_compose_file(&dir, "many.yml", &format!("version: \"3.8\"\nservices:\n{services}"));
     let is_leader = |node: &u32| {
-        let asked = ["node", "inspect", "self", "--format", "{{.ManagerStatus.Leader}}"];
-        lab.docker(*node, &asked) == "true"
+        let args = ["node", "inspect", "self", "--format", "{{.ManagerStatus.Leader}}"];
+        lab.docker(*node, &args) == "true"
     };
     let leader = (1..=3).find(is_leader).expect("the Swarm has no leader");
     let witness = leader % 3 + 1;
@@ -314,10 +325,10 @@ pub fn leader_lost(lab: &Lab) {
             .stderr(Stdio::piped());
         command
     };
-    let there = || -> Vec<String> {
+    let list_services = || -> Vec<String> {
         let format = ["service", "ls", "--filter", "name=many_", "--format", "{{.Name}}"];
         let mut names = None;
-        wait(LATER, "the Swarm responds", || {
+        wait(LONG_TIMEOUT, "the Swarm responds", || {
             let list = lab.try_docker(witness, &format);
             names =
                 list.status.success().then(|| String::from_utf8_lossy(&list.stdout).into_owned());
@@ -326,56 +337,58 @@ pub fn leader_lost(lab: &Lab) {
         names.unwrap().lines().map(str::to_owned).collect()
     };
 
-    let off = lab.power_off(leader);
+    let power_off = lab.power_off(leader);
     let mut first = deploy().spawn().expect("failed to start skep");
-    let mut said = BufReader::new(first.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut output = BufReader::new(first.stdout.take().unwrap()).lines().map(Result::unwrap);
     let mut lines: Vec<String> = Vec::new();
     while lines.iter().filter(|line| line.starts_with("✓ create service")).count() < 5 {
-        lines.push(said.next().expect("skep exited before creating five services"));
+        lines.push(output.next().expect("skep exited before creating five services"));
     }
-    off();
-    lines.extend(said);
-    let mut told = String::new();
-    first.stderr.take().unwrap().read_to_string(&mut told).unwrap();
+    power_off();
+    lines.extend(output);
+    let mut stderr = String::new();
+    first.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
     let code = first.wait().unwrap().code();
-    let after = there();
-    let text = format!("{}\n{told}", lines.join("\n"));
-    let of = |mark: &str| -> Vec<String> {
-        let names = lines.iter().filter_map(|line| line.strip_prefix(mark));
+    let after = list_services();
+    let text = format!("{}\n{stderr}", lines.join("\n"));
+    let names_with_prefix = |prefix: &str| -> Vec<String> {
+        let names = lines.iter().filter_map(|line| line.strip_prefix(prefix));
         names.map(|rest| rest.split(':').next().unwrap().trim().to_owned()).collect()
     };
-    let written = of("✓ create service ");
-    assert!(written.iter().all(|name| after.contains(name)), "{after:?}\n{text}");
-    let not = told.lines().find_map(|line| line.split_once("not applied: ")).map(|(_, rest)| rest);
-    let not: Vec<&str> = not.map_or(Vec::new(), |names| names.split(", ").collect());
-    let is_there = |title: &&str| after.iter().any(|name| title.ends_with(name));
-    assert!(!not.iter().any(is_there), "{after:?}\n{text}");
-    assert_eq!(code, Some(if written.len() == 20 { 0 } else { 1 }), "{text}");
+    let created = names_with_prefix("✓ create service ");
+    assert!(created.iter().all(|name| after.contains(name)), "{after:?}\n{text}");
+    let not_applied =
+        stderr.lines().find_map(|line| line.split_once("not applied: ")).map(|(_, rest)| rest);
+    let not_applied: Vec<&str> =
+        not_applied.map_or(Vec::new(), |names| names.split(", ").collect());
+    let exists = |title: &&str| after.iter().any(|name| title.ends_with(name));
+    assert!(!not_applied.iter().any(exists), "{after:?}\n{text}");
+    assert_eq!(code, Some(if created.len() == 20 { 0 } else { 1 }), "{text}");
     println!(
         "        {} applied, {} not applied after losing the leader",
-        written.len(),
-        not.len()
+        created.len(),
+        not_applied.len()
     );
 
-    let again = deploy().output().expect("failed to run skep");
-    let text = String::from_utf8_lossy(&again.stdout) + String::from_utf8_lossy(&again.stderr);
-    assert!(again.status.success(), "{text}");
-    assert!(written.iter().all(|name| !text.contains(&format!("create service {name}"))), "{text}");
-    assert_eq!(there().len(), 20);
+    let retry = deploy().output().expect("failed to run skep");
+    let text = String::from_utf8_lossy(&retry.stdout) + String::from_utf8_lossy(&retry.stderr);
+    assert!(retry.status.success(), "{text}");
+    assert!(created.iter().all(|name| !text.contains(&format!("create service {name}"))), "{text}");
+    assert_eq!(list_services().len(), 20);
     let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl")).unwrap();
     let sent = |name: &str| {
         let lines = audit.lines().filter(|line| line.contains(&format!("\"service\":\"{name}\"")));
         lines.filter(|line| line.contains("\"result\":\"sent\"")).count()
     };
-    assert!(written.iter().all(|name| sent(name) == 1), "{audit}");
+    assert!(created.iter().all(|name| sent(name) == 1), "{audit}");
     lab.start(leader);
-    managers_back(lab);
-    let (code, said) = skep_stack(lab, "rm", "many", &[], &["--yes"]);
-    assert_eq!(code, 0, "{said}");
+    wait_for_managers(lab);
+    let (code, output) = skep_stack(lab, "rm", "many", &[], &["--yes"]);
+    assert_eq!(code, 0, "{output}");
 }
 
 /// Deploys a stack from the TUI, undoes a failed deploy, and removes the stack.
-pub fn on_the_screen(lab: &Lab) {
+pub fn deploys_from_tui(lab: &Lab) {
     let dir = lab.path("screen stack");
     std::fs::create_dir_all(&dir).unwrap();
     let service = |image: &str, command: &str| {
@@ -383,25 +396,25 @@ pub fn on_the_screen(lab: &Lab) {
             "{{ image: \"{image}\", command: \"{command}\", stop_grace_period: 1s, deploy: {{ replicas: 2, restart_policy: {{ delay: 1s }}, update_config: {{ monitor: 2s }} }} }}"
         )
     };
-    let runs = "sleep 100000";
+    let sleep_command = "sleep 100000";
     let file = |name: &str, image: &str, command: &str| {
         let text = format!(
             "version: \"3.8\"\nservices:\n  api: {}\n  web: {}\n",
-            service("lab/app:1.0", runs),
+            service("lab/app:1.0", sleep_command),
             service(image, command)
         );
-        written(&dir, name, &text).remove(0)
+        write_compose_file(&dir, name, &text).remove(0)
     };
     let image = || lab.inspect("keyed_web", "{{.Spec.TaskTemplate.ContainerSpec.Image}}");
-    let first = file("first.yml", "lab/app:1.0", runs);
-    let mut tui = open(lab, 1);
+    let first = file("first.yml", "lab/app:1.0", sleep_command);
+    let mut tui = open_tui(lab, 1);
 
     // Deploy a new stack by name.
     tui.keys(&format!(":stack deploy '{first}' keyed\r"));
-    tui.shows(LATER, "Plan: deploy keyed");
-    tui.shows(SOON, "create");
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: deploy keyed");
+    tui.wait_for_text(SHORT_TIMEOUT, "create");
     tui.keys("y");
-    tui.line(LATER, &["✓", "deploy keyed", "2 of 2 services converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "deploy keyed", "2 of 2 services converged"]);
     assert!(image().ends_with(":1.0"), "{}", image());
     tui.keys("x");
 
@@ -409,28 +422,32 @@ pub fn on_the_screen(lab: &Lab) {
     // missing image would not fail, because Engine 29 retries the pull forever.
     let second = file("second.yml", "lab/app:1.1", "false");
     tui.keys("9/\x15keyed\r");
-    tui.line(SOON, &["›", "keyed"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["›", "keyed"]);
     tui.keys("u");
-    tui.shows(SOON, "first.yml");
+    tui.wait_for_text(SHORT_TIMEOUT, "first.yml");
     tui.keys(&format!("\x15'{second}'\r"));
-    tui.shows(LATER, "image lab/app:1.0 → lab/app:1.1");
-    tui.shows(SOON, "1 to update");
+    tui.wait_for_text(LONG_TIMEOUT, "image lab/app:1.0 → lab/app:1.1");
+    tui.wait_for_text(SHORT_TIMEOUT, "1 to update");
     tui.keys("y");
-    tui.line(LATER, &["✗", "deploy keyed"]);
-    tui.shows(SOON, "roll back deploy");
+    tui.wait_for_line(LONG_TIMEOUT, &["✗", "deploy keyed"]);
+    tui.wait_for_text(SHORT_TIMEOUT, "roll back deploy");
 
     // Undo the whole deploy with a single plan.
     tui.keys("\x12");
-    tui.shows(LATER, "Plan: undo the deploy of keyed");
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: undo the deploy of keyed");
     tui.keys("y");
-    tui.line(LATER, &["✓", "undo the deploy of keyed", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "undo the deploy of keyed", "converged"]);
     assert!(image().ends_with("lab/app:1.0"), "{}", image());
     tui.keys("x");
 
     // Docker's own error is shown for an invalid file. It follows the path and may wrap anywhere.
-    let bad = written(&dir, "bad.yml", "version: \"3.8\"\nservices: { web: { include: x } }\n");
+    let bad = write_compose_file(
+        &dir,
+        "bad.yml",
+        "version: \"3.8\"\nservices: { web: { include: x } }\n",
+    );
     tui.keys(&format!("u\x15'{}'\r", bad[0]));
-    tui.until(LATER, "Docker's error is shown", |screen| {
+    tui.wait_until(LONG_TIMEOUT, "Docker's error is shown", |screen| {
         screen.split_once("bad.yml:").is_some_and(|(_, error)| {
             "Additional property include is not allowed".split(' ').all(|word| error.contains(word))
         })
@@ -439,10 +456,10 @@ pub fn on_the_screen(lab: &Lab) {
 
     // Removing a stack requires typing its name.
     tui.keys("\x1b[3~");
-    tui.shows(LATER, "type \"keyed\" to confirm");
+    tui.wait_for_text(LONG_TIMEOUT, "type \"keyed\" to confirm");
     tui.keys("keyed\r");
-    tui.line(LATER, &["✓", "remove stack keyed"]);
-    assert!(listed(lab, "service", "keyed").is_empty());
-    assert!(listed(lab, "network", "keyed").is_empty());
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "remove stack keyed"]);
+    assert!(list_ids(lab, "service", "keyed").is_empty());
+    assert!(list_ids(lab, "network", "keyed").is_empty());
     tui.quit();
 }

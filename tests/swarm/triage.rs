@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use super::{
     lab::{Lab, UPDATE_STATE, wait},
-    nodes::managers_back,
-    scenarios::open,
-    tui::{LATER, SOON, Tui},
+    nodes::wait_for_managers,
+    scenarios::open_tui,
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
 /// The maximum time between breaking the Swarm and seeing the finding.
-const FOUND: Duration = Duration::from_secs(75);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Shortens the triage thresholds for tests.
 const CONFIG: &str = "[triage]\nstarting = \"4s\"\nstuck = \"4s\"\n";
@@ -45,60 +45,71 @@ pub fn problems(lab: &Lab, node: u32) -> Vec<Value> {
     json["problems"].as_array().cloned().unwrap_or_default()
 }
 
-pub fn loud(problems: &[Value]) -> Vec<&Value> {
+pub fn above_advice(problems: &[Value]) -> Vec<&Value> {
     problems.iter().filter(|p| p["severity"] != "advice").collect()
 }
 
 /// Waits until skep reports nothing more severe than advice.
-pub fn calm(lab: &Lab) {
-    let begun = std::time::Instant::now();
+pub fn wait_until_healthy(lab: &Lab) {
+    let started_at = std::time::Instant::now();
     loop {
-        let all = problems(lab, 1);
-        if !all.is_empty() && loud(&all).is_empty() {
+        let current = problems(lab, 1);
+        if !current.is_empty() && above_advice(&current).is_empty() {
             return;
         }
-        assert!(begun.elapsed() < LATER, "problems remain: {:#?}", loud(&all));
+        assert!(
+            started_at.elapsed() < LONG_TIMEOUT,
+            "problems remain: {:#?}",
+            above_advice(&current)
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
 /// Waits until the most severe problem matches. An empty `object` or `cause` matches any value.
-pub fn first(lab: &Lab, object: &str, rules: &[&str], cause: &str, says: &str) {
+pub fn wait_for_top_problem(
+    lab: &Lab,
+    object: &str,
+    rules: &[&str],
+    cause: &str,
+    expected_message: &str,
+) {
     let mut last = Vec::new();
-    let begun = std::time::Instant::now();
+    let started_at = std::time::Instant::now();
     loop {
-        let all = problems(lab, 1);
-        if let Some(head) = all.first() {
-            let is = |key: &str, want: &str| want.is_empty() || head[key] == want;
-            let said = head["message"].as_str().unwrap_or("");
-            if is("object", object)
-                && rules.iter().any(|r| head["rule"] == *r)
-                && is("cause", cause)
-                && said.contains(says)
+        let current = problems(lab, 1);
+        if let Some(top) = current.first() {
+            let field_matches =
+                |key: &str, expected: &str| expected.is_empty() || top[key] == expected;
+            let message = top["message"].as_str().unwrap_or("");
+            if field_matches("object", object)
+                && rules.iter().any(|r| top["rule"] == *r)
+                && field_matches("cause", cause)
+                && message.contains(expected_message)
             {
                 return;
             }
         }
-        if !all.is_empty() {
-            last = all;
+        if !current.is_empty() {
+            last = current;
         }
         assert!(
-            begun.elapsed() < FOUND,
-            "{object}: expected {rules:?} with cause {cause} and message {says:?}, got {:#?}",
+            started_at.elapsed() < DETECTION_TIMEOUT,
+            "{object}: expected {rules:?} with cause {cause} and message {expected_message:?}, got {:#?}",
             last.iter().take(3).collect::<Vec<_>>()
         );
         std::thread::sleep(Duration::from_millis(150));
     }
 }
 
-pub fn create(lab: &Lab, name: &str, more: &[&str]) {
+pub fn create(lab: &Lab, name: &str, extra_args: &[&str]) {
     let mut args = vec!["service", "create", "--detach", "--no-resolve-image", "--name", name];
     args.extend(["--stop-grace-period", "1s", "--restart-delay", "1s"]);
     // Jobs don't accept update settings.
-    if !more.contains(&"replicated-job") {
+    if !extra_args.contains(&"replicated-job") {
         args.extend(["--update-monitor", "2s"]);
     }
-    args.extend(more);
+    args.extend(extra_args);
     lab.docker(1, &args);
 }
 
@@ -107,29 +118,29 @@ pub fn remove(lab: &Lab, name: &str) {
 }
 
 /// The arguments that create a broken service, and the top problem that skep must report for it.
-struct Broken {
-    how: &'static [&'static str],
+struct BrokenService {
+    args: &'static [&'static str],
     rules: &'static [&'static str],
     cause: &'static str,
-    says: &'static str,
+    expected_message: &'static str,
 }
 
 const DOWN: &[&str] = &["service-down"];
-const SHORT: &[&str] = &["service-below"];
+const BELOW_DESIRED: &[&str] = &["service-below"];
 
 const fn broken(
-    how: &'static [&'static str],
+    args: &'static [&'static str],
     rules: &'static [&'static str],
     cause: &'static str,
-    says: &'static str,
-) -> Broken {
-    Broken { how, rules, cause, says }
+    expected_message: &'static str,
+) -> BrokenService {
+    BrokenService { args, rules, cause, expected_message }
 }
 
 const SLEEP: [&str; 3] = ["lab/app:1.0", "sleep", "100000"];
 const MEMORY_HOG: &str = "a=$(yes | head -c 200000000); sleep 100";
 
-const ALL: &[(&str, Broken)] = &[
+const BROKEN_SERVICES: &[(&str, BrokenService)] = &[
     ("bad-image", broken(&["no/such:1"], DOWN, "image-missing", "image no/such:1 not found")),
     (
         "exit",
@@ -237,7 +248,7 @@ const ALL: &[(&str, Broken)] = &[
                 SLEEP[1],
                 SLEEP[2],
             ],
-            SHORT,
+            BELOW_DESIRED,
             "no-node-port",
             "host port 8088 is in use by its own tasks",
         ),
@@ -246,7 +257,7 @@ const ALL: &[(&str, Broken)] = &[
         "max-per-node",
         broken(
             &["--replicas", "7", "--replicas-max-per-node", "1", SLEEP[0], SLEEP[1], SLEEP[2]],
-            SHORT,
+            BELOW_DESIRED,
             "no-node-max",
             "limit of 1 per node on 5 nodes allows 5 of 7 replicas",
         ),
@@ -356,38 +367,38 @@ const ALL: &[(&str, Broken)] = &[
 ];
 
 /// Creates the broken services one at a time, so that each is the subject of the top problem.
-pub fn broken_services(lab: &Lab) {
+pub fn diagnoses_broken_services(lab: &Lab) {
     lab.docker(1, &["network", "create", "-d", "overlay", "--subnet", "10.99.0.0/29", "tiny"]);
-    calm(lab);
-    let retries = lab.retries_pulls();
-    for (name, broken) in ALL {
-        let begun = std::time::Instant::now();
-        let (cause, says) = match &retries {
+    wait_until_healthy(lab);
+    let retrying_node = lab.node_that_retries_pulls();
+    for (name, broken) in BROKEN_SERVICES {
+        let started_at = std::time::Instant::now();
+        let (cause, expected_message) = match &retrying_node {
             // The lab can't reach any registry, and this engine version reports that as the cause.
             Some(node) if broken.cause == "image-missing" => {
-                let there = format!("node.hostname=={node}");
-                create(lab, name, &[&["--constraint", &there], broken.how].concat());
+                let constraint = format!("node.hostname=={node}");
+                create(lab, name, &[&["--constraint", &constraint], broken.args].concat());
                 ("registry-unreachable", "can't reach the registry")
             }
             _ => {
-                create(lab, name, broken.how);
-                (broken.cause, broken.says)
+                create(lab, name, broken.args);
+                (broken.cause, broken.expected_message)
             }
         };
-        first(lab, name, broken.rules, cause, says);
-        println!("        {name}: {cause} after {:.1} s", begun.elapsed().as_secs_f64());
+        wait_for_top_problem(lab, name, broken.rules, cause, expected_message);
+        println!("        {name}: {cause} after {:.1} s", started_at.elapsed().as_secs_f64());
         remove(lab, name);
     }
-    wait(LATER, "the network can be removed", || {
+    wait(LONG_TIMEOUT, "the network can be removed", || {
         lab.try_docker(1, &["network", "rm", "tiny"]).status.success()
     });
-    calm(lab);
+    wait_until_healthy(lab);
     // Check the monitoring exit codes, and filtering by rule.
     let (code, text) = skep(lab, 1, &["check"]);
     assert!(code == 0 && text.starts_with("SWARM OK: 5 nodes"), "{code} {text}");
     assert_eq!(skep(lab, 1, &["check", "--only", "no-such-rule"]).0, 64);
     create(lab, "mars", &["--constraint", "node.labels.zone==mars", "lab/app:1.0", "sleep", "9"]);
-    first(lab, "mars", DOWN, "no-node-constraint", "");
+    wait_for_top_problem(lab, "mars", DOWN, "no-node-constraint", "");
     let (code, text) = skep(lab, 1, &["check"]);
     assert!(code == 2 && text.starts_with("SWARM CRITICAL: mars 0/1"), "{code} {text}");
     assert_eq!(skep(lab, 1, &["check", "--ignore", "service-down"]).0, 0);
@@ -397,67 +408,79 @@ pub fn broken_services(lab: &Lab) {
 }
 
 /// Fails an update under each of the engine's failure actions.
-pub fn failing_updates(lab: &Lab) {
-    let update = |name: &str, more: &[&str]| {
+pub fn diagnoses_failed_updates(lab: &Lab) {
+    let update = |name: &str, extra_args: &[&str]| {
         let mut args = vec!["service", "update", "--detach", "--no-resolve-image"];
-        args.extend(more);
+        args.extend(extra_args);
         args.push(name);
         lab.docker(1, &args);
     };
-    let service = |name: &str, more: &[&str]| lab.service(name, 2, more);
+    let service = |name: &str, extra_args: &[&str]| lab.service(name, 2, extra_args);
     service("pausing", &[]);
     update("pausing", &["--args", "sh -c 'exit 3'"]);
-    first(
+    wait_for_top_problem(
         lab,
         "pausing",
         &["update-paused"],
         "exit-code",
         "update paused: task: non-zero exit (3)",
     );
-    let all = problems(lab, 1);
-    assert_eq!(all[0]["before"]["change"], "command changed", "{:#}", all[0]);
+    let current = problems(lab, 1);
+    assert_eq!(current[0]["before"]["change"], "command changed", "{:#}", current[0]);
     remove(lab, "pausing");
 
     service("undoing", &["--update-failure-action", "rollback"]);
     // An engine that retries the pull forever never rolls back, so use a failing command there.
-    let (bad, cause) = match lab.retries_pulls() {
+    let (bad, cause) = match lab.node_that_retries_pulls() {
         Some(_) => (["--args", "sh -c 'exit 5'"], "exit-code"),
         None => (["--image", "no/such:2"], "image-missing"),
     };
     update("undoing", &bad);
-    first(lab, "undoing", &["update-rolled-back"], cause, "update rolled back");
+    wait_for_top_problem(lab, "undoing", &["update-rolled-back"], cause, "update rolled back");
     remove(lab, "undoing");
 
     service("going-on", &["--update-failure-action", "continue", "--update-parallelism", "0"]);
     update("going-on", &["--args", "sh -c 'exit 4'"]);
-    first(lab, "going-on", &["update-endless"], "exit-code", "all new tasks are failing");
+    wait_for_top_problem(
+        lab,
+        "going-on",
+        &["update-endless"],
+        "exit-code",
+        "all new tasks are failing",
+    );
     remove(lab, "going-on");
 
     // The previous spec now fails too. The engine sometimes misses that and completes the rollback
     // instead of pausing it, so retry.
     for _ in 0..3 {
-        let ended = doomed_rollback(lab, &update);
-        if ended == "rollback_paused" {
-            first(lab, "doomed", &["rollback-paused"], "exit-code", "rollback paused");
+        let final_state = run_failing_rollback(lab, &update);
+        if final_state == "rollback_paused" {
+            wait_for_top_problem(
+                lab,
+                "doomed",
+                &["rollback-paused"],
+                "exit-code",
+                "rollback paused",
+            );
             remove(lab, "doomed");
-            calm(lab);
+            wait_until_healthy(lab);
             return;
         }
-        println!("        the engine reported {ended}; retrying");
+        println!("        the engine reported {final_state}; retrying");
         remove(lab, "doomed");
-        calm(lab);
+        wait_until_healthy(lab);
     }
     panic!("no rollback was paused");
 }
 
 /// Makes both an update and its rollback fail, and returns the final update state. The failure is
 /// triggered by a file in a directory that all nodes share.
-fn doomed_rollback(lab: &Lab, update: &impl Fn(&str, &[&str])) -> String {
+fn run_failing_rollback(lab: &Lab, update: &impl Fn(&str, &[&str])) -> String {
     let flag = lab.path("flag");
     let _ = std::fs::remove_dir_all(&flag);
     std::fs::create_dir_all(&flag).expect("failed to create the flag directory");
     let mount = format!("type=bind,source={},target=/flag", flag.display());
-    let run = "test -e /flag/broken && exit 6; : > /flag/$HOSTNAME; sleep 100000";
+    let script = "test -e /flag/broken && exit 6; : > /flag/$HOSTNAME; sleep 100000";
     create(
         lab,
         "doomed",
@@ -475,20 +498,20 @@ fn doomed_rollback(lab: &Lab, update: &impl Fn(&str, &[&str])) -> String {
             "lab/app:1.0",
             "sh",
             "-c",
-            run,
+            script,
         ],
     );
-    lab.converged("doomed", "2");
-    wait(SOON, "both tasks have checked the flag", || {
+    lab.wait_for_replicas("doomed", "2");
+    wait(SHORT_TIMEOUT, "both tasks have checked the flag", || {
         flag.read_dir().is_ok_and(|dir| dir.count() == 2)
     });
     std::fs::write(flag.join("broken"), "").expect("failed to write the flag");
     update("doomed", &["--args", "sh -c 'exit 7'"]);
-    let begun = std::time::Instant::now();
+    let started_at = std::time::Instant::now();
     loop {
         let state = lab.inspect("doomed", UPDATE_STATE);
         let has_ended = ["rollback_paused", "rollback_completed"].contains(&&*state);
-        if has_ended || begun.elapsed() > LATER {
+        if has_ended || started_at.elapsed() > LONG_TIMEOUT {
             return state;
         }
         std::thread::sleep(Duration::from_millis(100));
@@ -496,49 +519,53 @@ fn doomed_rollback(lab: &Lab, update: &impl Fn(&str, &[&str])) -> String {
 }
 
 /// Partitions, drains and crashes nodes, and checks the predicted and reported impact on services.
-pub fn lost_nodes(lab: &Lab) {
+pub fn diagnoses_lost_nodes(lab: &Lab) {
     create(
         lab,
         "pinned",
         &["--constraint", "node.hostname==node5", "lab/app:1.0", "sleep", "100000"],
     );
-    lab.converged("pinned", "1");
+    lab.wait_for_replicas("pinned", "1");
     create(lab, "agent", &["--mode", "global", "lab/app:1.0", "sleep", "100000"]);
-    calm(lab);
+    wait_until_healthy(lab);
 
-    let mut tui = open(lab, 1);
+    let mut tui = open_tui(lab, 1);
     tui.keys("3/node5\rb");
-    tui.shows(SOON, "What if node5 fails?");
-    tui.shows(SOON, "pinned goes down: no other node can run it");
+    tui.wait_for_text(SHORT_TIMEOUT, "What if node5 fails?");
+    tui.wait_for_text(SHORT_TIMEOUT, "pinned goes down: no other node can run it");
     tui.keys("\x1b");
     lab.run(&["cut", "5"]);
-    first(lab, "node5", &["node-down"], "", "pinned is down");
-    let all = problems(lab, 1);
-    assert_eq!(loud(&all).iter().filter(|p| p["folded_into"].is_null()).count(), 1, "{all:#?}");
-    let folded = all.iter().find(|p| p["object"] == "pinned" && p["rule"] == "service-down");
+    wait_for_top_problem(lab, "node5", &["node-down"], "", "pinned is down");
+    let current = problems(lab, 1);
+    assert_eq!(
+        above_advice(&current).iter().filter(|p| p["folded_into"].is_null()).count(),
+        1,
+        "{current:#?}"
+    );
+    let folded = current.iter().find(|p| p["object"] == "pinned" && p["rule"] == "service-down");
     assert_eq!(
         folded.expect("the service should be reported too")["folded_into"]["object"],
         "node5"
     );
     tui.keys("7");
-    tui.line(SOON, &["critical", "node5 is down", "pinned is down"]);
-    tui.shows(SOON, "related");
+    tui.wait_for_line(SHORT_TIMEOUT, &["critical", "node5 is down", "pinned is down"]);
+    tui.wait_for_text(SHORT_TIMEOUT, "related");
     // An acknowledgment survives a restart and can be removed.
     tui.keys("a");
-    tui.line(SOON, &["– acked", "node5 is down"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["– acked", "node5 is down"]);
     tui.quit();
-    let mut tui = open(lab, 1);
+    let mut tui = open_tui(lab, 1);
     tui.keys("7");
-    tui.line(SOON, &["– acked", "node5 is down"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["– acked", "node5 is down"]);
     tui.keys("a");
-    tui.line(SOON, &["✗ critical", "node5 is down"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["✗ critical", "node5 is down"]);
     lab.run(&["heal", "5"]);
-    tui.line(LATER, &["✓ resolved", "node5 is down"]);
-    calm(lab);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓ resolved", "node5 is down"]);
+    wait_until_healthy(lab);
 
     // After a drain, the pinned service has no eligible node.
     lab.docker(1, &["node", "update", "--availability", "drain", "node5"]);
-    first(
+    wait_for_top_problem(
         lab,
         "pinned",
         DOWN,
@@ -546,20 +573,26 @@ pub fn lost_nodes(lab: &Lab) {
         "only node5 meets node.hostname==node5, but it is unavailable (drained)",
     );
     lab.docker(1, &["node", "update", "--availability", "pause", "node5"]);
-    wait(LATER, "the paused node is reported", || {
+    wait(LONG_TIMEOUT, "the paused node is reported", || {
         problems(lab, 1).iter().any(|p| p["rule"] == "node-paused" && p["object"] == "node5")
     });
     lab.docker(1, &["node", "update", "--availability", "active", "node5"]);
-    calm(lab);
+    wait_until_healthy(lab);
 
     // Losing a manager also puts the quorum at risk.
     lab.crash(3);
-    first(lab, "node3", &["node-down"], "", "quorum at risk: can't lose another manager");
+    wait_for_top_problem(
+        lab,
+        "node3",
+        &["node-down"],
+        "",
+        "quorum at risk: can't lose another manager",
+    );
     let rules: Vec<Value> = problems(lab, 1).iter().map(|p| p["rule"].clone()).collect();
     assert!(rules.contains(&"quorum-risk".into()) && rules.contains(&"manager-unreachable".into()));
     lab.start(3);
-    managers_back(lab);
-    calm(lab);
+    wait_for_managers(lab);
+    wait_until_healthy(lab);
     let advice: Vec<Value> = problems(lab, 1).iter().map(|p| p["rule"].clone()).collect();
     let mut versions: Vec<String> = lab.versions().into_iter().map(|(_, v)| v).collect();
     versions.dedup();
@@ -572,82 +605,90 @@ pub fn lost_nodes(lab: &Lab) {
     tui.quit();
 }
 
-/// Watches the screen until `for_secs` seconds after `act` returns true. Returns a description of
+/// Watches the screen until `settle_secs` seconds after `is_finished` returns true. Returns a description of
 /// the first alarm, if any appears.
 fn alarm_during(
     tui: &Tui,
-    what: &str,
-    for_secs: u64,
-    mut act: impl FnMut() -> bool,
+    activity: &str,
+    settle_secs: u64,
+    mut is_finished: impl FnMut() -> bool,
 ) -> Option<String> {
-    let begun = std::time::Instant::now();
-    let mut done = None;
+    let started_at = std::time::Instant::now();
+    let mut finished_at = None;
     loop {
-        if done.is_none() && act() {
-            done = Some(std::time::Instant::now());
+        if finished_at.is_none() && is_finished() {
+            finished_at = Some(std::time::Instant::now());
         }
         let screen = tui.screen();
         if ["✗ critical", "! warning", "✓ resolved"].iter().any(|a| screen.contains(*a)) {
-            return Some(format!("unexpected alarm during {what}\n{screen}"));
+            return Some(format!("unexpected alarm during {activity}\n{screen}"));
         }
-        if done.is_some_and(|at| at.elapsed().as_secs() >= for_secs) {
+        if finished_at.is_some_and(|at| at.elapsed().as_secs() >= settle_secs) {
             return None;
         }
-        assert!(begun.elapsed() < LATER * 3, "timed out waiting for {what} to finish\n{screen}");
+        assert!(
+            started_at.elapsed() < LONG_TIMEOUT * 3,
+            "timed out waiting for {activity} to finish\n{screen}"
+        );
         std::thread::sleep(Duration::from_millis(60));
     }
 }
 
-fn quiet_during(tui: &Tui, what: &str, for_secs: u64, act: impl FnMut() -> bool) {
-    if let Some(alarm) = alarm_during(tui, what, for_secs, act) {
+fn assert_no_alarm_during(
+    tui: &Tui,
+    activity: &str,
+    settle_secs: u64,
+    is_finished: impl FnMut() -> bool,
+) {
+    if let Some(alarm) = alarm_during(tui, activity, settle_secs, is_finished) {
         panic!("{alarm}");
     }
 }
 
 /// Routine changes to a healthy Swarm produce nothing more severe than advice.
-pub fn healthy(lab: &Lab) {
+pub fn routine_changes_raise_no_alarms(lab: &Lab) {
     lab.service("calm", 3, &[]);
-    calm(lab);
-    let mut tui = open(lab, 1);
+    wait_until_healthy(lab);
+    let mut tui = open_tui(lab, 1);
     tui.keys("7");
-    tui.shows(SOON, "advice)");
-    quiet_during(&tui, "idling", 5, || true);
+    tui.wait_for_text(SHORT_TIMEOUT, "advice)");
+    assert_no_alarm_during(&tui, "idling", 5, || true);
 
     lab.docker(
         1,
         &["service", "update", "-d", "--no-resolve-image", "--image", "lab/app:1.1", "calm"],
     );
     let completed = || lab.inspect("calm", UPDATE_STATE) == "completed";
-    quiet_during(&tui, "a rolling update", 3, completed);
+    assert_no_alarm_during(&tui, "a rolling update", 3, completed);
 
     lab.docker(1, &["service", "scale", "-d", "calm=8"]);
-    let all_run = || {
+    let all_running = || {
         let args = ["service", "ls", "--filter", "name=calm", "--format", "{{.Replicas}}"];
         lab.docker(1, &args) == "8/8"
     };
-    quiet_during(&tui, "a scale-up", 5, all_run);
+    assert_no_alarm_during(&tui, "a scale-up", 5, all_running);
 
     lab.docker(1, &["service", "scale", "-d", "calm=2"]);
-    quiet_during(&tui, "a scale-down", 3, || true);
+    assert_no_alarm_during(&tui, "a scale-down", 3, || true);
 
     remove(lab, "calm");
-    quiet_during(&tui, "a removal", 5, || true);
+    assert_no_alarm_during(&tui, "a removal", 5, || true);
     tui.quit();
 
     // During a role change, an engine can lose the leader for longer than the heartbeat timeout,
     // especially on a busy machine. The alarm is then correct, so verify it and retry.
     for _ in 0..3 {
-        managers_back(lab);
-        calm(lab);
-        let begun = lab.now(1);
-        let Some(alarm) = role_changes(lab) else {
-            leads_again(lab, 1);
+        wait_for_managers(lab);
+        wait_until_healthy(lab);
+        let started_at = lab.now(1);
+        let Some(alarm) = demote_and_promote_leader(lab) else {
+            restore_leader(lab, 1);
             // Recreate `web` so that later scenarios don't see the task failures caused here.
             remove(lab, "web");
-            lab.web();
+            lab.create_web_service();
             return;
         };
-        let lost = lab.nodes_lost_since(&begun);
+        let lost = lab.nodes_lost_since(&started_at);
         assert!(lost.iter().any(|n| alarm.contains(&format!("{n} is down"))), "{alarm}");
         println!("        the Swarm really lost {}; retrying", lost.join(", "));
     }
@@ -656,11 +697,11 @@ pub fn healthy(lab: &Lab) {
 
 /// Demotes the leader and promotes it again, which should not affect its health. Returns the first
 /// alarm, if any appears.
-fn role_changes(lab: &Lab) -> Option<String> {
-    leads_again(lab, 1);
-    let mut tui = open(lab, 2);
+fn demote_and_promote_leader(lab: &Lab) -> Option<String> {
+    restore_leader(lab, 1);
+    let mut tui = open_tui(lab, 2);
     tui.keys("7");
-    tui.shows(SOON, "advice)");
+    tui.wait_for_text(SHORT_TIMEOUT, "advice)");
     lab.docker(2, &["node", "demote", "node1"]);
     let changed = || !matches!(leader(lab, 2).as_deref(), None | Some("node1"));
     let mut alarm = alarm_during(&tui, "a leader change", 5, changed);
@@ -669,22 +710,22 @@ fn role_changes(lab: &Lab) -> Option<String> {
         list.lines().filter(|l| *l == "Leader" || *l == "Reachable").count()
     };
     alarm = alarm.or_else(|| alarm_during(&tui, "a demotion", 3, || managers() == 2));
-    wait(LATER, "the node is promoted", || {
+    wait(LONG_TIMEOUT, "the node is promoted", || {
         lab.try_docker(2, &["node", "promote", "node1"]).status.success()
     });
     alarm = alarm.or_else(|| alarm_during(&tui, "a promotion", 5, || managers() == 3));
     if alarm.is_none() {
         tui.keys("5");
-        tui.line(SOON, &["became the leader"]);
+        tui.wait_for_line(SHORT_TIMEOUT, &["became the leader"]);
     }
     tui.quit();
     alarm
 }
 
-fn leader(lab: &Lab, through: u32) -> Option<String> {
+fn leader(lab: &Lab, via_node: u32) -> Option<String> {
     // The command fails while there is no leader.
     let format = "{{.Hostname}} {{.ManagerStatus}}";
-    let list = lab.try_docker(through, &["node", "ls", "--format", format]).stdout;
+    let list = lab.try_docker(via_node, &["node", "ls", "--format", format]).stdout;
     let list = String::from_utf8_lossy(&list);
     list.lines().find_map(|l| l.strip_suffix(" Leader").map(str::to_owned))
 }
@@ -693,25 +734,25 @@ fn leader(lab: &Lab, through: u32) -> Option<String> {
 ///
 /// This avoids demotion because of an engine bug: older managers that were promoted reject a 28.5
 /// engine that was demoted. See the `role-pending` rule.
-fn leads_again(lab: &Lab, node: u32) {
+fn restore_leader(lab: &Lab, node: u32) {
     let name = format!("node{node}");
     for _ in 0..8 {
-        managers_back(lab);
+        wait_for_managers(lab);
         match leader(lab, 1) {
-            Some(now) if now == name => {
-                lab.converged("web", "3");
-                calm(lab);
+            Some(current) if current == name => {
+                lab.wait_for_replicas("web", "3");
+                wait_until_healthy(lab);
                 return;
             }
-            Some(now) => {
-                let number = now
+            Some(current) => {
+                let number = current
                     .trim_start_matches("node")
                     .parse()
                     .expect("the leader should be a lab node");
                 let witness = if number == 1 { 2 } else { 1 };
                 lab.crash(number);
-                wait(LATER, "another manager is elected", || {
-                    leader(lab, witness).is_some_and(|l| l != now)
+                wait(LONG_TIMEOUT, "another manager is elected", || {
+                    leader(lab, witness).is_some_and(|l| l != current)
                 });
                 lab.start(number);
             }
@@ -722,10 +763,10 @@ fn leads_again(lab: &Lab, node: u32) {
 }
 
 /// Checks the timeline, its links from changes to failures, its persistence, and the report.
-pub fn time_line(lab: &Lab) {
+pub fn records_timeline(lab: &Lab) {
     lab.service("story", 2, &["--env", "DB_PASSWORD=hunter2"]);
-    calm(lab);
-    let mut tui = open(lab, 1);
+    wait_until_healthy(lab);
+    let mut tui = open_tui(lab, 1);
     // Filter for the image change so that task events don't scroll it away.
     tui.keys("5/image\r");
     lab.docker(
@@ -744,50 +785,50 @@ pub fn time_line(lab: &Lab) {
             "story",
         ],
     );
-    tui.line(
-        LATER,
+    tui.wait_for_line(
+        LONG_TIMEOUT,
         &["story", "image lab/app:1.0 → lab/app:1.1", "env DB_PASSWORD changed (masked)"],
     );
-    tui.line(LATER, &["story", "⇒", "later", "image lab/app:1.0 → lab/app:1.1"]);
-    tui.shows(SOON, "failures in the last ");
+    tui.wait_for_line(LONG_TIMEOUT, &["story", "⇒", "later", "image lab/app:1.0 → lab/app:1.1"]);
+    tui.wait_for_text(SHORT_TIMEOUT, "failures in the last ");
     tui.keys("\x1b");
     tui.keys("V");
-    tui.shows(SOON, "only changes");
+    tui.wait_for_text(SHORT_TIMEOUT, "only changes");
     tui.keys("V");
-    tui.shows(SOON, "only failures");
-    tui.until(SOON, "successful tasks are hidden", |s| !s.contains("→ running"));
+    tui.wait_for_text(SHORT_TIMEOUT, "only failures");
+    tui.wait_until(SHORT_TIMEOUT, "successful tasks are hidden", |s| !s.contains("→ running"));
     tui.keys("\x1b");
     tui.keys(">>>>");
-    tui.shows(SOON, "last 10m");
+    tui.wait_for_text(SHORT_TIMEOUT, "last 10m");
     tui.keys("\x1b");
     tui.keys("7");
-    tui.line(LATER, &["story", "update paused", "exit (3)"]);
-    tui.line(SOON, &["changed", "image lab/app:1.0 → lab/app:1.1"]);
-    tui.line(LATER, &["cannot reach db"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["story", "update paused", "exit (3)"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["changed", "image lab/app:1.0 → lab/app:1.1"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["cannot reach db"]);
     // `l` opens the end of the failed task's log.
     tui.keys("l");
-    tui.shows(SOON, "cannot reach db");
+    tui.wait_for_text(SHORT_TIMEOUT, "cannot reach db");
     tui.quit();
 
     // Node events survive a restart of skep, although they can't be rebuilt from any engine list.
     lab.docker(1, &["node", "update", "--label-add", "seen=1", "node4"]);
-    let mut tui = open(lab, 1);
+    let mut tui = open_tui(lab, 1);
     lab.docker(1, &["node", "update", "--availability", "pause", "node4"]);
     tui.keys("5");
-    tui.line(LATER, &["node4", "availability active → pause"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["node4", "availability active → pause"]);
     lab.docker(1, &["node", "update", "--availability", "active", "node4"]);
-    tui.line(LATER, &["node4", "availability pause → active"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["node4", "availability pause → active"]);
     tui.quit();
-    let mut tui = open(lab, 2);
+    let mut tui = open_tui(lab, 2);
     tui.keys("5/node4\r");
-    tui.line(SOON, &["node4", "availability active → pause"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["node4", "availability active → pause"]);
     tui.quit();
 
     let (code, text) = skep(lab, 1, &["report", "--since", "10m"]);
     assert_eq!(code, 0);
     let engine = format!("engine {}", lab.versions()[2].1);
     let title = format!("# Incident report: {}", lab.endpoint(1));
-    for says in [
+    for expected_message in [
         &*title,
         "### critical: story ",
         "rule `update-paused`, cause `exit-code`",
@@ -796,7 +837,10 @@ pub fn time_line(lab: &Lab) {
         "availability active → pause",
         &engine,
     ] {
-        assert!(text.contains(says), "the report should contain {says:?}:\n{text}");
+        assert!(
+            text.contains(expected_message),
+            "the report should contain {expected_message:?}:\n{text}"
+        );
     }
     assert!(!text.contains("hunter"), "a secret leaked into the report");
     let dir = crate::state_home().join("skep/timeline");
@@ -804,5 +848,5 @@ pub fn time_line(lab: &Lab) {
         std::fs::read_dir(dir).expect("failed to read the timeline directory").next().is_some()
     );
     remove(lab, "story");
-    calm(lab);
+    wait_until_healthy(lab);
 }

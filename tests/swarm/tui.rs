@@ -15,37 +15,37 @@ pub struct Tui {
     parser: Arc<Mutex<vt100::Parser>>,
     /// All output of the program, including escape sequences.
     raw: Arc<Mutex<Vec<u8>>>,
-    writer: Typing,
+    writer: SharedWriter,
     /// The reader thread, which exits once every process has closed the terminal.
-    reading: JoinHandle<()>,
+    reader_thread: JoinHandle<()>,
     child: Box<dyn Child + Send + Sync>,
     master: Box<dyn MasterPty + Send>,
 }
 
 /// The program's input, which carries both keys and the terminal's responses to queries.
-type Typing = Arc<Mutex<Box<dyn Write + Send>>>;
+type SharedWriter = Arc<Mutex<Box<dyn Write + Send>>>;
 
 /// The device attributes query, which every terminal answers. This one ignores color queries.
-const ASKED: &[u8] = b"\x1b[c";
-const ANSWER: &[u8] = b"\x1b[?1;2c";
+const DEVICE_ATTRIBUTES_QUERY: &[u8] = b"\x1b[c";
+const DEVICE_ATTRIBUTES_RESPONSE: &[u8] = b"\x1b[?1;2c";
 
-fn cells(n: u16) -> NonZero<u16> {
+fn nonzero(n: u16) -> NonZero<u16> {
     NonZero::new(n).expect("the terminal size must not be zero")
 }
 
-pub const SOON: Duration = Duration::from_secs(10);
-pub const LATER: Duration = Duration::from_secs(90);
+pub const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a plan must be visible before it accepts `y`.
-const READ: Duration = Duration::from_millis(400);
+const CONFIRM_DELAY: Duration = Duration::from_millis(400);
 
 impl Tui {
     /// Starts skep in a new terminal.
     pub fn start(cols: u16, rows: u16, args: &[&str]) -> Self {
-        Self::start_in(cols, rows, args, &[])
+        Self::start_with_env(cols, rows, args, &[])
     }
 
     /// Starts skep with additional environment variables.
-    pub fn start_in(cols: u16, rows: u16, args: &[&str], env: &[(String, String)]) -> Self {
+    pub fn start_with_env(cols: u16, rows: u16, args: &[&str], env: &[(String, String)]) -> Self {
         Self::spawn(cols, rows, env!("CARGO_BIN_EXE_skep"), args, env)
     }
 
@@ -75,27 +75,31 @@ impl Tui {
             command.env(name, value);
         }
         let child = pair.slave.spawn_command(command).expect("failed to start the program");
-        let parser = Arc::new(Mutex::new(vt100::Parser::new(cells(rows), cells(cols), 0)));
+        let parser = Arc::new(Mutex::new(vt100::Parser::new(nonzero(rows), nonzero(cols), 0)));
         let raw = Arc::new(Mutex::new(Vec::new()));
         let mut reader =
             pair.master.try_clone_reader().expect("failed to get the terminal's reader");
         let writer = pair.master.take_writer().expect("failed to get the terminal's writer");
-        let writer: Typing = Arc::new(Mutex::new(writer));
-        let (p, r, answers) = (Arc::clone(&parser), Arc::clone(&raw), Arc::clone(&writer));
-        let reading = std::thread::spawn(move || {
+        let writer: SharedWriter = Arc::new(Mutex::new(writer));
+        let (thread_parser, thread_raw, thread_writer) =
+            (Arc::clone(&parser), Arc::clone(&raw), Arc::clone(&writer));
+        let reader_thread = std::thread::spawn(move || {
             let mut buffer = [0; 1 << 16];
             while let Ok(n) = reader.read(&mut buffer) {
                 if n == 0 {
                     break;
                 }
-                if buffer[..n].windows(ASKED.len()).any(|w| w == ASKED) {
-                    let _ = answers.lock().unwrap().write_all(ANSWER);
+                if buffer[..n]
+                    .windows(DEVICE_ATTRIBUTES_QUERY.len())
+                    .any(|w| w == DEVICE_ATTRIBUTES_QUERY)
+                {
+                    let _ = thread_writer.lock().unwrap().write_all(DEVICE_ATTRIBUTES_RESPONSE);
                 }
-                p.lock().unwrap().process(&buffer[..n]);
-                r.lock().unwrap().extend_from_slice(&buffer[..n]);
+                thread_parser.lock().unwrap().process(&buffer[..n]);
+                thread_raw.lock().unwrap().extend_from_slice(&buffer[..n]);
             }
         });
-        Self { parser, raw, writer, reading, child, master: pair.master }
+        Self { parser, raw, writer, reader_thread, child, master: pair.master }
     }
 
     pub fn screen(&self) -> String {
@@ -132,7 +136,7 @@ impl Tui {
     /// ignores a confirmation that comes too soon.
     pub fn keys(&mut self, keys: &str) {
         if keys == "y" {
-            std::thread::sleep(READ);
+            std::thread::sleep(CONFIRM_DELAY);
         }
         let mut writer = self.writer.lock().unwrap();
         writer.write_all(keys.as_bytes()).expect("failed to send keys");
@@ -140,85 +144,92 @@ impl Tui {
         drop(writer);
         // Wait until Esc has been read. Otherwise, it would combine with the next key into Alt-key.
         if keys.ends_with('\x1b') {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             std::thread::sleep(Duration::from_millis(100));
-            while self.unread().is_some_and(|bytes| bytes > 0) && begun.elapsed() < SOON {
+            while self.pending_input_len().is_some_and(|bytes| bytes > 0)
+                && started_at.elapsed() < SHORT_TIMEOUT
+            {
                 std::thread::sleep(Duration::from_millis(10));
             }
         }
     }
 
     /// Returns the number of input bytes that the program has not read yet.
-    fn unread(&self) -> Option<u64> {
+    fn pending_input_len(&self) -> Option<u64> {
         let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::CLOEXEC;
         let terminal = rustix::fs::open(self.master.tty_name()?, flags, Mode::empty()).ok()?;
         rustix::io::ioctl_fionread(terminal).ok()
     }
 
     pub fn resize(&self, cols: u16, rows: u16) {
-        self.parser.lock().unwrap().screen_mut().set_size(cells(rows), cells(cols));
-        self.claim(cols, rows);
+        self.parser.lock().unwrap().screen_mut().set_size(nonzero(rows), nonzero(cols));
+        self.report_size(cols, rows);
     }
 
     /// Reports a new size to the program without resizing the emulated screen.
-    pub fn claim(&self, cols: u16, rows: u16) {
+    pub fn report_size(&self, cols: u16, rows: u16) {
         let size = PtySize { cols, rows, pixel_width: 0, pixel_height: 0 };
         self.master.resize(size).expect("failed to resize the terminal");
     }
 
-    /// Waits until the screen satisfies `is_so` and returns the elapsed time.
-    pub fn until(&self, limit: Duration, what: &str, is_so: impl Fn(&str) -> bool) -> Duration {
-        let begun = Instant::now();
+    /// Waits until the screen satisfies `condition` and returns the elapsed time.
+    pub fn wait_until(
+        &self,
+        timeout: Duration,
+        description: &str,
+        condition: impl Fn(&str) -> bool,
+    ) -> Duration {
+        let started_at = Instant::now();
         loop {
             let screen = self.screen();
-            if is_so(&screen) {
-                return begun.elapsed();
+            if condition(&screen) {
+                return started_at.elapsed();
             }
             assert!(
-                begun.elapsed() < limit,
-                "timed out after {} s waiting until {what}\n{screen}",
-                limit.as_secs()
+                started_at.elapsed() < timeout,
+                "timed out after {} s waiting until {description}\n{screen}",
+                timeout.as_secs()
             );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
     /// Waits until the screen contains `text`.
-    pub fn shows(&self, limit: Duration, text: &str) -> Duration {
-        self.until(limit, &format!("the screen shows {text:?}"), |s| s.contains(text))
+    pub fn wait_for_text(&self, timeout: Duration, text: &str) -> Duration {
+        self.wait_until(timeout, &format!("the screen shows {text:?}"), |s| s.contains(text))
     }
 
     /// Waits until a single line contains all of `parts`.
-    pub fn line(&self, limit: Duration, parts: &[&str]) -> Duration {
-        self.until(limit, &format!("a line contains {parts:?}"), |s| {
+    pub fn wait_for_line(&self, timeout: Duration, parts: &[&str]) -> Duration {
+        self.wait_until(timeout, &format!("a line contains {parts:?}"), |s| {
             s.lines().any(|l| parts.iter().all(|p| l.contains(p)))
         })
     }
 
     /// Opens the Services view and selects the service `name`.
-    pub fn on_service(&mut self, name: &str) {
+    pub fn select_service(&mut self, name: &str) {
         self.keys("2");
-        self.shows(SOON, " Services ");
+        self.wait_for_text(SHORT_TIMEOUT, " Services ");
         self.keys(&format!("/\x15{name}\r"));
-        self.until(SOON, &format!("the cursor is on {name}"), |s| {
+        self.wait_until(SHORT_TIMEOUT, &format!("the cursor is on {name}"), |s| {
             s.lines().any(|l| l.contains('›') && l.contains(name))
         });
     }
 
     /// Waits for the program to exit and its output to be read, and returns the exit code.
-    pub fn ended(&mut self, limit: Duration) -> u32 {
-        let begun = Instant::now();
+    pub fn wait_for_exit(&mut self, timeout: Duration) -> u32 {
+        let started_at = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().expect("failed to poll the program") {
                 // Drain the remaining output. This needs a timeout because a process that the
                 // program started may keep the terminal open.
-                let ended = Instant::now();
-                while !self.reading.is_finished() && ended.elapsed() < SOON {
+                let exited_at = Instant::now();
+                while !self.reader_thread.is_finished() && exited_at.elapsed() < SHORT_TIMEOUT {
                     std::thread::sleep(Duration::from_millis(5));
                 }
                 return status.exit_code();
             }
-            assert!(begun.elapsed() < limit, "the program did not exit\n{}", self.screen());
+            assert!(started_at.elapsed() < timeout, "the program did not exit\n{}", self.screen());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -227,7 +238,7 @@ impl Tui {
         self.keys("\x1b");
         self.keys("\x03");
         self.keys("y");
-        assert_eq!(self.ended(SOON), 0);
+        assert_eq!(self.wait_for_exit(SHORT_TIMEOUT), 0);
         assert!(!self.in_alternate_screen(), "the terminal should be restored on exit");
     }
 }

@@ -4,12 +4,12 @@ use serde_json::Value;
 
 use super::{
     lab::{Lab, wait},
-    scenarios::{open, skep},
-    tui::{LATER, SOON},
+    scenarios::{open_tui, skep},
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };
 
 /// Writes a Compose file with two services and returns its path. `image` is the tag for `web`.
-fn written(lab: &Lab, image: &str) -> String {
+fn write_compose_file(lab: &Lab, image: &str) -> String {
     let service = |image: &str, replicas: u32| {
         format!(
             "{{ image: \"lab/app:{image}\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ replicas: {replicas}, update_config: {{ monitor: 1s }} }} }}"
@@ -27,16 +27,16 @@ fn image(lab: &Lab) -> String {
 }
 
 /// Rolls back two versions, even after a no-op deploy has overwritten the engine's previous spec.
-pub fn goes_back(lab: &Lab) {
+pub fn rolls_back_to_older_spec(lab: &Lab) {
     let deploy = |image: &str| {
-        let file = written(lab, image);
+        let file = write_compose_file(lab, image);
         lab.docker(1, &["stack", "deploy", "--resolve-image", "never", "-c", &file, "past"]);
     };
-    let mut tui = open(lab, 1);
+    let mut tui = open_tui(lab, 1);
     for version in ["1.0", "1.1", "1.2"] {
         deploy(version);
-        tui.on_service("past_web");
-        tui.line(LATER, &["past_web", &format!("app:{version}")]);
+        tui.select_service("past_web");
+        tui.wait_for_line(LONG_TIMEOUT, &["past_web", &format!("app:{version}")]);
     }
     deploy("1.2");
     let previous = "{{.PreviousSpec.TaskTemplate.ContainerSpec.Image}}";
@@ -46,95 +46,99 @@ pub fn goes_back(lab: &Lab) {
         "Docker should overwrite the previous spec on a no-op deploy: {before}"
     );
     tui.keys("r");
-    tui.shows(SOON, "the previous spec is identical");
-    tui.line(SOON, &["›", "lab/app:1.1"]);
+    tui.wait_for_text(SHORT_TIMEOUT, "the previous spec is identical");
+    tui.wait_for_line(SHORT_TIMEOUT, &["›", "lab/app:1.1"]);
     tui.keys("G");
-    tui.line(SOON, &["›", "lab/app:1.0"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["›", "lab/app:1.0"]);
     tui.keys("\r");
-    tui.shows(SOON, "Plan: roll back past_web");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: roll back past_web");
     tui.keys("y");
-    tui.line(LATER, &["✓", "roll back past_web"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "roll back past_web"]);
     assert!(image(lab).ends_with(":1.0"), "{}", image(lab));
     tui.quit();
     lab.docker(1, &["stack", "rm", "past"]);
 }
 
 /// Manual changes since a deploy are reported as drift, but a later deploy is not.
-pub fn drifts(lab: &Lab) {
+pub fn detects_drift(lab: &Lab) {
     // Use a new stack name, because a 20.10 manager lists a removed stack's network for a while.
     let endpoint = lab.endpoint(1);
-    let drift = |more: &[&str]| {
-        let args = [&["-H", &endpoint, "stack", "drift", "later"][..], more].concat();
+    let drift = |extra_args: &[&str]| {
+        let args = [&["-H", &endpoint, "stack", "drift", "later"][..], extra_args].concat();
         skep(&args)
     };
     let deploy =
         |file: &str| skep(&["-H", &endpoint, "stack", "deploy", "later", "-c", file, "--yes"]);
-    let (code, said) = deploy(&written(lab, "1.0"));
-    assert_eq!(code, 0, "{said}");
-    let (code, said) = drift(&[]);
-    assert!(code == 0 && said.contains("no changes since then"), "{code} {said}");
+    let (code, output) = deploy(&write_compose_file(lab, "1.0"));
+    assert_eq!(code, 0, "{output}");
+    let (code, output) = drift(&[]);
+    assert!(code == 0 && output.contains("no changes since then"), "{code} {output}");
     lab.docker(1, &["service", "scale", "-d", "later_web=4"]);
     lab.docker(1, &["service", "update", "-d", "--env-add", "DB_PASSWORD=s3cret", "later_api"]);
-    let (code, said) = drift(&[]);
-    assert!(code == 2 && said.contains("later_web: replicas 2 → 4"), "{code} {said}");
-    assert!(said.contains("env DB_PASSWORD=") && !said.contains("s3cret"), "{said}");
-    let (code, said) = drift(&["--json"]);
-    let told: Value = serde_json::from_str(&said).unwrap();
-    assert_eq!((code, &told["stack"], &told["changed"]), (2, &"later".into(), &true.into()));
-    assert_eq!(told["changes"][1]["diff"][0]["path"], "Mode.Replicated.Replicas", "{said}");
+    let (code, output) = drift(&[]);
+    assert!(code == 2 && output.contains("later_web: replicas 2 → 4"), "{code} {output}");
+    assert!(output.contains("env DB_PASSWORD=") && !output.contains("s3cret"), "{output}");
+    let (code, output) = drift(&["--json"]);
+    let json: Value = serde_json::from_str(&output).unwrap();
+    assert_eq!((code, &json["stack"], &json["changed"]), (2, &"later".into(), &true.into()));
+    assert_eq!(json["changes"][1]["diff"][0]["path"], "Mode.Replicated.Replicas", "{output}");
 
     // A deploy with the Docker CLI becomes the new baseline.
-    let file = written(lab, "1.1");
+    let file = write_compose_file(lab, "1.1");
     lab.docker(1, &["stack", "deploy", "--resolve-image", "never", "-c", &file, "later"]);
-    wait(LATER, "the deploy is detected", || drift(&[]).0 == 0);
-    let (_, said) = drift(&[]);
-    assert!(said.contains("by an unknown user"), "{said}");
+    wait(LONG_TIMEOUT, "the deploy is detected", || drift(&[]).0 == 0);
+    let (_, output) = drift(&[]);
+    assert!(output.contains("by an unknown user"), "{output}");
     lab.docker(1, &["stack", "rm", "later"]);
 }
 
 /// A single plan rolls a stack back to its first deploy and reverts manual changes to its services.
-pub fn stack_goes_back(lab: &Lab) {
+pub fn rolls_back_stack(lab: &Lab) {
     let endpoint = lab.endpoint(1);
     let stack = |args: &[&str]| skep(&[&["-H", &endpoint, "stack"], args].concat());
     for version in ["1.0", "1.1"] {
-        let (code, said) = stack(&["deploy", "whole", "-c", &written(lab, version), "--yes"]);
-        assert_eq!(code, 0, "{said}");
+        let (code, output) =
+            stack(&["deploy", "whole", "-c", &write_compose_file(lab, version), "--yes"]);
+        assert_eq!(code, 0, "{output}");
     }
     for service in ["whole_api", "whole_web"] {
         lab.docker(1, &["service", "update", "-d", "--env-add", "BAD=1", service]);
     }
-    let (code, said) = stack(&["drift", "whole"]);
-    let is_told = |service| said.contains(&format!("{service}: env BAD=1 added"));
-    assert!(code == 2 && is_told("whole_api") && is_told("whole_web"), "{code} {said}");
-    let (_, said) = stack(&["plan", "whole", "-c", &written(lab, "1.1")]);
-    assert!(said.contains("Reverts changes made since the last deploy: env BAD=1 added"), "{said}");
+    let (code, output) = stack(&["drift", "whole"]);
+    let is_reported = |service| output.contains(&format!("{service}: env BAD=1 added"));
+    assert!(code == 2 && is_reported("whole_api") && is_reported("whole_web"), "{code} {output}");
+    let (_, output) = stack(&["plan", "whole", "-c", &write_compose_file(lab, "1.1")]);
+    assert!(
+        output.contains("Reverts changes made since the last deploy: env BAD=1 added"),
+        "{output}"
+    );
 
-    let mut tui = open(lab, 1);
+    let mut tui = open_tui(lab, 1);
     tui.keys("9/\x15whole\r");
-    tui.line(LATER, &["›", "whole"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "whole"]);
     tui.keys("r");
-    tui.line(SOON, &["›", "2/2", "env BAD removed"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["›", "2/2", "env BAD removed"]);
     tui.keys("j\r");
-    tui.shows(SOON, "Plan: roll back stack whole");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: roll back stack whole");
     tui.keys("y");
-    tui.line(LATER, &["✓", "roll back stack whole"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "roll back stack whole"]);
     tui.quit();
     let container =
         "{{.Spec.TaskTemplate.ContainerSpec.Image}} {{.Spec.TaskTemplate.ContainerSpec.Env}}";
     assert_eq!(lab.inspect("whole_web", container), "lab/app:1.0 []");
 
     lab.docker(1, &["service", "rm", "whole_api"]);
-    let (code, said) = stack(&["drift", "whole"]);
-    assert!(code == 2 && said.contains("- whole_api: removed since"), "{code} {said}");
-    let mut tui = open(lab, 1);
+    let (code, output) = stack(&["drift", "whole"]);
+    assert!(code == 2 && output.contains("- whole_api: removed since"), "{code} {output}");
+    let mut tui = open_tui(lab, 1);
     tui.keys("9/\x15whole\r");
-    tui.line(LATER, &["›", "whole"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "whole"]);
     tui.keys("r");
-    tui.shows(SOON, "api: recreated");
+    tui.wait_for_text(SHORT_TIMEOUT, "api: recreated");
     tui.keys("\r");
-    tui.shows(SOON, "Plan: roll back stack whole");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: roll back stack whole");
     tui.keys("y");
-    tui.line(LATER, &["✓", "roll back stack whole"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "roll back stack whole"]);
     tui.quit();
     assert!(lab.inspect("whole_api", "{{.Spec.Name}}").contains("whole_api"));
     lab.docker(1, &["stack", "rm", "whole"]);
@@ -142,13 +146,16 @@ pub fn stack_goes_back(lab: &Lab) {
 
 /// A crash loop must not count as converged, although tasks that last two seconds are running at
 /// most polls.
-pub fn crash_loop(lab: &Lab) {
+pub fn crash_loop_never_converges(lab: &Lab) {
     let service = "{ image: \"lab/app:1.0\", command: [sh, -c, \"sleep 2; exit 3\"] }";
     let path = lab.path("loop.yml");
     std::fs::write(&path, format!("version: \"3.8\"\nservices:\n  web: {service}\n")).unwrap();
     let (endpoint, file) = (lab.endpoint(1), path.display().to_string());
     let args = ["stack", "deploy", "loop", "-c", &file, "--yes", "--timeout", "60s"];
-    let (code, said) = skep(&[&["-H", &endpoint][..], &args].concat());
-    assert!(code == 1 && said.contains("timed out after 1m waiting for loop_web"), "{code} {said}");
+    let (code, output) = skep(&[&["-H", &endpoint][..], &args].concat());
+    assert!(
+        code == 1 && output.contains("timed out after 1m waiting for loop_web"),
+        "{code} {output}"
+    );
     lab.docker(1, &["stack", "rm", "loop"]);
 }

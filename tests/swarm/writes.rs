@@ -2,127 +2,136 @@
 
 use super::{
     lab::{Lab, UPDATE_STATE},
-    scenarios::open,
-    tui::{LATER, SOON, Tui},
+    scenarios::open_tui,
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
-pub fn scale_to(tui: &mut Tui, n: &str) {
+pub fn scale_to(tui: &mut Tui, replicas: &str) {
     tui.keys("s");
-    tui.shows(SOON, "replicas:");
-    tui.keys(n);
+    tui.wait_for_text(SHORT_TIMEOUT, "replicas:");
+    tui.keys(replicas);
     tui.keys("\r");
-    tui.shows(SOON, "Plan: scale web");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: scale web");
 }
 
-pub fn scales(lab: &Lab) {
+pub fn scales_service(lab: &Lab) {
     let before = lab.inspect("web", "{{json .Spec}}");
-    let mut tui = open(lab, 1);
-    tui.on_service("web");
+    let mut tui = open_tui(lab, 1);
+    tui.select_service("web");
     scale_to(&mut tui, "5");
-    tui.shows(SOON, "docker service scale web=5");
-    tui.shows(SOON, "2 replicas start");
+    tui.wait_for_text(SHORT_TIMEOUT, "docker service scale web=5");
+    tui.wait_for_text(SHORT_TIMEOUT, "2 replicas start");
     // Enter does not confirm a plan.
     tui.keys("\r");
-    tui.shows(SOON, "Press y to confirm");
+    tui.wait_for_text(SHORT_TIMEOUT, "Press y to confirm");
     assert_eq!(lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"), "3");
     tui.keys("y");
-    tui.line(LATER, &["✓", "scale web 3 → 5", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale web 3 → 5", "converged"]);
     assert_eq!(lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"), "5");
     tui.keys("x");
 
     scale_to(&mut tui, "0");
-    tui.shows(SOON, "all replicas stop");
+    tui.wait_for_text(SHORT_TIMEOUT, "all replicas stop");
     tui.keys("y\r");
-    tui.shows(SOON, "does not match");
+    tui.wait_for_text(SHORT_TIMEOUT, "does not match");
     assert_eq!(lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"), "5");
     tui.keys("\x1b");
-    tui.shows(SOON, "replicas:");
+    tui.wait_for_text(SHORT_TIMEOUT, "replicas:");
     tui.keys("\r");
-    tui.shows(SOON, "type \"web\" to confirm");
+    tui.wait_for_text(SHORT_TIMEOUT, "type \"web\" to confirm");
     tui.keys("web\r");
-    tui.line(LATER, &["✓", "scale web 5 → 0", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale web 5 → 0", "converged"]);
     assert_eq!(lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"), "0");
     tui.keys("x");
 
     scale_to(&mut tui, "+2");
     tui.keys("y");
-    tui.line(LATER, &["✓", "scale web 0 → 2", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale web 0 → 2", "converged"]);
     tui.quit();
     // Only the replica count has changed.
     let after = lab.inspect("web", "{{json .Spec}}");
     assert_eq!(after, before.replace("\"Replicas\":3", "\"Replicas\":2"));
     let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl"))
         .expect("failed to read the audit file");
-    let scaled = |l: &&str| l.contains(r#""action":"scale""#) && l.contains(r#""result":"taken""#);
-    assert_eq!(audit.lines().filter(scaled).count(), 3, "{audit}");
+    let is_applied_scale =
+        |l: &&str| l.contains(r#""action":"scale""#) && l.contains(r#""result":"taken""#);
+    assert_eq!(audit.lines().filter(is_applied_scale).count(), 3, "{audit}");
     assert!(!audit.contains("hunter2"), "a secret leaked into the audit file");
 }
 
 fn set_image(tui: &mut Tui, image: &str) {
     tui.keys("u");
-    tui.shows(SOON, "image:");
+    tui.wait_for_text(SHORT_TIMEOUT, "image:");
     tui.keys(image);
     tui.keys("\r");
-    tui.shows(SOON, "Plan: update image of web");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: update image of web");
 }
 
 pub fn updates_image(lab: &Lab) {
-    let mut tui = open(lab, 2);
-    tui.on_service("web");
+    let mut tui = open_tui(lab, 2);
+    tui.select_service("web");
     set_image(&mut tui, "lab/app:1.1");
-    tui.line(SOON, &["-", "Image: lab/app:1.0"]);
-    tui.line(SOON, &["+", "Image: lab/app:1.1"]);
-    tui.shows(SOON, "has no digest");
-    tui.shows(SOON, "docker service update --no-resolve-image --image lab/app:1.1 web");
+    tui.wait_for_line(SHORT_TIMEOUT, &["-", "Image: lab/app:1.0"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["+", "Image: lab/app:1.1"]);
+    tui.wait_for_text(SHORT_TIMEOUT, "has no digest");
+    tui.wait_for_text(
+        SHORT_TIMEOUT,
+        "docker service update --no-resolve-image --image lab/app:1.1 web",
+    );
     tui.keys("y");
-    tui.line(LATER, &["✓", "update image of web", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "update image of web", "converged"]);
     assert_eq!(lab.inspect("web", "{{.Spec.TaskTemplate.ContainerSpec.Image}}"), "lab/app:1.1");
     assert_eq!(lab.inspect("web", UPDATE_STATE), "completed");
     tui.quit();
 }
 
-pub fn bad_image(lab: &Lab) {
+pub fn rolls_back_missing_image(lab: &Lab) {
     let image = || lab.inspect("web", "{{.Spec.TaskTemplate.ContainerSpec.Image}}");
     let before = image();
-    let mut tui = open(lab, 1);
-    tui.on_service("web");
+    let mut tui = open_tui(lab, 1);
+    tui.select_service("web");
     set_image(&mut tui, "lab/app:9.9-missing");
     tui.keys("y");
     let (rejected, retried) = ("image lab/app:9.9-missing not found", "can't reach the registry");
-    tui.until(LATER, "the cause is shown", |s| s.contains(rejected) || s.contains(retried));
+    tui.wait_until(LONG_TIMEOUT, "the cause is shown", |s| {
+        s.contains(rejected) || s.contains(retried)
+    });
     // Engines that retry the pull never give up, so the update neither fails nor completes.
     if tui.screen().contains(rejected) {
-        tui.line(LATER, &["✗", "update image of web", "failed"]);
-        tui.shows(SOON, "Ctrl-r");
+        tui.wait_for_line(LONG_TIMEOUT, &["✗", "update image of web", "failed"]);
+        tui.wait_for_text(SHORT_TIMEOUT, "Ctrl-r");
         // The log view explains why the task has no log.
         tui.keys("\x18");
-        tui.shows(SOON, "never had a container: No such image: lab/app:9.9-missing");
+        tui.wait_for_text(
+            SHORT_TIMEOUT,
+            "never had a container: No such image: lab/app:9.9-missing",
+        );
     } else {
-        tui.line(LATER, &["◐", "update image of web", "converging"]);
-        tui.shows(SOON, "failed to resolve");
+        tui.wait_for_line(LONG_TIMEOUT, &["◐", "update image of web", "converging"]);
+        tui.wait_for_text(SHORT_TIMEOUT, "failed to resolve");
     }
     // Leave the log view, where write actions are unavailable.
     if tui.screen().contains("Logs of web") {
         tui.keys("\x1b");
     }
     tui.keys("\x12");
-    tui.shows(SOON, "Plan: roll back web");
-    tui.line(SOON, &["+", &format!("Image: {before}")]);
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: roll back web");
+    tui.wait_for_line(SHORT_TIMEOUT, &["+", &format!("Image: {before}")]);
     tui.keys("y");
-    tui.line(LATER, &["✓", "roll back web", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "roll back web", "converged"]);
     assert_eq!(image(), before);
     tui.quit();
 }
 
-pub fn forces(lab: &Lab) {
-    let mut tui = open(lab, 3);
-    tui.on_service("web");
+pub fn forces_update(lab: &Lab) {
+    let mut tui = open_tui(lab, 3);
+    tui.select_service("web");
     let before = lab.inspect("web", "{{.Spec.TaskTemplate.ForceUpdate}}");
     tui.keys("f");
-    tui.shows(SOON, "docker service update --force web");
-    tui.shows(SOON, "running tasks are replaced");
+    tui.wait_for_text(SHORT_TIMEOUT, "docker service update --force web");
+    tui.wait_for_text(SHORT_TIMEOUT, "running tasks are replaced");
     tui.keys("y");
-    tui.line(LATER, &["✓", "redeploy web", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "redeploy web", "converged"]);
     let after: u32 = lab
         .inspect("web", "{{.Spec.TaskTemplate.ForceUpdate}}")
         .parse()
@@ -132,29 +141,29 @@ pub fn forces(lab: &Lab) {
 }
 
 pub fn edits_spec(lab: &Lab) {
-    let mut tui = open(lab, 1);
-    tui.on_service("web");
+    let mut tui = open_tui(lab, 1);
+    tui.select_service("web");
     let version = lab.inspect("web", "{{.Version.Index}}");
     tui.keys("u");
-    tui.shows(SOON, "Ctrl-e");
+    tui.wait_for_text(SHORT_TIMEOUT, "Ctrl-e");
     tui.keys("\x05");
-    tui.shows(SOON, "Edit web · version");
-    tui.shows(SOON, "DB_PASSWORD=<hidden 1>");
+    tui.wait_for_text(SHORT_TIMEOUT, "Edit web · version");
+    tui.wait_for_text(SHORT_TIMEOUT, "DB_PASSWORD=<hidden 1>");
     // Insert an unknown field as the first line.
     tui.keys("Nonsense: 1\r\x13");
-    tui.shows(SOON, "line 1: unknown field 'Nonsense'");
+    tui.wait_for_text(SHORT_TIMEOUT, "line 1: unknown field 'Nonsense'");
     assert_eq!(lab.inspect("web", "{{.Version.Index}}"), version, "nothing should be sent");
     // The first Ctrl-k clears the line, and the second joins it with the next.
     tui.keys("\x1b[H\x0b\x0b\x13");
-    tui.until(SOON, "the error is cleared", |s| !s.contains("unknown field"));
+    tui.wait_until(SHORT_TIMEOUT, "the error is cleared", |s| !s.contains("unknown field"));
     // Edit a label. `Labels` is on the second line, and `team: hive` is on the third.
     tui.keys("\x1b[B\x1b[B\x1b[F-edited\x13");
-    tui.shows(SOON, "Plan: update web");
-    tui.line(SOON, &["+", "team: hive-edited"]);
-    tui.shows(SOON, "no tasks are affected");
-    tui.shows(SOON, "--label-add team=hive-edited");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: update web");
+    tui.wait_for_line(SHORT_TIMEOUT, &["+", "team: hive-edited"]);
+    tui.wait_for_text(SHORT_TIMEOUT, "no tasks are affected");
+    tui.wait_for_text(SHORT_TIMEOUT, "--label-add team=hive-edited");
     tui.keys("y");
-    tui.line(LATER, &["✓", "update web", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "update web", "converged"]);
     assert_eq!(lab.inspect("web", "{{.Spec.Labels.team}}"), "hive-edited");
     let env = lab.inspect("web", "{{.Spec.TaskTemplate.ContainerSpec.Env}}");
     assert_eq!(env, "[DB_PASSWORD=hunter2]", "the editor should preserve hidden values");
@@ -167,7 +176,7 @@ pub fn edits_spec(lab: &Lab) {
 pub fn edits_every_field(lab: &Lab) {
     lab.service("all", 2, &["--env", "API_TOKEN=keep-me"]);
     let network = lab.docker(1, &["network", "create", "--driver", "overlay", "skep-net"]);
-    let made = |kind: &str| {
+    let create_object = |kind: &str| {
         std::fs::create_dir_all(crate::state_home()).expect("failed to create the state directory");
         let file = crate::state_home().join("value");
         std::fs::write(&file, "hush").expect("failed to write the value");
@@ -181,7 +190,7 @@ pub fn edits_every_field(lab: &Lab) {
             ],
         )
     };
-    let (secret, config) = (made("secret"), made("config"));
+    let (secret, config) = (create_object("secret"), create_object("config"));
     let mut spec: serde_json::Value =
         serde_json::from_str(&lab.inspect("all", "{{json .Spec}}")).expect("invalid spec");
     let container = &mut spec["TaskTemplate"]["ContainerSpec"];
@@ -204,22 +213,22 @@ pub fn edits_every_field(lab: &Lab) {
     spec["RollbackConfig"] = serde_json::json!({ "Parallelism": 1, "FailureAction": "pause",
         "Monitor": 2_000_000_000_i64, "MaxFailureRatio": 0, "Order": "stop-first" });
 
-    let mut tui = open(lab, 1);
-    tui.on_service("all");
+    let mut tui = open_tui(lab, 1);
+    tui.select_service("all");
     tui.keys("u");
-    tui.shows(SOON, "Ctrl-e");
+    tui.wait_for_text(SHORT_TIMEOUT, "Ctrl-e");
     tui.keys("\x05");
-    tui.shows(SOON, "Edit all · version");
+    tui.wait_for_text(SHORT_TIMEOUT, "Edit all · version");
     // Delete every line, then paste the new spec.
     tui.keys(&"\x0b".repeat(300));
-    tui.until(SOON, "the editor is empty", |s| !s.contains("TaskTemplate"));
+    tui.wait_until(SHORT_TIMEOUT, "the editor is empty", |s| !s.contains("TaskTemplate"));
     let text = serde_json::to_string_pretty(&spec).expect("failed to serialize the spec");
     tui.keys(&format!("\x1b[200~{text}\x1b[201~"));
-    tui.shows(SOON, "RollbackConfig");
+    tui.wait_for_text(SHORT_TIMEOUT, "RollbackConfig");
     tui.keys("\x13");
-    tui.shows(SOON, "Plan: update all");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: update all");
     tui.keys("y");
-    tui.line(LATER, &["✓", "update all", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "update all", "converged"]);
     tui.keys("xd");
     for text in [
         "skep-net",
@@ -229,22 +238,22 @@ pub fn edits_every_field(lab: &Lab) {
         "node.role==manager",
         "8099 → 80/tcp on every node (ingress)",
     ] {
-        tui.shows(SOON, text);
+        tui.wait_for_text(SHORT_TIMEOUT, text);
     }
     tui.keys("\x1b");
     tui.quit();
     spec["TaskTemplate"]["ContainerSpec"]["Env"][0] = "API_TOKEN=keep-me".into();
-    let now: serde_json::Value =
+    let actual: serde_json::Value =
         serde_json::from_str(&lab.inspect("all", "{{json .Spec}}")).expect("invalid spec");
-    assert_eq!(now, spec);
+    assert_eq!(actual, spec);
     lab.docker(1, &["service", "rm", "all"]);
 }
 
-pub fn conflict(lab: &Lab) {
+pub fn replans_after_conflict(lab: &Lab) {
     lab.docker(1, &["service", "scale", "--detach", "web=2"]);
-    lab.converged("web", "2");
-    let mut tui = open(lab, 1);
-    tui.on_service("web");
+    lab.wait_for_replicas("web", "2");
+    let mut tui = open_tui(lab, 1);
+    tui.select_service("web");
     scale_to(&mut tui, "3");
     lab.docker(
         2,
@@ -259,14 +268,14 @@ pub fn conflict(lab: &Lab) {
         ],
     );
     tui.keys("y");
-    tui.shows(SOON, "web has changed since it was read");
+    tui.wait_for_text(SHORT_TIMEOUT, "web has changed since it was read");
     assert_eq!(
         lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"),
         "2",
         "nothing should be applied"
     );
     tui.keys("y");
-    tui.line(LATER, &["✓", "scale web 2 → 3", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale web 2 → 3", "converged"]);
     assert_eq!(
         lab.inspect("web", "{{.Spec.Labels.by}}"),
         "someone",
@@ -275,7 +284,7 @@ pub fn conflict(lab: &Lab) {
     tui.quit();
 }
 
-pub fn other_modes(lab: &Lab) {
+pub fn handles_global_services_and_jobs(lab: &Lab) {
     lab.docker(
         1,
         &[
@@ -315,38 +324,38 @@ pub fn other_modes(lab: &Lab) {
             "true",
         ],
     );
-    let mut tui = open(lab, 1);
-    tui.line(LATER, &["everywhere", "5/5"]);
-    tui.line(LATER, &["once", "3/3 done"]);
-    tui.on_service("everywhere");
+    let mut tui = open_tui(lab, 1);
+    tui.wait_for_line(LONG_TIMEOUT, &["everywhere", "5/5"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["once", "3/3 done"]);
+    tui.select_service("everywhere");
     tui.keys("s");
-    tui.shows(SOON, "scale can only be used with replicated");
+    tui.wait_for_text(SHORT_TIMEOUT, "scale can only be used with replicated");
     tui.keys("f");
-    tui.shows(SOON, "Plan: redeploy everywhere");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: redeploy everywhere");
     tui.keys("y");
-    tui.line(LATER, &["✓", "redeploy everywhere", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "redeploy everywhere", "converged"]);
     tui.quit();
     lab.docker(1, &["service", "rm", "everywhere", "once"]);
 }
 
-pub fn marked_set(lab: &Lab) {
+pub fn scales_marked_services(lab: &Lab) {
     lab.service("pair-a", 1, &[]);
     lab.service("pair-b", 1, &[]);
-    let mut tui = open(lab, 1);
-    tui.on_service("pair-");
-    tui.line(SOON, &["pair-b"]);
+    let mut tui = open_tui(lab, 1);
+    tui.select_service("pair-");
+    tui.wait_for_line(SHORT_TIMEOUT, &["pair-b"]);
     tui.keys("  s");
-    tui.shows(SOON, "Scale 2 services");
+    tui.wait_for_text(SHORT_TIMEOUT, "Scale 2 services");
     tui.keys("2\r");
-    tui.shows(SOON, "type \"2 services\" to confirm");
+    tui.wait_for_text(SHORT_TIMEOUT, "type \"2 services\" to confirm");
     tui.keys("2 services\r");
-    tui.line(LATER, &["✓", "scale pair-a 1 → 2"]);
-    tui.line(LATER, &["✓", "scale pair-b 1 → 2"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale pair-a 1 → 2"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale pair-b 1 → 2"]);
     tui.quit();
     lab.docker(1, &["service", "rm", "pair-a", "pair-b"]);
 }
 
-pub fn removes(lab: &Lab) {
+pub fn removes_service_and_secret(lab: &Lab) {
     std::fs::create_dir_all(crate::state_home()).expect("failed to create the state directory");
     let file = crate::state_home().join("spare");
     std::fs::write(&file, "hush").expect("failed to write the secret");
@@ -356,36 +365,36 @@ pub fn removes(lab: &Lab) {
     );
     lab.service("old-api", 2, &["--secret", "old-key"]);
     let spec = lab.inspect("old-api", "{{json .Spec}}");
-    let mut tui = open(lab, 1);
+    let mut tui = open_tui(lab, 1);
     tui.keys(":secrets\r/old-key\r");
     // The filter in the title has the name too, so wait for the selected row.
-    tui.line(SOON, &["›old-key"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["›old-key"]);
     tui.keys("\x1b[3~");
-    tui.shows(SOON, "service old-api uses it");
+    tui.wait_for_text(SHORT_TIMEOUT, "service old-api uses it");
     tui.keys("\x1b2");
-    tui.on_service("old-api");
+    tui.select_service("old-api");
     tui.keys("\x1b[3~");
-    tui.shows(SOON, "docker service rm old-api");
-    tui.shows(SOON, "2 running tasks stop");
+    tui.wait_for_text(SHORT_TIMEOUT, "docker service rm old-api");
+    tui.wait_for_text(SHORT_TIMEOUT, "2 running tasks stop");
     tui.keys("old-api\r");
-    tui.line(LATER, &["✓", "remove old-api"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "remove old-api"]);
     assert!(!lab.docker(2, &["service", "ls"]).contains("old-api"));
     // Ctrl-r undoes an accidental removal.
-    tui.shows(SOON, "recreate old-api");
+    tui.wait_for_text(SHORT_TIMEOUT, "recreate old-api");
     tui.keys("\x12");
-    tui.shows(SOON, "Plan");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan");
     tui.keys("y");
-    tui.line(LATER, &["✓", "recreate old-api"]);
-    lab.converged("old-api", "2");
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "recreate old-api"]);
+    lab.wait_for_replicas("old-api", "2");
     assert_eq!(lab.inspect("old-api", "{{json .Spec}}"), spec);
     lab.docker(2, &["service", "rm", "old-api"]);
-    tui.shows(LATER, "Services 0/1");
+    tui.wait_for_text(LONG_TIMEOUT, "Services 0/1");
     tui.keys("x:secrets\r");
-    tui.line(SOON, &["old-key"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["old-key"]);
     tui.keys("\x1b[3~");
-    tui.shows(SOON, "The secret's content can't be recovered");
+    tui.wait_for_text(SHORT_TIMEOUT, "The secret's content can't be recovered");
     tui.keys("old-key\r");
-    tui.line(LATER, &["✓", "remove secret old-key"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "remove secret old-key"]);
     assert!(!lab.docker(2, &["secret", "ls"]).contains("old-key"));
     tui.quit();
 }

@@ -7,11 +7,11 @@ use std::{
 
 use syn::visit::Visit;
 
-use crate::{SOURCES, module_of, root, sources};
+use crate::{SOURCES, module_of, root, source_files};
 
 /// Each layer and the modules that it may import. `main`, `cli` and `commands` connect the layers
 /// and may import anything.
-const MAY: &[(&str, &[&str])] = &[
+const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     ("text", &[]),
     ("grant", &[]),
     ("cluster", &["text"]),
@@ -20,17 +20,17 @@ const MAY: &[(&str, &[&str])] = &[
     ("config", &["triage", "text"]),
     ("connect", &["config", "text"]),
     ("triage", &["cluster", "text"]),
-    ("keep", &["cluster", "triage", "text"]),
+    ("state", &["cluster", "triage", "text"]),
     ("action/plan", &["cluster", "grant", "text"]),
     // The pure logic that tracks an applied plan. The UI uses it to show progress.
     ("action/follow", &["cluster", "action::plan", "action::follow", "text"]),
-    ("action", &["cluster", "engine", "action", "grant", "keep", "text"]),
+    ("action", &["cluster", "engine", "action", "grant", "state", "text"]),
     ("engine", &["connect", "cluster", "grant", "text"]),
     ("recorder", &["action::plan", "connect", "engine", "text"]),
     (
         "session",
         &[
-            "engine", "connect", "cluster", "triage", "action", "logs", "grant", "keep",
+            "engine", "connect", "cluster", "triage", "action", "logs", "grant", "state",
             "recorder", "text",
         ],
     ),
@@ -51,59 +51,60 @@ const MAY: &[(&str, &[&str])] = &[
 ];
 
 /// The only session types that the UI may import: those in the protocol between the two.
-const SESSION_WORDS: &[&str] = &[
+const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Command",
     "Event",
     "Sessions",
-    "Deploy",
+    "DeployOptions",
     "DeployedFiles",
     "FollowedLog",
     "Generation",
-    "Link",
+    "ConnectionStatus",
     "LogFrame",
     "LogWriterId",
-    "ManagerLine",
-    "NoReach",
-    "NodeReach",
-    "NodeSeen",
+    "ManagerStatus",
+    "NodeAccessError",
+    "NodeAccess",
+    "NodeAccessStatus",
     "Outcome",
     "Output",
     "RawKind",
-    "Reach",
+    "Reachability",
     "Token",
     "SessionEvent",
     "StackRequest",
-    "ShellEnd",
-    "ShellFact",
-    "ShellFault",
+    "ShellOutcome",
+    "ShellWarningKind",
+    "ShellError",
     "ShellInput",
-    "ShellLink",
-    "ShellNews",
-    "ShellMeans",
+    "ShellHandle",
+    "ShellWarning",
+    "ShellIo",
     "ShellOutput",
     "TerminalSize",
     "Usage",
-    "Way",
+    "Transport",
 ];
 
 /// Maximum number of files in an import cycle within a layer other than the UI.
-const CIRCLE: usize = 3;
+const MAX_CYCLE_LEN: usize = 3;
 /// Maximum number of files in an import cycle within the UI.
-const UI_CIRCLE: usize = 5;
+const MAX_UI_CYCLE_LEN: usize = 5;
 
 /// The paths starting with `crate`, `self` or `super` that a source file mentions in `use` items,
 /// code and macro arguments.
 pub struct Paths {
     /// The module that is currently being visited.
-    at: Vec<String>,
+    current_module: Vec<String>,
     found: BTreeSet<Vec<String>>,
     /// The module's re-exports, as a map from exported name to target path.
-    shown: BTreeMap<String, Vec<String>>,
+    reexports: BTreeMap<String, Vec<String>>,
 }
 
 impl Paths {
-    pub fn of(module: Vec<String>, source: &syn::File) -> Self {
-        let mut paths = Self { at: module, found: BTreeSet::new(), shown: BTreeMap::new() };
+    pub fn collect(module: Vec<String>, source: &syn::File) -> Self {
+        let mut paths =
+            Self { current_module: module, found: BTreeSet::new(), reexports: BTreeMap::new() };
         paths.visit_file(source);
         paths
     }
@@ -112,7 +113,7 @@ impl Paths {
     fn absolute(&self, path: &[String]) -> Option<Vec<String>> {
         let mut base = match path.first()?.as_str() {
             "crate" => Vec::new(),
-            "self" | "super" => self.at.clone(),
+            "self" | "super" => self.current_module.clone(),
             _ => return None,
         };
         let mut rest = &path[usize::from(path[0] != "super")..];
@@ -128,40 +129,48 @@ impl Paths {
         self.found.extend(self.absolute(path).filter(|p| !p.is_empty()));
     }
 
-    fn open(&mut self, tree: &syn::UseTree, path: &mut Vec<String>, is_shown: bool) {
+    fn visit_use_tree_paths(
+        &mut self,
+        tree: &syn::UseTree,
+        path: &mut Vec<String>,
+        is_reexport: bool,
+    ) {
         match tree {
             syn::UseTree::Path(part) => {
                 path.push(part.ident.to_string());
-                self.open(&part.tree, path, is_shown);
+                self.visit_use_tree_paths(&part.tree, path, is_reexport);
                 path.pop();
             }
             syn::UseTree::Group(group) => {
-                group.items.iter().for_each(|item| self.open(item, path, is_shown));
+                group
+                    .items
+                    .iter()
+                    .for_each(|item| self.visit_use_tree_paths(item, path, is_reexport));
             }
             syn::UseTree::Name(syn::UseName { ident })
             | syn::UseTree::Rename(syn::UseRename { ident, .. }) => {
-                let itself = ident == "self";
-                let known = match tree {
+                let is_self = ident == "self";
+                let exported_name = match tree {
                     syn::UseTree::Rename(renamed) => renamed.rename.to_string(),
-                    _ if itself => path.last().cloned().unwrap_or_default(),
+                    _ if is_self => path.last().cloned().unwrap_or_default(),
                     _ => ident.to_string(),
                 };
-                path.extend((!itself).then(|| ident.to_string()));
+                path.extend((!is_self).then(|| ident.to_string()));
                 self.add(path);
-                if is_shown {
+                if is_reexport {
                     // A path without a prefix starts at a child of the current module.
                     let from_here = ["self".to_owned()].into_iter().chain(path.iter().cloned());
                     let from_here: Vec<String> = from_here.collect();
                     let target = self.absolute(path).or_else(|| self.absolute(&from_here));
-                    self.shown.extend(target.map(|target| (known, target)));
+                    self.reexports.extend(target.map(|target| (exported_name, target)));
                 }
-                path.truncate(path.len() - usize::from(!itself));
+                path.truncate(path.len() - usize::from(!is_self));
             }
             syn::UseTree::Glob(_) => self.add(path),
         }
     }
 
-    fn tokens(&mut self, tokens: proc_macro2::TokenStream) {
+    fn scan_tokens(&mut self, tokens: proc_macro2::TokenStream) {
         let mut path: Vec<String> = Vec::new();
         let mut colons = 0;
         for token in tokens {
@@ -178,7 +187,7 @@ impl Paths {
                     self.add(&std::mem::take(&mut path));
                     colons = 0;
                     if let proc_macro2::TokenTree::Group(group) = other {
-                        self.tokens(group.stream());
+                        self.scan_tokens(group.stream());
                     }
                 }
             }
@@ -189,8 +198,8 @@ impl Paths {
 
 impl<'a> Visit<'a> for Paths {
     fn visit_item_use(&mut self, item: &'a syn::ItemUse) {
-        let is_shown = !matches!(item.vis, syn::Visibility::Inherited);
-        self.open(&item.tree, &mut Vec::new(), is_shown);
+        let is_reexport = !matches!(item.vis, syn::Visibility::Inherited);
+        self.visit_use_tree_paths(&item.tree, &mut Vec::new(), is_reexport);
     }
 
     fn visit_path(&mut self, path: &'a syn::Path) {
@@ -199,8 +208,8 @@ impl<'a> Visit<'a> for Paths {
         syn::visit::visit_path(self, path);
     }
 
-    fn visit_macro(&mut self, called: &'a syn::Macro) {
-        self.tokens(called.tokens.clone());
+    fn visit_macro(&mut self, invocation: &'a syn::Macro) {
+        self.scan_tokens(invocation.tokens.clone());
     }
 
     /// Skips visibility paths such as `pub(super)`, which are not imports.
@@ -210,9 +219,9 @@ impl<'a> Visit<'a> for Paths {
         // Test modules may import anything.
         let is_test = module.attrs.iter().any(|a| a.path().is_ident("cfg"));
         if !is_test {
-            self.at.push(module.ident.to_string());
+            self.current_module.push(module.ident.to_string());
             syn::visit::visit_item_mod(self, module);
-            self.at.pop();
+            self.current_module.pop();
         }
     }
 }
@@ -220,31 +229,37 @@ impl<'a> Visit<'a> for Paths {
 #[test]
 fn layers_import_only_allowed_modules() {
     let src = root().join("src");
-    let mut breaches = Vec::new();
+    let mut violations = Vec::new();
     let mut used = BTreeSet::new();
     for (file, source) in &*SOURCES {
         let name = file.strip_prefix(&src).unwrap().to_string_lossy().into_owned();
-        let Some((room, may)) = MAY.iter().find(|(room, _)| name.starts_with(room)) else {
+        let Some((layer, allowed_imports)) =
+            ALLOWED_IMPORTS.iter().find(|(layer, _)| name.starts_with(layer))
+        else {
             continue;
         };
-        used.insert(*room);
+        used.insert(*layer);
         for path in &source.paths.found {
-            let (head, two) = (path[0].as_str(), path[..path.len().min(2)].join("::"));
-            let inside = path.iter().map(String::as_str).zip(room.split("/")).all(|(a, b)| a == b);
-            let allowed = inside || may.iter().any(|m| *m == head || *m == two);
+            let (head, first_two) = (path[0].as_str(), path[..path.len().min(2)].join("::"));
+            let inside = path.iter().map(String::as_str).zip(layer.split("/")).all(|(a, b)| a == b);
+            let allowed = inside || allowed_imports.iter().any(|m| *m == head || *m == first_two);
             if !allowed {
-                breaches.push(format!("{name} imports {}", path.join("::")));
+                violations.push(format!("{name} imports {}", path.join("::")));
             }
-            if *room == "ui" && head == "session" && !SESSION_WORDS.contains(&path[1].as_str()) {
-                breaches.push(format!(
+            if *layer == "ui"
+                && head == "session"
+                && !SESSION_PROTOCOL_TYPES.contains(&path[1].as_str())
+            {
+                violations.push(format!(
                     "{name} imports {}, which is not a protocol type",
                     path.join("::")
                 ));
             }
         }
     }
-    assert_eq!(breaches, Vec::<String>::new());
-    let unused: Vec<_> = MAY.iter().filter(|(room, _)| !used.contains(room)).collect();
+    assert_eq!(violations, Vec::<String>::new());
+    let unused: Vec<_> =
+        ALLOWED_IMPORTS.iter().filter(|(layer, _)| !used.contains(layer)).collect();
     assert!(unused.is_empty(), "these rules match no file: {unused:?}");
 }
 
@@ -258,8 +273,8 @@ fn import_cycles_are_small() {
         let mut path = path.to_vec();
         for _ in 0..8 {
             let at = (0..=path.len()).rev().find(|n| all.contains_key(&path[..*n]))?;
-            let shown = path.get(at).and_then(|name| all[&path[..at]].shown.get(name));
-            let Some(target) = shown else { return Some(path[..at].to_vec()) };
+            let reexport = path.get(at).and_then(|name| all[&path[..at]].reexports.get(name));
+            let Some(target) = reexport else { return Some(path[..at].to_vec()) };
             path = [target.as_slice(), &path[at + 1..]].concat();
         }
         None
@@ -271,7 +286,7 @@ fn import_cycles_are_small() {
             (module, to.filter(|to| to != module).collect())
         })
         .collect();
-    let reached = |from: &Vec<String>| {
+    let reachable_from = |from: &Vec<String>| {
         let (mut seen, mut next) = (BTreeSet::new(), vec![from.clone()]);
         while let Some(at) = next.pop() {
             for to in edges.get(&at).into_iter().flatten() {
@@ -282,20 +297,21 @@ fn import_cycles_are_small() {
         }
         seen
     };
-    let reach: BTreeMap<_, _> = all.keys().map(|module| (module, reached(module))).collect();
-    let mut circles = BTreeSet::new();
-    for (module, to) in &reach {
-        let circle: BTreeSet<_> =
-            to.iter().filter(|other| reach[other].contains(*module)).cloned().collect();
-        circles.insert(circle);
+    let reachable: BTreeMap<_, _> =
+        all.keys().map(|module| (module, reachable_from(module))).collect();
+    let mut cycles = BTreeSet::new();
+    for (module, to) in &reachable {
+        let cycle: BTreeSet<_> =
+            to.iter().filter(|other| reachable[other].contains(*module)).cloned().collect();
+        cycles.insert(cycle);
     }
-    let large: Vec<_> = circles
+    let large: Vec<_> = cycles
         .into_iter()
-        .filter(|circle| {
-            let is_ui = circle.first().is_some_and(|file| file[0] == "ui");
-            circle.len() > if is_ui { UI_CIRCLE } else { CIRCLE }
+        .filter(|cycle| {
+            let is_ui = cycle.first().is_some_and(|file| file[0] == "ui");
+            cycle.len() > if is_ui { MAX_UI_CYCLE_LEN } else { MAX_CYCLE_LEN }
         })
-        .map(|circle| circle.iter().map(|file| file.join("::")).collect::<Vec<_>>())
+        .map(|cycle| cycle.iter().map(|file| file.join("::")).collect::<Vec<_>>())
         .collect();
     assert_eq!(large, Vec::<Vec<String>>::new());
 }
@@ -304,13 +320,15 @@ fn import_cycles_are_small() {
 #[test]
 fn only_startup_code_creates_grants() {
     let src = root().join("src");
-    let minting: Vec<String> = sources(&src)
+    let minting: Vec<String> = source_files(&src)
         .iter()
         .filter(|file| fs::read_to_string(file).unwrap().contains("Grant::mint("))
         .map(|file| file.strip_prefix(&src).unwrap().display().to_string())
         .collect();
-    assert_eq!(minting, ["commands/permit.rs"]);
-    assert!(MAY.iter().all(|(_, may)| !may.contains(&"commands")));
+    assert_eq!(minting, ["commands/grants.rs"]);
+    assert!(
+        ALLOWED_IMPORTS.iter().all(|(_, allowed_imports)| !allowed_imports.contains(&"commands"))
+    );
     let grant = fs::read_to_string(src.join("grant.rs")).unwrap();
     assert_eq!(grant.matches("fn mint(").count(), grant.matches("pub(crate) fn mint(").count());
 }
@@ -319,7 +337,7 @@ fn only_startup_code_creates_grants() {
 #[test]
 fn only_the_gate_builds_an_http_client() {
     let src = root().join("src");
-    let clients: Vec<String> = sources(&src)
+    let clients: Vec<String> = source_files(&src)
         .iter()
         .filter(|file| fs::read_to_string(file).unwrap().contains("Client::builder("))
         .map(|file| file.strip_prefix(&src).unwrap().display().to_string())
@@ -331,8 +349,8 @@ fn only_the_gate_builds_an_http_client() {
 fn import_parser_expands_use_groups() {
     let source = "use crate::{a::{B, c::D as E, f::*}, e}; pub use k::L; use super::super::m;
         fn f() -> super::n::O { crate::g::h(); println!(\"{}\", crate::i::J); } // crate::no";
-    let paths = Paths::of(vec!["x".into(), "y".into()], &syn::parse_file(source).unwrap());
+    let paths = Paths::collect(vec!["x".into(), "y".into()], &syn::parse_file(source).unwrap());
     let found: Vec<String> = paths.found.iter().map(|p| p.join("::")).collect();
     assert_eq!(found, ["a::B", "a::c::D", "a::f", "e", "g::h", "i::J", "m", "x::n::O"]);
-    assert_eq!(paths.shown["L"].join("::"), "x::y::k::L");
+    assert_eq!(paths.reexports["L"].join("::"), "x::y::k::L");
 }

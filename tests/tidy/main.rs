@@ -3,9 +3,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-mod documents;
 mod imports;
-mod licences;
+mod json_indexing;
+mod licenses;
 mod manual;
 
 use std::{
@@ -15,18 +15,18 @@ use std::{
     sync::LazyLock,
 };
 
-use documents::KeyedWrites;
 use imports::Paths;
+use json_indexing::KeyedWrites;
 use syn::visit::Visit;
 
 use skep::ui::{Keymap, actions::KeyContext};
 
-fn sources(dir: &Path) -> Vec<PathBuf> {
+fn source_files(dir: &Path) -> Vec<PathBuf> {
     let mut out = Vec::new();
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
         let path = entry.path();
         if path.is_dir() {
-            out.extend(sources(&path));
+            out.extend(source_files(&path));
         } else if path.extension().is_some_and(|e| e == "rs") {
             out.push(path);
         }
@@ -46,11 +46,11 @@ static SOURCES: LazyLock<BTreeMap<PathBuf, Source>> = LazyLock::new(|| {
         let parsed = syn::parse_file(&fs::read_to_string(&file).unwrap()).unwrap();
         let mut keyed = KeyedWrites::default();
         keyed.visit_file(&parsed);
-        let paths = Paths::of(module_of(&file), &parsed);
+        let paths = Paths::collect(module_of(&file), &parsed);
         (file, Source { paths, keyed_writes: keyed.0 })
     };
     let read_all = move |files: Vec<PathBuf>| files.into_iter().map(read).collect::<Vec<_>>();
-    let mut first = sources(&root().join("src"));
+    let mut first = source_files(&root().join("src"));
     let second = first.split_off(first.len() / 2);
     let second = std::thread::spawn(move || read_all(second));
     read_all(first).into_iter().chain(second.join().unwrap()).collect()
@@ -97,15 +97,15 @@ fn default_key_bindings_are_stable() {
         for (pair, context) in pairs.split(", ").flat_map(|p| contexts.iter().map(move |c| (p, c)))
         {
             let (key, id) = pair.split_once(' ').unwrap();
-            let found = keymap.of(*context, &Keymap::press(key).unwrap()).map(|a| a.id);
-            assert_eq!(found, Some(id), "{key} {}", context.place());
+            let actual = keymap.lookup(*context, &Keymap::parse_key(key).unwrap()).map(|a| a.id);
+            assert_eq!(actual, Some(id), "{key} {}", context.location_phrase());
         }
     }
 }
 
 #[test]
 fn source_has_no_todo_or_debug_macros() {
-    for file in sources(&root().join("src")) {
+    for file in source_files(&root().join("src")) {
         let text = fs::read_to_string(&file).unwrap();
         for (n, line) in text.lines().enumerate() {
             let bad = ["todo!(", "unimplemented!(", "dbg!("].iter().any(|b| line.contains(b));
@@ -132,7 +132,9 @@ fn failure_rules_read_the_task_spec_not_the_service_spec() {
         "health_check",
         "networks",
     ];
-    for file in ["exits", "image", "jobs", "parts", "placement", "refusal", "stuck"] {
+    for file in
+        ["exits", "image", "jobs", "dependencies", "placement", "placement_diagnosis", "stuck"]
+    {
         let source = fs::read_to_string(rules.join(file).with_extension("rs")).unwrap();
         for field in fields {
             assert!(!source.contains(&format!("service.{field}")), "{file} reads service.{field}");
@@ -144,30 +146,30 @@ fn failure_rules_read_the_task_spec_not_the_service_spec() {
 /// belong in fields. Code must not recover them by parsing text that skep generated.
 #[test]
 fn code_does_not_parse_its_own_messages() {
-    const READS: [&str; 8] = [
+    const FORBIDDEN_PATTERNS: [&str; 8] = [
         "rule.starts_with(",
         "rule.contains(",
         ".id.starts_with(",
-        ".word().starts_with(",
+        ".as_str().starts_with(",
         "split_once(\" by \")",
-        "way.contains(",
+        "transport.contains(",
         ".replacen(",
         "line.contains(\"--",
     ];
-    let mut found = Vec::new();
+    let mut violations = Vec::new();
     // The demo Swarm is exempt because it looks up objects by ID prefix, as the engine does.
-    let rooms = sources(&root().join("src"))
+    let files = source_files(&root().join("src"))
         .into_iter()
-        .filter(|f| module_of(f).first().is_none_or(|room| room != "demo"));
-    for file in rooms {
+        .filter(|f| module_of(f).first().is_none_or(|module| module != "demo"));
+    for file in files {
         let text = fs::read_to_string(&file).unwrap();
         // Unit tests come last in a file and may inspect messages.
         let code = text.split("\n#[cfg(test)]").next().unwrap_or_default();
         for (n, line) in code.lines().enumerate() {
-            if READS.iter().any(|read| line.contains(read)) {
-                found.push(format!("{}:{}: {}", file.display(), n + 1, line.trim()));
+            if FORBIDDEN_PATTERNS.iter().any(|pattern| line.contains(pattern)) {
+                violations.push(format!("{}:{}: {}", file.display(), n + 1, line.trim()));
             }
         }
     }
-    assert_eq!(found, Vec::<String>::new());
+    assert_eq!(violations, Vec::<String>::new());
 }

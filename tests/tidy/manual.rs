@@ -10,12 +10,12 @@ use pulldown_cmark::{Event, Options, Parser, Tag};
 use skep::{
     cli::Cli,
     commands::help::TOPICS,
-    config::{Depth, EXAMPLE, TerminalColours, Themes},
-    engine::{READS, SHELL, WRITES},
+    config::{ColorDepth, EXAMPLE_CONFIG, TerminalColors, Themes},
+    engine::{ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES},
     triage::{RULES, Role, Rule},
     ui::{
         Keymap,
-        actions::{ACTIONS, Action, KeyContext, ROWS, VIEWS},
+        actions::{ACTIONS, Action, KeyContext, LIST_VIEWS, VIEWS},
     },
 };
 
@@ -33,10 +33,14 @@ const GENERATORS: &[(&str, Generator)] = &[
     ("rules", rules),
     ("flags", flags),
     ("themes", themes),
-    ("example-config", || format!("```toml\n{EXAMPLE}```\n")),
-    ("read-requests", || requests(READS.iter().map(|path| ("GET", *path)))),
-    ("write-requests", || requests(WRITES.iter().map(|(method, path)| (method.as_str(), *path)))),
-    ("shell-requests", || requests(SHELL.iter().map(|(method, path)| (method.as_str(), *path)))),
+    ("example-config", || format!("```toml\n{EXAMPLE_CONFIG}```\n")),
+    ("read-requests", || requests(ALLOWED_READS.iter().map(|path| ("GET", *path)))),
+    ("write-requests", || {
+        requests(ALLOWED_WRITES.iter().map(|(method, path)| (method.as_str(), *path)))
+    }),
+    ("shell-requests", || {
+        requests(ALLOWED_SHELL_REQUESTS.iter().map(|(method, path)| (method.as_str(), *path)))
+    }),
 ];
 
 fn markdown_files(dir: &str) -> Vec<PathBuf> {
@@ -108,14 +112,14 @@ fn topics() -> String {
 
 fn rules() -> String {
     let row = |rule: &Rule| {
-        let severity = if rule.role == Role::Cause { "cause" } else { rule.severity.word() };
-        [code(rule.id), severity.to_owned(), prose(rule.catches)]
+        let severity = if rule.role == Role::Cause { "cause" } else { rule.severity.as_str() };
+        [code(rule.id), severity.to_owned(), prose(rule.description)]
     };
     table(["Rule", "Severity", "Condition"], RULES.iter().map(row))
 }
 
 fn themes() -> String {
-    code_list(Themes::embedded(TerminalColours { depth: Depth::True, dark: None }).names())
+    code_list(Themes::embedded(TerminalColors { depth: ColorDepth::True, dark: None }).names())
 }
 
 fn requests<'a>(requests: impl Iterator<Item = (&'a str, &'a str)>) -> String {
@@ -128,7 +132,7 @@ fn keys() -> String {
     // The title, the context whose keys are shown, and other contexts that an action must have.
     let sections: [(&str, KeyContext, &[KeyContext]); 12] = [
         ("In tables, Events, Problems and Logs", KeyContext::Table, VIEWS),
-        ("In tables, Events and Problems", KeyContext::Table, ROWS),
+        ("In tables, Events and Problems", KeyContext::Table, LIST_VIEWS),
         ("In tables", KeyContext::Table, &[]),
         ("In Logs", KeyContext::Log, &[]),
         ("In Events", KeyContext::Events, &[]),
@@ -150,9 +154,10 @@ fn keys() -> String {
         };
         let mut rows = Vec::new();
         for action in ACTIONS.iter().filter(applies) {
-            let keys: Vec<_> = keymap.shown(action, context).split(' ').map(code).collect();
+            let keys: Vec<_> =
+                keymap.keys_or_command(action, context).split(' ').map(code).collect();
             if listed.insert((action.id, keys.clone())) {
-                rows.push([keys.join(" "), code(action.id), prose(action.words)]);
+                rows.push([keys.join(" "), code(action.id), prose(action.description)]);
             }
         }
         if !rows.is_empty() {

@@ -1,10 +1,10 @@
 //! Detects services that can't converge because the restart policy prevents a task from being
 //! replaced.
 
-use super::Follow;
-use crate::cluster::{Idle, RestartCondition, Service, Store, Task, TaskState, may_run};
+use super::ActionTracker;
+use crate::cluster::{IdleState, RestartCondition, Service, Store, Task, TaskState, may_run};
 
-impl Follow {
+impl ActionTracker {
     /// Returns the failure message if a task of the current spec has stopped and will never be restarted.
     pub(super) fn abandoned_task(&mut self, service: &Service, store: &Store) -> Option<String> {
         // During an update, the engine applies the failure action first. Jobs ignore restart limits.
@@ -30,13 +30,16 @@ impl Follow {
 
 fn find_abandoned<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
     let tasks = || store.tasks_of(&service.id);
-    let slots = service.idle_slots(tasks()).into_iter().filter(|(_, idle)| *idle == Idle::GivenUp);
+    let slots =
+        service.idle_slots(tasks()).into_iter().filter(|(_, idle)| *idle == IdleState::GivenUp);
     // A global service needs no task on a node that is no longer eligible.
     let needed = slots.map(|(slot, _)| slot).filter(|(_, node)| {
         node.is_none_or(|id| store.node(id).is_some_and(|node| may_run(service, node)))
     });
-    let last_tasks =
-        needed.filter_map(|slot| tasks().filter(|t| t.place() == slot).max_by_key(|t| t.created));
+    let last_tasks = needed
+        .filter_map(|slot| tasks().filter(|t| t.slot_key() == slot).max_by_key(|t| t.created));
     // The engine is about to replace a task of an older spec, whatever the restart policy says.
-    last_tasks.filter(|task| task.spec.template == service.template).min_by_key(|task| task.place())
+    last_tasks
+        .filter(|task| task.spec.template == service.template)
+        .min_by_key(|task| task.slot_key())
 }

@@ -1,14 +1,14 @@
 //! Tracks a removal until the object is no longer listed.
 
-use super::{Follow, Phase};
+use super::{ActionTracker, Phase};
 use crate::{
     action::plan::{Change, NodeChange},
     cluster::Store,
 };
 
-impl Follow {
+impl ActionTracker {
     /// Returns true if the action removes its target.
-    pub(super) fn removes(&self) -> bool {
+    pub(super) fn is_removal(&self) -> bool {
         matches!(self.change, Change::Remove | Change::Node(NodeChange::Remove))
     }
 
@@ -21,7 +21,7 @@ impl Follow {
 
     /// Updates the progress of a removal. The executor has already confirmed that the engine no
     /// longer has the object.
-    pub(super) fn update_removed(&mut self, store: &Store) {
+    pub(super) fn update_removal(&mut self, store: &Store) {
         let is_listed = self.target.service().is_some_and(|id| store.service(id).is_some());
         self.phase = if is_listed { Phase::Converging } else { Phase::Done };
     }

@@ -3,56 +3,58 @@
 use std::collections::BTreeMap;
 
 use super::Bar;
-use crate::cluster::{Idle, Mode, NodeState, Place, Service, Store, Task, TaskState, may_run};
+use crate::cluster::{
+    IdleState, Mode, NodeState, Service, SlotKey, Store, Task, TaskState, may_run,
+};
 
 /// Returns the desired number of slots.
-pub(super) fn total(service: &Service, store: &Store, slots: &Slots<'_>) -> u64 {
+pub(super) fn desired_slots(service: &Service, store: &Store, slots: &Slots<'_>) -> u64 {
     match &service.mode {
         Mode::Replicated(n) => *n,
         Mode::ReplicatedJob { total, .. } => *total,
         // The node list is forbidden or has not been loaded yet.
-        _ if store.nodes().len() == 0 => store.missing(service).desired,
+        _ if store.nodes().len() == 0 => store.service_progress(service).desired,
         Mode::Global | Mode::GlobalJob | Mode::Other(_) => {
-            let may = store.nodes().filter(|n| may_run(service, n)).count();
+            let eligible = store.nodes().filter(|n| may_run(service, n)).count();
             // A paused node keeps its existing task.
-            let others = slots.iter().filter(|(place, newest)| {
-                newest.is_done(service) && !has_place(place, service, store)
+            let ineligible = slots.iter().filter(|(slot, slot_task)| {
+                slot_task.is_done(service) && !is_eligible_slot(slot, service, store)
             });
-            (may + others.count()) as u64
+            (eligible + ineligible.count()) as u64
         }
     }
 }
 
 /// Returns true if a global service should have a task on the slot's node.
-fn has_place((_, node): &Place<'_>, service: &Service, store: &Store) -> bool {
+fn is_eligible_slot((_, node): &SlotKey<'_>, service: &Service, store: &Store) -> bool {
     node.and_then(|id| store.node(id)).is_some_and(|node| may_run(service, node))
 }
 
 /// The representative task of each slot.
-pub(super) type Slots<'s> = BTreeMap<Place<'s>, Newest<'s>>;
+pub(super) type Slots<'s> = BTreeMap<SlotKey<'s>, SlotTask<'s>>;
 
 /// The task that represents a slot.
-pub(super) struct Newest<'s> {
+pub(super) struct SlotTask<'s> {
     pub task: &'s Task,
     /// True if the task has finished its work, for good or until its next run.
-    pub rests: bool,
+    pub is_idle: bool,
 }
 
-impl Newest<'_> {
+impl SlotTask<'_> {
     /// Returns true if the task uses the current spec and has reached its desired state.
     pub fn is_done(&self, service: &Service) -> bool {
-        let fresh = self.task.spec.template == service.template;
+        let is_current = self.task.spec.template == service.template;
         if service.mode.is_job() {
-            fresh && self.task.state == TaskState::Complete
+            is_current && self.task.state == TaskState::Complete
         } else {
-            let runs = self.task.is_wanted() && self.task.state == TaskState::Running;
-            fresh && (runs || self.rests)
+            let is_running = self.task.is_wanted() && self.task.state == TaskState::Running;
+            is_current && (is_running || self.is_idle)
         }
     }
 
     /// Returns true if the task's running state may be stale, because its node has not reported
     /// since the last leader election.
-    pub fn is_unheard(&self, store: &Store) -> bool {
+    pub fn awaits_node_report(&self, store: &Store) -> bool {
         let node = self.task.node.as_ref().and_then(|id| store.node(id));
         self.task.state == TaskState::Running && node.is_some_and(|n| n.state == NodeState::Unknown)
     }
@@ -63,22 +65,22 @@ impl Newest<'_> {
 pub(super) fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
     let mut slots = Slots::new();
     // A job keeps its template when only its number of completions changes.
-    let is_fresh = |t: &&Task| store.is_up_to_date(t, service) && service.is_of_this_run(t);
-    let resting = service.idle_slots(store.tasks_of(&service.id).filter(is_fresh));
-    for task in store.tasks_of(&service.id).filter(is_fresh) {
+    let is_current = |t: &&Task| store.is_up_to_date(t, service) && service.is_current_iteration(t);
+    let idle_slots = service.idle_slots(store.tasks_of(&service.id).filter(is_current));
+    for task in store.tasks_of(&service.id).filter(is_current) {
         let node = task.node.as_ref().and_then(|n| store.node(n));
         let is_up = node.is_none_or(crate::cluster::Node::is_up);
-        if task.desired.number() == 0 || task.state.number() == 0 || !is_up {
+        if task.desired.ordinal() == 0 || task.state.ordinal() == 0 || !is_up {
             continue;
         }
-        let slot = task.place();
-        let rank = |t: &Task| (t.desired.number(), t.state.number());
+        let slot = task.slot_key();
+        let rank = |t: &Task| (t.desired.ordinal(), t.state.ordinal());
         match slots.get(&slot) {
-            Some(known) if rank(known.task) <= rank(task) => {}
+            Some(existing) if rank(existing.task) <= rank(task) => {}
             _ => {
-                let rest = resting.get(&slot);
-                let rests = matches!(rest, Some(Idle::Done | Idle::NextRun(_)));
-                slots.insert(slot, Newest { task, rests });
+                let idle = idle_slots.get(&slot);
+                let is_idle = matches!(idle, Some(IdleState::Done | IdleState::NextRun(_)));
+                slots.insert(slot, SlotTask { task, is_idle });
             }
         }
     }
@@ -87,27 +89,32 @@ pub(super) fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
 
 /// Returns a progress bar for each slot.
 pub(super) fn bars(service: &Service, store: &Store, slots: &Slots<'_>, total: u64) -> Vec<Bar> {
-    let label = |(number, node): &Place<'_>| match node {
+    let label = |(number, node): &SlotKey<'_>| match node {
         Some(id) => store.hostname(id).to_owned(),
         None => format!("slot {number}"),
     };
     if service.mode.is_global() {
         let mut bars: Vec<Bar> = slots
             .iter()
-            .filter(|(slot, newest)| has_place(slot, service, store) || newest.is_done(service))
-            .map(|(slot, newest)| Bar { label: label(slot), state: newest.task.state.clone() })
+            .filter(|(slot, slot_task)| {
+                is_eligible_slot(slot, service, store) || slot_task.is_done(service)
+            })
+            .map(|(slot, slot_task)| Bar {
+                label: label(slot),
+                state: slot_task.task.state.clone(),
+            })
             .collect();
         bars.sort_by(|a, b| a.label.cmp(&b.label));
         return bars;
     }
     // Scaling down leaves gaps in the slot numbers.
-    let mut own: Vec<_> = slots.iter().collect();
-    if own.len() as u64 > total {
-        own.retain(|(_, newest)| newest.rests || newest.task.is_wanted());
+    let mut shown: Vec<_> = slots.iter().collect();
+    if shown.len() as u64 > total {
+        shown.retain(|(_, slot_task)| slot_task.is_idle || slot_task.task.is_wanted());
     }
-    let mut bars: Vec<Bar> = own
+    let mut bars: Vec<Bar> = shown
         .into_iter()
-        .map(|(slot, newest)| Bar { label: label(slot), state: newest.task.state.clone() })
+        .map(|(slot, slot_task)| Bar { label: label(slot), state: slot_task.task.state.clone() })
         .collect();
     bars.truncate(usize::try_from(total).unwrap_or(usize::MAX));
     while (bars.len() as u64) < total {

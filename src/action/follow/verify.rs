@@ -6,30 +6,31 @@
 use serde_json::{Map, Value};
 
 use crate::{
-    action::plan::{StackObject, Step, Target, written_as},
+    action::plan::{StackObject, Step, Target, written_spec},
     cluster::{changes, same_field, same_spec},
 };
 
 /// Maximum number of differences to list.
-const TOLD: usize = 20;
+const MAX_LISTED_DIFFERENCES: usize = 20;
 
-/// Returns true if the spec `now` contains every change between `before` and `after`.
-pub fn holds(before: &Value, after: &Value, now: &Value) -> bool {
-    match (before, after, now) {
-        (Value::Object(before), Value::Object(after), Value::Object(now)) => {
-            part_holds("", before, after, now)
+/// Returns true if the spec `current` contains every change between `before` and `after`.
+pub fn contains_change(before: &Value, after: &Value, current: &Value) -> bool {
+    match (before, after, current) {
+        (Value::Object(before), Value::Object(after), Value::Object(current)) => {
+            object_contains_change("", before, after, current)
         }
-        (Value::Null, Value::Object(after), Value::Object(now)) => {
-            part_holds("", &Map::new(), after, now)
+        (Value::Null, Value::Object(after), Value::Object(current)) => {
+            object_contains_change("", &Map::new(), after, current)
         }
-        _ => now == after || before == after,
+        _ => current == after || before == after,
     }
 }
 
 /// Returns true if a service still has everything that a deploy wrote, ignoring later additions.
-pub fn is_intact(step: &Step, now: &Value) -> bool {
-    let written = written_as(step, now);
-    holds(&step.before, &written, now) && holds(&Value::Null, &written, now)
+pub fn is_intact(step: &Step, current: &Value) -> bool {
+    let written = written_spec(step, current);
+    contains_change(&step.before, &written, current)
+        && contains_change(&Value::Null, &written, current)
 }
 
 /// Returns true if a service whose `PreviousSpec` is `previous` was written exactly once since `step`
@@ -45,69 +46,72 @@ pub fn is_only_write(step: &Step, previous: Option<&Value>) -> bool {
     }
 }
 
-fn part_holds(
-    part: &str,
+fn object_contains_change(
+    parent: &str,
     before: &Map<String, Value>,
     after: &Map<String, Value>,
-    now: &Map<String, Value>,
+    current: &Map<String, Value>,
 ) -> bool {
     let mut names = before.keys().chain(after.keys().filter(|name| !before.contains_key(*name)));
     names.all(|name| {
-        let of = |fields: &'_ Map<String, Value>| fields.get(name).cloned().unwrap_or_default();
-        match (of(before), of(after), of(now)) {
-            (before, after, now) if now == after || before == after => true,
-            (Value::Object(b), Value::Object(a), Value::Object(n)) => part_holds(name, &b, &a, &n),
-            (Value::Null, Value::Object(a), Value::Object(n)) => {
-                part_holds(name, &Map::new(), &a, &n)
+        let field = |fields: &'_ Map<String, Value>| fields.get(name).cloned().unwrap_or_default();
+        match (field(before), field(after), field(current)) {
+            (before, after, current) if current == after || before == after => true,
+            (Value::Object(b), Value::Object(a), Value::Object(n)) => {
+                object_contains_change(name, &b, &a, &n)
             }
-            (_, after, now) if name == "Networks" => same_networks(after, &now),
-            (before, after, now) => {
-                same_field(part, name, &after, &now)
-                    || SETS.contains(&name.as_str()) && set_holds(name, &before, &after, &now)
+            (Value::Null, Value::Object(a), Value::Object(n)) => {
+                object_contains_change(name, &Map::new(), &a, &n)
+            }
+            (_, after, current) if name == "Networks" => same_networks(after, &current),
+            (before, after, current) => {
+                same_field(parent, name, &after, &current)
+                    || SET_FIELDS.contains(&name.as_str())
+                        && set_contains_change(name, &before, &after, &current)
             }
         }
     })
 }
 
 /// List fields whose elements are independent of each other, and so are compared as sets.
-const SETS: [&str; 6] = ["Env", "Mounts", "Secrets", "Configs", "Ports", "Constraints"];
+const SET_FIELDS: [&str; 6] = ["Env", "Mounts", "Secrets", "Configs", "Ports", "Constraints"];
 
-/// Returns true if `now` has every element that the plan added and none that it removed.
-fn set_holds(name: &str, before: &Value, after: &Value, now: &Value) -> bool {
+/// Returns true if `current` has every element that the plan added and none that it removed.
+fn set_contains_change(name: &str, before: &Value, after: &Value, current: &Value) -> bool {
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
-    let (before, after, now) = (items(before), items(after), items(now));
-    let has = |list: &[Value], one: &Value| {
-        let one = Value::from(vec![one.clone()]);
-        list.iter().any(|other| same_field("", name, &one, &vec![other.clone()].into()))
+    let (before, after, current) = (items(before), items(after), items(current));
+    let contains = |list: &[Value], item: &Value| {
+        let item = Value::from(vec![item.clone()]);
+        list.iter().any(|other| same_field("", name, &item, &vec![other.clone()].into()))
     };
-    after.iter().all(|one| has(&now, one) || has(&before, one))
-        && before.iter().all(|one| has(&after, one) || !has(&now, one))
+    after.iter().all(|item| contains(&current, item) || contains(&before, item))
+        && before.iter().all(|item| contains(&after, item) || !contains(&current, item))
 }
 
 /// Summarizes the differences between two specs, with secrets masked. The result is empty if no
 /// difference can be described.
-pub fn difference(after: &Value, now: &Value) -> String {
-    let mut said = changes(&after.to_string(), &now.to_string());
-    let more = said.len().saturating_sub(TOLD);
-    said.truncate(TOLD);
-    if more > 0 {
-        said.push(format!("{more} more"));
+pub fn describe_difference(after: &Value, current: &Value) -> String {
+    let mut descriptions = changes(&after.to_string(), &current.to_string());
+    let omitted = descriptions.len().saturating_sub(MAX_LISTED_DIFFERENCES);
+    descriptions.truncate(MAX_LISTED_DIFFERENCES);
+    if omitted > 0 {
+        descriptions.push(format!("{omitted} more"));
     }
-    said.join(", ")
+    descriptions.join(", ")
 }
 
 /// Compares network attachments, allowing for the engine replacing network names with IDs.
-fn same_networks(mut asked: Value, now: &Value) -> bool {
+fn same_networks(mut planned: Value, current: &Value) -> bool {
     let is_id = |name: &str| name.len() == 25;
     let pairs =
-        asked.as_array_mut().into_iter().flatten().zip(now.as_array().into_iter().flatten());
-    for (asked, now) in pairs {
-        let target = asked.get_mut("Target");
+        planned.as_array_mut().into_iter().flatten().zip(current.as_array().into_iter().flatten());
+    for (planned, current) in pairs {
+        let target = planned.get_mut("Target");
         if let Some(name) = target.filter(|name| name.as_str().is_some_and(|name| !is_id(name))) {
-            *name = now["Target"].clone();
+            *name = current["Target"].clone();
         }
     }
-    same_field("TaskTemplate", "Networks", &asked, now)
+    same_field("TaskTemplate", "Networks", &planned, current)
 }
 
 #[cfg(test)]
@@ -153,8 +157,8 @@ mod tests {
                 json!({ "Env": ["A=2", "C=3"] }),
             ),
         ];
-        for (before, after, now) in cases {
-            assert!(holds(&before, &after, &now), "{before} {after} {now}");
+        for (before, after, current) in cases {
+            assert!(contains_change(&before, &after, &current), "{before} {after} {current}");
         }
     }
 
@@ -192,8 +196,8 @@ mod tests {
                 json!({ "Ports": [{ "TargetPort": 80, "PublishedPort": 8080 }] }),
             ),
         ];
-        for (before, after, now) in cases {
-            assert!(!holds(&before, &after, &now), "{before} {after} {now}");
+        for (before, after, current) in cases {
+            assert!(!contains_change(&before, &after, &current), "{before} {after} {current}");
         }
     }
 
@@ -203,12 +207,12 @@ mod tests {
             let labels: Map<_, _> = (0..n).map(|i| (format!("l{i}"), json!("x"))).collect();
             json!({ "Name": "web", "Labels": labels })
         };
-        let told = |n| difference(&spec(0), &spec(n));
-        assert_eq!(told(3).split(", ").count(), 3, "{}", told(3));
+        let summary = |n| describe_difference(&spec(0), &spec(n));
+        assert_eq!(summary(3).split(", ").count(), 3, "{}", summary(3));
         assert!(
-            told(25).ends_with(", 5 more") && told(25).split(", ").count() == 21,
+            summary(25).ends_with(", 5 more") && summary(25).split(", ").count() == 21,
             "{}",
-            told(25)
+            summary(25)
         );
     }
 }

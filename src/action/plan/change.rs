@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::{
     Credentials, NodeChange, StackObject, Step, Target,
-    document::{Document, gone, image_of, set, spec_of},
+    document::{Document, extract_spec, image_of, missing_references, set_field},
     id_of, image, name_of,
     rebase::rebase,
-    rollout::policy::{careful, set_policy, update_policy},
+    rollout::policy::{canary_policy, set_policy, update_policy},
 };
 use crate::cluster::{NodeId, ServiceId, Store, Subject, UpdateState};
 
@@ -41,11 +41,11 @@ pub enum Change {
     /// the spec that it replaced.
     Undo(Box<Value>, Box<Value>),
     /// Applies the inner change as a canary rollout, monitoring each task for the given duration.
-    Careful(Box<Self>, Duration),
+    Canary(Box<Self>, Duration),
     /// Sets the update policy. Null selects the engine's default.
     Policy(Box<Value>),
     /// Promotes a canary rollout by setting the update policy for the remaining tasks.
-    GoOn(Box<Value>),
+    PromoteCanary(Box<Value>),
     /// Changes a node.
     Node(NodeChange),
     /// Creates or updates an object as part of a stack deploy.
@@ -55,16 +55,16 @@ pub enum Change {
 }
 
 /// The maximum replica count. Swarm has no limit, so this only guards against typos.
-const REPLICAS_LIMIT: u64 = 1_000_000;
+const MAX_REPLICAS: u64 = 1_000_000;
 
 impl Document {
     /// Parses the response to `GET /services/{id}`.
     ///
     /// # Errors
     /// Fails if a required field is missing or malformed.
-    pub fn read(raw: &Value) -> Result<Self, String> {
+    pub fn from_service(raw: &Value) -> Result<Self, String> {
         let text = |v: &Value| v.as_str().map(str::to_owned);
-        let spec = spec_of(raw)?;
+        let spec = extract_spec(raw)?;
         Ok(Self {
             target: ServiceId::from(raw["ID"].as_str().ok_or("the service has no ID")?).into(),
             name: text(&raw["Spec"]["Name"]).ok_or("the service has no name")?,
@@ -78,14 +78,14 @@ impl Document {
     ///
     /// # Errors
     /// Fails if a required field is missing or malformed.
-    pub fn read_node(raw: &Value) -> Result<Self, String> {
+    pub fn from_node(raw: &Value) -> Result<Self, String> {
         let name = raw["Description"]["Hostname"].as_str().filter(|name| !name.is_empty());
         let id = raw["ID"].as_str().ok_or("the node has no ID")?;
         Ok(Self {
             target: NodeId::from(id).into(),
             name: name.unwrap_or(id).to_owned(),
             version: raw["Version"]["Index"].as_u64().ok_or("the node has no version")?,
-            spec: spec_of(raw)?,
+            spec: extract_spec(raw)?,
             previous: None,
         })
     }
@@ -95,21 +95,21 @@ impl Document {
     ///
     /// # Errors
     /// Fails if a required field is missing or malformed.
-    pub fn read_object(kind: StackObject, raw: &Value) -> Result<Self, String> {
+    pub fn from_object(kind: StackObject, raw: &Value) -> Result<Self, String> {
         if kind == StackObject::Service {
-            return Self::read(raw);
+            return Self::from_service(raw);
         }
         let is_network = kind == StackObject::Network;
         let id = id_of(raw);
         if id.is_empty() {
-            return Err(format!("the {} has no ID", kind.word()));
+            return Err(format!("the {} has no ID", kind.as_str()));
         }
         let version = raw["Version"]["Index"].as_u64().or(is_network.then_some(1));
         Ok(Self {
             target: Target::Object(kind, id.to_owned()),
             name: name_of(raw).to_owned(),
-            version: version.ok_or_else(|| format!("the {} has no version", kind.word()))?,
-            spec: if is_network { raw.clone() } else { spec_of(raw)? },
+            version: version.ok_or_else(|| format!("the {} has no version", kind.as_str()))?,
+            spec: if is_network { raw.clone() } else { extract_spec(raw)? },
             previous: None,
         })
     }
@@ -131,9 +131,9 @@ pub(super) fn replicas(spec: &Value) -> Option<u64> {
 }
 
 /// Validates the requested image and strips any digest left over from the current image.
-fn new_image<'i>(now: &str, asked: &'i str) -> Result<&'i str, String> {
-    let image = image::without_old_digest(now, asked).unwrap_or(asked);
-    image::check(image).map(|()| image)
+fn normalize_image<'i>(current: &str, requested: &'i str) -> Result<&'i str, String> {
+    let image = image::strip_stale_digest(current, requested).unwrap_or(requested);
+    image::validate(image).map(|()| image)
 }
 
 impl ScaleTo {
@@ -143,21 +143,21 @@ impl ScaleTo {
     /// Returns a user-facing message if the count is malformed or too large.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        let wrong = || format!("invalid replica count '{text}': expected 5, +2 or -1");
-        let limit = |n: u64| {
-            if n > REPLICAS_LIMIT {
-                Err(format!("{n} replicas exceeds the limit of {REPLICAS_LIMIT}"))
+        let invalid = || format!("invalid replica count '{text}': expected 5, +2 or -1");
+        let check_limit = |n: u64| {
+            if n > MAX_REPLICAS {
+                Err(format!("{n} replicas exceeds the limit of {MAX_REPLICAS}"))
             } else {
                 Ok(n)
             }
         };
         let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
         if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
-            return Err(wrong());
+            return Err(invalid());
         }
         let n: u64 = digits.parse().map_err(|_| format!("{digits} is too large"))?;
-        let n = limit(n)?;
-        let signed = i64::try_from(n).map_err(|_| wrong())?;
+        let n = check_limit(n)?;
+        let signed = i64::try_from(n).map_err(|_| invalid())?;
         match text.as_bytes()[0] {
             b'+' => Ok(Self::By(signed)),
             b'-' => Ok(Self::By(-signed)),
@@ -165,25 +165,27 @@ impl ScaleTo {
         }
     }
 
-    fn of(self, now: u64) -> Result<u64, String> {
+    fn resolve(self, current: u64) -> Result<u64, String> {
         match self {
             Self::Exactly(n) => Ok(n),
-            Self::By(d) => {
-                let n = now.checked_add_signed(d).ok_or(format!("{now}{d} would be below zero"))?;
-                if n > REPLICAS_LIMIT { Err(format!("{n} replicas are too many")) } else { Ok(n) }
+            Self::By(delta) => {
+                let n = current
+                    .checked_add_signed(delta)
+                    .ok_or(format!("{current}{delta} would be below zero"))?;
+                if n > MAX_REPLICAS { Err(format!("{n} replicas are too many")) } else { Ok(n) }
             }
         }
     }
 }
 
-const NO_PREVIOUS: &str = "no previous spec to roll back to";
+const NO_PREVIOUS_SPEC: &str = "no previous spec to roll back to";
 
 /// Explains why a service has no previous spec. The engine discards it when it automatically rolls
 /// back a failed update (measured).
-fn no_way_back(document: &Document, store: &Store) -> String {
+fn no_previous_spec_error(document: &Document, store: &Store) -> String {
     let service = document.target.service().and_then(|id| store.service(id));
     let update = service.and_then(|s| s.update.as_ref());
-    let why = match update.map(|u| &u.state) {
+    let reason = match update.map(|u| &u.state) {
         None => "the service has never been updated",
         Some(UpdateState::RollbackStarted) => "the last update is being rolled back",
         Some(UpdateState::RollbackCompleted | UpdateState::RollbackPaused) => {
@@ -191,15 +193,15 @@ fn no_way_back(document: &Document, store: &Store) -> String {
         }
         Some(_) => "the engine has not stored one",
     };
-    format!("{NO_PREVIOUS}: {why}")
+    format!("{NO_PREVIOUS_SPEC}: {reason}")
 }
 
 /// Checks that every network, secret and config in `spec` still exists. Otherwise, no task could
 /// start.
-fn has_all(spec: &Value, store: &Store) -> Result<(), String> {
-    match gone(spec, store).as_slice() {
+fn check_references(spec: &Value, store: &Store) -> Result<(), String> {
+    match missing_references(spec, store).as_slice() {
         [] => Ok(()),
-        gone => Err(format!("can't roll back: {}", gone.join(", "))),
+        missing => Err(format!("can't roll back: {}", missing.join(", "))),
     }
 }
 
@@ -210,14 +212,16 @@ impl Change {
     /// Returns the reason for rejecting the change.
     pub(super) fn check(&self, document: &Document, store: &Store) -> Result<(), String> {
         match self {
-            Self::Node(change) => change.refuses(document, store).map_or(Ok(()), Err),
-            Self::Careful(change, _) => change.check(document, store),
+            Self::Node(change) => change.rejection_reason(document, store).map_or(Ok(()), Err),
+            Self::Canary(change, _) => change.check(document, store),
             Self::Rollback => match &document.previous {
-                None => Err(no_way_back(document, store)),
-                Some(previous) => has_all(previous, store),
+                None => Err(no_previous_spec_error(document, store)),
+                Some(previous) => check_references(previous, store),
             },
-            Self::Restore(spec) => has_all(spec, store),
-            Self::Undo(written, before) => has_all(&rebase(written, before, &document.spec), store),
+            Self::Restore(spec) => check_references(spec, store),
+            Self::Undo(written, before) => {
+                check_references(&rebase(written, before, &document.spec), store)
+            }
             Self::Remove => removal_blocker(document, store).map_or(Ok(()), Err),
             _ => Ok(()),
         }
@@ -231,11 +235,11 @@ impl Change {
         let mut spec = document.spec.clone();
         match self {
             Self::Scale(to) => {
-                let now = document
+                let current = document
                     .replicas()
                     .ok_or("scale can only be used with replicated or replicated-job mode")?;
-                let n = to.of(now)?;
-                if n == now {
+                let n = to.resolve(current)?;
+                if n == current {
                     return Err(format!("already at {n}"));
                 }
                 let (mode, field) = if spec["Mode"].get("Replicated").is_some() {
@@ -243,28 +247,28 @@ impl Change {
                 } else {
                     ("ReplicatedJob", "TotalCompletions")
                 };
-                set(&mut spec, &["Mode", mode, field], n)?;
+                set_field(&mut spec, &["Mode", mode, field], n)?;
             }
             Self::Image(image) => {
                 let container = spec
                     .pointer_mut("/TaskTemplate/ContainerSpec")
                     .and_then(Value::as_object_mut)
                     .ok_or("the service does not run a container")?;
-                let now = container.get("Image").and_then(Value::as_str).unwrap_or_default();
-                if now == image {
+                let current = container.get("Image").and_then(Value::as_str).unwrap_or_default();
+                if current == image {
                     return Err(format!("already runs {image}; use force to redeploy it"));
                 }
-                let wished = new_image(now, image)?.into();
-                container.insert("Image".into(), wished);
+                let normalized = normalize_image(current, image)?.into();
+                container.insert("Image".into(), normalized);
             }
             Self::Force => {
                 let template = spec.get_mut("TaskTemplate").and_then(Value::as_object_mut);
                 let template = template.ok_or("the service has no task template")?;
-                let now = template.get("ForceUpdate").and_then(Value::as_u64).unwrap_or(0);
-                template.insert("ForceUpdate".into(), now.wrapping_add(1).into());
+                let current = template.get("ForceUpdate").and_then(Value::as_u64).unwrap_or(0);
+                template.insert("ForceUpdate".into(), current.wrapping_add(1).into());
             }
             Self::Rollback => {
-                let previous = document.previous.clone().ok_or(NO_PREVIOUS)?;
+                let previous = document.previous.clone().ok_or(NO_PREVIOUS_SPEC)?;
                 if previous == spec {
                     return Err("nothing to roll back: the previous spec is identical".into());
                 }
@@ -274,18 +278,18 @@ impl Change {
                 if **edited == spec {
                     return Err("nothing was changed".into());
                 }
-                let now = image_of(&spec).unwrap_or_default().to_owned();
+                let current = image_of(&spec).unwrap_or_default().to_owned();
                 spec = (**edited).clone();
-                if let Some(image) = image_of(&spec).filter(|image| *image != now) {
-                    let wished = new_image(&now, image)?.to_owned();
-                    set(&mut spec, &["TaskTemplate", "ContainerSpec", "Image"], wished)?;
+                if let Some(image) = image_of(&spec).filter(|image| *image != current) {
+                    let normalized = normalize_image(&current, image)?.to_owned();
+                    set_field(&mut spec, &["TaskTemplate", "ContainerSpec", "Image"], normalized)?;
                 }
             }
-            Self::Restore(then) => {
-                if **then == spec {
+            Self::Restore(earlier) => {
+                if **earlier == spec {
                     return Err("the service already has this spec".into());
                 }
-                spec = (**then).clone();
+                spec = (**earlier).clone();
             }
             Self::Undo(written, before) => {
                 if written == before {
@@ -296,12 +300,12 @@ impl Change {
                     return Err("the change has already been undone".into());
                 }
             }
-            Self::Careful(change, watch) => {
+            Self::Canary(change, monitor) => {
                 spec = change.apply(document)?;
-                let policy = careful(update_policy(&spec), *watch);
+                let policy = canary_policy(update_policy(&spec), *monitor);
                 set_policy(&mut spec, &policy);
             }
-            Self::Policy(policy) | Self::GoOn(policy) => {
+            Self::Policy(policy) | Self::PromoteCanary(policy) => {
                 if *update_policy(&spec) == **policy {
                     return Err("the service already has this update policy".into());
                 }
@@ -317,18 +321,18 @@ impl Change {
 
     /// Returns true if the change creates or updates an object in a stack deploy.
     pub fn is_deploy(&self) -> bool {
-        matches!(self.parts().0, Self::Deploy(_))
+        matches!(self.split_canary().0, Self::Deploy(_))
     }
 
     /// Returns true if the change is a canary rollout.
-    pub fn is_careful(&self) -> bool {
-        self.parts().1.is_some()
+    pub fn is_canary(&self) -> bool {
+        self.split_canary().1.is_some()
     }
 
     /// Returns the registry credentials to send with a deploy, if any.
     pub fn credentials(&self) -> Option<&str> {
-        match self.parts().0 {
-            Self::Deploy(credentials) => credentials.as_ref().map(|sent| sent.0.as_str()),
+        match self.split_canary().0 {
+            Self::Deploy(credentials) => credentials.as_ref().map(|auth| auth.0.as_str()),
             _ => None,
         }
     }
@@ -337,29 +341,29 @@ impl Change {
     ///
     /// These names are stored in the spec history and the audit file, so they must not change. Use
     /// [`Change::verb`] for display.
-    pub fn word(&self) -> &'static str {
+    pub fn history_name(&self) -> &'static str {
         match self {
             Self::Scale(_) => "scale",
             Self::Image(_) => "update image",
             Self::Force => "redeploy",
             Self::Rollback | Self::Restore(_) | Self::Undo(..) => "roll back",
             Self::Spec(_) => "update",
-            Self::Careful(change, _) => change.word(),
+            Self::Canary(change, _) => change.history_name(),
             Self::Policy(_) => "restore the update policy",
-            Self::GoOn(_) => "go on at full speed",
-            Self::Node(change) => change.word(),
+            Self::PromoteCanary(_) => "go on at full speed",
+            Self::Node(change) => change.action_name(),
             Self::Deploy(_) => "deploy",
             Self::Remove => "remove",
         }
     }
 
     /// Returns the value of the `action` field in the audit file.
-    pub fn recorded(&self) -> &'static str {
+    pub fn audit_name(&self) -> &'static str {
         match self {
             // Scripts match on the original spelling.
             Self::Image(_) => "update image of",
-            Self::Careful(change, _) => change.recorded(),
-            _ => self.word(),
+            Self::Canary(change, _) => change.audit_name(),
+            _ => self.history_name(),
         }
     }
 
@@ -368,27 +372,27 @@ impl Change {
         match self {
             Self::Image(_) => "update image of",
             Self::Policy(_) => "restore the update policy of",
-            Self::GoOn(_) => "promote canary of",
-            Self::Careful(change, _) => change.verb(),
-            _ => self.word(),
+            Self::PromoteCanary(_) => "promote canary of",
+            Self::Canary(change, _) => change.verb(),
+            _ => self.history_name(),
         }
     }
 
     pub(super) fn title(&self, steps: &[Step], documents: &[Document]) -> String {
-        let word = self.verb();
+        let verb = self.verb();
         match steps {
             [] => match documents {
-                [one] => format!("{word} {}", one.name),
-                documents => format!("{word} {} objects", documents.len()),
+                [document] => format!("{verb} {}", document.name),
+                documents => format!("{verb} {} objects", documents.len()),
             },
             [step] => step.title(),
-            steps => format!("{word} {}", many(steps)),
+            steps => format!("{verb} {}", count_label(steps)),
         }
     }
 }
 
 /// Formats the number and kind of objects in `steps`, such as `3 services`.
-pub(super) fn many(steps: &[Step]) -> String {
+pub(super) fn count_label(steps: &[Step]) -> String {
     let kind = steps.first().map_or("service", |step| step.target.kind());
     format!("{} {kind}s", steps.len())
 }

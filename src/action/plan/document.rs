@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::{StackObject, Target};
-use crate::cluster::{Part, ServiceId, SpecInForce, StackDeploy, Store};
+use crate::cluster::{CurrentSpec, ServiceId, StackDeploy, StatePart, Store};
 
 /// A freshly read object with its complete spec.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,22 +21,22 @@ pub struct Document {
 impl Document {
     /// Builds the history record for a spec that a user wrote. Returns `None` unless the object is
     /// a service.
-    pub fn written(&self, (who, action): (&str, &str)) -> Option<SpecInForce> {
-        Some(SpecInForce {
+    pub fn to_write_record(&self, (user, action): (&str, &str)) -> Option<CurrentSpec> {
+        Some(CurrentSpec {
             previous: self.previous.as_ref().map(|spec| spec.to_string().into()),
-            by: Some((who.into(), action.into())),
-            ..SpecInForce::new(self.service()?, self.version, &self.spec)
+            applied_by: Some((user.into(), action.into())),
+            ..CurrentSpec::new(self.service_id()?, self.version, &self.spec)
         })
     }
 
     /// Builds the history record for a spec that `deploy` wrote. Returns `None` unless the object
     /// is a service.
-    pub fn deployed(&self, deploy: &StackDeploy) -> Option<SpecInForce> {
-        let seen = SpecInForce::new(self.service()?, self.version, &self.spec);
-        Some(SpecInForce { deployed: Some(deploy.clone()), ..seen })
+    pub fn to_deploy_record(&self, deploy: &StackDeploy) -> Option<CurrentSpec> {
+        let record = CurrentSpec::new(self.service_id()?, self.version, &self.spec);
+        Some(CurrentSpec { deployed: Some(deploy.clone()), ..record })
     }
 
-    fn service(&self) -> Option<ServiceId> {
+    fn service_id(&self) -> Option<ServiceId> {
         match &self.target {
             Target::Service(id) => Some(id.clone()),
             Target::Object(StackObject::Service, id) => Some(id.as_str().into()),
@@ -46,7 +46,7 @@ impl Document {
 }
 
 /// The paths in a spec that must be JSON objects if they are present.
-const OBJECTS: [&[&str]; 12] = [
+const OBJECT_PATHS: [&[&str]; 12] = [
     &[],
     &["Labels"],
     &["Mode"],
@@ -65,13 +65,13 @@ const OBJECTS: [&[&str]; 12] = [
 ///
 /// # Errors
 /// Fails if the spec is missing or one of the `OBJECTS` is not a JSON object.
-pub(super) fn spec_of(raw: &Value) -> Result<Value, String> {
+pub(super) fn extract_spec(raw: &Value) -> Result<Value, String> {
     let spec = &raw["Spec"];
-    for path in OBJECTS {
+    for path in OBJECT_PATHS {
         let part = path.iter().fold(spec, |part, field| &part[field]);
-        let is_left_out = part.is_null() && !path.is_empty();
-        if !part.is_object() && !is_left_out {
-            return Err(no_object(path, part));
+        let is_omitted = part.is_null() && !path.is_empty();
+        if !part.is_object() && !is_omitted {
+            return Err(not_an_object_error(path, part));
         }
     }
     Ok(spec.clone())
@@ -82,24 +82,28 @@ pub(super) fn spec_of(raw: &Value) -> Result<Value, String> {
 ///
 /// # Errors
 /// Fails if a parent of the field is not a JSON object.
-pub(super) fn set(spec: &mut Value, path: &[&str], value: impl Into<Value>) -> Result<(), String> {
-    let mut place = spec;
+pub(super) fn set_field(
+    spec: &mut Value,
+    path: &[&str],
+    value: impl Into<Value>,
+) -> Result<(), String> {
+    let mut current = spec;
     for (depth, field) in path.iter().enumerate() {
-        if place.is_null() {
-            *place = Map::new().into();
+        if current.is_null() {
+            *current = Map::new().into();
         }
-        let object = match place {
+        let object = match current {
             Value::Object(object) => object,
-            other => return Err(no_object(&path[..depth], other)),
+            other => return Err(not_an_object_error(&path[..depth], other)),
         };
-        place = object.entry(*field).or_insert(Value::Null);
+        current = object.entry(*field).or_insert(Value::Null);
     }
-    *place = value.into();
+    *current = value.into();
     Ok(())
 }
 
 /// Formats a type error, such as `Spec.Mode.Replicated is a string, not an object`.
-fn no_object(path: &[&str], found: &Value) -> String {
+fn not_an_object_error(path: &[&str], found: &Value) -> String {
     let found = match found {
         Value::Null => return format!("{} is missing", field_name(path)),
         Value::Bool(_) => "a boolean",
@@ -121,64 +125,64 @@ pub(super) fn image_of(spec: &Value) -> Option<&str> {
 }
 
 /// Returns a message for each network, secret or config in `spec` that no longer exists.
-pub(super) fn gone(spec: &Value, store: &Store) -> Vec<String> {
+pub(super) fn missing_references(spec: &Value, store: &Store) -> Vec<String> {
     let template = &spec["TaskTemplate"];
     let container = &template["ContainerSpec"];
-    let mut gone = Vec::new();
-    let mut look = |list: &Value,
-                    (id, name): (&str, &str),
-                    part: Part,
-                    is_there: &dyn Fn(&str) -> bool,
-                    is_name: &dyn Fn(&str) -> bool| {
-        if !store.lists(part) {
+    let mut missing = Vec::new();
+    let mut check_list = |list: &Value,
+                          (id, name): (&str, &str),
+                          part: StatePart,
+                          id_exists: &dyn Fn(&str) -> bool,
+                          name_exists: &dyn Fn(&str) -> bool| {
+        if !store.has_list(part) {
             return;
         }
-        for one in list.as_array().into_iter().flatten() {
-            let id = one[id].as_str().unwrap_or_default();
-            if !id.is_empty() && !is_there(id) {
-                let name = one[name].as_str().unwrap_or(id);
+        for item in list.as_array().into_iter().flatten() {
+            let id = item[id].as_str().unwrap_or_default();
+            if !id.is_empty() && !id_exists(id) {
+                let name = item[name].as_str().unwrap_or(id);
                 let name: String =
                     if name == id { name.chars().take(12).collect() } else { name.into() };
-                let word = part.word().trim_end_matches('s');
-                gone.push(match is_name(&name) {
-                    true => format!("{word} {name} was recreated with a different ID"),
-                    false => format!("{word} {name} no longer exists"),
+                let kind = part.as_str().trim_end_matches('s');
+                missing.push(match name_exists(&name) {
+                    true => format!("{kind} {name} was recreated with a different ID"),
+                    false => format!("{kind} {name} no longer exists"),
                 });
             }
         }
     };
-    look(
+    check_list(
         &container["Secrets"],
         ("SecretID", "SecretName"),
-        Part::Secrets,
+        StatePart::Secrets,
         &|id| store.secret(id).is_some(),
-        &|name| store.secrets().any(|one| *one.name == *name),
+        &|name| store.secrets().any(|item| *item.name == *name),
     );
-    look(
+    check_list(
         &container["Configs"],
         ("ConfigID", "ConfigName"),
-        Part::Configs,
+        StatePart::Configs,
         &|id| store.config(id).is_some(),
-        &|name| store.configs().any(|one| *one.name == *name),
+        &|name| store.configs().any(|item| *item.name == *name),
     );
     // In a request, a network's `Target` may be a name instead of an ID.
-    look(
+    check_list(
         &template["Networks"],
         ("Target", "Target"),
-        Part::Networks,
+        StatePart::Networks,
         &|id| store.network(id).is_some() || store.networks().any(|network| *network.name == *id),
         &|_| false,
     );
-    gone
+    missing
 }
 
 /// The result of reading an object back after a write.
 #[derive(Clone, Debug, PartialEq)]
-pub enum ReadObject {
+pub enum ReadBack {
     /// The object exists.
-    There(Box<Document>),
+    Found(Box<Document>),
     /// The object no longer exists.
-    Gone,
+    NotFound,
     /// The object can't be read right now. Holds the reason.
     Unreadable(String),
 }

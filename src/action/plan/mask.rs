@@ -2,79 +2,85 @@
 
 use serde_json::{Map, Value};
 
-use crate::cluster::{HIDDEN, looks_secret};
+use crate::cluster::{SECRET_PLACEHOLDER, looks_secret};
 
 /// A callback that returns the placeholder for a secret.
-type Hide<'a> = &'a mut dyn FnMut(&str) -> String;
+type MaskFn<'a> = &'a mut dyn FnMut(&str) -> String;
 
 /// Returns the same placeholder for every secret. Used when secrets need not be restored.
-fn hidden(_: &str) -> String {
-    HIDDEN.to_owned()
+fn fixed_placeholder(_: &str) -> String {
+    SECRET_PLACEHOLDER.to_owned()
 }
 
 /// Masks the value in `KEY=value` if it looks like a secret.
 pub fn mask_env(line: &str) -> String {
-    env(line, &mut hidden)
+    env(line, &mut fixed_placeholder)
 }
 
 /// Masks everything that looks like a secret, anywhere in a JSON document.
 pub fn mask_document(value: &mut Value) {
-    document(value, &mut hidden);
+    mask_document_with(value, &mut fixed_placeholder);
 }
 
 /// Masks secrets in free-form text, such as a command line.
 pub fn mask_text(text: &str) -> String {
-    words_of(text, &mut hidden)
+    mask_text_with(text, &mut fixed_placeholder)
 }
 
 /// Masks secrets in an argument list. Handles `--password=x`, `--token x`, and arguments that
 /// contain a whole command line.
-pub(super) fn mask_arguments(words: &mut [Value]) {
-    arguments(words, &mut hidden);
+pub(super) fn mask_arguments(args: &mut [Value]) {
+    mask_arguments_with(args, &mut fixed_placeholder);
 }
 
 /// Masks a document for editing. Each secret gets a numbered placeholder, such as `<hidden 1>`, so
 /// that it can be restored even if the user moves it.
-pub fn mask_to_edit(value: &mut Value) {
-    numbered(value);
+pub fn mask_for_editing(value: &mut Value) {
+    mask_numbered(value);
 }
 
 /// Replaces each secret with a numbered placeholder and returns the secrets in order.
-fn numbered(value: &mut Value) -> Vec<String> {
+fn mask_numbered(value: &mut Value) -> Vec<String> {
     let mut secrets = Vec::new();
-    document(value, &mut |secret| {
+    mask_document_with(value, &mut |secret| {
         secrets.push(secret.to_owned());
-        format!("{PLACEHOLDER} {}>", secrets.len())
+        format!("{PLACEHOLDER_PREFIX} {}>", secrets.len())
     });
     secrets
 }
 
 /// The minimum length of a secret that is also masked in other strings. Shorter secrets are often
 /// ordinary words.
-const TELLING: usize = 6;
+const MIN_SEARCHED_SECRET_LEN: usize = 6;
 
 /// Collects the secrets in both specs, so that a secret stays masked when it is renamed or moved
 /// to an unnamed position.
-pub(super) fn secrets_of(before: &Value, after: &Value) -> Vec<String> {
-    let mut all = numbered(&mut before.clone());
-    all.extend(numbered(&mut after.clone()));
-    all.retain(|secret| secret.len() >= TELLING);
+pub(super) fn collect_secrets(before: &Value, after: &Value) -> Vec<String> {
+    let mut secrets = mask_numbered(&mut before.clone());
+    secrets.extend(mask_numbered(&mut after.clone()));
+    secrets.retain(|secret| secret.len() >= MIN_SEARCHED_SECRET_LEN);
     // Sort the longest first, because a secret may contain a shorter one.
-    all.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    all.dedup();
-    all
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    secrets.dedup();
+    secrets
 }
 
 /// Masks every occurrence of `secrets` in `text`.
 pub(super) fn mask_known(text: &str, secrets: &[String]) -> String {
-    secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), HIDDEN))
+    secrets
+        .iter()
+        .fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), SECRET_PLACEHOLDER))
 }
 
 /// Masks every occurrence of `secrets` in the string values of a document.
-pub(super) fn mask_known_in(value: &mut Value, secrets: &[String]) {
+pub(super) fn mask_known_in_document(value: &mut Value, secrets: &[String]) {
     match value {
-        Value::Object(map) => map.values_mut().for_each(|inner| mask_known_in(inner, secrets)),
-        Value::Array(items) => items.iter_mut().for_each(|item| mask_known_in(item, secrets)),
+        Value::Object(map) => {
+            map.values_mut().for_each(|inner| mask_known_in_document(inner, secrets))
+        }
+        Value::Array(items) => {
+            items.iter_mut().for_each(|item| mask_known_in_document(item, secrets))
+        }
         Value::String(text) if secrets.iter().any(|secret| text.contains(secret.as_str())) => {
             *text = mask_known(text, secrets);
         }
@@ -83,14 +89,14 @@ pub(super) fn mask_known_in(value: &mut Value, secrets: &[String]) {
 }
 
 /// The prefix of every placeholder.
-const PLACEHOLDER: &str = "<hidden";
+const PLACEHOLDER_PREFIX: &str = "<hidden";
 
 /// Replaces the placeholders in an edited document with the secrets from `original`.
 ///
 /// # Errors
 /// Returns the first placeholder that does not match a secret.
 pub(super) fn unmask_edited(edited: &mut Value, original: &Value) -> Result<(), String> {
-    let secrets = numbered(&mut original.clone());
+    let secrets = mask_numbered(&mut original.clone());
     unmask(edited, &secrets)
 }
 
@@ -98,31 +104,31 @@ fn unmask(value: &mut Value, secrets: &[String]) -> Result<(), String> {
     match value {
         Value::Object(map) => map.values_mut().try_for_each(|inner| unmask(inner, secrets)),
         Value::Array(items) => items.iter_mut().try_for_each(|item| unmask(item, secrets)),
-        Value::String(text) if text.contains(PLACEHOLDER) => {
-            let mut parts = text.split(PLACEHOLDER);
-            let mut whole = parts.next().unwrap_or_default().to_owned();
+        Value::String(text) if text.contains(PLACEHOLDER_PREFIX) => {
+            let mut parts = text.split(PLACEHOLDER_PREFIX);
+            let mut restored = parts.next().unwrap_or_default().to_owned();
             for part in parts {
                 let Some((number, rest)) = part.split_once('>') else {
                     return Err(format!(
-                        "{PLACEHOLDER}{}",
+                        "{PLACEHOLDER_PREFIX}{}",
                         part.chars().take(4).collect::<String>()
                     ));
                 };
                 let index = number.trim().parse::<usize>().ok().and_then(|n| n.checked_sub(1));
                 let secret = index.and_then(|index| secrets.get(index));
-                whole += secret.ok_or_else(|| format!("{PLACEHOLDER}{number}"))?;
-                whole += rest;
+                restored += secret.ok_or_else(|| format!("{PLACEHOLDER_PREFIX}{number}"))?;
+                restored += rest;
             }
-            *text = whole;
+            *text = restored;
             Ok(())
         }
         _ => Ok(()),
     }
 }
 
-fn env(line: &str, hide: Hide<'_>) -> String {
+fn env(line: &str, mask: MaskFn<'_>) -> String {
     match line.split_once('=') {
-        Some((key, value)) if is_secret(key, value) => format!("{key}={}", hide(value)),
+        Some((key, value)) if is_secret(key, value) => format!("{key}={}", mask(value)),
         _ => line.to_owned(),
     }
 }
@@ -130,12 +136,12 @@ fn env(line: &str, hide: Hide<'_>) -> String {
 /// Returns true if a value must be masked. This includes values that look like a placeholder,
 /// which would otherwise be mistaken for one when secrets are restored.
 fn is_secret(name: &str, value: &str) -> bool {
-    value.contains(PLACEHOLDER) || looks_secret(name, value)
+    value.contains(PLACEHOLDER_PREFIX) || looks_secret(name, value)
 }
 
 /// Masks a document recursively. Handles both services and containers, which use different names
 /// for some fields.
-fn document(value: &mut Value, hide: Hide<'_>) {
+fn mask_document_with(value: &mut Value, mask: MaskFn<'_>) {
     match value {
         Value::Object(map) => {
             for (key, inner) in map.iter_mut() {
@@ -143,62 +149,66 @@ fn document(value: &mut Value, hide: Hide<'_>) {
                     ("Env", Value::Array(lines)) => {
                         for line in lines {
                             if let Some(text) = line.as_str() {
-                                *line = env(text, hide).into();
+                                *line = env(text, mask).into();
                             }
                         }
                     }
                     ("Labels", Value::Object(labels)) => {
                         for (name, label) in labels {
                             if let Some(text) = label.as_str().filter(|v| is_secret(name, v)) {
-                                *label = hide(text).into();
+                                *label = mask(text).into();
                             }
                         }
                     }
                     // The base64-encoded content of a config.
-                    ("Data", Value::String(data)) => *data = hide(data),
-                    ("Args" | "Command" | "Test" | "Cmd" | "Entrypoint", Value::Array(words)) => {
-                        arguments(words, hide);
+                    ("Data", Value::String(data)) => *data = mask(data),
+                    ("Args" | "Command" | "Test" | "Cmd" | "Entrypoint", Value::Array(args)) => {
+                        mask_arguments_with(args, mask);
                     }
-                    ("Options" | "DriverOpts", Value::Object(map)) => options(map, hide),
+                    ("Options" | "DriverOpts", Value::Object(map)) => mask_options_with(map, mask),
                     ("LogConfig", Value::Object(log)) => {
                         if let Some(Value::Object(map)) = log.get_mut("Config") {
-                            options(map, hide);
+                            mask_options_with(map, mask);
                         }
                     }
-                    (_, inner) => document(inner, hide),
+                    (_, inner) => mask_document_with(inner, mask),
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| document(item, hide)),
-        Value::String(text) if text.contains(PLACEHOLDER) => *text = hide(text),
+        Value::Array(items) => items.iter_mut().for_each(|item| mask_document_with(item, mask)),
+        Value::String(text) if text.contains(PLACEHOLDER_PREFIX) => *text = mask(text),
         _ => {}
     }
 }
 
 /// Masks secrets in the options of a log, volume or network driver.
-fn options(options: &mut Map<String, Value>, hide: Hide<'_>) {
-    for (name, option) in options {
+fn mask_options_with(map: &mut Map<String, Value>, mask: MaskFn<'_>) {
+    for (name, option) in map {
         if let Some(text) = option.as_str() {
-            *option =
-                if looks_secret(name, "x") { hide(text) } else { words_of(text, hide) }.into();
+            *option = if looks_secret(name, "x") { mask(text) } else { mask_text_with(text, mask) }
+                .into();
         }
     }
 }
 
-fn arguments(words: &mut [Value], hide: Hide<'_>) {
-    let mut is_next = false;
-    for word in words {
+fn mask_arguments_with(args: &mut [Value], mask: MaskFn<'_>) {
+    let mut next_is_secret = false;
+    for word in args {
         let Some(text) = word.as_str().map(str::to_owned) else { continue };
-        *word = if is_next && !text.starts_with('-') { hide(&text) } else { words_of(&text, hide) }
-            .into();
+        *word = if next_is_secret && !text.starts_with('-') {
+            mask(&text)
+        } else {
+            mask_text_with(&text, mask)
+        }
+        .into();
         // `-u` introduces credentials, as in `curl -u name:password`.
-        is_next = is_secret_flag(&text) || text == "-u";
+        next_is_secret = is_secret_flag(&text) || text == "-u";
     }
 }
 
 /// Returns true for a MySQL-style password flag such as `-ps3cret`. The value must mix letters and
 /// digits, and must not look like a path, a port or another option.
-fn is_glued(word: &str) -> bool {
+fn is_inline_password(word: &str) -> bool {
     word.strip_prefix("-p").is_some_and(|rest| {
         rest.len() > 3
             && rest.contains(|c: char| c.is_ascii_digit())
@@ -213,42 +223,46 @@ fn is_secret_flag(word: &str) -> bool {
     word.starts_with('-') && !name.contains('=') && looks_secret(name, "x")
 }
 
-fn words_of(text: &str, hide: Hide<'_>) -> String {
+fn mask_text_with(text: &str, mask: MaskFn<'_>) -> String {
     // Mask the whole text if it already contains a placeholder, so that it is restored unchanged.
-    if text.contains(PLACEHOLDER) {
-        return hide(text);
+    if text.contains(PLACEHOLDER_PREFIX) {
+        return mask(text);
     }
     let mut out = String::with_capacity(text.len());
-    let (mut is_next, mut is_header) = (false, false);
+    let (mut next_is_secret, mut after_auth_header) = (false, false);
     for part in text.split_inclusive([' ', ',', ';', '\n']) {
         let word = part.trim_end_matches([' ', ',', ';', '\n']);
-        let end = &part[word.len()..];
-        let bare = word.trim_matches(['"', '\'']);
-        let masked = match bare.split_once('=') {
-            _ if is_next && !bare.starts_with('-') && !bare.is_empty() => Some(hide(bare)),
-            Some((name, value)) if looks_secret(name.trim_start_matches('-'), value) => {
-                Some(format!("{name}={}", hide(value)))
+        let separator = &part[word.len()..];
+        let unquoted = word.trim_matches(['"', '\'']);
+        let masked = match unquoted.split_once('=') {
+            _ if next_is_secret && !unquoted.starts_with('-') && !unquoted.is_empty() => {
+                Some(mask(unquoted))
             }
-            None if looks_secret("", bare) => Some(hide(bare)),
-            None if is_glued(bare) => Some(format!("-p{}", hide(&bare["-p".len()..]))),
+            Some((name, value)) if looks_secret(name.trim_start_matches('-'), value) => {
+                Some(format!("{name}={}", mask(value)))
+            }
+            None if looks_secret("", unquoted) => Some(mask(unquoted)),
+            None if is_inline_password(unquoted) => {
+                Some(format!("-p{}", mask(&unquoted["-p".len()..])))
+            }
             _ => None,
         };
         match masked {
             Some(masked) => {
-                let begin = word.len() - word.trim_start_matches(['"', '\'']).len();
-                out += &word[..begin];
+                let start = word.len() - word.trim_start_matches(['"', '\'']).len();
+                out += &word[..start];
                 out += &masked;
-                out += &word[begin + bare.len()..];
+                out += &word[start + unquoted.len()..];
             }
             None => out += word,
         }
-        out += end;
-        if !bare.is_empty() {
+        out += separator;
+        if !unquoted.is_empty() {
             // A secret follows `-u`, as in `curl -u name:password`, or an HTTP auth scheme.
-            let lower = bare.to_ascii_lowercase();
-            let is_scheme = lower == "bearer" || is_header && lower == "basic";
-            is_next = is_secret_flag(bare) || bare == "-u" || is_scheme;
-            is_header = lower.ends_with("authorization:");
+            let lower = unquoted.to_ascii_lowercase();
+            let is_scheme = lower == "bearer" || after_auth_header && lower == "basic";
+            next_is_secret = is_secret_flag(unquoted) || unquoted == "-u" || is_scheme;
+            after_auth_header = lower.ends_with("authorization:");
         }
     }
     out
@@ -262,13 +276,13 @@ mod tests {
     fn config_data_is_masked() {
         let mut config = serde_json::json!({ "Spec": { "Name": "a", "Data": "cGFzc3dvcmQ9eAo=" } });
         mask_document(&mut config);
-        assert_eq!(config["Spec"]["Data"], HIDDEN);
+        assert_eq!(config["Spec"]["Data"], SECRET_PLACEHOLDER);
         assert_eq!(config["Spec"]["Name"], "a");
     }
 
     #[test]
     fn credentials_in_commands_are_masked() {
-        for (command, shown) in [
+        for (command, masked) in [
             ("curl -u root:s3cret http://x", "curl -u <hidden> http://x"),
             ("mysqladmin -ps3cret ping", "mysqladmin -p<hidden> ping"),
             (
@@ -278,11 +292,11 @@ mod tests {
             ("curl -H 'Authorization: Basic dTpw' x", "curl -H 'Authorization: Basic <hidden>' x"),
             ("nc -p8080 -path /a1 -p/tmp/a1 basic a1", "nc -p8080 -path /a1 -p/tmp/a1 basic a1"),
         ] {
-            assert_eq!(mask_text(command), shown);
+            assert_eq!(mask_text(command), masked);
         }
-        let mut words = ["curl", "-u", "root:s3cret", "x"].map(Value::from);
-        mask_arguments(&mut words);
-        assert_eq!(words[2], HIDDEN);
+        let mut args = ["curl", "-u", "root:s3cret", "x"].map(Value::from);
+        mask_arguments(&mut args);
+        assert_eq!(args[2], SECRET_PLACEHOLDER);
     }
 
     #[test]
@@ -294,7 +308,7 @@ mod tests {
             "AWS_ACCESS_KEY_ID=x",
             "stripe_key=1",
         ] {
-            assert!(mask_env(line).ends_with(HIDDEN), "{line}");
+            assert!(mask_env(line).ends_with(SECRET_PLACEHOLDER), "{line}");
         }
         for line in [
             "A=1",
@@ -318,7 +332,7 @@ mod tests {
         mask_document(&mut spec);
         let text = spec.to_string();
         assert!(!text.contains("LEAK"), "{text}");
-        for kept in [
+        for preserved in [
             "serve",
             "--port\",\"80",
             "http://h/ || exit 1",
@@ -327,7 +341,7 @@ mod tests {
             ",rw",
             "sleep 5",
         ] {
-            assert!(text.contains(kept), "{kept}: {text}");
+            assert!(text.contains(preserved), "{preserved}: {text}");
         }
     }
 
@@ -338,17 +352,23 @@ mod tests {
             "Args": ["--token", "s2", "curl -u u:s3 http://old/"],
             "Labels": { "note": "reads like <hidden 2>" },
         });
-        let mut shown = original.clone();
-        mask_to_edit(&mut shown);
-        assert!(!shown.to_string().contains("s1") && !shown.to_string().contains("s3"), "{shown}");
-        let mut same = shown.clone();
-        assert_eq!(unmask_edited(&mut same, &original), Ok(()));
-        assert_eq!(same, original);
+        let mut masked = original.clone();
+        mask_for_editing(&mut masked);
+        assert!(
+            !masked.to_string().contains("s1") && !masked.to_string().contains("s3"),
+            "{masked}"
+        );
+        let mut unedited = masked.clone();
+        assert_eq!(unmask_edited(&mut unedited, &original), Ok(()));
+        assert_eq!(unedited, original);
         // Move a placeholder to the front and change the text around it.
-        shown["Args"] =
+        masked["Args"] =
             serde_json::json!(["curl -u <hidden 3> http://new/", "--token", "<hidden 2>"]);
-        assert_eq!(unmask_edited(&mut shown, &original), Ok(()));
-        assert_eq!(shown["Args"], serde_json::json!(["curl -u u:s3 http://new/", "--token", "s2"]));
+        assert_eq!(unmask_edited(&mut masked, &original), Ok(()));
+        assert_eq!(
+            masked["Args"],
+            serde_json::json!(["curl -u u:s3 http://new/", "--token", "s2"])
+        );
         for unknown in ["<hidden 9>", "<hidden 0>", "<hidden>", "<hidden 1"] {
             let mut edited = serde_json::json!({ "Env": [format!("X={unknown}")] });
             assert!(unmask_edited(&mut edited, &original).is_err(), "{unknown}");
@@ -357,14 +377,14 @@ mod tests {
 
     #[test]
     fn secrets_in_container_inspect_output_are_masked() {
-        let mut document = serde_json::json!({
+        let mut container = serde_json::json!({
             "Path": "serve", "Args": ["--password", "LEAK1"],
             "Config": { "Cmd": ["--password", "LEAK2"], "Entrypoint": ["sh", "-c", "TOKEN=LEAK3 x"],
                 "Env": ["DB_PASSWORD=LEAK4"], "Labels": { "api-token": "LEAK5" } },
             "HostConfig": { "LogConfig": { "Type": "splunk", "Config": { "splunk-token": "LEAK6" } } },
         });
-        mask_document(&mut document);
-        let text = document.to_string();
+        mask_document(&mut container);
+        let text = container.to_string();
         assert!(!text.contains("LEAK") && text.contains("serve"), "{text}");
     }
 
@@ -377,7 +397,7 @@ mod tests {
             "STRIPE=sk_live_x",
             "JWT=eyJhbGciOi.eyJzdWIi.x",
         ] {
-            assert!(mask_env(line).ends_with(HIDDEN), "{line}");
+            assert!(mask_env(line).ends_with(SECRET_PLACEHOLDER), "{line}");
         }
         for line in ["MODE=token", "TEXT=a password is needed", "URL=http://h/?q=1", "V=1.2.3"] {
             assert_eq!(mask_env(line), line);
@@ -386,17 +406,17 @@ mod tests {
 
     #[test]
     fn secrets_in_nested_labels_and_env_are_masked() {
-        let mut document = serde_json::json!({
+        let mut spec = serde_json::json!({
             "Labels": { "token": "s3cret", "tier": "front" },
             "TaskTemplate": { "ContainerSpec": {
                 "Labels": { "db-password": "s3cret" }, "Env": ["A=1", "API_KEY=s3cret"] } },
         });
-        mask_document(&mut document);
-        let text = document.to_string();
+        mask_document(&mut spec);
+        let text = spec.to_string();
         assert!(
             !text.contains("s3cret") && text.contains("front") && text.contains("A=1"),
             "{text}"
         );
-        assert_eq!(text.matches(HIDDEN).count(), 3);
+        assert_eq!(text.matches(SECRET_PLACEHOLDER).count(), 3);
     }
 }

@@ -8,11 +8,11 @@ mod command;
 mod diff;
 mod document;
 mod effects;
+mod history;
 mod image;
 mod mask;
 mod node;
 mod outdated;
-mod past;
 mod pin;
 mod rebase;
 mod references;
@@ -29,28 +29,31 @@ mod yaml;
 
 pub use change::{Change, ScaleTo};
 pub use diff::{DiffLine, Mark, specs as diff_specs, texts as text_diff};
-pub use document::{Document, ReadObject};
-pub(in crate::action) use effects::placement::shortage;
-pub use image::without_old_digest;
-pub use mask::{mask_document, mask_env, mask_text, mask_to_edit};
-pub use node::{NodeChange, changed_labels, labels_text, parse_labels};
-pub use past::{KeptSpecs, PastDeploy, PastService, PastSpecs, WayBack, drift_of, past_deploys};
+pub use document::{Document, ReadBack};
+pub(in crate::action) use effects::placement::explain_shortage;
+pub use history::{
+    PastDeploy, PastService, RollbackTarget, ServiceHistory, SpecHistorySource, detect_drift,
+    past_deploys,
+};
+pub use image::strip_stale_digest;
+pub use mask::{mask_document, mask_env, mask_for_editing, mask_text};
+pub use node::{NodeChange, diff_labels, format_labels, parse_labels};
 use rebase::rebase;
-use references::follow_names;
-pub use rollout::OwnPolicy;
-pub use rollout::policy::{has_careful_policy, is_careful, replaces_own, update_policy};
+use references::resolve_edited_references;
+pub use rollout::OriginalPolicy;
+pub use rollout::policy::{has_canary_policy, is_canary, overrides_original, update_policy};
 pub use shell::{ApprovedShell, ShellPlan};
 pub use shortage::Shortage;
-use stack::ports_are_free;
-pub(in crate::action) use stack::written_as;
+use stack::check_ports_available;
+pub(in crate::action) use stack::written_spec;
 pub use stack::{
-    ApprovedStack, Blocker, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
-    MadeIds, NodeImages, RecordedWrite, Recording, Rotation, SkipReason, StackAction, StackChange,
-    StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects, id_of,
-    ignored_silently, is_as_written, name_of, unused_networks,
+    ApprovedStack, Blocker, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork,
+    KnownObjects, NodeImages, RecordedWrite, Recording, Rotation, SkipReason, StackAction,
+    StackChange, StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
+    id_of, ignored_key_warnings, matches_write, name_of, unused_networks,
 };
-use target::Called;
 pub use target::Target;
+use target::TargetNames;
 pub use validate::{Adjustment, ApiVersion, DroppedField, Rejection, TemplateError};
 pub use volume_options::{OptionChange, VolumeChange};
 pub use warning::{Impact, OnFailure, Risk, Severity, Warning, WarningKey};
@@ -61,7 +64,7 @@ use std::{cmp::Reverse, collections::HashSet};
 use serde_json::Value;
 
 use crate::{
-    cluster::{Availability, Leaving, Role, Store, same_spec},
+    cluster::{Availability, EvictionImpact, Role, Store, same_spec},
     grant::{ClusterNo, Grant, WriteGrant},
 };
 
@@ -72,7 +75,7 @@ pub struct Step {
     /// The object's display name.
     pub name: String,
     /// The name that the user must type to confirm.
-    pub typed: String,
+    pub confirm_name: String,
     /// The object's version when the plan was built.
     pub version: u64,
     pub change: Change,
@@ -83,11 +86,11 @@ pub struct Step {
     /// The spec diff, with secrets masked.
     pub diff: Vec<DiffLine>,
     /// A summary of the effect on the object's tasks.
-    pub touches: String,
+    pub task_summary: String,
     /// The equivalent `docker` command.
     pub command: String,
     /// For a node change, what happens to the tasks that are evicted from the node.
-    pub leaving: Vec<Leaving>,
+    pub evictions: Vec<EvictionImpact>,
 }
 
 impl Step {
@@ -95,21 +98,23 @@ impl Step {
     ///
     /// Specs are compared semantically because managers may run different engine versions. For
     /// example, 29 writes `NoNewPrivileges: false` where 20.10 omits the field.
-    pub fn is_unchanged_in(&self, now: &Document) -> bool {
+    pub fn is_unchanged_in(&self, current: &Document) -> bool {
         let is_same_version = !matches!(self.target, Target::New(..) | Target::Object(..))
-            && now.version == self.version;
-        is_same_version || same_spec(&now.spec, &self.before)
+            && current.version == self.version;
+        is_same_version || same_spec(&current.spec, &self.before)
     }
 
     /// Returns the change to plan after someone else has modified the object. An edited spec is
     /// rebased so that only the user's edits are applied.
-    pub fn change_again(&self, now: &Document) -> Change {
-        let change = match self.change.parts().0 {
-            Change::Spec(edited) => Change::Spec(Box::new(rebase(&self.before, edited, &now.spec))),
+    pub fn rebased_change(&self, current: &Document) -> Change {
+        let change = match self.change.split_canary().0 {
+            Change::Spec(edited) => {
+                Change::Spec(Box::new(rebase(&self.before, edited, &current.spec)))
+            }
             change => change.clone(),
         };
-        match self.change.parts().1 {
-            Some(watch) => Change::Careful(Box::new(change), watch),
+        match self.change.split_canary().1 {
+            Some(monitor) => Change::Canary(Box::new(change), monitor),
             None => change,
         }
     }
@@ -120,15 +125,15 @@ impl Step {
             (Change::Scale(_), Some(from), Some(to)) => {
                 format!("scale {} {from} → {to}", self.name)
             }
-            (Change::GoOn(_), ..) => format!("promote canary: {}", self.name),
+            (Change::PromoteCanary(_), ..) => format!("promote canary: {}", self.name),
             (change, _, _) => match &self.target {
-                Target::New(kind, name) => format!("create {} {name}", kind.word()),
+                Target::New(kind, name) => format!("create {} {name}", kind.as_str()),
                 Target::Object(kind, _) => {
-                    format!("{} {} {}", change.verb(), kind.word(), self.name)
+                    format!("{} {} {}", change.verb(), kind.as_str(), self.name)
                 }
                 _ => {
-                    let how = if change.parts().1.is_some() { " (canary)" } else { "" };
-                    format!("{} {}{how}", change.verb(), self.name)
+                    let suffix = if change.split_canary().1.is_some() { " (canary)" } else { "" };
+                    format!("{} {}{suffix}", change.verb(), self.name)
                 }
             },
         }
@@ -137,14 +142,14 @@ impl Step {
 
 /// The kind of confirmation that a plan requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Confirm {
+pub enum ConfirmMode {
     /// The user must press `y`.
     Yes,
     /// The user must type this text, because the plan is dangerous.
     Type(String),
 }
 
-impl Confirm {
+impl ConfirmMode {
     /// Interprets a line that the user entered at a command-line prompt.
     pub fn parse_answer(&self, line: &str) -> Confirmation {
         let line = line.trim();
@@ -160,17 +165,17 @@ impl Confirm {
         &self,
         cluster: ClusterNo,
         grant: &Grant<K>,
-        answer: &Confirmation,
-    ) -> Result<(), NotApproved> {
+        confirmation: &Confirmation,
+    ) -> Result<(), ApprovalError> {
         if grant.cluster() != cluster {
-            return Err(NotApproved::OtherCluster);
+            return Err(ApprovalError::WrongCluster);
         }
-        let is_right = match (self, answer) {
-            (Self::Yes, Confirmation::Yes) => !grant.wants_typing(),
-            (Self::Type(word), Confirmation::Typed(typed)) => word == typed.trim(),
+        let is_confirmed = match (self, confirmation) {
+            (Self::Yes, Confirmation::Yes) => !grant.requires_typed_confirmation(),
+            (Self::Type(expected), Confirmation::Typed(typed)) => expected == typed.trim(),
             _ => false,
         };
-        if is_right { Ok(()) } else { Err(NotApproved::Answer) }
+        if is_confirmed { Ok(()) } else { Err(ApprovalError::NotConfirmed) }
     }
 }
 
@@ -185,13 +190,13 @@ pub enum Confirmation {
 
 /// The reason that a plan was not approved.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
-pub enum NotApproved {
+pub enum ApprovalError {
     /// The plan is empty, or the confirmation does not match.
     #[error("the confirmation does not match")]
-    Answer,
+    NotConfirmed,
     /// The grant belongs to a different cluster.
     #[error("the plan is for a different cluster")]
-    OtherCluster,
+    WrongCluster,
 }
 
 /// A preview of a change to one or more objects, awaiting confirmation.
@@ -201,13 +206,13 @@ pub struct Plan {
     /// The source document of each step, retained for replanning.
     documents: Vec<Document>,
     /// The number of running tasks that stop without a replacement.
-    ending: u64,
+    stopped_tasks: u64,
     /// The number of running tasks that are replaced or stopped.
-    restarting: u64,
+    restarted_tasks: u64,
     /// For a demotion, the number of reachable managers that remain.
-    managers: Option<usize>,
+    remaining_managers: Option<usize>,
     /// Warnings that the operator has seen in earlier versions of this plan.
-    seen: HashSet<WarningKey>,
+    seen_warnings: HashSet<WarningKey>,
     /// A short description, such as `scale web 3 → 5`.
     pub title: String,
     /// One step per object.
@@ -215,18 +220,18 @@ pub struct Plan {
     /// The warnings, most severe first.
     pub warnings: Vec<Warning>,
     /// A `name: reason` message for each object that was skipped.
-    pub refused: Vec<String>,
-    pub confirm: Confirm,
+    pub skipped: Vec<String>,
+    pub confirm: ConfirmMode,
 }
 
 /// A plan that the user has confirmed. Executors accept only this type, and only
 /// [`Plan::approve`] can create it.
 #[derive(Clone, Debug)]
-pub struct Approved {
+pub struct ApprovedPlan {
     plan: Plan,
 }
 
-impl Approved {
+impl ApprovedPlan {
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
@@ -238,35 +243,37 @@ impl Plan {
         let mut plan = Self {
             cluster,
             documents: Vec::new(),
-            ending: 0,
-            restarting: 0,
-            managers: None,
-            seen: HashSet::new(),
+            stopped_tasks: 0,
+            restarted_tasks: 0,
+            remaining_managers: None,
+            seen_warnings: HashSet::new(),
             title: String::new(),
             steps: Vec::new(),
             warnings: Vec::new(),
-            refused: Vec::new(),
-            confirm: Confirm::Yes,
+            skipped: Vec::new(),
+            confirm: ConfirmMode::Yes,
         };
         // Simulate node changes in a copy of the store, so that each node's prediction accounts for
         // the other nodes in the plan.
-        let several = documents.len() > 1;
-        let mut ahead = match change {
-            Change::Node(change) if several => Some((change, store.clone())),
+        let is_batch = documents.len() > 1;
+        let mut simulated = match change {
+            Change::Node(change) if is_batch => Some((change, store.clone())),
             _ => None,
         };
-        if let Some((change @ NodeChange::Availability(Availability::Drain), ahead)) = &mut ahead {
-            change.foresee(documents, ahead);
+        if let Some((change @ NodeChange::Availability(Availability::Drain), simulated)) =
+            &mut simulated
+        {
+            change.simulate(documents, simulated);
         }
         let mut quorum_risk = None;
         for document in documents {
-            let store = ahead.as_ref().map_or(store, |(_, ahead)| ahead);
-            let called = Called::new(document, store);
+            let store = simulated.as_ref().map_or(store, |(_, simulated)| simulated);
+            let names = TargetNames::new(document, store);
             let after = change.check(document, store).and_then(|()| change.apply(document));
             let mut adjustments = Vec::new();
-            let after = after.and_then(|after| match change.parts().0 {
+            let after = after.and_then(|after| match change.split_canary().0 {
                 Change::Spec(_) => {
-                    let mut after = follow_names(&document.spec, after, store)?;
+                    let mut after = resolve_edited_references(&document.spec, after, store)?;
                     adjustments = validate::check_edit(&mut after, &document.spec, store)
                         .map_err(|rejection| rejection.to_string())?;
                     match adjustments.first() {
@@ -279,16 +286,16 @@ impl Plan {
                 _ => Ok(after),
             });
             let after = after.and_then(|after| {
-                ports_are_free(document, documents, &after, store).map(|()| after)
+                check_ports_available(document, documents, &after, store).map(|()| after)
             });
             match after {
-                Err(why) => plan.refused.push(format!("{}: {why}", called.shown)),
+                Err(reason) => plan.skipped.push(format!("{}: {reason}", names.display)),
                 Ok(after) => {
-                    let prediction = effects::describe(document, &after, change, store);
+                    let prediction = effects::predict_change(document, &after, change, store);
                     if prediction.is_dangerous() {
-                        plan.confirm = Confirm::Type(called.typed.clone());
+                        plan.confirm = ConfirmMode::Type(names.confirmation.clone());
                     }
-                    let object = several.then(|| called.shown.clone());
+                    let object = is_batch.then(|| names.display.clone());
                     let volumes = VolumeChange::find(&after, &[&document.spec]);
                     let risks = (prediction.risks.into_iter())
                         .chain(adjustments.into_iter().map(Risk::FieldAdjusted))
@@ -303,39 +310,45 @@ impl Plan {
                         }
                     }
                     quorum_risk = prediction.quorum_risk;
-                    plan.ending += prediction.stops;
-                    plan.restarting += prediction.restarts;
+                    plan.stopped_tasks += prediction.stops;
+                    plan.restarted_tasks += prediction.restarts;
                     plan.documents.push(document.clone());
                     plan.steps.push(Step {
                         target: document.target.clone(),
-                        name: called.shown,
-                        typed: called.typed,
+                        name: names.display,
+                        confirm_name: names.confirmation,
                         version: document.version,
                         change: change.clone(),
                         diff: diff::specs(&document.spec, &after),
-                        touches: prediction.summary,
-                        command: command::docker(document, &called.argument, &after, change),
+                        task_summary: prediction.summary,
+                        command: command::equivalent_command(
+                            document,
+                            &names.argument,
+                            &after,
+                            change,
+                        ),
                         before: document.spec.clone(),
                         after,
-                        leaving: prediction.leaving,
+                        evictions: prediction.leaving,
                     });
-                    if let Some((change, ahead)) = &mut ahead {
-                        change.foresee(std::slice::from_ref(document), ahead);
+                    if let Some((change, simulated)) = &mut simulated {
+                        change.simulate(std::slice::from_ref(document), simulated);
                     }
                 }
             }
         }
         plan.warnings.extend(quorum_risk.map(Warning::from));
-        if let Some(lists) = store.unread().unjudged() {
+        if let Some(lists) = store.unavailable().essential_names() {
             plan.warnings.insert(0, Risk::IncompleteData { lists }.into());
         }
         plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
         if *change == Change::Node(NodeChange::Role(Role::Worker)) {
             let demoted = plan.documents.iter().filter_map(|document| document.target.node());
-            plan.managers = Some(demoted.fold(store.quorum(), |all, id| all.without(id)).kept());
+            plan.remaining_managers =
+                Some(demoted.fold(store.quorum(), |quorum, id| quorum.without(id)).reachable());
         }
         if plan.steps.len() > 1 {
-            plan.confirm = Confirm::Type(change::many(&plan.steps));
+            plan.confirm = ConfirmMode::Type(change::count_label(&plan.steps));
         }
         plan.title = change.title(&plan.steps, documents);
         plan
@@ -349,7 +362,7 @@ impl Plan {
     /// Adds a risk that can't be derived from the cluster's state.
     pub fn warn(&mut self, risk: Risk) {
         if risk.severity() == Severity::Danger {
-            self.ask_typing();
+            self.require_typed_confirmation();
         }
         self.warnings.push(risk.into());
         self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
@@ -361,9 +374,9 @@ impl Plan {
     }
 
     /// Requires a typed confirmation. Dangerous plans already require one.
-    pub fn ask_typing(&mut self) {
-        if let (Confirm::Yes, Some(step)) = (&self.confirm, self.steps.first()) {
-            self.confirm = Confirm::Type(step.typed.clone());
+    pub fn require_typed_confirmation(&mut self) {
+        if let (ConfirmMode::Yes, Some(step)) = (&self.confirm, self.steps.first()) {
+            self.confirm = ConfirmMode::Type(step.confirm_name.clone());
         }
     }
 
@@ -374,9 +387,13 @@ impl Plan {
     pub fn approve(
         self,
         grant: &WriteGrant,
-        answer: &Confirmation,
-    ) -> Result<Approved, NotApproved> {
-        self.confirm.check(self.cluster, grant, answer)?;
-        if self.is_empty() { Err(NotApproved::Answer) } else { Ok(Approved { plan: self }) }
+        confirmation: &Confirmation,
+    ) -> Result<ApprovedPlan, ApprovalError> {
+        self.confirm.check(self.cluster, grant, confirmation)?;
+        if self.is_empty() {
+            Err(ApprovalError::NotConfirmed)
+        } else {
+            Ok(ApprovedPlan { plan: self })
+        }
     }
 }

@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::Value;
 
-use super::{Document, command::word, document::set};
+use super::{Document, command::quote_arg, document::set_field};
 use crate::{
     cluster::{
         Availability, Delta, Manager, Node, NodeState, Reachability, Role, Store, Timestamp,
     },
-    text::words,
+    text::shell_split,
 };
 
 /// A change to a node.
@@ -27,7 +27,7 @@ pub enum NodeChange {
 
 impl NodeChange {
     /// Returns the action's name, such as `drain`. These names are stored in the audit file.
-    pub(super) fn word(&self) -> &'static str {
+    pub(super) fn action_name(&self) -> &'static str {
         match self {
             Self::Availability(Availability::Drain) => "drain",
             Self::Availability(Availability::Pause) => "pause",
@@ -44,30 +44,30 @@ impl NodeChange {
         let mut spec = document.spec.clone();
         match self {
             Self::Availability(to) => {
-                if spec["Availability"] == to.word() {
+                if spec["Availability"] == to.as_str() {
                     return Err(format!("availability is already set to {to}"));
                 }
-                set(&mut spec, &["Availability"], to.word())?;
+                set_field(&mut spec, &["Availability"], to.as_str())?;
             }
             Self::Role(to) => {
-                if spec["Role"] == to.word() {
+                if spec["Role"] == to.as_str() {
                     return Err(format!("the node is already a {to}"));
                 }
-                set(&mut spec, &["Role"], to.word())?;
+                set_field(&mut spec, &["Role"], to.as_str())?;
             }
             Self::Labels(labels) => {
-                let now = spec["Labels"].as_object().cloned().unwrap_or_default();
-                let mut wished = now.clone();
+                let current = spec["Labels"].as_object().cloned().unwrap_or_default();
+                let mut desired = current.clone();
                 for (key, value) in labels {
                     match value {
-                        Some(value) => drop(wished.insert(key.clone(), value.as_str().into())),
-                        None => drop(wished.shift_remove(key)),
+                        Some(value) => drop(desired.insert(key.clone(), value.as_str().into())),
+                        None => drop(desired.shift_remove(key)),
                     }
                 }
-                if wished == now {
+                if desired == current {
                     return Err("no labels were changed".into());
                 }
-                set(&mut spec, &["Labels"], wished)?;
+                set_field(&mut spec, &["Labels"], desired)?;
             }
             Self::Remove => spec = Value::Null,
         }
@@ -75,17 +75,17 @@ impl NodeChange {
     }
 
     /// Returns the reason for rejecting the change, if it would damage the Swarm.
-    pub(super) fn refuses(&self, document: &Document, store: &Store) -> Option<String> {
+    pub(super) fn rejection_reason(&self, document: &Document, store: &Store) -> Option<String> {
         let node = node(document, store)?;
         match self {
             Self::Role(Role::Worker) => {
                 let after = store.quorum().without(&node.id);
-                let (left, all, needed) = (after.kept(), after.total(), after.needed());
-                if all == 0 {
+                let (reachable, total, needed) = (after.reachable(), after.total(), after.needed());
+                if total == 0 {
                     Some("can't demote the last manager. Promote another node first".into())
-                } else if left < needed {
+                } else if reachable < needed {
                     Some(format!(
-                        "the Swarm would lose quorum: {left} of {all} managers reachable, {needed} \
+                        "the Swarm would lose quorum: {reachable} of {total} managers reachable, {needed} \
                          needed"
                     ))
                 } else {
@@ -109,15 +109,15 @@ impl NodeChange {
     }
 
     /// Simulates this change in `store`, so that the rest of the plan can account for it.
-    pub fn foresee(&self, documents: &[Document], store: &mut Store) {
+    pub fn simulate(&self, documents: &[Document], store: &mut Store) {
         let is_changed = |n: &Node| documents.iter().any(|d| d.target.node() == Some(&n.id));
-        let changed = |n: &Node| if is_changed(n) { self.changed(n) } else { n.clone() };
+        let changed = |n: &Node| if is_changed(n) { self.applied_to(n) } else { n.clone() };
         let nodes = store.nodes().map(changed).collect();
         store.apply(Delta::Nodes(nodes), Timestamp::from(0));
     }
 
     /// Returns a copy of `node` with this change applied.
-    pub(super) fn changed(&self, node: &Node) -> Node {
+    pub(super) fn applied_to(&self, node: &Node) -> Node {
         let mut after = node.clone();
         match self {
             Self::Availability(to) => after.availability = to.clone(),
@@ -146,20 +146,23 @@ impl NodeChange {
 
     /// Returns the equivalent `docker` command.
     pub(super) fn command(&self, name: &str, before: &Value) -> String {
-        let name = word(name);
+        let name = quote_arg(name);
         match self {
             Self::Availability(to) => format!("docker node update --availability {to} {name}"),
             Self::Role(Role::Manager) => format!("docker node promote {name}"),
             Self::Role(_) => format!("docker node demote {name}"),
             Self::Labels(labels) => {
-                let had = before["Labels"].as_object();
-                let old = |key: &str| had.and_then(|map| map.get(key)).and_then(Value::as_str);
-                let gone = labels.iter().filter(|(key, to)| to.is_none() && old(key).is_some());
-                let gone = gone.map(|(key, _)| format!("--label-rm {} ", word(key)));
-                let come = labels.iter().filter_map(|(key, to)| Some((key, to.as_deref()?)));
-                let come = come.filter(|(key, to)| old(key) != Some(to));
-                let come = come.map(|(k, v)| format!("--label-add {} ", word(&format!("{k}={v}"))));
-                let flags: String = gone.chain(come).collect();
+                let old_labels = before["Labels"].as_object();
+                let old_value =
+                    |key: &str| old_labels.and_then(|map| map.get(key)).and_then(Value::as_str);
+                let removed =
+                    labels.iter().filter(|(key, to)| to.is_none() && old_value(key).is_some());
+                let removed = removed.map(|(key, _)| format!("--label-rm {} ", quote_arg(key)));
+                let added = labels.iter().filter_map(|(key, to)| Some((key, to.as_deref()?)));
+                let added = added.filter(|(key, to)| old_value(key) != Some(to));
+                let added =
+                    added.map(|(k, v)| format!("--label-add {} ", quote_arg(&format!("{k}={v}"))));
+                let flags: String = removed.chain(added).collect();
                 format!("docker node update {flags}{name}")
             }
             Self::Remove => format!("docker node rm {name}"),
@@ -176,7 +179,7 @@ pub(super) fn node<'s>(document: &Document, store: &'s Store) -> Option<&'s Node
 /// # Errors
 /// Returns a user-facing message for bad quoting, an empty key or a duplicate key.
 pub fn parse_labels(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let words = words(text).ok_or("unclosed quote or trailing backslash")?;
+    let words = shell_split(text).ok_or("unclosed quote or trailing backslash")?;
     let mut labels = BTreeMap::new();
     for word in words.into_iter().filter(|w| !w.is_empty()) {
         let (key, value) = word.split_once('=').unwrap_or((&word, ""));
@@ -192,19 +195,19 @@ pub fn parse_labels(text: &str) -> Result<BTreeMap<String, String>, String> {
 
 /// Returns the edits that turn `before` into `after`. Applying only these edits preserves labels
 /// that someone else adds in the meantime.
-pub fn changed_labels(
+pub fn diff_labels(
     before: &BTreeMap<String, String>,
     after: BTreeMap<String, String>,
 ) -> BTreeMap<String, Option<String>> {
-    let gone = before.keys().filter(|key| !after.contains_key(*key)).cloned();
-    let gone: Vec<_> = gone.map(|key| (key, None)).collect();
+    let removed = before.keys().filter(|key| !after.contains_key(*key)).cloned();
+    let removed: Vec<_> = removed.map(|key| (key, None)).collect();
     let set = after.into_iter().filter(|(key, value)| before.get(key) != Some(value));
-    set.map(|(key, value)| (key, Some(value))).chain(gone).collect()
+    set.map(|(key, value)| (key, Some(value))).chain(removed).collect()
 }
 
 /// Formats labels in the syntax that [`parse_labels`] accepts.
-pub fn labels_text<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    let word = |(key, value): (&str, &str)| {
+pub fn format_labels<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let format_label = |(key, value): (&str, &str)| {
         let pair = format!("{key}={value}");
         if pair.contains(|c: char| c.is_whitespace() || "'\"\\".contains(c)) {
             format!("\"{}\"", pair.replace('\\', "\\\\").replace('"', "\\\""))
@@ -212,7 +215,7 @@ pub fn labels_text<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> Stri
             pair
         }
     };
-    labels.map(word).collect::<Vec<_>>().join(" ")
+    labels.map(format_label).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -221,10 +224,10 @@ mod tests {
 
     #[test]
     fn labels_round_trip_and_invalid_syntax_is_rejected() {
-        let odd = [("zone", "a"), ("note", "a \"b\" \\ c"), ("gpu", ""), ("of", "ann's")];
-        let labels = parse_labels(&labels_text(odd.into_iter())).unwrap();
-        let read: Vec<(&str, &str)> = labels.iter().map(|(k, v)| (&**k, &**v)).collect();
-        assert_eq!(read, [("gpu", ""), ("note", "a \"b\" \\ c"), ("of", "ann's"), ("zone", "a")]);
+        let tricky = [("zone", "a"), ("note", "a \"b\" \\ c"), ("gpu", ""), ("of", "ann's")];
+        let labels = parse_labels(&format_labels(tricky.into_iter())).unwrap();
+        let parsed: Vec<(&str, &str)> = labels.iter().map(|(k, v)| (&**k, &**v)).collect();
+        assert_eq!(parsed, [("gpu", ""), ("note", "a \"b\" \\ c"), ("of", "ann's"), ("zone", "a")]);
         for line in ["rack='r 1'", "'rack=r 1'", "rack=\"r 1\"", "rack=r\\ 1"] {
             assert_eq!(parse_labels(line).unwrap()["rack"], "r 1", "{line}");
         }

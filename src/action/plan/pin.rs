@@ -1,6 +1,6 @@
 //! Pins a service to the node that holds its local volume.
 
-use super::{Change, Plan, Risk, document::set};
+use super::{Change, Plan, Risk, document::set_field};
 
 impl Plan {
     /// Returns the constraint that would keep this plan's service on the node with its data.
@@ -16,16 +16,16 @@ impl Plan {
     pub fn pinned_change(&self) -> Option<Change> {
         const PATH: [&str; 3] = ["TaskTemplate", "Placement", "Constraints"];
         let pin = self.pin_constraint()?;
-        let (change, canary) = self.steps.first()?.change.parts();
+        let (change, canary) = self.steps.first()?.change.split_canary();
         // Start from the change itself, so that a canary policy is not made permanent.
         let mut spec = change.apply(self.documents.first()?).ok()?;
         let current = PATH.iter().fold(&spec, |part, field| &part[field]);
         let mut constraints = current.as_array().cloned().unwrap_or_default();
         constraints.push(pin.into());
-        set(&mut spec, &PATH, constraints).ok()?;
+        set_field(&mut spec, &PATH, constraints).ok()?;
         let change = Change::Spec(Box::new(spec));
         Some(match canary {
-            Some(watch) => Change::Careful(Box::new(change), watch),
+            Some(monitor) => Change::Canary(Box::new(change), monitor),
             None => change,
         })
     }

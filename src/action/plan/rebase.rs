@@ -2,18 +2,18 @@
 
 use serde_json::Value;
 
-/// Applies the differences between `before` and `edited` to `now`. On a conflict, the edit wins.
-pub(super) fn rebase(before: &Value, edited: &Value, now: &Value) -> Value {
-    match (before, edited, now) {
-        _ if before == edited || edited == now => now.clone(),
-        _ if before == now => edited.clone(),
-        (Value::Object(before), Value::Object(edited), Value::Object(now)) => {
-            let mut merged = now.clone();
+/// Applies the differences between `before` and `edited` to `current`. On a conflict, the edit wins.
+pub(super) fn rebase(before: &Value, edited: &Value, current: &Value) -> Value {
+    match (before, edited, current) {
+        _ if before == edited || edited == current => current.clone(),
+        _ if before == current => edited.clone(),
+        (Value::Object(before), Value::Object(edited), Value::Object(current)) => {
+            let mut merged = current.clone();
             for (key, value) in edited {
                 let old = before.get(key).unwrap_or(&Value::Null);
-                let found = now.get(key).unwrap_or(&Value::Null);
+                let current_value = current.get(key).unwrap_or(&Value::Null);
                 if old != value {
-                    merged.insert(key.clone(), rebase(old, value, found));
+                    merged.insert(key.clone(), rebase(old, value, current_value));
                 }
             }
             for key in before.keys().filter(|key| !edited.contains_key(*key)) {
@@ -21,15 +21,23 @@ pub(super) fn rebase(before: &Value, edited: &Value, now: &Value) -> Value {
             }
             merged.into()
         }
-        (Value::Array(before), Value::Array(edited), Value::Array(now)) if !is_line(edited) => {
-            let has = |all: &[Value], one: &Value| all.iter().any(|other| key(other) == key(one));
-            let comes = |one: &&Value| !before.contains(one);
+        (Value::Array(before), Value::Array(edited), Value::Array(current))
+            if !is_command_line(edited) =>
+        {
+            let contains_key =
+                |items: &[Value], item: &Value| items.iter().any(|other| key(other) == key(item));
+            let is_new = |item: &&Value| !before.contains(item);
             // Keep a current element unless the user edited or removed one with the same key.
-            let stays = |one: &&Value| {
-                let is_edited = edited.iter().filter(comes).any(|new| key(new) == key(one));
-                !is_edited && (has(edited, one) || !has(before, one))
+            let is_retained = |item: &&Value| {
+                let is_edited = edited.iter().filter(is_new).any(|new| key(new) == key(item));
+                !is_edited && (contains_key(edited, item) || !contains_key(before, item))
             };
-            now.iter().filter(stays).chain(edited.iter().filter(comes)).cloned().collect()
+            current
+                .iter()
+                .filter(is_retained)
+                .chain(edited.iter().filter(is_new))
+                .cloned()
+                .collect()
         }
         _ => edited.clone(),
     }
@@ -37,20 +45,20 @@ pub(super) fn rebase(before: &Value, edited: &Value, now: &Value) -> Value {
 
 /// Returns the key that identifies a list element, such as a variable's name, a mount's target or
 /// a port's target port.
-fn key(one: &Value) -> String {
-    if let Some(text) = one.as_str() {
+fn key(item: &Value) -> String {
+    if let Some(text) = item.as_str() {
         return text.split('=').next().unwrap_or_default().to_owned();
     }
     let fields = ["Target", "TargetPort", "Protocol", "PublishMode", "Name"];
-    let known = fields.iter().filter_map(|field| one.get(*field)).chain(one["File"].get("Name"));
-    let key = known.map(ToString::to_string).collect::<Vec<_>>().join(" ");
-    if key.is_empty() { one.to_string() } else { key }
+    let values = fields.iter().filter_map(|field| item.get(*field)).chain(item["File"].get("Name"));
+    let key = values.map(ToString::to_string).collect::<Vec<_>>().join(" ");
+    if key.is_empty() { item.to_string() } else { key }
 }
 
 /// Returns true if the list looks like a command line, which can't be merged element by element.
 /// In a list of variables, by contrast, every element has the form `NAME=value`.
-fn is_line(words: &[Value]) -> bool {
-    words
+fn is_command_line(items: &[Value]) -> bool {
+    items
         .iter()
         .any(|word| word.as_str().is_some_and(|word| !word.contains('=') || word.starts_with('-')))
 }
@@ -69,19 +77,19 @@ mod tests {
         edited["Labels"]["team"] = "hive".into();
         edited["T"]["Env"] = json!(["A=2", "K=v"]);
         edited["T"]["Args"] = json!(["run", "-x"]);
-        let mut now = before.clone();
-        now["T"]["Image"] = "x:2".into();
-        now["T"]["Env"] = json!(["A=1", "N=5"]);
-        now["Ports"] = json!([{ "TargetPort": 2 }]);
-        now["Replicas"] = 3.into();
+        let mut current = before.clone();
+        current["T"]["Image"] = "x:2".into();
+        current["T"]["Env"] = json!(["A=1", "N=5"]);
+        current["Ports"] = json!([{ "TargetPort": 2 }]);
+        current["Replicas"] = 3.into();
         assert_eq!(
-            rebase(&before, &edited, &now),
+            rebase(&before, &edited, &current),
             json!({ "Labels": { "a": "1", "team": "hive" },
                 "T": { "Image": "x:2", "Env": ["N=5", "A=2"], "Args": ["run", "-x"] },
                 "Ports": [{ "TargetPort": 2 }], "Replicas": 3 })
         );
         // When both sides change the same variable, only the edited value remains.
-        now["T"]["Env"] = json!(["A=7", "K=v"]);
-        assert_eq!(rebase(&before, &edited, &now)["T"]["Env"], json!(["K=v", "A=2"]));
+        current["T"]["Env"] = json!(["A=7", "K=v"]);
+        assert_eq!(rebase(&before, &edited, &current)["T"]["Env"], json!(["K=v", "A=2"]));
     }
 }

@@ -44,7 +44,7 @@ s EndpointSpec.Mode | l EndpointSpec.Ports | m EndpointSpec.Ports[] | s Endpoint
 ";
 
 /// The allowed values of each enum field.
-const WORDS: &[(&str, &[&str])] = &[
+const ENUM_VALUES: &[(&str, &[&str])] = &[
     ("UpdateConfig.FailureAction", &["pause", "continue", "rollback"]),
     ("RollbackConfig.FailureAction", &["pause", "continue", "rollback"]),
     ("UpdateConfig.Order", &["stop-first", "start-first"]),
@@ -69,10 +69,10 @@ const MINIMUMS: &[(&str, i64)] = &[
 ];
 
 /// Returns true if the field's contents are passed through without validation.
-fn is_open(pattern: &str) -> bool {
-    const OPEN: [&str; 6] =
+fn is_opaque(pattern: &str) -> bool {
+    const OPAQUE_SUFFIXES: [&str; 6] =
         ["DriverOpts", "Privileges", "Options", "File", "PluginSpec", "NetworkAttachmentSpec"];
-    pattern.rsplit('.').next().is_some_and(|last| OPEN.iter().any(|o| last.ends_with(o)))
+    pattern.rsplit('.').next().is_some_and(|last| OPAQUE_SUFFIXES.iter().any(|o| last.ends_with(o)))
         || pattern.ends_with("Preferences[]")
         || pattern.ends_with("Platforms[]")
         || pattern.ends_with("GenericResources")
@@ -80,14 +80,14 @@ fn is_open(pattern: &str) -> bool {
 
 /// One segment of the path to a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum PathStep {
+pub(super) enum PathSegment {
     Key(String),
     Index(usize),
 }
 
-type Path = Vec<PathStep>;
+type Path = Vec<PathSegment>;
 
-fn kind_of(pattern: &str) -> Option<char> {
+fn field_type(pattern: &str) -> Option<char> {
     FIELDS.split(['|', '\n']).map(str::trim).find_map(|entry| {
         let (kind, name) = entry.split_once(' ')?;
         (name == pattern).then(|| kind.chars().next()).flatten()
@@ -98,17 +98,18 @@ fn kind_of(pattern: &str) -> Option<char> {
 /// Returns the path of the first invalid field and the reason.
 pub(super) fn check(spec: &Value, original: &Value) -> Result<(), (Path, String)> {
     if spec["Name"] != original["Name"] {
-        return Err((vec![PathStep::Key("Name".into())], "a service can't be renamed".into()));
+        return Err((vec![PathSegment::Key("Name".into())], "a service can't be renamed".into()));
     }
     walk(spec, Some(original), &mut Vec::new(), String::new())?;
     let modes = spec["Mode"].as_object().map_or(0, serde_json::Map::len);
     if modes != 1 {
-        let path = vec![PathStep::Key("Mode".into())];
+        let path = vec![PathSegment::Key("Mode".into())];
         return Err((path, "a service must have exactly one mode".into()));
     }
-    let mode_name = |v: &Value| v["Mode"].as_object().and_then(|m| m.keys().next().cloned());
+    let mode_name =
+        |v: &Value| v["Mode"].as_object().and_then(|message| message.keys().next().cloned());
     if mode_name(spec) != mode_name(original) {
-        let path = vec![PathStep::Key("Mode".into())];
+        let path = vec![PathSegment::Key("Mode".into())];
         return Err((path, "the mode can't be changed without recreating the service".into()));
     }
     Ok(())
@@ -120,7 +121,7 @@ fn walk(
     path: &mut Path,
     pattern: String,
 ) -> Result<(), (Path, String)> {
-    if value.is_null() || (!pattern.is_empty() && is_open(&pattern)) {
+    if value.is_null() || (!pattern.is_empty() && is_opaque(&pattern)) {
         return Ok(());
     }
     match value {
@@ -128,17 +129,19 @@ fn walk(
             for (key, inner) in map {
                 let dot = if pattern.is_empty() { "" } else { "." };
                 let exact = format!("{pattern}{dot}{key}");
-                let any = format!("{pattern}{dot}*");
+                let wildcard = format!("{pattern}{dot}*");
                 let before = original.and_then(|o| o.get(key));
                 if before == Some(inner) {
                     continue;
                 }
-                path.push(PathStep::Key(key.clone()));
-                let known = kind_of(&exact).map(|k| (k, exact)).or(kind_of(&any).map(|k| (k, any)));
+                path.push(PathSegment::Key(key.clone()));
+                let known = field_type(&exact)
+                    .map(|k| (k, exact))
+                    .or(field_type(&wildcard).map(|k| (k, wildcard)));
                 match known {
                     Some((kind, pattern)) => {
-                        fits(kind, inner, &pattern)
-                            .map_err(|m| (path.clone(), format!("{key}: {m}")))?;
+                        check_value(kind, inner, &pattern)
+                            .map_err(|message| (path.clone(), format!("{key}: {message}")))?;
                         walk(inner, before, path, pattern)?;
                     }
                     None if before.is_some() => {}
@@ -151,7 +154,7 @@ fn walk(
         }
         Value::Array(items) => {
             let pattern = format!("{pattern}[]");
-            let kind = kind_of(&pattern);
+            let kind = field_type(&pattern);
             let old_items = original.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
             // Inserting or deleting an element shifts the others, so the index does not identify an
             // element. Each edited element is paired with the next old element that is missing.
@@ -160,9 +163,10 @@ fn walk(
                 if old_items.contains(inner) {
                     continue;
                 }
-                path.push(PathStep::Index(index));
+                path.push(PathSegment::Index(index));
                 if let Some(kind) = kind {
-                    fits(kind, inner, &pattern).map_err(|m| (path.clone(), m))?;
+                    check_value(kind, inner, &pattern)
+                        .map_err(|message| (path.clone(), message))?;
                 }
                 walk(inner, replaced.next(), path, pattern.clone())?;
                 path.pop();
@@ -173,8 +177,8 @@ fn walk(
     Ok(())
 }
 
-fn fits(kind: char, value: &Value, pattern: &str) -> Result<(), String> {
-    let (fits, wanted) = match kind {
+fn check_value(kind: char, value: &Value, pattern: &str) -> Result<(), String> {
+    let (has_expected_type, expected) = match kind {
         's' => (value.is_string(), "a string (put it in quotes)"),
         'n' => (value.as_i64().is_some() || value.as_u64().is_some(), "a whole number"),
         'f' => (value.is_number(), "a number"),
@@ -185,8 +189,8 @@ fn fits(kind: char, value: &Value, pattern: &str) -> Result<(), String> {
     if value.is_null() {
         return Ok(());
     }
-    if !fits {
-        return Err(format!("must be {wanted}"));
+    if !has_expected_type {
+        return Err(format!("must be {expected}"));
     }
     let min = MINIMUMS.iter().find(|(field, _)| *field == pattern).map_or(0, |(_, min)| *min);
     if kind == 'n' && value.as_i64().is_some_and(|n| n < min) {
@@ -203,10 +207,10 @@ fn fits(kind: char, value: &Value, pattern: &str) -> Result<(), String> {
     {
         return Err("must be between 0 and 1".into());
     }
-    if let Some((_, words)) = WORDS.iter().find(|(field, _)| *field == pattern) {
-        let word = value.as_str().unwrap_or_default();
-        if !word.is_empty() && !words.contains(&word) {
-            return Err(format!("'{word}' is not one of {}", words.join(", ")));
+    if let Some((_, allowed)) = ENUM_VALUES.iter().find(|(field, _)| *field == pattern) {
+        let text = value.as_str().unwrap_or_default();
+        if !text.is_empty() && !allowed.contains(&text) {
+            return Err(format!("'{text}' is not one of {}", allowed.join(", ")));
         }
     }
     Ok(())
@@ -214,12 +218,12 @@ fn fits(kind: char, value: &Value, pattern: &str) -> Result<(), String> {
 
 /// Returns the 1-based line number of `path` in block-style YAML. Falls back to the nearest parent
 /// if the field is written in another style.
-pub(super) fn line_of(text: &str, path: &[PathStep]) -> usize {
+pub(super) fn find_line(text: &str, path: &[PathSegment]) -> usize {
     let lines: Vec<&str> = text.lines().collect();
     let indent = |l: &str| l.len() - l.trim_start().len();
     let (mut from, mut found) = (0, 1);
-    let mut floor: isize = -1;
-    for part in path {
+    let mut parent_indent: isize = -1;
+    for segment in path {
         let mut level = None;
         let mut count = 0;
         let mut hit = None;
@@ -229,34 +233,34 @@ pub(super) fn line_of(text: &str, path: &[PathStep]) -> usize {
                 continue;
             }
             let is_item = trimmed.starts_with("- ") || trimmed == "-";
-            let here = indent(line) as isize;
-            match part {
-                PathStep::Key(key) => {
+            let column = indent(line) as isize;
+            match segment {
+                PathSegment::Key(key) => {
                     // The keys of a map inside a list are indented past the dash.
-                    let (here, body) = if is_item {
-                        (here + 2, trimmed[1..].trim_start())
+                    let (column, body) = if is_item {
+                        (column + 2, trimmed[1..].trim_start())
                     } else {
-                        (here, trimmed)
+                        (column, trimmed)
                     };
-                    if here <= floor {
+                    if column <= parent_indent {
                         break;
                     }
-                    if here != *level.get_or_insert(here) {
+                    if column != *level.get_or_insert(column) {
                         continue;
                     }
                     let name = body.split(':').next().unwrap_or(body).trim_matches(['"', '\'']);
                     if name == key {
-                        hit = Some((i, here));
+                        hit = Some((i, column));
                         break;
                     }
                 }
-                PathStep::Index(index) => {
-                    if here < floor {
+                PathSegment::Index(index) => {
+                    if column < parent_indent {
                         break;
                     }
-                    if is_item && here == *level.get_or_insert(here) {
+                    if is_item && column == *level.get_or_insert(column) {
                         if count == *index {
-                            hit = Some((i, here));
+                            hit = Some((i, column));
                             break;
                         }
                         count += 1;
@@ -264,11 +268,11 @@ pub(super) fn line_of(text: &str, path: &[PathStep]) -> usize {
                 }
             }
         }
-        let Some((line, here)) = hit else { return found };
+        let Some((line, column)) = hit else { return found };
         found = line + 1;
-        floor = here;
+        parent_indent = column;
         // The first key of a list element is on the same line as its dash.
-        from = if matches!(part, PathStep::Index(_)) { line } else { line + 1 };
+        from = if matches!(segment, PathSegment::Index(_)) { line } else { line + 1 };
     }
     found
 }
@@ -291,13 +295,13 @@ mod tests {
     #[test]
     fn invalid_edit_is_reported_at_its_line() {
         let text = to_yaml(&spec());
-        let check = |from: &str, to: &str, line_has: &str, says: &str| {
+        let check = |from: &str, to: &str, expected_line: &str, expected_message: &str| {
             let edited = text.replacen(from, to, 1);
             assert_ne!(edited, text, "{from}");
             let error = from_yaml(&edited, &spec()).expect_err(to);
             let line = edited.lines().nth(error.line - 1).unwrap_or("");
-            assert!(line.contains(line_has), "{error} points at {line:?}");
-            assert!(error.message.contains(says), "{error}");
+            assert!(line.contains(expected_line), "{error} points at {line:?}");
+            assert!(error.message.contains(expected_message), "{error}");
         };
         check("Replicas: 3", "Replicas: three", "three", "whole number");
         check("Replicas: 3", "Replicas: -3", "-3", "below zero");

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use super::{Confirm, Confirmation, NotApproved};
+use super::{ApprovalError, ConfirmMode, Confirmation};
 use crate::{
     cluster::{NodeId, ServiceId, Store, Task, TaskId},
     grant::{ClusterNo, ShellGrant},
-    text::quote,
+    text::shell_quote,
 };
 
 /// The default command, which runs bash if it is installed and sh otherwise.
-const SHELL: [&str; 3] = ["sh", "-c", "command -v bash >/dev/null 2>&1 && exec bash; exec sh"];
+const DEFAULT_SHELL: [&str; 3] =
+    ["sh", "-c", "command -v bash >/dev/null 2>&1 && exec bash; exec sh"];
 
 /// A command to run in a task's container, awaiting confirmation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,10 +29,10 @@ pub struct ShellPlan {
     /// The program and its arguments. Empty for the default shell.
     pub command: Vec<String>,
     /// If set, the command runs in a debug container created from this image.
-    pub beside: Option<String>,
+    pub debug_image: Option<String>,
     /// Whether there are other images to try if the debug image has no shell.
-    has_others: bool,
-    pub confirm: Confirm,
+    has_fallback_images: bool,
+    pub confirm: ConfirmMode,
 }
 
 /// A shell plan that the user has confirmed. Only [`ShellPlan::approve`] can create one.
@@ -59,7 +60,7 @@ impl ShellPlan {
     ) -> Result<Self, String> {
         let name = store.task_name(task);
         if !store.is_running(task) {
-            let state = task.state.word();
+            let state = task.state.as_str();
             let node = task.node.as_ref().and_then(|id| store.node(id));
             return Err(match node.filter(|node| !node.is_up()) {
                 Some(node) => {
@@ -76,10 +77,14 @@ impl ShellPlan {
             return Err(format!(
                 "{name} is on a Windows node, where skep can't stop the processes it starts. Run \
                  'docker exec -it {} cmd' on {host}",
-                short(&container)
+                short_id(&container)
             ));
         }
-        let confirm = if grant.wants_typing() { Confirm::Type(name.clone()) } else { Confirm::Yes };
+        let confirm = if grant.requires_typed_confirmation() {
+            ConfirmMode::Type(name.clone())
+        } else {
+            ConfirmMode::Yes
+        };
         Ok(Self {
             cluster: grant.cluster(),
             task: task.id.clone(),
@@ -89,17 +94,17 @@ impl ShellPlan {
             node,
             container,
             command,
-            beside: None,
-            has_others: false,
+            debug_image: None,
+            has_fallback_images: false,
             confirm,
         })
     }
 
     /// Runs the command in a debug container instead, using the first of `images` that has a shell.
     #[must_use]
-    pub fn beside(self, images: &[String]) -> Self {
+    pub fn debug_image(self, images: &[String]) -> Self {
         let image = images.first().cloned().unwrap_or_default();
-        Self { beside: Some(image), has_others: images.len() > 1, ..self }
+        Self { debug_image: Some(image), has_fallback_images: images.len() > 1, ..self }
     }
 
     /// Returns the cluster that the task belongs to.
@@ -113,38 +118,39 @@ impl ShellPlan {
     }
 
     /// Returns the program and its arguments.
-    pub fn words(&self) -> Vec<String> {
-        if self.is_shell() { SHELL.map(str::to_owned).into() } else { self.command.clone() }
+    pub fn argv(&self) -> Vec<String> {
+        if self.is_shell() { DEFAULT_SHELL.map(str::to_owned).into() } else { self.command.clone() }
     }
 
     /// Formats the command for display and for the audit file.
-    pub fn shown(&self) -> String {
+    pub fn display_command(&self) -> String {
         if self.is_shell() {
             return "bash, else sh".into();
         }
-        self.command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
+        self.command.iter().map(|word| shell_quote(word)).collect::<Vec<_>>().join(" ")
     }
 
     /// Returns the container ID, truncated as Docker prints it.
-    pub fn short_container(&self) -> &str {
-        short(&self.container)
+    pub fn short_container_id(&self) -> &str {
+        short_id(&self.container)
     }
 
     /// Returns the warnings to show before the command runs.
     pub fn warnings(&self) -> Vec<String> {
-        let raw = "Container output reaches your terminal unfiltered, as with docker exec.";
-        let Some(image) = &self.beside else { return vec![raw.into()] };
-        let or = match self.has_others {
+        let raw_output_warning =
+            "Container output reaches your terminal unfiltered, as with docker exec.";
+        let Some(image) = &self.debug_image else { return vec![raw_output_warning.into()] };
+        let fallback = match self.has_fallback_images {
             true => " (or an older local image if it has no shell)",
             false => "",
         };
         vec![
             format!(
-                "This starts a debug container from {image}{or} as root, sharing the task's processes \
+                "This starts a debug container from {image}{fallback} as root, sharing the task's processes \
                  and network. The task's files are in /proc/1/root."
             ),
             "No image is pulled, and the debug container is removed on exit.".into(),
-            raw.into(),
+            raw_output_warning.into(),
         ]
     }
 
@@ -155,13 +161,13 @@ impl ShellPlan {
     pub fn approve(
         self,
         grant: &ShellGrant,
-        answer: &Confirmation,
-    ) -> Result<ApprovedShell, NotApproved> {
-        self.confirm.check(self.cluster, grant, answer)?;
+        confirmation: &Confirmation,
+    ) -> Result<ApprovedShell, ApprovalError> {
+        self.confirm.check(self.cluster, grant, confirmation)?;
         Ok(ApprovedShell { plan: self })
     }
 }
 
-fn short(container: &str) -> &str {
-    container.char_indices().nth(12).map_or(container, |(at, _)| &container[..at])
+fn short_id(container: &str) -> &str {
+    container.char_indices().nth(12).map_or(container, |(index, _)| &container[..index])
 }

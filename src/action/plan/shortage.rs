@@ -3,14 +3,16 @@
 use std::fmt;
 
 use crate::{
-    cluster::{Constraint, Limit, Platform, Resource, Room, Service, amount},
-    text::count,
+    cluster::{
+        CapacityLimit, Constraint, PlacementCapacity, Platform, Resource, Service, format_resource,
+    },
+    text::pluralize,
 };
 
 /// One reason why the scheduler can place only some of a service's tasks.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Shortage {
-    pub limit: Limit,
+    pub limit: CapacityLimit,
     /// The number of tasks that this limit allows.
     pub fitting: u64,
     /// The number of tasks that need a node.
@@ -22,11 +24,14 @@ pub struct Shortage {
 }
 
 /// Returns one shortage for each limit in `room`.
-pub(super) fn shortages(room: &Room, service: &Service) -> impl Iterator<Item = Shortage> {
+pub(super) fn shortages(
+    room: &PlacementCapacity,
+    service: &Service,
+) -> impl Iterator<Item = Shortage> {
     room.limits.iter().map(|(limit, fitting)| Shortage {
         limit: limit.clone(),
         fitting: *fitting,
-        desired: room.wanted,
+        desired: room.desired,
         nodes: room.nodes,
         service: Box::new(service.clone()),
     })
@@ -35,7 +40,7 @@ pub(super) fn shortages(room: &Room, service: &Service) -> impl Iterator<Item = 
 impl Shortage {
     pub(super) fn consequence(&self) -> String {
         match self.fitting {
-            0 if self.service.mode.is_global() && self.limit == Limit::Nodes => {
+            0 if self.service.mode.is_global() && self.limit == CapacityLimit::Nodes => {
                 "The service will run nowhere".into()
             }
             0 => "New tasks will stay pending".into(),
@@ -48,12 +53,12 @@ impl Shortage {
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { fitting, nodes, service, .. } = self;
-        let eligible_nodes = count(*nodes, "eligible node", "eligible nodes");
+        let eligible_nodes = pluralize(*nodes, "eligible node", "eligible nodes");
         match &self.limit {
-            Limit::Nodes if service.constraints.is_empty() => {
+            CapacityLimit::Nodes if service.constraints.is_empty() => {
                 f.write_str("no node is ready and active")
             }
-            Limit::Nodes => {
+            CapacityLimit::Nodes => {
                 let mut parsed = service.constraints.iter().filter_map(|c| Constraint::parse(c));
                 match parsed.find(|constraint| !constraint.has_known_key()) {
                     Some(Constraint { key, .. }) => {
@@ -62,20 +67,24 @@ impl fmt::Display for Shortage {
                     None => write!(f, "no active node matches {}", service.constraints.join(", ")),
                 }
             }
-            Limit::Platform => {
+            CapacityLimit::Platform => {
                 let name =
                     |p: &Platform| format!("{}/{}", p.os, p.arch).trim_matches('/').to_owned();
                 let platforms: Vec<String> = service.platforms.iter().map(name).collect();
                 write!(f, "no eligible node has the image's platform ({})", platforms.join(", "))
             }
-            Limit::Resource { kind, best, left } if *fitting == 0 => {
-                write!(f, "no node has {} to reserve", amount(kind, service.reserved.of(kind)))?;
+            CapacityLimit::Resource { kind, best_node: best, available: left } if *fitting == 0 => {
+                write!(
+                    f,
+                    "no node has {} to reserve",
+                    format_resource(kind, service.reserved.get(kind))
+                )?;
                 match left {
                     0 => Ok(()),
-                    left => write!(f, " ({best} has the most, {})", amount(kind, *left)),
+                    left => write!(f, " ({best} has the most, {})", format_resource(kind, *left)),
                 }
             }
-            Limit::Resource { kind, .. } => {
+            CapacityLimit::Resource { kind, .. } => {
                 let kind = match kind {
                     Resource::Memory => "memory",
                     Resource::Cpu => "CPU",
@@ -83,16 +92,18 @@ impl fmt::Display for Shortage {
                 };
                 write!(f, "the nodes do not have enough unreserved {kind}")
             }
-            Limit::MaxPerNode => {
+            CapacityLimit::MaxPerNode => {
                 write!(f, "the limit is {} per node, with {eligible_nodes}", service.max_per_node)
             }
-            Limit::Port(port) if fitting >= nodes => {
+            CapacityLimit::Port(port) if fitting >= nodes => {
                 write!(f, "host port {port} allows one task per node, with {eligible_nodes}")
             }
-            Limit::Port(port) => {
+            CapacityLimit::Port(port) => {
                 write!(f, "host port {port} is free on {fitting} of {eligible_nodes}")
             }
-            Limit::Together => f.write_str("too few nodes meet all of the requirements at once"),
+            CapacityLimit::Combined => {
+                f.write_str("too few nodes meet all of the requirements at once")
+            }
         }
     }
 }

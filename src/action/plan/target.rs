@@ -30,7 +30,7 @@ impl Target {
         match self {
             Self::Service(_) => "service",
             Self::Node(_) => "node",
-            Self::Object(kind, _) | Self::New(kind, _) => kind.word(),
+            Self::Object(kind, _) | Self::New(kind, _) => kind.as_str(),
         }
     }
 
@@ -77,32 +77,34 @@ impl From<NodeId> for Target {
 }
 
 /// Unambiguous names for an object. These differ from its plain name when nodes share a hostname.
-pub(super) struct Called {
+pub(super) struct TargetNames {
     /// The name shown on screen.
-    pub shown: String,
+    pub display: String,
     /// The name that the user must type to confirm.
-    pub typed: String,
+    pub confirmation: String,
     /// The name to pass to a `docker` command.
     pub argument: String,
 }
 
-impl Called {
+impl TargetNames {
     /// Chooses the names for the object in `document`.
     pub fn new(document: &Document, store: &Store) -> Self {
         let name = document.name.clone();
         let node = document.target.node().and_then(|id| store.node(id));
-        let shared = node.filter(|node| store.shares_name(node));
-        match shared {
+        let ambiguous_node = node.filter(|node| store.has_duplicate_hostname(node));
+        match ambiguous_node {
             Some(node) => Self {
-                shown: store.node_label(&node.id),
-                typed: node.id.short().to_owned(),
+                display: store.node_label(&node.id),
+                confirmation: node.id.short().to_owned(),
                 argument: node.id.to_string(),
             },
             // Docker would parse a name that starts with '-' as an option.
-            None if name.starts_with('-') => {
-                Self { shown: name.clone(), typed: name, argument: document.target.id().to_owned() }
-            }
-            None => Self { shown: name.clone(), typed: name.clone(), argument: name },
+            None if name.starts_with('-') => Self {
+                display: name.clone(),
+                confirmation: name,
+                argument: document.target.id().to_owned(),
+            },
+            None => Self { display: name.clone(), confirmation: name.clone(), argument: name },
         }
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
-use crate::cluster::{HIDDEN, looks_secret};
+use crate::cluster::{SECRET_PLACEHOLDER, looks_secret};
 
 /// A named volume whose driver or driver options differ from those in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,10 +38,14 @@ impl VolumeChange {
             let (old, new) = (options(old), options(new));
             let names = old.keys().chain(new.keys().filter(|name| !old.contains_key(*name)));
             let options = names.filter(|name| old.get(*name) != new.get(*name)).map(|name| {
-                let shown = |options: &Map<String, Value>| {
+                let masked_value = |options: &Map<String, Value>| {
                     options.get(name).and_then(Value::as_str).map(|value| masked(name, value))
                 };
-                OptionChange { name: name.clone(), old: shown(&old), new: shown(&new) }
+                OptionChange {
+                    name: name.clone(),
+                    old: masked_value(&old),
+                    new: masked_value(&new),
+                }
             });
             let change = Self { volume: volume.to_owned(), options: options.collect() };
             if !change.options.is_empty() && !changes.contains(&change) {
@@ -88,5 +92,5 @@ fn options(config: &Value) -> Map<String, Value> {
 fn masked(name: &str, value: &str) -> String {
     let mut pairs = value.split(',').filter_map(|pair| pair.split_once('='));
     let is_secret = looks_secret(name, value) || pairs.any(|(key, value)| looks_secret(key, value));
-    if is_secret { HIDDEN } else { value }.to_owned()
+    if is_secret { SECRET_PLACEHOLDER } else { value }.to_owned()
 }

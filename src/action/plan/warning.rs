@@ -11,8 +11,8 @@ use std::{
 
 use super::{Adjustment, Shortage, VolumeChange};
 use crate::{
-    cluster::{NoRestart, NoRoom, NodeState, UpdateState},
-    text::{count, exact, name_list},
+    cluster::{NoRestart, NodeState, StartFirstConflict, UpdateState},
+    text::{format_duration_exact, name_list, pluralize},
 };
 
 /// How much attention a warning needs.
@@ -99,16 +99,16 @@ pub enum Risk {
     /// The update stops every running task, and no replacement can be placed.
     UpdateCausesOutage,
     /// A start-first update can't place new tasks while the old ones run.
-    NoRoomBesideOldTasks(Shortage),
+    NoCapacityForStartFirst(Shortage),
     StartFirstBlocked {
-        reason: NoRoom,
+        reason: StartFirstConflict,
         stop_first_works: bool,
     },
     /// The engine waits forever for tasks that don't fit on any node.
     UpdateCannotFinish {
         is_rollback: bool,
         is_certain: bool,
-        room: u64,
+        capacity: u64,
         desired: u64,
         can_scale: bool,
     },
@@ -130,11 +130,11 @@ pub enum Risk {
     CanaryAdvances,
     CanarySchedule {
         tasks: u64,
-        watch: Duration,
+        monitor: Duration,
         total: Duration,
     },
     CanaryHasOneTask {
-        watch: Duration,
+        monitor: Duration,
     },
     CanaryPolicyStays,
     RollbackTargetReplaced,
@@ -151,7 +151,7 @@ pub enum Risk {
     /// The engine counts a clean exit during the monitor period as a failed update.
     EarlyExitFailsUpdate {
         monitor: Duration,
-        then: OnFailure,
+        on_failure: OnFailure,
     },
 
     OldDigestDropped {
@@ -218,20 +218,20 @@ pub enum Risk {
     UpdateInterrupted {
         service: String,
         is_rollback: bool,
-        then: OnFailure,
+        on_failure: OnFailure,
         is_certain: bool,
     },
     NoOtherNode,
     ManagerNeededForQuorum {
         node: String,
-        left: usize,
+        remaining: usize,
         total: usize,
         needed: usize,
     },
     UnreachableManager(NodeState),
     EvenManagerCount(usize),
     NoFaultTolerance {
-        left: usize,
+        remaining: usize,
         total: usize,
     },
     LeaderElection,
@@ -302,7 +302,7 @@ impl Risk {
             | Self::NextRunCanceled
             | Self::JobScaledToZero
             | Self::Unschedulable(_)
-            | Self::NoRoomBesideOldTasks(_)
+            | Self::NoCapacityForStartFirst(_)
             | Self::StartFirstBlocked { .. }
             | Self::UpdateCannotFinish { .. }
             | Self::NewTasksFail { .. }
@@ -386,20 +386,20 @@ impl Risk {
             Self::UpdateCausesOutage => {
                 "The service goes down because its tasks stop and no replacement can start.".into()
             }
-            Self::NoRoomBesideOldTasks(shortage) => {
+            Self::NoCapacityForStartFirst(shortage) => {
                 format!("With start-first, no new task fits next to the old ones: {shortage}.")
             }
             Self::StartFirstBlocked { reason, stop_first_works } => format!(
                 "The start-first update will hang: {}.{}",
-                reason.why(),
+                reason.explain(),
                 if *stop_first_works { " Use stop-first." } else { "" }
             ),
-            Self::UpdateCannotFinish { is_rollback, is_certain, room, desired, can_scale } => {
+            Self::UpdateCannotFinish { is_rollback, is_certain, capacity, desired, can_scale } => {
                 format!(
-                    "The {} {} finish because only {room} of {desired} tasks fit. {} capacity first.",
+                    "The {} {} finish because only {capacity} of {desired} tasks fit. {} capacity first.",
                     if *is_rollback { "rollback" } else { "update" },
                     if *is_certain { "can't" } else { "may not" },
-                    if *can_scale { format!("Scale to {room} or add") } else { "Add".into() },
+                    if *can_scale { format!("Scale to {capacity} or add") } else { "Add".into() },
                 )
             }
             Self::NewTasksFail { service, error, is_certain: true } => {
@@ -422,21 +422,21 @@ impl Risk {
             ),
             Self::ResumesPausedUpdate { tasks } => format!(
                 "This resumes the paused update and replaces {} on the old spec.",
-                count(*tasks, "task that is still", "tasks that are still")
+                pluralize(*tasks, "task that is still", "tasks that are still")
             ),
             Self::CanaryAdvances => {
                 "A canary rollout is in progress. This change replaces its next task immediately."
                     .into()
             }
-            Self::CanarySchedule { tasks, watch, total } => format!(
+            Self::CanarySchedule { tasks, monitor, total } => format!(
                 "Swarm updates {tasks} tasks, one every {} ({} in total). A leader change or another \
                  update skips the wait.",
-                exact(*watch),
-                exact(*total)
+                format_duration_exact(*monitor),
+                format_duration_exact(*total)
             ),
-            Self::CanaryHasOneTask { watch } => format!(
+            Self::CanaryHasOneTask { monitor } => format!(
                 "The canary is the only task. Swarm rolls back if it fails within {}.",
-                exact(*watch)
+                format_duration_exact(*monitor)
             ),
             Self::CanaryPolicyStays => {
                 "The canary update policy stays in place afterwards. skep offers to restore the \
@@ -448,20 +448,20 @@ impl Risk {
             }
             Self::JobRerun { completed } => format!(
                 "Any change reruns the whole job, including {}.",
-                count(*completed, "completed task", "completed tasks")
+                pluralize(*completed, "completed task", "completed tasks")
             ),
             Self::OneShotRerun { tasks } => format!(
                 "{} again.",
-                count(*tasks, "task that has finished runs", "tasks that have finished run")
+                pluralize(*tasks, "task that has finished runs", "tasks that have finished run")
             ),
             Self::ScheduledRunStartsEarly { tasks } => format!(
                 "{} now instead of waiting for the next scheduled run.",
-                count(*tasks, "task starts", "tasks start")
+                pluralize(*tasks, "task starts", "tasks start")
             ),
-            Self::EarlyExitFailsUpdate { monitor, then } => format!(
+            Self::EarlyExitFailsUpdate { monitor, on_failure } => format!(
                 "If a task exits within {}, even with code 0, Swarm {}.",
-                exact(*monitor),
-                match then {
+                format_duration_exact(*monitor),
+                match on_failure {
                     OnFailure::RollBack => "rolls back and runs it again with the old spec",
                     OnFailure::Pause => "pauses the update and the other tasks may not run",
                 }
@@ -519,9 +519,9 @@ impl Risk {
                 "Tasks of {} stop because the node no longer meets their constraints.",
                 list(services)
             ),
-            Self::UpdateInterrupted { service, is_rollback, then, is_certain } => format!(
+            Self::UpdateInterrupted { service, is_rollback, on_failure, is_certain } => format!(
                 "This {} the {} of {service} that is in progress.",
-                match (then, is_certain) {
+                match (on_failure, is_certain) {
                     (OnFailure::RollBack, true) => "rolls back",
                     (OnFailure::RollBack, false) => "may roll back",
                     (OnFailure::Pause, true) => "pauses",
@@ -535,8 +535,8 @@ impl Risk {
             Self::ManagerNeededForQuorum { node, total: 1, .. } => {
                 format!("{node} is the only manager. Draining is safe; don't shut it down.")
             }
-            Self::ManagerNeededForQuorum { node, left, total, needed } => format!(
-                "Draining is safe, but don't shut {node} down. That leaves {left} of {total} \
+            Self::ManagerNeededForQuorum { node, remaining, total, needed } => format!(
+                "Draining is safe, but don't shut {node} down. That leaves {remaining} of {total} \
                  managers, and quorum needs {needed}."
             ),
             Self::UnreachableManager(state) => {
@@ -546,8 +546,8 @@ impl Risk {
                 "{total} managers tolerate no more failures than {}. Prefer an odd number.",
                 total - 1
             ),
-            Self::NoFaultTolerance { left, total } => format!(
-                "One more manager failure would lose quorum ({left} of {total} managers reachable)."
+            Self::NoFaultTolerance { remaining, total } => format!(
+                "One more manager failure would lose quorum ({remaining} of {total} managers reachable)."
             ),
             Self::LeaderElection => {
                 "This node is the leader. The Swarm accepts no changes until it elects a new one."
@@ -574,15 +574,20 @@ impl Impact {
     /// Describes the impact on the `number` services listed in `names`.
     fn message(self, names: &str, number: usize) -> String {
         let verb = |singular, plural| if number == 1 { singular } else { plural };
-        let it = verb("it", "them");
+        let pronoun = verb("it", "them");
         match self {
             Self::Outage => {
-                format!("{names} {} down because no other node can run {it}.", verb("goes", "go"))
+                format!(
+                    "{names} {} down because no other node can run {pronoun}.",
+                    verb("goes", "go")
+                )
             }
             Self::ReplicasUnplaced => {
                 format!("{names} {} replicas that fit on no other node.", verb("loses", "lose"))
             }
-            Self::CannotStart => format!("{names} can't start because no other node can run {it}."),
+            Self::CannotStart => {
+                format!("{names} can't start because no other node can run {pronoun}.")
+            }
             Self::Interruption => {
                 format!("{names} {} down until rescheduled.", verb("is", "are"))
             }

@@ -16,7 +16,7 @@ pub struct EditError {
 
 /// Formats a document as YAML, preserving the engine's key order.
 pub fn to_yaml(value: &Value) -> String {
-    serde_norway::to_string(&yaml(value))
+    serde_norway::to_string(&json_to_yaml(value))
         .unwrap_or_else(|e| format!("# can't be shown as YAML: {e}\n"))
 }
 
@@ -27,20 +27,20 @@ pub fn to_yaml(value: &Value) -> String {
 /// Fails on invalid YAML, a schema violation or an unknown placeholder.
 pub fn from_yaml(text: &str, original: &Value) -> Result<Value, EditError> {
     let parsed: Yaml = serde_norway::from_str(text).map_err(|e| EditError {
-        line: e.location().map_or(1, |place| line_at(text, place.index())),
-        message: plain(&e.to_string()),
+        line: e.location().map_or(1, |location| line_at(text, location.index())),
+        message: strip_position(&e.to_string()),
     })?;
     let mut spec = json(parsed).map_err(|message| EditError { line: 1, message })?;
     if !spec.is_object() {
         return Err(EditError { line: 1, message: "the spec must be a map of fields".into() });
     }
     schema::check(&spec, original)
-        .map_err(|(path, message)| EditError { line: schema::line_of(text, &path), message })?;
+        .map_err(|(path, message)| EditError { line: schema::find_line(text, &path), message })?;
     mask::unmask_edited(&mut spec, original).map_err(|placeholder| EditError {
         line: text.lines().position(|l| l.contains(&placeholder)).map_or(1, |i| i + 1),
         message: format!("unknown placeholder {placeholder}: enter the actual value"),
     })?;
-    keep_numbers(&mut spec, original);
+    restore_number_formatting(&mut spec, original);
     Ok(spec)
 }
 
@@ -51,13 +51,13 @@ fn line_at(text: &str, byte: usize) -> usize {
 }
 
 /// Strips the position from a serde error message, because the line is reported separately.
-fn plain(message: &str) -> String {
+fn strip_position(message: &str) -> String {
     message.split(" at line ").next().unwrap_or(message).to_owned()
 }
 
 /// Converts JSON to YAML manually, because serde_json's `arbitrary_precision` feature serializes
 /// numbers as maps.
-fn yaml(value: &Value) -> Yaml {
+fn json_to_yaml(value: &Value) -> Yaml {
     match value {
         Value::Null => Yaml::Null,
         Value::Bool(b) => Yaml::Bool(*b),
@@ -71,10 +71,10 @@ fn yaml(value: &Value) -> Yaml {
             }
         }
         Value::String(s) => Yaml::String(s.clone()),
-        Value::Array(items) => Yaml::Sequence(items.iter().map(yaml).collect()),
-        Value::Object(map) => {
-            Yaml::Mapping(map.iter().map(|(k, v)| (Yaml::String(k.clone()), yaml(v))).collect())
-        }
+        Value::Array(items) => Yaml::Sequence(items.iter().map(json_to_yaml).collect()),
+        Value::Object(map) => Yaml::Mapping(
+            map.iter().map(|(k, v)| (Yaml::String(k.clone()), json_to_yaml(v))).collect(),
+        ),
     }
 }
 
@@ -110,29 +110,29 @@ fn json(value: Yaml) -> Result<Value, String> {
 
 /// Restores the exact formatting of unchanged numbers, such as 18446744073709551616 or 1.50, which
 /// the round trip through YAML would lose.
-fn keep_numbers(edited: &mut Value, original: &Value) {
+fn restore_number_formatting(edited: &mut Value, original: &Value) {
     match (edited, original) {
         (Value::Object(map), Value::Object(before)) => {
             for (key, value) in map {
                 if let Some(before) = before.get(key) {
-                    keep_numbers(value, before);
+                    restore_number_formatting(value, before);
                 }
             }
         }
         (Value::Array(items), Value::Array(before)) => {
             for (value, before) in items.iter_mut().zip(before) {
-                keep_numbers(value, before);
+                restore_number_formatting(value, before);
             }
         }
-        (Value::Number(now), Value::Number(before)) if same_number(now, before) => {
-            *now = before.clone();
+        (Value::Number(after), Value::Number(before)) if same_number(after, before) => {
+            *after = before.clone();
         }
         _ => {}
     }
 }
 
 /// Compares 64-bit integers exactly, and all other numbers as floats.
-fn same_number(now: &Number, before: &Number) -> bool {
-    let whole = before.as_u64().is_some() || before.as_i64().is_some();
-    now.as_f64() == before.as_f64() && (!whole || now.as_u64() == before.as_u64())
+fn same_number(after: &Number, before: &Number) -> bool {
+    let is_integer = before.as_u64().is_some() || before.as_i64().is_some();
+    after.as_f64() == before.as_f64() && (!is_integer || after.as_u64() == before.as_u64())
 }

@@ -3,48 +3,48 @@
 use serde_json::{Map, Value, json};
 
 use crate::cluster::{
-    Availability, EngineEvent, Gravity, Mode, Node, NodeId, NodeState, Reachability, Role, Service,
-    ServiceId, Store, Subject, Task, TaskState, Timestamp, changes, differences,
-    journal::{Disruption, DisruptionKind, Entry, Meaning, NewEntry},
+    Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
+    Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, changes, differences,
+    journal::{Disruption, DisruptionKind, Entry, EntryCategory, NewEntry},
 };
 
 /// The maximum number of past task failures to add to the journal. The newest are kept.
-const REMEMBERED: usize = 4_000;
+const MAX_BACKFILLED_FAILURES: usize = 4_000;
 
 /// The number of recent entries to search when checking whether a change was already recorded from
 /// an event or a list.
-const NEAR: usize = 2_000;
+const DEDUP_LOOKBACK: usize = 2_000;
 const CREATED: &str = "created";
 const REMOVED: &str = "removed";
 
 impl Store {
     pub(in crate::cluster) fn journal_node(&mut self, before: &Node, after: &Node, at: Timestamp) {
-        let mut say = |text: String, gravity, meaning| {
+        let mut record = |text: String, level, category| {
             let subject = Subject::Node(after.id.clone());
             let name = &*after.hostname;
-            self.tell(
+            self.record_entry(
                 at,
-                NewEntry { kind: "node", name, text, subject, gravity, meaning, who: None },
+                NewEntry { kind: "node", name, text, subject, level, category, user: None },
             );
         };
         if before.state != after.state {
-            let why = if after.message.is_empty() || after.state == NodeState::Ready {
+            let reason = if after.message.is_empty() || after.state == NodeState::Ready {
                 String::new()
             } else {
                 format!(": {}", after.message)
             };
-            let gravity = match after.state {
-                NodeState::Ready => Gravity::Good,
+            let level = match after.state {
+                NodeState::Ready => EntryLevel::Good,
                 // Every node is `unknown` for a few seconds after a leader change, which is normal.
-                NodeState::Unknown => Gravity::Quiet,
-                _ => Gravity::Bad,
+                NodeState::Unknown => EntryLevel::Quiet,
+                _ => EntryLevel::Bad,
             };
-            let meaning = match after.state {
-                NodeState::Down | NodeState::Disconnected => Meaning::NodeLost,
-                NodeState::Ready => Meaning::NodeBack,
-                _ => Meaning::Other,
+            let category = match after.state {
+                NodeState::Down | NodeState::Disconnected => EntryCategory::NodeLost,
+                NodeState::Ready => EntryCategory::NodeBack,
+                _ => EntryCategory::Other,
             };
-            say(format!("{} → {}{why}", before.state, after.state), gravity, meaning);
+            record(format!("{} → {}{reason}", before.state, after.state), level, category);
         }
         let mut changed = Vec::new();
         if before.availability != after.availability {
@@ -55,30 +55,31 @@ impl Store {
         }
         if !changed.is_empty() {
             // Making a node active never evicts tasks, so it can't be the cause of a failure.
-            let is_back = changed.len() == 1
+            let is_reactivated = changed.len() == 1
                 && before.availability != after.availability
                 && after.availability == Availability::Active;
-            let meaning = if is_back { Meaning::Other } else { Meaning::Change };
-            say(changed.join(", "), Gravity::Note, meaning);
+            let category =
+                if is_reactivated { EntryCategory::Other } else { EntryCategory::Change };
+            record(changed.join(", "), EntryLevel::Note, category);
         }
         if before.labels != after.labels {
-            let said = differences(&labels(before), &labels(after)).join(", ");
-            say(said, Gravity::Note, Meaning::Labels);
+            let description = differences(&labels(before), &labels(after)).join(", ");
+            record(description, EntryLevel::Note, EntryCategory::Labels);
         }
         if after.is_leader() && !before.is_leader() {
-            say("became the leader".into(), Gravity::Note, Meaning::Leader);
+            record("became the leader".into(), EntryLevel::Note, EntryCategory::Leader);
         }
         if let (Some(b), Some(a)) = (&before.manager, &after.manager)
             && b.reachability != a.reachability
             // A demoted manager also becomes unreachable, but that is not a loss.
             && after.role == Role::Manager
         {
-            let (gravity, meaning) = match a.reachability {
-                Reachability::Reachable => (Gravity::Good, Meaning::Other),
-                _ => (Gravity::Bad, Meaning::ManagerLost),
+            let (level, category) = match a.reachability {
+                Reachability::Reachable => (EntryLevel::Good, EntryCategory::Other),
+                _ => (EntryLevel::Bad, EntryCategory::ManagerLost),
             };
             let text = format!("manager {} → {}", b.reachability, a.reachability);
-            say(text, gravity, meaning);
+            record(text, level, category);
         }
     }
 
@@ -88,42 +89,55 @@ impl Store {
         after: &Service,
         at: Timestamp,
     ) {
-        let said = changes(&before.spec, &after.spec);
-        if said.is_empty() {
+        let description = changes(&before.spec, &after.spec);
+        if description.is_empty() {
             return;
         }
         // An automatic rollback is part of the failed update, not a change that a user made.
-        let undone = after.was_undone();
-        let began = after.update.as_ref().filter(|_| !undone).and_then(|update| update.started);
-        let told = began.or(after.updated).filter(|told| *told <= at);
-        let said = said.join(", ");
+        let is_rollback = after.was_auto_rolled_back();
+        let started_at =
+            after.update.as_ref().filter(|_| !is_rollback).and_then(|update| update.started);
+        let changed_at = started_at.or(after.updated).filter(|changed_at| *changed_at <= at);
+        let description = description.join(", ");
         let kind = match (&before.mode, &after.mode) {
-            _ if undone => None,
+            _ if is_rollback => None,
             (Mode::Replicated(from), Mode::Replicated(0)) if *from > 0 => {
                 Some(DisruptionKind::Stopped(*from))
             }
             _ => (before.template != after.template).then_some(DisruptionKind::Updated),
         };
         if matches!((&before.mode, &after.mode), (Mode::Replicated(0), Mode::Replicated(1..))) {
-            self.memory.resume(&after.id, told.unwrap_or(at));
+            self.observations.record_resume(&after.id, changed_at.unwrap_or(at));
         }
         if let Some(kind) = kind {
-            self.memory.disrupt(Disruption::new(after, kind, &said, told.unwrap_or(at)));
+            self.observations.record_disruption(Disruption::new(
+                after,
+                kind,
+                &description,
+                changed_at.unwrap_or(at),
+            ));
         }
-        let text = if undone { format!("rolled back by the engine: {said}") } else { said };
-        let (gravity, meaning) =
-            if undone { (Gravity::Bad, Meaning::Other) } else { (Gravity::Note, Meaning::Change) };
+        let text = if is_rollback {
+            format!("rolled back by the engine: {description}")
+        } else {
+            description
+        };
+        let (level, category) = if is_rollback {
+            (EntryLevel::Bad, EntryCategory::Other)
+        } else {
+            (EntryLevel::Note, EntryCategory::Change)
+        };
         let subject = Subject::Service(after.id.clone());
-        self.tell(
-            told.unwrap_or(at),
+        self.record_entry(
+            changed_at.unwrap_or(at),
             NewEntry {
                 kind: "service",
                 name: &after.name,
                 text,
                 subject,
-                gravity,
-                meaning,
-                who: None,
+                level,
+                category,
+                user: None,
             },
         );
     }
@@ -133,36 +147,41 @@ impl Store {
     pub(in crate::cluster) fn journal_listing(
         &mut self,
         service: &Service,
-        has_come: bool,
+        was_added: bool,
         at: Timestamp,
     ) {
         let subject = Subject::Service(service.id.clone());
         if !self.services_known()
-            || self.was_told(&subject, if has_come { CREATED } else { REMOVED })
+            || self.was_recorded(&subject, if was_added { CREATED } else { REMOVED })
         {
             return;
         }
-        let (at, text, meaning) = match has_come {
-            true => (service.created.unwrap_or(at).min(at), CREATED, Meaning::Change),
-            false => (at, "no longer listed", Meaning::Other),
+        let (at, text, category) = match was_added {
+            true => (service.created.unwrap_or(at).min(at), CREATED, EntryCategory::Change),
+            false => (at, "no longer listed", EntryCategory::Other),
         };
-        let (name, text, gravity) = (&*service.name, text.into(), Gravity::Note);
-        self.tell(
+        let (name, text, level) = (&*service.name, text.into(), EntryLevel::Note);
+        self.record_entry(
             at,
-            NewEntry { kind: "service", name, text, subject, gravity, meaning, who: None },
+            NewEntry { kind: "service", name, text, subject, level, category, user: None },
         );
     }
 
-    fn was_told(&self, subject: &Subject, text: &str) -> bool {
-        self.journal().iter().rev().take(NEAR).any(|e| e.subject == *subject && *e.text == *text)
+    fn was_recorded(&self, subject: &Subject, text: &str) -> bool {
+        self.journal()
+            .iter()
+            .rev()
+            .take(DEDUP_LOOKBACK)
+            .any(|e| e.subject == *subject && *e.text == *text)
     }
 
     /// Adds the history that the manager has from before skep connected, namely failed tasks and
     /// the last update of each service.
-    pub(in crate::cluster) fn remember(&mut self) {
+    pub(in crate::cluster) fn backfill_journal(&mut self) {
         let mut past = Vec::new();
-        let mut entry = |at: Timestamp, kind: &str, name: &str, text: String, subject, meaning| {
-            let gravity = if meaning == Meaning::Failure { Gravity::Bad } else { Gravity::Note };
+        let mut entry = |at: Timestamp, kind: &str, name: &str, text: String, subject, category| {
+            let level =
+                if category == EntryCategory::Failure { EntryLevel::Bad } else { EntryLevel::Note };
             let (kind, name, text) = (kind.into(), name.into(), text.into());
             past.push(Entry {
                 seq: 0,
@@ -172,8 +191,8 @@ impl Store {
                 name,
                 text,
                 subject,
-                gravity,
-                meaning,
+                gravity: level,
+                meaning: category,
                 who: None,
             });
         };
@@ -181,43 +200,59 @@ impl Store {
         let mut failed: Vec<(Timestamp, &Task)> =
             failed.filter_map(|t| Some((t.since?, t))).collect();
         failed.sort_by_key(|(since, _)| std::cmp::Reverse(*since));
-        failed.truncate(REMEMBERED);
+        failed.truncate(MAX_BACKFILLED_FAILURES);
         for (since, task) in failed {
             let (text, _) = self.task_text(None, task);
             let subject = Subject::Task(task.id.clone(), task.service.clone());
-            entry(since, "task", &self.task_name(task), text, subject, Meaning::Failure);
+            entry(since, "task", &self.task_name(task), text, subject, EntryCategory::Failure);
         }
         let mut disruptions = Vec::new();
         for service in self.services() {
             let subject = Subject::Service(service.id.clone());
-            let said = service.last_changes();
-            if let Some((at, from)) = self.stopped(service) {
-                let (text, kind) = (said.join(", "), DisruptionKind::Stopped(from));
+            let description = service.last_changes();
+            if let Some((at, from)) = self.scaled_to_zero(service) {
+                let (text, kind) = (description.join(", "), DisruptionKind::Stopped(from));
                 disruptions.push(Disruption::new(service, kind, &text, at));
                 if service.update.is_none() {
-                    entry(at, "service", &service.name, text, subject.clone(), Meaning::Change);
+                    entry(
+                        at,
+                        "service",
+                        &service.name,
+                        text,
+                        subject.clone(),
+                        EntryCategory::Change,
+                    );
                 }
             }
             let Some(update) = &service.update else { continue };
-            let undone = update.is_rollback();
+            let is_rollback = update.is_rollback();
             if let Some(started) = update.started
-                && !said.is_empty()
-                && !undone
+                && !description.is_empty()
+                && !is_rollback
             {
-                let text = said.join(", ");
+                let text = description.join(", ");
                 if service.previous_template.is_some_and(|before| before != service.template) {
                     let kind = DisruptionKind::Updated;
                     disruptions.push(Disruption::new(service, kind, &text, started));
                 }
-                entry(started, "service", &service.name, text, subject.clone(), Meaning::Change);
+                entry(
+                    started,
+                    "service",
+                    &service.name,
+                    text,
+                    subject.clone(),
+                    EntryCategory::Change,
+                );
             }
             if let Some(completed) = update.completed {
                 let text = format!("update {}", update.state);
-                entry(completed, "service", &service.name, text, subject, Meaning::Update);
+                entry(completed, "service", &service.name, text, subject, EntryCategory::Update);
             }
         }
-        disruptions.into_iter().for_each(|one| self.memory.disrupt(one));
-        self.recall(past);
+        disruptions
+            .into_iter()
+            .for_each(|disruption| self.observations.record_disruption(disruption));
+        self.load_history(past);
     }
 
     /// Returns entries for spec changes that skep missed and that did not start a rolling update.
@@ -225,10 +260,14 @@ impl Store {
     pub(in crate::cluster) fn missed_changes(&self) -> Vec<Entry> {
         let missed = |service: &Service| {
             let subject = Subject::Service(service.id.clone());
-            let seen = self.memory.changes(&subject).rfind(|c| c.meaning == Meaning::Change)?;
-            let at = service.updated.filter(|at| *at > seen.at && service.update.is_none())?;
+            let last_recorded = self
+                .observations
+                .changes(&subject)
+                .rfind(|c| c.category == EntryCategory::Change)?;
+            let at =
+                service.updated.filter(|at| *at > last_recorded.at && service.update.is_none())?;
             let text = service.last_changes().join(", ");
-            (!text.is_empty() && *text != *seen.text).then(|| Entry {
+            (!text.is_empty() && *text != *last_recorded.text).then(|| Entry {
                 seq: 0,
                 kept: false,
                 at,
@@ -236,28 +275,31 @@ impl Store {
                 name: service.name.clone(),
                 text: text.into(),
                 subject: subject.clone(),
-                gravity: Gravity::Note,
-                meaning: Meaning::Change,
+                gravity: EntryLevel::Note,
+                meaning: EntryCategory::Change,
                 who: None,
             })
         };
         self.services().filter_map(missed).collect()
     }
 
-    fn task_text(&self, before: Option<&TaskState>, task: &Task) -> (String, Gravity) {
-        let place =
+    fn task_text(&self, before: Option<&TaskState>, task: &Task) -> (String, EntryLevel) {
+        let location =
             task.node.as_ref().map_or(String::new(), |n| format!(" on {}", self.hostname(n)));
-        let from = before.map_or("", |s| s.word());
+        let from = before.map_or("", |s| s.as_str());
         let err = if task.err.is_empty() { String::new() } else { format!(": {}", task.err) };
-        let text =
-            format!("{from}{}→ {}{place}{err}", if from.is_empty() { "" } else { " " }, task.state);
-        let gravity = match &task.state {
-            _ if task.failed() => Gravity::Bad,
-            TaskState::Running | TaskState::Complete => Gravity::Good,
-            _ if !task.err.is_empty() && !task.was_called_off() => Gravity::Bad,
-            _ => Gravity::Quiet,
+        let text = format!(
+            "{from}{}→ {}{location}{err}",
+            if from.is_empty() { "" } else { " " },
+            task.state
+        );
+        let level = match &task.state {
+            _ if task.failed() => EntryLevel::Bad,
+            TaskState::Running | TaskState::Complete => EntryLevel::Good,
+            _ if !task.err.is_empty() && !task.was_canceled() => EntryLevel::Bad,
+            _ => EntryLevel::Quiet,
         };
-        (text, gravity)
+        (text, level)
     }
 
     pub(in crate::cluster) fn journal_task(
@@ -266,17 +308,17 @@ impl Store {
         task: &Task,
         at: Timestamp,
     ) {
-        let (text, gravity) = self.task_text(before, task);
+        let (text, level) = self.task_text(before, task);
         let name = self.task_name(task);
         let subject = Subject::Task(task.id.clone(), task.service.clone());
-        let meaning = if task.failed() { Meaning::Failure } else { Meaning::Other };
-        self.tell(
+        let category = if task.failed() { EntryCategory::Failure } else { EntryCategory::Other };
+        self.record_entry(
             task.since.filter(|since| *since <= at).unwrap_or(at),
-            NewEntry { kind: "task", name: &name, text, subject, gravity, meaning, who: None },
+            NewEntry { kind: "task", name: &name, text, subject, level, category, user: None },
         );
     }
 
-    pub(in crate::cluster) fn note_event(&mut self, event: EngineEvent) {
+    pub(in crate::cluster) fn record_event(&mut self, event: EngineEvent) {
         // Node and service changes are recorded from the lists. Events that repeat the same
         // information are skipped to avoid duplicate entries.
         let subject = match &*event.kind {
@@ -295,40 +337,40 @@ impl Store {
             return;
         }
         if (&*event.kind, &*event.action) == ("service", "create")
-            && self.was_told(&subject, CREATED)
+            && self.was_recorded(&subject, CREATED)
         {
             return;
         }
         // An automatic rollback follows an update state. A manual rollback has no previous state.
-        let is_asked_for = event.attribute("updatestate.old").is_empty();
-        let gravity = match event.attribute("updatestate.new") {
-            "rollback_started" if is_asked_for => Gravity::Note,
-            "paused" | "rollback_paused" | "rollback_started" => Gravity::Bad,
-            "completed" | "rollback_completed" => Gravity::Good,
-            _ => Gravity::Note,
+        let is_manual = event.attribute("updatestate.old").is_empty();
+        let level = match event.attribute("updatestate.new") {
+            "rollback_started" if is_manual => EntryLevel::Note,
+            "paused" | "rollback_paused" | "rollback_started" => EntryLevel::Bad,
+            "completed" | "rollback_completed" => EntryLevel::Good,
+            _ => EntryLevel::Note,
         };
         let name = match event.attribute("name") {
             "" => event.id.chars().take(12).collect(),
             name => name.to_owned(),
         };
-        let meaning = match (&*event.kind, update_only) {
-            ("service", true) => Meaning::Update,
+        let category = match (&*event.kind, update_only) {
+            ("service", true) => EntryCategory::Update,
             // A removed object needs no change history.
-            ("service", false) if &*event.action != "remove" => Meaning::Change,
-            _ => Meaning::Other,
+            ("service", false) if &*event.action != "remove" => EntryCategory::Change,
+            _ => EntryCategory::Other,
         };
         let kind = &*event.kind;
-        self.tell(
+        self.record_entry(
             event.at,
-            NewEntry { kind, name: &name, text, subject, gravity, meaning, who: None },
+            NewEntry { kind, name: &name, text, subject, level, category, user: None },
         );
     }
 }
 
 /// Returns a node's labels in the JSON shape of a spec.
 fn labels(node: &Node) -> Value {
-    let all = node.labels.iter().map(|(key, value)| (key.to_string(), Value::from(&**value)));
-    json!({ "Labels": all.collect::<Map<_, _>>() })
+    let pairs = node.labels.iter().map(|(key, value)| (key.to_string(), Value::from(&**value)));
+    json!({ "Labels": pairs.collect::<Map<_, _>>() })
 }
 
 /// Describes an event, such as `created` or `update completed`. Returns an empty string for a spec

@@ -13,10 +13,10 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp};
-use crate::text::brief;
+use crate::text::truncate_message;
 
 pub use observations::{
-    Beginning, Disruption, DisruptionKind, NodeObservations, Observations, PastChange,
+    Disruption, DisruptionKind, NodeObservations, Observations, PastChange, ProblemOnset,
 };
 pub use timeline::{Consequence, consequences, failures, failures_after};
 
@@ -61,7 +61,7 @@ impl Subject {
 
     /// Returns true if the engine can inspect the subject. Volumes and stacks are only derived from
     /// services.
-    pub fn has_document(&self) -> bool {
+    pub fn is_inspectable(&self) -> bool {
         !matches!(self, Self::Volume(_) | Self::Stack(_) | Self::Other)
     }
 
@@ -84,7 +84,7 @@ impl Subject {
 
 /// The importance of a journal entry, and whether it is good or bad news.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Gravity {
+pub enum EntryLevel {
     /// A routine, transient state.
     #[serde(rename = "Quiet")]
     Quiet,
@@ -101,7 +101,7 @@ pub enum Gravity {
 
 /// The category of a journal entry, used to connect causes with their consequences.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Meaning {
+pub enum EntryCategory {
     /// A service was created, changed or removed, or a node changed in a way that may evict tasks.
     #[serde(rename = "Change")]
     Change,
@@ -158,9 +158,9 @@ pub struct Entry {
     #[serde(rename = "subject")]
     pub subject: Subject,
     #[serde(rename = "gravity")]
-    pub gravity: Gravity,
+    pub gravity: EntryLevel,
     #[serde(rename = "meaning", default)]
-    pub meaning: Meaning,
+    pub meaning: EntryCategory,
     /// The user who made the change, if known.
     #[serde(rename = "who", default, skip_serializing_if = "Option::is_none")]
     pub who: Option<Arc<str>>,
@@ -168,9 +168,9 @@ pub struct Entry {
 
 impl Entry {
     /// Returns the description, followed by the user if one is known.
-    pub fn said(&self) -> Cow<'_, str> {
+    pub fn description(&self) -> Cow<'_, str> {
         match &self.who {
-            Some(who) => format!("{} by {who}", self.text).into(),
+            Some(user) => format!("{} by {user}", self.text).into(),
             None => (&*self.text).into(),
         }
     }
@@ -186,8 +186,8 @@ impl Entry {
     /// only once, but skep instances poll at different times and may see different prior states.
     pub fn task_state(&self) -> Option<&str> {
         match (&self.subject, self.meaning) {
-            (Subject::Task(..), Meaning::Failure) => Some("failed"),
-            (Subject::Task(..), Meaning::Other) => Some(self.outcome()),
+            (Subject::Task(..), EntryCategory::Failure) => Some("failed"),
+            (Subject::Task(..), EntryCategory::Other) => Some(self.outcome()),
             _ => None,
         }
     }
@@ -208,58 +208,59 @@ pub struct NewEntry<'a> {
     /// A human-readable description.
     pub text: String,
     pub subject: Subject,
-    pub gravity: Gravity,
-    pub meaning: Meaning,
+    pub level: EntryLevel,
+    pub category: EntryCategory,
     /// The user who made the change, if known.
-    pub who: Option<&'a str>,
+    pub user: Option<&'a str>,
 }
 
 /// Detects duplicate entries, even if one was observed live and the other was reconstructed from
 /// the manager's history.
 #[derive(Default)]
 struct KnownEntries {
-    told: HashSet<(Timestamp, Arc<str>, Arc<str>)>,
+    exact: HashSet<(Timestamp, Arc<str>, Arc<str>)>,
     /// The states that tasks have reached. A task reaches each state only once.
-    reached: HashSet<(Subject, Arc<str>)>,
+    task_states: HashSet<(Subject, Arc<str>)>,
     /// The times of spec changes and update states. These are matched approximately, because
     /// different sources give slightly different times.
-    changed: HashMap<(Subject, Meaning, Arc<str>), Vec<Timestamp>>,
+    changed: HashMap<(Subject, EntryCategory, Arc<str>), Vec<Timestamp>>,
 }
 
 /// Changes to one service that are closer together than this are treated as the same change.
-const TOGETHER: i64 = 3_000_000_000;
+const DEDUP_WINDOW_NANOS: i64 = 3_000_000_000;
 
 impl KnownEntries {
     /// Returns the key for `changed`. It includes the update state, because an update can pass
     /// through several states in quick succession.
-    fn change(e: &Entry) -> (Subject, Meaning, Arc<str>) {
-        let state = e.text.rsplit(' ').next().filter(|_| e.meaning == Meaning::Update);
+    fn change_key(e: &Entry) -> (Subject, EntryCategory, Arc<str>) {
+        let state = e.text.rsplit(' ').next().filter(|_| e.meaning == EntryCategory::Update);
         (e.subject.clone(), e.meaning, state.unwrap_or_default().into())
     }
 
     fn add(&mut self, e: &Entry) {
         if let Some(state) = e.task_state() {
-            self.reached.insert((e.subject.clone(), state.into()));
+            self.task_states.insert((e.subject.clone(), state.into()));
             return;
         }
         match e.meaning {
-            Meaning::Change | Meaning::Update => {
-                self.changed.entry(Self::change(e)).or_default().push(e.at);
+            EntryCategory::Change | EntryCategory::Update => {
+                self.changed.entry(Self::change_key(e)).or_default().push(e.at);
             }
-            _ => drop(self.told.insert((e.at, e.name.clone(), e.text.clone()))),
+            _ => drop(self.exact.insert((e.at, e.name.clone(), e.text.clone()))),
         }
     }
 
-    fn has(&self, e: &Entry) -> bool {
+    fn contains(&self, e: &Entry) -> bool {
         if let Some(state) = e.task_state() {
-            return self.reached.contains(&(e.subject.clone(), state.into()));
+            return self.task_states.contains(&(e.subject.clone(), state.into()));
         }
         match e.meaning {
-            Meaning::Change | Meaning::Update => self
-                .changed
-                .get(&Self::change(e))
-                .is_some_and(|times| times.iter().any(|at| at.until(e.at).abs() < TOGETHER)),
-            _ => self.told.contains(&(e.at, e.name.clone(), e.text.clone())),
+            EntryCategory::Change | EntryCategory::Update => {
+                self.changed.get(&Self::change_key(e)).is_some_and(|times| {
+                    times.iter().any(|at| at.nanos_until(e.at).abs() < DEDUP_WINDOW_NANOS)
+                })
+            }
+            _ => self.exact.contains(&(e.at, e.name.clone(), e.text.clone())),
         }
     }
 }
@@ -269,26 +270,26 @@ impl KnownEntries {
 pub struct Journal {
     entries: VecDeque<Entry>,
     /// Interned strings. The same names and descriptions recur in many entries.
-    shared: HashSet<Arc<str>>,
-    tidy_at: usize,
+    interned: HashSet<Arc<str>>,
+    prune_threshold: usize,
     next: u64,
     /// The value of `next` when entries were last taken for persistence.
-    taken_at: u64,
+    persisted_seq: u64,
     /// True if recently added entries may be out of chronological order.
     is_unordered: bool,
 }
 
 /// The number of unused interned strings to tolerate before pruning.
-const TIDY: usize = 256;
+const PRUNE_SLACK: usize = 256;
 
 impl Default for Journal {
     fn default() -> Self {
         Self {
             entries: VecDeque::new(),
-            shared: HashSet::new(),
-            tidy_at: TIDY,
+            interned: HashSet::new(),
+            prune_threshold: PRUNE_SLACK,
             next: 0,
-            taken_at: 0,
+            persisted_seq: 0,
             is_unordered: false,
         }
     }
@@ -296,16 +297,16 @@ impl Default for Journal {
 
 impl Journal {
     /// The maximum number of entries.
-    pub const LIMIT: usize = 10_000;
+    pub const MAX_ENTRIES: usize = 10_000;
 
     /// Appends an entry, dropping the oldest if the journal is full.
-    pub fn push(&mut self, at: Timestamp, line: NewEntry<'_>) {
-        if self.entries.len() == Self::LIMIT {
+    pub fn push(&mut self, at: Timestamp, entry: NewEntry<'_>) {
+        if self.entries.len() == Self::MAX_ENTRIES {
             self.entries.pop_front();
         }
-        let texts = [line.kind, line.name, &line.text];
-        let [kind, name, text] = texts.map(|text| self.share(&brief(text)));
-        let who = line.who.map(|who| self.share(who));
+        let texts = [entry.kind, entry.name, &entry.text];
+        let [kind, name, text] = texts.map(|text| self.intern(&truncate_message(text)));
+        let user = entry.user.map(|user| self.intern(user));
         self.is_unordered |= self.entries.back().is_some_and(|last| last.at > at);
         self.entries.push_back(Entry {
             seq: self.next,
@@ -314,30 +315,30 @@ impl Journal {
             kind,
             name,
             text,
-            subject: line.subject,
-            gravity: line.gravity,
-            meaning: line.meaning,
-            who,
+            subject: entry.subject,
+            gravity: entry.level,
+            meaning: entry.category,
+            who: user,
         });
         self.next += 1;
     }
 
-    fn share(&mut self, text: &str) -> Arc<str> {
-        if let Some(known) = self.shared.get(text) {
-            return Arc::clone(known);
+    fn intern(&mut self, text: &str) -> Arc<str> {
+        if let Some(existing) = self.interned.get(text) {
+            return Arc::clone(existing);
         }
-        if self.shared.len() >= self.tidy_at {
+        if self.interned.len() >= self.prune_threshold {
             // Drop the strings that no entry uses anymore.
-            self.shared.retain(|text| Arc::strong_count(text) > 1);
-            self.tidy_at = self.shared.len() * 2 + TIDY;
+            self.interned.retain(|text| Arc::strong_count(text) > 1);
+            self.prune_threshold = self.interned.len() * 2 + PRUNE_SLACK;
         }
         let text: Arc<str> = text.into();
-        self.shared.insert(Arc::clone(&text));
+        self.interned.insert(Arc::clone(&text));
         text
     }
 
     /// Merges past entries chronologically, skipping duplicates. Returns true if any were new.
-    pub fn recall(&mut self, past: Vec<Entry>) -> bool {
+    pub fn merge_history(&mut self, past: Vec<Entry>) -> bool {
         let mut known = KnownEntries::default();
         for entry in &self.entries {
             known.add(entry);
@@ -345,7 +346,7 @@ impl Journal {
         let mut on_disk: HashSet<(Timestamp, Subject)> = HashSet::new();
         let mut fresh: Vec<Entry> = Vec::new();
         for entry in past {
-            if !known.has(&entry) {
+            if !known.contains(&entry) {
                 known.add(&entry);
                 fresh.push(entry);
             } else if entry.kept {
@@ -364,31 +365,31 @@ impl Journal {
         }
         fresh.extend(std::mem::take(&mut self.entries));
         fresh.sort_by_key(Entry::key);
-        fresh.drain(..fresh.len().saturating_sub(Self::LIMIT));
+        fresh.drain(..fresh.len().saturating_sub(Self::MAX_ENTRIES));
         self.entries = fresh.into();
         true
     }
 
     /// Returns the entries that need to be written to disk and marks them as persisted. Skips
     /// transient states, and actions, which are stored in the audit file.
-    pub fn take_unkept(&mut self) -> Vec<Entry> {
-        let from = std::mem::replace(&mut self.taken_at, self.next);
+    pub fn take_unpersisted(&mut self) -> Vec<Entry> {
+        let from = std::mem::replace(&mut self.persisted_seq, self.next);
         let new = usize::try_from(self.next - from).unwrap_or(usize::MAX);
-        let mut taken = Vec::new();
+        let mut unpersisted = Vec::new();
         // New entries are almost always at the end, so scan backward and stop once all are found.
         let added = self.entries.iter_mut().rev().filter(|e| e.seq >= from).take(new);
         for entry in added.filter(|e| !e.kept) {
             entry.kept = true;
-            if entry.gravity != Gravity::Quiet && entry.meaning != Meaning::Action {
-                taken.push(entry.clone());
+            if entry.gravity != EntryLevel::Quiet && entry.meaning != EntryCategory::Action {
+                unpersisted.push(entry.clone());
             }
         }
-        taken.reverse();
-        taken
+        unpersisted.reverse();
+        unpersisted
     }
 
     /// Restores chronological order. Call this after adding a batch of entries.
-    pub fn order(&mut self) {
+    pub fn sort_if_needed(&mut self) {
         if std::mem::take(&mut self.is_unordered) {
             self.entries.make_contiguous().sort_by_key(Entry::key);
         }
@@ -414,7 +415,7 @@ impl Journal {
 mod tests {
     use super::*;
 
-    fn entry(at: i64, task: &str, text: &str, meaning: Meaning) -> Entry {
+    fn entry(at: i64, task: &str, text: &str, meaning: EntryCategory) -> Entry {
         Entry {
             seq: 0,
             kept: true,
@@ -423,7 +424,7 @@ mod tests {
             name: "web.1".into(),
             text: text.into(),
             subject: Subject::Task(task.into(), "web".into()),
-            gravity: Gravity::Bad,
+            gravity: EntryLevel::Bad,
             meaning,
             who: None,
         }
@@ -433,44 +434,51 @@ mod tests {
     fn observed_and_backfilled_entries_are_deduplicated() {
         let mut journal = Journal::default();
         let seen = vec![
-            entry(10, "t1", "running → failed", Meaning::Failure),
-            entry(9, "x", "image a → b", Meaning::Change),
+            entry(10, "t1", "running → failed", EntryCategory::Failure),
+            entry(9, "x", "image a → b", EntryCategory::Change),
         ];
-        assert!(journal.recall(seen));
-        let remembered = vec![
-            entry(10, "t1", "→ failed", Meaning::Failure),
-            entry(10, "x", "image a → b", Meaning::Change),
-            entry(12, "t2", "→ failed", Meaning::Failure),
+        assert!(journal.merge_history(seen));
+        let backfilled = vec![
+            entry(10, "t1", "→ failed", EntryCategory::Failure),
+            entry(10, "x", "image a → b", EntryCategory::Change),
+            entry(12, "t2", "→ failed", EntryCategory::Failure),
         ];
-        assert!(journal.recall(remembered.clone()));
-        assert!(!journal.recall(remembered));
-        let told: Vec<&str> = journal.iter().map(|e| &*e.text).collect();
-        assert_eq!(told, ["image a → b", "running → failed", "→ failed"]);
-        assert!(journal.iter().map(Entry::key).is_sorted() && journal.take_unkept().is_empty());
+        assert!(journal.merge_history(backfilled.clone()));
+        assert!(!journal.merge_history(backfilled));
+        let texts: Vec<&str> = journal.iter().map(|e| &*e.text).collect();
+        assert_eq!(texts, ["image a → b", "running → failed", "→ failed"]);
+        assert!(
+            journal.iter().map(Entry::key).is_sorted() && journal.take_unpersisted().is_empty()
+        );
     }
 
     #[test]
     fn update_states_with_the_same_timestamp_are_both_recorded() {
         let mut journal = Journal::default();
-        let step = |at, text| entry(at, "x", text, Meaning::Update);
+        let step = |at, text| entry(at, "x", text, EntryCategory::Update);
         let started = "update rollback_started";
         let ended = "update rollback_started → rollback_completed";
-        assert!(journal.recall(vec![step(10, started), step(10, ended)]));
+        assert!(journal.merge_history(vec![step(10, started), step(10, ended)]));
         assert!(
-            !journal.recall(vec![step(11, "update rollback_completed")]),
+            !journal.merge_history(vec![step(11, "update rollback_completed")]),
             "the backfilled entry should be a duplicate"
         );
-        let told: Vec<&str> = journal.iter().map(|e| &*e.text).collect();
-        assert_eq!(told, [started, ended]);
+        let texts: Vec<&str> = journal.iter().map(|e| &*e.text).collect();
+        assert_eq!(texts, [started, ended]);
     }
 
     #[test]
     fn task_state_is_recorded_once_regardless_of_prior_state() {
         let mut journal = Journal::default();
-        assert!(journal.recall(vec![entry(10, "t1", "starting → running on n1", Meaning::Other)]));
-        let other = |at, task, text| vec![entry(at, task, text, Meaning::Other)];
-        assert!(!journal.recall(other(11, "t1", "ready → running on n1")));
-        assert!(journal.recall(other(12, "t1", "running → complete on n1")));
-        assert!(journal.recall(other(13, "t2", "ready → running on n1")));
+        assert!(journal.merge_history(vec![entry(
+            10,
+            "t1",
+            "starting → running on n1",
+            EntryCategory::Other
+        )]));
+        let other = |at, task, text| vec![entry(at, task, text, EntryCategory::Other)];
+        assert!(!journal.merge_history(other(11, "t1", "ready → running on n1")));
+        assert!(journal.merge_history(other(12, "t1", "running → complete on n1")));
+        assert!(journal.merge_history(other(13, "t2", "ready → running on n1")));
     }
 }

@@ -8,15 +8,16 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Meaning, Subject};
+use super::{Entry, EntryCategory, Subject};
 use crate::cluster::{
-    NetworkId, NodeId, SUCCESSION, Service, ServiceId, Task, Timestamp, UpdateState, endpoint_of,
+    MAX_LEADER_FAILOVER_TIME, NetworkId, NodeId, Service, ServiceId, Task, Timestamp, UpdateState,
+    endpoint_fingerprint,
 };
 
 /// The maximum number of items in each history list.
-const KEPT: usize = 16;
+const MAX_HISTORY: usize = 16;
 /// The maximum number of disruptions to store, across all services.
-const DISRUPTIONS: usize = 128;
+const MAX_DISRUPTIONS: usize = 128;
 
 /// The observed history of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,29 +25,29 @@ pub struct NodeObservations {
     /// The time when the node entered its state, or `None` if skep has seen no state change.
     pub state_since: Option<Timestamp>,
     /// The time when the manager's reachability last changed.
-    pub reach_since: Option<Timestamp>,
+    pub reachability_since: Option<Timestamp>,
     /// The last time that the node was the leader, or `None` if it never lost the leadership.
-    pub led_until: Option<Timestamp>,
+    pub leader_until: Option<Timestamp>,
     /// The times when the node was lost, oldest first.
     pub losses: VecDeque<Timestamp>,
     /// The times when the node became unreachable from the other managers, oldest first.
     pub manager_losses: VecDeque<Timestamp>,
     /// The time when the node last recovered.
-    pub back: Option<Timestamp>,
+    pub recovered_at: Option<Timestamp>,
 }
 
 /// The observed history of the whole Swarm.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
     nodes: HashMap<NodeId, NodeObservations>,
-    leaders: VecDeque<Timestamp>,
+    leader_changes: VecDeque<Timestamp>,
     /// The current leader, and the time of the last node list that confirmed it.
     leader: Option<(NodeId, Timestamp)>,
     changes: HashMap<Subject, VecDeque<PastChange>>,
     disruptions: VecDeque<Disruption>,
     /// A counter that increases whenever a disruption starts or ends.
-    disrupted: u64,
-    beginnings: Option<HashMap<String, Beginning>>,
+    disruption_revision: u64,
+    onsets: Option<HashMap<String, ProblemOnset>>,
     removed: HashMap<ServiceId, VecDeque<Task>>,
     /// The endpoint history of services whose ports changed in an unfinished update. Each item has
     /// the time when an endpoint spec took effect (unknown for the first) and its fingerprint.
@@ -55,7 +56,7 @@ pub struct Observations {
 
 /// The time when a problem started, as observed by skep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Beginning {
+pub struct ProblemOnset {
     /// The key that identifies the problem.
     #[serde(rename = "key")]
     pub key: String,
@@ -74,11 +75,11 @@ pub struct Beginning {
 pub struct PastChange {
     pub at: Timestamp,
     /// Distinguishes spec and label changes by anyone from actions performed through skep.
-    pub meaning: Meaning,
+    pub category: EntryCategory,
     /// A human-readable description.
     pub text: Arc<str>,
     /// The user who made the change, if known.
-    pub who: Option<Arc<str>>,
+    pub user: Option<Arc<str>>,
 }
 
 /// The way in which a service was disrupted.
@@ -129,19 +130,20 @@ impl Disruption {
 
     /// Returns true if `service` may depend on the disrupted service, because they share a stack or
     /// a network.
-    pub fn may_reach(&self, service: &Service) -> bool {
-        let shares = || service.networks.iter().any(|network| self.networks.contains(network));
+    pub fn may_affect(&self, service: &Service) -> bool {
+        let shares_network =
+            || service.networks.iter().any(|network| self.networks.contains(network));
         service.id != self.service
-            && (service.stack.is_some() && service.stack == self.stack || shares())
+            && (service.stack.is_some() && service.stack == self.stack || shares_network())
     }
 }
 
-fn keep(list: &mut VecDeque<Timestamp>, at: Timestamp) {
-    let place = list.partition_point(|t| *t < at);
-    if list.get(place) != Some(&at) {
-        list.insert(place, at);
+fn insert_bounded(list: &mut VecDeque<Timestamp>, at: Timestamp) {
+    let index = list.partition_point(|t| *t < at);
+    if list.get(index) != Some(&at) {
+        list.insert(index, at);
     }
-    if list.len() > KEPT {
+    if list.len() > MAX_HISTORY {
         list.pop_front();
     }
 }
@@ -153,43 +155,43 @@ impl Observations {
     }
 
     /// Returns the start of a problem as recorded by an earlier skep session.
-    pub fn beginning(&self, key: &str) -> Option<&Beginning> {
-        self.beginnings.as_ref()?.get(key)
+    pub fn onset(&self, key: &str) -> Option<&ProblemOnset> {
+        self.onsets.as_ref()?.get(key)
     }
 
     /// Returns true once the problems from earlier sessions have been loaded, even if there were
     /// none.
-    pub fn is_recalled(&self) -> bool {
-        self.beginnings.is_some()
+    pub fn has_loaded_onsets(&self) -> bool {
+        self.onsets.is_some()
     }
 
-    pub(in crate::cluster) fn recall_beginnings(&mut self, all: Vec<Beginning>) {
-        self.beginnings
+    pub(in crate::cluster) fn load_onsets(&mut self, onsets: Vec<ProblemOnset>) {
+        self.onsets
             .get_or_insert_default()
-            .extend(all.into_iter().map(|one| (one.key.clone(), one)));
+            .extend(onsets.into_iter().map(|onset| (onset.key.clone(), onset)));
     }
 
     /// Returns the times of leader changes, oldest first.
-    pub fn leaders(&self) -> &VecDeque<Timestamp> {
-        &self.leaders
+    pub fn leader_changes(&self) -> &VecDeque<Timestamp> {
+        &self.leader_changes
     }
 
     pub(in crate::cluster) fn state_changed(&mut self, id: &NodeId, at: Timestamp) {
         self.nodes.entry(id.clone()).or_default().state_since = Some(at);
     }
 
-    pub(in crate::cluster) fn reach_changed(&mut self, id: &NodeId, at: Timestamp) {
-        self.nodes.entry(id.clone()).or_default().reach_since = Some(at);
+    pub(in crate::cluster) fn reachability_changed(&mut self, id: &NodeId, at: Timestamp) {
+        self.nodes.entry(id.clone()).or_default().reachability_since = Some(at);
     }
 
     /// Records that the node is the leader at time `at`.
-    pub(in crate::cluster) fn leads(&mut self, id: &NodeId, at: Timestamp) {
+    pub(in crate::cluster) fn record_leader(&mut self, id: &NodeId, at: Timestamp) {
         if let Some((before, last)) = self.leader.replace((id.clone(), at))
             && before != *id
         {
             // The gap between node lists may be longer than the time without a leader.
-            let earliest = at.shifted(-(SUCCESSION.as_nanos() as i64));
-            self.nodes.entry(before).or_default().led_until = Some(last.max(earliest));
+            let earliest = at.add_nanos(-(MAX_LEADER_FAILOVER_TIME.as_nanos() as i64));
+            self.nodes.entry(before).or_default().leader_until = Some(last.max(earliest));
         }
     }
 
@@ -204,52 +206,65 @@ impl Observations {
         self.removed.get(service).into_iter().flatten()
     }
 
-    pub(in crate::cluster) fn keep_removed(&mut self, task: Task) {
-        let kept = self.removed.entry(task.service.clone()).or_default();
-        kept.push_back(task);
-        if kept.len() > KEPT {
-            kept.pop_front();
+    pub(in crate::cluster) fn record_removed_task(&mut self, task: Task) {
+        let tasks = self.removed.entry(task.service.clone()).or_default();
+        tasks.push_back(task);
+        if tasks.len() > MAX_HISTORY {
+            tasks.pop_front();
         }
     }
 
     /// Returns the fingerprint of the endpoint spec that `task` was created with. This is known
     /// only while the service's tasks may have different endpoint specs.
     pub fn endpoint_of(&self, task: &Task) -> Option<u64> {
-        let all = self.endpoints.get(&task.service)?;
-        all.iter().rfind(|(since, _)| *since <= task.created).map(|(_, endpoint)| *endpoint)
+        let history = self.endpoints.get(&task.service)?;
+        history.iter().rfind(|(since, _)| *since <= task.created).map(|(_, endpoint)| *endpoint)
     }
 
     /// Returns true if `task` was created before its service's ports last changed.
     pub(in crate::cluster) fn has_old_endpoint(&self, task: &Task) -> bool {
-        let now = self.endpoints.get(&task.service).and_then(|all| all.last());
-        now.is_some_and(|(_, now)| self.endpoint_of(task) != Some(*now))
+        let current = self.endpoints.get(&task.service).and_then(|history| history.last());
+        current.is_some_and(|(_, current)| self.endpoint_of(task) != Some(*current))
     }
 
     /// Records the endpoint spec of a new or changed service.
-    pub(in crate::cluster) fn note_endpoint(&mut self, known: Option<&Service>, now: &Service) {
-        let update = now.update.as_ref();
-        let is_over = |state: &UpdateState| {
+    pub(in crate::cluster) fn record_endpoint(
+        &mut self,
+        existing: Option<&Service>,
+        current: &Service,
+    ) {
+        let update = current.update.as_ref();
+        let is_finished = |state: &UpdateState| {
             matches!(state, UpdateState::Completed | UpdateState::RollbackCompleted)
         };
-        if update.is_some_and(|update| is_over(&update.state)) {
-            self.endpoints.remove(&now.id);
+        if update.is_some_and(|update| is_finished(&update.state)) {
+            self.endpoints.remove(&current.id);
             return;
         }
-        let before = match known {
-            Some(known) => Some(&known.spec).filter(|spec| !known.is_unread && **spec != now.spec),
+        let before = match existing {
+            Some(existing) => Some(&existing.spec)
+                .filter(|spec| !existing.is_unreadable && **spec != current.spec),
             // During a rollback, there is no way to know which tasks already had the reverted spec.
-            None => now.previous.as_ref().filter(|_| update.is_some_and(|one| !one.is_rollback())),
+            None => current
+                .previous
+                .as_ref()
+                .filter(|_| update.is_some_and(|status| !status.is_rollback())),
         };
-        let Some(before) = before.filter(|_| !now.is_unread) else { return };
-        let (before, after) = (endpoint_of(before), endpoint_of(&now.spec));
+        let Some(before) = before.filter(|_| !current.is_unreadable) else { return };
+        let (before, after) = (endpoint_fingerprint(before), endpoint_fingerprint(&current.spec));
         if before == after {
             return;
         }
-        let since = if now.was_undone() { now.updated } else { now.changed() };
-        let all = self.endpoints.entry(now.id.clone()).or_insert_with(|| vec![(None, before)]);
-        all.push((since.or(now.updated), after));
-        if all.len() > KEPT {
-            all.remove(0);
+        let since = if current.was_auto_rolled_back() {
+            current.updated
+        } else {
+            current.spec_changed_at()
+        };
+        let history =
+            self.endpoints.entry(current.id.clone()).or_insert_with(|| vec![(None, before)]);
+        history.push((since.or(current.updated), after));
+        if history.len() > MAX_HISTORY {
+            history.remove(0);
         }
     }
 
@@ -259,28 +274,28 @@ impl Observations {
     }
 
     /// Returns a counter that increases whenever a disruption starts or ends.
-    pub fn disrupted(&self) -> u64 {
-        self.disrupted
+    pub fn disruption_revision(&self) -> u64 {
+        self.disruption_revision
     }
 
     /// Records that a stopped service was scaled up again.
-    pub(in crate::cluster) fn resume(&mut self, service: &ServiceId, at: Timestamp) {
-        let stopped = |one: &&mut Disruption| {
-            one.service == *service && matches!(one.kind, DisruptionKind::Stopped(_))
+    pub(in crate::cluster) fn record_resume(&mut self, service: &ServiceId, at: Timestamp) {
+        let stopped = |disruption: &&mut Disruption| {
+            disruption.service == *service && matches!(disruption.kind, DisruptionKind::Stopped(_))
         };
-        for one in self.disruptions.iter_mut().filter(stopped) {
-            self.disrupted += u64::from(one.until.is_none());
-            one.until.get_or_insert(at);
+        for disruption in self.disruptions.iter_mut().filter(stopped) {
+            self.disruption_revision += u64::from(disruption.until.is_none());
+            disruption.until.get_or_insert(at);
         }
     }
 
-    pub(in crate::cluster) fn disrupt(&mut self, new: Disruption) {
-        let place = self.disruptions.partition_point(|known| known.at <= new.at);
-        self.disruptions.insert(place, new);
-        if self.disruptions.len() > DISRUPTIONS {
+    pub(in crate::cluster) fn record_disruption(&mut self, new: Disruption) {
+        let index = self.disruptions.partition_point(|existing| existing.at <= new.at);
+        self.disruptions.insert(index, new);
+        if self.disruptions.len() > MAX_DISRUPTIONS {
             self.disruptions.pop_front();
         }
-        self.disrupted += 1;
+        self.disruption_revision += 1;
     }
 
     pub(in crate::cluster) fn forget(&mut self, subject: &Subject) {
@@ -295,26 +310,26 @@ impl Observations {
     }
 
     /// Updates the observations from a live or historical journal entry.
-    pub(in crate::cluster) fn read(&mut self, entry: &Entry) {
-        let Entry { at, meaning, ref subject, .. } = *entry;
-        match (meaning, subject) {
-            (Meaning::NodeLost, Subject::Node(id)) => {
-                keep(&mut self.nodes.entry(id.clone()).or_default().losses, at);
+    pub(in crate::cluster) fn observe(&mut self, entry: &Entry) {
+        let Entry { at, meaning: category, ref subject, .. } = *entry;
+        match (category, subject) {
+            (EntryCategory::NodeLost, Subject::Node(id)) => {
+                insert_bounded(&mut self.nodes.entry(id.clone()).or_default().losses, at);
             }
-            (Meaning::ManagerLost, Subject::Node(id)) => {
-                keep(&mut self.nodes.entry(id.clone()).or_default().manager_losses, at);
+            (EntryCategory::ManagerLost, Subject::Node(id)) => {
+                insert_bounded(&mut self.nodes.entry(id.clone()).or_default().manager_losses, at);
             }
-            (Meaning::NodeBack, Subject::Node(id)) => {
+            (EntryCategory::NodeBack, Subject::Node(id)) => {
                 let node = self.nodes.entry(id.clone()).or_default();
-                node.back = node.back.max(Some(at));
+                node.recovered_at = node.recovered_at.max(Some(at));
             }
-            (Meaning::Leader, _) => keep(&mut self.leaders, at),
-            (Meaning::Change | Meaning::Labels | Meaning::Action, _) => {
+            (EntryCategory::Leader, _) => insert_bounded(&mut self.leader_changes, at),
+            (EntryCategory::Change | EntryCategory::Labels | EntryCategory::Action, _) => {
                 let changes = self.changes.entry(subject.clone()).or_default();
-                let place = changes.partition_point(|c| c.at <= at);
-                let (text, who) = (Arc::clone(&entry.text), entry.who.clone());
-                changes.insert(place, PastChange { at, meaning, text, who });
-                if changes.len() > KEPT {
+                let index = changes.partition_point(|c| c.at <= at);
+                let (text, user) = (Arc::clone(&entry.text), entry.who.clone());
+                changes.insert(index, PastChange { at, category, text, user });
+                if changes.len() > MAX_HISTORY {
                     changes.pop_front();
                 }
             }

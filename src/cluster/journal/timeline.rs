@@ -3,17 +3,18 @@
 use std::collections::HashMap;
 
 use crate::cluster::{
-    Entry, Gravity, Journal, Meaning, ServiceId, SpecStart, Store, Subject, Task, Timestamp,
+    Entry, EntryCategory, EntryLevel, Journal, ServiceId, SpecStart, Store, Subject, Task,
+    Timestamp,
 };
 
 /// A failure within this many nanoseconds of a change may have been caused by that change.
-const CONSEQUENCE: i64 = 10 * 60 * 1_000_000_000;
+const ATTRIBUTION_WINDOW_NANOS: i64 = 10 * 60 * 1_000_000_000;
 
 /// Changes within this many nanoseconds of a spec taking effect are part of the same update.
-const AT_ONCE: i64 = 15 * 1_000_000_000;
+const SAME_CHANGE_WINDOW_NANOS: i64 = 15 * 1_000_000_000;
 
 /// The longest expected delay before skep notices a change, in nanoseconds.
-const HEARD: i64 = 2 * 1_000_000_000;
+const DETECTION_DELAY_NANOS: i64 = 2 * 1_000_000_000;
 
 /// The task failures that followed a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,20 +27,20 @@ pub struct Consequence {
 
 /// Returns the failures that followed each change, keyed by the change's sequence number.
 pub fn consequences(journal: &Journal) -> HashMap<u64, Consequence> {
-    let mut last: HashMap<&ServiceId, &Entry> = HashMap::new();
+    let mut last_change: HashMap<&ServiceId, &Entry> = HashMap::new();
     let mut consequences: HashMap<u64, Consequence> = HashMap::new();
     for entry in journal.iter() {
         match (entry.meaning, &entry.subject) {
-            (Meaning::Change, Subject::Service(id)) => {
-                last.insert(id, entry);
+            (EntryCategory::Change, Subject::Service(id)) => {
+                last_change.insert(id, entry);
             }
             // The engine rolled back the change, so later failures have a different cause.
-            (Meaning::Other, Subject::Service(id)) if entry.gravity == Gravity::Bad => {
-                last.remove(id);
+            (EntryCategory::Other, Subject::Service(id)) if entry.gravity == EntryLevel::Bad => {
+                last_change.remove(id);
             }
-            (Meaning::Failure, Subject::Task(_, service)) => {
-                let Some(cause) = last.get(service) else { continue };
-                if cause.at.until(entry.at) > CONSEQUENCE {
+            (EntryCategory::Failure, Subject::Task(_, service)) => {
+                let Some(cause) = last_change.get(service) else { continue };
+                if cause.at.nanos_until(entry.at) > ATTRIBUTION_WINDOW_NANOS {
                     continue;
                 }
                 let effect = consequences
@@ -67,10 +68,10 @@ pub fn failures_after(
     let journal = store.journal();
     // The first tasks of a spec may be created before skep notices the change.
     let is_before = |task: &Task, start: SpecStart| {
-        let early = if start.by_engine { 0 } else { HEARD };
-        task.created < Some(start.at.shifted(-early))
+        let margin = if start.is_auto_rollback { 0 } else { DETECTION_DELAY_NANOS };
+        task.created < Some(start.at.add_nanos(-margin))
     };
-    let ran_it = |entry: &Entry| {
+    let ran_this_spec = |entry: &Entry| {
         let Subject::Task(id, _) = &entry.subject else { return true };
         store.task(id).is_none_or(|task| {
             *task.spec.image == *image
@@ -80,49 +81,53 @@ pub fn failures_after(
     };
     let (since, until) = (start.at, next.map(|next| next.at));
     let later = journal.iter().skip_while(|entry| entry.at < since);
-    let own = later.filter(|entry| entry.subject.service() == Some(service));
+    let service_entries = later.filter(|entry| entry.subject.service() == Some(service));
     // The entry for the change itself is recorded within seconds of `since`, so skip it.
-    let is_next = |entry: &Entry| {
-        entry.meaning == Meaning::Change && since.until(entry.at) > AT_ONCE
-            || since.until(entry.at) > CONSEQUENCE
+    let is_past_end = |entry: &Entry| {
+        entry.meaning == EntryCategory::Change
+            && since.nanos_until(entry.at) > SAME_CHANGE_WINDOW_NANOS
+            || since.nanos_until(entry.at) > ATTRIBUTION_WINDOW_NANOS
             || until.is_some_and(|until| entry.at >= until)
     };
-    let under_it = own.take_while(|entry| !is_next(entry));
-    let lost: Vec<Timestamp> =
-        journal.iter().filter(|e| e.meaning == Meaning::NodeLost).map(|e| e.at).collect();
-    let of_spec = |entry: &&Entry| {
-        entry.meaning == Meaning::Failure
-            && !(went_with_engine(entry) && is_near(&lost, entry.at))
-            && ran_it(entry)
+    let in_window = service_entries.take_while(|entry| !is_past_end(entry));
+    let node_losses: Vec<Timestamp> =
+        journal.iter().filter(|e| e.meaning == EntryCategory::NodeLost).map(|e| e.at).collect();
+    let is_spec_failure = |entry: &&Entry| {
+        entry.meaning == EntryCategory::Failure
+            && !(looks_like_engine_shutdown(entry) && is_near_node_loss(&node_losses, entry.at))
+            && ran_this_spec(entry)
     };
-    under_it.filter(of_spec).count() as u32
+    in_window.filter(is_spec_failure).count() as u32
 }
 
 /// Returns true if the failure is typical of an engine shutdown, which is not the spec's fault.
-fn went_with_engine(entry: &Entry) -> bool {
+fn looks_like_engine_shutdown(entry: &Entry) -> bool {
     entry.text.ends_with("non-zero exit (255)") || entry.text.contains(": No such container: ")
 }
 
 /// Returns true if a node was lost at about the time `at`. The failures of its tasks are reported
 /// only after it returns.
-fn is_near(lost: &[Timestamp], at: Timestamp) -> bool {
-    lost.iter().any(|lost| lost.until(at).abs() <= CONSEQUENCE)
+fn is_near_node_loss(node_losses: &[Timestamp], at: Timestamp) -> bool {
+    node_losses
+        .iter()
+        .any(|node_losses| node_losses.nanos_until(at).abs() <= ATTRIBUTION_WINDOW_NANOS)
 }
 
-/// Divides a time range into `parts` equal buckets and counts the failures in each.
-pub fn failures(journal: &Journal, from: Timestamp, to: Timestamp, parts: usize) -> Vec<u32> {
-    let mut counts = vec![0; parts];
+/// Divides a time range into `buckets` equal buckets and counts the failures in each.
+pub fn failures(journal: &Journal, from: Timestamp, to: Timestamp, buckets: usize) -> Vec<u32> {
+    let mut counts = vec![0; buckets];
     let span = i128::from(to.nanos()) - i128::from(from.nanos());
-    if parts == 0 || span <= 0 {
+    if buckets == 0 || span <= 0 {
         return counts;
     }
     for entry in journal.iter().rev() {
-        if entry.meaning != Meaning::Failure || entry.at < from || entry.at > to {
+        if entry.meaning != EntryCategory::Failure || entry.at < from || entry.at > to {
             continue;
         }
-        let at = (i128::from(entry.at.nanos()) - i128::from(from.nanos())) * parts as i128 / span;
-        let at = usize::try_from(at).unwrap_or(0).min(parts - 1);
-        counts[at] += 1;
+        let bucket =
+            (i128::from(entry.at.nanos()) - i128::from(from.nanos())) * buckets as i128 / span;
+        let bucket = usize::try_from(bucket).unwrap_or(0).min(buckets - 1);
+        counts[bucket] += 1;
     }
     counts
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::open_enum::words;
+use super::open_enum::open_enum;
 use crate::cluster::{ContainerId, NodeId, TaskId, Timestamp};
 
-words! {
+open_enum! {
     /// The lifecycle state of a container.
     ContainerState {
         Created = "created", Running = "running", Paused = "paused", Restarting = "restarting",
@@ -76,7 +76,7 @@ pub enum Membership {
     /// The container belongs to another Swarm, or to one that the node has left.
     OtherSwarm,
     /// The container is not managed by Swarm.
-    Outside,
+    Standalone,
     /// The container belongs to some Swarm, but the task list is unavailable to confirm which.
     Unknown,
 }
@@ -88,16 +88,18 @@ impl Container {
     }
 
     /// Formats the ports, such as `8080→80/tcp, 9000/tcp`.
-    pub fn ports_said(&self) -> String {
-        let said = |port: &ContainerPort| {
-            let inside = format!("{}/{}", port.target, port.protocol);
+    pub fn format_ports(&self) -> String {
+        let format_port = |port: &ContainerPort| {
+            let target = format!("{}/{}", port.target, port.protocol);
             match (port.published, &*port.address) {
-                (None, _) => inside,
-                (Some(outside), "") => format!("{outside}→{inside}"),
-                (Some(outside), at) if at.contains(':') => format!("[{at}]:{outside}→{inside}"),
-                (Some(outside), at) => format!("{at}:{outside}→{inside}"),
+                (None, _) => target,
+                (Some(published), "") => format!("{published}→{target}"),
+                (Some(published), address) if address.contains(':') => {
+                    format!("[{address}]:{published}→{target}")
+                }
+                (Some(published), address) => format!("{address}:{published}→{target}"),
             }
         };
-        self.ports.iter().map(said).collect::<Vec<_>>().join(", ")
+        self.ports.iter().map(format_port).collect::<Vec<_>>().join(", ")
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cluster::{FieldDiff, ServiceId, Timestamp},
-    text::count,
+    text::pluralize,
 };
 
 /// A stack deploy that skep performed or observed.
@@ -24,52 +24,57 @@ pub struct StackDeploy {
 pub struct UnfinishedDeploy {
     pub deploy: StackDeploy,
     /// The planned changes in order, such as `update shop_api`.
-    pub writes: Vec<String>,
+    pub changes: Vec<String>,
     /// The number of leading `writes` that were applied.
-    pub done: usize,
+    pub applied: usize,
     /// True if the deploy is still running.
-    pub is_under_way: bool,
+    pub is_in_progress: bool,
 }
 
 /// A deploy through skep that was rolled back, making the previous deploy current again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UndoneDeploy {
+pub struct RolledBackDeploy {
     /// The services that the deploy changed, each with its prior version, or 0 if it was created.
-    pub written: Vec<(ServiceId, u64)>,
+    pub changed: Vec<(ServiceId, u64)>,
     /// All services in the stack.
     pub services: Vec<ServiceId>,
 }
 
 /// The maximum number of remaining changes that a message lists by name.
-const NAMED: usize = 3;
+const MAX_LISTED_CHANGES: usize = 3;
 
 impl UnfinishedDeploy {
     /// Formats the progress, such as `2 of 5 changes`.
     pub fn progress(&self) -> String {
-        let all = count(self.writes.len() as u64, "change", "changes");
-        format!("{} of {all}", self.done)
+        let total = pluralize(self.changes.len() as u64, "change", "changes");
+        format!("{} of {total}", self.applied)
     }
 
     /// Describes the deploy, such as
     /// `the deploy by ann stopped after 2 of 3 changes; possibly not applied: update shop_api`.
-    pub fn said(&self) -> String {
-        let who = self.deploy.who.as_deref().unwrap_or("an unknown user");
-        format!("the deploy by {who} {}", self.brief())
+    pub fn describe(&self) -> String {
+        let user = self.deploy.who.as_deref().unwrap_or("an unknown user");
+        format!("the deploy by {user} {}", self.summary())
     }
 
     /// Returns the part of the description that follows the user's name.
-    pub fn brief(&self) -> String {
+    pub fn summary(&self) -> String {
         let progress = self.progress();
-        if self.is_under_way {
+        if self.is_in_progress {
             return format!("is in progress: {progress} applied");
         }
-        let left = &self.writes[self.done.min(self.writes.len())..];
-        let named = left.iter().take(NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
-        let more = match left.len().saturating_sub(NAMED) {
+        let remaining = &self.changes[self.applied.min(self.changes.len())..];
+        let listed = remaining
+            .iter()
+            .take(MAX_LISTED_CHANGES)
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
+        let more = match remaining.len().saturating_sub(MAX_LISTED_CHANGES) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        format!("stopped after {progress}; possibly not applied: {named}{more}")
+        format!("stopped after {progress}; possibly not applied: {listed}{more}")
     }
 }
 
@@ -90,13 +95,13 @@ pub struct Drift {
 
 impl Drift {
     /// Returns true if any service has drifted or the last deploy is unfinished.
-    pub fn is_any(&self) -> bool {
+    pub fn has_drifted(&self) -> bool {
         !self.services.is_empty() || self.unfinished.is_some()
     }
 
     /// Returns the most recently changed service, preferring those that were not merely scaled.
     pub fn newest(&self) -> Option<&ServiceDrift> {
-        self.services.iter().max_by_key(|one| (!one.is_only_scaled(), one.since))
+        self.services.iter().max_by_key(|service| (!service.is_only_scaled(), service.since))
     }
 }
 
@@ -107,13 +112,13 @@ pub struct ServiceDrift {
     /// True if the service was not part of the deploy.
     pub is_new: bool,
     /// True if the service was removed after the deploy.
-    pub is_gone: bool,
+    pub is_removed: bool,
     /// Human-readable differences, with secrets masked.
-    pub words: Vec<String>,
+    pub differences: Vec<String>,
     /// The same differences, field by field.
     pub fields: Vec<FieldDiff>,
     /// The changes that caused the drift. Those made through skep include the user: `ann: scale`.
-    pub by: Vec<String>,
+    pub causes: Vec<String>,
     /// The time of the most recent change.
     pub since: Option<Timestamp>,
 }
@@ -121,24 +126,25 @@ pub struct ServiceDrift {
 impl ServiceDrift {
     /// Returns true if only the replica count differs, as is typical with an autoscaler.
     pub fn is_only_scaled(&self) -> bool {
-        !self.fields.is_empty() && self.fields.iter().all(|field| field.path == REPLICAS)
+        !self.fields.is_empty() && self.fields.iter().all(|field| field.path == REPLICAS_PATH)
     }
 
     /// Summarizes the drift, such as `web: image app:1.4 → app:1.5`. Omits the stack prefix from
     /// the name, and any change to the `com.docker.stack.image` label.
-    pub fn brief(&self, stack: &str) -> String {
-        brief_change(stack, &self.name, &self.words)
+    pub fn summary(&self, stack: &str) -> String {
+        summarize_change(stack, &self.name, &self.differences)
     }
 }
 
-/// Like [`ServiceDrift::brief`], but for any list of differences.
-pub fn brief_change(stack: &str, service: &str, words: &[String]) -> String {
+/// Like [`ServiceDrift::summary`], but for any list of differences.
+pub fn summarize_change(stack: &str, service: &str, differences: &[String]) -> String {
     let name = service.strip_prefix(stack).and_then(|name| name.strip_prefix('_'));
-    let words = words.iter().filter(|said| !said.starts_with(IMAGE_NOTE));
-    let words: Vec<&str> = words.map(|said| &**said).collect();
-    format!("{}: {}", name.unwrap_or(service), words.join(", "))
+    let differences =
+        differences.iter().filter(|difference| !difference.starts_with(IMAGE_LABEL_PREFIX));
+    let differences: Vec<&str> = differences.map(|difference| &**difference).collect();
+    format!("{}: {}", name.unwrap_or(service), differences.join(", "))
 }
 
-const REPLICAS: &str = "Mode.Replicated.Replicas";
+const REPLICAS_PATH: &str = "Mode.Replicated.Replicas";
 /// The prefix of a difference in the label where `docker stack deploy` records the image.
-const IMAGE_NOTE: &str = "label com.docker.stack.image ";
+const IMAGE_LABEL_PREFIX: &str = "label com.docker.stack.image ";

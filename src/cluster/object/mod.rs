@@ -3,11 +3,11 @@
 mod config;
 mod container;
 mod drift;
-mod family;
 mod network;
 mod node;
 mod open_enum;
 mod resources;
+mod rotation;
 mod secret;
 mod service;
 mod stack;
@@ -16,18 +16,21 @@ mod volume;
 
 pub use config::Config;
 pub use container::{Container, ContainerHealth, ContainerPort, ContainerState, Membership};
-pub use drift::{Drift, ServiceDrift, StackDeploy, UndoneDeploy, UnfinishedDeploy, brief_change};
-pub use family::family;
+pub use drift::{
+    Drift, RolledBackDeploy, ServiceDrift, StackDeploy, UnfinishedDeploy, summarize_change,
+};
 pub use network::{Network, Subnet};
 pub use node::{Availability, Manager, Node, NodeState, Reachability, Role};
-pub use resources::{Resource, Resources, amount};
+pub use resources::{Resource, Resources, format_resource};
+pub use rotation::rotation_base_name;
 pub use secret::Secret;
 pub use service::{
-    Counts, EndpointMode, FailureAction, HealthCheck, Mode, Mount, Platform, Port, PublishMode,
-    Reference, RestartCondition, RestartPolicy, Service, UpdateConfig, UpdateState, UpdateStatus,
+    EndpointMode, EngineTaskCounts, FailureAction, HealthCheck, Mode, Mount, Platform, Port,
+    PublishMode, Reference, RestartCondition, RestartPolicy, Service, UpdateConfig, UpdateState,
+    UpdateStatus,
 };
 pub use stack::{IMAGE_LABEL, ImageUse, STACK_LABEL, Stack};
-pub use task::{Attachment, ContainerEnd, Place, Task, TaskCheck, TaskSpec, TaskState};
+pub use task::{Attachment, ContainerExit, SlotKey, Task, TaskHealthCheck, TaskSpec, TaskState};
 pub use volume::Volume;
 
 use stack::stack_of;

@@ -7,7 +7,7 @@ use crate::cluster::{NetworkId, Timestamp};
 
 /// The label on built-in networks such as `host` and `bridge`. Services can join them, but they do
 /// not appear in the Swarm's network list.
-const PREDEFINED: &str = "com.docker.swarm.predefined";
+const PREDEFINED_LABEL: &str = "com.docker.swarm.predefined";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Network {
@@ -51,7 +51,7 @@ impl Subnet {
     /// network, broadcast and gateway addresses if they are in the range.
     ///
     /// Returns `None` for an invalid subnet and for IPv6, which never runs out.
-    fn addresses(&self) -> Option<u64> {
+    fn address_capacity(&self) -> Option<u64> {
         let (first, last) = bounds(&self.subnet)?;
         if self.range.is_empty() {
             return Some((last - first + 1).saturating_sub(3 + self.reserved));
@@ -59,9 +59,9 @@ impl Subnet {
         let (from, to) = bounds(&self.range)?;
         // If no gateway is configured, Docker takes one from the range.
         let gateway = bounds(&format!("{}/32", self.gateway)).map_or(from, |(address, _)| address);
-        let taken: BTreeSet<u64> = [first, last, gateway].into();
-        let taken = taken.range(from..=to).count() as u64;
-        Some((to - from + 1).saturating_sub(taken + self.reserved))
+        let special: BTreeSet<u64> = [first, last, gateway].into();
+        let special = special.range(from..=to).count() as u64;
+        Some((to - from + 1).saturating_sub(special + self.reserved))
     }
 }
 
@@ -76,13 +76,13 @@ fn bounds(range: &str) -> Option<(u64, u64)> {
 
 impl Network {
     /// Returns the number of assignable IPv4 addresses, or `None` if there is no IPv4 subnet.
-    pub fn addresses(&self) -> Option<u64> {
-        let sizes: Vec<u64> = self.subnets.iter().filter_map(Subnet::addresses).collect();
+    pub fn address_capacity(&self) -> Option<u64> {
+        let sizes: Vec<u64> = self.subnets.iter().filter_map(Subnet::address_capacity).collect();
         (!sizes.is_empty()).then(|| sizes.iter().sum())
     }
 
     /// Formats the subnets as a comma-separated list.
-    pub fn subnet_words(&self) -> String {
+    pub fn format_subnets(&self) -> String {
         self.subnets.iter().map(|s| &*s.subnet).collect::<Vec<_>>().join(", ")
     }
 
@@ -93,7 +93,7 @@ impl Network {
 
     /// Returns true for a built-in network that exists on every node.
     pub fn is_predefined(&self) -> bool {
-        self.labels.iter().any(|(key, value)| &**key == PREDEFINED && &**value == "true")
+        self.labels.iter().any(|(key, value)| &**key == PREDEFINED_LABEL && &**value == "true")
     }
 
     /// Returns the name of the stack that the network belongs to.
@@ -108,16 +108,16 @@ mod tests {
 
     #[test]
     fn capacity_excludes_special_and_reserved_addresses() {
-        let of = |subnets: &[Subnet]| {
-            let sizes: Vec<u64> = subnets.iter().filter_map(Subnet::addresses).collect();
+        let capacity = |subnets: &[Subnet]| {
+            let sizes: Vec<u64> = subnets.iter().filter_map(Subnet::address_capacity).collect();
             (!sizes.is_empty()).then(|| sizes.iter().sum::<u64>())
         };
         let plain = |subnet: &str| Subnet { subnet: subnet.into(), ..Subnet::default() };
-        assert_eq!(of(&[plain("10.0.0.0/29")]), Some(5));
-        assert_eq!(of(&[plain("10.0.0.0/24"), plain("10.0.1.0/24")]), Some(506));
-        assert_eq!(of(&[plain("10.0.0.0/24"), plain("fd00::/64")]), Some(253));
-        for none in ["fd00::/64", "nonsense", "10.0.0.0/99", "10.0.0.0", "/24", ""] {
-            assert_eq!(of(&[plain(none)]), None, "{none}");
+        assert_eq!(capacity(&[plain("10.0.0.0/29")]), Some(5));
+        assert_eq!(capacity(&[plain("10.0.0.0/24"), plain("10.0.1.0/24")]), Some(506));
+        assert_eq!(capacity(&[plain("10.0.0.0/24"), plain("fd00::/64")]), Some(253));
+        for invalid in ["fd00::/64", "nonsense", "10.0.0.0/99", "10.0.0.0", "/24", ""] {
+            assert_eq!(capacity(&[plain(invalid)]), None, "{invalid}");
         }
         // The network, broadcast and gateway addresses count only if they are inside the range.
         let range = |range: &str, gateway: &str| Subnet {
@@ -125,7 +125,7 @@ mod tests {
             gateway: gateway.into(),
             ..plain("10.44.0.0/24")
         };
-        for (given, gateway, left) in [
+        for (ip_range, gateway, expected) in [
             ("10.44.0.248/29", "10.44.0.254", 6),
             ("10.44.0.128/25", "10.44.0.254", 126),
             ("10.44.0.128/25", "10.44.0.1", 127),
@@ -135,9 +135,13 @@ mod tests {
             ("10.44.0.0/24", "10.44.0.1", 253),
             ("10.44.0.255/32", "10.44.0.1", 0),
         ] {
-            assert_eq!(of(&[range(given, gateway)]), Some(left), "{given} {gateway}");
+            assert_eq!(
+                capacity(&[range(ip_range, gateway)]),
+                Some(expected),
+                "{ip_range} {gateway}"
+            );
         }
-        let part = Subnet { range: "10.0.0.64/28".into(), reserved: 2, ..plain("10.0.0.0/24") };
-        assert_eq!(of(&[part]), Some(13));
+        let partial = Subnet { range: "10.0.0.64/28".into(), reserved: 2, ..plain("10.0.0.0/24") };
+        assert_eq!(capacity(&[partial]), Some(13));
     }
 }

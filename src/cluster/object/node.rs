@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use super::{Resources, open_enum::words};
+use super::{Resources, open_enum::open_enum};
 use crate::cluster::{NodeId, Timestamp};
 
-words! {
+open_enum! {
     Role { Manager = "manager", Worker = "worker" }
 }
-words! {
+open_enum! {
     /// Whether the scheduler may assign tasks to a node.
     Availability { Active = "active", Pause = "pause", Drain = "drain" }
 }
-words! {
+open_enum! {
     /// The state of a node according to the manager's dispatcher.
     NodeState { Unknown = "unknown", Down = "down", Ready = "ready", Disconnected = "disconnected" }
 }
-words! {
+open_enum! {
     /// Whether the other managers can reach a manager.
     Reachability { Reachable = "reachable", Unreachable = "unreachable", Unknown = "unknown" }
 }
@@ -67,7 +67,7 @@ pub struct Node {
     /// Engine labels, sorted by key.
     pub engine_labels: Vec<(Arc<str>, Arc<str>)>,
     /// A fingerprint of the root certificate that the node trusts, or 0 if it has not reported one.
-    pub trust: u64,
+    pub trust_root_fingerprint: u64,
     /// The time when the node joined the Swarm.
     pub created: Option<Timestamp>,
     /// The time when a manager last updated the node object.
@@ -98,7 +98,7 @@ impl Node {
     ///
     /// Either the manager port is blocked, or one Raft message took more than 2 s. The latter
     /// happens on busy hosts and clears with the next message.
-    pub fn missed_a_message(&self) -> bool {
+    pub fn is_up_but_unreachable(&self) -> bool {
         let unreachable = |m: &Manager| m.reachability == Reachability::Unreachable;
         self.state != NodeState::Down && self.manager.as_ref().is_some_and(unreachable)
     }

@@ -4,8 +4,8 @@
 ///
 /// A newer engine may return values that skep does not know. These go into the `Other` variant, so
 /// that they are not lost and do not cause a whole list to fail.
-macro_rules! words {
-    ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $word:literal),+ $(,)? }) => {
+macro_rules! open_enum {
+    ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $value:literal),+ $(,)? }) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum $name {
@@ -16,28 +16,28 @@ macro_rules! words {
 
         impl $name {
             /// Parses the API value.
-            pub fn from_word(word: &str) -> Self {
-                match word {
-                    $($word => Self::$variant,)+
+            pub fn from_api(value: &str) -> Self {
+                match value {
+                    $($value => Self::$variant,)+
                     other => Self::Other(other.into()),
                 }
             }
 
             /// Returns the API value.
-            pub fn word(&self) -> &str {
+            pub fn as_str(&self) -> &str {
                 match self {
-                    $(Self::$variant => $word,)+
-                    Self::Other(word) => word,
+                    $(Self::$variant => $value,)+
+                    Self::Other(value) => value,
                 }
             }
         }
 
         impl std::fmt::Display for $name {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.pad(self.word())
+                f.pad(self.as_str())
             }
         }
     };
 }
 
-pub(super) use words;
+pub(super) use open_enum;

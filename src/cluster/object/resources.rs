@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::text::{bytes, cpus};
+use crate::text::{format_bytes, format_cpus};
 
 /// A kind of resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +28,7 @@ pub struct Resources {
 
 impl Resources {
     /// Returns the amount of one kind of resource.
-    pub fn of(&self, kind: &Resource) -> u64 {
+    pub fn get(&self, kind: &Resource) -> u64 {
         match kind {
             Resource::Memory => self.memory,
             Resource::Cpu => self.nano_cpus,
@@ -39,32 +39,32 @@ impl Resources {
     }
 
     /// Returns each kind of resource that has a nonzero amount.
-    pub fn parts(&self) -> impl Iterator<Item = (Resource, u64)> {
+    pub fn amounts(&self) -> impl Iterator<Item = (Resource, u64)> {
         let generic = self.generic.iter().map(|(kind, n)| (Resource::Generic(kind.clone()), *n));
-        let own = [(Resource::Memory, self.memory), (Resource::Cpu, self.nano_cpus)];
-        own.into_iter().chain(generic).filter(|(_, n)| *n > 0)
+        let builtin = [(Resource::Memory, self.memory), (Resource::Cpu, self.nano_cpus)];
+        builtin.into_iter().chain(generic).filter(|(_, n)| *n > 0)
     }
 
     /// Returns true if all amounts are zero.
     pub fn is_empty(&self) -> bool {
-        self.parts().next().is_none()
+        self.amounts().next().is_none()
     }
 
     /// Returns true if `free` has enough of every resource.
-    pub fn fits(&self, free: &Self) -> bool {
-        self.parts().all(|(kind, n)| free.of(&kind) >= n)
+    pub fn fits_in(&self, free: &Self) -> bool {
+        self.amounts().all(|(kind, n)| free.get(&kind) >= n)
     }
 
     /// Subtracts `used` from each amount, stopping at zero.
     #[must_use]
-    pub fn less(&self, used: &Self) -> Self {
-        let left = |kind: &Resource| self.of(kind).saturating_sub(used.of(kind));
+    pub fn saturating_sub(&self, used: &Self) -> Self {
+        let remaining = |kind: &Resource| self.get(kind).saturating_sub(used.get(kind));
         let generic = self.generic.iter();
         Self {
-            nano_cpus: left(&Resource::Cpu),
-            memory: left(&Resource::Memory),
+            nano_cpus: remaining(&Resource::Cpu),
+            memory: remaining(&Resource::Memory),
             generic: generic
-                .map(|(kind, _)| (kind.clone(), left(&Resource::Generic(kind.clone()))))
+                .map(|(kind, _)| (kind.clone(), remaining(&Resource::Generic(kind.clone()))))
                 .collect(),
         }
     }
@@ -91,10 +91,10 @@ impl Resources {
 }
 
 /// Formats an amount of a resource, such as `20 GiB of memory`, `0.25 CPU` or `2 NVIDIA-GPU`.
-pub fn amount(kind: &Resource, n: u64) -> String {
+pub fn format_resource(kind: &Resource, n: u64) -> String {
     match kind {
-        Resource::Memory => format!("{} of memory", bytes(n)),
-        Resource::Cpu => format!("{} CPU", cpus(n)),
+        Resource::Memory => format!("{} of memory", format_bytes(n)),
+        Resource::Cpu => format!("{} CPU", format_cpus(n)),
         Resource::Generic(kind) => format!("{n} {kind}"),
     }
 }

@@ -2,10 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Resources, Task, open_enum::words, stack::image_parts, volume::is_of_its_node};
+use super::{
+    Resources, Task, open_enum::open_enum, stack::image_parts, volume::is_node_local_filesystem,
+};
 use crate::cluster::{ConfigId, NetworkId, SecretId, ServiceId, Timestamp, changes};
 
-words! {
+open_enum! {
     /// The state of a rolling update or rollback.
     UpdateState {
         Updating = "updating", Paused = "paused", Completed = "completed",
@@ -13,19 +15,19 @@ words! {
         RollbackCompleted = "rollback_completed",
     }
 }
-words! {
+open_enum! {
     /// The action that the engine takes when tasks fail during an update.
     FailureAction { Pause = "pause", Continue = "continue", Rollback = "rollback" }
 }
-words! {
+open_enum! {
     /// The condition under which the engine restarts a task.
     RestartCondition { None = "none", OnFailure = "on-failure", Any = "any" }
 }
-words! {
+open_enum! {
     /// Whether the service name resolves to a virtual IP or to the addresses of its tasks.
     EndpointMode { Vip = "vip", RoundRobin = "dnsrr" }
 }
-words! {
+open_enum! {
     /// Whether a port is published through the routing mesh or directly on each task's node.
     PublishMode { Ingress = "ingress", Host = "host" }
 }
@@ -52,13 +54,13 @@ pub enum Mode {
 
 impl Mode {
     /// Returns the name of the mode as the Docker CLI prints it.
-    pub fn word(&self) -> &str {
+    pub fn as_str(&self) -> &str {
         match self {
             Self::Replicated(_) => "replicated",
             Self::Global => "global",
             Self::ReplicatedJob { .. } => "replicated job",
             Self::GlobalJob => "global job",
-            Self::Other(word) => word,
+            Self::Other(name) => name,
         }
     }
 
@@ -73,7 +75,7 @@ impl Mode {
     }
 
     /// Returns true if slot numbers start at 0. In other modes, slot 0 marks a global task.
-    pub fn counts_from_0(&self) -> bool {
+    pub fn has_zero_based_slots(&self) -> bool {
         matches!(self, Self::ReplicatedJob { .. })
     }
 
@@ -114,7 +116,7 @@ impl UpdateStatus {
     }
 
     /// Returns true if the update is running or paused, so that old and new tasks may coexist.
-    pub fn is_half_way(&self) -> bool {
+    pub fn is_unfinished(&self) -> bool {
         let is_paused = matches!(self.state, UpdateState::Paused | UpdateState::RollbackPaused);
         self.is_running() || is_paused
     }
@@ -183,13 +185,13 @@ impl Default for RestartPolicy {
 
 impl RestartPolicy {
     /// Returns true if a task that exits with code 0 is not restarted.
-    pub fn ends_with_success(&self) -> bool {
+    pub fn stops_on_success(&self) -> bool {
         matches!(self.condition, RestartCondition::None | RestartCondition::OnFailure)
     }
 
     /// Returns true if the policy is used to run work periodically. This is assumed when tasks
     /// always restart and the delay is longer than the engine's default.
-    pub fn repeats(&self) -> bool {
+    pub fn is_periodic(&self) -> bool {
         self.condition == RestartCondition::Any && self.delay > Self::default().delay
     }
 }
@@ -211,7 +213,7 @@ impl HealthCheck {
         Self { interval: Duration::from_secs(30), retries: 3, start_period: Duration::ZERO };
 
     /// Returns the longest time until a new container is either healthy or stopped as unhealthy.
-    pub fn patience(&self) -> Duration {
+    pub fn max_startup_time(&self) -> Duration {
         self.start_period.saturating_add(self.interval.saturating_mul(self.retries))
     }
 }
@@ -245,16 +247,16 @@ impl Mount {
         &*self.kind == "volume"
             && !self.source.is_empty()
             && matches!(&*self.driver, "" | "local")
-            && is_of_its_node(&self.filesystem)
+            && is_node_local_filesystem(&self.filesystem)
     }
 }
 
 /// Formats the mount like `volume data → /var/lib/db`.
 impl std::fmt::Display for Mount {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let from = if self.source.is_empty() { "" } else { " " };
+        let separator = if self.source.is_empty() { "" } else { " " };
         let read_only = if self.read_only { ", read-only" } else { "" };
-        write!(f, "{}{from}{} → {}{read_only}", self.kind, self.source, self.target)
+        write!(f, "{}{separator}{} → {}{read_only}", self.kind, self.source, self.target)
     }
 }
 
@@ -269,7 +271,7 @@ pub struct Platform {
 
 /// The task counts that the engine reports in `GET /services?status=true`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct EngineTaskCounts {
     pub running: u64,
     pub desired: u64,
     /// The number of completed tasks. Used only for jobs.
@@ -327,7 +329,7 @@ pub struct Service {
     /// The image's platforms, as the CLI resolved them from the registry. Empty means any platform.
     pub platforms: Vec<Platform>,
     /// The IDs of the networks, secrets and configs in the previous spec, which a rollback needs.
-    pub named_before: Vec<Arc<str>>,
+    pub previous_references: Vec<Arc<str>>,
     /// The log driver, or `None` to use the node's default.
     pub log_driver: Option<Arc<str>>,
     /// The current spec, as raw JSON from the engine.
@@ -339,14 +341,14 @@ pub struct Service {
     /// A fingerprint of the task template. Each task records the fingerprint it was created from.
     pub template: u64,
     /// The current iteration of a job. Each forced update or template change starts a new one.
-    pub run: u64,
+    pub job_iteration: u64,
     /// The task counts reported by the engine.
-    pub counts: Option<Counts>,
+    pub counts: Option<EngineTaskCounts>,
     /// True if only the ID and name could be decoded. The other fields are placeholders and must
     /// not be used to assess the service.
-    pub is_unread: bool,
+    pub is_unreadable: bool,
     pub created: Option<Timestamp>,
-    /// The time of the last write to the service object. See also [`Service::changed`].
+    /// The time of the last write to the service object. See also [`Service::spec_changed_at`].
     pub updated: Option<Timestamp>,
 }
 
@@ -363,7 +365,7 @@ impl Service {
     }
 
     /// Creates a placeholder for a listed service that could not be decoded.
-    pub fn unread(id: ServiceId, name: Arc<str>, counts: Option<Counts>) -> Self {
+    pub fn unreadable(id: ServiceId, name: Arc<str>, counts: Option<EngineTaskCounts>) -> Self {
         Self {
             id,
             version: 0,
@@ -389,15 +391,15 @@ impl Service {
             health_check: false,
             restart: RestartPolicy::default(),
             platforms: Vec::new(),
-            named_before: Vec::new(),
+            previous_references: Vec::new(),
             log_driver: None,
             spec: "".into(),
             previous: None,
             previous_template: None,
             template: 0,
-            run: 0,
+            job_iteration: 0,
             counts,
-            is_unread: true,
+            is_unreadable: true,
             created: None,
             updated: None,
         }
@@ -419,8 +421,8 @@ impl Service {
     }
 
     /// Returns true unless `task` belongs to an earlier iteration of a job.
-    pub fn is_of_this_run(&self, task: &Task) -> bool {
-        !self.mode.is_job() || task.run == self.run
+    pub fn is_current_iteration(&self, task: &Task) -> bool {
+        !self.mode.is_job() || task.job_iteration == self.job_iteration
     }
 
     /// Returns true if a rollback would change anything. Running `docker stack deploy` with no
@@ -436,7 +438,7 @@ impl Service {
 
     /// Returns true if the engine rolled back the last update automatically, or is doing so now.
     /// Unlike a manual rollback, an automatic one leaves no previous spec.
-    pub fn was_undone(&self) -> bool {
+    pub fn was_auto_rolled_back(&self) -> bool {
         self.previous.is_none() && self.update.as_ref().is_some_and(UpdateStatus::is_rollback)
     }
 
@@ -444,24 +446,24 @@ impl Service {
     ///
     /// `UpdatedAt` alone is unreliable, because it also advances as an update progresses and when
     /// quorum is restored (measured). Every spec change clears the status of the previous update.
-    pub fn changed(&self) -> Option<Timestamp> {
+    pub fn spec_changed_at(&self) -> Option<Timestamp> {
         match (&self.update, &self.previous) {
             (Some(update), _) if update.started.is_some() => update.started,
             (None, None) => self.created,
-            (None, Some(before)) if *before == self.spec => None,
+            (None, Some(previous)) if *previous == self.spec => None,
             _ => self.updated,
         }
     }
 
     /// Returns the replica count in the previous spec, if there is one.
-    pub fn replicas_before(&self) -> Option<u64> {
-        let before: serde_json::Value = serde_json::from_str(self.previous.as_ref()?).ok()?;
-        before["Mode"]["Replicated"]["Replicas"].as_u64()
+    pub fn previous_replicas(&self) -> Option<u64> {
+        let previous: serde_json::Value = serde_json::from_str(self.previous.as_ref()?).ok()?;
+        previous["Mode"]["Replicated"]["Replicas"].as_u64()
     }
 
     /// Describes the differences between the previous and current specs. Returns an empty list if
     /// there is no previous spec.
     pub fn last_changes(&self) -> Vec<String> {
-        self.previous.as_ref().map(|before| changes(before, &self.spec)).unwrap_or_default()
+        self.previous.as_ref().map(|previous| changes(previous, &self.spec)).unwrap_or_default()
     }
 }

@@ -49,9 +49,9 @@ pub struct ImageUse {
 pub(in crate::cluster) fn image_parts(image: &str) -> (&str, &str) {
     let (name, digest) = image.split_once('@').unwrap_or((image, ""));
     // A colon before the last slash introduces the registry's port, not a tag.
-    let from = name.rfind('/').map_or(0, |slash| slash + 1);
-    match (name[from..].split_once(':'), digest) {
-        (Some((short, tag)), _) => (&name[..from + short.len()], tag),
+    let name_start = name.rfind('/').map_or(0, |slash| slash + 1);
+    match (name[name_start..].split_once(':'), digest) {
+        (Some((short, tag)), _) => (&name[..name_start + short.len()], tag),
         (None, "") => (name, "latest"),
         (None, digest) => (name, digest),
     }

@@ -4,11 +4,11 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use super::{
     HealthCheck, Mount, Platform, Resources, RestartCondition, RestartPolicy, Service,
-    open_enum::words,
+    open_enum::open_enum,
 };
 use crate::cluster::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
-words! {
+open_enum! {
     /// The states of a task in lifecycle order (swarmkit `api/types.proto`). Every state after
     /// `running` is terminal.
     TaskState {
@@ -40,7 +40,7 @@ impl TaskState {
 
     /// Returns the position in the lifecycle, starting at 1 for `new`, or 0 for an unknown state.
     /// The numbering matches `service/progress` in docker/cli.
-    pub fn number(&self) -> u8 {
+    pub fn ordinal(&self) -> u8 {
         match self {
             Self::New => 1,
             Self::Allocated => 2,
@@ -92,7 +92,7 @@ pub struct Task {
     /// The exit code, once the container has exited.
     pub exit_code: Option<i64>,
     /// The job iteration that the task belongs to. Used only for jobs.
-    pub run: u64,
+    pub job_iteration: u64,
     /// The task's network addresses, which are released when it stops.
     pub attachments: Box<[Attachment]>,
     /// The task's spec, shared by all tasks that were created from the same template.
@@ -101,13 +101,13 @@ pub struct Task {
 
 /// Exit details of a task's container, from its node's engine. The text is untrusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ContainerEnd {
+pub struct ContainerExit {
     /// True if the kernel's OOM killer stopped the container.
     pub out_of_memory: bool,
     /// The engine's error message, or empty if there was none.
     pub error: Arc<str>,
     /// The output of the last failed health check, or empty if none failed.
-    pub check: Arc<str>,
+    pub health_output: Arc<str>,
 }
 
 /// A task's address on a network.
@@ -137,55 +137,55 @@ pub struct TaskSpec {
     /// A fingerprint of the task template, for comparison with the service's current template.
     pub template: u64,
     pub restart: RestartPolicy,
-    pub health: TaskCheck,
+    pub health: TaskHealthCheck,
     /// The time that the container is given to stop before it is killed.
     pub stop_grace: Duration,
 }
 
 /// The health check that a task must pass before it counts as running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum TaskCheck {
+pub enum TaskHealthCheck {
     /// The spec defines no health check. The image may still have one.
     #[default]
-    OfImage,
+    Inherited,
     /// The spec defines a health check.
-    Own(HealthCheck),
+    Defined(HealthCheck),
     /// The spec disables health checks, including the image's.
-    Off,
+    Disabled,
 }
 
 /// Identifies a slot by its number, or by its node for a global service.
-pub type Place<'t> = (u64, Option<&'t NodeId>);
+pub type SlotKey<'t> = (u64, Option<&'t NodeId>);
 
 impl Task {
     /// Returns true if the orchestrator wants the task to be alive. A job's task has the desired
     /// state `complete` from the start (measured on 20.10), so it counts until it finishes.
     pub fn is_wanted(&self) -> bool {
-        let to_complete = self.desired == TaskState::Complete && !self.state.is_terminal();
-        !self.desired.is_terminal() || to_complete
+        let is_unfinished_job = self.desired == TaskState::Complete && !self.state.is_terminal();
+        !self.desired.is_terminal() || is_unfinished_job
     }
 
     /// Returns true if the task's node has been told to stop it and has not done so yet. This
     /// excludes tasks that were canceled before assignment, which stay `pending` forever.
     pub fn is_stopping(&self) -> bool {
-        let was_sent = self.state.number() > TaskState::Pending.number();
-        !self.is_wanted() && !self.state.is_terminal() && was_sent
+        let was_assigned = self.state.ordinal() > TaskState::Pending.ordinal();
+        !self.is_wanted() && !self.state.is_terminal() && was_assigned
     }
 
     /// Returns true if the task should be running and is still starting, with no error reported.
-    pub fn is_on_its_way(&self) -> bool {
-        let is_due = self.is_wanted() && !self.waits_for_its_delay();
-        is_due && self.state.number() < TaskState::Running.number() && self.err.is_empty()
+    pub fn is_starting(&self) -> bool {
+        let is_due = self.is_wanted() && !self.is_in_restart_delay();
+        is_due && self.state.ordinal() < TaskState::Running.ordinal() && self.err.is_empty()
     }
 
     /// Returns true if the task is held in the desired state `ready` until its restart delay ends.
-    pub fn waits_for_its_delay(&self) -> bool {
+    pub fn is_in_restart_delay(&self) -> bool {
         self.desired == TaskState::Ready && !self.state.is_terminal()
     }
 
     /// Returns true if the task terminated during its restart delay. The engine does not replace it
     /// until the delay ends (measured on 29.7).
-    pub fn waited_for_its_delay(&self) -> bool {
+    pub fn ended_in_restart_delay(&self) -> bool {
         self.desired == TaskState::Ready && self.state.is_terminal()
     }
 
@@ -197,10 +197,10 @@ impl Task {
     /// Returns true if the task exited with code 0 although its restart policy implies a
     /// long-running process. That is, the condition is `any` and the delay is too short to suggest
     /// periodic work.
-    pub fn ended_though_it_serves(&self) -> bool {
+    pub fn completed_unexpectedly(&self) -> bool {
         self.state == TaskState::Complete
             && self.spec.restart.condition == RestartCondition::Any
-            && !self.spec.restart.repeats()
+            && !self.spec.restart.is_periodic()
     }
 
     /// Returns true if missing logs should be attributed to the log driver `none`. The engine
@@ -212,7 +212,7 @@ impl Task {
     }
 
     /// Returns the key of the slot that the task occupies.
-    pub fn place(&self) -> Place<'_> {
+    pub fn slot_key(&self) -> SlotKey<'_> {
         (self.slot, if self.slot == 0 { self.node.as_ref() } else { None })
     }
 
@@ -223,24 +223,25 @@ impl Task {
     }
 
     /// Returns true if the task was orphaned because its node was removed with `docker node rm`.
-    pub fn went_with_its_node(&self) -> bool {
-        const SAID: &str = "Task belonged to a node that has been deleted";
-        self.state == TaskState::Orphaned && (&*self.message == SAID || &*self.err == SAID)
+    pub fn was_orphaned_by_node_removal(&self) -> bool {
+        const NODE_DELETED: &str = "Task belonged to a node that has been deleted";
+        self.state == TaskState::Orphaned
+            && (&*self.message == NODE_DELETED || &*self.err == NODE_DELETED)
     }
 
     /// Returns true if the task is marked failed or rejected through no fault of its own.
     ///
     /// This happens when a drain or an update interrupts its start, when its engine is stopping or
     /// has just started, and when it is evicted after a node change (all measured).
-    pub fn was_called_off(&self) -> bool {
-        let words = [
+    pub fn was_canceled(&self) -> bool {
+        let patterns = [
             "context canceled",
             "cannot create a swarm scoped network when swarm is not active",
             "error while removing network: unknown network",
         ];
         self.was_evicted()
-            || self.err.ends_with(words[0])
-            || words[1..].iter().any(|words| self.err.contains(words))
+            || self.err.ends_with(patterns[0])
+            || patterns[1..].iter().any(|patterns| self.err.contains(patterns))
     }
 
     /// Returns true if the task was stopped because its node no longer meets its constraints. The
@@ -251,12 +252,12 @@ impl Task {
 
     /// Returns true if the task failed for a reason other than being canceled.
     pub fn failed(&self) -> bool {
-        self.state.is_failure() && !self.was_called_off()
+        self.state.is_failure() && !self.was_canceled()
     }
 
     /// Returns true if the task failed in a way that is typical of an engine restart, with exit
     /// code 255 or a missing container.
-    pub fn ended_like_its_engine(&self) -> bool {
+    pub fn looks_like_engine_restart(&self) -> bool {
         let is_lost = self.exit_code == Some(255) || self.err.starts_with("No such container: ");
         self.state == TaskState::Failed && is_lost
     }

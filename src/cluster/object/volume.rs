@@ -22,14 +22,14 @@ pub struct Volume {
 impl Volume {
     /// Returns true if each node has a separate copy of the volume with its own data.
     pub fn is_local(&self) -> bool {
-        &*self.driver == "local" && !self.is_cluster && is_of_its_node(&self.filesystem)
+        &*self.driver == "local" && !self.is_cluster && is_node_local_filesystem(&self.filesystem)
     }
 }
 
 /// Returns true if this file system type stores data on the node's own disk. Network file systems
 /// are shared by all nodes, and `tmpfs` loses its data when the last container exits.
-pub(super) fn is_of_its_node(filesystem: &str) -> bool {
-    const ELSEWHERE: [&str; 9] =
+pub(super) fn is_node_local_filesystem(filesystem: &str) -> bool {
+    const NON_LOCAL_TYPES: [&str; 9] =
         ["nfs", "cifs", "smb", "ceph", "gluster", "lustre", "9p", "fuse", "tmpfs"];
-    !ELSEWHERE.iter().any(|start| filesystem.starts_with(start))
+    !NON_LOCAL_TYPES.iter().any(|prefix| filesystem.starts_with(prefix))
 }

@@ -61,7 +61,7 @@ impl<'a> Constraint<'a> {
             Attribute::Id => node.id.as_str(),
             Attribute::Hostname => &node.hostname,
             Attribute::Ip => &node.addr,
-            Attribute::Role => node.role.word(),
+            Attribute::Role => node.role.as_str(),
             Attribute::Os => &node.os,
             // Unlike the platform filter, a constraint does not treat `x86_64` as `amd64`.
             Attribute::Arch => &node.arch,

@@ -1,26 +1,33 @@
 //! Models the Swarm scheduler. Predicts where tasks can be placed, what happens to them when a node
 //! is drained, and which slots are left without a running task.
 
+mod capacity;
 mod constraint;
 mod drain;
 mod idle_slots;
-mod no_node;
 mod placement;
+mod redundancy;
 mod replacement;
 mod restart;
-mod room;
 mod scale_down;
-mod spare;
 mod start_first;
+mod unschedulable;
 
+pub use capacity::{CapacityLimit, OldTasks, PlacementCapacity, placement_capacity};
 pub use constraint::Constraint;
-pub use drain::{Leaving, breaks_constraints, leaving, running_elsewhere};
-pub use idle_slots::{Idle, IdleSlots, rests};
-pub use no_node::waits_for_node;
-pub use placement::{asked, eligible, may_run, supports, unmet};
-pub use replacement::{BRIEF, ended_too_soon, older_than_previous, spec_ends, spec_fails};
+pub use drain::{EvictionImpact, running_elsewhere, simulate_eviction, violates_constraints};
+pub use idle_slots::{IdleSlots, IdleState, classify_idle_slots};
+pub use placement::{
+    constraint_key_and_value, is_eligible, may_run, supports_platform, unmet_constraint,
+};
+pub use redundancy::{NodeLossImpact, services_at_risk, services_at_risk_on, worst_node_loss};
+pub use replacement::{
+    EARLY_EXIT_THRESHOLD, current_spec_exit, current_spec_failure, exited_prematurely,
+    task_predating_previous_spec,
+};
 pub use restart::{NoRestart, no_restart};
-pub use room::{Limit, OldTasks, Room, room};
 pub use scale_down::stopped_by_scaling;
-pub use spare::{Loss, all_without_spare, not_spared, without_spare};
-pub use start_first::{NoRoom, Stall, no_room_beside, stalled, waits_beside_old};
+pub use start_first::{
+    Stall, StartFirstConflict, blocked_replacement, stalled_update, start_first_conflict,
+};
+pub use unschedulable::unschedulable_task;

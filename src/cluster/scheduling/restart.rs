@@ -35,19 +35,19 @@ pub fn no_restart(task: &Task, service: &Service, store: &Store) -> Option<NoRes
     if policy.condition == RestartCondition::None {
         return Some(NoRestart::Disabled);
     }
-    (policy.max_attempts > 0 && restarts(task, service, store) >= policy.max_attempts)
+    (policy.max_attempts > 0 && count_restarts(task, service, store) >= policy.max_attempts)
         .then_some(NoRestart::AttemptsExhausted(policy.max_attempts))
 }
 
 /// Counts the restarts in the task's slot that the engine holds against `max_attempts`.
-fn restarts(task: &Task, service: &Service, store: &Store) -> u64 {
+fn count_restarts(task: &Task, service: &Service, store: &Store) -> u64 {
     let mut history: Vec<&Task> = store
         .tasks_of(&service.id)
         .filter(|other| other.slot == task.slot && other.created <= task.created)
         .collect();
     history.sort_by_key(|other| std::cmp::Reverse(other.created));
     // Any spec change resets the counter, starting with the first task that is created afterwards.
-    let reset_at = service.changed().filter(|changed| Some(*changed) <= task.created);
+    let reset_at = service.spec_changed_at().filter(|changed| Some(*changed) <= task.created);
     // The window ends at the task's last state change, not at the time of the eviction.
     let window = task.spec.restart.window;
     let is_in_window = |restart: &Task| {

@@ -21,11 +21,11 @@ pub fn stopped_by_scaling(store: &Store, service: &ServiceId, replicas: u64) -> 
     let mut order = Vec::new();
     for (running, slot) in slots {
         let node = if let [task] = slot[..] { task.node.as_ref() } else { None };
-        let nth = node
+        let rank = node
             .map_or(usize::MAX, |node| *on_node.entry(node).and_modify(|n| *n += 1).or_insert(1));
-        order.push((nth, running));
+        order.push((rank, running));
     }
-    order.sort_by_key(|(nth, _)| *nth);
-    let kept = usize::try_from(replicas).unwrap_or(usize::MAX);
-    order.iter().skip(kept).map(|(_, running)| running).sum()
+    order.sort_by_key(|(rank, _)| *rank);
+    let retained = usize::try_from(replicas).unwrap_or(usize::MAX);
+    order.iter().skip(retained).map(|(_, running)| running).sum()
 }

@@ -1,11 +1,11 @@
 //! Detects start-first updates in which a new task can't start alongside the old one.
 
-use super::eligible;
+use super::is_eligible;
 use crate::cluster::{Node, PublishMode, Resources, Service, Store, Task, TaskState, Timestamp};
 
 /// The reason why no eligible node can run a new task alongside the old tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoRoom {
+pub enum StartFirstConflict {
     /// The old task holds this host port.
     Port(u32),
     /// The node can't fit the reservations of both tasks.
@@ -14,9 +14,9 @@ pub enum NoRoom {
     MaxPerNode,
 }
 
-impl NoRoom {
+impl StartFirstConflict {
     /// Returns a short label for the conflict.
-    pub fn brief(self) -> String {
+    pub fn label(self) -> String {
         match self {
             Self::Port(port) => format!("old task holds host port {port}"),
             Self::Reservation => "no room for a second reservation".into(),
@@ -25,7 +25,7 @@ impl NoRoom {
     }
 
     /// Explains the conflict in a clause that can follow the service name.
-    pub fn why(self) -> String {
+    pub fn explain(self) -> String {
         match self {
             Self::Port(port) => {
                 format!("the old task holds host port {port} until the new one runs")
@@ -40,30 +40,30 @@ impl NoRoom {
 ///
 /// Returns `None` if the new task fits or the update order is stop-first. Only resources held by
 /// the service's own tasks count, because other services may release theirs.
-pub fn no_room_beside(service: &Service, store: &Store) -> Option<NoRoom> {
+pub fn start_first_conflict(service: &Service, store: &Store) -> Option<StartFirstConflict> {
     if &*service.update_config.order != "start-first" || service.mode.is_job() {
         return None;
     }
-    let own = |node: &Node| -> Vec<&Task> {
-        let here = store.tasks_of(&service.id).filter(|t| t.node.as_ref() == Some(&node.id));
-        here.filter(|t| store.is_running(t) && t.is_wanted()).collect()
+    let own_tasks = |node: &Node| -> Vec<&Task> {
+        let on_node = store.tasks_of(&service.id).filter(|t| t.node.as_ref() == Some(&node.id));
+        on_node.filter(|t| store.is_running(t) && t.is_wanted()).collect()
     };
-    let mut found = None;
-    let mut nodes = store.nodes().filter(|n| eligible(service, n)).peekable();
+    let mut last_conflict = None;
+    let mut nodes = store.nodes().filter(|n| is_eligible(service, n)).peekable();
     nodes.peek()?;
     for node in nodes {
-        let own = own(node);
+        let own_tasks = own_tasks(node);
         // A global task must be replaced on the same node. Other tasks can use any free node.
-        if own.is_empty() && !service.mode.is_global() {
+        if own_tasks.is_empty() && !service.mode.is_global() {
             return None;
         }
-        match held(service, node, &own, store) {
-            Some(why) => found = Some(why),
+        match conflict_on_node(service, node, &own_tasks, store) {
+            Some(conflict) => last_conflict = Some(conflict),
             None if service.mode.is_global() => {}
             None => return None,
         }
     }
-    found
+    last_conflict
 }
 
 /// A start-first update that is stuck because a new task can't be placed.
@@ -72,76 +72,87 @@ pub struct Stall<'s> {
     /// The newest task that is waiting for a node.
     pub task: &'s Task,
     /// The conflict with the old task, if that is the cause.
-    pub why: Option<NoRoom>,
+    pub conflict: Option<StartFirstConflict>,
 }
 
 impl Stall<'_> {
     /// Returns the time when the task started waiting.
-    pub fn began(&self) -> Option<Timestamp> {
+    pub fn started_at(&self) -> Option<Timestamp> {
         self.task.created
     }
 
     /// Explains the stall in a clause, falling back to the engine's error if the cause is unknown.
-    pub fn words(&self) -> String {
-        self.why.map_or_else(
+    pub fn explain(&self) -> String {
+        self.conflict.map_or_else(
             || format!("the new task can't be scheduled: {}", self.task.err),
-            NoRoom::why,
+            StartFirstConflict::explain,
         )
     }
 }
 
 /// Returns the stall if a start-first update can't place a new task while the old one is running,
 /// and the update is making no other progress.
-pub fn stalled<'s>(service: &Service, store: &'s Store) -> Option<Stall<'s>> {
+pub fn stalled_update<'s>(service: &Service, store: &'s Store) -> Option<Stall<'s>> {
     // Once another new task is running, its predecessor stops and releases its resources.
-    waits_beside_old(service, store).filter(|_| !gets_on(service, store))
+    blocked_replacement(service, store).filter(|_| !is_making_progress(service, store))
 }
 
 /// Returns true if a new task is starting or an old task is stopping.
-pub(super) fn gets_on(service: &Service, store: &Store) -> bool {
+pub(super) fn is_making_progress(service: &Service, store: &Store) -> bool {
     let is_up = |t: &Task| t.node.as_ref().and_then(|id| store.node(id)).is_some_and(Node::is_up);
-    let starts = |t: &Task| {
-        let is_placed = t.state.number() > TaskState::Pending.number() && !t.state.is_terminal();
+    let is_starting = |t: &Task| {
+        let is_placed = t.state.ordinal() > TaskState::Pending.ordinal() && !t.state.is_terminal();
         t.spec.template == service.template && is_placed && t.state != TaskState::Running
     };
-    let stops = |t: &Task| t.state == TaskState::Running && !t.is_wanted();
-    let moves = |t: &Task| (starts(t) || stops(t)) && is_up(t);
-    store.tasks_of(&service.id).any(moves)
+    let is_stopping = |t: &Task| t.state == TaskState::Running && !t.is_wanted();
+    let is_progressing = |t: &Task| (is_starting(t) || is_stopping(t)) && is_up(t);
+    store.tasks_of(&service.id).any(is_progressing)
 }
 
 /// Returns the newest task of a start-first update that is pending while its predecessor runs.
-pub fn waits_beside_old<'s>(service: &Service, store: &'s Store) -> Option<Stall<'s>> {
+pub fn blocked_replacement<'s>(service: &Service, store: &'s Store) -> Option<Stall<'s>> {
     if !service.is_updating() || &*service.update_config.order != "start-first" {
         return None;
     }
     let tasks = || store.tasks_of(&service.id).filter(|t| t.is_wanted());
-    let place = |t: &Task| (t.slot, t.node.clone().filter(|_| t.slot == 0));
-    let new = |t: &&Task| t.spec.template == service.template && t.state == TaskState::Pending;
-    let waits = tasks().filter(new).filter(|t| !t.err.is_empty()).max_by_key(|t| t.created)?;
-    let old = |t: &Task| store.is_running(t) && place(t) == place(waits);
-    tasks().any(old).then(|| Stall { task: waits, why: no_room_beside(service, store) })
+    let slot_key = |t: &Task| (t.slot, t.node.clone().filter(|_| t.slot == 0));
+    let is_new_and_pending =
+        |t: &&Task| t.spec.template == service.template && t.state == TaskState::Pending;
+    let pending = tasks()
+        .filter(is_new_and_pending)
+        .filter(|t| !t.err.is_empty())
+        .max_by_key(|t| t.created)?;
+    let is_predecessor = |t: &Task| store.is_running(t) && slot_key(t) == slot_key(pending);
+    tasks()
+        .any(is_predecessor)
+        .then(|| Stall { task: pending, conflict: start_first_conflict(service, store) })
 }
 
 /// Returns the conflict between a new task and the service's existing tasks on `node`.
-fn held(service: &Service, node: &Node, own: &[&Task], store: &Store) -> Option<NoRoom> {
-    if own.is_empty() {
+fn conflict_on_node(
+    service: &Service,
+    node: &Node,
+    own_tasks: &[&Task],
+    store: &Store,
+) -> Option<StartFirstConflict> {
+    if own_tasks.is_empty() {
         return None;
     }
     let mut ports = service.ports.iter().filter(|p| p.mode == PublishMode::Host && p.published > 0);
     if let Some(port) = ports.next() {
-        return Some(NoRoom::Port(port.published));
+        return Some(StartFirstConflict::Port(port.published));
     }
-    if service.max_per_node > 0 && own.len() as u64 >= service.max_per_node {
-        return Some(NoRoom::MaxPerNode);
+    if service.max_per_node > 0 && own_tasks.len() as u64 >= service.max_per_node {
+        return Some(StartFirstConflict::MaxPerNode);
     }
     let free = store.free_on(node);
-    let mut held = Resources::default();
-    for task in own {
-        held.add(&task.spec.reserved);
+    let mut reserved_by_own = Resources::default();
+    for task in own_tasks {
+        reserved_by_own.add(&task.spec.reserved);
     }
-    let short = service.reserved.parts().any(|(kind, want)| {
-        let free = free.of(&kind);
-        want > free && want <= free.saturating_add(held.of(&kind))
+    let is_blocked = service.reserved.amounts().any(|(kind, needed)| {
+        let free = free.get(&kind);
+        needed > free && needed <= free.saturating_add(reserved_by_own.get(&kind))
     });
-    short.then_some(NoRoom::Reservation)
+    is_blocked.then_some(StartFirstConflict::Reservation)
 }

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::{
-    meaning::{default_of, explicit, is_free, same_field},
+    normalize::{default_value, has_user_keys, same_field, with_implied_fields},
     units::with_unit,
-    words::words_of,
+    words::field_label,
 };
-use crate::cluster::{HIDDEN, IMAGE_LABEL, looks_secret};
+use crate::cluster::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret};
 
 /// Maximum length of a displayed value. A longer value is only reported as changed.
-const SHORT: usize = 40;
+const MAX_VALUE_LEN: usize = 40;
 
 /// Describes the changes between two JSON specs, most important first, with secrets masked. Returns
 /// an empty list if the specs are equivalent or either cannot be parsed.
@@ -31,23 +31,23 @@ pub fn changes(before: &str, after: &str) -> Vec<String> {
 
 /// Like [`changes`], but for specs that are already parsed.
 pub fn differences(before: &Value, after: &Value) -> Vec<String> {
-    let mut said = Vec::new();
+    let mut descriptions = Vec::new();
     if let (Value::Object(before), Value::Object(after)) = (before, after) {
-        walk("", "", before, after, &mut said);
+        diff_section("", "", before, after, &mut descriptions);
     }
-    if is_noted(after) && said.iter().any(|text| text.starts_with("image ")) {
-        let noted = format!("label {IMAGE_LABEL} ");
-        said.retain(|text| !text.starts_with(&noted));
+    if label_repeats_image(after) && descriptions.iter().any(|text| text.starts_with("image ")) {
+        let label_prefix = format!("label {IMAGE_LABEL} ");
+        descriptions.retain(|text| !text.starts_with(&label_prefix));
     }
-    said.sort_by_key(|text: &String| {
-        let first = ["image", "replicas", "env", "command", "constraint"];
-        first.iter().position(|word| text.starts_with(word)).unwrap_or(first.len())
+    descriptions.sort_by_key(|text: &String| {
+        let priority = ["image", "replicas", "env", "command", "constraint"];
+        priority.iter().position(|noun| text.starts_with(noun)).unwrap_or(priority.len())
     });
-    said
+    descriptions
 }
 
 /// Returns true if the image label that a stack deploy sets only repeats the service's image.
-fn is_noted(spec: &Value) -> bool {
+fn label_repeats_image(spec: &Value) -> bool {
     let tag = |image: &Value| {
         let image = image.as_str()?.split('@').next()?;
         Some(image.strip_suffix(":latest").unwrap_or(image).to_owned())
@@ -70,7 +70,13 @@ pub struct FieldDiff {
 type Fields = Map<String, Value>;
 
 /// Recursively describes the differences in the section of a spec at `path`.
-fn walk(path: &str, part: &str, before: &Fields, after: &Fields, said: &mut Vec<String>) {
+fn diff_section(
+    path: &str,
+    section: &str,
+    before: &Fields,
+    after: &Fields,
+    descriptions: &mut Vec<String>,
+) {
     let mut names: Vec<&String> =
         before.keys().chain(after.keys().filter(|name| !before.contains_key(*name))).collect();
     names.sort();
@@ -78,59 +84,69 @@ fn walk(path: &str, part: &str, before: &Fields, after: &Fields, said: &mut Vec<
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
         let (old, new) = (before.get(name), after.get(name));
         let (old, new) = (old.unwrap_or(&Value::Null), new.unwrap_or(&Value::Null));
-        if same_field(part, name, old, new) {
+        if same_field(section, name, old, new) {
             continue;
         }
-        let told = said.len();
-        if !is_free(part) && in_words(&path, name, old, new, said) {
-            if said.len() == told {
-                said.push(format!("{} reordered", words_of(&path)));
+        let previous_len = descriptions.len();
+        if !has_user_keys(section) && describe_special_field(&path, name, old, new, descriptions) {
+            if descriptions.len() == previous_len {
+                descriptions.push(format!("{} reordered", field_label(&path)));
             }
             continue;
         }
         // Describe an added or removed section field by field.
         let fields = |value: &Value| match value {
-            Value::Object(map) => Some(explicit(name, map)),
+            Value::Object(map) => Some(with_implied_fields(name, map)),
             Value::Null => Some(Fields::new()),
             _ => None,
         };
         match (fields(old), fields(new)) {
-            (Some(old), Some(new)) => walk(&path, name, &old, &new, said),
-            _ => said.push(plain(&path, part, name, old, new)),
+            (Some(old), Some(new)) => diff_section(&path, name, &old, &new, descriptions),
+            _ => descriptions.push(describe_field(&path, section, name, old, new)),
         }
     }
 }
 
 /// Describes a change to a field that has a custom format. Returns false for any other field.
-fn in_words(path: &str, name: &str, old: &Value, new: &Value, said: &mut Vec<String>) -> bool {
+fn describe_special_field(
+    path: &str,
+    name: &str,
+    old: &Value,
+    new: &Value,
+    descriptions: &mut Vec<String>,
+) -> bool {
     match name {
-        "Image" => said.push(image(old, new)),
+        "Image" => descriptions.push(image(old, new)),
         // The payload of a secret or config.
-        "Data" => said.push("content changed".into()),
-        "ForceUpdate" => said.push("forced (all tasks replaced)".into()),
-        "Env" => pairs("env", &env(old), &env(new), said),
+        "Data" => descriptions.push("content changed".into()),
+        "ForceUpdate" => descriptions.push("forced (all tasks replaced)".into()),
+        "Env" => diff_pairs("env", &env(old), &env(new), descriptions),
         "Labels" => {
-            let word = if path == "Labels" { "label" } else { "container label" };
-            pairs(word, &labels(old), &labels(new), said);
+            let noun = if path == "Labels" { "label" } else { "container label" };
+            diff_pairs(noun, &labels(old), &labels(new), descriptions);
         }
-        "Secrets" => references("secret", "SecretName", old, new, said),
-        "Configs" => references("config", "ConfigName", old, new, said),
-        "Networks" => set("network", "Target", old, new, said),
-        "Mounts" => set("mount", "Target", old, new, said),
-        "Ports" => ports(old, new, said),
-        "Constraints" => set("constraint", "", old, new, said),
-        "Preferences" => set("preference", "", &preferences(old), &preferences(new), said),
-        "CapabilityAdd" => set("cap-add", "", old, new, said),
-        "CapabilityDrop" => set("cap-drop", "", old, new, said),
-        "Groups" => set("group", "", old, new, said),
-        "Hosts" => set("host", "", old, new, said),
-        "Nameservers" => set("DNS server", "", old, new, said),
-        "Search" => set("DNS search domain", "", old, new, said),
-        "Options" if path.ends_with("DNSConfig.Options") => set("DNS option", "", old, new, said),
-        "Sysctls" => pairs("sysctl", &labels(old), &labels(new), said),
-        "Ulimits" => pairs("ulimit", &ulimits(old), &ulimits(new), said),
+        "Secrets" => diff_references("secret", "SecretName", old, new, descriptions),
+        "Configs" => diff_references("config", "ConfigName", old, new, descriptions),
+        "Networks" => diff_set("network", "Target", old, new, descriptions),
+        "Mounts" => diff_set("mount", "Target", old, new, descriptions),
+        "Ports" => ports(old, new, descriptions),
+        "Constraints" => diff_set("constraint", "", old, new, descriptions),
+        "Preferences" => {
+            diff_set("preference", "", &preferences(old), &preferences(new), descriptions)
+        }
+        "CapabilityAdd" => diff_set("cap-add", "", old, new, descriptions),
+        "CapabilityDrop" => diff_set("cap-drop", "", old, new, descriptions),
+        "Groups" => diff_set("group", "", old, new, descriptions),
+        "Hosts" => diff_set("host", "", old, new, descriptions),
+        "Nameservers" => diff_set("DNS server", "", old, new, descriptions),
+        "Search" => diff_set("DNS search domain", "", old, new, descriptions),
+        "Options" if path.ends_with("DNSConfig.Options") => {
+            diff_set("DNS option", "", old, new, descriptions)
+        }
+        "Sysctls" => diff_pairs("sysctl", &labels(old), &labels(new), descriptions),
+        "Ulimits" => diff_pairs("ulimit", &ulimits(old), &ulimits(new), descriptions),
         "Mode" if path == name && mode(old) != mode(new) => {
-            said.push(format!("mode {} → {}", mode(old), mode(new)));
+            descriptions.push(format!("mode {} → {}", mode(old), mode(new)));
         }
         _ => return false,
     }
@@ -142,7 +158,7 @@ fn mode(value: &Value) -> &'static str {
     let others =
         [("Global", "global"), ("ReplicatedJob", "replicated job"), ("GlobalJob", "global job")];
     let named = others.into_iter().find(|(key, _)| value.get(key).is_some());
-    named.map_or("replicated", |(_, word)| word)
+    named.map_or("replicated", |(_, noun)| noun)
 }
 
 fn image(before: &Value, after: &Value) -> String {
@@ -174,55 +190,55 @@ fn labels(value: &Value) -> BTreeMap<String, String> {
 
 /// Formats each ulimit as `soft:hard`, with -1 for unlimited, as in the Docker CLI.
 fn ulimits(value: &Value) -> BTreeMap<String, String> {
-    let name = |one: &Value| one["Name"].as_str().unwrap_or_default().to_owned();
+    let name = |item: &Value| item["Name"].as_str().unwrap_or_default().to_owned();
     let list = value.as_array().into_iter().flatten();
-    list.map(|one| (name(one), format!("{}:{}", one["Soft"], one["Hard"]))).collect()
+    list.map(|item| (name(item), format!("{}:{}", item["Soft"], item["Hard"]))).collect()
 }
 
 /// Formats placement preferences as in the Docker CLI, such as `spread=node.labels.zone`.
 fn preferences(value: &Value) -> Value {
     let list = value.as_array().into_iter().flatten();
-    list.map(|one| match one["Spread"]["SpreadDescriptor"].as_str() {
-        Some(over) => format!("spread={over}").into(),
-        None => one.clone(),
+    list.map(|item| match item["Spread"]["SpreadDescriptor"].as_str() {
+        Some(descriptor) => format!("spread={descriptor}").into(),
+        None => item.clone(),
     })
     .collect()
 }
 
-fn pairs(
-    word: &str,
+fn diff_pairs(
+    noun: &str,
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
-    said: &mut Vec<String>,
+    descriptions: &mut Vec<String>,
 ) {
     for (key, old) in before {
         match after.get(key) {
-            None => said.push(format!("{word} {key} removed")),
+            None => descriptions.push(format!("{noun} {key} removed")),
             Some(new) if new == old => {}
             Some(new) if looks_secret(key, new) || looks_secret(key, old) => {
-                said.push(format!("{word} {key} changed (masked)"));
+                descriptions.push(format!("{noun} {key} changed (masked)"));
             }
-            Some(new) if new.len() <= SHORT && old.len() <= SHORT => {
-                said.push(format!("{word} {key} {old} → {new}"));
+            Some(new) if new.len() <= MAX_VALUE_LEN && old.len() <= MAX_VALUE_LEN => {
+                descriptions.push(format!("{noun} {key} {old} → {new}"));
             }
-            Some(_) => said.push(format!("{word} {key} changed")),
+            Some(_) => descriptions.push(format!("{noun} {key} changed")),
         }
     }
     for (key, new) in after.iter().filter(|(key, _)| !before.contains_key(*key)) {
         // Keep masking a secret value when its variable is renamed.
         let was_secret = before.iter().any(|(key, old)| old == new && looks_secret(key, old));
-        let value = if was_secret || looks_secret(key, new) { HIDDEN } else { new };
-        if value.is_empty() || value.len() > SHORT {
-            said.push(format!("{word} {key} added"));
+        let value = if was_secret || looks_secret(key, new) { SECRET_PLACEHOLDER } else { new };
+        if value.is_empty() || value.len() > MAX_VALUE_LEN {
+            descriptions.push(format!("{noun} {key} added"));
         } else {
-            said.push(format!("{word} {key}={value} added"));
+            descriptions.push(format!("{noun} {key}={value} added"));
         }
     }
 }
 
 /// Describes added, removed and changed list items. Items are identified by their `key` field, or
 /// by their whole value if `key` is empty.
-fn set(word: &str, key: &str, before: &Value, after: &Value, said: &mut Vec<String>) {
+fn diff_set(noun: &str, key: &str, before: &Value, after: &Value, descriptions: &mut Vec<String>) {
     let named = |list: &Value| -> BTreeMap<String, Value> {
         let items = list.as_array().into_iter().flatten();
         items
@@ -231,7 +247,7 @@ fn set(word: &str, key: &str, before: &Value, after: &Value, said: &mut Vec<Stri
                 let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
                 // Shorten network IDs to the usual 12 characters.
                 let is_id = name.len() == 25 && name.bytes().all(|b| b.is_ascii_alphanumeric());
-                let name = match word {
+                let name = match noun {
                     "network" if is_id => name.chars().take(12).collect(),
                     _ => name,
                 };
@@ -242,54 +258,62 @@ fn set(word: &str, key: &str, before: &Value, after: &Value, said: &mut Vec<Stri
     let (before, after) = (named(before), named(after));
     for (name, item) in &before {
         match after.get(name) {
-            None => said.push(format!("{word} {name} removed")),
-            Some(new) if new != item => said.push(format!("{word} {name} changed")),
+            None => descriptions.push(format!("{noun} {name} removed")),
+            Some(new) if new != item => descriptions.push(format!("{noun} {name} changed")),
             Some(_) => {}
         }
     }
     for name in after.keys().filter(|name| !before.contains_key(*name)) {
-        said.push(format!("{word} {name} added"));
+        descriptions.push(format!("{noun} {name} added"));
     }
 }
 
 /// Describes changes to secret or config references. A reference is shown as `pw`, or as
 /// `pw as token` if the service mounts it more than once.
-fn references(word: &str, key: &str, before: &Value, after: &Value, said: &mut Vec<String>) {
-    let twice = |list: &Value, name: &Value| {
-        list.as_array().into_iter().flatten().filter(|one| one[key] == *name).count() > 1
+fn diff_references(
+    noun: &str,
+    key: &str,
+    before: &Value,
+    after: &Value,
+    descriptions: &mut Vec<String>,
+) {
+    let is_duplicated = |list: &Value, name: &Value| {
+        list.as_array().into_iter().flatten().filter(|item| item[key] == *name).count() > 1
     };
     let named = |list: &Value| -> Value {
-        let all = list.as_array().into_iter().flatten().map(|one| {
-            let mut one = one.clone();
+        let items = list.as_array().into_iter().flatten().map(|item| {
+            let mut item = item.clone();
             if let (true, Some(name), Some(file)) = (
-                twice(before, &one[key]) || twice(after, &one[key]),
-                one[key].as_str(),
-                one["File"]["Name"].as_str(),
+                is_duplicated(before, &item[key]) || is_duplicated(after, &item[key]),
+                item[key].as_str(),
+                item["File"]["Name"].as_str(),
             ) {
-                let shown = format!("{name} as {file}").into();
-                if let Some(one) = one.as_object_mut() {
-                    one.insert(key.into(), shown);
+                let display_name = format!("{name} as {file}").into();
+                if let Some(item) = item.as_object_mut() {
+                    item.insert(key.into(), display_name);
                 }
             }
-            one
+            item
         });
-        all.collect()
+        items.collect()
     };
-    set(word, key, &named(before), &named(after), said);
+    diff_set(noun, key, &named(before), &named(after), descriptions);
 }
 
 /// Describes changes to published ports. A port is shown as `8080`, as `53/udp` if its number is
 /// published more than once, or as `80/tcp unpublished` if the engine chooses the number.
-fn ports(before: &Value, after: &Value, said: &mut Vec<String>) {
+fn ports(before: &Value, after: &Value, descriptions: &mut Vec<String>) {
     let number = |port: &Value| port["PublishedPort"].as_u64().filter(|n| *n > 0);
-    let twice = |list: &Value, n: u64| {
+    let is_duplicated = |list: &Value, n: u64| {
         list.as_array().into_iter().flatten().filter(|port| number(port) == Some(n)).count() > 1
     };
     let named = |list: &Value| -> Value {
         let ports = list.as_array().into_iter().flatten().map(|port| {
             let protocol = port["Protocol"].as_str().filter(|p| !p.is_empty()).unwrap_or("tcp");
             let name = match number(port) {
-                Some(n) if twice(before, n) || twice(after, n) => format!("{n}/{protocol}"),
+                Some(n) if is_duplicated(before, n) || is_duplicated(after, n) => {
+                    format!("{n}/{protocol}")
+                }
                 Some(n) => n.to_string(),
                 None => format!("{}/{protocol} unpublished", port["TargetPort"]),
             };
@@ -301,31 +325,35 @@ fn ports(before: &Value, after: &Value, said: &mut Vec<String>) {
         });
         ports.collect()
     };
-    set("port", "Number", &named(before), &named(after), said);
+    diff_set("port", "Number", &named(before), &named(after), descriptions);
 }
 
 /// Describes a change to a field without a custom format, such as `update parallelism 1 → 2`.
-fn plain(path: &str, part: &str, name: &str, before: &Value, after: &Value) -> String {
-    let words = words_of(path);
-    let shown = |value: &Value, other: &Value| match value {
+fn describe_field(path: &str, section: &str, name: &str, before: &Value, after: &Value) -> String {
+    let label = field_label(path);
+    let display = |value: &Value, other: &Value| match value {
         Value::Null if other.is_boolean() && name != "Init" => false.to_string(),
-        Value::Null => shown(name, &default_of(part, name)),
-        value => shown(name, value),
+        Value::Null => format_value(name, &default_value(section, name)),
+        value => format_value(name, value),
     };
-    let (old, new) = (shown(before, after), shown(after, before));
+    let (old, new) = (display(before, after), display(after, before));
     // Log and volume driver options can contain tokens.
     if looks_secret(name, &old) || looks_secret(name, &new) {
-        return format!("{words} changed (masked)");
+        return format!("{label} changed (masked)");
     }
     // Hide commands, including health checks, because their arguments can contain secrets.
-    if words == "command" || name == "Test" || old.len() > SHORT || new.len() > SHORT {
-        return format!("{words} changed");
+    if label == "command"
+        || name == "Test"
+        || old.len() > MAX_VALUE_LEN
+        || new.len() > MAX_VALUE_LEN
+    {
+        return format!("{label} changed");
     }
-    format!("{words} {old} → {new}")
+    format!("{label} {old} → {new}")
 }
 
 /// Formats a field's value for display.
-fn shown(name: &str, value: &Value) -> String {
+fn format_value(name: &str, value: &Value) -> String {
     match (name, value) {
         // An unset value falls back to the default of the image or the engine.
         ("Interval" | "Timeout" | "Retries" | "StopGracePeriod" | "StopSignal", Value::Null) => {
@@ -390,50 +418,50 @@ mod tests {
     #[test]
     fn renamed_secret_variable_stays_masked() {
         let spec = |env: &str| json!({ "TaskTemplate": { "ContainerSpec": { "Env": [env] } } });
-        let said = differences(&spec("DB_PASSWORD=s3cr3t"), &spec("GREETING=s3cr3t"));
-        assert_eq!(said, ["env DB_PASSWORD removed", "env GREETING=<hidden> added"]);
+        let descriptions = differences(&spec("DB_PASSWORD=s3cr3t"), &spec("GREETING=s3cr3t"));
+        assert_eq!(descriptions, ["env DB_PASSWORD removed", "env GREETING=<hidden> added"]);
     }
 
     #[test]
     fn image_label_change_is_hidden_when_it_repeats_the_image_change() {
-        let spec = |image: &str, noted: &str| {
-            json!({ "Labels": { "com.docker.stack.image": noted },
+        let spec = |image: &str, label: &str| {
+            json!({ "Labels": { "com.docker.stack.image": label },
                 "TaskTemplate": { "ContainerSpec": { "Image": image } } })
         };
-        let said = |image, noted| differences(&spec("api:1", "api:1"), &spec(image, noted));
-        assert_eq!(said("api:2@sha256:aa", "api:2"), ["image api:1 → api:2"]);
-        assert_eq!(said("api:latest", "api"), ["image api:1 → api:latest"]);
-        assert_eq!(said("api:3", "api:2").len(), 2);
-        assert_eq!(said("api:1", "api:2"), ["label com.docker.stack.image api:1 → api:2"]);
+        let describe = |image, label| differences(&spec("api:1", "api:1"), &spec(image, label));
+        assert_eq!(describe("api:2@sha256:aa", "api:2"), ["image api:1 → api:2"]);
+        assert_eq!(describe("api:latest", "api"), ["image api:1 → api:latest"]);
+        assert_eq!(describe("api:3", "api:2").len(), 2);
+        assert_eq!(describe("api:1", "api:2"), ["label com.docker.stack.image api:1 → api:2"]);
     }
 
     #[test]
     fn ports_are_distinguished_by_protocol_and_target() {
         let port = |target: u64, published: u64, protocol: &str| json!({ "TargetPort": target, "PublishedPort": published, "Protocol": protocol });
-        let said = |before: Value, after: Value| {
+        let describe = |before: Value, after: Value| {
             let spec = |ports: Value| json!({ "EndpointSpec": { "Ports": ports } }).to_string();
             changes(&spec(before), &spec(after))
         };
         let (tcp, udp) = (port(53, 18053, "tcp"), port(53, 18053, "udp"));
-        assert_eq!(said(json!([tcp, udp]), json!([tcp])), ["port 18053/udp removed"]);
-        let none = port(80, 0, "tcp");
+        assert_eq!(describe(json!([tcp, udp]), json!([tcp])), ["port 18053/udp removed"]);
+        let unpublished = port(80, 0, "tcp");
         assert_eq!(
-            said(json!([none]), json!([port(81, 0, "tcp"), port(82, 0, "tcp")])),
+            describe(json!([unpublished]), json!([port(81, 0, "tcp"), port(82, 0, "tcp")])),
             [
                 "port 80/tcp unpublished removed",
                 "port 81/tcp unpublished added",
                 "port 82/tcp unpublished added",
             ]
         );
-        assert_eq!(said(json!([tcp]), json!([port(54, 18053, "tcp")])), ["port 18053 changed"]);
+        assert_eq!(describe(json!([tcp]), json!([port(54, 18053, "tcp")])), ["port 18053 changed"]);
     }
 
     #[test]
     fn new_digest_for_the_same_tag_is_reported() {
         let spec =
             |image| format!(r#"{{"TaskTemplate":{{"ContainerSpec":{{"Image":"{image}"}}}}}}"#);
-        let said = changes(&spec("a:1@sha256:0123456789"), &spec("a:1@sha256:9876543210"));
-        assert_eq!(said, ["image a:1: digest 01234567 → 98765432"]);
+        let descriptions = changes(&spec("a:1@sha256:0123456789"), &spec("a:1@sha256:9876543210"));
+        assert_eq!(descriptions, ["image a:1: digest 01234567 → 98765432"]);
     }
 
     #[test]
@@ -441,7 +469,7 @@ mod tests {
         let spec = |container: Value, spread: &[&str]| {
             let spread: Vec<Value> = spread
                 .iter()
-                .map(|over| json!({ "Spread": { "SpreadDescriptor": over } }))
+                .map(|descriptor| json!({ "Spread": { "SpreadDescriptor": descriptor } }))
                 .collect();
             json!({ "TaskTemplate": { "ContainerSpec": container, "Placement": { "Preferences": spread } } })
         };
@@ -453,13 +481,13 @@ mod tests {
         let after = json!({ "CapabilityAdd": ["CAP_NET_RAW", "CAP_NET_ADMIN"], "CapabilityDrop": ["ALL"],
             "Ulimits": limit(4096, -1), "Sysctls": { "net.core.somaxconn": "1024" },
             "Hosts": ["10.0.0.9 db"], "DNSConfig": { "Nameservers": ["10.0.0.3"], "Search": ["shop"] } });
-        let turned =
+        let with_hosts =
             |hosts: &[&str]| json!({ "TaskTemplate": { "ContainerSpec": { "Hosts": hosts } } });
-        let said = differences(&turned(&["a b", "c d"]), &turned(&["c d", "a b"]));
-        assert_eq!(said, ["hosts reordered"]);
-        let said = differences(&spec(before, &[]), &spec(after, &["node.labels.zone"]));
+        let descriptions = differences(&with_hosts(&["a b", "c d"]), &with_hosts(&["c d", "a b"]));
+        assert_eq!(descriptions, ["hosts reordered"]);
+        let descriptions = differences(&spec(before, &[]), &spec(after, &["node.labels.zone"]));
         assert_eq!(
-            said,
+            descriptions,
             [
                 "cap-add CAP_NET_ADMIN added",
                 "cap-drop ALL added",
@@ -482,7 +510,7 @@ mod tests {
             let test = format!("check --token {token}");
             json!({ "TaskTemplate": { "ContainerSpec": { "Healthcheck": { "Test": ["CMD-SHELL", test] } } } })
         };
-        let said = changes(&spec("a").to_string(), &spec("b").to_string());
-        assert_eq!(said, ["health check changed"]);
+        let descriptions = changes(&spec("a").to_string(), &spec("b").to_string());
+        assert_eq!(descriptions, ["health check changed"]);
     }
 }

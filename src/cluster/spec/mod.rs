@@ -1,7 +1,7 @@
 //! Service specs: normalization, human-readable diffs, fingerprints and history.
 
 mod diff;
-mod meaning;
+mod normalize;
 mod template;
 mod units;
 mod version;
@@ -9,11 +9,12 @@ mod words;
 
 pub use self::{
     diff::{FieldDiff, changes, differences},
-    meaning::{in_notation_of, meaning_of, same_field, same_spec},
-    template::{TemplateParts, endpoint_of, template_of},
+    normalize::{align_notation, normalize_spec, same_field, same_spec},
+    template::{TemplateParts, endpoint_fingerprint, template_fingerprint},
     units::with_unit,
     version::{
-        ROLLED_BACK, SpecInForce, SpecStart, SpecVersion, UNDONE, deployed_again, without_scale,
+        AUTO_ROLLBACK_ACTION, CurrentSpec, ROLLBACK_ACTION, SpecStart, SpecVersion,
+        detect_identical_deploy, without_scale,
     },
-    words::words_of,
+    words::field_label,
 };

@@ -56,7 +56,7 @@ impl TemplateParts<'_> {
 
 /// Returns the fingerprint of a spec's task template, which matches that of the tasks created from
 /// it. Returns `None` if the template cannot be parsed.
-pub fn template_of(spec: &Value) -> Option<u64> {
+pub fn template_fingerprint(spec: &Value) -> Option<u64> {
     let text = spec["TaskTemplate"].to_string();
     serde_json::from_str::<TemplateParts<'_>>(&text).ok().map(|parts| parts.fingerprint())
 }
@@ -65,23 +65,23 @@ pub fn template_of(spec: &Value) -> Option<u64> {
 ///
 /// Tasks keep the endpoint spec that they were created with, and the engine replaces them when it
 /// changes (observed on 26.1, see swarmkit's `orchestrator/task.go`).
-pub fn endpoint_of(spec: &str) -> u64 {
+pub fn endpoint_fingerprint(spec: &str) -> u64 {
     #[derive(Default, Deserialize)]
     struct EndpointPart<'a> {
         #[serde(rename = "EndpointSpec", borrow, default)]
         endpoint: Option<&'a RawValue>,
     }
-    let read: EndpointPart<'_> = serde_json::from_str(spec).unwrap_or_default();
-    hash(read.endpoint.map(ValueHash::of)).0
+    let parsed: EndpointPart<'_> = serde_json::from_str(spec).unwrap_or_default();
+    hash(parsed.endpoint.map(ValueHash::of)).0
 }
 
 /// A hash of a JSON value that ignores whitespace, escaping and key order.
 #[derive(Hash, PartialEq, Eq, Debug)]
 struct ValueHash(u64);
 
-fn hash(of: impl Hash) -> ValueHash {
+fn hash(value: impl Hash) -> ValueHash {
     let mut hasher = DefaultHasher::new();
-    of.hash(&mut hasher);
+    value.hash(&mut hasher);
     ValueHash(hasher.finish())
 }
 
@@ -93,14 +93,14 @@ impl ValueHash {
 }
 
 impl<'de> Deserialize<'de> for ValueHash {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_any(Reader)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(HashVisitor)
     }
 }
 
-struct Reader;
+struct HashVisitor;
 
-impl<'de> Visitor<'de> for Reader {
+impl<'de> Visitor<'de> for HashVisitor {
     type Value = ValueHash;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -111,8 +111,8 @@ impl<'de> Visitor<'de> for Reader {
         Ok(hash(()))
     }
 
-    fn visit_bool<E>(self, is: bool) -> Result<ValueHash, E> {
-        Ok(hash(is))
+    fn visit_bool<E>(self, value: bool) -> Result<ValueHash, E> {
+        Ok(hash(value))
     }
 
     fn visit_u64<E>(self, n: u64) -> Result<ValueHash, E> {
@@ -131,18 +131,18 @@ impl<'de> Visitor<'de> for Reader {
         Ok(hash(text))
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut all: A) -> Result<ValueHash, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<ValueHash, A::Error> {
         let mut hasher = DefaultHasher::new();
-        while let Some(ValueHash(one)) = all.next_element()? {
-            one.hash(&mut hasher);
+        while let Some(ValueHash(element)) = seq.next_element()? {
+            element.hash(&mut hasher);
         }
         Ok(ValueHash(hasher.finish()))
     }
 
     /// Also handles arbitrary-precision numbers, which serde_json presents as a map of their text.
-    fn visit_map<A: MapAccess<'de>>(self, mut all: A) -> Result<ValueHash, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ValueHash, A::Error> {
         let mut sum = 0_u64;
-        while let Some((name, value)) = all.next_entry::<ValueHash, ValueHash>()? {
+        while let Some((name, value)) = map.next_entry::<ValueHash, ValueHash>()? {
             // Engine versions differ in whether they omit null and false fields. `Init` is the only
             // field for which false differs from unset.
             if value == hash(()) || value == hash(false) && name != hash("Init") {
@@ -162,11 +162,15 @@ mod tests {
 
     #[test]
     fn fingerprint_ignores_fields_that_vary_between_engine_versions() {
-        let of =
-            |container| template_of(&json!({ "TaskTemplate": { "ContainerSpec": container } }));
-        let old = of(json!({ "Privileges": {} }));
-        assert_eq!(old, of(json!({ "Privileges": { "NoNewPrivileges": false, "Seccomp": null } })));
-        assert_ne!(old, of(json!({ "Privileges": { "NoNewPrivileges": true } })));
-        assert_ne!(old, of(json!({ "Privileges": {}, "Init": false })));
+        let fingerprint = |container| {
+            template_fingerprint(&json!({ "TaskTemplate": { "ContainerSpec": container } }))
+        };
+        let old = fingerprint(json!({ "Privileges": {} }));
+        assert_eq!(
+            old,
+            fingerprint(json!({ "Privileges": { "NoNewPrivileges": false, "Seccomp": null } }))
+        );
+        assert_ne!(old, fingerprint(json!({ "Privileges": { "NoNewPrivileges": true } })));
+        assert_ne!(old, fingerprint(json!({ "Privileges": {}, "Init": false })));
     }
 }

@@ -26,7 +26,7 @@ pub struct SpecVersion {
     #[serde(rename = "who", default, skip_serializing_if = "Option::is_none")]
     pub who: Option<Arc<str>>,
     /// The skep action that applied the spec, as named in the audit file (`scale`, `deploy`, …).
-    /// For changes made outside skep, only [`ROLLED_BACK`] and [`UNDONE`] are detected.
+    /// For changes made outside skep, only [`ROLLBACK_ACTION`] and [`AUTO_ROLLBACK_ACTION`] are detected.
     #[serde(rename = "action", default, skip_serializing_if = "Option::is_none")]
     pub action: Option<Arc<str>>,
     /// The deploys that applied the spec or found it already matching their files, oldest first.
@@ -42,7 +42,7 @@ pub struct SpecVersion {
 
 /// A service's current spec, to be added to its history.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SpecInForce {
+pub struct CurrentSpec {
     pub service: ServiceId,
     /// The service's version index.
     pub version: u64,
@@ -53,7 +53,7 @@ pub struct SpecInForce {
     /// The previous spec, if the engine has one.
     pub previous: Option<Arc<str>>,
     /// The user and the action, if the spec was applied through skep.
-    pub by: Option<(Arc<str>, Arc<str>)>,
+    pub applied_by: Option<(Arc<str>, Arc<str>)>,
     /// Whether the spec was restored by an automatic rollback or by another client's rollback.
     pub is_rollback: bool,
     /// The deploy that applied the spec or found it already matching its files.
@@ -61,10 +61,10 @@ pub struct SpecInForce {
 }
 
 /// The stored action name for a rollback that skep observed but did not start.
-pub const ROLLED_BACK: &str = "rollback";
+pub const ROLLBACK_ACTION: &str = "rollback";
 
 /// The stored action name for the engine's automatic rollback of a failed update.
-pub const UNDONE: &str = "automatic rollback";
+pub const AUTO_ROLLBACK_ACTION: &str = "automatic rollback";
 
 /// When and how a spec became current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,60 +72,62 @@ pub struct SpecStart {
     pub at: Timestamp,
     /// Whether the engine restored the spec automatically, in which case none of its tasks is
     /// older.
-    pub by_engine: bool,
+    pub is_auto_rollback: bool,
 }
 
 impl From<Timestamp> for SpecStart {
     fn from(at: Timestamp) -> Self {
-        Self { at, by_engine: false }
+        Self { at, is_auto_rollback: false }
     }
 }
 
 impl SpecVersion {
     /// Returns true if the spec was restored by a rollback that skep observed but did not start.
     pub fn is_rollback(&self) -> bool {
-        self.who.is_none() && matches!(self.action.as_deref(), Some(ROLLED_BACK | UNDONE))
+        self.who.is_none()
+            && matches!(self.action.as_deref(), Some(ROLLBACK_ACTION | AUTO_ROLLBACK_ACTION))
     }
 
     /// Returns when and how the spec became current.
     pub fn start(&self) -> SpecStart {
-        let by_engine = self.is_rollback() && self.action.as_deref() == Some(UNDONE);
-        SpecStart { at: self.at, by_engine }
+        let is_auto_rollback =
+            self.is_rollback() && self.action.as_deref() == Some(AUTO_ROLLBACK_ACTION);
+        SpecStart { at: self.at, is_auto_rollback }
     }
 
     /// Returns the most recent deploy through skep that included this spec.
-    pub fn deployed_here(&self) -> Option<&StackDeploy> {
+    pub fn last_skep_deploy(&self) -> Option<&StackDeploy> {
         self.deploys.iter().rfind(|deploy| deploy.who.is_some())
     }
 }
 
-impl SpecInForce {
+impl CurrentSpec {
     /// Creates a record of `spec` with no information about its origin.
     pub fn new(service: ServiceId, version: u64, spec: &Value) -> Self {
         let spec = spec.to_string().into();
-        let (since, previous, by, deployed) = (None, None, None, None);
-        Self { service, version, since, spec, previous, by, is_rollback: false, deployed }
+        let (since, previous, applied_by, deployed) = (None, None, None, None);
+        Self { service, version, since, spec, previous, applied_by, is_rollback: false, deployed }
     }
 
     /// Returns the action name of the rollback that restored this spec, if any. An automatic
     /// rollback is recognizable because it leaves no previous spec.
-    pub fn rollback(&self) -> Option<&'static str> {
-        let action = if self.previous.is_some() { ROLLED_BACK } else { UNDONE };
+    pub fn rollback_action(&self) -> Option<&'static str> {
+        let action = if self.previous.is_some() { ROLLBACK_ACTION } else { AUTO_ROLLBACK_ACTION };
         self.is_rollback.then_some(action)
     }
 }
 
-impl From<&Service> for SpecInForce {
+impl From<&Service> for CurrentSpec {
     fn from(service: &Service) -> Self {
         Self {
             service: service.id.clone(),
             version: service.version,
-            since: in_force_since(service),
+            since: current_since(service),
             spec: Arc::clone(&service.spec),
             previous: service.previous.clone(),
-            by: None,
+            applied_by: None,
             is_rollback: service.update.as_ref().is_some_and(UpdateStatus::is_rollback),
-            deployed: deployed_again(service),
+            deployed: detect_identical_deploy(service),
         }
     }
 }
@@ -134,10 +136,10 @@ impl From<&Service> for SpecInForce {
 ///
 /// An automatic rollback keeps the start time of the update that it reverts. While the rollback is
 /// in progress, the service's last modification time marks its start instead.
-fn in_force_since(service: &Service) -> Option<Timestamp> {
-    let update = service.update.as_ref().filter(|_| service.was_undone());
+fn current_since(service: &Service) -> Option<Timestamp> {
+    let update = service.update.as_ref().filter(|_| service.was_auto_rolled_back());
     match update.map(|update| &update.state) {
-        None => service.changed(),
+        None => service.spec_changed_at(),
         Some(UpdateState::RollbackStarted) => service.updated,
         Some(_) => None,
     }
@@ -145,8 +147,8 @@ fn in_force_since(service: &Service) -> Option<Timestamp> {
 
 /// Detects a stack deploy that rewrote an identical spec. Only a deploy does this, and it
 /// overwrites the service's rollback target.
-pub fn deployed_again(service: &Service) -> Option<StackDeploy> {
-    let is_equal = service.previous.as_ref().is_some_and(|before| *before == service.spec);
+pub fn detect_identical_deploy(service: &Service) -> Option<StackDeploy> {
+    let is_equal = service.previous.as_ref().is_some_and(|previous| *previous == service.spec);
     let at = service.updated.filter(|_| is_equal && service.stack.is_some())?;
     Some(StackDeploy { at, who: None })
 }

@@ -2,7 +2,7 @@
 //! `TaskTemplate.Resources.Limits.MemoryBytes`.
 
 /// Field labels by path, without the `TaskTemplate.` and `ContainerSpec.` prefixes.
-const NAMED: [(&str, &str); 46] = [
+const FIELD_LABELS: [(&str, &str); 46] = [
     ("Mode.Replicated.Replicas", "replicas"),
     ("Mode.ReplicatedJob.TotalCompletions", "completions"),
     ("Mode.ReplicatedJob.MaxConcurrent", "max concurrent"),
@@ -52,7 +52,7 @@ const NAMED: [(&str, &str); 46] = [
 ];
 
 /// Sections whose fields are labeled with a prefix and the field name, such as `update delay`.
-const PARTS: [(&str, &str); 4] = [
+const SECTION_LABELS: [(&str, &str); 4] = [
     ("UpdateConfig.", "update"),
     ("RollbackConfig.", "rollback"),
     ("RestartPolicy.", "restart"),
@@ -61,29 +61,34 @@ const PARTS: [(&str, &str); 4] = [
 
 /// Returns the label for a field. An unknown field keeps its path so that it can be found in the
 /// spec.
-pub fn words_of(path: &str) -> String {
+pub fn field_label(path: &str) -> String {
     let path = path.strip_prefix("TaskTemplate.").unwrap_or(path);
     let path = path.strip_prefix("ContainerSpec.").unwrap_or(path);
-    if let Some((_, words)) = NAMED.iter().find(|(named, _)| *named == path) {
-        return (*words).to_owned();
+    if let Some((_, label)) = FIELD_LABELS.iter().find(|(known_path, _)| *known_path == path) {
+        return (*label).to_owned();
     }
     if let Some(option) = path.strip_prefix("LogDriver.Options.") {
         return format!("log option {option}");
     }
-    let part = PARTS.iter().find_map(|(part, words)| Some((words, path.strip_prefix(part)?)));
-    part.map_or_else(|| path.to_owned(), |(part, field)| format!("{part}{}", spaced(field)))
+    let section = SECTION_LABELS
+        .iter()
+        .find_map(|(section, label)| Some((label, path.strip_prefix(section)?)));
+    section.map_or_else(
+        || path.to_owned(),
+        |(section, field)| format!("{section}{}", split_camel_case(field)),
+    )
 }
 
 /// Converts `FailureAction` to ` failure action`, including the leading space.
-fn spaced(field: &str) -> String {
-    let mut words = String::with_capacity(field.len() + 4);
+fn split_camel_case(field: &str) -> String {
+    let mut label = String::with_capacity(field.len() + 4);
     for letter in field.chars() {
         if letter.is_uppercase() {
-            words.push(' ');
+            label.push(' ');
         }
-        words.extend(letter.to_lowercase());
+        label.extend(letter.to_lowercase());
     }
-    words
+    label
 }
 
 #[cfg(test)]
@@ -92,7 +97,7 @@ mod tests {
 
     #[test]
     fn known_fields_get_a_label_and_unknown_fields_keep_their_path() {
-        for (path, words) in [
+        for (path, label) in [
             ("TaskTemplate.Resources.Limits.MemoryBytes", "memory limit"),
             ("TaskTemplate.ContainerSpec.Args", "command"),
             ("TaskTemplate.ContainerSpec.Healthcheck.StartPeriod", "health check start period"),
@@ -100,7 +105,7 @@ mod tests {
             ("UpdateConfig.FailureAction", "update failure action"),
             ("TaskTemplate.New.Thing", "New.Thing"),
         ] {
-            assert_eq!(words_of(path), words);
+            assert_eq!(field_label(path), label);
         }
     }
 }

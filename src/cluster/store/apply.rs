@@ -1,42 +1,43 @@
 //! Applies deltas, which are the only way for cluster state to enter the store.
 
-use super::{Kind, OpenList, Store};
+use super::{DataKind, OpenList, Store};
 use crate::{
     cluster::{
-        Beginning, ClusterInfo, Delta, ELECTION, Entry, Gravity, Leaderless, ListId, Meaning, Node,
-        Part, Subject, Timestamp, Unread, journal::NewEntry,
+        ClusterInfo, Delta, Entry, EntryCategory, EntryLevel, Leaderless, ListId,
+        MAX_ELECTION_TIME, Node, ProblemOnset, StatePart, Subject, Timestamp, UnavailableParts,
+        journal::NewEntry,
     },
-    text::span,
+    text::format_duration,
 };
 
 impl Store {
     /// Applies `delta`. `at` is the current time by the manager's clock, used for journal entries.
     pub fn apply(&mut self, delta: Delta, at: Timestamp) {
         match delta {
-            Delta::Cluster(info) => self.cluster(info, at),
+            Delta::Cluster(info) => self.set_cluster_info(info, at),
             Delta::Nodes(nodes) => {
-                self.hear_of_leader(&nodes, at);
+                self.update_leader(&nodes, at);
                 self.replace_nodes(nodes, at);
             }
-            Delta::Leaderless(told) => self.set_leaderless(Some(told)),
+            Delta::Leaderless(state) => self.set_leaderless(Some(state)),
             Delta::Services(services) => self.replace_services(services, at),
             Delta::Networks(networks) => self.replace_networks(networks),
             Delta::UnlistedNetwork(network) => self.add_unlisted_network(network),
             Delta::Secrets(secrets) => self.replace_secrets(secrets),
             Delta::Configs(configs) => self.replace_configs(configs),
-            Delta::Absent(part, id) => self.is_absent(part, id, at),
-            Delta::Unread(part, why) => {
-                if part == Part::Events {
-                    let text = format!("events may be missing from now on: {why}");
-                    self.note(at, "events", text, Gravity::Note);
+            Delta::Absent(part, id) => self.mark_absent(part, id, at),
+            Delta::Unavailable(part, reason) => {
+                if part == StatePart::Events {
+                    let text = format!("events may be missing from now on: {reason}");
+                    self.record_note(at, "events", text, EntryLevel::Note);
                 }
-                self.cannot_read(part, why);
+                self.mark_unavailable(part, reason);
             }
-            Delta::Silent(part, why, since) => self.falls_silent(part, why, since),
-            Delta::Gaps(part, why) => self.has_gaps(part, why, true),
-            Delta::Read(part) => self.is_read(part),
+            Delta::Unresponsive(part, reason, since) => self.mark_unresponsive(part, reason, since),
+            Delta::Incomplete(part, reason) => self.mark_incomplete(part, reason, true),
+            Delta::Available(part) => self.mark_available(part),
             Delta::TasksBegin(list, scope) => {
-                self.lists.insert(list, OpenList { scope, has_gaps: false });
+                self.lists.insert(list, OpenList { scope, is_incomplete: false });
             }
             Delta::Tasks(list, tasks) => {
                 if self.lists.contains_key(&list) {
@@ -44,101 +45,113 @@ impl Store {
                         self.upsert_task(list, task, at);
                     }
                 }
-                self.bound_tasks();
+                self.enforce_task_limit();
             }
-            Delta::TasksGaps(list, why) => self.list_has_gaps(list, why),
+            Delta::TasksIncomplete(list, reason) => self.mark_list_incomplete(list, reason),
             Delta::TasksEnd(list) => self.end_list(list, at),
             Delta::TasksAbort(list) => {
                 self.lists.remove(&list);
             }
-            Delta::Ended(task, end) => self.task_ended(task, end),
+            Delta::ContainerExited(task, exit) => self.set_container_exit(task, exit),
             Delta::Drifts(drifts) => self.replace_drifts(drifts),
-            Delta::Event(event) => self.note_event(event),
+            Delta::Event(event) => self.record_event(event),
         }
-        self.journal.order();
-        self.reckon();
+        self.journal.sort_if_needed();
+        self.recount_pending();
     }
 
     /// Updates the leader state from a node list. A current list always includes the leader, so a
     /// list without one is stale data from a manager that has lost its leader.
-    fn hear_of_leader(&mut self, nodes: &[Node], at: Timestamp) {
-        let is_led = nodes.iter().any(Node::is_leader) || nodes.iter().all(|n| n.manager.is_none());
-        let known = self.leaderless.as_ref().map(|told| told.since);
+    fn update_leader(&mut self, nodes: &[Node], at: Timestamp) {
+        let has_leader =
+            nodes.iter().any(Node::is_leader) || nodes.iter().all(|n| n.manager.is_none());
+        let leaderless_since = self.leaderless.as_ref().map(|state| state.since);
         if let Some(leader) = nodes.iter().find(|node| node.is_leader()) {
-            self.memory.leads(&leader.id, at);
+            self.observations.record_leader(&leader.id, at);
         }
-        let told = Leaderless { since: at, answering: Vec::new(), silent: 0 };
-        self.set_leaderless((!is_led).then_some(told));
-        if let Some(since) = known.filter(|since| is_led && since.age(at) >= ELECTION) {
+        let state = Leaderless { since: at, responding: Vec::new(), unresponsive: 0 };
+        self.set_leaderless((!has_leader).then_some(state));
+        if let Some(since) =
+            leaderless_since.filter(|since| has_leader && since.age(at) >= MAX_ELECTION_TIME)
+        {
             // The outage may be longer. A manager waits up to 30 s for the old leader before it
             // reports that there is none.
-            let text = format!("leader elected after at least {} without one", span(since.age(at)));
-            self.note(at, "cluster", text, Gravity::Bad);
+            let text = format!(
+                "leader elected after at least {} without one",
+                format_duration(since.age(at))
+            );
+            self.record_note(at, "cluster", text, EntryLevel::Bad);
         }
     }
 
-    fn set_leaderless(&mut self, mut told: Option<Leaderless>) {
-        if let (Some(new), Some(old)) = (&mut told, &self.leaderless) {
+    fn set_leaderless(&mut self, mut state: Option<Leaderless>) {
+        if let (Some(new), Some(old)) = (&mut state, &self.leaderless) {
             new.since = new.since.min(old.since);
         }
-        if self.leaderless != told {
-            self.leaderless = told;
-            self.moved(Kind::Swarm);
-            self.touched.swarm = true;
+        if self.leaderless != state {
+            self.leaderless = state;
+            self.bump_revision(DataKind::Swarm);
+            self.dirty.swarm = true;
         }
     }
 
     /// Adds a journal entry about skep itself, such as a change in the connection.
-    pub fn note(&mut self, at: Timestamp, name: &str, text: String, gravity: Gravity) {
-        let (subject, meaning) = (Subject::Other, Meaning::Other);
-        self.tell(at, NewEntry { kind: "skep", name, text, subject, gravity, meaning, who: None });
-        self.journal.order();
+    pub fn record_note(&mut self, at: Timestamp, name: &str, text: String, level: EntryLevel) {
+        let (subject, category) = (Subject::Other, EntryCategory::Other);
+        self.record_entry(
+            at,
+            NewEntry { kind: "skep", name, text, subject, level, category, user: None },
+        );
+        self.journal.sort_if_needed();
     }
 
-    /// Adds a journal entry for an action that the user `who` performed through skep.
-    pub fn note_action(
+    /// Adds a journal entry for an action that the user `user` performed through skep.
+    pub fn record_action(
         &mut self,
         at: Timestamp,
         (subject, name): (Subject, &str),
         text: String,
-        who: &str,
+        user: &str,
     ) {
-        let (gravity, meaning, who) = (Gravity::Note, Meaning::Action, Some(who));
-        self.tell(at, NewEntry { kind: "action", name, text, subject, gravity, meaning, who });
-        self.journal.order();
+        let (level, category, user) = (EntryLevel::Note, EntryCategory::Action, Some(user));
+        self.record_entry(
+            at,
+            NewEntry { kind: "action", name, text, subject, level, category, user },
+        );
+        self.journal.sort_if_needed();
     }
 
-    pub(in crate::cluster) fn tell(&mut self, at: Timestamp, line: NewEntry<'_>) {
-        self.moved(Kind::Journal);
-        self.journal.push(at, line);
+    pub(in crate::cluster) fn record_entry(&mut self, at: Timestamp, new_entry: NewEntry<'_>) {
+        self.bump_revision(DataKind::Journal);
+        self.journal.push(at, new_entry);
         if let Some(entry) = self.journal.iter().next_back() {
-            self.memory.read(entry);
+            self.observations.observe(entry);
         }
     }
 
     /// Loads the problem start times that an earlier skep session recorded.
-    pub fn recall_beginnings(&mut self, past: Vec<Beginning>) {
-        self.memory.recall_beginnings(past);
-        self.touched.all = true;
+    pub fn load_onsets(&mut self, past: Vec<ProblemOnset>) {
+        self.observations.load_onsets(past);
+        self.dirty.all = true;
     }
 
     /// Adds journal entries from before this store was created.
-    pub fn recall(&mut self, mut past: Vec<Entry>) {
+    pub fn load_history(&mut self, mut past: Vec<Entry>) {
         for entry in &past {
-            self.memory.read(entry);
+            self.observations.observe(entry);
         }
         for entry in self.missed_changes() {
-            self.memory.read(&entry);
+            self.observations.observe(&entry);
             past.push(entry);
         }
-        if self.journal.recall(past) {
-            self.moved(Kind::Journal);
-            self.touched.all = true;
+        if self.journal.merge_history(past) {
+            self.bump_revision(DataKind::Journal);
+            self.dirty.all = true;
         }
     }
 
-    fn cluster(&mut self, mut info: ClusterInfo, at: Timestamp) {
-        self.unread = Unread::default();
+    fn set_cluster_info(&mut self, mut info: ClusterInfo, at: Timestamp) {
+        self.unavailable = UnavailableParts::default();
         if info.id.is_empty() {
             // This connection does not report the cluster ID, so assume that it is the same Swarm.
             info.id = self.info.id.clone();
@@ -147,26 +160,26 @@ impl Store {
             let journal = std::mem::take(&mut self.journal);
             let mut tasks = std::mem::take(&mut self.tasks);
             tasks.clear();
-            let (revision, roll) = (self.revision, self.roll + 1);
-            *self = Self { journal, tasks, revision, roll, ..Self::default() };
-            self.moved_all();
-            self.touched.all = true;
-            self.note(
+            let (revision, names_revision) = (self.revision, self.names_revision + 1);
+            *self = Self { journal, tasks, revision, names_revision, ..Self::default() };
+            self.bump_all_revisions();
+            self.dirty.all = true;
+            self.record_note(
                 at,
                 "cluster",
                 format!("connected to a different Swarm: {}", info.id),
-                Gravity::Bad,
+                EntryLevel::Bad,
             );
         }
         // List IDs restart with each connection, so reset all IDs from the previous one.
         self.lists.clear();
         for group in self.by_service.values_mut() {
-            group.listed = ListId(0);
+            group.latest_list = ListId(0);
         }
         for row in self.tasks.rows_mut() {
-            row.seen = ListId(0);
+            row.last_seen = ListId(0);
         }
-        self.moved(Kind::Swarm);
+        self.bump_revision(DataKind::Swarm);
         self.info = info;
     }
 }

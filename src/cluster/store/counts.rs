@@ -1,6 +1,6 @@
 //! Task counts per service, per node and for the whole Swarm, updated incrementally.
 
-use super::{Kind, Store};
+use super::{DataKind, Store};
 use crate::cluster::{IdleSlots, Node, NodeId, NodeState, ServiceId, Task, TaskState};
 
 /// Cluster-wide counts of nodes, services and tasks.
@@ -31,7 +31,7 @@ pub struct Tally {
     /// Running tasks on nodes that are up.
     pub running: u64,
     /// Tasks that the orchestrator wants to be alive.
-    pub wanted: u64,
+    pub desired: u64,
     /// Tasks that completed successfully, such as those of a job.
     pub complete: u64,
     /// Failed tasks that are still in the task history.
@@ -48,55 +48,55 @@ pub struct Tally {
 ///
 /// The engine accepts arbitrarily large numbers. The cap is 16 TiB or 17,592 CPUs, which exceeds
 /// any real reservation or task count.
-const LARGEST: u64 = u64::MAX >> 20;
+const MAX_SUMMAND: u64 = u64::MAX >> 20;
 
 impl Tally {
-    pub(super) fn add(&mut self, one: Self, add: bool) {
+    pub(super) fn add(&mut self, other: Self, add: bool) {
         let pairs = [
-            (&mut self.running, one.running),
-            (&mut self.wanted, one.wanted),
-            (&mut self.complete, one.complete),
-            (&mut self.failed, one.failed),
-            (&mut self.all, one.all),
-            (&mut self.nano_cpus, one.nano_cpus),
-            (&mut self.memory, one.memory),
+            (&mut self.running, other.running),
+            (&mut self.desired, other.desired),
+            (&mut self.complete, other.complete),
+            (&mut self.failed, other.failed),
+            (&mut self.all, other.all),
+            (&mut self.nano_cpus, other.nano_cpus),
+            (&mut self.memory, other.memory),
         ];
         for (sum, n) in pairs {
             *sum = if add { *sum + n } else { sum.saturating_sub(n) };
         }
     }
 
-    pub(super) fn swap(&mut self, was: Self, is: Self) {
-        self.add(was, false);
-        self.add(is, true);
+    pub(super) fn replace(&mut self, old: Self, new: Self) {
+        self.add(old, false);
+        self.add(new, true);
     }
 }
 
 /// The properties of a node that affect how its tasks are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct NodeStatus {
     is_up: bool,
     never_joined: bool,
 }
 
-impl Standing {
+impl NodeStatus {
     /// Returns the status of `node`. An unknown node is assumed to be up.
-    pub(super) fn of(node: Option<&Node>) -> Self {
+    pub(super) fn from_node(node: Option<&Node>) -> Self {
         Self {
             is_up: node.is_none_or(Node::is_up),
             never_joined: node.is_some_and(Node::never_joined),
         }
     }
 
-    fn weigh(self, task: &Task) -> Tally {
+    fn tally_task(self, task: &Task) -> Tally {
         let reserved = &task.spec.reserved;
-        let wanted = task.is_wanted() && !self.never_joined;
+        let is_desired = task.is_wanted() && !self.never_joined;
         let (nano_cpus, memory) =
-            if wanted { (reserved.nano_cpus, reserved.memory) } else { (0, 0) };
-        let (nano_cpus, memory) = (nano_cpus.min(LARGEST), memory.min(LARGEST));
+            if is_desired { (reserved.nano_cpus, reserved.memory) } else { (0, 0) };
+        let (nano_cpus, memory) = (nano_cpus.min(MAX_SUMMAND), memory.min(MAX_SUMMAND));
         Tally {
             running: u64::from(task.state == TaskState::Running && self.is_up),
-            wanted: u64::from(wanted),
+            desired: u64::from(is_desired),
             complete: u64::from(task.state == TaskState::Complete),
             failed: u64::from(task.state.is_failure()),
             all: 1,
@@ -108,7 +108,7 @@ impl Standing {
 
 /// A service's running tasks compared with its desired tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Missing {
+pub struct ServiceProgress {
     /// The number of running tasks on nodes that are up.
     pub running: u64,
     /// The number of tasks that should be running, including those that have finished their work.
@@ -116,22 +116,22 @@ pub struct Missing {
     /// The completed and total task counts, if the service is a job.
     pub job: Option<(u64, u64)>,
     /// The idle slots. Always empty for a job.
-    pub rests: IdleSlots,
+    pub idle: IdleSlots,
 }
 
-impl Missing {
+impl ServiceProgress {
     /// Returns true if the service is not missing any tasks.
-    pub fn none(&self) -> bool {
+    pub fn is_satisfied(&self) -> bool {
         match self.job {
             Some((done, total)) => done >= total || self.running >= self.desired,
-            None => self.lacking() == 0,
+            None => self.shortfall() == 0,
         }
     }
 
     /// Returns the number of tasks that should be running now but are not.
-    pub fn lacking(&self) -> u64 {
-        let well = self.running + self.rests.done + self.rests.waiting;
-        self.desired.saturating_sub(well)
+    pub fn shortfall(&self) -> u64 {
+        let healthy = self.running + self.idle.done + self.idle.waiting;
+        self.desired.saturating_sub(healthy)
     }
 }
 
@@ -152,96 +152,97 @@ impl Store {
             }
         }
         let quorum = self.quorum();
-        (health.managers, health.reachable) = (quorum.total(), quorum.kept());
+        (health.managers, health.reachable) = (quorum.total(), quorum.reachable());
         self.health = health;
     }
 
     /// Returns the contribution of `task` to the task counts.
-    pub(super) fn weigh(&self, task: &Task) -> Tally {
+    pub(super) fn tally_task(&self, task: &Task) -> Tally {
         let node = task.node.as_ref().and_then(|id| self.nodes.get(id));
-        Standing::of(node).weigh(task)
+        NodeStatus::from_node(node).tally_task(task)
     }
 
     /// Returns true if `task` is assigned to a node that never finished joining. Global services
     /// create such tasks, and they never start.
-    pub fn is_for_nobody(&self, task: &Task) -> bool {
+    pub fn is_on_unjoined_node(&self, task: &Task) -> bool {
         task.node.as_ref().and_then(|id| self.nodes.get(id)).is_some_and(Node::never_joined)
     }
 
     /// Marks the task's service and node as dirty. Does nothing before the first full task list,
     /// because services use the engine's counts until then and that list marks everything dirty.
-    pub(super) fn touch(&mut self, task: &Task) {
+    pub(super) fn mark_dirty(&mut self, task: &Task) {
         if !self.tasks_known {
             return;
         }
         if let Some(node) = &task.node
-            && !self.touched.loads.contains(node)
+            && !self.dirty.node_tasks.contains(node)
         {
-            self.touched.loads.insert(node.clone());
+            self.dirty.node_tasks.insert(node.clone());
         }
-        if !self.unreckoned.contains(&task.service) {
-            self.unreckoned.insert(task.service.clone());
+        if !self.pending_recount.contains(&task.service) {
+            self.pending_recount.insert(task.service.clone());
         }
-        if !self.touched.services.contains(&task.service) {
-            self.touched.services.insert(task.service.clone());
+        if !self.dirty.services.contains(&task.service) {
+            self.dirty.services.insert(task.service.clone());
         }
     }
 
     /// Recounts the tasks on a node whose status has changed.
-    pub(super) fn recount_on(&mut self, node: &NodeId, was: Standing, is: Standing) {
-        let Some(group) = self.by_node.get(node).filter(|_| was != is) else { return };
-        let places = group.tasks.clone();
-        self.moved(Kind::Tasks);
-        for place in places {
-            let Some(row) = self.tasks.row(place) else { continue };
-            let (was, is) = (was.weigh(&row.task), is.weigh(&row.task));
-            if was == is {
+    pub(super) fn recount_on(&mut self, node: &NodeId, old: NodeStatus, new: NodeStatus) {
+        let Some(group) = self.by_node.get(node).filter(|_| old != new) else { return };
+        let indexes = group.tasks.clone();
+        self.bump_revision(DataKind::Tasks);
+        for index in indexes {
+            let Some(row) = self.tasks.row(index) else { continue };
+            let (old, new) = (old.tally_task(&row.task), new.tally_task(&row.task));
+            if old == new {
                 continue;
             }
             let service = &row.task.service;
-            self.total.swap(was, is);
+            self.total.replace(old, new);
             if let Some(group) = self.by_node.get_mut(node) {
-                group.tally.swap(was, is);
+                group.tally.replace(old, new);
             }
             if let Some(group) = self.by_service.get_mut(service) {
-                group.tally.swap(was, is);
+                group.tally.replace(old, new);
                 group.revision = self.revision;
             }
-            self.unreckoned.insert(service.clone());
-            self.touched.services.insert(service.clone());
+            self.pending_recount.insert(service.clone());
+            self.dirty.services.insert(service.clone());
         }
     }
 
     /// Recounts the tasks of a job's current iteration, ignoring those from earlier iterations.
-    fn reckon_job(&mut self, id: &ServiceId) {
+    fn recount_job(&mut self, id: &ServiceId) {
         let Some(service) = self.services.get(id).filter(|s| s.mode.is_job()) else { return };
-        let (mut done, mut wanted) = (0, 0);
-        for task in self.tasks_of(id).filter(|t| service.is_of_this_run(t)) {
+        let (mut done, mut desired) = (0, 0);
+        for task in self.tasks_of(id).filter(|t| service.is_current_iteration(t)) {
             done += u64::from(task.state == TaskState::Complete);
-            wanted += u64::from(task.is_wanted() && !self.is_for_nobody(task));
+            desired += u64::from(task.is_wanted() && !self.is_on_unjoined_node(task));
         }
-        self.by_service.entry_ref(id).or_default().last_run = (done, wanted);
+        self.by_service.entry_ref(id).or_default().job_progress = (done, desired);
     }
 
     /// Updates the cluster-wide totals for all services that need a recount.
-    pub(super) fn reckon(&mut self) {
-        if self.unreckoned.is_empty() {
+    pub(super) fn recount_pending(&mut self) {
+        if self.pending_recount.is_empty() {
             return;
         }
-        for id in std::mem::take(&mut self.unreckoned) {
-            self.reckon_job(&id);
-            if !self.reckon_rests(&id) {
-                self.unreckoned.insert(id.clone());
+        for id in std::mem::take(&mut self.pending_recount) {
+            self.recount_job(&id);
+            if !self.recount_idle_slots(&id) {
+                self.pending_recount.insert(id.clone());
             }
             let fresh = self.services.get(&id).map(|service| {
-                let m = self.missing(service);
-                let missing = if m.none() { 0 } else { m.lacking() };
+                let progress = self.service_progress(service);
+                let missing = if progress.is_satisfied() { 0 } else { progress.shortfall() };
                 let converged = usize::from(self.is_converged(service));
                 let updating = usize::from(service.is_updating());
-                let (running, missing) = (m.running.min(LARGEST), missing.min(LARGEST));
+                let (running, missing) =
+                    (progress.running.min(MAX_SUMMAND), missing.min(MAX_SUMMAND));
                 SwarmHealth { converged, updating, running, missing, ..SwarmHealth::default() }
             });
-            let is_gone = fresh.is_none();
+            let is_removed = fresh.is_none();
             let group = self.by_service.entry_ref(&id).or_default();
             let before = std::mem::replace(&mut group.health, fresh.unwrap_or_default());
             let (after, sum) = (&group.health, &mut self.health);
@@ -249,7 +250,7 @@ impl Store {
             sum.updating = sum.updating + after.updating - before.updating;
             sum.running = sum.running + after.running - before.running;
             sum.missing = sum.missing + after.missing - before.missing;
-            if is_gone && group.tasks.is_empty() {
+            if is_removed && group.tasks.is_empty() {
                 self.by_service.remove(&id);
             }
         }

@@ -1,9 +1,9 @@
 //! The store, which holds the last known state of a Swarm and the counters and indexes for views.
 
 mod apply;
+mod availability;
 mod containers;
 mod counts;
-mod forget;
 mod nodes;
 mod objects;
 mod revisions;
@@ -18,15 +18,15 @@ use hashbrown::{HashMap, HashSet};
 use task_slab::TaskSlab;
 
 use super::{
-    ClusterInfo, Config, ConfigId, ContainerEnd, Drift, Entry, IdleSlots, Journal, Leaderless,
-    ListId, Meaning, Mode, Network, NetworkId, Node, NodeId, Observations, Part, Relations,
-    Resources, Scope, Secret, SecretId, Service, ServiceId, Subject, Task, TaskId, TaskState,
-    Timestamp, Unread, UpdateStatus,
+    ClusterInfo, Config, ConfigId, ContainerExit, Drift, Entry, EntryCategory, IdleSlots, Journal,
+    Leaderless, ListId, ListScope, Mode, Network, NetworkId, Node, NodeId, Observations, Relations,
+    Resources, Secret, SecretId, Service, ServiceId, StatePart, Subject, Task, TaskId, TaskState,
+    Timestamp, UnavailableParts, UpdateStatus,
 };
 
-pub use counts::{Missing, SwarmHealth, Tally};
+pub use counts::{ServiceProgress, SwarmHealth, Tally};
 pub use objects::StackProgress;
-pub use revisions::Kind;
+pub use revisions::DataKind;
 pub use task_slab::TaskRef;
 
 /// The last known state of one Swarm. Reads have no side effects, and all updates from the cluster
@@ -38,97 +38,97 @@ pub struct Store {
     pub(super) nodes: HashMap<NodeId, Node>,
     pub(super) services: HashMap<ServiceId, Arc<Service>>,
     pub(super) tasks: TaskSlab,
-    pub(super) by_service: HashMap<ServiceId, Group>,
-    pub(super) by_node: HashMap<NodeId, Group>,
+    pub(super) by_service: HashMap<ServiceId, TaskGroup>,
+    pub(super) by_node: HashMap<NodeId, TaskGroup>,
     pub(super) total: Tally,
     pub(super) health: SwarmHealth,
     /// Services whose contribution to `health` needs to be recalculated.
-    pub(super) unreckoned: HashSet<ServiceId>,
+    pub(super) pending_recount: HashSet<ServiceId>,
     /// A counter that increases when a service or node is added, removed or renamed.
-    pub(super) roll: u64,
+    pub(super) names_revision: u64,
     pub(super) lists: HashMap<ListId, OpenList>,
     pub(super) tasks_known: bool,
     /// True once a service list has been received.
     pub(super) services_listed: bool,
     /// The time when the last full task list was received.
-    pub(super) tasks_heard: Option<Timestamp>,
-    pub(super) unread: Unread,
+    pub(super) tasks_listed_at: Option<Timestamp>,
+    pub(super) unavailable: UnavailableParts,
     pub(super) networks: HashMap<NetworkId, Network>,
     /// Networks that services use but that are missing from the network list.
     pub(super) unlisted: HashMap<NetworkId, Network>,
     pub(super) secrets: HashMap<SecretId, Secret>,
     pub(super) configs: HashMap<ConfigId, Config>,
     /// Which of the network, secret and config lists have been received.
-    pub(super) listed: HashSet<Part>,
+    pub(super) listed: HashSet<StatePart>,
     /// Nonexistent objects that services reference, with the time when each was found missing.
-    pub(super) absent: HashMap<(Part, Arc<str>), Timestamp>,
+    pub(super) absent: HashMap<(StatePart, Arc<str>), Timestamp>,
     /// Built from the services on first use.
     pub(super) relations: OnceLock<Relations>,
     /// Stacks that have drifted from their last deploy.
     pub(super) drifts: Option<Vec<Drift>>,
     /// Container exit details, for the tasks whose nodes have been queried.
-    pub(super) ends: HashMap<TaskId, ContainerEnd>,
-    pub(super) touched: Touched,
-    pub(super) memory: Observations,
+    pub(super) container_exits: HashMap<TaskId, ContainerExit>,
+    pub(super) dirty: DirtySet,
+    pub(super) observations: Observations,
     pub(super) journal: Journal,
     revision: u64,
     revisions: revisions::Revisions,
 }
 
-/// The objects that have changed since the last call to [`Store::take_touched`].
+/// The objects that have changed since the last call to [`Store::take_dirty`].
 #[derive(Clone, Debug, Default)]
-pub struct Touched {
+pub struct DirtySet {
     /// Services that changed or whose tasks changed.
     pub services: HashSet<ServiceId>,
     /// Nodes that changed.
     pub nodes: HashSet<NodeId>,
     /// Nodes whose tasks changed.
-    pub loads: HashSet<NodeId>,
+    pub node_tasks: HashSet<NodeId>,
     /// True if cluster-wide rules need to run again.
     pub swarm: bool,
     /// True if a change may affect every object, as when a node joins, leaves or becomes active.
     pub all: bool,
 }
 
-impl Touched {
+impl DirtySet {
     /// Returns true if nothing has changed.
     pub fn is_empty(&self) -> bool {
         !self.all
             && !self.swarm
             && self.services.is_empty()
             && self.nodes.is_empty()
-            && self.loads.is_empty()
+            && self.node_tasks.is_empty()
     }
 }
 
 /// A task list that is still being received.
 #[derive(Clone, Debug)]
 pub(super) struct OpenList {
-    pub scope: Scope,
+    pub scope: ListScope,
     /// True if some tasks in the list were unreadable.
-    pub has_gaps: bool,
+    pub is_incomplete: bool,
 }
 
 /// The tasks of one service or one node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Group {
+pub(super) struct TaskGroup {
     /// The slab indexes of the tasks, unordered.
     pub tasks: Vec<u32>,
     pub tally: Tally,
     /// The newest completed list for this service. It prevents an older list that is still
     /// streaming from restoring a deleted task.
-    pub listed: ListId,
+    pub latest_list: ListId,
     /// The time when that list was received.
-    pub heard: Option<Timestamp>,
+    pub listed_at: Option<Timestamp>,
     /// The time when a list first showed that no tasks were left.
-    pub emptied: Option<Timestamp>,
+    pub emptied_at: Option<Timestamp>,
     /// The store revision at which a task in the group last changed.
     pub revision: u64,
     /// The service's contribution to the cluster-wide totals.
     pub health: SwarmHealth,
     /// The completed and desired task counts of a job's current iteration.
-    pub last_run: (u64, u64),
-    pub rests: IdleSlots,
+    pub job_progress: (u64, u64),
+    pub idle: IdleSlots,
 }
 
 impl Store {
@@ -144,8 +144,8 @@ impl Store {
     }
 
     /// Returns the time when the service's tasks were last listed.
-    pub fn tasks_heard(&self, service: &ServiceId) -> Option<Timestamp> {
-        self.by_service.get(service).and_then(|group| group.heard).max(self.tasks_heard)
+    pub fn tasks_listed_at(&self, service: &ServiceId) -> Option<Timestamp> {
+        self.by_service.get(service).and_then(|group| group.listed_at).max(self.tasks_listed_at)
     }
 
     /// Returns true once a full task list has been read, so that tasks can be counted.
@@ -154,36 +154,40 @@ impl Store {
     }
 
     /// Returns the parts that can't be read through the current connection.
-    pub fn unread(&self) -> &Unread {
-        &self.unread
+    pub fn unavailable(&self) -> &UnavailableParts {
+        &self.unavailable
     }
 
     /// Returns false if the node list is unavailable, so nodes may be missing from the store.
     pub fn nodes_known(&self) -> bool {
-        self.unread.why(Part::Nodes).is_none()
+        self.unavailable.reason(StatePart::Nodes).is_none()
     }
 
     /// Returns true unless the service list is unavailable or incomplete.
     pub fn services_known(&self) -> bool {
-        self.unread.why(Part::Services).is_none()
+        self.unavailable.reason(StatePart::Services).is_none()
     }
 
     /// Returns true if the task list is unavailable or incomplete, so that only the engine's task
     /// counts are reliable.
-    pub fn tasks_refused(&self) -> bool {
-        self.unread.why(Part::Tasks).is_some()
+    pub fn tasks_unavailable(&self) -> bool {
+        self.unavailable.reason(StatePart::Tasks).is_some()
     }
 
     /// Returns true once everything that is available has been read, so that rules can run.
     pub fn is_loaded(&self) -> bool {
-        self.tasks_known || self.tasks_refused()
+        self.tasks_known || self.tasks_unavailable()
     }
 
     /// Returns the number of running tasks, using the engine's counts until tasks have loaded.
     /// Returns `None` if both tasks and services are unavailable.
     pub fn running(&self) -> Option<u64> {
-        let is_told = self.services_known() || self.tasks_known && !self.tasks_refused();
-        is_told.then_some(if self.tasks_known { self.total.running } else { self.health.running })
+        let is_available = self.services_known() || self.tasks_known && !self.tasks_unavailable();
+        is_available.then_some(if self.tasks_known {
+            self.total.running
+        } else {
+            self.health.running
+        })
     }
 
     /// Returns all nodes in arbitrary order.
@@ -214,16 +218,16 @@ impl Store {
         self.services.get(id).map(|s| &**s)
     }
 
-    pub fn service_named(&self, name: &str) -> Option<&Service> {
+    pub fn service_by_name(&self, name: &str) -> Option<&Service> {
         self.services().find(|s| &*s.name == name)
     }
 
     /// Finds a service by name, ID or unique ID prefix.
-    pub fn service_called(&self, called: &str) -> Option<&Service> {
-        let mut begin =
-            self.services().filter(|s| !called.is_empty() && s.id.as_str().starts_with(called));
-        let only = begin.next().filter(|_| begin.next().is_none());
-        self.service_named(called).or(only)
+    pub fn resolve_service(&self, query: &str) -> Option<&Service> {
+        let mut matches =
+            self.services().filter(|s| !query.is_empty() && s.id.as_str().starts_with(query));
+        let unique_match = matches.next().filter(|_| matches.next().is_none());
+        self.service_by_name(query).or(unique_match)
     }
 
     pub fn task(&self, id: &TaskId) -> Option<&Task> {
@@ -231,38 +235,43 @@ impl Store {
     }
 
     /// Returns the referenced task, if it is still in the store.
-    pub fn task_at(&self, place: TaskRef) -> Option<&Task> {
-        self.tasks.at(place)
+    pub fn task_at(&self, task_ref: TaskRef) -> Option<&Task> {
+        self.tasks.get(task_ref)
     }
 
     /// Returns a compact reference to the task with this ID.
-    pub fn place_of(&self, id: &TaskId) -> Option<TaskRef> {
-        self.tasks.place(self.tasks.find(id)?)
+    pub fn task_ref(&self, id: &TaskId) -> Option<TaskRef> {
+        self.tasks.task_ref(self.tasks.find(id)?)
     }
 
     /// Returns a service's tasks in arbitrary order, including task history.
     pub fn tasks_of(&self, service: &ServiceId) -> impl Iterator<Item = &Task> {
-        self.placed_of(service).map(|(_, task)| task)
+        self.task_refs_of(service).map(|(_, task)| task)
     }
 
     /// Like [`Self::tasks_of`], but also returns a reference to each task.
-    pub fn placed_of(&self, service: &ServiceId) -> impl Iterator<Item = (TaskRef, &Task)> {
-        self.placed(self.by_service.get(service))
+    pub fn task_refs_of(&self, service: &ServiceId) -> impl Iterator<Item = (TaskRef, &Task)> {
+        self.group_tasks(self.by_service.get(service))
     }
 
     /// Returns a node's tasks in arbitrary order, including task history.
     pub fn tasks_on(&self, node: &NodeId) -> impl Iterator<Item = &Task> {
-        self.placed_on(node).map(|(_, task)| task)
+        self.task_refs_on(node).map(|(_, task)| task)
     }
 
     /// Like [`Self::tasks_on`], but also returns a reference to each task.
-    pub fn placed_on(&self, node: &NodeId) -> impl Iterator<Item = (TaskRef, &Task)> {
-        self.placed(self.by_node.get(node))
+    pub fn task_refs_on(&self, node: &NodeId) -> impl Iterator<Item = (TaskRef, &Task)> {
+        self.group_tasks(self.by_node.get(node))
     }
 
-    fn placed<'s>(&'s self, group: Option<&'s Group>) -> impl Iterator<Item = (TaskRef, &'s Task)> {
-        let places = group.map_or(&[][..], |g| &g.tasks);
-        places.iter().filter_map(|at| Some((self.tasks.place(*at)?, &self.tasks.row(*at)?.task)))
+    fn group_tasks<'s>(
+        &'s self,
+        group: Option<&'s TaskGroup>,
+    ) -> impl Iterator<Item = (TaskRef, &'s Task)> {
+        let indexes = group.map_or(&[][..], |g| &g.tasks);
+        indexes
+            .iter()
+            .filter_map(|index| Some((self.tasks.task_ref(*index)?, &self.tasks.row(*index)?.task)))
     }
 
     /// Returns the IDs of services that have tasks, including removed services, in arbitrary order.
@@ -276,8 +285,8 @@ impl Store {
     }
 
     /// Returns a revision that changes when a service or node is added, removed or renamed.
-    pub fn roll(&self) -> u64 {
-        self.roll
+    pub fn names_revision(&self) -> u64 {
+        self.names_revision
     }
 
     /// Returns the task counts for a service.
@@ -292,23 +301,27 @@ impl Store {
 
     /// Returns the time of the last spec change, from the service object or from skep's own
     /// observations.
-    pub fn changed(&self, service: &Service) -> Option<Timestamp> {
-        let is_told = service.update.is_some() || service.previous.is_none();
-        let about = Subject::Service(service.id.clone());
-        let mut seen = self.memory.changes(&about).rev().filter(|c| c.meaning == Meaning::Change);
-        match seen.next() {
-            Some(change) if !is_told => Some(change.at),
-            _ => service.changed(),
+    pub fn spec_changed_at(&self, service: &Service) -> Option<Timestamp> {
+        let is_available = service.update.is_some() || service.previous.is_none();
+        let subject = Subject::Service(service.id.clone());
+        let mut observed = self
+            .observations
+            .changes(&subject)
+            .rev()
+            .filter(|c| c.category == EntryCategory::Change);
+        match observed.next() {
+            Some(change) if !is_available => Some(change.at),
+            _ => service.spec_changed_at(),
         }
     }
 
     /// Returns the latest failed task of the previous spec, if several of them failed in the
     /// minutes before that spec was replaced.
     pub fn failed_before_change(&self, service: &Service) -> Option<&Task> {
-        const SHORTLY: std::time::Duration = std::time::Duration::from_secs(180);
+        const WINDOW: std::time::Duration = std::time::Duration::from_secs(180);
         let template = service.previous_template.filter(|t| *t != service.template)?;
-        let changed = self.changed(service)?;
-        let is_shortly_before = |at: Timestamp| at <= changed && at.age(changed) <= SHORTLY;
+        let changed_at = self.spec_changed_at(service)?;
+        let is_shortly_before = |at: Timestamp| at <= changed_at && at.age(changed_at) <= WINDOW;
         let failed = self.tasks_of(&service.id).filter(|t| {
             t.failed() && t.spec.template == template && t.since.is_some_and(is_shortly_before)
         });
@@ -330,8 +343,8 @@ impl Store {
     /// the node has any.
     pub fn reserved_on(&self, node: &Node) -> Resources {
         let tally = self.node_tally(&node.id);
-        let (nano_cpus, memory) = (tally.nano_cpus, tally.memory);
-        let mut sum = Resources { nano_cpus, memory, generic: Vec::new() };
+        let (nano_cpus, memory_bytes) = (tally.nano_cpus, tally.memory);
+        let mut sum = Resources { nano_cpus, memory: memory_bytes, generic: Vec::new() };
         // Few nodes have generic resources, so this scan rarely runs.
         if !node.generic.is_empty() {
             for (kind, n) in self
@@ -347,7 +360,7 @@ impl Store {
 
     /// Returns the unreserved resources of `node`.
     pub fn free_on(&self, node: &Node) -> Resources {
-        node.capacity().less(&self.reserved_on(node))
+        node.capacity().saturating_sub(&self.reserved_on(node))
     }
 
     /// Returns cluster-wide health counters.
@@ -365,34 +378,34 @@ impl Store {
     }
 
     /// Returns the history that skep has observed and that the API does not provide.
-    pub fn memory(&self) -> &Observations {
-        &self.memory
+    pub fn observations(&self) -> &Observations {
+        &self.observations
     }
 
     /// Returns the objects that have changed since the last call.
-    pub fn take_touched(&mut self) -> Touched {
-        std::mem::take(&mut self.touched)
+    pub fn take_dirty(&mut self) -> DirtySet {
+        std::mem::take(&mut self.dirty)
     }
 
     /// Returns the journal entries that have not been written to disk yet.
-    pub fn take_unkept(&mut self) -> Vec<Entry> {
-        self.journal.take_unkept()
+    pub fn take_unpersisted(&mut self) -> Vec<Entry> {
+        self.journal.take_unpersisted()
     }
 
     /// Returns a service's progress, using the engine's counts until tasks have loaded.
-    pub fn missing(&self, service: &Service) -> Missing {
+    pub fn service_progress(&self, service: &Service) -> ServiceProgress {
         let tally = self.tally(&service.id);
         let counts = service.counts.unwrap_or_default();
-        let (done, wanted) = match self.by_service.get(&service.id) {
-            Some(group) if self.tasks_known => group.last_run,
+        let (done, remaining) = match self.by_service.get(&service.id) {
+            Some(group) if self.tasks_known => group.job_progress,
             None if self.tasks_known => (0, 0),
             _ => (counts.completed, counts.desired),
         };
-        let rests = self.by_service.get(&service.id).map(|g| g.rests).unwrap_or_default();
-        let rests = if service.mode.is_job() { IdleSlots::default() } else { rests };
+        let idle = self.by_service.get(&service.id).map(|g| g.idle).unwrap_or_default();
+        let idle = if service.mode.is_job() { IdleSlots::default() } else { idle };
         // A global service's finished tasks are no longer desired, but their slots still count.
-        let stay = tally.wanted + rests.done + rests.given_up;
-        let global = if self.tasks_known { stay } else { counts.desired };
+        let global_slots = tally.desired + idle.done + idle.given_up;
+        let global = if self.tasks_known { global_slots } else { counts.desired };
         let running = if self.tasks_known { tally.running } else { counts.running };
         let (desired, job) = match service.mode {
             Mode::Replicated(n) => (n, None),
@@ -400,24 +413,24 @@ impl Store {
             Mode::ReplicatedJob { concurrent, total } => {
                 (concurrent.min(total.saturating_sub(done)), Some((done, total)))
             }
-            Mode::GlobalJob => (wanted, Some((done, done + wanted))),
+            Mode::GlobalJob => (remaining, Some((done, done + remaining))),
         };
-        Missing { running, desired, job, rests }
+        ServiceProgress { running, desired, job, idle }
     }
 
     /// Returns true if all desired tasks are running and no update is unfinished.
     pub fn is_converged(&self, service: &Service) -> bool {
-        let is_half_way = service.update.as_ref().is_some_and(UpdateStatus::is_half_way);
-        !service.is_unread && !is_half_way && self.missing(service).none()
+        let is_unfinished = service.update.as_ref().is_some_and(UpdateStatus::is_unfinished);
+        !service.is_unreadable && !is_unfinished && self.service_progress(service).is_satisfied()
     }
 
     /// Replaces task IDs in an engine message with task names.
-    pub fn with_names(&self, said: &str) -> String {
-        let named = |word: &str| match self.task(&word.into()) {
+    pub fn replace_task_ids(&self, message: &str) -> String {
+        let replace_id = |word: &str| match self.task(&word.into()) {
             Some(task) => self.task_name(task),
             None => word.to_owned(),
         };
-        said.split(' ').map(named).collect::<Vec<_>>().join(" ")
+        message.split(' ').map(replace_id).collect::<Vec<_>>().join(" ")
     }
 
     /// Returns a task's name in the style of the Docker CLI, such as `web.2`.
@@ -427,7 +440,7 @@ impl Store {
     pub fn task_name(&self, task: &Task) -> String {
         let service = self.services.get(&task.service);
         let name = service.map_or(task.service.as_str(), |s| &*s.name);
-        if task.slot > 0 || service.is_some_and(|s| s.mode.counts_from_0()) {
+        if task.slot > 0 || service.is_some_and(|s| s.mode.has_zero_based_slots()) {
             format!("{name}.{}", task.slot)
         } else if let Some(node) = &task.node {
             format!("{name}.{}", self.hostname(node))
@@ -442,14 +455,16 @@ impl Store {
     }
 
     /// Returns true if another node has the same hostname, so that only the ID is unambiguous.
-    pub fn shares_name(&self, node: &Node) -> bool {
+    pub fn has_duplicate_hostname(&self, node: &Node) -> bool {
         self.nodes().any(|other| other.id != node.id && other.hostname == node.hostname)
     }
 
     /// Returns a node's hostname, followed by its short ID if the hostname is ambiguous.
     pub fn node_label(&self, id: &NodeId) -> String {
         match self.nodes.get(id) {
-            Some(node) if self.shares_name(node) => format!("{} ({})", node.hostname, id.short()),
+            Some(node) if self.has_duplicate_hostname(node) => {
+                format!("{} ({})", node.hostname, id.short())
+            }
             _ => self.hostname(id).to_owned(),
         }
     }

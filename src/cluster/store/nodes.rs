@@ -1,55 +1,62 @@
 //! Applies node lists to the store.
 
-use super::{Kind, Store, counts::Standing};
-use crate::cluster::{Gravity, Meaning, Node, NodeState, Subject, Timestamp, journal::NewEntry};
+use super::{DataKind, Store, counts::NodeStatus};
+use crate::cluster::{
+    EntryCategory, EntryLevel, Node, NodeState, Subject, Timestamp, journal::NewEntry,
+};
 
 impl Store {
     pub(super) fn replace_nodes(&mut self, nodes: Vec<Node>, at: Timestamp) {
         let was_known = !self.nodes.is_empty();
-        let same = nodes.len() == self.nodes.len()
+        let is_unchanged = nodes.len() == self.nodes.len()
             && nodes.iter().all(|n| self.nodes.get(&n.id) == Some(n));
-        if same {
+        if is_unchanged {
             return;
         }
-        self.moved(Kind::Nodes);
+        self.bump_revision(DataKind::Nodes);
         let mut old = std::mem::take(&mut self.nodes);
         self.nodes.reserve(nodes.len());
         // Nodes whose change affects how their tasks are counted.
-        let mut flipped = Vec::new();
-        let mut same_roll = true;
+        let mut to_recount = Vec::new();
+        let mut same_names = true;
         for node in nodes {
             match old.remove(&node.id) {
                 Some(before) => {
-                    same_roll &= before.hostname == node.hostname;
-                    let (was, is) = (Standing::of(Some(&before)), Standing::of(Some(&node)));
-                    if was != is {
-                        flipped.push((node.id.clone(), was, is));
+                    same_names &= before.hostname == node.hostname;
+                    let (old_status, new_status) =
+                        (NodeStatus::from_node(Some(&before)), NodeStatus::from_node(Some(&node)));
+                    if old_status != new_status {
+                        to_recount.push((node.id.clone(), old_status, new_status));
                     }
                     self.node_changed(&before, &node, at);
                     self.journal_node(&before, &node, at);
                 }
                 None => {
-                    same_roll = false;
-                    let is = Standing::of(Some(&node));
-                    flipped.push((node.id.clone(), Standing::of(None), is));
+                    same_names = false;
+                    let new_status = NodeStatus::from_node(Some(&node));
+                    to_recount.push((node.id.clone(), NodeStatus::from_node(None), new_status));
                     if was_known {
                         let text = format!("joined as {}", node.role);
-                        self.tell_node(&node, text, at);
+                        self.record_node_entry(&node, text, at);
                     }
                 }
             }
             self.nodes.insert(node.id.clone(), node);
         }
-        for (id, gone) in old {
-            self.tell_node(&gone, "left the Swarm".to_owned(), at);
-            self.memory.forget(&Subject::Node(id.clone()));
-            flipped.push((id, Standing::of(Some(&gone)), Standing::of(None)));
-            same_roll = false;
+        for (id, removed) in old {
+            self.record_node_entry(&removed, "left the Swarm".to_owned(), at);
+            self.observations.forget(&Subject::Node(id.clone()));
+            to_recount.push((
+                id,
+                NodeStatus::from_node(Some(&removed)),
+                NodeStatus::from_node(None),
+            ));
+            same_names = false;
         }
-        self.roll += u64::from(!same_roll);
-        self.touched.all |= !flipped.is_empty();
-        for (id, was, is) in flipped {
-            self.recount_on(&id, was, is);
+        self.names_revision += u64::from(!same_names);
+        self.dirty.all |= !to_recount.is_empty();
+        for (id, old_status, new_status) in to_recount {
+            self.recount_on(&id, old_status, new_status);
         }
         self.count_nodes();
     }
@@ -59,41 +66,43 @@ impl Store {
         if before == after {
             return;
         }
-        self.touched.nodes.insert(after.id.clone());
+        self.dirty.nodes.insert(after.id.clone());
         if before.state != after.state {
-            self.memory.state_changed(&after.id, at);
+            self.observations.state_changed(&after.id, at);
         }
-        let reach = |n: &Node| n.manager.as_ref().map(|m| m.reachability.clone());
-        if reach(before) != reach(after) {
-            self.memory.reach_changed(&after.id, at);
+        let reachability = |n: &Node| n.manager.as_ref().map(|m| m.reachability.clone());
+        if reachability(before) != reachability(after) {
+            self.observations.reachability_changed(&after.id, at);
         }
-        let placing = |n: &Node| {
-            let room = n.capacity();
+        let placement_inputs = |n: &Node| {
+            let capacity = n.capacity();
             (
                 n.availability.clone(),
                 n.role.clone(),
                 n.labels.clone(),
                 n.engine_labels.clone(),
-                room,
+                capacity,
             )
         };
         // Ignore `unknown`, which every node reports for a few seconds after a leader change.
         let settled = after.state != NodeState::Unknown && before.state != NodeState::Unknown;
-        if placing(before) != placing(after) || (settled && before.state != after.state) {
-            self.touched.all = true;
+        if placement_inputs(before) != placement_inputs(after)
+            || (settled && before.state != after.state)
+        {
+            self.dirty.all = true;
         }
     }
 
-    fn tell_node(&mut self, node: &Node, text: String, at: Timestamp) {
-        let line = NewEntry {
+    fn record_node_entry(&mut self, node: &Node, text: String, at: Timestamp) {
+        let entry = NewEntry {
             kind: "node",
             name: &node.hostname,
             text,
             subject: Subject::Node(node.id.clone()),
-            gravity: Gravity::Note,
-            meaning: Meaning::Other,
-            who: None,
+            level: EntryLevel::Note,
+            category: EntryCategory::Other,
+            user: None,
         };
-        self.tell(at, line);
+        self.record_entry(at, entry);
     }
 }

@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Kind, Store};
+use super::{DataKind, Store};
 use crate::cluster::{
-    Config, ConfigId, Drift, Network, NetworkId, NodeId, Part, Relations, Secret, SecretId,
-    Service, ServiceId, Stack, Subject, Task, Timestamp, Volume,
+    Config, ConfigId, Drift, Network, NetworkId, NodeId, Relations, Secret, SecretId, Service,
+    ServiceId, Stack, StatePart, Subject, Task, Timestamp, Volume,
 };
 
 /// The combined progress of a stack's services.
@@ -28,68 +28,68 @@ pub struct StackProgress {
 
 impl Store {
     pub(super) fn replace_networks(&mut self, networks: Vec<Network>) {
-        let has = |n: &Network| self.networks.get(&n.id) == Some(n);
-        let is_same = networks.len() == self.networks.len() && networks.iter().all(has);
-        if !self.listed.insert(Part::Networks) && is_same {
+        let is_unchanged = |n: &Network| self.networks.get(&n.id) == Some(n);
+        let is_same = networks.len() == self.networks.len() && networks.iter().all(is_unchanged);
+        if !self.listed.insert(StatePart::Networks) && is_same {
             return;
         }
         self.networks = networks.into_iter().map(|n| (n.id.clone(), n)).collect();
-        self.objects_moved(Part::Networks);
+        self.objects_changed(StatePart::Networks);
     }
 
     pub(super) fn replace_secrets(&mut self, secrets: Vec<Secret>) {
-        let has = |s: &Secret| self.secrets.get(&s.id) == Some(s);
-        let is_same = secrets.len() == self.secrets.len() && secrets.iter().all(has);
-        if !self.listed.insert(Part::Secrets) && is_same {
+        let is_unchanged = |s: &Secret| self.secrets.get(&s.id) == Some(s);
+        let is_same = secrets.len() == self.secrets.len() && secrets.iter().all(is_unchanged);
+        if !self.listed.insert(StatePart::Secrets) && is_same {
             return;
         }
         self.secrets = secrets.into_iter().map(|s| (s.id.clone(), s)).collect();
-        self.objects_moved(Part::Secrets);
+        self.objects_changed(StatePart::Secrets);
     }
 
     pub(super) fn replace_configs(&mut self, configs: Vec<Config>) {
-        let has = |c: &Config| self.configs.get(&c.id) == Some(c);
-        let is_same = configs.len() == self.configs.len() && configs.iter().all(has);
-        if !self.listed.insert(Part::Configs) && is_same {
+        let is_unchanged = |c: &Config| self.configs.get(&c.id) == Some(c);
+        let is_same = configs.len() == self.configs.len() && configs.iter().all(is_unchanged);
+        if !self.listed.insert(StatePart::Configs) && is_same {
             return;
         }
         self.configs = configs.into_iter().map(|c| (c.id.clone(), c)).collect();
-        self.objects_moved(Part::Configs);
+        self.objects_changed(StatePart::Configs);
     }
 
     pub(super) fn add_unlisted_network(&mut self, network: Network) {
         if self.unlisted.get(&network.id) != Some(&network) {
             self.unlisted.insert(network.id.clone(), network);
-            self.objects_moved(Part::Networks);
+            self.objects_changed(StatePart::Networks);
         }
     }
 
     pub(super) fn replace_drifts(&mut self, drifts: Vec<Drift>) {
         if self.drifts.as_ref() != Some(&drifts) {
             self.drifts = Some(drifts);
-            self.moved(Kind::Services);
-            self.touched.swarm = true;
+            self.bump_revision(DataKind::Services);
+            self.dirty.swarm = true;
         }
     }
 
     /// Records that an object that a service references does not exist.
-    pub(super) fn is_absent(&mut self, part: Part, id: Arc<str>, at: Timestamp) {
+    pub(super) fn mark_absent(&mut self, part: StatePart, id: Arc<str>, at: Timestamp) {
         if !self.absent.contains_key(&(part, Arc::clone(&id))) {
-            self.moved(Kind::of(part));
-            self.touch_users(part, &id);
+            self.bump_revision(DataKind::from_part(part));
+            self.mark_users_dirty(part, &id);
             self.absent.insert((part, id), at);
         }
     }
 
     /// Discards all networks, all secrets or all configs.
-    pub(super) fn forget_objects(&mut self, part: Part) {
+    pub(super) fn forget_objects(&mut self, part: StatePart) {
         match part {
-            Part::Networks => {
+            StatePart::Networks => {
                 self.networks.clear();
                 self.unlisted.clear();
             }
-            Part::Secrets => self.secrets.clear(),
-            Part::Configs => self.configs.clear(),
+            StatePart::Secrets => self.secrets.clear(),
+            StatePart::Configs => self.configs.clear(),
             _ => {}
         }
         self.listed.remove(&part);
@@ -97,42 +97,49 @@ impl Store {
     }
 
     /// Records that objects of one kind were added, removed or changed.
-    fn objects_moved(&mut self, part: Part) {
-        self.moved(Kind::of(part));
-        self.touched.swarm = true;
-        let is_there = |id: &str| match part {
-            Part::Networks => self.network(id).is_some(),
-            Part::Secrets => self.secrets.contains_key(id),
+    fn objects_changed(&mut self, part: StatePart) {
+        self.bump_revision(DataKind::from_part(part));
+        self.dirty.swarm = true;
+        let exists = |id: &str| match part {
+            StatePart::Networks => self.network(id).is_some(),
+            StatePart::Secrets => self.secrets.contains_key(id),
             _ => self.configs.contains_key(id),
         };
-        let found: Vec<(Part, Arc<str>)> =
-            self.absent.keys().filter(|(of, id)| *of == part && is_there(id)).cloned().collect();
-        for one in found {
-            self.touch_users(part, &one.1);
-            self.absent.remove(&one);
+        let found: Vec<(StatePart, Arc<str>)> = self
+            .absent
+            .keys()
+            .filter(|(absent_part, id)| *absent_part == part && exists(id))
+            .cloned()
+            .collect();
+        for key in found {
+            self.mark_users_dirty(part, &key.1);
+            self.absent.remove(&key);
         }
     }
 
     /// Marks the services that reference an object as dirty.
-    fn touch_users(&mut self, part: Part, id: &Arc<str>) {
+    fn mark_users_dirty(&mut self, part: StatePart, id: &Arc<str>) {
         let relations = self.relations();
         let users = match part {
-            Part::Networks => relations.on_network(&NetworkId::from(Arc::clone(id))),
-            Part::Secrets => relations.with_secret(&SecretId::from(Arc::clone(id))),
+            StatePart::Networks => relations.on_network(&NetworkId::from(Arc::clone(id))),
+            StatePart::Secrets => relations.with_secret(&SecretId::from(Arc::clone(id))),
             _ => relations.with_config(&ConfigId::from(Arc::clone(id))),
         };
         let users = users.to_vec();
-        self.touched.services.extend(users);
+        self.dirty.services.extend(users);
     }
 }
 
 impl Store {
     /// Returns true if the list of services, networks, secrets or configs is loaded and available.
     /// Otherwise, an object that is missing from the store may still exist.
-    pub fn lists(&self, part: Part) -> bool {
-        let is_listed =
-            if part == Part::Services { self.services_listed } else { self.listed.contains(&part) };
-        is_listed && self.unread.why(part).is_none()
+    pub fn has_list(&self, part: StatePart) -> bool {
+        let is_listed = if part == StatePart::Services {
+            self.services_listed
+        } else {
+            self.listed.contains(&part)
+        };
+        is_listed && self.unavailable.reason(part).is_none()
     }
 
     /// Returns all Swarm networks in arbitrary order.
@@ -156,16 +163,16 @@ impl Store {
                 self.task(id).map_or_else(|| id.short().to_owned(), |task| self.task_name(task))
             }
             Subject::Network(id) => {
-                let known = self.network(id.as_str());
-                known.map_or_else(|| id.short().to_owned(), |n| n.name.to_string())
+                let object = self.network(id.as_str());
+                object.map_or_else(|| id.short().to_owned(), |n| n.name.to_string())
             }
             Subject::Secret(id) => {
-                let known = self.secret(id.as_str());
-                known.map_or_else(|| id.short().to_owned(), |s| s.name.to_string())
+                let object = self.secret(id.as_str());
+                object.map_or_else(|| id.short().to_owned(), |s| s.name.to_string())
             }
             Subject::Config(id) => {
-                let known = self.config(id.as_str());
-                known.map_or_else(|| id.short().to_owned(), |c| c.name.to_string())
+                let object = self.config(id.as_str());
+                object.map_or_else(|| id.short().to_owned(), |c| c.name.to_string())
             }
             Subject::Volume(name) => name.to_string(),
             Subject::Container(_, id) => id.short().to_owned(),
@@ -182,10 +189,14 @@ impl Store {
             Subject::Service(id) | Subject::Task(_, id) => self.service(id).is_none(),
             Subject::Node(id) => self.nodes_known() && self.node(id).is_none(),
             Subject::Network(id) => {
-                self.lists(Part::Networks) && self.network(id.as_str()).is_none()
+                self.has_list(StatePart::Networks) && self.network(id.as_str()).is_none()
             }
-            Subject::Secret(id) => self.lists(Part::Secrets) && self.secret(id.as_str()).is_none(),
-            Subject::Config(id) => self.lists(Part::Configs) && self.config(id.as_str()).is_none(),
+            Subject::Secret(id) => {
+                self.has_list(StatePart::Secrets) && self.secret(id.as_str()).is_none()
+            }
+            Subject::Config(id) => {
+                self.has_list(StatePart::Configs) && self.config(id.as_str()).is_none()
+            }
             Subject::Volume(name) => self.relations().volume(name).is_none(),
             Subject::Stack(name) => self.relations().stack(name).is_none(),
             Subject::Container(..) | Subject::Other => false,
@@ -227,19 +238,19 @@ impl Store {
 
     /// Returns the time when a referenced object was found to be missing. Returns `None` if the
     /// object exists or could not be checked.
-    pub fn absent_since(&self, part: Part, id: &str) -> Option<Timestamp> {
+    pub fn absent_since(&self, part: StatePart, id: &str) -> Option<Timestamp> {
         let absent = self.absent.get(&(part, Arc::from(id)));
-        absent.copied().filter(|_| self.unread.why(part).is_none())
+        absent.copied().filter(|_| self.unavailable.reason(part).is_none())
     }
 
     /// Returns the index of which services use which objects. It is cached until a service changes.
     pub fn relations(&self) -> &Relations {
-        self.relations.get_or_init(|| Relations::of(self.services()))
+        self.relations.get_or_init(|| Relations::from_services(self.services()))
     }
 
     /// Returns the nodes where a container has mounted `volume`, sorted by hostname. This is an
     /// estimate, because the manager prunes old tasks and is not notified when a volume is removed.
-    pub fn nodes_with(&self, volume: &Volume) -> Vec<&NodeId> {
+    pub fn nodes_with_volume(&self, volume: &Volume) -> Vec<&NodeId> {
         let tasks = volume.services.iter().flat_map(|id| self.tasks_of(id));
         let mounts = |task: &&Task| {
             let mounts = &task.spec.mounts;
@@ -254,31 +265,31 @@ impl Store {
     }
 
     /// Returns true once the stacks have been compared with their last deploys.
-    pub fn knows_drifts(&self) -> bool {
+    pub fn is_drift_loaded(&self) -> bool {
         self.drifts.is_some()
     }
 
     /// Returns a stack's drift from its last deploy, or `None` if there is no known drift.
     pub fn drift(&self, stack: &str) -> Option<&Drift> {
-        self.drifts.iter().flatten().find(|drift| *drift.stack == *stack && drift.is_any())
+        self.drifts.iter().flatten().find(|drift| *drift.stack == *stack && drift.has_drifted())
     }
 
     /// Returns shared handles to the services of a stack.
     pub fn services_of(&self, stack: &str) -> Vec<Arc<Service>> {
-        let of_stack = |service: &&Arc<Service>| service.stack.as_deref() == Some(stack);
-        self.services.values().filter(of_stack).cloned().collect()
+        let is_in_stack = |service: &&Arc<Service>| service.stack.as_deref() == Some(stack);
+        self.services.values().filter(is_in_stack).cloned().collect()
     }
 
     /// Returns the combined progress of a stack's services.
     pub fn progress(&self, stack: &Stack) -> StackProgress {
         let mut sum = StackProgress { services: stack.services.len(), ..StackProgress::default() };
         for service in stack.services.iter().filter_map(|id| self.service(id)) {
-            let missing = self.missing(service);
+            let progress = self.service_progress(service);
             sum.converged += usize::from(self.is_converged(service));
             sum.updating += usize::from(service.is_updating());
-            sum.running += missing.running;
-            sum.desired += missing.desired;
-            sum.done += missing.job.map_or(missing.rests.done, |(done, _)| done);
+            sum.running += progress.running;
+            sum.desired += progress.desired;
+            sum.done += progress.job.map_or(progress.idle.done, |(done, _)| done);
         }
         sum
     }

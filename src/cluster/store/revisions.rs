@@ -1,11 +1,11 @@
 //! Revision counters for each kind of data, so that a view can tell when it needs to be rebuilt.
 
 use super::Store;
-use crate::cluster::Part;
+use crate::cluster::StatePart;
 
 /// A kind of data in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub enum DataKind {
     /// The connected manager, the leader, and the set of unavailable parts.
     Swarm,
     Nodes,
@@ -19,7 +19,7 @@ pub enum Kind {
     Journal,
 }
 
-impl Kind {
+impl DataKind {
     pub const ALL: [Self; 8] = [
         Self::Swarm,
         Self::Nodes,
@@ -32,22 +32,22 @@ impl Kind {
     ];
 
     /// Returns the kind of data that `part` provides.
-    pub(super) fn of(part: Part) -> Self {
+    pub(super) fn from_part(part: StatePart) -> Self {
         match part {
-            Part::Info | Part::Events => Self::Swarm,
-            Part::Nodes => Self::Nodes,
-            Part::Services => Self::Services,
-            Part::Tasks => Self::Tasks,
-            Part::Networks => Self::Networks,
-            Part::Secrets => Self::Secrets,
-            Part::Configs => Self::Configs,
+            StatePart::Info | StatePart::Events => Self::Swarm,
+            StatePart::Nodes => Self::Nodes,
+            StatePart::Services => Self::Services,
+            StatePart::Tasks => Self::Tasks,
+            StatePart::Networks => Self::Networks,
+            StatePart::Secrets => Self::Secrets,
+            StatePart::Configs => Self::Configs,
         }
     }
 }
 
 /// The store revision at which each kind of data last changed.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Revisions([u64; Kind::ALL.len()]);
+pub(super) struct Revisions([u64; DataKind::ALL.len()]);
 
 impl Store {
     /// Returns a counter that increases with every change. Equal revisions imply equal content.
@@ -56,30 +56,30 @@ impl Store {
     }
 
     /// Returns the revision at which this kind of data last changed.
-    pub fn revision_of(&self, kind: Kind) -> u64 {
+    pub fn revision_of(&self, kind: DataKind) -> u64 {
         self.revisions.0[kind as usize]
     }
 
     /// Returns the latest revision at which any of `kinds` changed.
-    pub fn revision_of_all(&self, kinds: &[Kind]) -> u64 {
+    pub fn revision_of_all(&self, kinds: &[DataKind]) -> u64 {
         kinds.iter().map(|kind| self.revision_of(*kind)).max().unwrap_or_default()
     }
 
     /// Records a change to one kind of data.
-    pub(super) fn moved(&mut self, kind: Kind) {
+    pub(super) fn bump_revision(&mut self, kind: DataKind) {
         self.revision += 1;
         self.revisions.0[kind as usize] = self.revision;
     }
 
     /// Records that `part` became available or unavailable, which also affects its data.
-    pub(super) fn moved_part(&mut self, part: Part) {
-        self.moved(Kind::Swarm);
-        self.moved(Kind::of(part));
+    pub(super) fn bump_part_revision(&mut self, part: StatePart) {
+        self.bump_revision(DataKind::Swarm);
+        self.bump_revision(DataKind::from_part(part));
     }
 
     /// Records a change to every kind of data.
-    pub(super) fn moved_all(&mut self) {
+    pub(super) fn bump_all_revisions(&mut self) {
         self.revision += 1;
-        self.revisions = Revisions([self.revision; Kind::ALL.len()]);
+        self.revisions = Revisions([self.revision; DataKind::ALL.len()]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Kind, Store};
+use super::{DataKind, Store};
 use crate::cluster::{
     Disruption, DisruptionKind, Mode, Service, ServiceId, Subject, Task, Timestamp,
 };
@@ -12,86 +12,98 @@ impl Store {
         let is_first = !std::mem::replace(&mut self.services_listed, true);
         // An unchanged service keeps its `Arc`, so a pointer comparison usually suffices.
         let is_same = |a: &Arc<Service>, b: &Arc<Service>| Arc::ptr_eq(a, b) || a == b;
-        let same = services.len() == self.services.len()
+        let is_unchanged = services.len() == self.services.len()
             && services.iter().all(|s| self.services.get(&s.id).is_some_and(|k| is_same(k, s)));
-        if same {
+        if is_unchanged {
             return;
         }
-        self.moved(Kind::Services);
+        self.bump_revision(DataKind::Services);
         self.relations.take();
         let mut old = std::mem::take(&mut self.services);
         self.services.reserve(services.len());
         for mut service in services {
             // Responses can arrive out of order. An older one must not overwrite a newer one.
             match old.remove(&service.id) {
-                Some(known) if known.version > service.version && !service.is_unread => {
-                    service = known;
+                Some(existing) if existing.version > service.version && !service.is_unreadable => {
+                    service = existing;
                 }
-                Some(known) if is_same(&known, &service) => {}
-                Some(known) => {
-                    if known.spec != service.spec {
+                Some(existing) if is_same(&existing, &service) => {}
+                Some(existing) => {
+                    if existing.spec != service.spec {
                         // Rules that span several services need to run again.
-                        self.touched.swarm = true;
+                        self.dirty.swarm = true;
                     }
                     // An unreadable service has no spec to compare with.
-                    if known.spec != service.spec && !known.is_unread && !service.is_unread {
-                        self.journal_service(&known, &service, at);
+                    if existing.spec != service.spec
+                        && !existing.is_unreadable
+                        && !service.is_unreadable
+                    {
+                        self.journal_service(&existing, &service, at);
                     }
-                    self.memory.note_endpoint(Some(&known), &service);
-                    self.roll += u64::from(known.name != service.name);
+                    self.observations.record_endpoint(Some(&existing), &service);
+                    self.names_revision += u64::from(existing.name != service.name);
                     self.service_changed(&service.id);
                 }
                 None => {
                     if !is_first {
                         self.journal_listing(&service, true, at);
                     }
-                    self.memory.note_endpoint(None, &service);
-                    self.roll += 1;
-                    self.touched.swarm = true;
+                    self.observations.record_endpoint(None, &service);
+                    self.names_revision += 1;
+                    self.dirty.swarm = true;
                     self.service_changed(&service.id);
                 }
             }
             self.services.insert(service.id.clone(), service);
         }
-        for (id, gone) in old {
-            self.journal_listing(&gone, false, at);
-            self.memory.disrupt(Disruption::new(&gone, DisruptionKind::Removed, "removed", at));
-            self.roll += 1;
-            self.touched.swarm = true;
+        for (id, removed) in old {
+            self.journal_listing(&removed, false, at);
+            self.observations.record_disruption(Disruption::new(
+                &removed,
+                DisruptionKind::Removed,
+                "removed",
+                at,
+            ));
+            self.names_revision += 1;
+            self.dirty.swarm = true;
             self.service_changed(&id);
             let tasks = self.by_service.get(&id).map(|g| g.tasks.clone()).unwrap_or_default();
             for task in tasks {
                 self.remove_task(task);
             }
-            self.memory.forget(&Subject::Service(id));
+            self.observations.forget(&Subject::Service(id));
         }
     }
 
     /// Returns true if `task` matches the service's current spec, so an update won't replace it.
     pub fn is_up_to_date(&self, task: &Task, service: &Service) -> bool {
         // A port change replaces tasks only if it started an update.
-        let is_old = service.update.is_some() && self.memory.has_old_endpoint(task);
+        let is_old = service.update.is_some() && self.observations.has_old_endpoint(task);
         task.spec.template == service.template && !is_old
     }
 
     /// Returns when a service was scaled to 0 and its previous replica count, if both are known.
-    pub fn stopped(&self, service: &Service) -> Option<(Timestamp, u64)> {
+    pub fn scaled_to_zero(&self, service: &Service) -> Option<(Timestamp, u64)> {
         if service.mode != Mode::Replicated(0) {
             return None;
         }
-        let seen = self.memory.disruptions().rev().filter(|one| one.service == service.id);
-        let mut seen = seen.filter_map(|one| match one.kind {
-            DisruptionKind::Stopped(from) => Some((one.at, from)),
+        let observed = self
+            .observations
+            .disruptions()
+            .rev()
+            .filter(|disruption| disruption.service == service.id);
+        let mut observed = observed.filter_map(|disruption| match disruption.kind {
+            DisruptionKind::Stopped(from) => Some((disruption.at, from)),
             _ => None,
         });
-        seen.next().or_else(|| {
-            let before = service.replicas_before().filter(|replicas| *replicas > 0)?;
-            Some((self.changed(service)?, before))
+        observed.next().or_else(|| {
+            let before = service.previous_replicas().filter(|replicas| *replicas > 0)?;
+            Some((self.spec_changed_at(service)?, before))
         })
     }
 
     fn service_changed(&mut self, id: &ServiceId) {
-        self.touched.services.insert(id.clone());
-        self.unreckoned.insert(id.clone());
+        self.dirty.services.insert(id.clone());
+        self.pending_recount.insert(id.clone());
     }
 }

@@ -11,8 +11,8 @@ use crate::cluster::{ListId, Task, TaskId};
 /// A generational reference to a task. Unlike a bare index, it never refers to a different task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TaskRef {
-    at: u32,
-    born: u32,
+    index: u32,
+    generation: u32,
 }
 
 /// A task and its positions in the per-service and per-node indexes.
@@ -20,10 +20,10 @@ pub struct TaskRef {
 pub(in crate::cluster) struct SlabRow {
     pub task: Task,
     /// The newest list that included the task.
-    pub seen: ListId,
-    pub in_service: u32,
-    pub in_node: u32,
-    born: u32,
+    pub last_seen: ListId,
+    pub service_position: u32,
+    pub node_position: u32,
+    generation: u32,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ pub(in crate::cluster) struct TaskSlab {
     /// Pairs of row index and ID hash. Storing the hash lets the table grow without reading tasks.
     by_id: HashTable<(u32, u64)>,
     hasher: DefaultHashBuilder,
-    born: u32,
+    generation: u32,
 }
 
 impl TaskSlab {
@@ -44,31 +44,33 @@ impl TaskSlab {
     /// Returns the index of the task with this ID.
     pub fn find(&self, id: &TaskId) -> Option<u32> {
         let hash = self.hasher.hash_one(id);
-        let has_id = |at: u32| self.row(at).is_some_and(|row| row.task.id == *id);
-        self.by_id.find(hash, |(at, its)| *its == hash && has_id(*at)).map(|(at, _)| *at)
+        let has_id = |index: u32| self.row(index).is_some_and(|row| row.task.id == *id);
+        self.by_id
+            .find(hash, |(index, stored)| *stored == hash && has_id(*index))
+            .map(|(index, _)| *index)
     }
 
-    pub fn row(&self, at: u32) -> Option<&SlabRow> {
-        self.rows.get(at as usize)?.as_ref()
+    pub fn row(&self, index: u32) -> Option<&SlabRow> {
+        self.rows.get(index as usize)?.as_ref()
     }
 
-    pub fn row_mut(&mut self, at: u32) -> Option<&mut SlabRow> {
-        self.rows.get_mut(at as usize)?.as_mut()
+    pub fn row_mut(&mut self, index: u32) -> Option<&mut SlabRow> {
+        self.rows.get_mut(index as usize)?.as_mut()
     }
 
     /// Returns the referenced task, or `None` if it has been removed.
-    pub fn at(&self, place: TaskRef) -> Option<&Task> {
-        self.row(place.at).filter(|row| row.born == place.born).map(|row| &row.task)
+    pub fn get(&self, place: TaskRef) -> Option<&Task> {
+        self.row(place.index).filter(|row| row.generation == place.generation).map(|row| &row.task)
     }
 
     /// Returns a reference to the task at an index.
-    pub fn place(&self, at: u32) -> Option<TaskRef> {
-        self.row(at).map(|row| TaskRef { at, born: row.born })
+    pub fn task_ref(&self, index: u32) -> Option<TaskRef> {
+        self.row(index).map(|row| TaskRef { index, generation: row.generation })
     }
 
     /// Returns all rows with their indexes, in arbitrary order.
     pub fn rows(&self) -> impl Iterator<Item = (u32, &SlabRow)> {
-        self.rows.iter().enumerate().filter_map(|(at, row)| Some((at as u32, row.as_ref()?)))
+        self.rows.iter().enumerate().filter_map(|(index, row)| Some((index as u32, row.as_ref()?)))
     }
 
     pub fn rows_mut(&mut self) -> impl Iterator<Item = &mut SlabRow> {
@@ -76,30 +78,36 @@ impl TaskSlab {
     }
 
     /// Inserts a task and returns its index. The task must not already be present.
-    pub fn insert(&mut self, task: Task, seen: ListId) -> u32 {
-        self.born = self.born.wrapping_add(1);
+    pub fn insert(&mut self, task: Task, last_seen: ListId) -> u32 {
+        self.generation = self.generation.wrapping_add(1);
         let hash = self.hasher.hash_one(&task.id);
-        let row = SlabRow { task, seen, in_service: 0, in_node: 0, born: self.born };
-        let at = match self.free.pop() {
-            Some(at) => {
-                self.rows[at as usize] = Some(row);
-                at
+        let row = SlabRow {
+            task,
+            last_seen,
+            service_position: 0,
+            node_position: 0,
+            generation: self.generation,
+        };
+        let index = match self.free.pop() {
+            Some(index) => {
+                self.rows[index as usize] = Some(row);
+                index
             }
             None => {
                 self.rows.push(Some(row));
                 self.rows.len() as u32 - 1
             }
         };
-        self.by_id.insert_unique(hash, (at, hash), |(_, hash)| *hash);
-        at
+        self.by_id.insert_unique(hash, (index, hash), |(_, hash)| *hash);
+        index
     }
 
     /// Removes a row and frees its index for reuse.
-    pub fn remove(&mut self, at: u32) -> Option<SlabRow> {
-        let row = self.rows.get_mut(at as usize)?.take()?;
-        self.free.push(at);
+    pub fn remove(&mut self, index: u32) -> Option<SlabRow> {
+        let row = self.rows.get_mut(index as usize)?.take()?;
+        self.free.push(index);
         let hash = self.hasher.hash_one(&row.task.id);
-        if let Ok(entry) = self.by_id.find_entry(hash, |(its, _)| *its == at) {
+        if let Ok(entry) = self.by_id.find_entry(hash, |(stored, _)| *stored == index) {
             entry.remove();
         }
         Some(row)
@@ -107,6 +115,6 @@ impl TaskSlab {
 
     /// Removes all tasks. Existing references stay invalid even after their indexes are reused.
     pub fn clear(&mut self) {
-        *self = Self { born: self.born, ..Self::default() };
+        *self = Self { generation: self.generation, ..Self::default() };
     }
 }

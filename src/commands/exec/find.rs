@@ -3,26 +3,27 @@
 use crate::cluster::{Store, Task, TaskState};
 
 /// The maximum number of candidates listed when a name is ambiguous.
-const MOST: usize = 8;
+const MAX_CANDIDATES: usize = 8;
 
-/// Finds the task that `called` refers to. Tries the task name as Docker prints it, then the
+/// Finds the task that `query` refers to. Tries the task name as Docker prints it, then the
 /// service name, then a prefix of the task or container ID. Running tasks take precedence.
 ///
 /// # Errors
 /// Fails if no task matches, or if several running tasks do.
-pub fn find_task<'s>(store: &'s Store, called: &str) -> Result<&'s Task, String> {
-    let by_name: Vec<&Task> = store.tasks().filter(|task| is_named(store, task, called)).collect();
+pub fn find_task<'s>(store: &'s Store, query: &str) -> Result<&'s Task, String> {
+    let by_name: Vec<&Task> =
+        store.tasks().filter(|task| matches_name(store, task, query)).collect();
     let by_service = || -> Vec<&Task> {
-        let is_its =
-            |task: &&Task| store.service(&task.service).is_some_and(|s| *s.name == *called);
-        store.tasks().filter(is_its).collect()
+        let is_in_service =
+            |task: &&Task| store.service(&task.service).is_some_and(|s| *s.name == *query);
+        store.tasks().filter(is_in_service).collect()
     };
     let by_id = || -> Vec<&Task> {
-        let begins = |id: &str| id.starts_with(called);
-        let is_it = |task: &&Task| {
-            begins(task.id.as_str()) || task.container.as_deref().is_some_and(begins)
+        let has_prefix = |id: &str| id.starts_with(query);
+        let matches_id = |task: &&Task| {
+            has_prefix(task.id.as_str()) || task.container.as_deref().is_some_and(has_prefix)
         };
-        store.tasks().filter(is_it).collect()
+        store.tasks().filter(matches_id).collect()
     };
     let mut found = by_name;
     for more in [&by_service as &dyn Fn() -> Vec<&'s Task>, &by_id] {
@@ -40,36 +41,36 @@ pub fn find_task<'s>(store: &'s Store, called: &str) -> Result<&'s Task, String>
         found.truncate(1);
     }
     match found.as_slice() {
-        [] => Err(format!("no such task: {called}")),
-        [one] => Ok(one),
-        many => {
-            let mut names: Vec<String> = many.iter().map(|task| label(store, task)).collect();
+        [] => Err(format!("no such task: {query}")),
+        [task] => Ok(task),
+        candidates => {
+            let mut names: Vec<String> = candidates.iter().map(|task| label(store, task)).collect();
             names.sort();
-            let more = names.len().saturating_sub(MOST);
-            names.truncate(MOST);
+            let more = names.len().saturating_sub(MAX_CANDIDATES);
+            names.truncate(MAX_CANDIDATES);
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            Err(format!("'{called}' is ambiguous. Specify one of: {}{more}", names.join(", ")))
+            Err(format!("'{query}' is ambiguous. Specify one of: {}{more}", names.join(", ")))
         }
     }
 }
 
-fn is_named(store: &Store, task: &Task, called: &str) -> bool {
+fn matches_name(store: &Store, task: &Task, query: &str) -> bool {
     let name = store.task_name(task);
-    let Some(rest) = called.strip_prefix(&*name) else {
+    let Some(rest) = query.strip_prefix(&*name) else {
         // For a global service, Docker prints the node ID in place of the slot.
         let service = store.service(&task.service).map_or("", |service| &*service.name);
-        let place = called.strip_prefix(service).and_then(|rest| rest.strip_prefix('.'));
+        let suffix = query.strip_prefix(service).and_then(|rest| rest.strip_prefix('.'));
         let node = task.node.as_ref().filter(|_| task.slot == 0);
-        return node.zip(place).is_some_and(|(node, place)| {
-            place == node.as_str()
-                || place.strip_prefix(node.as_str()).is_some_and(|id| is_id(task, id))
+        return node.zip(suffix).is_some_and(|(node, suffix)| {
+            suffix == node.as_str()
+                || suffix.strip_prefix(node.as_str()).is_some_and(|id| is_id_suffix(task, id))
         });
     };
     // Also accept the container's name, such as `web.2.<task ID>`.
-    rest.is_empty() || is_id(task, rest)
+    rest.is_empty() || is_id_suffix(task, rest)
 }
 
-fn is_id(task: &Task, rest: &str) -> bool {
+fn is_id_suffix(task: &Task, rest: &str) -> bool {
     rest.strip_prefix('.') == Some(task.id.as_str())
 }
 

@@ -1,7 +1,7 @@
 //! `skep exec`: runs a shell or a command in a task's container.
 
-mod end_shells;
 mod find;
+mod shell_cleanup;
 
 use std::{
     io::{BufRead, IsTerminal, Write},
@@ -10,45 +10,45 @@ use std::{
 
 use tokio::sync::mpsc;
 
-use self::end_shells::complain_of;
-pub(super) use self::end_shells::end_shells;
 pub use self::find::find_task;
+use self::shell_cleanup::print_shell_events;
+pub(super) use self::shell_cleanup::terminate_shells;
 use super::{
-    fault::{FAILED, Fault, NOT_REACHED, NOT_STARTED, READ_ONLY, fault},
-    output::complain,
-    permit_shell,
-    read_swarms::{Loaded, first_loaded, only_cluster},
+    error::{CommandError, FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, error_with_code},
+    output::print_notices,
+    read_swarms::{LoadedCluster, load_cluster, single_cluster},
+    shell_grant,
     target::warn_about_ignored_variables,
     tui::whoami,
 };
 use crate::{
     action::{
         audit::Audit,
-        plan::{Confirm, Confirmation, ShellPlan},
+        plan::{ConfirmMode, Confirmation, ShellPlan},
     },
     cluster::NodeId,
-    connect::{Choice, SshPrompts, Wanted},
+    connect::{ClusterSelection, ClusterTarget, SshPrompts},
     grant::{ClusterNo, ShellGrant},
-    keep::History,
     session::{
-        NodeEngines, OpenShells, ShellEnd, ShellFault, ShellLink, ShellMeans, ShellNews,
-        ShellStarter,
+        NodeEngines, OpenShells, ShellError, ShellHandle, ShellIo, ShellOutcome, ShellStarter,
+        ShellWarning,
     },
+    state::History,
     text::clean,
-    ui::{Ends, RawKeys, carry, shell_means},
+    ui::{ExitSignals, RawModeGuard, relay_io, shell_io_options},
 };
 
 /// How long to wait on exit for processes in the container to be terminated.
-const SWEEPS: Duration = Duration::from_secs(16);
+const TERMINATE_TIMEOUT: Duration = Duration::from_secs(16);
 /// How long to wait for the cleanup of shells left behind by an earlier run.
-const CLEAN_UP: Duration = Duration::from_secs(5);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit code when the user disconnects from the shell (128 + SIGHUP).
-pub(super) const HUNG_UP: u8 = 128 + 1;
+pub(super) const EXIT_HANGUP: u8 = 128 + 1;
 /// The exit code when stdout is closed (128 + SIGPIPE), as shells report a broken pipe.
-pub(super) const UNREAD: u8 = 128 + 13;
+pub(super) const EXIT_BROKEN_PIPE: u8 = 128 + 13;
 
 /// The arguments of `skep exec`.
-pub(super) struct Wish<'a> {
+pub(super) struct ExecOptions<'a> {
     pub task: &'a str,
     pub command: &'a [String],
     pub yes: bool,
@@ -56,35 +56,39 @@ pub(super) struct Wish<'a> {
 }
 
 /// Runs the command and returns its exit code, or that of the signal that interrupted skep.
-pub(super) async fn run(choice: Choice, history: &History, wish: &Wish<'_>) -> Result<u8, Fault> {
-    complain(&choice.notices);
-    let cluster = only_cluster(choice.clusters, "exec")?;
-    let grant = permit_shell(ClusterNo(0), cluster.read_only, cluster.production);
+pub(super) async fn run(
+    choice: ClusterSelection,
+    history: &History,
+    options: &ExecOptions<'_>,
+) -> Result<u8, CommandError> {
+    print_notices(&choice.notices);
+    let cluster = single_cluster(choice.clusters, "exec")?;
+    let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
     let grant = grant.ok_or_else(|| {
-        fault(READ_ONLY)("can't run commands in containers in read-only mode".into())
+        error_with_code(READ_ONLY)("can't run commands in containers in read-only mode".into())
     })?;
     // The target is not announced, because stderr belongs to the command.
     warn_about_ignored_variables(&cluster);
-    let mut ends = Ends::new().map_err(failed)?;
-    let (open, mut news) = OpenShells::new();
+    let mut signals = ExitSignals::new().map_err(io_error)?;
+    let (open_shells, mut events) = OpenShells::new();
     let code = tokio::select! {
         biased;
-        code = ends.next() => Ok(code),
-        code = in_cluster(cluster, grant, history, wish, (open.clone(), &mut news)) => code,
+        code = signals.next() => Ok(code),
+        code = exec_in_cluster(cluster, grant, history, options, (open_shells.clone(), &mut events)) => code,
     };
-    end_shells(open, news, SWEEPS).await;
+    terminate_shells(open_shells, events, TERMINATE_TIMEOUT).await;
     code
 }
 
-async fn in_cluster(
-    cluster: Wanted,
+async fn exec_in_cluster(
+    cluster: ClusterTarget,
     grant: ShellGrant,
     history: &History,
-    wish: &Wish<'_>,
-    (open, news): (OpenShells, &mut mpsc::UnboundedReceiver<ShellNews>),
-) -> Result<u8, Fault> {
-    let (Loaded { engine, probe, store, .. }, ()) =
-        first_loaded(&cluster, async |_| ()).await.map_err(fault(NOT_REACHED))?;
+    options: &ExecOptions<'_>,
+    (open_shells, events): (OpenShells, &mut mpsc::UnboundedReceiver<ShellWarning>),
+) -> Result<u8, CommandError> {
+    let (LoadedCluster { engine, probe, store, .. }, ()) =
+        load_cluster(&cluster, async |_| ()).await.map_err(error_with_code(UNREACHABLE))?;
     let id = &probe.info.id;
     let swarm = if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() };
     let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
@@ -92,154 +96,167 @@ async fn in_cluster(
     let is_terminal = std::io::stdin().is_terminal();
     let starter = ShellStarter {
         audit: Audit::new(history.audit.clone(), whoami()),
-        shells: history.shells(),
-        open,
+        records: history.shells(),
+        open_shells,
         swarm,
         nodes,
         debug_image: cluster.nodes.config.debug_image.clone(),
-        ask: if is_terminal { SshPrompts::Terminal } else { SshPrompts::Never },
+        ssh_prompts: if is_terminal { SshPrompts::Terminal } else { SshPrompts::Never },
         grant,
     };
     // In the background, terminate any commands that an earlier run left behind.
     let cleaner = starter.clone();
-    let left = tokio::spawn(async move { cleaner.clean_up().await });
-    let planned = find_task(&store, wish.task)
-        .and_then(|task| ShellPlan::new(&starter.grant, task, wish.command.to_vec(), &store));
+    let cleanup = tokio::spawn(async move { cleaner.clean_up().await });
+    let planned = find_task(&store, options.task)
+        .and_then(|task| ShellPlan::new(&starter.grant, task, options.command.to_vec(), &store));
     let code = match planned {
-        Ok(plan) => in_container(&starter, plan, wish, news).await,
+        Ok(plan) => exec_in_container(&starter, plan, options, events).await,
         // The task may exist in a list that couldn't be read.
-        Err(why) => Err(match store.unread().missing() {
-            Some(missing) => fault(NOT_REACHED)(format!("can't look up {}: {missing}", wish.task)),
-            None => fault(NOT_STARTED)(why),
+        Err(reason) => Err(match store.unavailable().essential_summary() {
+            Some(missing) => {
+                error_with_code(UNREACHABLE)(format!("can't look up {}: {missing}", options.task))
+            }
+            None => error_with_code(NOT_STARTED)(reason),
         }),
     };
-    if let Ok(Ok(told)) = tokio::time::timeout(CLEAN_UP, left).await {
-        complain(&told);
+    if let Ok(Ok(warnings)) = tokio::time::timeout(CLEANUP_TIMEOUT, cleanup).await {
+        print_notices(&warnings);
     }
     code
 }
 
-async fn in_container(
+async fn exec_in_container(
     starter: &ShellStarter,
     mut plan: ShellPlan,
-    wish: &Wish<'_>,
-    news: &mut mpsc::UnboundedReceiver<ShellNews>,
-) -> Result<u8, Fault> {
-    let means = shell_means();
-    if wish.debug {
-        let images = starter.images_beside(&plan).await.map_err(told)?;
-        plan = plan.beside(&images);
+    options: &ExecOptions<'_>,
+    events: &mut mpsc::UnboundedReceiver<ShellWarning>,
+) -> Result<u8, CommandError> {
+    let terminal = shell_io_options();
+    if options.debug {
+        let images = starter.debug_image_candidates(&plan).await.map_err(start_error)?;
+        plan = plan.debug_image(&images);
     }
-    let plain = plan.clone();
-    let started = match start(starter, plan, means, wish.yes || !is_asked(&starter.grant)).await? {
-        Err(ShellFault::NoShell(images)) if means.size.is_some() => {
-            start(starter, plain.beside(&images), means, wish.yes).await?
+    let original_plan = plan.clone();
+    let started = match confirm_and_start(
+        starter,
+        plan,
+        terminal,
+        options.yes || !needs_confirmation(&starter.grant),
+    )
+    .await?
+    {
+        Err(ShellError::NoShell(images)) if terminal.size.is_some() => {
+            confirm_and_start(starter, original_plan.debug_image(&images), terminal, options.yes)
+                .await?
         }
         started => started,
     };
-    let link = started.map_err(told)?;
-    complain_of(news);
-    carried(link, means).await
+    let connection = started.map_err(start_error)?;
+    print_shell_events(events);
+    attach(connection, terminal).await
 }
 
 /// Returns true if commands need confirmation, which is the case on production clusters.
-fn is_asked(grant: &ShellGrant) -> bool {
-    grant.wants_typing()
+fn needs_confirmation(grant: &ShellGrant) -> bool {
+    grant.requires_typed_confirmation()
 }
 
-/// Prompts for confirmation unless `is_answered` is set, then starts the command.
-async fn start(
+/// Prompts for confirmation unless `skip_prompt` is set, then starts the command.
+async fn confirm_and_start(
     starter: &ShellStarter,
     plan: ShellPlan,
-    means: ShellMeans,
-    is_answered: bool,
-) -> Result<Result<ShellLink, ShellFault>, Fault> {
-    let answer = match &plan.confirm {
-        Confirm::Yes if is_answered => Confirmation::Yes,
-        Confirm::Type(word) if is_answered => Confirmation::Typed(word.clone()),
+    terminal: ShellIo,
+    skip_prompt: bool,
+) -> Result<Result<ShellHandle, ShellError>, CommandError> {
+    let confirmation = match &plan.confirm {
+        ConfirmMode::Yes if skip_prompt => Confirmation::Yes,
+        ConfirmMode::Type(word) if skip_prompt => Confirmation::Typed(word.clone()),
         _ => {
-            let asked = plan.clone();
+            let prompt_plan = plan.clone();
             // The blocking read can't be canceled. On a signal, skep exits without waiting for it.
-            let answer = tokio::task::spawn_blocking(move || ask(&asked)).await;
-            answer.unwrap_or_else(|e| Err(e.to_string())).map_err(fault(NOT_STARTED))?
+            let confirmation =
+                tokio::task::spawn_blocking(move || prompt_for_confirmation(&prompt_plan)).await;
+            confirmation
+                .unwrap_or_else(|e| Err(e.to_string()))
+                .map_err(error_with_code(NOT_STARTED))?
         }
     };
-    let approved = plan
-        .approve(&starter.grant, &answer)
-        .map_err(|_| fault(NOT_STARTED)("not confirmed, so the command was not started".into()))?;
-    Ok(starter.start(&approved, means).await)
+    let approved = plan.approve(&starter.grant, &confirmation).map_err(|_| {
+        error_with_code(NOT_STARTED)("not confirmed, so the command was not started".into())
+    })?;
+    Ok(starter.start(&approved, terminal).await)
 }
 
 /// Shows the plan and prompts for confirmation on the terminal.
-fn ask(plan: &ShellPlan) -> Result<Confirmation, String> {
+fn prompt_for_confirmation(plan: &ShellPlan) -> Result<Confirmation, String> {
     let mut out = std::io::stderr();
     if !(std::io::stdin().is_terminal() && out.is_terminal()) {
         return Err("not started: confirmation requires a terminal. Pass --yes to skip it.".into());
     }
     let mut lines = vec![format!(
         "{} in {}, container {} on {}",
-        plan.shown(),
+        plan.display_command(),
         plan.name,
-        plan.short_container(),
+        plan.short_container_id(),
         plan.host
     )];
-    if plan.beside.is_some() {
+    if plan.debug_image.is_some() {
         lines.insert(0, "the container has no shell".into());
     }
     lines.extend(plan.warnings());
-    complain(&lines);
-    let question = match &plan.confirm {
-        Confirm::Yes => "Continue? [y/N] ".to_owned(),
-        Confirm::Type(word) => format!("type \"{}\" to confirm: ", clean(word)),
+    print_notices(&lines);
+    let prompt = match &plan.confirm {
+        ConfirmMode::Yes => "Continue? [y/N] ".to_owned(),
+        ConfirmMode::Type(word) => format!("type \"{}\" to confirm: ", clean(word)),
     };
-    let _ = write!(out, "{question}").and_then(|()| out.flush());
+    let _ = write!(out, "{prompt}").and_then(|()| out.flush());
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line).map_err(|error| error.to_string())?;
     Ok(plan.confirm.parse_answer(&line))
 }
 
 /// Attaches stdin and stdout to the command until it finishes, and returns the exit code.
-async fn carried(mut link: ShellLink, means: ShellMeans) -> Result<u8, Fault> {
-    let mut raw = means.size.map(|_| RawKeys::take()).transpose().map_err(failed)?;
-    let (end, unwritten) = carry(&mut link, raw.as_mut()).await.map_err(failed)?;
-    let name = link.name.clone();
+async fn attach(mut connection: ShellHandle, terminal: ShellIo) -> Result<u8, CommandError> {
+    let mut raw = terminal.size.map(|_| RawModeGuard::enable()).transpose().map_err(io_error)?;
+    let (outcome, write_error) = relay_io(&mut connection, raw.as_mut()).await.map_err(io_error)?;
+    let name = connection.name.clone();
     // Dropping the connection terminates anything that is still running.
-    drop(link);
+    drop(connection);
     if let Some(raw) = raw
-        && matches!(end, ShellEnd::Exited(_))
+        && matches!(outcome, ShellOutcome::Exited(_))
     {
         raw.keep_modes();
     }
-    if let Some(error) = unwritten {
-        return Err(fault(FAILED)(format!("can't write the output of {name}: {error}")));
+    if let Some(error) = write_error {
+        return Err(error_with_code(FAILED)(format!("can't write the output of {name}: {error}")));
     }
-    match end {
-        ShellEnd::Exited(Some(code)) => Ok(u8::try_from(code).unwrap_or(u8::MAX)),
-        ShellEnd::Exited(None) => Err(fault(NOT_REACHED)(format!(
+    match outcome {
+        ShellOutcome::Exited(Some(code)) => Ok(u8::try_from(code).unwrap_or(u8::MAX)),
+        ShellOutcome::Exited(None) => Err(error_with_code(UNREACHABLE)(format!(
             "{name}: the container no longer exists, so the exit code is unknown"
         ))),
-        ShellEnd::NotStarted(why) => Err(fault(NOT_STARTED)(why)),
-        ShellEnd::Lost(why) => {
+        ShellOutcome::NotStarted(reason) => Err(error_with_code(NOT_STARTED)(reason)),
+        ShellOutcome::Lost(reason) => {
             // Report this now, because the cleanup that follows can be slow.
-            complain(&[format!("{name}: connection lost: {why}")]);
-            Ok(NOT_REACHED)
+            print_notices(&[format!("{name}: connection lost: {reason}")]);
+            Ok(UNREACHABLE)
         }
         // The escape sequence only works on a terminal. Without one, stdout must have been closed.
-        ShellEnd::Left if means.size.is_none() => Ok(UNREAD),
-        ShellEnd::Left => Ok(HUNG_UP),
+        ShellOutcome::Terminated if terminal.size.is_none() => Ok(EXIT_BROKEN_PIPE),
+        ShellOutcome::Terminated => Ok(EXIT_HANGUP),
     }
 }
 
-fn failed(error: std::io::Error) -> Fault {
-    fault(FAILED)(error.to_string())
+fn io_error(error: std::io::Error) -> CommandError {
+    error_with_code(FAILED)(error.to_string())
 }
 
 /// Converts a failure to start a shell into a command error.
-fn told(fault: ShellFault) -> Fault {
-    match fault {
-        ShellFault::NotReached(why) => super::fault::fault(NOT_REACHED)(why),
-        ShellFault::NotStarted(why) => super::fault::fault(NOT_STARTED)(why),
-        ShellFault::NoShell(_) => super::fault::fault(NOT_STARTED)(
+fn start_error(error: ShellError) -> CommandError {
+    match error {
+        ShellError::Unreachable(reason) => super::error::error_with_code(UNREACHABLE)(reason),
+        ShellError::NotStarted(reason) => super::error::error_with_code(NOT_STARTED)(reason),
+        ShellError::NoShell(_) => super::error::error_with_code(NOT_STARTED)(
             "the container has no shell. Run 'skep exec --debug' in a terminal to start a debug container.".into(),
         ),
     }

@@ -8,73 +8,73 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use crate::commands::{
-    Taken,
-    fault::{Fault, UNKNOWN, fault},
-    output::{complain, print},
+    ClusterSnapshot,
+    error::{CommandError, UNKNOWN, error_with_code},
+    output::{print, print_notices},
     read_swarms::read_swarms,
-    table::{columns, json_text},
+    table::{format_columns, json_text},
 };
 use crate::{
-    cluster::{Mode, Part, PublishMode, Service, Store, Task, Timestamp},
-    connect::Choice,
+    cluster::{Mode, PublishMode, Service, StatePart, Store, Task, Timestamp},
+    connect::ClusterSelection,
     text::clean,
     triage::{Problem, Thresholds},
 };
 
 /// Prints every readable Swarm. Exits with [`UNKNOWN`] if any data is missing.
 pub(in crate::commands) async fn run(
-    choice: Choice,
+    choice: ClusterSelection,
     thresholds: &Thresholds,
     json: bool,
-) -> Result<u8, Fault> {
-    let mut taken = Vec::new();
+) -> Result<u8, CommandError> {
+    let mut snapshots = Vec::new();
     let mut missing = choice.notices;
-    let read = read_swarms(choice.clusters, thresholds, None).await;
-    complain(&read.notices);
-    for one in read.all {
-        match one {
-            Ok(one) => {
-                missing.extend(one.incomplete());
-                taken.push(one);
+    let result = read_swarms(choice.clusters, thresholds, None).await;
+    print_notices(&result.notices);
+    for snapshot in result.results {
+        match snapshot {
+            Ok(snapshot) => {
+                missing.extend(snapshot.incomplete_reason());
+                snapshots.push(snapshot);
             }
-            Err(why) => missing.push(why),
+            Err(reason) => missing.push(reason),
         }
     }
-    if taken.is_empty() {
-        return Err(fault(UNKNOWN)(missing.join("; ")));
+    if snapshots.is_empty() {
+        return Err(error_with_code(UNKNOWN)(missing.join("; ")));
     }
-    complain(&missing);
-    print(&if json { snapshot_json(&taken) } else { snapshot_text(&taken) })?;
+    print_notices(&missing);
+    print(&if json { snapshot_json(&snapshots) } else { snapshot_text(&snapshots) })?;
     Ok(if missing.is_empty() { 0 } else { UNKNOWN })
 }
 
-pub(super) fn time(at: impl Into<Option<Timestamp>>) -> Value {
+pub(super) fn time_json(at: impl Into<Option<Timestamp>>) -> Value {
     at.into().map_or(Value::Null, |at| at.to_string().into())
 }
 
-pub(in crate::commands) fn problems(taken: &Taken) -> Vec<Value> {
-    let of = |p: &Problem, head: Option<&Problem>| {
+pub(in crate::commands) fn problems_json(snapshot: &ClusterSnapshot) -> Vec<Value> {
+    let to_json = |p: &Problem, parent: Option<&Problem>| {
         json!({
             "rule": p.rule,
-            "severity": p.severity.word(),
+            "severity": p.severity.as_str(),
             "object": p.object,
             "message": p.message,
-            "since": time(p.since.exactly()),
+            "since": time_json(p.since.exact()),
             // If the exact start time is unknown, this is an upper bound for it.
-            "since_at_latest": time(p.since.at_latest().filter(|_| p.since.exactly().is_none())),
+            "since_at_latest": time_json(p.since.at_latest().filter(|_| p.since.exact().is_none())),
             "cause": p.cause,
-            "why": p.why,
-            "before": p.before.as_ref().map(|b| json!({ "at": time(b.at), "change": b.text })),
+            "why": p.explanation,
+            "before": p.preceding_change.as_ref().map(|b| json!({ "at": time_json(b.at), "change": b.text })),
             "evidence": p.evidence.iter().map(|e| &e.text).collect::<Vec<_>>(),
             // The parent problem that explains this one, if it is grouped under another.
-            "folded_into": head.map(|h| json!({ "rule": h.rule, "object": h.object })),
+            "folded_into": parent.map(|h| json!({ "rule": h.rule, "object": h.object })),
         })
     };
-    let each = |p: &Arc<Problem>| {
-        let folded = p.folded.iter().map(|f| of(f, Some(p)));
-        std::iter::once(of(p, None)).chain(folded).collect::<Vec<_>>()
+    let with_children = |p: &Arc<Problem>| {
+        let folded = p.related.iter().map(|f| to_json(f, Some(p)));
+        std::iter::once(to_json(p, None)).chain(folded).collect::<Vec<_>>()
     };
-    taken.problems.iter().flat_map(each).collect()
+    snapshot.problems.iter().flat_map(with_children).collect()
 }
 
 /// Returns a service's published ports in the docker CLI's format, such as `*:8080->80/tcp`.
@@ -85,41 +85,42 @@ pub(super) fn ports(service: &Service) -> Vec<String> {
 
 /// Returns a service as JSON. Fields may be added but never renamed.
 pub(super) fn service_json(store: &Store, s: &Service) -> Value {
-    let m = store.missing(s);
+    let replicas = store.service_progress(s);
     let desired = match s.mode {
         // The docker CLI derives a job's desired tasks from the engine's counts.
         Mode::ReplicatedJob { .. } | Mode::GlobalJob => {
-            s.counts.map_or(m.desired, |c| c.desired.saturating_sub(c.completed))
+            s.counts.map_or(replicas.desired, |c| c.desired.saturating_sub(c.completed))
         }
         // Match the docker CLI, which doesn't count finished tasks as desired but does count tasks
         // for a node that never joined.
         Mode::Global => {
-            let for_nobody = |t: &&Task| t.is_wanted() && store.is_for_nobody(t);
-            let for_nobody = store.tasks_of(&s.id).filter(for_nobody).count() as u64;
-            (m.desired + for_nobody).saturating_sub(m.rests.done + m.rests.given_up)
+            let on_unknown_node = |t: &&Task| t.is_wanted() && store.is_on_unjoined_node(t);
+            let on_unknown_node = store.tasks_of(&s.id).filter(on_unknown_node).count() as u64;
+            (replicas.desired + on_unknown_node)
+                .saturating_sub(replicas.idle.done + replicas.idle.given_up)
         }
-        _ => m.desired,
+        _ => replicas.desired,
     };
     let mut out = json!({
         "id": s.id.as_str(),
         "name": &*s.name,
         "stack": s.stack.as_deref(),
-        "mode": s.mode.word(),
-        "running": m.running,
+        "mode": s.mode.as_str(),
+        "running": replicas.running,
         "desired": desired,
         "image": s.image_tag(),
-        "update_state": s.update.as_ref().map(|u| u.state.word()),
+        "update_state": s.update.as_ref().map(|u| u.state.as_str()),
         "ports": ports(s),
     });
-    if let Some((done, total)) = m.job {
+    if let Some((done, total)) = replicas.job {
         out["completed"] = done.into();
         out["completions"] = total.into();
     }
-    if m.rests.done > 0 {
-        out["done"] = m.rests.done.into();
+    if replicas.idle.done > 0 {
+        out["done"] = replicas.idle.done.into();
     }
-    if m.rests.waiting > 0 {
-        out["next_run"] = time(m.rests.next_run);
+    if replicas.idle.waiting > 0 {
+        out["next_run"] = time_json(replicas.idle.next_run);
     }
     out
 }
@@ -138,9 +139,9 @@ pub(super) fn task_json(store: &Store, t: &Task) -> Value {
         "service": service,
         "slot": (t.slot > 0).then_some(t.slot),
         "node": t.node.as_ref().map(|n| store.hostname(n)),
-        "state": t.state.word(),
-        "desired_state": t.desired.word(),
-        "since": time(t.since),
+        "state": t.state.as_str(),
+        "desired_state": t.desired.as_str(),
+        "since": time_json(t.since),
         "error": (!t.err.is_empty()).then_some(&*t.err),
         "exit_code": t.exit_code,
         "container_id": t.container.as_deref(),
@@ -148,15 +149,15 @@ pub(super) fn task_json(store: &Store, t: &Task) -> Value {
 }
 
 /// Formats the snapshots as JSON.
-pub fn snapshot_json(all: &[Taken]) -> String {
-    let at = all.iter().map(|t| t.at).max();
+pub fn snapshot_json(snapshots: &[ClusterSnapshot]) -> String {
+    let at = snapshots.iter().map(|t| t.at).max();
     json_text(
-        &json!({ "taken_at": time(at), "clusters": all.iter().map(cluster).collect::<Vec<_>>() }),
+        &json!({ "taken_at": time_json(at), "clusters": snapshots.iter().map(cluster).collect::<Vec<_>>() }),
     )
 }
 
-fn cluster(taken: &Taken) -> Value {
-    let store = &taken.store;
+fn cluster(snapshot: &ClusterSnapshot) -> Value {
+    let store = &snapshot.store;
     let mut nodes: Vec<_> = store.nodes().collect();
     nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname).then_with(|| a.id.cmp(&b.id)));
     let mut services: Vec<_> = store.services().collect();
@@ -172,59 +173,63 @@ fn cluster(taken: &Taken) -> Value {
             json!({
                 "id": n.id.as_str(),
                 "hostname": &*n.hostname,
-                "role": n.role.word(),
+                "role": n.role.as_str(),
                 "leader": n.is_leader(),
-                "state": n.state.word(),
-                "availability": n.availability.word(),
+                "state": n.state.as_str(),
+                "availability": n.availability.as_str(),
                 "address": &*n.addr,
                 "engine": &*n.engine,
             })
         })
         .collect();
     // An unavailable list is null, never empty. A partly readable list has its readable items.
-    let told = |known: bool, value: Value| if known { value } else { Value::Null };
-    let known = |part| store.unread().why(part).is_none() || store.unread().is_partly_read(part);
+    let value_or_null = |is_known: bool, value: Value| if is_known { value } else { Value::Null };
+    let is_known = |part| {
+        store.unavailable().reason(part).is_none() || store.unavailable().is_incomplete(part)
+    };
     let services = services.into_iter().map(|s| service_json(store, s)).collect::<Vec<_>>();
-    let tasks = tasks.into_iter().map(|t| task_json(&taken.store, t)).collect::<Vec<_>>();
+    let tasks = tasks.into_iter().map(|t| task_json(&snapshot.store, t)).collect::<Vec<_>>();
     let mut out = json!({
-        "id": told(known(Part::Info), (*store.info().id).into()),
-        "name": taken.name,
-        "endpoint": taken.endpoint,
-        "age_ms": u64::try_from(taken.age.as_millis()).unwrap_or(u64::MAX),
-        "nodes": told(known(Part::Nodes), nodes.into()),
-        "services": told(known(Part::Services), services.into()),
-        "tasks": told(known(Part::Tasks), tasks.into()),
-        "problems": problems(taken),
+        "id": value_or_null(is_known(StatePart::Info), (*store.info().id).into()),
+        "name": snapshot.name,
+        "endpoint": snapshot.endpoint,
+        "age_ms": u64::try_from(snapshot.age.as_millis()).unwrap_or(u64::MAX),
+        "nodes": value_or_null(is_known(StatePart::Nodes), nodes.into()),
+        "services": value_or_null(is_known(StatePart::Services), services.into()),
+        "tasks": value_or_null(is_known(StatePart::Tasks), tasks.into()),
+        "problems": problems_json(snapshot),
     });
-    objects::add(taken, &mut out);
-    let unknown = unknown(taken);
+    objects::add_arrays(snapshot, &mut out);
+    let unknown = unknown_parts_json(snapshot);
     if !unknown.is_empty() {
         out["unknown"] = unknown.into();
     }
     // Without a leader, none of the lists are available.
-    if let Some(why) = taken.unlisted() {
-        for list in ["id", "nodes", "services", "tasks"].into_iter().chain(objects::ARRAYS) {
+    if let Some(reason) = snapshot.leaderless_reason() {
+        for list in ["id", "nodes", "services", "tasks"].into_iter().chain(objects::ARRAY_KEYS) {
             out[list] = Value::Null;
         }
-        out["error"] = why.into();
+        out["error"] = reason.into();
     }
     out
 }
 
 /// Returns the parts of the cluster state that couldn't be read, each with the reason.
-pub(in crate::commands) fn unknown(taken: &Taken) -> Vec<Value> {
-    let of = |(part, why): (Part, &str)| json!({ "part": part.word(), "why": why });
-    taken.store.unread().iter().map(of).collect()
+pub(in crate::commands) fn unknown_parts_json(snapshot: &ClusterSnapshot) -> Vec<Value> {
+    let to_json =
+        |(part, reason): (StatePart, &str)| json!({ "part": part.as_str(), "why": reason });
+    snapshot.store.unavailable().iter().map(to_json).collect()
 }
 
 /// Formats the snapshots as human-readable tables.
-pub fn snapshot_text(all: &[Taken]) -> String {
+pub fn snapshot_text(snapshots: &[ClusterSnapshot]) -> String {
     let mut out = String::new();
-    for taken in all {
-        if all.len() > 1 {
-            out += &format!("CLUSTER {} ({})\n\n", clean(&taken.name), clean(&taken.endpoint));
+    for snapshot in snapshots {
+        if snapshots.len() > 1 {
+            out +=
+                &format!("CLUSTER {} ({})\n\n", clean(&snapshot.name), clean(&snapshot.endpoint));
         }
-        out += &cluster_text(&cluster(taken));
+        out += &cluster_text(&cluster(snapshot));
     }
     out
 }
@@ -234,13 +239,13 @@ fn cluster_text(cluster: &Value) -> String {
     let mut table = |title: &str, fields: &[&str], rows: &Value| {
         out += &format!("{title}\n");
         let list = cluster["unknown"].as_array().into_iter().flatten();
-        let why = list.filter(|u| u["part"].as_str() == Some(&title.to_lowercase()));
+        let reason = list.filter(|u| u["part"].as_str() == Some(&title.to_lowercase()));
         // Without a leader, every list is missing for the same reason.
         let error = Some(&cluster["error"]).filter(|_| rows.is_null());
-        let why = why.map(|u| &u["why"]).chain(error);
-        let why = why.filter_map(Value::as_str).map(clean).next();
-        if let Some(why) = &why {
-            out += &format!("  unknown: {why}\n");
+        let reason = reason.map(|u| &u["why"]).chain(error);
+        let reason = reason.filter_map(Value::as_str).map(clean).next();
+        if let Some(reason) = &reason {
+            out += &format!("  unknown: {reason}\n");
         }
         if rows.is_null() {
             out.push('\n');
@@ -259,7 +264,7 @@ fn cluster_text(cluster: &Value) -> String {
         for row in rows.as_array().into_iter().flatten() {
             lines.push(fields.iter().map(|f| cell(row, f)).collect());
         }
-        out += &columns(lines);
+        out += &format_columns(lines);
         out.push('\n');
     };
     table(
@@ -291,9 +296,9 @@ fn cluster_text(cluster: &Value) -> String {
     for (title, fields) in objects::TABLES {
         let rows = &cluster[title.to_lowercase()];
         let mut unknown = cluster["unknown"].as_array().into_iter().flatten();
-        let is_refused = unknown.any(|u| u["part"] == title.to_lowercase());
+        let is_unavailable = unknown.any(|u| u["part"] == title.to_lowercase());
         // Many Swarms don't use all of these object kinds, so omit empty tables.
-        if is_refused || rows.as_array().is_some_and(|rows| !rows.is_empty()) {
+        if is_unavailable || rows.as_array().is_some_and(|rows| !rows.is_empty()) {
             table(title, fields, rows);
         }
     }

@@ -10,79 +10,83 @@ use tokio::sync::mpsc;
 
 use super::{
     plan, plan_without_files,
-    progress::{DeployEnd, Progress, Waiting},
-    removed::wait_for_tasks,
-    request, stack_plan_text, undo,
+    progress::{DeployOutcome, Progress, WaitOptions},
+    removal::wait_for_tasks,
+    request, rollback, stack_plan_text,
 };
 use crate::{
-    action::plan::{ApprovedStack, Confirm, Confirmation, OwnPolicy, StackPlan},
+    action::plan::{ApprovedStack, ConfirmMode, Confirmation, OriginalPolicy, StackPlan},
     cli::{DeployArgs, StackFiles},
     cluster::{StackDeploy, Timestamp},
     commands::{
-        fault::{FAILED, Fault, READ_ONLY, USAGE, fault},
-        output::{complain, print_sentences},
-        permit, target,
+        error::{CommandError, FAILED, READ_ONLY, USAGE, error_with_code},
+        output::{print_notices, print_wrapped},
+        target,
         tui::whoami,
+        write_grant,
     },
-    connect::{Connector, Wanted},
+    connect::{ClusterTarget, Connector},
     grant::{ClusterNo, WriteGrant},
-    keep::{DISK, DeployedFiles, History},
     session::{Budget, Command, SessionConfig, SessionEvent, Sessions, StackRequest},
+    state::{DISK, DeployedFiles, History},
     text::{clean, parse_ago},
-    ui::Ends,
+    ui::ExitSignals,
 };
 
 /// How long to wait for the session's remaining events before exiting.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of plans per deploy. Each conflict with a concurrent change needs a new plan.
-const MOST_PLANS: usize = 4;
+const MAX_PLANS: usize = 4;
 
 /// Command-line flags that answer prompts in advance.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Answers {
+pub(super) struct DeployFlags {
     /// Apply the plan without asking.
     pub yes: bool,
     /// Roll back without asking if the deploy fails.
-    pub go_back: bool,
+    pub rollback_on_failure: bool,
     /// Compare secrets with their files even if nothing else has changed.
     pub check_secrets: bool,
 }
 
 /// Plans, confirms, applies and follows a deploy. Returns the exit code.
 pub(super) async fn run(
-    cluster: Wanted,
+    cluster: ClusterTarget,
     files: &StackFiles,
     options: &DeployArgs,
     canary_watch: Option<Duration>,
     history: History,
-) -> Result<u8, Fault> {
-    let waiting = waiting(options, canary_watch).map_err(fault(USAGE))?;
-    let answers = Answers {
+) -> Result<u8, CommandError> {
+    let waiting = wait_options(options, canary_watch).map_err(error_with_code(USAGE))?;
+    let flags = DeployFlags {
         yes: options.yes,
-        go_back: options.rollback_on_failure,
+        rollback_on_failure: options.rollback_on_failure,
         check_secrets: options.check_secrets,
     };
     let request = request(files).await?;
-    let kept = history.versions.clone();
-    let mut deployer = Deployer::new(&cluster, DeployKind::Deploy, answers, (waiting, history))?;
+    let versions = history.versions.clone();
+    let mut deployer = Deployer::new(&cluster, DeployKind::Deploy, flags, (waiting, history))?;
     deployer.files = request.deployed_files(files.canary);
-    let planned = async || plan(&cluster, &request, canary_watch, &kept).await;
-    let ended = deployer.carry_out(planned).await;
-    let has_failed = matches!(ended, Ok(DeployEnd::Failed) | Err(_));
-    if matches!(ended, Ok(DeployEnd::Converged)) && !deployer.own_policies.is_empty() {
+    let make_plan = async || plan(&cluster, &request, canary_watch, &versions).await;
+    let result = deployer.apply(make_plan).await;
+    let has_failed = matches!(result, Ok(DeployOutcome::Failed) | Err(_));
+    if matches!(result, Ok(DeployOutcome::Converged)) && !deployer.original_policies.is_empty() {
         return deployer.restore_policies(&files.name).await;
     }
     if !has_failed || deployer.progress.written_objects().is_empty() {
-        return ended.map(DeployEnd::code);
+        return result.map(DeployOutcome::code);
     }
-    if let Err(fault) = ended {
-        complain(&fault.lines);
+    if let Err(fault) = result {
+        print_notices(&fault.lines);
     }
-    undo::offer(deployer, &files.name).await
+    rollback::offer_rollback(deployer, &files.name).await
 }
 
-fn waiting(options: &DeployArgs, canary_watch: Option<Duration>) -> Result<Waiting, String> {
+fn wait_options(
+    options: &DeployArgs,
+    canary_watch: Option<Duration>,
+) -> Result<WaitOptions, String> {
     // clap's own conflicts would also reject `--detach=false`.
     let needs_waiting = [
         ("--rollback-on-failure", options.rollback_on_failure),
@@ -95,7 +99,7 @@ fn waiting(options: &DeployArgs, canary_watch: Option<Duration>) -> Result<Waiti
     }
     let timeout = parse_ago(&options.timeout)
         .ok_or_else(|| format!("Invalid --timeout {}. Examples: 90s, 15m, 2h", options.timeout))?;
-    Ok(Waiting {
+    Ok(WaitOptions {
         timeout,
         per_task: canary_watch.unwrap_or_default(),
         detach: options.detach,
@@ -106,22 +110,22 @@ fn waiting(options: &DeployArgs, canary_watch: Option<Duration>) -> Result<Waiti
 /// Removes stacks one after another and returns the exit code. Like Docker, it continues after a
 /// failure.
 pub(super) async fn remove(
-    cluster: Wanted,
+    cluster: ClusterTarget,
     names: &[String],
-    answers: Answers,
+    flags: DeployFlags,
     detach: bool,
     history: History,
-) -> Result<u8, Fault> {
-    let waiting = Waiting { timeout: Duration::MAX, detach, ..Waiting::default() };
-    let mut deployer = Deployer::new(&cluster, DeployKind::Removal, answers, (waiting, history))?;
+) -> Result<u8, CommandError> {
+    let waiting = WaitOptions { timeout: Duration::MAX, detach, ..WaitOptions::default() };
+    let mut deployer = Deployer::new(&cluster, DeployKind::Removal, flags, (waiting, history))?;
     let mut exit_code = 0;
     for name in names {
         deployer.progress = Progress::new(waiting);
         match deployer.remove_stack(name).await {
-            Ok(DeployEnd::Left(code)) => return Ok(code),
-            Ok(end) => exit_code = exit_code.max(end.code()),
+            Ok(DeployOutcome::Interrupted(code)) => return Ok(code),
+            Ok(outcome) => exit_code = exit_code.max(outcome.code()),
             Err(fault) => {
-                complain(&fault.lines);
+                print_notices(&fault.lines);
                 exit_code = exit_code.max(fault.code);
             }
         }
@@ -134,17 +138,17 @@ pub(super) async fn remove(
 pub(super) enum DeployKind {
     Deploy,
     Removal,
-    Undoing,
+    Rollback,
 }
 
 impl DeployKind {
     /// Returns the message for a plan that is not applied. `is_first` is false if an earlier plan
     /// has already made changes.
-    fn nothing(self, is_first: bool) -> String {
+    fn not_applied_message(self, is_first: bool) -> String {
         let verb = match self {
             Self::Deploy => "applied",
             Self::Removal => "removed",
-            Self::Undoing => "rolled back",
+            Self::Rollback => "rolled back",
         };
         format!("nothing {}was {verb}", if is_first { "" } else { "more " })
     }
@@ -152,8 +156,8 @@ impl DeployKind {
 
 /// Confirms plans, applies them and tracks their progress.
 pub(super) struct Deployer<'c> {
-    pub cluster: &'c Wanted,
-    pub answers: Answers,
+    pub cluster: &'c ClusterTarget,
+    pub flags: DeployFlags,
     pub progress: Progress,
     purpose: DeployKind,
     grant: WriteGrant,
@@ -161,199 +165,205 @@ pub(super) struct Deployer<'c> {
     /// The stack's Compose files, which are stored as the default for its next deploy.
     files: Option<DeployedFiles>,
     /// The update policies that a canary rollout has temporarily replaced.
-    own_policies: Vec<OwnPolicy>,
-    ends: Ends,
+    original_policies: Vec<OriginalPolicy>,
+    signals: ExitSignals,
 }
 
 impl<'c> Deployer<'c> {
     fn new(
-        cluster: &'c Wanted,
+        cluster: &'c ClusterTarget,
         purpose: DeployKind,
-        answers: Answers,
-        (waiting, history): (Waiting, History),
-    ) -> Result<Self, Fault> {
-        let grant = permit(ClusterNo(0), cluster.read_only, cluster.production);
+        flags: DeployFlags,
+        (waiting, history): (WaitOptions, History),
+    ) -> Result<Self, CommandError> {
+        let grant = write_grant(ClusterNo(0), cluster.read_only, cluster.production);
         let grant = grant.ok_or_else(|| {
-            let said = "read-only: changes are disabled. Use skep stack plan to preview a deploy.";
-            fault(READ_ONLY)(said.into())
+            let message =
+                "read-only: changes are disabled. Use skep stack plan to preview a deploy.";
+            error_with_code(READ_ONLY)(message.into())
         })?;
-        let ends = Ends::new().map_err(|error| fault(FAILED)(error.to_string()))?;
+        let signals =
+            ExitSignals::new().map_err(|error| error_with_code(FAILED)(error.to_string()))?;
         target::announce(cluster);
-        let (progress, own_policies) = (Progress::new(waiting), Vec::new());
+        let (progress, original_policies) = (Progress::new(waiting), Vec::new());
         Ok(Self {
             cluster,
-            answers,
+            flags,
             progress,
             purpose,
             grant,
             history,
             files: None,
-            own_policies,
-            ends,
+            original_policies,
+            signals,
         })
     }
 
     /// Prepares to roll back the deploy. The rollback has `timeout` to converge.
-    pub fn into_undoing(self, timeout: Duration) -> Self {
-        let answers = Answers { yes: self.answers.go_back, ..self.answers };
-        let quiet = self.progress.waiting().quiet;
-        let progress = Progress::new(Waiting { timeout, quiet, ..Waiting::default() });
-        Self { answers, purpose: DeployKind::Undoing, progress, files: None, ..self }
+    pub fn into_rollback(self, timeout: Duration) -> Self {
+        let flags = DeployFlags { yes: self.flags.rollback_on_failure, ..self.flags };
+        let quiet = self.progress.wait_options().quiet;
+        let progress = Progress::new(WaitOptions { timeout, quiet, ..WaitOptions::default() });
+        Self { flags, purpose: DeployKind::Rollback, progress, files: None, ..self }
     }
 
     /// Restores the update policies of the Compose files after a successful canary rollout.
-    async fn restore_policies(mut self, stack: &str) -> Result<u8, Fault> {
-        let policies = std::mem::take(&mut self.own_policies);
-        let request = StackRequest::OwnPolicies { stack: stack.into(), policies, goes_on: false };
-        complain(&["The canary rollout succeeded. Restoring the update policies.".into()]);
-        self.progress = Progress::new(self.progress.waiting());
+    async fn restore_policies(mut self, stack: &str) -> Result<u8, CommandError> {
+        let policies = std::mem::take(&mut self.original_policies);
+        let request =
+            StackRequest::RestorePolicies { stack: stack.into(), policies, is_promotion: false };
+        print_notices(&["The canary rollout succeeded. Restoring the update policies.".into()]);
+        self.progress = Progress::new(self.progress.wait_options());
         let cluster = self.cluster;
-        self.carry_out(async || plan_without_files(cluster, &request).await)
+        self.apply(async || plan_without_files(cluster, &request).await)
             .await
-            .map(DeployEnd::code)
+            .map(DeployOutcome::code)
     }
 
-    async fn remove_stack(&mut self, name: &str) -> Result<DeployEnd, Fault> {
+    async fn remove_stack(&mut self, name: &str) -> Result<DeployOutcome, CommandError> {
         let (cluster, request) = (self.cluster, StackRequest::Removal(name.into()));
-        let end = self.carry_out(async || plan_without_files(cluster, &request).await).await?;
-        if end != DeployEnd::Converged {
-            return Ok(end);
+        let outcome = self.apply(async || plan_without_files(cluster, &request).await).await?;
+        if outcome != DeployOutcome::Converged {
+            return Ok(outcome);
         }
         tokio::select! {
             biased;
-            code = self.ends.next() => {
-                complain(&["the stack was removed, but some tasks may still be stopping".into()]);
-                Ok(DeployEnd::Left(code))
+            code = self.signals.next() => {
+                print_notices(&["the stack was removed, but some tasks may still be stopping".into()]);
+                Ok(DeployOutcome::Interrupted(code))
             }
-            waited = wait_for_tasks(cluster, name) => waited.map(|()| end),
+            result = wait_for_tasks(cluster, name) => result.map(|()| outcome),
         }
     }
 
     /// Creates a plan, confirms it, applies it and tracks it. If a concurrent change invalidates
-    /// the plan, starts over with a new one, up to `MOST_PLANS` plans in total.
-    pub async fn carry_out(
+    /// the plan, starts over with a new one, up to `MAX_PLANS` plans in total.
+    pub async fn apply(
         &mut self,
-        planned: impl AsyncFn() -> Result<StackPlan, Fault>,
-    ) -> Result<DeployEnd, Fault> {
-        for _ in 1..MOST_PLANS {
-            let end = self.try_plan(planned()).await?;
-            if end != DeployEnd::Outdated {
-                return Ok(end);
+        make_plan: impl AsyncFn() -> Result<StackPlan, CommandError>,
+    ) -> Result<DeployOutcome, CommandError> {
+        for _ in 1..MAX_PLANS {
+            let outcome = self.try_plan(make_plan()).await?;
+            if outcome != DeployOutcome::Outdated {
+                return Ok(outcome);
             }
-            complain(&["the remaining steps were not sent. New plan:".into()]);
+            print_notices(&["the remaining steps were not sent. New plan:".into()]);
         }
-        let end = self.try_plan(planned()).await?;
-        if end != DeployEnd::Outdated {
-            return Ok(end);
+        let outcome = self.try_plan(make_plan()).await?;
+        if outcome != DeployOutcome::Outdated {
+            return Ok(outcome);
         }
-        self.progress.left();
-        complain(&[format!(
-            "giving up after {MOST_PLANS} plans, each of which conflicted with another update"
+        self.progress.report_steps();
+        print_notices(&[format!(
+            "giving up after {MAX_PLANS} plans, each of which conflicted with another update"
         )]);
-        Ok(DeployEnd::Failed)
+        Ok(DeployOutcome::Failed)
     }
 
     async fn try_plan(
         &mut self,
-        planned: impl Future<Output = Result<StackPlan, Fault>>,
-    ) -> Result<DeployEnd, Fault> {
+        make_plan: impl Future<Output = Result<StackPlan, CommandError>>,
+    ) -> Result<DeployOutcome, CommandError> {
         let is_first = self.progress.written_objects().is_empty();
-        let nothing = self.purpose.nothing(is_first);
-        let answered = tokio::select! {
+        let nothing = self.purpose.not_applied_message(is_first);
+        let decision = tokio::select! {
             biased;
-            code = self.ends.next() => Err(code),
-            answered = answered(planned, self.answers, &nothing, &self.grant) => Ok(answered),
+            code = self.signals.next() => Err(code),
+            decision = confirm_plan(make_plan, self.flags, &nothing, &self.grant) => Ok(decision),
         };
-        let approved = match answered {
-            Ok(Ok(Answered::Approved(approved))) => *approved,
-            Ok(Ok(Answered::Nothing(plan))) => {
-                self.keep_unchanged(&plan);
+        let approved = match decision {
+            Ok(Ok(PlanDecision::Approved(approved))) => *approved,
+            Ok(Ok(PlanDecision::NoChanges(plan))) => {
+                self.store_unchanged_specs(&plan);
                 let unconverged = plan.unconverged();
-                if is_first && unconverged.is_empty() || self.progress.waiting().detach {
-                    return Ok(DeployEnd::Nothing);
+                if is_first && unconverged.is_empty() || self.progress.wait_options().detach {
+                    return Ok(DeployOutcome::NoChanges);
                 }
                 // Another update or an earlier deploy already made the changes. Still wait for the
                 // services to converge.
-                self.progress.begin(Vec::new(), unconverged);
+                self.progress.start_plan(Vec::new(), unconverged);
                 return self.drive(None).await;
             }
             Ok(Err(fault)) => {
-                self.progress.left();
+                self.progress.report_steps();
                 return Err(fault);
             }
             Err(code) => {
-                self.progress.left();
-                return Ok(DeployEnd::Left(code));
+                self.progress.report_steps();
+                return Ok(DeployOutcome::Interrupted(code));
             }
         };
         let plan = approved.plan();
-        self.own_policies.extend(plan.own_policies());
-        self.progress.begin(plan.steps(), plan.unconverged());
+        self.original_policies.extend(plan.original_policies());
+        self.progress.start_plan(plan.steps(), plan.unconverged());
         self.drive(Some(approved)).await
     }
 
     /// Records the specs that already match the Compose files as deployed, although nothing is
     /// written to the cluster.
-    fn keep_unchanged(&self, plan: &StackPlan) {
+    fn store_unchanged_specs(&self, plan: &StackPlan) {
         let now = Timestamp::from(jiff::Timestamp::now());
         let deploy = StackDeploy { at: now, who: Some(whoami().into()) };
         let specs = plan.unchanged_services(&deploy);
         let (versions, swarm, undone) =
             (self.history.versions.clone(), plan.swarm.clone(), plan.undone.clone());
-        let keep = move || {
-            undone.map_or(Ok(()), |it| versions.undo_deploy(&swarm, &it))?;
+        let store_specs = move || {
+            undone.map_or(Ok(()), |deploy| versions.undo_deploy(&swarm, &deploy))?;
             versions.add(&swarm, &specs, now)
         };
-        if let Err(error) = DISK.run(keep, drop) {
+        if let Err(error) = DISK.run(store_specs, drop) {
             tracing::error!(%error, "cannot store service specs");
         }
     }
 
-    async fn drive(&mut self, approved: Option<ApprovedStack>) -> Result<DeployEnd, Fault> {
+    async fn drive(
+        &mut self,
+        approved: Option<ApprovedStack>,
+    ) -> Result<DeployOutcome, CommandError> {
         let mut sessions = Sessions::start(vec![self.session()], Vec::new());
         let mut approved = approved.map(Box::new);
         let progress = &mut self.progress;
         loop {
             tokio::select! {
                 biased;
-                code = self.ends.next() => {
+                code = self.signals.next() => {
                     // Dropping the session stops further writes. Report those already sent.
-                    let told = std::mem::replace(&mut sessions.told, mpsc::channel(1).1);
+                    let events = std::mem::replace(&mut sessions.events, mpsc::channel(1).1);
                     drop(sessions);
                     if approved.is_none() {
-                        hear_out(told, progress).await?;
+                        drain_outcomes(events, progress).await?;
                     }
-                    progress.left();
-                    return Ok(DeployEnd::Left(code));
+                    progress.report_steps();
+                    return Ok(DeployOutcome::Interrupted(code));
                 }
-                told = sessions.told.recv() => match told {
-                    Some(told) => progress.hear(told)?,
-                    None => return Err(fault(FAILED)("the session ended unexpectedly".into())),
+                events = sessions.events.recv() => match events {
+                    Some(events) => progress.handle_event(events)?,
+                    None => return Err(error_with_code(FAILED)("the session ended unexpectedly".into())),
                 },
-                () = tokio::time::sleep(progress.pause()) => {
-                    progress.look();
-                    if progress.wants_attention() {
-                        sessions.send(ClusterNo(0), Command::Attend);
+                () = tokio::time::sleep(progress.poll_interval()) => {
+                    progress.poll();
+                    if progress.needs_fast_polling() {
+                        sessions.send(ClusterNo(0), Command::UserActive);
                     }
                 }
             }
-            if progress.is_live()
+            if progress.has_connected()
                 && let Some(approved) = approved.take()
             {
-                progress.sent();
+                progress.sent_at();
                 sessions.send(ClusterNo(0), Command::Deploy(approved));
                 if let Some(files) = self.files.take() {
-                    sessions.send(ClusterNo(0), Command::KeepFiles(files));
+                    sessions.send(ClusterNo(0), Command::StoreFiles(files));
                 }
             }
-            if let Some(watched) = progress.watched() {
+            if let Some(watched) = progress.take_watch_list() {
                 sessions.send(ClusterNo(0), Command::Watch(watched));
             }
-            if let Some(end) = progress.end() {
-                if end == DeployEnd::Detached {
+            if let Some(outcome) = progress.check_finished() {
+                if outcome == DeployOutcome::Detached {
                     finish(sessions).await;
                 }
-                return Ok(end);
+                return Ok(outcome);
             }
         }
     }
@@ -361,11 +371,11 @@ impl<'c> Deployer<'c> {
     fn session(&self) -> SessionConfig {
         SessionConfig {
             managers: self.cluster.endpoints.iter().cloned().map(Connector::new).collect(),
-            mixed: false,
+            allow_multiple_swarms: false,
             grant: Some(self.grant.clone()),
             shell: None,
             history: self.history.clone(),
-            who: whoami(),
+            user: whoami(),
             budget: Budget::default(),
             nodes: self.cluster.nodes.clone(),
         }
@@ -375,88 +385,93 @@ impl<'c> Deployer<'c> {
 /// Stops the session and waits for its tasks, which record the deploy in the history after the last
 /// write.
 async fn finish(mut sessions: Sessions) {
-    let mut events = std::mem::replace(&mut sessions.told, mpsc::channel(1).1);
+    let mut events = std::mem::replace(&mut sessions.events, mpsc::channel(1).1);
     drop(sessions);
     let _ =
-        tokio::time::timeout(LAST_WORDS, async { while events.recv().await.is_some() {} }).await;
+        tokio::time::timeout(SHUTDOWN_TIMEOUT, async { while events.recv().await.is_some() {} })
+            .await;
 }
 
 /// Waits up to `LAST_WORDS` for the outcomes of the steps that were already sent.
-async fn hear_out(
-    mut told: mpsc::Receiver<SessionEvent>,
+async fn drain_outcomes(
+    mut events: mpsc::Receiver<SessionEvent>,
     progress: &mut Progress,
-) -> Result<(), Fault> {
-    let end = tokio::time::Instant::now() + LAST_WORDS;
-    while !progress.has_ended()
-        && let Ok(Some(said)) = tokio::time::timeout_at(end, told.recv()).await
+) -> Result<(), CommandError> {
+    let deadline = tokio::time::Instant::now() + SHUTDOWN_TIMEOUT;
+    while !progress.all_steps_finished()
+        && let Ok(Some(event)) = tokio::time::timeout_at(deadline, events.recv()).await
     {
-        progress.hear(said)?;
+        progress.handle_event(event)?;
     }
     Ok(())
 }
 
 /// The result of showing a plan to the user.
-enum Answered {
+enum PlanDecision {
     Approved(Box<ApprovedStack>),
     /// There is nothing to write.
-    Nothing(Box<StackPlan>),
+    NoChanges(Box<StackPlan>),
 }
 
 /// Waits for the plan, prints it, and asks for confirmation if it has any steps.
-async fn answered(
-    planned: impl Future<Output = Result<StackPlan, Fault>>,
-    answers: Answers,
+async fn confirm_plan(
+    make_plan: impl Future<Output = Result<StackPlan, CommandError>>,
+    flags: DeployFlags,
     nothing: &str,
     grant: &WriteGrant,
-) -> Result<Answered, Fault> {
-    let mut plan = planned.await?;
-    if answers.check_secrets {
+) -> Result<PlanDecision, CommandError> {
+    let mut plan = make_plan.await?;
+    if flags.check_secrets {
         plan.check_secrets();
     }
-    if grant.wants_typing() {
-        plan.ask_typing();
+    if grant.requires_typed_confirmation() {
+        plan.require_typed_confirmation();
     }
     // Don't apply a plan that could not be printed, because the user has not seen it.
-    let unseen = |fault: Fault| Fault {
+    let with_context = |fault: CommandError| CommandError {
         lines: vec![format!("{nothing}: {}", fault.lines.join("; "))],
         ..fault
     };
-    print_sentences(&stack_plan_text(&plan)).map_err(unseen)?;
-    if !plan.impossible.is_empty() {
-        let blockers: Vec<String> = plan.impossible.iter().map(ToString::to_string).collect();
-        return Err(fault(FAILED)(format!("{nothing}: {}", blockers.join("; "))));
+    print_wrapped(&stack_plan_text(&plan)).map_err(with_context)?;
+    if !plan.blockers.is_empty() {
+        let blockers: Vec<String> = plan.blockers.iter().map(ToString::to_string).collect();
+        return Err(error_with_code(FAILED)(format!("{nothing}: {}", blockers.join("; "))));
     }
     if plan.steps().is_empty() {
-        return Ok(Answered::Nothing(Box::new(plan)));
+        return Ok(PlanDecision::NoChanges(Box::new(plan)));
     }
-    let answer = match (&plan.confirm, answers.yes) {
-        (Confirm::Yes, true) => Confirmation::Yes,
-        (Confirm::Type(word), true) => Confirmation::Typed(word.clone()),
+    let answer = match (&plan.confirm, flags.yes) {
+        (ConfirmMode::Yes, true) => Confirmation::Yes,
+        (ConfirmMode::Type(expected), true) => Confirmation::Typed(expected.clone()),
         (_, false) if !std::io::stdin().is_terminal() => {
-            let said = "stdin is not a terminal. Use --yes to skip the confirmation.";
-            return Err(fault(FAILED)(format!("{nothing}: {said}")));
+            let message = "stdin is not a terminal. Use --yes to skip the confirmation.";
+            return Err(error_with_code(FAILED)(format!("{nothing}: {message}")));
         }
-        (confirm, false) => ask(confirm.clone()).await.map_err(fault(FAILED))?,
+        (confirm, false) => {
+            prompt_for_confirmation(confirm.clone()).await.map_err(error_with_code(FAILED))?
+        }
     };
     let approved = plan.approve(grant, &answer);
-    let said = || format!("{nothing}: the plan was not confirmed");
-    approved.map(|it| Answered::Approved(Box::new(it))).map_err(|_| fault(FAILED)(said()))
+    let message = || format!("{nothing}: the plan was not confirmed");
+    approved
+        .map(|approved| PlanDecision::Approved(Box::new(approved)))
+        .map_err(|_| error_with_code(FAILED)(message()))
 }
 
 /// Prompts for confirmation on the terminal.
-async fn ask(confirm: Confirm) -> Result<Confirmation, String> {
-    let question = match &confirm {
-        Confirm::Yes => "Apply this plan? [y/N] ".to_owned(),
-        Confirm::Type(word) => format!("type \"{}\" to confirm: ", clean(word)),
+async fn prompt_for_confirmation(confirm: ConfirmMode) -> Result<Confirmation, String> {
+    let prompt = match &confirm {
+        ConfirmMode::Yes => "Apply this plan? [y/N] ".to_owned(),
+        ConfirmMode::Type(expected) => format!("type \"{}\" to confirm: ", clean(expected)),
     };
-    let read = tokio::task::spawn_blocking(move || {
+    let reader = tokio::task::spawn_blocking(move || {
         // Discard type-ahead so that it cannot answer the prompt.
         let _ = tcflush(std::io::stdin(), QueueSelector::IFlush);
         let mut out = std::io::stderr();
-        write!(out, "\n{question}").and_then(|()| out.flush())?;
+        write!(out, "\n{prompt}").and_then(|()| out.flush())?;
         let mut line = String::new();
         std::io::stdin().lock().read_line(&mut line).map(|_| line)
     });
-    let line = read.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+    let line = reader.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
     Ok(confirm.parse_answer(&line))
 }

@@ -3,55 +3,55 @@
 use serde_json::{Value, json};
 
 use super::{
-    CHANGES,
-    list::{no_stack, tell_unread},
+    EXIT_CHANGES,
+    list::{report_unreadable, stack_not_found},
 };
 use crate::{
-    action::plan::{KeptSpecs, drift_of},
+    action::plan::{SpecHistorySource, detect_drift},
     cluster::{
-        Drift, ServiceDrift, ServiceId, SpecInForce, SpecVersion, Stack, Store, Subject, Timestamp,
+        CurrentSpec, Drift, ServiceDrift, ServiceId, SpecVersion, Stack, Store, Subject, Timestamp,
         UnfinishedDeploy,
     },
     commands::{
-        fault::{FAILED, Fault},
-        output::{complain, print},
-        snapshot::time,
+        error::{CommandError, FAILED},
+        output::{print, print_notices},
+        snapshot::time_json,
         table::json_text,
     },
-    connect::Wanted,
-    keep::{DISK, Versions},
-    text::{age, clean, count},
+    connect::ClusterTarget,
+    state::{DISK, SpecHistory},
+    text::{clean, format_age, pluralize},
 };
 
 /// Compares the named stack, or every stack, with its last deploy. Returns the exit code.
 pub(super) async fn run(
-    cluster: &Wanted,
+    cluster: &ClusterTarget,
     name: Option<&str>,
     json: bool,
-    kept: &Versions,
-) -> Result<u8, Fault> {
-    let (store, now) = super::list::read(cluster).await?;
+    history: &SpecHistory,
+) -> Result<u8, CommandError> {
+    let (store, now) = super::list::load_store(cluster).await?;
     let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
     let stacks: Vec<_> =
         stacks.filter(|stack| name.is_none_or(|name| *stack.name == *name)).collect();
     if let (Some(name), []) = (name, stacks.as_slice()) {
-        return Err(no_stack(name, &store));
+        return Err(stack_not_found(name, &store));
     }
-    let (drifts, unread) = drifts(&store, stacks.into_iter(), kept, now);
+    let (drifts, read_errors) = drifts(&store, stacks.into_iter(), history, now);
     let text = match (json, drifts.as_slice()) {
-        (true, [one]) if name.is_some() => json_text(&drift_json(one)),
+        (true, [drift]) if name.is_some() => json_text(&drift_json(drift)),
         (true, all) => {
             json_text(&json!({ "stacks": all.iter().map(drift_json).collect::<Vec<_>>() }))
         }
         (false, all) => drift_text(all, now),
     };
     print(&text)?;
-    complain(&unread);
-    let code = tell_unread(&store);
-    Ok(match drifts.iter().any(Drift::is_any) {
-        true => CHANGES,
+    print_notices(&read_errors);
+    let code = report_unreadable(&store);
+    Ok(match drifts.iter().any(Drift::has_drifted) {
+        true => EXIT_CHANGES,
         // The unreadable specs may hide a difference.
-        false if !unread.is_empty() => FAILED,
+        false if !read_errors.is_empty() => FAILED,
         false => code,
     })
 }
@@ -63,43 +63,47 @@ pub(super) async fn run(
 pub(super) fn drifts<'s>(
     store: &'s Store,
     stacks: impl Iterator<Item = &'s Stack>,
-    kept: &Versions,
+    history: &SpecHistory,
     now: Timestamp,
 ) -> (Vec<Drift>, Vec<String>) {
-    let seen: Vec<SpecInForce> =
-        store.services().filter(|s| !s.is_unread).map(Into::into).collect();
-    let (versions, swarm) = (kept.clone(), store.info().id.clone());
-    if let Err(error) = DISK.run(move || versions.add(&swarm, &seen, now), drop) {
+    let current_specs: Vec<CurrentSpec> =
+        store.services().filter(|s| !s.is_unreadable).map(Into::into).collect();
+    let (versions, swarm) = (history.clone(), store.info().id.clone());
+    if let Err(error) = DISK.run(move || versions.add(&swarm, &current_specs, now), drop) {
         tracing::error!(%error, "cannot store service specs");
     }
-    let mut specs = ReadSpecs { store, kept, unread: Vec::new() };
-    let drifts = stacks.map(|stack| drift_of(store, stack, &mut specs)).collect();
-    (drifts, specs.unread)
+    let mut specs = SpecReader { store, history, read_errors: Vec::new() };
+    let drifts = stacks.map(|stack| detect_drift(store, stack, &mut specs)).collect();
+    (drifts, specs.read_errors)
 }
 
 /// Reads stored specs and collects the errors.
-struct ReadSpecs<'s> {
+struct SpecReader<'s> {
     store: &'s Store,
-    kept: &'s Versions,
-    unread: Vec<String>,
+    history: &'s SpecHistory,
+    read_errors: Vec<String>,
 }
 
-impl KeptSpecs for ReadSpecs<'_> {
-    fn of(&mut self, service: &ServiceId) -> Vec<SpecVersion> {
-        let read = self.kept.of(&self.store.info().id, service);
-        read.unwrap_or_else(|error| {
+impl SpecHistorySource for SpecReader<'_> {
+    fn versions_of(&mut self, service: &ServiceId) -> Vec<SpecVersion> {
+        let result = self.history.load(&self.store.info().id, service);
+        result.unwrap_or_else(|error| {
             let name = self.store.name_of(&Subject::Service(service.clone()));
-            self.unread.push(format!("cannot read the spec history of {name}: {error}"));
+            self.read_errors.push(format!("cannot read the spec history of {name}: {error}"));
             Vec::new()
         })
     }
 
-    fn gone(&mut self, since: Timestamp) -> Vec<Vec<SpecVersion>> {
-        self.kept.gone(&self.store.info().id, |id| self.store.service(id).is_some(), since)
+    fn removed_services(&mut self, since: Timestamp) -> Vec<Vec<SpecVersion>> {
+        self.history.load_removed(
+            &self.store.info().id,
+            |id| self.store.service(id).is_some(),
+            since,
+        )
     }
 
     fn unfinished(&mut self, stack: &str) -> Option<UnfinishedDeploy> {
-        self.kept.unfinished_deploy(&self.store.info().id, stack)
+        self.history.unfinished_deploy(&self.store.info().id, stack)
     }
 }
 
@@ -112,14 +116,14 @@ pub fn drift_json(drift: &Drift) -> Value {
         json!({
             "kind": "service",
             "name": service.name,
-            "action": match (service.is_new, service.is_gone) {
+            "action": match (service.is_new, service.is_removed) {
                 (true, _) => "create",
                 (_, true) => "remove",
                 _ => "update",
             },
             "diff": diff.collect::<Vec<_>>(),
-            "changes": service.words,
-            "by": service.by,
+            "changes": service.differences,
+            "by": service.causes,
             "restarts": null,
             "warnings": [],
         })
@@ -127,52 +131,67 @@ pub fn drift_json(drift: &Drift) -> Value {
     let deploy = drift.deploy.as_ref();
     json!({
         "stack": drift.stack,
-        "changed": drift.is_any(),
-        "deployed": deploy.map(|deploy| json!({ "at": time(Some(deploy.at)), "who": deploy.who })),
+        "changed": drift.has_drifted(),
+        "deployed": deploy.map(|deploy| json!({ "at": time_json(Some(deploy.at)), "who": deploy.who })),
         "changes": drift.services.iter().map(change).collect::<Vec<_>>(),
-        "unfinished": drift.unfinished.as_ref().map(|one| json!({
-            "at": time(Some(one.deploy.at)),
-            "who": one.deploy.who,
-            "writes": one.writes,
-            "done": one.done,
-            "under_way": one.is_under_way,
+        "unfinished": drift.unfinished.as_ref().map(|unfinished| json!({
+            "at": time_json(Some(unfinished.deploy.at)),
+            "who": unfinished.deploy.who,
+            "writes": unfinished.changes,
+            "done": unfinished.applied,
+            "under_way": unfinished.is_in_progress,
         })),
         "warnings": drift.warnings,
     })
 }
 
 /// Describes an unfinished deploy, such as `the deploy by ann 5m ago stopped after …`.
-fn said_of(one: &UnfinishedDeploy, now: Timestamp) -> String {
-    let who = one.deploy.who.as_deref().unwrap_or("an unknown user");
-    format!("the deploy by {who} {} ago {}", age(one.deploy.at.age(now)), one.brief())
+fn describe_unfinished(unfinished: &UnfinishedDeploy, now: Timestamp) -> String {
+    let user = unfinished.deploy.who.as_deref().unwrap_or("an unknown user");
+    format!(
+        "the deploy by {user} {} ago {}",
+        format_age(unfinished.deploy.at.age(now)),
+        unfinished.summary()
+    )
 }
 
 /// Formats the drift of each stack as human-readable text.
-pub fn drift_text(all: &[Drift], now: Timestamp) -> String {
+pub fn drift_text(drifts: &[Drift], now: Timestamp) -> String {
     let mut lines = Vec::new();
-    for drift in all {
+    for drift in drifts {
         let deployed = drift.deploy.as_ref().map(|deploy| {
-            let by = deploy.who.as_deref().unwrap_or("an unknown user");
-            format!("deployed {} ago by {by}: ", age(deploy.at.age(now)))
+            let author = deploy.who.as_deref().unwrap_or("an unknown user");
+            format!("deployed {} ago by {author}: ", format_age(deploy.at.age(now)))
         });
-        let differ = match drift.services.len() {
+        let summary = match drift.services.len() {
             0 if drift.deploy.is_none() => "no known changes".into(),
             0 => "no changes since then".into(),
-            n => format!("{} since then", count(n as u64, "service changed", "services changed")),
+            n => {
+                format!("{} since then", pluralize(n as u64, "service changed", "services changed"))
+            }
         };
-        lines.push(format!("{}: {}{differ}", drift.stack, deployed.unwrap_or_default()));
-        lines.extend(drift.unfinished.iter().map(|one| format!("  ! {}", said_of(one, now))));
+        lines.push(format!("{}: {}{summary}", drift.stack, deployed.unwrap_or_default()));
+        lines.extend(
+            drift
+                .unfinished
+                .iter()
+                .map(|unfinished| format!("  ! {}", describe_unfinished(unfinished, now))),
+        );
         for service in &drift.services {
-            let by = match service.by.as_slice() {
+            let author = match service.causes.as_slice() {
                 [] => String::new(),
-                by => format!(" ({})", by.join(", ")),
+                author => format!(" ({})", author.join(", ")),
             };
-            let sign = match (service.is_new, service.is_gone) {
+            let sign = match (service.is_new, service.is_removed) {
                 (true, _) => "+",
                 (_, true) => "-",
                 _ => "~",
             };
-            lines.push(format!("  {sign} {}: {}{by}", service.name, service.words.join(", ")));
+            lines.push(format!(
+                "  {sign} {}: {}{author}",
+                service.name,
+                service.differences.join(", ")
+            ));
         }
         lines.extend(drift.warnings.iter().map(|warning| format!("  ! {warning}")));
     }

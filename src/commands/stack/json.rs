@@ -8,28 +8,28 @@ pub fn stack_plan_json(plan: &StackPlan) -> Value {
     json!({
         "stack": plan.stack,
         "changed": plan.has_changes(),
-        "changes": plan.changes.iter().map(change).collect::<Vec<_>>(),
+        "changes": plan.changes.iter().map(change_json).collect::<Vec<_>>(),
         "images": plan.images,
         "warnings": plan.warnings,
-        "impossible": plan.impossible,
+        "impossible": plan.blockers,
     })
 }
 
-fn change(change: &StackChange) -> Value {
+fn change_json(change: &StackChange) -> Value {
     let diff = change
         .fields
         .iter()
         .map(|field| json!({ "path": field.path, "before": field.before, "after": field.after }));
     json!({
-        "kind": change.kind.word(),
+        "kind": change.kind.as_str(),
         "name": change.name,
-        "action": change.action.word(),
+        "action": change.action.as_str(),
         "diff": diff.collect::<Vec<_>>(),
-        "changes": change.words,
+        "changes": change.descriptions,
         "restarts": change.restarts,
         "restarts_is_upper_bound": change.restarts_is_upper_bound,
         "unplaced": change.unplaced,
-        "tasks": (!change.touches.is_empty()).then_some(&change.touches),
+        "tasks": (!change.task_summary.is_empty()).then_some(&change.task_summary),
         "warnings": change.warnings,
     })
 }

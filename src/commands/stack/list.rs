@@ -7,32 +7,35 @@ use serde_json::{Value, json};
 use crate::{
     cluster::{Store, Timestamp},
     commands::{
-        fault::{FAILED, Fault, fault},
-        output::{complain, print},
-        read_swarms::first_loaded,
-        snapshot::{ports, service_json, task_json, time},
-        table::{columns, json_text},
+        error::{CommandError, FAILED, error_with_code},
+        output::{print, print_notices},
+        read_swarms::load_cluster,
+        snapshot::{ports, service_json, task_json, time_json},
+        table::{format_columns, json_text},
     },
-    connect::Wanted,
-    text::{age, clean},
+    connect::ClusterTarget,
+    text::{clean, format_age},
 };
 
 const SHORT_ID_LEN: usize = 12;
 
 /// Loads the Swarm's state and returns it with the manager's current time.
-pub(super) async fn read(cluster: &Wanted) -> Result<(Store, Timestamp), Fault> {
-    let (loaded, ()) = first_loaded(cluster, async |_| ()).await.map_err(fault(FAILED))?;
+pub(super) async fn load_store(
+    cluster: &ClusterTarget,
+) -> Result<(Store, Timestamp), CommandError> {
+    let (loaded, ()) =
+        load_cluster(cluster, async |_| ()).await.map_err(error_with_code(FAILED))?;
     Ok((loaded.store, loaded.at))
 }
 
 /// Prints all stacks.
-pub(super) async fn stacks(cluster: &Wanted, json: bool) -> Result<u8, Fault> {
-    let (store, _) = read(cluster).await?;
+pub(super) async fn stacks(cluster: &ClusterTarget, json: bool) -> Result<u8, CommandError> {
+    let (store, _) = load_store(cluster).await?;
     let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
     let stacks: Vec<_> =
         stacks.map(|stack| (stack.name.to_string(), store.progress(stack))).collect();
     let text = if json {
-        let all = stacks.iter().map(|(name, progress)| {
+        let entries = stacks.iter().map(|(name, progress)| {
             json!({
                 "name": name,
                 "services": progress.services,
@@ -41,7 +44,7 @@ pub(super) async fn stacks(cluster: &Wanted, json: bool) -> Result<u8, Fault> {
                 "desired": progress.desired,
             })
         });
-        json_text(&json!({ "stacks": all.collect::<Vec<_>>() }))
+        json_text(&json!({ "stacks": entries.collect::<Vec<_>>() }))
     } else {
         let mut lines = vec![["NAME", "SERVICES", "CONVERGED", "TASKS"].map(String::from).into()];
         lines.extend(stacks.iter().map(|(name, progress)| {
@@ -52,18 +55,18 @@ pub(super) async fn stacks(cluster: &Wanted, json: bool) -> Result<u8, Fault> {
                 format!("{}/{}", progress.running, progress.desired),
             ]
         }));
-        columns(lines)
+        format_columns(lines)
     };
     print(&text)?;
-    Ok(tell_unread(&store))
+    Ok(report_unreadable(&store))
 }
 
 /// Warns if part of the Swarm was unreadable, since the output may then be incomplete. Returns the
 /// exit code.
-pub(super) fn tell_unread(store: &Store) -> u8 {
-    match store.unread().missing() {
-        Some(why) => {
-            complain(&[why]);
+pub(super) fn report_unreadable(store: &Store) -> u8 {
+    match store.unavailable().essential_summary() {
+        Some(reason) => {
+            print_notices(&[reason]);
             FAILED
         }
         None => 0,
@@ -71,28 +74,32 @@ pub(super) fn tell_unread(store: &Store) -> u8 {
 }
 
 /// Returns the error for a stack that was not found.
-pub(super) fn no_stack(name: &str, store: &Store) -> Fault {
-    fault(FAILED)(match store.unread().missing() {
-        Some(why) => format!("no readable services found in stack {name}: {why}"),
+pub(super) fn stack_not_found(name: &str, store: &Store) -> CommandError {
+    error_with_code(FAILED)(match store.unavailable().essential_summary() {
+        Some(reason) => format!("no readable services found in stack {name}: {reason}"),
         None => format!("no such stack: {name}"),
     })
 }
 
 /// Prints the services of a stack.
-pub(super) async fn services(cluster: &Wanted, name: &str, json: bool) -> Result<u8, Fault> {
-    let (store, at) = read(cluster).await?;
+pub(super) async fn services(
+    cluster: &ClusterTarget,
+    name: &str,
+    json: bool,
+) -> Result<u8, CommandError> {
+    let (store, now) = load_store(cluster).await?;
     let relations = store.relations();
     let stack = relations.stack(name).filter(|_| !name.is_empty());
-    let stack = stack.ok_or_else(|| no_stack(name, &store))?;
+    let stack = stack.ok_or_else(|| stack_not_found(name, &store))?;
     let services = stack.services.iter().filter_map(|id| store.service(id));
     let text = if json {
-        let all: Vec<Value> = services.map(|service| service_json(&store, service)).collect();
-        json_text(&json!({ "stack": name, "as_of": time(Some(at)), "services": all }))
+        let entries: Vec<Value> = services.map(|service| service_json(&store, service)).collect();
+        json_text(&json!({ "stack": name, "as_of": time_json(Some(now)), "services": entries }))
     } else {
-        let head = ["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"];
-        let mut lines = vec![head.map(String::from).into()];
+        let header = ["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"];
+        let mut lines = vec![header.map(String::from).into()];
         lines.extend(services.map(|service| {
-            let counts = store.missing(service);
+            let counts = store.service_progress(service);
             let replicas = match counts.job {
                 Some((done, total)) => format!("{done}/{total} completed"),
                 None => format!("{}/{}", counts.running, counts.desired),
@@ -100,7 +107,7 @@ pub(super) async fn services(cluster: &Wanted, name: &str, json: bool) -> Result
             [
                 service.id.as_str().get(..SHORT_ID_LEN).unwrap_or(service.id.as_str()),
                 &service.name,
-                service.mode.word(),
+                service.mode.as_str(),
                 &replicas,
                 service.image_tag(),
                 &ports(service).join(", "),
@@ -108,39 +115,43 @@ pub(super) async fn services(cluster: &Wanted, name: &str, json: bool) -> Result
             .map(|cell| clean(cell).into_owned())
             .into()
         }));
-        columns(lines)
+        format_columns(lines)
     };
     print(&text)?;
-    Ok(tell_unread(&store))
+    Ok(report_unreadable(&store))
 }
 
 /// Prints the tasks of a stack.
-pub(super) async fn tasks(cluster: &Wanted, name: &str, json: bool) -> Result<u8, Fault> {
-    let (store, at) = read(cluster).await?;
+pub(super) async fn tasks(
+    cluster: &ClusterTarget,
+    name: &str,
+    json: bool,
+) -> Result<u8, CommandError> {
+    let (store, now) = load_store(cluster).await?;
     let relations = store.relations();
     let stack = relations.stack(name).filter(|_| !name.is_empty());
-    let stack = stack.ok_or_else(|| no_stack(name, &store))?;
+    let stack = stack.ok_or_else(|| stack_not_found(name, &store))?;
     let mut tasks: Vec<_> = stack.services.iter().flat_map(|id| store.tasks_of(id)).collect();
     // `stack.services` is sorted by name.
-    let place = |id| stack.services.iter().position(|service| service == id);
+    let service_index = |id| stack.services.iter().position(|service| service == id);
     tasks.sort_by_key(|task| {
         let node = task.node.as_ref().filter(|_| task.slot == 0).map(|node| store.hostname(node));
-        (place(&task.service), task.slot, node, Reverse(task.created.or(task.since)))
+        (service_index(&task.service), task.slot, node, Reverse(task.created.or(task.since)))
     });
     let text = if json {
-        let all: Vec<Value> = tasks.iter().map(|task| task_json(&store, task)).collect();
-        json_text(&json!({ "stack": name, "as_of": time(Some(at)), "tasks": all }))
+        let entries: Vec<Value> = tasks.iter().map(|task| task_json(&store, task)).collect();
+        json_text(&json!({ "stack": name, "as_of": time_json(Some(now)), "tasks": entries }))
     } else {
-        let head = ["TASK", "NODE", "STATE", "DESIRED", "AGE", "IMAGE", "ERROR"];
-        let mut lines = vec![head.map(String::from).into()];
+        let header = ["TASK", "NODE", "STATE", "DESIRED", "AGE", "IMAGE", "ERROR"];
+        let mut lines = vec![header.map(String::from).into()];
         lines.extend(tasks.iter().map(|task| {
             let node = task.node.as_ref().map(|node| store.hostname(node));
-            let since = task.since.map(|since| age(since.age(at)));
+            let since = task.since.map(|since| format_age(since.age(now)));
             [
                 store.task_name(task).as_str(),
                 node.unwrap_or("-"),
-                task.state.word(),
-                task.desired.word(),
+                task.state.as_str(),
+                task.desired.as_str(),
                 since.as_deref().unwrap_or("?"),
                 &task.spec.image,
                 &task.err,
@@ -148,8 +159,8 @@ pub(super) async fn tasks(cluster: &Wanted, name: &str, json: bool) -> Result<u8
             .map(|cell| clean(cell).into_owned())
             .into()
         }));
-        columns(lines)
+        format_columns(lines)
     };
     print(&text)?;
-    Ok(tell_unread(&store))
+    Ok(report_unreadable(&store))
 }

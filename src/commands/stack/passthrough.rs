@@ -5,15 +5,15 @@ use std::ffi::OsString;
 use crate::{
     cli::DockerListArgs,
     commands::{
-        fault::{FAILED, Fault, fault},
-        output::{complain, print},
+        error::{CommandError, FAILED, error_with_code},
+        output::{print, print_notices},
         read_swarms::first_manager,
     },
-    connect::Wanted,
+    connect::ClusterTarget,
     engine::Engine,
     recorder::query,
     text::clean,
-    ui::Ends,
+    ui::ExitSignals,
 };
 
 impl DockerListArgs {
@@ -27,15 +27,15 @@ impl DockerListArgs {
 
 /// Prints the output of `docker stack SUBCOMMAND OPTIONS [STACK]`.
 pub(super) async fn list(
-    cluster: &Wanted,
+    cluster: &ClusterTarget,
     subcommand: &str,
     options: &[String],
     stack: Option<&str>,
-) -> Result<u8, Fault> {
+) -> Result<u8, CommandError> {
     let options = options.iter().map(String::as_str);
     let args = [subcommand].into_iter().chain(options).chain(["--"]).chain(stack);
     let args: Vec<OsString> = args.map(Into::into).collect();
-    let (engine, _) = first_manager(cluster).await.map_err(fault(FAILED))?;
+    let (engine, _) = first_manager(cluster).await.map_err(error_with_code(FAILED))?;
     run(Some(&engine), &args).await
 }
 
@@ -43,21 +43,22 @@ pub(super) async fn list(
 pub(in crate::commands) async fn config(
     files: &[std::path::PathBuf],
     skip_interpolation: bool,
-) -> Result<u8, Fault> {
+) -> Result<u8, CommandError> {
     let mut args: Vec<OsString> = vec!["config".into()];
     args.extend(files.iter().flat_map(|file| ["--compose-file".into(), file.into()]));
     args.extend(skip_interpolation.then(|| "--skip-interpolation".into()));
     run(None, &args).await
 }
 
-async fn run(engine: Option<&Engine>, args: &[OsString]) -> Result<u8, Fault> {
-    let mut ends = Ends::new().map_err(|error| fault(FAILED)(error.to_string()))?;
+async fn run(engine: Option<&Engine>, args: &[OsString]) -> Result<u8, CommandError> {
+    let mut signals =
+        ExitSignals::new().map_err(|error| error_with_code(FAILED)(error.to_string()))?;
     let output = tokio::select! {
-        code = ends.next() => return Ok(code),
-        output = query(engine, args) => output.map_err(|error| fault(FAILED)(error.to_string()))?,
+        code = signals.next() => return Ok(code),
+        output = query(engine, args) => output.map_err(|error| error_with_code(FAILED)(error.to_string()))?,
     };
     print(&sanitize(&output.stdout))?;
-    complain(&output.stderr.lines().map(str::to_owned).collect::<Vec<_>>());
+    print_notices(&output.stderr.lines().map(str::to_owned).collect::<Vec<_>>());
     Ok(0)
 }
 

@@ -5,33 +5,33 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::followed::{Alone, Followed, next_try, waits_for};
+use super::tracked_service::{Stall, TrackedService, describe_unconverged, retry_message};
 use crate::{
     action::{
-        follow::{Follow, Phase, is_changed_secret, is_intact},
+        follow::{ActionTracker, Phase, is_changed_secret, is_intact},
         plan::{StackObject, Step, Target, WrittenObjects},
     },
     cluster::{ServiceId, Store, Timestamp},
     commands::{
-        fault::{FAILED, Fault, fault},
-        output::{complain, print},
+        error::{CommandError, FAILED, error_with_code},
+        output::{print, print_notices},
         read_swarms::now,
     },
-    session::{Event, Link, Outcome, SessionEvent},
-    text::{clean, exact},
+    session::{ConnectionStatus, Event, Outcome, SessionEvent},
+    text::{clean, format_duration_exact},
 };
 use serde_json::Value;
 
 /// The interval between checks of the tracked services.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long to wait for a connection to a manager.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of applying a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DeployEnd {
+pub(super) enum DeployOutcome {
     /// There was nothing to write.
-    Nothing,
+    NoChanges,
     /// All writes succeeded and all services converged.
     Converged,
     /// All writes succeeded, and `--detach` skips the wait.
@@ -41,22 +41,22 @@ pub(super) enum DeployEnd {
     /// A write failed, or a service did not converge.
     Failed,
     /// A signal interrupted the deploy. Holds the exit code.
-    Left(u8),
+    Interrupted(u8),
 }
 
-impl DeployEnd {
+impl DeployOutcome {
     pub fn code(self) -> u8 {
         match self {
-            Self::Nothing | Self::Converged | Self::Detached => 0,
+            Self::NoChanges | Self::Converged | Self::Detached => 0,
             Self::Outdated | Self::Failed => FAILED,
-            Self::Left(code) => code,
+            Self::Interrupted(code) => code,
         }
     }
 }
 
 /// How to wait for services after the last write.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Waiting {
+pub(super) struct WaitOptions {
     /// Time for all services to converge.
     pub timeout: Duration,
     /// Additional time for each task of the largest service, because a canary rollout pauses after
@@ -72,9 +72,9 @@ pub(super) struct Waiting {
 pub(super) struct Progress {
     steps: Vec<Step>,
     /// The number of steps of the current plan that have an outcome.
-    ended: usize,
+    finished_steps: usize,
     /// The titles of the successful steps of all plans.
-    done: Vec<String>,
+    applied: Vec<String>,
     /// The objects written by all plans.
     written_objects: WrittenObjects,
     /// The service steps applied by all plans, each with the version that it produced.
@@ -86,71 +86,72 @@ pub(super) struct Progress {
     /// True if a concurrent change invalidated the plan.
     is_outdated: bool,
     /// When the first step was sent, by the manager's clock.
-    sent: Option<Timestamp>,
+    sent_at: Option<Timestamp>,
     store: Store,
     /// Applied service steps whose new version has not appeared in the store yet.
     awaited: Vec<Step>,
-    followed: Vec<Followed>,
-    is_watched: bool,
+    tracked: Vec<TrackedService>,
+    is_watch_list_current: bool,
     /// True while the connection is lost.
-    is_blind: bool,
+    is_disconnected: bool,
     /// Set while every unfinished service is failing.
-    alone: Option<Alone>,
+    stall: Option<Stall>,
     skew: Option<i64>,
-    begun: Instant,
-    written: Option<Instant>,
-    waiting: Waiting,
+    started_at: Instant,
+    writes_finished_at: Option<Instant>,
+    wait_options: WaitOptions,
     /// The last audit error, so that a persistent one (such as a full disk) is reported only once.
-    unrecorded: String,
+    last_audit_error: String,
     /// True once a failure to print has been reported.
-    is_unprinted: bool,
+    has_print_failed: bool,
 }
 
 impl Progress {
-    pub fn new(waiting: Waiting) -> Self {
+    pub fn new(waiting: WaitOptions) -> Self {
         Self {
             steps: Vec::new(),
-            ended: 0,
-            done: Vec::new(),
+            finished_steps: 0,
+            applied: Vec::new(),
             written_objects: WrittenObjects::default(),
             services: Vec::new(),
             failed: Vec::new(),
             not_sent: Vec::new(),
             unknown: Vec::new(),
             is_outdated: false,
-            sent: None,
+            sent_at: None,
             store: Store::default(),
             awaited: Vec::new(),
-            followed: Vec::new(),
-            is_watched: true,
-            is_blind: false,
-            alone: None,
+            tracked: Vec::new(),
+            is_watch_list_current: true,
+            is_disconnected: false,
+            stall: None,
             skew: None,
-            begun: Instant::now(),
-            written: None,
-            waiting,
-            unrecorded: String::new(),
-            is_unprinted: false,
+            started_at: Instant::now(),
+            writes_finished_at: None,
+            wait_options: waiting,
+            last_audit_error: String::new(),
+            has_print_failed: false,
         }
     }
 
     /// Starts tracking a new plan. Services written by earlier plans are tracked again, and so are
     /// the `unconverged` services, which this plan does not write.
-    pub fn begin(&mut self, steps: Vec<Step>, unconverged: Vec<Step>) {
-        let old = std::mem::replace(self, Self::new(self.waiting));
-        self.written = steps.is_empty().then(Instant::now);
+    pub fn start_plan(&mut self, steps: Vec<Step>, unconverged: Vec<Step>) {
+        let old = std::mem::replace(self, Self::new(self.wait_options));
+        self.writes_finished_at = steps.is_empty().then(Instant::now);
         self.steps = steps;
-        self.done = old.done;
+        self.applied = old.applied;
         self.written_objects = old.written_objects;
         self.awaited.clone_from(&old.services);
-        let is_new = |one: &Step| old.services.iter().all(|written| written.name != one.name);
+        let is_new = |step: &Step| old.services.iter().all(|applied| applied.name != step.name);
         self.awaited.extend(unconverged.into_iter().filter(is_new));
         self.services = old.services;
-        (self.unrecorded, self.is_unprinted) = (old.unrecorded, old.is_unprinted);
+        (self.last_audit_error, self.has_print_failed) =
+            (old.last_audit_error, old.has_print_failed);
     }
 
-    pub fn waiting(&self) -> Waiting {
-        self.waiting
+    pub fn wait_options(&self) -> WaitOptions {
+        self.wait_options
     }
 
     /// Returns the objects that were or may have been written.
@@ -159,87 +160,92 @@ impl Progress {
     }
 
     /// Returns the healthy services that this deploy created. A rollback would remove them.
-    pub fn made_and_healthy(&self) -> Vec<&str> {
-        let is_healthy = |one: &&Followed| {
-            matches!(one.follow.phase, Phase::Done | Phase::Verifying(_))
-                && self.written_objects.has_made(&one.follow.name)
+    pub fn healthy_new_services(&self) -> Vec<&str> {
+        let is_healthy = |service: &&TrackedService| {
+            matches!(service.follow.phase, Phase::Done | Phase::Verifying(_))
+                && self.written_objects.created_service(&service.follow.name)
         };
-        self.followed.iter().filter(is_healthy).map(|one| &*one.follow.name).collect()
+        self.tracked.iter().filter(is_healthy).map(|service| &*service.follow.name).collect()
     }
 
     /// Prints a line. The deploy continues if printing fails, for example on a full disk.
-    fn say(&mut self, line: &str) {
+    fn print_line(&mut self, line: &str) {
         if let Err(fault) = print(&format!("{}\n", clean(line)))
-            && !std::mem::replace(&mut self.is_unprinted, true)
+            && !std::mem::replace(&mut self.has_print_failed, true)
         {
-            complain(&fault.lines);
+            print_notices(&fault.lines);
         }
     }
 
     /// Returns true once a manager has been connected.
-    pub fn is_live(&self) -> bool {
+    pub fn has_connected(&self) -> bool {
         self.skew.is_some()
     }
 
     /// Returns true if every step has an outcome.
-    pub fn has_ended(&self) -> bool {
-        self.written.is_some()
+    pub fn all_steps_finished(&self) -> bool {
+        self.writes_finished_at.is_some()
     }
 
     /// Returns the time to wait before the next check.
-    pub fn pause(&self) -> Duration {
-        LOOK
+    pub fn poll_interval(&self) -> Duration {
+        POLL_INTERVAL
     }
 
     /// Returns true if a tracked service needs the session to poll more often for a while.
-    pub fn wants_attention(&self) -> bool {
+    pub fn needs_fast_polling(&self) -> bool {
         let now = self.now();
-        self.followed.iter().any(|one| one.follow.wants_attention(now))
+        self.tracked.iter().any(|service| service.follow.needs_fast_polling(now))
     }
 
     /// Returns the services that the session should watch, if they changed since the last call.
-    pub fn watched(&mut self) -> Option<Vec<ServiceId>> {
-        if std::mem::replace(&mut self.is_watched, true) {
+    pub fn take_watch_list(&mut self) -> Option<Vec<ServiceId>> {
+        if std::mem::replace(&mut self.is_watch_list_current, true) {
             return None;
         }
-        let ids = self.followed.iter().filter_map(|one| one.follow.target.service().cloned());
+        let ids =
+            self.tracked.iter().filter_map(|service| service.follow.target.service().cloned());
         Some(ids.collect())
     }
 
     fn now(&self) -> Timestamp {
-        now().shifted(self.skew.unwrap_or_default())
+        now().add_nanos(self.skew.unwrap_or_default())
     }
 
     /// Handles a session event.
-    pub fn hear(&mut self, told: SessionEvent) -> Result<(), Fault> {
-        let SessionEvent::Cluster(_, event) = told else { return Ok(()) };
+    pub fn handle_event(&mut self, session_event: SessionEvent) -> Result<(), CommandError> {
+        let SessionEvent::Cluster(_, event) = session_event else { return Ok(()) };
         match event {
-            Event::Link(_, Link::Live { skew, .. }) => {
+            Event::Connection(_, ConnectionStatus::Live { skew, .. }) => {
                 self.skew = Some(skew);
-                self.is_blind = false;
+                self.is_disconnected = false;
             }
-            Event::Link(_, Link::Lost { why, wait, .. }) if self.sent.is_some() => {
-                self.is_blind = true;
-                for one in &mut self.followed {
-                    one.follow.lose_sight();
+            Event::Connection(_, ConnectionStatus::Lost { reason, retry_in: wait, .. })
+                if self.sent_at.is_some() =>
+            {
+                self.is_disconnected = true;
+                for service in &mut self.tracked {
+                    service.follow.on_disconnect();
                 }
-                complain(&[format!("{why}; {}", next_try(wait))]);
+                print_notices(&[format!("{reason}; {}", retry_message(wait))]);
             }
             // Nothing of this plan was sent yet.
-            Event::Link(_, Link::Lost { why, .. }) if self.begun.elapsed() >= PATIENCE => {
-                return Err(fault(FAILED)(format!(
-                    "no manager is reachable, so nothing was sent: {why}"
+            Event::Connection(_, ConnectionStatus::Lost { reason, .. })
+                if self.started_at.elapsed() >= CONNECT_TIMEOUT =>
+            {
+                return Err(error_with_code(FAILED)(format!(
+                    "no manager is reachable, so nothing was sent: {reason}"
                 )));
             }
-            Event::Heard(_, deltas, at) => {
+            Event::Update(_, deltas, at) => {
                 for delta in deltas {
                     self.store.apply(delta, at);
                 }
-                self.look();
+                self.poll();
             }
-            Event::Unrecorded(_, why) if why != self.unrecorded => {
-                complain(&[format!("not recorded in the audit file: {why}")]);
-                self.unrecorded = why;
+            Event::AuditFailed(_, reason) if reason != self.last_audit_error => {
+                print_notices(&[format!("not recorded in the audit file: {reason}")]);
+                self.last_audit_error = reason;
             }
             Event::Outcome(target, outcome) => self.outcome(&target, *outcome),
             _ => {}
@@ -249,58 +255,61 @@ impl Progress {
 
     /// Handles the outcome of a step. Outcomes arrive in the order of the steps.
     fn outcome(&mut self, target: &Target, outcome: Outcome) {
-        let Some(step) = self.steps.get(self.ended).filter(|s| s.target == *target).cloned() else {
+        let Some(step) =
+            self.steps.get(self.finished_steps).filter(|s| s.target == *target).cloned()
+        else {
             return;
         };
-        self.ended += 1;
-        let is_check = is_check(&step);
+        self.finished_steps += 1;
+        let is_check = is_secret_check(&step);
         match outcome {
-            Outcome::Taken { version, warnings } => {
+            Outcome::Applied { version, warnings } => {
                 let title = match is_check {
                     true => format!("secret {} matches its file", step.name),
                     false => step.title(),
                 };
-                self.say(&format!("✓ {title}"));
-                complain(&warnings);
-                self.done.push(title);
-                self.written_objects.note(&step, true);
+                self.print_line(&format!("✓ {title}"));
+                print_notices(&warnings);
+                self.applied.push(title);
+                self.written_objects.record(&step, true);
                 self.follow(step, version);
             }
-            Outcome::Refused(_) if self.has_stopped() => self.not_sent.push(step.title()),
-            Outcome::Refused(why) => {
-                let why = match is_changed_secret(&step, &why) {
+            Outcome::Rejected(_) if self.has_stopped() => self.not_sent.push(step.title()),
+            Outcome::Rejected(reason) => {
+                let reason = match is_changed_secret(&step, &reason) {
                     true => format!(
-                        "the file has changed, but secrets are immutable ({why}). Use --rotate-secret \
+                        "the file has changed, but secrets are immutable ({reason}). Use --rotate-secret \
                          {} to create a new version, or rename it in the Compose file.",
                         clean(&step.name)
                     ),
-                    false => why,
+                    false => reason,
                 };
-                self.fails(&step, &why);
+                self.record_failure(&step, &reason);
             }
-            Outcome::Outdated(why) => {
+            Outcome::Outdated(reason) => {
                 self.is_outdated = true;
-                self.fails(&step, &why);
+                self.record_failure(&step, &reason);
             }
             Outcome::Conflict(_) => {
                 self.is_outdated = true;
-                self.fails(&step, "the object has changed since it was read");
+                self.record_failure(&step, "the object has changed since it was read");
             }
-            Outcome::Unknown(why) => {
+            Outcome::Unknown(reason) => {
                 let title = step.title();
-                self.say(&format!("? {title}: result unknown: {why}"));
+                self.print_line(&format!("? {title}: result unknown: {reason}"));
                 self.unknown.push(title);
-                self.written_objects.note(&step, false);
+                self.written_objects.record(&step, false);
             }
         }
-        if self.ended == self.steps.len() {
-            self.written = Some(Instant::now());
+        if self.finished_steps == self.steps.len() {
+            self.writes_finished_at = Some(Instant::now());
         }
     }
 
-    fn fails(&mut self, step: &Step, why: &str) {
-        let title = if is_check(step) { format!("secret {}", step.name) } else { step.title() };
-        self.say(&format!("✗ {title}: {why}"));
+    fn record_failure(&mut self, step: &Step, reason: &str) {
+        let title =
+            if is_secret_check(step) { format!("secret {}", step.name) } else { step.title() };
+        self.print_line(&format!("✗ {title}: {reason}"));
         self.failed.push(title);
     }
 
@@ -309,9 +318,9 @@ impl Progress {
             return;
         }
         // Drop any entries for this service, including those from earlier plans.
-        self.services.retain(|one| one.name != step.name);
-        self.awaited.retain(|one| one.name != step.name);
-        self.followed.retain(|one| *one.follow.name != *step.name);
+        self.services.retain(|entry| entry.name != step.name);
+        self.awaited.retain(|entry| entry.name != step.name);
+        self.tracked.retain(|entry| *entry.follow.name != *step.name);
         if step.change.is_deploy() {
             let step = Step { version, ..step };
             self.services.push(step.clone());
@@ -320,8 +329,8 @@ impl Progress {
     }
 
     /// Updates the tracked services from the store and prints any changes.
-    pub fn look(&mut self) {
-        if self.is_blind || self.waiting.detach {
+    pub fn poll(&mut self) {
+        if self.is_disconnected || self.wait_options.detach {
             return;
         }
         let now = self.now();
@@ -349,92 +358,121 @@ impl Progress {
         });
         for step in found.collect::<Vec<_>>() {
             // Track from the time of sending, because tasks may fail before the service is listed.
-            let mut follow = Follow::new(&step, self.sent.unwrap_or(now));
-            follow.sent(step.version);
+            let mut follow = ActionTracker::new(&step, self.sent_at.unwrap_or(now));
+            follow.mark_applied(step.version);
             if replaced.contains(&step.name) {
                 follow.phase =
                     Phase::Failed("the service was changed or replaced by another update".into());
             }
-            self.followed.push(Followed { follow, told: VecDeque::new(), over: None });
-            self.is_watched = false;
+            self.tracked.push(TrackedService {
+                follow,
+                recent_lines: VecDeque::new(),
+                finished_at: None,
+            });
+            self.is_watch_list_current = false;
         }
-        let is_well = |one: &Followed| !one.follow.is_over() && one.follow.failing.is_none();
-        let is_busy = self.written.is_none() || !self.awaited.is_empty();
-        if is_busy || self.followed.iter().any(is_well) {
-            self.followed.iter_mut().for_each(|one| one.follow.excuse_failures(now));
+        let is_progressing = |service: &TrackedService| {
+            !service.follow.is_finished() && service.follow.failing.is_none()
+        };
+        let is_busy = self.writes_finished_at.is_none() || !self.awaited.is_empty();
+        if is_busy || self.tracked.iter().any(is_progressing) {
+            self.tracked.iter_mut().for_each(|service| service.follow.ignore_failures_so_far(now));
         }
         let mut lines = Vec::new();
-        let is_open = self.followed.iter().any(|one| !one.follow.is_over());
-        for one in &mut self.followed {
-            if is_open && one.follow.reopen(&self.store) {
-                one.told.clear();
+        let has_unfinished = self.tracked.iter().any(|service| !service.follow.is_finished());
+        for service in &mut self.tracked {
+            if has_unfinished && service.follow.reopen(&self.store) {
+                service.recent_lines.clear();
             }
-            one.follow.update(&self.store, now);
-            one.over = one.follow.is_over().then(|| one.over.unwrap_or_else(Instant::now));
-            lines.extend(one.next_line().filter(|_| !self.waiting.quiet || one.follow.is_over()));
+            service.follow.update(&self.store, now);
+            service.finished_at = service
+                .follow
+                .is_finished()
+                .then(|| service.finished_at.unwrap_or_else(Instant::now));
+            lines.extend(
+                service
+                    .next_line()
+                    .filter(|_| !self.wait_options.quiet || service.follow.is_finished()),
+            );
         }
-        lines.iter().for_each(|line| self.say(line));
+        lines.iter().for_each(|line| self.print_line(line));
         // Restart the timer whenever another service finishes, because the failing ones may depend
         // on it.
-        let open = || self.followed.iter().filter(|one| one.over.is_none());
-        let is_alone = open().all(|one| one.follow.failing.is_some()) && self.awaited.is_empty();
-        let known = self.alone.filter(|alone| alone.services == open().count());
-        self.alone = is_alone.then(|| {
-            known.unwrap_or_else(|| Alone {
-                services: open().count(),
+        let unfinished = || self.tracked.iter().filter(|service| service.finished_at.is_none());
+        let is_stalled =
+            unfinished().all(|service| service.follow.failing.is_some()) && self.awaited.is_empty();
+        let previous_stall = self.stall.filter(|stall| stall.services == unfinished().count());
+        self.stall = is_stalled.then(|| {
+            previous_stall.unwrap_or_else(|| Stall {
+                services: unfinished().count(),
                 since: Instant::now(),
-                at: now,
+                manager_since: now,
             })
         });
     }
 
     /// Returns the result, or `None` if there is still something to wait for.
-    pub fn end(&self) -> Option<DeployEnd> {
-        let written = self.written?;
+    pub fn check_finished(&self) -> Option<DeployOutcome> {
+        let writes_finished_at = self.writes_finished_at?;
         if self.is_outdated {
-            return Some(DeployEnd::Outdated);
+            return Some(DeployOutcome::Outdated);
         }
         if self.has_stopped() {
-            self.left();
-            return Some(DeployEnd::Failed);
+            self.report_steps();
+            return Some(DeployOutcome::Failed);
         }
-        if self.waiting.detach {
-            return Some(DeployEnd::Detached);
+        if self.wait_options.detach {
+            return Some(DeployOutcome::Detached);
         }
         // Once a service has failed, don't wait for others whose tasks keep failing.
         let has_failed =
-            self.followed.iter().any(|one| matches!(one.follow.phase, Phase::Failed(_)));
-        let is_over = |one: &Followed| one.is_told() || has_failed && one.follow.only_fails();
-        let is_hopeless = |one: &Followed| {
-            is_over(one)
-                || self.alone.is_some_and(|alone| alone.is_hopeless(&one.follow, &self.store))
+            self.tracked.iter().any(|service| matches!(service.follow.phase, Phase::Failed(_)));
+        let is_over = |service: &TrackedService| {
+            service.is_result_printed() || has_failed && service.follow.is_stalled()
         };
-        let over = self.awaited.is_empty() && self.followed.iter().all(is_hopeless);
-        if over {
-            let is_done = |one: &Followed| one.follow.phase == Phase::Done;
-            let failed = self.followed.iter().filter(|one| !is_done(one));
-            let failed: Vec<String> = failed.map(|one| waits_for(&one.follow)).collect();
+        let is_hopeless = |service: &TrackedService| {
+            is_over(service)
+                || self
+                    .stall
+                    .is_some_and(|stall| stall.cannot_converge(&service.follow, &self.store))
+        };
+        let all_finished = self.awaited.is_empty() && self.tracked.iter().all(is_hopeless);
+        if all_finished {
+            let is_done = |service: &TrackedService| service.follow.phase == Phase::Done;
+            let failed = self.tracked.iter().filter(|service| !is_done(service));
+            let failed: Vec<String> =
+                failed.map(|service| describe_unconverged(&service.follow)).collect();
             if !failed.is_empty() {
-                complain(&[format!(
+                print_notices(&[format!(
                     "{} of {} services did not converge: {}",
                     failed.len(),
-                    self.followed.len(),
+                    self.tracked.len(),
                     failed.join(", ")
                 )]);
             }
-            return Some(if failed.is_empty() { DeployEnd::Converged } else { DeployEnd::Failed });
+            return Some(if failed.is_empty() {
+                DeployOutcome::Converged
+            } else {
+                DeployOutcome::Failed
+            });
         }
-        let tasks = self.followed.iter().map(|one| one.follow.total).max().unwrap_or_default();
-        let pauses = self.waiting.per_task.saturating_mul(tasks.try_into().unwrap_or(u32::MAX));
-        let timeout = self.waiting.timeout.saturating_add(pauses);
-        if written.elapsed() >= timeout {
-            let waits = self.followed.iter().filter(|one| !one.is_told());
-            let mut names: Vec<String> = waits.map(|one| waits_for(&one.follow)).collect();
+        let tasks =
+            self.tracked.iter().map(|service| service.follow.total).max().unwrap_or_default();
+        let pauses =
+            self.wait_options.per_task.saturating_mul(tasks.try_into().unwrap_or(u32::MAX));
+        let timeout = self.wait_options.timeout.saturating_add(pauses);
+        if writes_finished_at.elapsed() >= timeout {
+            let pending = self.tracked.iter().filter(|service| !service.is_result_printed());
+            let mut names: Vec<String> =
+                pending.map(|service| describe_unconverged(&service.follow)).collect();
             names.extend(self.awaited.iter().map(|step| step.name.clone()));
-            let said =
-                format!("timed out after {} waiting for {}", exact(timeout), names.join(", "));
-            complain(&[said]);
-            return Some(DeployEnd::Failed);
+            let message = format!(
+                "timed out after {} waiting for {}",
+                format_duration_exact(timeout),
+                names.join(", ")
+            );
+            print_notices(&[message]);
+            return Some(DeployOutcome::Failed);
         }
         None
     }
@@ -445,33 +483,34 @@ impl Progress {
     }
 
     /// Records the time at which the first step is sent.
-    pub fn sent(&mut self) {
-        self.sent = Some(self.now());
+    pub fn sent_at(&mut self) {
+        self.sent_at = Some(self.now());
     }
 
     /// Reports which steps were applied and which were not, after a deploy stops early.
-    pub fn left(&self) {
-        let rest = self.steps.get(self.ended..).unwrap_or_default().iter().map(Step::title);
+    pub fn report_steps(&self) {
+        let rest =
+            self.steps.get(self.finished_steps..).unwrap_or_default().iter().map(Step::title);
         let (mut not_sent, mut unknown) = (self.not_sent.clone(), self.unknown.clone());
-        if self.sent.is_some() { &mut unknown } else { &mut not_sent }.extend(rest);
-        let told = [
-            ("applied", &self.done),
+        if self.sent_at.is_some() { &mut unknown } else { &mut not_sent }.extend(rest);
+        let groups = [
+            ("applied", &self.applied),
             ("failed", &self.failed),
             ("not applied", &not_sent),
             ("result unknown (check before you retry)", &unknown),
         ];
-        let told = told.into_iter().filter(|(_, list)| !list.is_empty());
+        let groups = groups.into_iter().filter(|(_, list)| !list.is_empty());
         let lines: Vec<String> =
-            told.map(|(words, list)| format!("{words}: {}", list.join(", "))).collect();
-        complain(&lines);
+            groups.map(|(label, list)| format!("{label}: {}", list.join(", "))).collect();
+        print_notices(&lines);
     }
 }
 
 /// Returns true if `step` only compares a secret with its file.
-fn is_check(step: &Step) -> bool {
+fn is_secret_check(step: &Step) -> bool {
     matches!(&step.target, Target::Object(StackObject::Secret, _)) && !step.after["Data"].is_null()
 }
 
 fn is_service(step: &Step) -> bool {
-    step.target.kind() == StackObject::Service.word()
+    step.target.kind() == StackObject::Service.as_str()
 }

@@ -6,17 +6,17 @@ use crate::{
 };
 
 /// The maximum number of unchanged objects of each kind to list by name.
-const MOST_NAMES: usize = 12;
+const MAX_NAMES: usize = 12;
 /// The maximum number of restart reasons to list. The full list of changes is printed above them.
-const MOST_REASONS: usize = 3;
+const MAX_REASONS: usize = 3;
 
 /// Formats `plan` with its blockers, warnings, changes and notes.
 pub fn stack_plan_text(plan: &StackPlan) -> String {
     let mut out = format!("Stack {}: {}\n", clean(&plan.stack), plan.summary());
-    for blocker in &plan.impossible {
+    for blocker in &plan.blockers {
         out += &format!("✗ Deploy blocked: {}\n", clean(&blocker.to_string()));
     }
-    if plan.changes_contents() {
+    if plan.changes_config_content() {
         out +=
             "  Use --rotate to create a new version named NAME-HASH, or rename it in the file.\n";
     }
@@ -30,16 +30,21 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
         out.push('\n');
     }
     for change in plan.changes.iter().filter(changed) {
-        out +=
-            &format!("{} {} {}\n", change.action.sign(), change.kind.word(), clean(&change.name));
-        for word in &change.words {
-            out += &format!("      {}\n", clean(word));
+        out += &format!(
+            "{} {} {}\n",
+            change.action.symbol(),
+            change.kind.as_str(),
+            clean(&change.name)
+        );
+        for description in &change.descriptions {
+            out += &format!("      {}\n", clean(description));
         }
-        if !change.touches.is_empty() {
-            out += &format!("    > {}\n", clean(&change.touches));
+        if !change.task_summary.is_empty() {
+            out += &format!("    > {}\n", clean(&change.task_summary));
         }
-        if !change.because.is_empty() && change.because != change.words {
-            out += &format!("    > because of: {}\n", clean(&reasons(&change.because)));
+        if !change.restart_reasons.is_empty() && change.restart_reasons != change.descriptions {
+            out +=
+                &format!("    > because of: {}\n", clean(&join_reasons(&change.restart_reasons)));
         }
     }
     let unchanged: Vec<&StackChange> =
@@ -47,20 +52,20 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
     if !unchanged.is_empty() {
         out.push('\n');
     }
-    for kind in StackObject::ALL {
-        let of_kind: Vec<&str> =
+    for kind in StackObject::CREATE_ORDER {
+        let names_of_kind: Vec<&str> =
             unchanged.iter().filter(|c| c.kind == kind).map(|c| &*c.name).collect();
-        if let Some(more) = of_kind.len().checked_sub(1) {
-            let mut names = of_kind[..of_kind.len().min(MOST_NAMES)].join(", ");
-            if of_kind.len() > MOST_NAMES {
-                names += &format!(" and {} more", of_kind.len() - MOST_NAMES);
+        if let Some(more) = names_of_kind.len().checked_sub(1) {
+            let mut names = names_of_kind[..names_of_kind.len().min(MAX_NAMES)].join(", ");
+            if names_of_kind.len() > MAX_NAMES {
+                names += &format!(" and {} more", names_of_kind.len() - MAX_NAMES);
             }
             let plural = if more == 0 { "" } else { "s" };
-            let words = match kind {
+            let status = match kind {
                 StackObject::Secret => "unchanged (content not compared)",
                 _ => "unchanged",
             };
-            out += &format!("= {}{plural} {words}: {}\n", kind.word(), clean(&names));
+            out += &format!("= {}{plural} {status}: {}\n", kind.as_str(), clean(&names));
         }
     }
     if !notes.is_empty() {
@@ -72,11 +77,11 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
     out
 }
 
-/// Joins the first `MOST_REASONS` reasons and counts the rest.
-fn reasons(all: &[String]) -> String {
-    let mut said = all[..all.len().min(MOST_REASONS)].join("; ");
-    if all.len() > MOST_REASONS {
-        said += &format!("; and {} more", all.len() - MOST_REASONS);
+/// Joins the first `MAX_REASONS` reasons and counts the rest.
+fn join_reasons(reasons: &[String]) -> String {
+    let mut text = reasons[..reasons.len().min(MAX_REASONS)].join("; ");
+    if reasons.len() > MAX_REASONS {
+        text += &format!("; and {} more", reasons.len() - MAX_REASONS);
     }
-    said
+    text
 }

@@ -1,7 +1,7 @@
 //! Generates logs for simulated containers. Lines are computed from the container's start and stop
 //! times, so every reader sees the same lines.
 
-use super::outside;
+use super::find_standalone;
 use crate::demo::sim::{Nanos, SECOND, Sim, SimTask};
 
 /// One line of a container's log.
@@ -11,18 +11,18 @@ pub(in crate::demo) struct ContainerLine {
     pub text: String,
 }
 
-struct Voice {
-    every: Nanos,
+struct LogScript {
+    interval: Nanos,
     lines: &'static [&'static str],
-    last_words: &'static [&'static str],
+    exit_lines: &'static [&'static str],
 }
 
-fn voice(image: &str) -> Voice {
+fn log_script(image: &str) -> LogScript {
     let name = image.split(['@', ':']).next().unwrap_or(image);
     let name = name.rsplit('/').next().unwrap_or(name);
     match name {
-        "web" => Voice {
-            every: SECOND * 4 / 10,
+        "web" => LogScript {
+            interval: SECOND * 4 / 10,
             lines: &[
                 "GET / 200 12ms",
                 "GET /cart 200 31ms",
@@ -30,49 +30,49 @@ fn voice(image: &str) -> Voice {
                 "GET /static/app.js 304 1ms",
                 "GET /healthz 200 0ms",
             ],
-            last_words: &["received SIGTERM, draining 3 connections", "bye"],
+            exit_lines: &["received SIGTERM, draining 3 connections", "bye"],
         },
-        "api" => Voice {
-            every: SECOND * 7 / 10,
+        "api" => LogScript {
+            interval: SECOND * 7 / 10,
             lines: &[
                 "level=info msg=\"order accepted\" id=8812 total=49.90",
                 "level=info msg=\"stock checked\" sku=hive-2 left=14",
                 "level=warn msg=\"slow query\" ms=412 table=orders",
             ],
-            last_words: &[
+            exit_lines: &[
                 "level=info msg=\"starting\" version=1.9",
                 "level=error msg=\"config: PAYMENT_URL is not set\"",
                 "panic: no payment provider",
             ],
         },
-        "worker" => Voice {
-            every: SECOND,
+        "worker" => LogScript {
+            interval: SECOND,
             lines: &["job 5521 done in 0.8s", "job 5522 done in 1.1s", "queue empty, waiting"],
-            last_words: &["connecting to redis:6379", "panic: redis: connection refused"],
+            exit_lines: &["connecting to redis:6379", "panic: redis: connection refused"],
         },
-        "postgres" => Voice {
-            every: SECOND * 15,
+        "postgres" => LogScript {
+            interval: SECOND * 15,
             lines: &[
                 "LOG:  checkpoint starting: time",
                 "LOG:  checkpoint complete: wrote 42 buffers",
             ],
-            last_words: &["LOG:  received fast shutdown request"],
+            exit_lines: &["LOG:  received fast shutdown request"],
         },
-        "proxy" => Voice {
-            every: SECOND * 2,
+        "proxy" => LogScript {
+            interval: SECOND * 2,
             lines: &["10.0.0.7 - - \"GET / HTTP/2\" 200", "10.0.0.9 - - \"GET /api HTTP/2\" 200"],
-            last_words: &["stopping"],
+            exit_lines: &["stopping"],
         },
-        _ => Voice {
-            every: SECOND * 5,
+        _ => LogScript {
+            interval: SECOND * 5,
             lines: &["alive", "still alive", "all is well"],
-            last_words: &["stopped"],
+            exit_lines: &["stopped"],
         },
     }
 }
 
 /// A container that produces log lines.
-pub(in crate::demo) struct Talker {
+pub(in crate::demo) struct LogSource {
     image: String,
     /// The start time, or 0 if the container hasn't started.
     started: Nanos,
@@ -81,33 +81,33 @@ pub(in crate::demo) struct Talker {
     details: String,
 }
 
-impl Talker {
+impl LogSource {
     /// Finds a log source by task ID, or by container ID for a standalone container.
-    pub fn named(sim: &Sim, id: &str) -> Option<Self> {
-        if let Some((image, started, ended)) = outside(sim, id) {
+    pub fn find(sim: &Sim, id: &str) -> Option<Self> {
+        if let Some((image, started, ended)) = find_standalone(sim, id) {
             return Some(Self { image: image.into(), started, ended, details: String::new() });
         }
         // Logs are unavailable while the node is down.
-        let is_reached = |task: &&SimTask| {
+        let is_reachable = |task: &&SimTask| {
             let node = task.node.as_ref().and_then(|id| sim.nodes.get(id));
             node.is_none_or(|node| node.up)
         };
-        sim.task_named(id).filter(is_reached).map(Self::of)
+        sim.find_task(id).filter(is_reachable).map(Self::from_task)
     }
 
-    fn of(task: &SimTask) -> Self {
+    fn from_task(task: &SimTask) -> Self {
         let details = format!(
             "com.docker.swarm.node.id={},com.docker.swarm.service.id={},com.docker.swarm.task.id={} ",
             task.node.as_deref().unwrap_or(""),
             task.service,
             task.id
         );
-        let ended = task.is_over().then_some(task.since);
+        let ended = task.is_terminal().then_some(task.since);
         Self { image: task.image.clone(), started: task.started, ended, details }
     }
 
     /// Returns true if the container has exited.
-    pub fn is_over(&self) -> bool {
+    pub fn has_exited(&self) -> bool {
         self.ended.is_some()
     }
 }
@@ -115,38 +115,38 @@ impl Talker {
 /// Returns the container's log lines from `since` to `now`, limited to the last `tail` lines.
 pub(in crate::demo) fn lines(
     now: Nanos,
-    talker: &Talker,
+    source: &LogSource,
     since: Nanos,
     tail: Option<usize>,
 ) -> Vec<ContainerLine> {
-    let started = talker.started;
+    let started = source.started;
     if started == 0 {
         return Vec::new();
     }
-    let voice = voice(&talker.image);
-    let over = talker.is_over();
-    let end = talker.ended.unwrap_or(now);
+    let script = log_script(&source.image);
+    let exited = source.has_exited();
+    let end = source.ended.unwrap_or(now);
     let from = since.max(started);
-    let count = |at: Nanos| (at - started).max(0) / voice.every;
+    let count = |at: Nanos| (at - started).max(0) / script.interval;
     let mut out = Vec::new();
-    let last_words = if over { voice.last_words } else { &[] };
+    let exit_lines = if exited { script.exit_lines } else { &[] };
     // A container that fails immediately logs only its exit messages.
-    let talks = !(over && end - started < 3 * SECOND);
-    if talks {
+    let has_normal_output = !(exited && end - started < 3 * SECOND);
+    if has_normal_output {
         let (mut first, last) = (count(from), count(end));
         if let Some(tail) = tail {
             first = first.max(last - i64::try_from(tail).unwrap_or(i64::MAX));
         }
         for k in first..last {
-            let at = started + k * voice.every;
-            let text = voice.lines[usize::try_from(k).unwrap_or(0) % voice.lines.len()];
+            let at = started + k * script.interval;
+            let text = script.lines[usize::try_from(k).unwrap_or(0) % script.lines.len()];
             out.push(ContainerLine { at, stderr: text.contains("warn"), text: text.to_owned() });
         }
     }
-    for (i, text) in last_words.iter().enumerate() {
-        let at = end - (last_words.len() - i) as i64 * 1_000_000;
-        let bad = text.starts_with("panic") || text.contains("error");
-        out.push(ContainerLine { at, stderr: bad, text: (*text).to_owned() });
+    for (i, text) in exit_lines.iter().enumerate() {
+        let at = end - (exit_lines.len() - i) as i64 * 1_000_000;
+        let is_error = text.starts_with("panic") || text.contains("error");
+        out.push(ContainerLine { at, stderr: is_error, text: (*text).to_owned() });
     }
     out.retain(|l| l.at >= since);
     if let Some(tail) = tail {
@@ -156,13 +156,13 @@ pub(in crate::demo) fn lines(
     out
 }
 
-/// Encodes a line as a frame of the multiplexed log stream, appending `more` before the newline.
+/// Encodes a line as a frame of the multiplexed log stream, appending `suffix` before the newline.
 pub(in crate::demo) fn frame(
     line: &ContainerLine,
-    talker: &Talker,
+    source: &LogSource,
     timestamps: bool,
     details: bool,
-    more: &[u8],
+    suffix: &[u8],
 ) -> Vec<u8> {
     let mut text = String::new();
     if timestamps {
@@ -171,18 +171,18 @@ pub(in crate::demo) fn frame(
         text += &format!("{at:.9} ");
     }
     if details {
-        text += &talker.details;
+        text += &source.details;
     }
     text += &line.text;
-    framed(if line.stderr { 2 } else { 1 }, &[text.as_bytes(), more, b"\n"].concat())
+    encode_frame(if line.stderr { 2 } else { 1 }, &[text.as_bytes(), suffix, b"\n"].concat())
 }
 
 /// Encodes an engine error as a frame of the multiplexed log stream.
-pub(in crate::demo) fn error_frame(said: &str) -> Vec<u8> {
-    framed(3, said.as_bytes())
+pub(in crate::demo) fn error_frame(message: &str) -> Vec<u8> {
+    encode_frame(3, message.as_bytes())
 }
 
-fn framed(stream: u8, text: &[u8]) -> Vec<u8> {
+fn encode_frame(stream: u8, text: &[u8]) -> Vec<u8> {
     let mut out = vec![stream, 0, 0, 0];
     out.extend_from_slice(&u32::try_from(text.len()).unwrap_or(0).to_be_bytes());
     out.extend_from_slice(text);

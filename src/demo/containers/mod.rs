@@ -12,7 +12,7 @@ use super::{
 };
 
 /// A standalone container, created with `docker run` or Docker Compose.
-struct Outside {
+struct StandaloneContainer {
     id: &'static str,
     name: &'static str,
     image: &'static str,
@@ -27,7 +27,7 @@ struct Outside {
     ended: Option<(Nanos, i64)>,
 }
 
-impl Outside {
+impl StandaloneContainer {
     fn started(&self, sim: &Sim) -> Nanos {
         sim.created + self.started
     }
@@ -37,8 +37,8 @@ impl Outside {
     }
 }
 
-const OUTSIDE: [Outside; 3] = [
-    Outside {
+const STANDALONE_CONTAINERS: [StandaloneContainer; 3] = [
+    StandaloneContainer {
         id: "5d0b7f3c9a1e4826b7c4d2f8093e6a15c7b9e0d4f2a86153908e7cd4b1f6a320",
         name: "node-exporter",
         image: "prom/node-exporter:v1.8.2",
@@ -49,7 +49,7 @@ const OUTSIDE: [Outside; 3] = [
         started: 78 * DAY,
         ended: None,
     },
-    Outside {
+    StandaloneContainer {
         id: "e81c2a7740bd4f9d95f6130a8c2e7b54d9063fa1b7e54c28a0d1f3968b72ce0f",
         name: "mirror-registry-1",
         image: "registry:2",
@@ -63,7 +63,7 @@ const OUTSIDE: [Outside; 3] = [
         started: 78 * DAY,
         ended: None,
     },
-    Outside {
+    StandaloneContainer {
         id: "09f4b6d8a2c14e73b15d08e6c9a7f3524b8d0e61f7a39c25d8b4061ea7f2c93d",
         name: "backup",
         image: "restic/restic:0.17.3",
@@ -93,16 +93,16 @@ struct SimContainer {
 }
 
 impl SimContainer {
-    fn of_task(sim: &Sim, task: &SimTask) -> Option<Self> {
+    fn from_task(sim: &Sim, task: &SimTask) -> Option<Self> {
         let id = task.container.clone()?;
         let service = sim.services.get(&task.service)?;
         let slot = if task.slot > 0 { task.slot.to_string() } else { task.node.clone()? };
         let name = format!("{}.{slot}.{}", service.name(), task.id);
         let template: Value = serde_json::from_str(&task.template).ok()?;
         let spec = &template["ContainerSpec"];
-        let texts = |value: &Value| -> Vec<String> {
-            let texts = value.as_array().into_iter().flatten().filter_map(Value::as_str);
-            texts.map(str::to_owned).collect()
+        let strings = |value: &Value| -> Vec<String> {
+            let strings = value.as_array().into_iter().flatten().filter_map(Value::as_str);
+            strings.map(str::to_owned).collect()
         };
         let mut labels = json!({
             "com.docker.swarm.node.id": task.node,
@@ -115,44 +115,44 @@ impl SimContainer {
         if let Some(stack) = service.spec["Labels"]["com.docker.stack.namespace"].as_str() {
             labels["com.docker.stack.namespace"] = stack.into();
         }
-        let mut command = [texts(&spec["Command"]), texts(&spec["Args"])].concat();
+        let mut command = [strings(&spec["Command"]), strings(&spec["Args"])].concat();
         if command.is_empty() {
             command.push("/entrypoint.sh".into());
         }
-        let over = task.is_over() && task.started > 0;
+        let exited = task.is_terminal() && task.started > 0;
         Some(Self {
             id,
             name,
             image: task.image.clone(),
             command,
-            env: texts(&spec["Env"]),
+            env: strings(&spec["Env"]),
             labels,
             ports: Vec::new(),
             memory: template["Resources"]["Limits"]["MemoryBytes"].as_i64().unwrap_or(0),
             created: task.created,
             started: task.started,
-            ended: over.then_some((task.since, task.exit)),
+            ended: exited.then_some((task.since, task.exit)),
         })
     }
 
-    fn outside(one: &Outside, sim: &Sim) -> Self {
+    fn from_standalone(container: &StandaloneContainer, sim: &Sim) -> Self {
         let mut labels = json!({});
-        if !one.project.is_empty() {
-            labels["com.docker.compose.project"] = one.project.into();
+        if !container.project.is_empty() {
+            labels["com.docker.compose.project"] = container.project.into();
             labels["com.docker.compose.service"] = "registry".into();
         }
         Self {
-            id: one.id.into(),
-            name: one.name.into(),
-            image: one.image.into(),
-            command: one.command.iter().map(ToString::to_string).collect(),
-            env: one.env.iter().map(ToString::to_string).collect(),
+            id: container.id.into(),
+            name: container.name.into(),
+            image: container.image.into(),
+            command: container.command.iter().map(ToString::to_string).collect(),
+            env: container.env.iter().map(ToString::to_string).collect(),
             labels,
-            ports: one.port.into_iter().collect(),
+            ports: container.port.into_iter().collect(),
             memory: 0,
-            created: one.started(sim),
-            started: one.started(sim),
-            ended: one.ended(sim),
+            created: container.started(sim),
+            started: container.started(sim),
+            ended: container.ended(sim),
         }
     }
 
@@ -167,22 +167,22 @@ impl SimContainer {
     /// Returns a status such as `Up 3 minutes` or `Exited (1) 2 hours ago`.
     fn status(&self, now: Nanos) -> String {
         match (self.ended, self.started) {
-            (Some((at, code)), _) => format!("Exited ({code}) {} ago", human(now - at)),
+            (Some((at, code)), _) => format!("Exited ({code}) {} ago", human_duration(now - at)),
             (None, 0) => "Created".into(),
-            (None, at) => format!("Up {}", human(now - at)),
+            (None, at) => format!("Up {}", human_duration(now - at)),
         }
     }
 
     fn list_ports(&self) -> Value {
-        let of = |(outside, inside): &(u16, u16)| {
+        let bindings = |(host_port, container_port): &(u16, u16)| {
             ["0.0.0.0", "::"].map(|ip| {
-                json!({ "IP": ip, "PrivatePort": inside, "PublicPort": outside, "Type": "tcp" })
+                json!({ "IP": ip, "PrivatePort": container_port, "PublicPort": host_port, "Type": "tcp" })
             })
         };
-        self.ports.iter().flat_map(of).collect()
+        self.ports.iter().flat_map(bindings).collect()
     }
 
-    fn line(&self, now: Nanos) -> Value {
+    fn summary_json(&self, now: Nanos) -> Value {
         json!({
             "Id": self.id,
             "Names": [format!("/{}", self.name)],
@@ -200,16 +200,16 @@ impl SimContainer {
         })
     }
 
-    fn document(&self) -> Value {
+    fn inspect_json(&self) -> Value {
         const NEVER: &str = "0001-01-01T00:00:00Z";
         let running = self.state() == "running";
         let at = |at: Nanos| if at > 0 { render::time(at) } else { NEVER.into() };
         let ports: serde_json::Map<String, Value> = self
             .ports
             .iter()
-            .map(|(outside, inside)| {
-                let bound = json!([{ "HostIp": "0.0.0.0", "HostPort": outside.to_string() }]);
-                (format!("{inside}/tcp"), bound)
+            .map(|(host_port, container_port)| {
+                let bound = json!([{ "HostIp": "0.0.0.0", "HostPort": host_port.to_string() }]);
+                (format!("{container_port}/tcp"), bound)
             })
             .collect();
         json!({
@@ -249,54 +249,63 @@ impl SimContainer {
 
 /// Returns all containers on the leader, which is the node that serves the API.
 fn all(sim: &Sim) -> Vec<SimContainer> {
-    let me = sim.nodes.values().find(|node| node.leader).map(|node| node.id.as_str());
-    let mine = sim.tasks.values().filter(|task| me.is_some() && task.node.as_deref() == me);
+    let local_node = sim.nodes.values().find(|node| node.leader).map(|node| node.id.as_str());
+    let local_tasks = sim
+        .tasks
+        .values()
+        .filter(|task| local_node.is_some() && task.node.as_deref() == local_node);
     let mut all: Vec<SimContainer> =
-        mine.filter_map(|task| SimContainer::of_task(sim, task)).collect();
-    all.extend(OUTSIDE.iter().map(|one| SimContainer::outside(one, sim)));
+        local_tasks.filter_map(|task| SimContainer::from_task(sim, task)).collect();
+    all.extend(
+        STANDALONE_CONTAINERS.iter().map(|container| SimContainer::from_standalone(container, sim)),
+    );
     // The engine lists the newest first.
     all.sort_by(|a, b| b.created.cmp(&a.created).then_with(|| a.id.cmp(&b.id)));
     all
 }
 
-/// Handles `GET /containers/json`. Lists only running containers unless `with_all` is set.
-pub(super) fn list(sim: &Sim, with_all: bool) -> String {
+/// Handles `GET /containers/json`. Lists only running containers unless `include_stopped` is set.
+pub(super) fn list(sim: &Sim, include_stopped: bool) -> String {
     let found = all(sim);
-    let found = found.iter().filter(|one| with_all || one.state() == "running");
-    Value::Array(found.map(|one| one.line(sim.now)).collect()).to_string()
+    let found = found.iter().filter(|container| include_stopped || container.state() == "running");
+    Value::Array(found.map(|container| container.summary_json(sim.now)).collect()).to_string()
 }
 
-fn find<'s>(all: &'s [SimContainer], asked: &str) -> Option<&'s SimContainer> {
-    let by = |is_it: &dyn Fn(&SimContainer) -> bool| all.iter().find(|one| is_it(one));
-    by(&|one| one.id == asked)
-        .or_else(|| by(&|one| one.name == asked))
-        .or_else(|| by(&|one| asked.len() >= 3 && one.id.starts_with(asked)))
+fn find<'s>(all: &'s [SimContainer], name_or_id: &str) -> Option<&'s SimContainer> {
+    let find_by = |predicate: &dyn Fn(&SimContainer) -> bool| {
+        all.iter().find(|container| predicate(container))
+    };
+    find_by(&|container| container.id == name_or_id)
+        .or_else(|| find_by(&|container| container.name == name_or_id))
+        .or_else(|| {
+            find_by(&|container| name_or_id.len() >= 3 && container.id.starts_with(name_or_id))
+        })
 }
 
 /// Handles `GET /containers/{id}/json`.
-pub(super) fn inspect(sim: &Sim, asked: &str) -> ApiResult {
-    match find(&all(sim), asked) {
-        Some(one) => Ok(ok(&one.document())),
-        None => Err(api_error(404, format!("No such container: {asked}"))),
+pub(super) fn inspect(sim: &Sim, name_or_id: &str) -> ApiResult {
+    match find(&all(sim), name_or_id) {
+        Some(container) => Ok(ok(&container.inspect_json())),
+        None => Err(api_error(404, format!("No such container: {name_or_id}"))),
     }
 }
 
 /// Returns the ID of a container's log source: the task ID, or the container ID if it has no task.
-pub(super) fn log_of(sim: &Sim, asked: &str) -> Option<String> {
+pub(super) fn log_source_id(sim: &Sim, name_or_id: &str) -> Option<String> {
     let all = all(sim);
-    let one = find(&all, asked)?;
-    let task = one.labels["com.docker.swarm.task.id"].as_str();
-    Some(task.unwrap_or(&one.id).to_owned())
+    let container = find(&all, name_or_id)?;
+    let task = container.labels["com.docker.swarm.task.id"].as_str();
+    Some(task.unwrap_or(&container.id).to_owned())
 }
 
 /// Returns the image, start time and exit time of a standalone container.
-pub(super) fn outside(sim: &Sim, id: &str) -> Option<(&'static str, Nanos, Option<Nanos>)> {
-    let one = OUTSIDE.iter().find(|one| one.id == id)?;
-    Some((one.image, one.started(sim), one.ended(sim).map(|(at, _)| at)))
+pub(super) fn find_standalone(sim: &Sim, id: &str) -> Option<(&'static str, Nanos, Option<Nanos>)> {
+    let container = STANDALONE_CONTAINERS.iter().find(|container| container.id == id)?;
+    Some((container.image, container.started(sim), container.ended(sim).map(|(at, _)| at)))
 }
 
 /// Formats a duration the way the engine does in container statuses.
-fn human(nanos: Nanos) -> String {
+fn human_duration(nanos: Nanos) -> String {
     let (seconds, hours) = (nanos / SECOND, (nanos / SECOND + 1_800) / 3_600);
     match seconds {
         ..1 => "Less than a second".into(),

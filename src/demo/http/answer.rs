@@ -15,7 +15,7 @@ use crate::demo::{
 };
 
 /// The newest API version that the simulated engine supports.
-pub(in crate::demo) const API: &str = "1.51";
+pub(in crate::demo) const API_VERSION: &str = "1.51";
 
 /// The engine's error message when the Swarm has no leader.
 pub(in crate::demo) const NO_LEADER: &str = "rpc error: code = Unknown desc = The swarm does not have a leader. It's \
@@ -40,7 +40,7 @@ impl Query {
     pub fn parse(text: &str) -> Self {
         let pairs = text.split('&').filter(|p| !p.is_empty()).map(|pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (decode(name), decode(value))
+            (percent_decode(name), percent_decode(value))
         });
         Self(pairs.collect())
     }
@@ -55,7 +55,7 @@ impl Query {
     }
 
     /// Parses a timestamp parameter in Docker's format of Unix seconds with an optional fraction.
-    pub fn instant(&self, name: &str) -> Option<Nanos> {
+    pub fn timestamp(&self, name: &str) -> Option<Nanos> {
         let text = self.get(name).filter(|t| !t.is_empty())?;
         let (secs, frac) = text.split_once('.').unwrap_or((text, ""));
         let frac: String = frac.chars().chain("000000000".chars()).take(9).collect();
@@ -68,7 +68,7 @@ impl Query {
     }
 }
 
-fn decode(text: &str) -> String {
+fn percent_decode(text: &str) -> String {
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
     while let Some(b) = bytes.next() {
@@ -84,17 +84,17 @@ fn decode(text: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-pub(in crate::demo) fn build(status: StatusCode, body: impl Into<Body>) -> Response {
+pub(in crate::demo) fn build_response(status: StatusCode, body: impl Into<Body>) -> Response {
     let mut response = Response::new(body.into());
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
-    headers.insert("Api-Version", header::HeaderValue::from_static(API));
+    headers.insert("Api-Version", header::HeaderValue::from_static(API_VERSION));
     headers.insert("Ostype", header::HeaderValue::from_static("linux"));
     headers.insert(header::SERVER, header::HeaderValue::from_static("Docker/28.5.2 (linux)"));
     response
 }
 
 pub(in crate::demo) fn ok(value: &Value) -> Response {
-    build(StatusCode::OK, value.to_string())
+    build_response(StatusCode::OK, value.to_string())
 }

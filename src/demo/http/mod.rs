@@ -13,16 +13,16 @@ use axum::{
 };
 use serde_json::{Value, json};
 
-use answer::{ApiError, ApiResult, NO_LEADER, Query, api_error, build, ok};
+use answer::{ApiError, ApiResult, NO_LEADER, Query, api_error, build_response, ok};
 
 use super::{
-    Shared, about, containers,
+    Shared, containers,
     filters::Filters,
     hostile,
     objects::{ObjectKind, api, services as made},
     render,
     sim::{Sim, SimService, SimState, SimTask},
-    streams,
+    streams, system_info,
 };
 
 pub(super) fn router(shared: Shared) -> Router {
@@ -32,7 +32,7 @@ pub(super) fn router(shared: Shared) -> Router {
 async fn handle(State(shared): State<Shared>, request: Request) -> Response {
     let (parts, body) = request.into_parts();
     let path = parts.uri.path().to_owned();
-    shared.note_request(format!("{} {path}", parts.method));
+    shared.record_request(format!("{} {path}", parts.method));
     if !shared.faults.delay.is_zero() {
         tokio::time::sleep(shared.faults.delay).await;
     }
@@ -45,23 +45,23 @@ async fn handle(State(shared): State<Shared>, request: Request) -> Response {
     if is_denied(&shared, &parts.method, &segments) {
         return forbidden();
     }
-    if shared.faults.is_silent_on(first_part(&segments)) {
+    if shared.faults.is_silent_on(first_segment(&segments)) {
         std::future::pending::<()>().await;
     }
     let body = axum::body::to_bytes(body, 64 << 20).await.unwrap_or_default();
-    let answer = route(&shared, &parts.method, &segments, &query, &body).await;
-    let response = answer.unwrap_or_else(|ApiError(status, message)| {
-        build(status, json!({ "message": message }).to_string())
+    let result = route(&shared, &parts.method, &segments, &query, &body).await;
+    let response = result.unwrap_or_else(|ApiError(status, message)| {
+        build_response(status, json!({ "message": message }).to_string())
     });
     if shared.faults.hostile { hostile::poison(response).await } else { response }
 }
 
-fn first_part<'p>(path: &[&'p str]) -> &'p str {
+fn first_segment<'p>(path: &[&'p str]) -> &'p str {
     path.first().map_or("", |part| part.trim_start_matches('_'))
 }
 
 fn is_denied(shared: &Shared, method: &Method, path: &[&str]) -> bool {
-    let part = first_part(path);
+    let part = first_segment(path);
     shared.faults.denies(part) || (method != Method::GET && shared.faults.denies("post"))
 }
 
@@ -84,36 +84,38 @@ async fn route(
 ) -> ApiResult {
     match (method.as_str(), path) {
         ("GET" | "HEAD", ["_ping"]) => {
-            let mut pong = build(StatusCode::OK, "OK");
-            let api = header::HeaderValue::from_static(about::versions(&shared.faults).1);
+            let mut pong = build_response(StatusCode::OK, "OK");
+            let api = header::HeaderValue::from_static(system_info::versions(&shared.faults).1);
             pong.headers_mut().insert("Api-Version", api);
             return Ok(pong);
         }
-        ("GET", ["version"]) => return Ok(ok(&about::version(&shared.faults))),
-        ("GET", ["info"]) => return Ok(ok(&about::info(shared))),
+        ("GET", ["version"]) => return Ok(ok(&system_info::version(&shared.faults))),
+        ("GET", ["info"]) => return Ok(ok(&system_info::info(shared))),
         _ => {}
     }
     // Container endpoints also work on workers, so handle them before the Swarm faults.
     if let ["containers", rest @ ..] = path {
-        return of_containers(shared, method, rest, query).await;
+        return route_containers(shared, method, rest, query).await;
     }
-    swarm_faults(shared)?;
+    check_swarm_faults(shared)?;
     if matches!(path, ["nodes" | "services" | "tasks"]) {
-        list_faults(shared).await?;
+        check_list_faults(shared).await?;
     }
     if let [kind, rest @ ..] = path
-        && let Some(kind) = ObjectKind::of(kind)
+        && let Some(kind) = ObjectKind::from_path_segment(kind)
     {
-        return objects(shared, kind, method, rest, query, body).await;
+        return route_objects(shared, kind, method, rest, query, body).await;
     }
     match (method.as_str(), path) {
-        ("GET", ["swarm"]) => Ok(ok(&about::swarm(&shared.sim()))),
+        ("GET", ["swarm"]) => Ok(ok(&system_info::swarm(&shared.sim()))),
         ("GET", ["events"]) => streams::events(shared, query),
         ("GET", ["nodes"]) => list(shared, query, nodes).await,
         ("GET", ["nodes", id]) => node(&shared.sim(), id),
         ("POST", ["nodes", id, "update"]) => update_node(shared, id, query, body),
         ("DELETE", ["nodes", id]) => remove_node(shared, id, query),
-        ("GET", ["services"]) if query.is_set("status") => list(shared, query, counted).await,
+        ("GET", ["services"]) if query.is_set("status") => {
+            list(shared, query, services_with_status).await
+        }
         ("GET", ["services"]) => list(shared, query, services).await,
         ("GET", ["services", id]) => {
             let sim = shared.sim();
@@ -137,7 +139,7 @@ async fn route(
             let sim = shared.sim();
             let mut out = String::new();
             render::task(&mut out, find_task(&sim, id)?);
-            Ok(build(StatusCode::OK, out))
+            Ok(build_response(StatusCode::OK, out))
         }
         ("GET", ["tasks", id, "logs"]) => {
             let id = find_task(&shared.sim(), id)?.id.clone();
@@ -152,7 +154,7 @@ async fn route(
 }
 
 /// Handles requests for the local node's containers.
-async fn of_containers(
+async fn route_containers(
     shared: &Shared,
     method: &Method,
     path: &[&str],
@@ -160,12 +162,12 @@ async fn of_containers(
 ) -> ApiResult {
     match (method.as_str(), path) {
         ("GET", ["json"]) => {
-            let with_all = query.is_set("all");
-            list(shared, query, move |sim, _| containers::list(sim, with_all)).await
+            let include_stopped = query.is_set("all");
+            list(shared, query, move |sim, _| containers::list(sim, include_stopped)).await
         }
         ("GET", [id, "json"]) => containers::inspect(&shared.sim(), id),
         ("GET", [id, "logs"]) => {
-            let writer = containers::log_of(&shared.sim(), id)
+            let writer = containers::log_source_id(&shared.sim(), id)
                 .ok_or_else(|| api_error(404, format!("No such container: {id}")))?;
             Ok(streams::log_stream(shared, vec![writer], query))
         }
@@ -176,7 +178,7 @@ async fn of_containers(
     }
 }
 
-fn swarm_faults(shared: &Shared) -> Result<(), ApiError> {
+fn check_swarm_faults(shared: &Shared) -> Result<(), ApiError> {
     let faults = &shared.faults;
     if faults.no_leader {
         return Err(api_error(500, NO_LEADER));
@@ -204,7 +206,7 @@ fn swarm_faults(shared: &Shared) -> Result<(), ApiError> {
     Ok(())
 }
 
-async fn list_faults(shared: &Shared) -> Result<(), ApiError> {
+async fn check_list_faults(shared: &Shared) -> Result<(), ApiError> {
     if shared.faults.error {
         return Err(api_error(500, "something broke in the engine"));
     }
@@ -230,7 +232,7 @@ async fn list(
     let body = tokio::task::spawn_blocking(move || write(&model.sim(), &filters)).await;
     let body = body.map_err(|error| api_error(500, error.to_string()))?;
     if shared.faults.garbage {
-        return Ok(build(StatusCode::OK, "<html>this is no engine</html>"));
+        return Ok(build_response(StatusCode::OK, "<html>this is no engine</html>"));
     }
     if shared.faults.cut || shared.faults.endless {
         let half = Bytes::from(body[..body.len() / 2].to_owned());
@@ -249,41 +251,41 @@ async fn list(
                 }
             }
         });
-        return Ok(build(StatusCode::OK, Body::from_stream(stream)));
+        return Ok(build_response(StatusCode::OK, Body::from_stream(stream)));
     }
-    Ok(build(StatusCode::OK, body))
+    Ok(build_response(StatusCode::OK, body))
 }
 
 /// Returns a list response that arrives at one byte per second.
 fn trickle() -> Response {
-    let stream = futures_util::stream::unfold("[", |piece| async move {
+    let stream = futures_util::stream::unfold("[", |chunk| async move {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        Some((Ok::<_, std::io::Error>(Bytes::from(piece)), " "))
+        Some((Ok::<_, std::io::Error>(Bytes::from(chunk)), " "))
     });
-    build(StatusCode::OK, Body::from_stream(stream))
+    build_response(StatusCode::OK, Body::from_stream(stream))
 }
 
 fn nodes(sim: &Sim, filters: &Filters) -> String {
     let found = sim.nodes.values().filter(|n| {
-        filters.passes("id", |v| n.id.starts_with(v))
-            && filters.passes("name", |v| n.hostname.contains(v))
-            && filters.passes("role", |v| n.spec["Role"] == v)
-            && filters.labels("node.label", &n.spec["Labels"])
+        filters.matches("id", |v| n.id.starts_with(v))
+            && filters.matches("name", |v| n.hostname.contains(v))
+            && filters.matches("role", |v| n.spec["Role"] == v)
+            && filters.matches_labels("node.label", &n.spec["Labels"])
     });
     Value::Array(found.map(render::node).collect()).to_string()
 }
 
 fn node(sim: &Sim, id: &str) -> ApiResult {
-    let node = sim.node_named(id).ok_or_else(|| api_error(404, format!("node {id} not found")))?;
+    let node = sim.find_node(id).ok_or_else(|| api_error(404, format!("node {id} not found")))?;
     Ok(ok(&render::node(node)))
 }
 
-fn stale(query: &Query, version: u64, conflict: bool) -> Result<(), ApiError> {
-    let asked: Option<u64> = query.get("version").and_then(|v| v.parse().ok());
-    let asked = asked.ok_or_else(|| {
+fn check_version(query: &Query, version: u64, conflict: bool) -> Result<(), ApiError> {
+    let requested: Option<u64> = query.get("version").and_then(|v| v.parse().ok());
+    let requested = requested.ok_or_else(|| {
         api_error(400, "invalid version value: strconv.ParseUint: parsing \"\": invalid syntax")
     })?;
-    if asked != version || conflict {
+    if requested != version || conflict {
         return Err(api_error(500, "rpc error: code = Unknown desc = update out of sequence"));
     }
     Ok(())
@@ -293,33 +295,33 @@ fn update_node(shared: &Shared, id: &str, query: &Query, body: &Bytes) -> ApiRes
     let spec: Value =
         serde_json::from_slice(body).map_err(|e| api_error(400, format!("invalid JSON: {e}")))?;
     let mut sim = shared.sim_mut();
-    let node = sim.node_named(id).ok_or_else(|| api_error(404, format!("node {id} not found")))?;
-    stale(query, node.version, shared.faults.conflict)?;
+    let node = sim.find_node(id).ok_or_else(|| api_error(404, format!("node {id} not found")))?;
+    check_version(query, node.version, shared.faults.conflict)?;
     let (id, name, old) = (node.id.clone(), node.hostname.clone(), node.spec.clone());
-    let (index, now) = (sim.bump(), sim.now);
+    let (index, now) = (sim.next_version(), sim.now);
     if let Some(node) = sim.nodes.get_mut(&id) {
         node.spec = spec.clone();
         node.version = index;
         node.updated = now;
     }
-    let mut told = json!({ "name": name });
+    let mut attributes = json!({ "name": name });
     for (field, key) in [("Availability", "availability"), ("Role", "role")] {
         if old[field] != spec[field] {
-            told[format!("{key}.old")] = old[field].clone();
-            told[format!("{key}.new")] = spec[field].clone();
+            attributes[format!("{key}.old")] = old[field].clone();
+            attributes[format!("{key}.new")] = spec[field].clone();
         }
     }
-    sim.event("node", "update", &id, told);
+    sim.event("node", "update", &id, attributes);
     sim.node_changed(&id);
-    Ok(build(StatusCode::OK, ""))
+    Ok(build_response(StatusCode::OK, ""))
 }
 
 fn remove_node(shared: &Shared, id: &str, query: &Query) -> ApiResult {
     let mut sim = shared.sim_mut();
-    let node = sim.node_named(id).ok_or_else(|| api_error(404, format!("node {id} not found")))?;
+    let node = sim.find_node(id).ok_or_else(|| api_error(404, format!("node {id} not found")))?;
     let (id, name) = (node.id.clone(), node.hostname.clone());
-    let precondition = |said: String| {
-        api_error(400, format!("rpc error: code = FailedPrecondition desc = {said}"))
+    let precondition = |message: String| {
+        api_error(400, format!("rpc error: code = FailedPrecondition desc = {message}"))
     };
     if node.manager {
         return Err(precondition(format!(
@@ -332,15 +334,15 @@ fn remove_node(shared: &Shared, id: &str, query: &Query) -> ApiResult {
     }
     sim.remove_node(&id);
     sim.event("node", "remove", &id, json!({ "name": name }));
-    Ok(build(StatusCode::OK, ""))
+    Ok(build_response(StatusCode::OK, ""))
 }
 
 fn find_service<'s>(sim: &'s Sim, id: &str) -> Result<&'s SimService, ApiError> {
-    sim.service_named(id).ok_or_else(|| api_error(404, format!("service {id} not found")))
+    sim.find_service(id).ok_or_else(|| api_error(404, format!("service {id} not found")))
 }
 
 fn find_task<'s>(sim: &'s Sim, id: &str) -> Result<&'s SimTask, ApiError> {
-    sim.task_named(id).ok_or_else(|| api_error(404, format!("task {id} not found")))
+    sim.find_task(id).ok_or_else(|| api_error(404, format!("task {id} not found")))
 }
 
 fn services(sim: &Sim, filters: &Filters) -> String {
@@ -348,17 +350,17 @@ fn services(sim: &Sim, filters: &Filters) -> String {
 }
 
 /// Renders the service list with running and desired task counts.
-fn counted(sim: &Sim, filters: &Filters) -> String {
+fn services_with_status(sim: &Sim, filters: &Filters) -> String {
     write_services(sim, filters, true)
 }
 
 fn write_services(sim: &Sim, filters: &Filters, status: bool) -> String {
     let found = sim.services.values().filter(|s| {
-        filters.passes("id", |v| s.id.starts_with(v))
-            && filters.passes("name", |v| s.name().starts_with(v))
-            && filters.labels("label", &s.spec["Labels"])
+        filters.matches("id", |v| s.id.starts_with(v))
+            && filters.matches("name", |v| s.name().starts_with(v))
+            && filters.matches_labels("label", &s.spec["Labels"])
             && filters
-                .passes("mode", |v| super::orchestrator::mode_of(&s.spec).eq_ignore_ascii_case(v))
+                .matches("mode", |v| super::orchestrator::mode_of(&s.spec).eq_ignore_ascii_case(v))
     });
     Value::Array(found.map(|s| render::service(sim, s, status)).collect()).to_string()
 }
@@ -369,7 +371,7 @@ fn update_service(shared: &Shared, id: &str, query: &Query, body: &Bytes) -> Api
     let mut sim = shared.sim_mut();
     made::resolve(&sim, &mut spec)?;
     let service = find_service(&sim, id)?;
-    stale(query, service.version, shared.faults.conflict)?;
+    check_version(query, service.version, shared.faults.conflict)?;
     let rollback = query.get("rollback") == Some("previous");
     let spec = if rollback {
         service.previous.clone().ok_or_else(|| {
@@ -399,32 +401,36 @@ fn update_service(shared: &Shared, id: &str, query: &Query, body: &Bytes) -> Api
 }
 
 fn tasks(sim: &Sim, filters: &Filters) -> String {
-    let by_service = filters.get("service").map(|asked| {
+    let by_service = filters.get("service").map(|requested| {
         let mut numbers = Vec::new();
-        for name in asked {
-            if let Some(service) = sim.service_named(name) {
+        for name in requested {
+            if let Some(service) = sim.find_service(name) {
                 numbers.extend(service.tasks.iter().copied());
             }
         }
         numbers
     });
-    let fresh = filters.get("_up-to-date").is_some();
+    let up_to_date_only = filters.get("_up-to-date").is_some();
     let labels = |t: &SimTask| {
         let service = sim.services.get(&t.service);
-        filters.labels("label", service.map_or(&Value::Null, |service| &service.spec["Labels"]))
+        filters.matches_labels(
+            "label",
+            service.map_or(&Value::Null, |service| &service.spec["Labels"]),
+        )
     };
     let passes = |t: &&SimTask| {
-        filters.passes("id", |v| t.id.starts_with(v))
+        filters.matches("id", |v| t.id.starts_with(v))
             && labels(t)
-            && filters.passes("node", |v| {
+            && filters.matches("node", |v| {
                 t.node.as_deref().is_some_and(|n| n == v || sim.nodes[n].hostname == v)
             })
-            && filters.passes("desired-state", |v| match v {
+            && filters.matches("desired-state", |v| match v {
                 "running" => t.desired <= SimState::Running,
                 "accepted" => t.desired == SimState::Accepted,
                 _ => t.desired > SimState::Running,
             })
-            && (!fresh || sim.services.get(&t.service).is_some_and(|s| s.template == t.template))
+            && (!up_to_date_only
+                || sim.services.get(&t.service).is_some_and(|s| s.template == t.template))
     };
     let mut out = String::from("[");
     let mut push = |task: &SimTask| {
@@ -448,7 +454,7 @@ fn tasks(sim: &Sim, filters: &Filters) -> String {
 }
 
 /// Handles requests for networks, secrets and configs.
-async fn objects(
+async fn route_objects(
     shared: &Shared,
     kind: ObjectKind,
     method: &Method,
@@ -457,12 +463,12 @@ async fn objects(
     body: &Bytes,
 ) -> ApiResult {
     match (method.as_str(), path) {
-        ("GET", []) => list(shared, query, move |sim, by| api::list(sim, kind, by)).await,
+        ("GET", []) => list(shared, query, move |sim, filters| api::list(sim, kind, filters)).await,
         ("GET", [id]) => api::inspect(&shared.sim(), kind, id),
         ("POST", ["create"]) => api::create(&mut shared.sim_mut(), kind, body),
         ("POST", [id, "update"]) => {
             let mut sim = shared.sim_mut();
-            stale(query, api::version(&sim, kind, id)?, shared.faults.conflict)?;
+            check_version(query, api::version(&sim, kind, id)?, shared.faults.conflict)?;
             api::update(&mut sim, kind, id, body)
         }
         ("DELETE", [id]) => api::remove(&mut shared.sim_mut(), kind, id),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{ObjectKind, id_of, is_predefined, labels_of, name_of, text};
 use crate::demo::{
     filters::Filters,
-    http::answer::{ApiError, ApiResult, api_error, build, ok},
+    http::answer::{ApiError, ApiResult, api_error, build_response, ok},
     render,
     sim::Sim,
 };
@@ -14,37 +14,38 @@ use crate::demo::{
 /// Renders the objects of one kind that match `filters`.
 pub(in crate::demo) fn list(sim: &Sim, kind: ObjectKind, filters: &Filters) -> String {
     let is_local = |o: &Value| o["Scope"] == "local";
-    let of_network = |o: &Value| {
-        filters.passes("driver", |v| o["Driver"] == v)
-            && filters.passes("scope", |v| o["Scope"] == v)
-            && filters.passes("type", |v| (v == "builtin") == is_local(o))
+    let matches_network_filters = |o: &Value| {
+        filters.matches("driver", |v| o["Driver"] == v)
+            && filters.matches("scope", |v| o["Scope"] == v)
+            && filters.matches("type", |v| (v == "builtin") == is_local(o))
     };
     let found = kind.all(sim).iter().filter(|object| {
         !is_predefined(object)
-            && filters.passes("id", |v| id_of(object).starts_with(v))
+            && filters.matches("id", |v| id_of(object).starts_with(v))
             // The engine matches any substring of the name.
-            && filters.passes("name", |v| name_of(object).contains(v))
-            && filters.labels("label", labels_of(object))
-            && (kind != ObjectKind::Network || of_network(object))
+            && filters.matches("name", |v| name_of(object).contains(v))
+            && filters.matches_labels("label", labels_of(object))
+            && (kind != ObjectKind::Network || matches_network_filters(object))
     });
     Value::Array(found.cloned().collect()).to_string()
 }
 
 /// Finds an object by ID, name or ID prefix.
-fn find<'s>(sim: &'s Sim, kind: ObjectKind, asked: &str) -> Result<&'s Value, ApiError> {
+fn find<'s>(sim: &'s Sim, kind: ObjectKind, name_or_id: &str) -> Result<&'s Value, ApiError> {
     let all = kind.all(sim);
-    let by = |is_it: &dyn Fn(&Value) -> bool| all.iter().find(|object| is_it(object));
-    let named = |o: &Value| !is_predefined(o) && name_of(o) == asked;
-    let begins = |o: &Value| !is_predefined(o) && asked.len() >= 3 && id_of(o).starts_with(asked);
-    by(&|o| id_of(o) == asked)
-        .or_else(|| by(&named))
-        .or_else(|| by(&begins))
-        .ok_or_else(|| api_error(404, format!("{} {asked} not found", kind.word())))
+    let find_by = |predicate: &dyn Fn(&Value) -> bool| all.iter().find(|object| predicate(object));
+    let has_name = |o: &Value| !is_predefined(o) && name_of(o) == name_or_id;
+    let has_id_prefix =
+        |o: &Value| !is_predefined(o) && name_or_id.len() >= 3 && id_of(o).starts_with(name_or_id);
+    find_by(&|o| id_of(o) == name_or_id)
+        .or_else(|| find_by(&has_name))
+        .or_else(|| find_by(&has_id_prefix))
+        .ok_or_else(|| api_error(404, format!("{} {name_or_id} not found", kind.as_str())))
 }
 
 /// Handles `GET /secrets/{id}` and its equivalents for configs and networks.
-pub(in crate::demo) fn inspect(sim: &Sim, kind: ObjectKind, asked: &str) -> ApiResult {
-    find(sim, kind, asked).map(ok)
+pub(in crate::demo) fn inspect(sim: &Sim, kind: ObjectKind, name_or_id: &str) -> ApiResult {
+    find(sim, kind, name_or_id).map(ok)
 }
 
 /// Handles `POST /secrets/create` and its equivalents for configs and networks.
@@ -53,12 +54,15 @@ pub(in crate::demo) fn create(sim: &mut Sim, kind: ObjectKind, body: &[u8]) -> A
         serde_json::from_slice(body).map_err(|e| api_error(400, format!("invalid JSON: {e}")))?;
     let name = text(&spec["Name"]).to_owned();
     if name.is_empty() {
-        return Err(api_error(400, format!("invalid {} name", kind.word())));
+        return Err(api_error(400, format!("invalid {} name", kind.as_str())));
     }
     if kind.all(sim).iter().any(|o| !is_predefined(o) && name_of(o) == name) {
         return Err(api_error(
             409,
-            format!("rpc error: code = AlreadyExists desc = {} {name} already exists", kind.word()),
+            format!(
+                "rpc error: code = AlreadyExists desc = {} {name} already exists",
+                kind.as_str()
+            ),
         ));
     }
     let now = sim.now;
@@ -66,20 +70,27 @@ pub(in crate::demo) fn create(sim: &mut Sim, kind: ObjectKind, body: &[u8]) -> A
         ObjectKind::Network => sim.add_network(&spec, now),
         _ => sim.add_object(kind, &spec, now),
     };
-    sim.event(kind.word(), "create", &id, json!({ "name": name }));
-    Ok(build(StatusCode::CREATED, json!({ "ID": id, "Id": id, "Warning": "" }).to_string()))
+    sim.event(kind.as_str(), "create", &id, json!({ "name": name }));
+    Ok(build_response(
+        StatusCode::CREATED,
+        json!({ "ID": id, "Id": id, "Warning": "" }).to_string(),
+    ))
 }
 
 /// Returns the version index of a secret or config.
-pub(in crate::demo) fn version(sim: &Sim, kind: ObjectKind, asked: &str) -> Result<u64, ApiError> {
-    Ok(find(sim, kind, asked)?["Version"]["Index"].as_u64().unwrap_or_default())
+pub(in crate::demo) fn version(
+    sim: &Sim,
+    kind: ObjectKind,
+    name_or_id: &str,
+) -> Result<u64, ApiError> {
+    Ok(find(sim, kind, name_or_id)?["Version"]["Index"].as_u64().unwrap_or_default())
 }
 
 /// Handles `POST /secrets/{id}/update` and its equivalent for configs. Only labels can change.
 pub(in crate::demo) fn update(
     sim: &mut Sim,
     kind: ObjectKind,
-    asked: &str,
+    name_or_id: &str,
     body: &[u8],
 ) -> ApiResult {
     let spec: Value =
@@ -87,7 +98,7 @@ pub(in crate::demo) fn update(
     if kind == ObjectKind::Network {
         return Err(api_error(404, "page not found"));
     }
-    let object = find(sim, kind, asked)?;
+    let object = find(sim, kind, name_or_id)?;
     let (id, name) = (id_of(object).to_owned(), name_of(object).to_owned());
     let data = match kind {
         ObjectKind::Secret => sim.secret_data.get(&id),
@@ -100,20 +111,20 @@ pub(in crate::demo) fn update(
             "rpc error: code = InvalidArgument desc = only updates to Labels are allowed",
         ));
     }
-    let (index, at) = (sim.bump(), render::time(sim.now));
+    let (index, at) = (sim.next_version(), render::time(sim.now));
     let found = kind.all_mut(sim).iter_mut().find(|o| id_of(o) == id);
     if let Some(object) = found {
         object["Spec"]["Labels"] = spec["Labels"].clone();
         object["Version"]["Index"] = index.into();
         object["UpdatedAt"] = at.into();
     }
-    sim.event(kind.word(), "update", &id, json!({ "name": name }));
-    Ok(build(StatusCode::OK, ""))
+    sim.event(kind.as_str(), "update", &id, json!({ "name": name }));
+    Ok(build_response(StatusCode::OK, ""))
 }
 
 /// Deletes an object, unless a service uses it.
-pub(in crate::demo) fn remove(sim: &mut Sim, kind: ObjectKind, asked: &str) -> ApiResult {
-    let object = find(sim, kind, asked)?;
+pub(in crate::demo) fn remove(sim: &mut Sim, kind: ObjectKind, name_or_id: &str) -> ApiResult {
+    let object = find(sim, kind, name_or_id)?;
     let (id, name) = (id_of(object).to_owned(), name_of(object).to_owned());
     let uses = |spec: &Value| {
         let template = &spec["TaskTemplate"];
@@ -122,23 +133,23 @@ pub(in crate::demo) fn remove(sim: &mut Sim, kind: ObjectKind, asked: &str) -> A
             ObjectKind::Secret => (&template["ContainerSpec"]["Secrets"], "SecretID"),
             ObjectKind::Config => (&template["ContainerSpec"]["Configs"], "ConfigID"),
         };
-        list.as_array().into_iter().flatten().any(|one| one[key] == id)
+        list.as_array().into_iter().flatten().any(|reference| reference[key] == id)
     };
     let users: Vec<&str> =
         sim.services.values().filter(|s| uses(&s.spec)).map(|s| s.name()).collect();
     if !users.is_empty() {
-        let said = match kind {
+        let message = match kind {
             ObjectKind::Network => format!("network {id} is in use by service {}", users[0]),
             _ => format!(
                 "{} '{name}' is in use by the following service: {}",
-                kind.word(),
+                kind.as_str(),
                 users.join(", ")
             ),
         };
-        return Err(api_error(400, format!("rpc error: code = InvalidArgument desc = {said}")));
+        return Err(api_error(400, format!("rpc error: code = InvalidArgument desc = {message}")));
     }
     kind.all_mut(sim).retain(|o| id_of(o) != id);
     sim.pools.remove(&id);
-    sim.event(kind.word(), "remove", &id, json!({ "name": name }));
-    Ok(build(StatusCode::NO_CONTENT, ""))
+    sim.event(kind.as_str(), "remove", &id, json!({ "name": name }));
+    Ok(build_response(StatusCode::NO_CONTENT, ""))
 }

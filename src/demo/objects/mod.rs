@@ -2,7 +2,7 @@
 //! services.
 
 pub(super) mod api;
-mod make;
+mod create;
 pub(super) mod pool;
 pub(super) mod services;
 
@@ -12,7 +12,7 @@ use super::sim::Sim;
 
 /// The label on networks that exist on every node, such as `host`. The Swarm has entries for them
 /// so that services can attach, but omits those entries from lists.
-const PREDEFINED: &str = "com.docker.swarm.predefined";
+const PREDEFINED_LABEL: &str = "com.docker.swarm.predefined";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ObjectKind {
@@ -23,7 +23,7 @@ pub(super) enum ObjectKind {
 
 impl ObjectKind {
     /// Returns the kind for the first segment of a request path.
-    pub fn of(path: &str) -> Option<Self> {
+    pub fn from_path_segment(path: &str) -> Option<Self> {
         match path {
             "networks" => Some(Self::Network),
             "secrets" => Some(Self::Secret),
@@ -32,7 +32,7 @@ impl ObjectKind {
         }
     }
 
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Self::Network => "network",
             Self::Secret => "secret",
@@ -74,5 +74,5 @@ fn labels_of(object: &Value) -> &Value {
 }
 
 fn is_predefined(object: &Value) -> bool {
-    labels_of(object)[PREDEFINED] == "true"
+    labels_of(object)[PREDEFINED_LABEL] == "true"
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::ObjectKind;
 use crate::demo::{
-    http::answer::{ApiError, ApiResult, api_error, build},
+    http::answer::{ApiError, ApiResult, api_error, build_response},
     orchestrator::template_text,
     sim::{Nanos, Sim, SimService},
 };
@@ -33,13 +33,13 @@ pub(in crate::demo) fn create(sim: &mut Sim, body: &[u8]) -> ApiResult {
     let id = sim.insert_service(spec, sim.now, sim.now);
     sim.dirty.insert(id.clone());
     sim.event("service", "create", &id, json!({ "name": name }));
-    Ok(build(StatusCode::CREATED, json!({ "ID": id, "Warnings": null }).to_string()))
+    Ok(build_response(StatusCode::CREATED, json!({ "ID": id, "Warnings": null }).to_string()))
 }
 
 impl Sim {
     /// Adds a service that has no tasks yet.
     pub fn insert_service(&mut self, spec: Value, created: Nanos, updated: Nanos) -> String {
-        let (id, version) = (self.id(), self.bump());
+        let (id, version) = (self.id(), self.next_version());
         let vips = self.vips(&spec, &[]);
         let service = SimService {
             id: id.clone(),
@@ -61,13 +61,14 @@ impl Sim {
 }
 
 /// Removes a service and its tasks.
-pub(in crate::demo) fn remove(sim: &mut Sim, asked: &str) -> ApiResult {
-    let service = sim.service_named(asked);
-    let service = service.ok_or_else(|| api_error(404, format!("service {asked} not found")))?;
+pub(in crate::demo) fn remove(sim: &mut Sim, name_or_id: &str) -> ApiResult {
+    let service = sim.find_service(name_or_id);
+    let service =
+        service.ok_or_else(|| api_error(404, format!("service {name_or_id} not found")))?;
     let (id, name) = (service.id.clone(), service.name().to_owned());
     sim.remove_service(&id);
     sim.event("service", "remove", &id, json!({ "name": name }));
-    Ok(build(StatusCode::OK, ""))
+    Ok(build_response(StatusCode::OK, ""))
 }
 
 /// Normalizes a spec like the engine does, by defaulting the replica count and resolving network
@@ -83,23 +84,23 @@ pub(in crate::demo) fn resolve(sim: &Sim, spec: &mut Value) -> Result<(), ApiErr
         }
     }
     let networks = spec.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut);
-    for one in networks.into_iter().flatten() {
-        let target = one["Target"].as_str().unwrap_or_default();
+    for attachment in networks.into_iter().flatten() {
+        let target = attachment["Target"].as_str().unwrap_or_default();
         let is_id = sim.networks.iter().any(|n| n["Id"] == target && n["Scope"] == "swarm");
         if is_id {
             continue;
         }
-        let id = sim.object_named(ObjectKind::Network, target);
+        let id = sim.object_id_by_name(ObjectKind::Network, target);
         if id.is_empty() {
             return Err(api_error(404, format!("network {target} not found")));
         }
-        one["Target"] = id.into();
+        attachment["Target"] = id.into();
     }
-    free_ports(sim, spec)
+    check_port_conflicts(sim, spec)
 }
 
 /// Rejects a port that another service already publishes, unless both services use host mode.
-fn free_ports(sim: &Sim, spec: &Value) -> Result<(), ApiError> {
+fn check_port_conflicts(sim: &Sim, spec: &Value) -> Result<(), ApiError> {
     let ports = |spec: &Value| -> Vec<(u64, String, bool)> {
         let ports = spec["EndpointSpec"]["Ports"].as_array().into_iter().flatten();
         let ports = ports.map(|port| {
@@ -111,15 +112,18 @@ fn free_ports(sim: &Sim, spec: &Value) -> Result<(), ApiError> {
     };
     for (number, protocol, is_host) in ports(spec) {
         for other in sim.services.values().filter(|other| other.spec["Name"] != spec["Name"]) {
-            let held = ports(&other.spec).into_iter().find(|(held, by, in_host)| {
-                *held == number && *by == protocol && !(is_host && *in_host)
-            });
-            if let Some((.., in_host)) = held {
-                let how = if in_host { "a host-published" } else { "an ingress" };
+            let conflict =
+                ports(&other.spec).into_iter().find(|(conflict, other_protocol, other_is_host)| {
+                    *conflict == number
+                        && *other_protocol == protocol
+                        && !(is_host && *other_is_host)
+                });
+            if let Some((.., other_is_host)) = conflict {
+                let port_kind = if other_is_host { "a host-published" } else { "an ingress" };
                 return Err(api_error(
                     400,
                     format!(
-                        "rpc error: code = InvalidArgument desc = port '{number}' is already in use by service '{}' ({}) as {how} port",
+                        "rpc error: code = InvalidArgument desc = port '{number}' is already in use by service '{}' ({}) as {port_kind} port",
                         other.name(),
                         other.id
                     ),

@@ -7,21 +7,21 @@ use hyper::Method;
 pub(super) enum Access {
     /// Allows only reads.
     ReadOnly,
-    /// Also allows the requests in [`WRITES`], which update, deploy and remove Swarm objects.
+    /// Also allows the requests in [`ALLOWED_WRITES`], which update, deploy and remove Swarm objects.
     ReadWrite,
     /// Also allows exec sessions and debug containers, but no other writes.
     Shell,
 }
 
 /// Strips the API version prefix from a path.
-pub(in crate::engine) fn versionless(path: &str) -> &str {
+pub(in crate::engine) fn strip_api_version(path: &str) -> &str {
     let version = path.strip_prefix("/v").filter(|p| p.starts_with(|c: char| c.is_ascii_digit()));
-    version.and_then(|p| p.find('/').map(|at| &p[at..])).unwrap_or(path)
+    version.and_then(|p| p.find('/').map(|index| &p[index..])).unwrap_or(path)
 }
 
 /// Strips the API version, the query string and the leading slash from a path.
-pub(in crate::engine) fn bare(path: &str) -> &str {
-    let path = versionless(path.split('?').next().unwrap_or(path));
+pub(in crate::engine) fn bare_path(path: &str) -> &str {
+    let path = strip_api_version(path.split('?').next().unwrap_or(path));
     path.strip_prefix('/').unwrap_or(path)
 }
 
@@ -29,7 +29,7 @@ pub(in crate::engine) fn bare(path: &str) -> &str {
 /// exposes exec, attach or secret data (which the engine never returns).
 ///
 /// `{id}` matches one path segment, while `{name}` may contain slashes.
-pub const READS: &[&str] = &[
+pub const ALLOWED_READS: &[&str] = &[
     "/_ping",
     "/version",
     "/info",
@@ -57,7 +57,7 @@ pub const READS: &[&str] = &[
 ];
 
 /// The additional requests that a write grant allows.
-pub const WRITES: &[(Method, &str)] = &[
+pub const ALLOWED_WRITES: &[(Method, &str)] = &[
     (Method::POST, "/services/{id}/update"),
     (Method::POST, "/nodes/{id}/update"),
     (Method::DELETE, "/nodes/{id}"),
@@ -74,7 +74,7 @@ pub const WRITES: &[(Method, &str)] = &[
 ];
 
 /// The additional requests that a shell grant allows.
-pub const SHELL: &[(Method, &str)] = &[
+pub const ALLOWED_SHELL_REQUESTS: &[(Method, &str)] = &[
     (Method::POST, "/containers/{id}/exec"),
     (Method::POST, "/exec/{id}/start"),
     (Method::POST, "/exec/{id}/resize"),
@@ -88,28 +88,28 @@ pub const SHELL: &[(Method, &str)] = &[
 ];
 
 /// Returns true if `access` permits the request.
-pub(super) fn allowed(access: Access, method: &Method, path: &str) -> bool {
-    let path = bare(path);
+pub(super) fn is_allowed(access: Access, method: &Method, path: &str) -> bool {
+    let path = bare_path(path);
     if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
         return false;
     }
-    let fits = |pattern: &str| {
-        if let Some((before, after)) = bare(pattern).split_once("{name}") {
+    let matches_pattern = |pattern: &str| {
+        if let Some((before, after)) = bare_path(pattern).split_once("{name}") {
             let name = path.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
             return name.is_some_and(|name| !name.is_empty());
         }
-        let (mut parts, mut pattern) = (path.split('/'), bare(pattern).split('/'));
+        let (mut parts, mut pattern) = (path.split('/'), bare_path(pattern).split('/'));
         let is_same = pattern.by_ref().all(|p| parts.next().is_some_and(|q| p == "{id}" || p == q));
         is_same && parts.next().is_none()
     };
-    (*method == Method::GET && READS.iter().any(|pattern| fits(pattern)))
+    (*method == Method::GET && ALLOWED_READS.iter().any(|pattern| matches_pattern(pattern)))
         || match access {
             Access::ReadOnly => &[],
-            Access::ReadWrite => WRITES,
-            Access::Shell => SHELL,
+            Access::ReadWrite => ALLOWED_WRITES,
+            Access::Shell => ALLOWED_SHELL_REQUESTS,
         }
         .iter()
-        .any(|(m, p)| m == method && fits(p))
+        .any(|(m, p)| m == method && matches_pattern(p))
 }
 
 #[cfg(test)]
@@ -120,13 +120,13 @@ mod tests {
     fn each_access_level_allows_only_its_listed_requests() {
         let get = ["/_ping", "/v1.41/info", "/v1.41/tasks?filters=x", "/v1.41/services/a/logs?f=1"];
         for path in get.into_iter().chain(["/v1.41/distribution/registry:5000/team/app:1.0/json"]) {
-            assert!(allowed(Access::ReadOnly, &Method::GET, path), "{path}");
+            assert!(is_allowed(Access::ReadOnly, &Method::GET, path), "{path}");
         }
         let update = "/v1.41/services/a/update?version=1";
-        assert!(!allowed(Access::ReadOnly, &Method::POST, update));
-        assert!(allowed(Access::ReadWrite, &Method::POST, update));
+        assert!(!is_allowed(Access::ReadOnly, &Method::POST, update));
+        assert!(is_allowed(Access::ReadWrite, &Method::POST, update));
         for path in ["/v1.41/volumes/create", "/v1.41/swarm/leave", "/v1.41/exec/a/start"] {
-            assert!(!allowed(Access::ReadWrite, &Method::POST, path), "{path}");
+            assert!(!is_allowed(Access::ReadWrite, &Method::POST, path), "{path}");
         }
         for path in [
             "/v1.41/swarm/unlockkey",
@@ -141,34 +141,43 @@ mod tests {
             "/v1.41/distribution/json",
             "/v1.41/distribution/a/../json",
         ] {
-            assert!(!allowed(Access::ReadOnly, &Method::GET, path), "{path}");
+            assert!(!is_allowed(Access::ReadOnly, &Method::GET, path), "{path}");
         }
         for path in ["/v1.41/services/../update", "/v1.41/services//update"] {
-            assert!(!allowed(Access::ReadWrite, &Method::POST, path), "{path}");
+            assert!(!is_allowed(Access::ReadWrite, &Method::POST, path), "{path}");
         }
-        assert!(allowed(Access::ReadWrite, &Method::POST, "/v1.41/nodes/a/update?version=1"));
-        assert!(allowed(Access::ReadWrite, &Method::DELETE, "/v1.41/nodes/a"));
-        for (method, path) in SHELL {
+        assert!(is_allowed(Access::ReadWrite, &Method::POST, "/v1.41/nodes/a/update?version=1"));
+        assert!(is_allowed(Access::ReadWrite, &Method::DELETE, "/v1.41/nodes/a"));
+        for (method, path) in ALLOWED_SHELL_REQUESTS {
             let path = format!("/v1.41{}", path.replace("{id}", "a"));
-            assert!(allowed(Access::Shell, method, &path), "{path}");
-            assert!(!allowed(Access::ReadWrite, method, &path) || *method == Method::GET, "{path}");
-            assert!(!allowed(Access::ReadOnly, method, &path) || *method == Method::GET, "{path}");
+            assert!(is_allowed(Access::Shell, method, &path), "{path}");
+            assert!(
+                !is_allowed(Access::ReadWrite, method, &path) || *method == Method::GET,
+                "{path}"
+            );
+            assert!(
+                !is_allowed(Access::ReadOnly, method, &path) || *method == Method::GET,
+                "{path}"
+            );
         }
-        for (method, path) in WRITES {
+        for (method, path) in ALLOWED_WRITES {
             let path = format!("/v1.41{}", path.replace("{id}", "a"));
-            assert!(!allowed(Access::Shell, method, &path), "{path}");
+            assert!(!is_allowed(Access::Shell, method, &path), "{path}");
         }
         for path in ["/v1.41/containers/a/kill", "/v1.41/images/create", "/v1.41/containers/prune"]
         {
-            assert!(!allowed(Access::Shell, &Method::POST, path), "{path}");
+            assert!(!is_allowed(Access::Shell, &Method::POST, path), "{path}");
         }
-        assert!(!allowed(Access::ReadOnly, &Method::DELETE, "/v1.41/nodes/a"));
-        assert!(!allowed(Access::ReadOnly, &Method::POST, "/v1.41/nodes/a/update"));
+        assert!(!is_allowed(Access::ReadOnly, &Method::DELETE, "/v1.41/nodes/a"));
+        assert!(!is_allowed(Access::ReadOnly, &Method::POST, "/v1.41/nodes/a/update"));
         for path in ["/v1.41/volumes/a", "/v1.41/nodes", "/v1.41/nodes/a/b"] {
-            assert!(!allowed(Access::ReadWrite, &Method::DELETE, path), "{path}");
+            assert!(!is_allowed(Access::ReadWrite, &Method::DELETE, path), "{path}");
         }
         for method in [Method::PUT, Method::HEAD, Method::PATCH, Method::OPTIONS, Method::CONNECT] {
-            assert!(!allowed(Access::ReadWrite, &method, "/v1.41/services/a/update"), "{method}");
+            assert!(
+                !is_allowed(Access::ReadWrite, &method, "/v1.41/services/a/update"),
+                "{method}"
+            );
         }
     }
 }

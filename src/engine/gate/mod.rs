@@ -20,23 +20,23 @@ use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, upgrade::Upgraded};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 
-use self::allow_list::{Access, allowed};
-pub use self::allow_list::{READS, SHELL, WRITES};
-pub(super) use self::allow_list::{bare, versionless};
+pub use self::allow_list::{ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES};
+use self::allow_list::{Access, is_allowed};
+pub(super) use self::allow_list::{bare_path, strip_api_version};
 pub(super) use self::values::too_many_values;
 use super::{
-    error::{EngineError, Result, refused},
+    error::{EngineError, Result, from_response},
     transport_error::transport_error,
 };
 use crate::{
     connect::{Connector, Endpoint},
     grant::{ShellGrant, WriteGrant},
-    text::brief,
+    text::truncate_message,
 };
 
 /// Cumulative traffic to one engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Cost {
+pub struct Traffic {
     /// Requests sent.
     pub requests: u64,
     /// Response bytes read.
@@ -54,14 +54,14 @@ enum IsUpgrade {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// Maximum body size in bytes.
-    size: u64,
+    max_bytes: u64,
     /// Maximum wait for the next chunk.
-    silence: Duration,
+    idle_timeout: Duration,
     /// Maximum total wait for the body, which ensures that a slow response ends. Time that skep
     /// spends processing the data doesn't count.
-    time: Duration,
-    /// After this much waiting, a body that averages less than [`TRICKLE`] is abandoned.
-    trickles: Duration,
+    total_timeout: Duration,
+    /// After this much waiting, a body that averages less than [`MIN_BYTES_PER_SECOND`] is abandoned.
+    slow_after: Duration,
     /// Whether the body may be abandoned when all buffered bodies together use too much memory.
     is_optional: bool,
 }
@@ -70,47 +70,59 @@ pub(super) struct Limits {
 pub(super) const REGISTRY_AUTH: &str = "X-Registry-Auth";
 
 /// Maximum total size of the bodies being buffered at once. Above this limit, optional bodies
-/// larger than [`LITTLE`] are abandoned.
-const MOST_HELD: u64 = 64 << 20;
-const LITTLE: usize = 1 << 20;
+/// larger than [`SMALL_BODY_BYTES`] are abandoned.
+const MAX_BUFFERED_BYTES: u64 = 64 << 20;
+const SMALL_BODY_BYTES: usize = 1 << 20;
 
 /// Minimum transfer rate in bytes per second. A slower body may never finish.
-const TRICKLE: u64 = 512;
+const MIN_BYTES_PER_SECOND: u64 = 512;
 
 /// Lower bound for the idle timeout, which leaves time to recover from packet loss.
-const LEAST_SILENCE: Duration = Duration::from_secs(5);
+const MIN_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Shortens the header timeout and body limits to fit the time `left`, rounded down to whole
+/// Shortens the header timeout and body limits to fit the time `remaining`, rounded down to whole
 /// seconds. A body that keeps arriving may still take longer.
-fn within(left: Duration, deadline: Duration, limits: Limits) -> (Duration, Limits) {
-    let left = Duration::from_secs(left.as_secs().max(1));
-    let silence = left.max(LEAST_SILENCE);
-    let (silence, trickles) = (limits.silence.min(silence), limits.trickles.min(silence));
-    (deadline.min(left), Limits { silence, trickles, ..limits })
+fn clamp_to_remaining(
+    remaining: Duration,
+    header_timeout: Duration,
+    limits: Limits,
+) -> (Duration, Limits) {
+    let remaining = Duration::from_secs(remaining.as_secs().max(1));
+    let idle_timeout = remaining.max(MIN_IDLE_TIMEOUT);
+    let (idle_timeout, slow_after) =
+        (limits.idle_timeout.min(idle_timeout), limits.slow_after.min(idle_timeout));
+    (header_timeout.min(remaining), Limits { idle_timeout, slow_after, ..limits })
 }
 
 impl Limits {
     /// Limits for a response that is buffered in memory.
-    pub const WHOLE: Self = Self::new(64 << 20, 20, 60);
+    pub const BUFFERED: Self = Self::new(64 << 20, 20, 60);
     /// Limits for a streamed task list, sized for a million tasks of 2 KiB each.
     pub const TASKS: Self = Self::new(2 << 30, 20, 300);
     /// Limits for optional lists.
     pub const OPTIONAL: Self = Self { is_optional: true, ..Self::new(64 << 20, 5, 5) };
     /// Limits for the body of an error response.
-    const REFUSAL: Self = Self::new(1 << 20, 5, 10);
+    const ERROR_BODY: Self = Self::new(1 << 20, 5, 10);
     /// Limits for event and log streams, which may run or stay idle indefinitely. Their readers
     /// limit the length of each line.
     pub const STREAM: Self = Self {
-        size: u64::MAX,
-        silence: Duration::MAX,
-        time: Duration::MAX,
-        trickles: Duration::MAX,
+        max_bytes: u64::MAX,
+        idle_timeout: Duration::MAX,
+        total_timeout: Duration::MAX,
+        slow_after: Duration::MAX,
         is_optional: false,
     };
 
-    const fn new(size: u64, silence: u64, time: u64) -> Self {
-        let (silence, time) = (Duration::from_secs(silence), Duration::from_secs(time));
-        Self { size, silence, time, trickles: Duration::from_secs(15), is_optional: false }
+    const fn new(max_bytes: u64, idle_timeout: u64, total_timeout: u64) -> Self {
+        let (idle_timeout, total_timeout) =
+            (Duration::from_secs(idle_timeout), Duration::from_secs(total_timeout));
+        Self {
+            max_bytes,
+            idle_timeout,
+            total_timeout,
+            slow_after: Duration::from_secs(15),
+            is_optional: false,
+        }
     }
 }
 
@@ -119,24 +131,24 @@ struct Counters {
     requests: AtomicU64,
     bytes: AtomicU64,
     /// Total size of the bodies that are currently being buffered.
-    held: AtomicU64,
+    buffered: AtomicU64,
 }
 
-/// One body's share of [`Counters::held`], released on drop.
-struct Held(Arc<Counters>, u64);
+/// One body's share of [`Counters::buffered`], released on drop.
+struct BufferedBytes(Arc<Counters>, u64);
 
-impl Held {
+impl BufferedBytes {
     /// Adds `bytes` and returns the new shared total.
     fn add(&mut self, bytes: usize) -> u64 {
         let bytes = bytes as u64;
         self.1 += bytes;
-        self.0.held.fetch_add(bytes, Ordering::Relaxed) + bytes
+        self.0.buffered.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
 }
 
-impl Drop for Held {
+impl Drop for BufferedBytes {
     fn drop(&mut self) {
-        self.0.held.fetch_sub(self.1, Ordering::Relaxed);
+        self.0.buffered.fetch_sub(self.1, Ordering::Relaxed);
     }
 }
 
@@ -148,7 +160,7 @@ pub(super) struct Gate {
     access: Access,
     api: Arc<str>,
     /// The overall deadline for requests, set by commands that must finish in bounded time.
-    until: Option<Instant>,
+    deadline_at: Option<Instant>,
     counters: Arc<Counters>,
 }
 
@@ -161,7 +173,14 @@ impl Gate {
             .pool_max_idle_per_host(4)
             .build(connector.clone());
         let counters = Arc::default();
-        Self { http, connector, access: Access::ReadOnly, api: api.into(), until: None, counters }
+        Self {
+            http,
+            connector,
+            access: Access::ReadOnly,
+            api: api.into(),
+            deadline_at: None,
+            counters,
+        }
     }
 
     /// Returns a clone that also allows writes.
@@ -187,9 +206,9 @@ impl Gate {
         &self.api
     }
 
-    /// Sets an overall deadline for subsequent requests, `patience` from now.
-    pub fn wait_at_most(&mut self, patience: Duration) {
-        self.until = Instant::now().checked_add(patience);
+    /// Sets an overall deadline for subsequent requests, `timeout` from now.
+    pub fn set_overall_timeout(&mut self, timeout: Duration) {
+        self.deadline_at = Instant::now().checked_add(timeout);
     }
 
     /// Sets the API version after negotiation.
@@ -198,44 +217,56 @@ impl Gate {
     }
 
     /// Returns the number of requests sent and bytes received so far.
-    pub fn cost(&self) -> Cost {
-        Cost {
+    pub fn traffic(&self) -> Traffic {
+        Traffic {
             requests: self.counters.requests.load(Ordering::Relaxed),
             bytes: self.counters.bytes.load(Ordering::Relaxed),
         }
     }
 
     /// Sends an unversioned GET request, for use before the API version is negotiated. The response
-    /// headers must arrive within `deadline`.
-    pub async fn greet(&self, path: &str, deadline: Duration) -> Result<Answer> {
-        self.pass(Method::GET, path, None, deadline, Limits::WHOLE).await
+    /// headers must arrive within `header_timeout`.
+    pub async fn get_unversioned(
+        &self,
+        path: &str,
+        header_timeout: Duration,
+    ) -> Result<EngineResponse> {
+        self.send_checked(Method::GET, path, None, header_timeout, Limits::BUFFERED).await
     }
 
     /// Sends a request using the negotiated API version. `path` must start with `/` and have no
-    /// version prefix. `deadline` applies to the response headers and `limits` to the body.
+    /// version prefix. `header_timeout` applies to the response headers and `limits` to the body.
     pub async fn send(
         &self,
         method: Method,
         path: &str,
         body: Option<Bytes>,
-        deadline: Duration,
+        header_timeout: Duration,
         limits: Limits,
-    ) -> Result<Answer> {
-        self.pass(method, &format!("/v{}{path}", self.api), body, deadline, limits).await
+    ) -> Result<EngineResponse> {
+        self.send_checked(method, &format!("/v{}{path}", self.api), body, header_timeout, limits)
+            .await
     }
 
     /// Sends a POST request using the negotiated API version, with optional registry credentials.
-    pub async fn post_with(
+    pub async fn post_with_credentials(
         &self,
         path: &str,
         body: Bytes,
         credentials: Option<&str>,
-        deadline: Duration,
-    ) -> Result<Answer> {
+        header_timeout: Duration,
+    ) -> Result<EngineResponse> {
         let path = format!("/v{}{path}", self.api);
-        let asked = self.ask(Method::POST, &path, Some(body), deadline, IsUpgrade::No, credentials);
-        let (response, what) = asked.await?;
-        self.answer(response, what, Limits::WHOLE).checked().await
+        let pending = self.send_unchecked(
+            Method::POST,
+            &path,
+            Some(body),
+            header_timeout,
+            IsUpgrade::No,
+            credentials,
+        );
+        let (response, request_label) = pending.await?;
+        self.wrap_response(response, request_label, Limits::BUFFERED).error_for_status().await
     }
 
     /// Sends a GET request for a `path` that already includes an API version, with optional
@@ -244,62 +275,87 @@ impl Gate {
         &self,
         path: &str,
         credentials: Option<&str>,
-        deadline: Duration,
+        header_timeout: Duration,
         limits: Limits,
-    ) -> Result<Answer> {
-        let asked = self.ask(Method::GET, path, None, deadline, IsUpgrade::No, credentials);
-        let (response, what) = asked.await?;
-        Ok(self.answer(response, what, limits))
+    ) -> Result<EngineResponse> {
+        let pending = self.send_unchecked(
+            Method::GET,
+            path,
+            None,
+            header_timeout,
+            IsUpgrade::No,
+            credentials,
+        );
+        let (response, request_label) = pending.await?;
+        Ok(self.wrap_response(response, request_label, limits))
     }
 
     /// Sends a POST request that upgrades the connection to a bidirectional stream, which removes
     /// the connection from the pool.
-    pub async fn upgrade(&self, path: &str, body: Bytes, deadline: Duration) -> Result<Upgraded> {
+    pub async fn upgrade(
+        &self,
+        path: &str,
+        body: Bytes,
+        header_timeout: Duration,
+    ) -> Result<Upgraded> {
         let path = format!("/v{}{path}", self.api);
-        let (response, what) =
-            self.ask(Method::POST, &path, Some(body), deadline, IsUpgrade::Yes, None).await?;
+        let (response, request_label) = self
+            .send_unchecked(Method::POST, &path, Some(body), header_timeout, IsUpgrade::Yes, None)
+            .await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return hyper::upgrade::on(response).await.map_err(|error| EngineError::Broken {
-                endpoint: self.endpoint().to_string(),
-                why: error.to_string(),
+            return hyper::upgrade::on(response).await.map_err(|error| {
+                EngineError::ConnectionLost {
+                    endpoint: self.endpoint().to_string(),
+                    reason: error.to_string(),
+                }
             });
         }
-        let answer = self.answer(response, what, Limits::REFUSAL).checked().await?;
-        let said = "connection upgrades are not supported".into();
-        Err(EngineError::Elsewhere { endpoint: answer.endpoint, what: answer.what, said })
+        let limited = self
+            .wrap_response(response, request_label, Limits::ERROR_BODY)
+            .error_for_status()
+            .await?;
+        let message = "connection upgrades are not supported".into();
+        Err(EngineError::ProxyResponse {
+            endpoint: limited.endpoint,
+            request: limited.request_label,
+            message,
+        })
     }
 
-    async fn pass(
+    async fn send_checked(
         &self,
         method: Method,
         path: &str,
         body: Option<Bytes>,
-        deadline: Duration,
+        header_timeout: Duration,
         limits: Limits,
-    ) -> Result<Answer> {
-        let (deadline, limits) = match self.until {
-            Some(until) => {
-                within(until.saturating_duration_since(Instant::now()), deadline, limits)
-            }
-            None => (deadline, limits),
+    ) -> Result<EngineResponse> {
+        let (header_timeout, limits) = match self.deadline_at {
+            Some(deadline_at) => clamp_to_remaining(
+                deadline_at.saturating_duration_since(Instant::now()),
+                header_timeout,
+                limits,
+            ),
+            None => (header_timeout, limits),
         };
-        let (response, what) = self.ask(method, path, body, deadline, IsUpgrade::No, None).await?;
-        self.answer(response, what, limits).checked().await
+        let (response, request_label) =
+            self.send_unchecked(method, path, body, header_timeout, IsUpgrade::No, None).await?;
+        self.wrap_response(response, request_label, limits).error_for_status().await
     }
 
-    async fn ask(
+    async fn send_unchecked(
         &self,
         method: Method,
         path: &str,
         body: Option<Bytes>,
-        deadline: Duration,
+        header_timeout: Duration,
         is_upgrade: IsUpgrade,
         credentials: Option<&str>,
     ) -> Result<(Response<Incoming>, String)> {
-        if !allowed(self.access, &method, path) {
+        if !is_allowed(self.access, &method, path) {
             return Err(EngineError::ReadOnly { method: method.to_string(), path: path.into() });
         }
-        let what = format!("{method} /{}", bare(path));
+        let request_label = format!("{method} /{}", bare_path(path));
         let mut request = Request::builder().method(method).uri(format!("http://docker{path}"));
         if body.is_some() {
             request = request.header("Content-Type", "application/json");
@@ -311,28 +367,29 @@ impl Gate {
             request = request.header(REGISTRY_AUTH, credentials);
         }
         let request = request.body(Full::new(body.unwrap_or_default())).map_err(|e| {
-            let said = format!("cannot build a request for {path}: {e}");
-            EngineError::Refusal { what: what.clone(), status: 0, said }
+            let message = format!("cannot build a request for {path}: {e}");
+            EngineError::Api { request: request_label.clone(), status: 0, message }
         })?;
-        let begun = Instant::now();
-        let response = match tokio::time::timeout(deadline, self.exchange(request)).await {
-            Ok(response) => response?,
-            Err(_) => {
-                return Err(EngineError::Timeout {
-                    endpoint: self.endpoint().to_string(),
-                    what,
-                    after: deadline,
-                });
-            }
-        };
-        tracing::trace!(%what, status = %response.status(), ms = begun.elapsed().as_millis(), "response");
-        Ok((response, what))
+        let started_at = Instant::now();
+        let response =
+            match tokio::time::timeout(header_timeout, self.send_with_retry(request)).await {
+                Ok(response) => response?,
+                Err(_) => {
+                    return Err(EngineError::Timeout {
+                        endpoint: self.endpoint().to_string(),
+                        request: request_label,
+                        after: header_timeout,
+                    });
+                }
+            };
+        tracing::trace!(%request_label, status = %response.status(), ms = started_at.elapsed().as_millis(), "response");
+        Ok((response, request_label))
     }
 
     /// Sends a request, retrying a GET once if the connection breaks. A proxy may close an idle
     /// connection just as a request is sent on it. Writes are never retried.
-    async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
-        let again = (request.method() == Method::GET).then(|| request.clone());
+    async fn send_with_retry(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
+        let retry = (request.method() == Method::GET).then(|| request.clone());
         let send = |request| async {
             self.counters.requests.fetch_add(1, Ordering::Relaxed);
             self.http
@@ -340,19 +397,24 @@ impl Gate {
                 .await
                 .map_err(|error| transport_error(&self.connector, &error))
         };
-        match (send(request).await, again) {
-            (Err(EngineError::Broken { .. }), Some(again)) => send(again).await,
-            (answer, _) => answer,
+        match (send(request).await, retry) {
+            (Err(EngineError::ConnectionLost { .. }), Some(retry)) => send(retry).await,
+            (result, _) => result,
         }
     }
 
-    fn answer(&self, response: Response<Incoming>, what: String, limits: Limits) -> Answer {
-        Answer {
+    fn wrap_response(
+        &self,
+        response: Response<Incoming>,
+        request_label: String,
+        limits: Limits,
+    ) -> EngineResponse {
+        EngineResponse {
             response,
-            what,
+            request_label,
             endpoint: self.endpoint().to_string(),
             limits,
-            read: 0,
+            bytes_read: 0,
             waited: Duration::ZERO,
             counters: Arc::clone(&self.counters),
         }
@@ -360,63 +422,67 @@ impl Gate {
 }
 
 /// A response whose body is read on demand, subject to its [`Limits`].
-pub(super) struct Answer {
+pub(super) struct EngineResponse {
     response: Response<Incoming>,
     /// A description of the request, such as `GET /nodes`.
-    what: String,
+    request_label: String,
     endpoint: String,
     limits: Limits,
-    read: u64,
+    bytes_read: u64,
     waited: Duration,
     counters: Arc<Counters>,
 }
 
-impl Answer {
+impl EngineResponse {
     /// Converts an unsuccessful status into the corresponding error.
-    async fn checked(mut self) -> Result<Self> {
+    async fn error_for_status(mut self) -> Result<Self> {
         let status = self.response.status();
         // skep never requests a range, so partial content is an error.
         if status.is_success() && status != StatusCode::PARTIAL_CONTENT {
             return Ok(self);
         }
-        self.limits = Limits::REFUSAL;
-        let (endpoint, what) = (self.endpoint.clone(), self.what.clone());
-        let body = self.whole().await?;
-        Err(refused(&endpoint, what, status.as_u16(), &body))
+        self.limits = Limits::ERROR_BODY;
+        let (endpoint, request_label) = (self.endpoint.clone(), self.request_label.clone());
+        let body = self.read_body().await?;
+        Err(from_response(&endpoint, request_label, status.as_u16(), &body))
     }
 
     /// Returns the next chunk of the body, or `None` at the end. This method is cancel safe.
-    pub async fn piece(&mut self) -> Result<Option<Bytes>> {
+    pub async fn next_chunk(&mut self) -> Result<Option<Bytes>> {
         loop {
-            let left = self.limits.time.saturating_sub(self.waited);
-            if self.trickles() {
-                return Err(self.unfinished(self.waited));
+            let remaining = self.limits.total_timeout.saturating_sub(self.waited);
+            if self.is_too_slow() {
+                return Err(self.body_timeout_error(self.waited));
             }
-            let patience = left.min(self.limits.silence);
-            let begun = Instant::now();
-            let next = tokio::time::timeout(patience, self.response.body_mut().frame()).await;
+            let timeout = remaining.min(self.limits.idle_timeout);
+            let started_at = Instant::now();
+            let next = tokio::time::timeout(timeout, self.response.body_mut().frame()).await;
             // Cap the measured wait, because the process may have been suspended in the meantime.
-            self.waited = self.waited.saturating_add(begun.elapsed().min(patience));
+            self.waited = self.waited.saturating_add(started_at.elapsed().min(timeout));
             let Ok(frame) = next else {
-                let is_over = left < self.limits.silence;
-                let after = if is_over { self.limits.time } else { self.limits.silence };
-                return Err(self.unfinished(after));
+                let total_expired = remaining < self.limits.idle_timeout;
+                let after = if total_expired {
+                    self.limits.total_timeout
+                } else {
+                    self.limits.idle_timeout
+                };
+                return Err(self.body_timeout_error(after));
             };
             match frame {
                 None => return Ok(None),
                 Some(Err(error)) => {
-                    return Err(EngineError::Broken {
+                    return Err(EngineError::ConnectionLost {
                         endpoint: self.endpoint.clone(),
-                        why: format!("the response was cut off ({error})"),
+                        reason: format!("the response was cut off ({error})"),
                     });
                 }
                 Some(Ok(frame)) => {
                     let Ok(data) = frame.into_data() else { continue };
-                    self.read += data.len() as u64;
+                    self.bytes_read += data.len() as u64;
                     self.counters.bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
-                    if self.read > self.limits.size {
-                        let most = self.limits.size >> 20;
-                        return Err(self.too_large(format!("more than {most} MiB")));
+                    if self.bytes_read > self.limits.max_bytes {
+                        let max_mib = self.limits.max_bytes >> 20;
+                        return Err(self.too_large_error(format!("more than {max_mib} MiB")));
                     }
                     return Ok(Some(data));
                 }
@@ -425,30 +491,33 @@ impl Answer {
     }
 
     /// Returns true if the body is arriving too slowly to ever finish. Always false for streams.
-    fn trickles(&self) -> bool {
-        self.waited >= self.limits.trickles && self.read < TRICKLE * self.waited.as_secs()
+    fn is_too_slow(&self) -> bool {
+        self.waited >= self.limits.slow_after
+            && self.bytes_read < MIN_BYTES_PER_SECOND * self.waited.as_secs()
     }
 
-    fn unfinished(&self, after: Duration) -> EngineError {
-        let what = format!("{} (the rest of it)", self.what);
-        EngineError::Timeout { endpoint: self.endpoint.clone(), what, after }
+    fn body_timeout_error(&self, after: Duration) -> EngineError {
+        let request_label = format!("{} (the rest of it)", self.request_label);
+        EngineError::Timeout { endpoint: self.endpoint.clone(), request: request_label, after }
     }
 
     /// Reads the entire body into memory.
-    pub async fn whole(mut self) -> Result<Bytes> {
-        let mut whole = bytes::BytesMut::new();
-        let mut held = Held(Arc::clone(&self.counters), 0);
-        while let Some(piece) = self.piece().await? {
-            whole.extend_from_slice(&piece);
-            let is_too_much = held.add(piece.len()) > MOST_HELD && whole.len() > LITTLE;
-            if self.limits.is_optional && is_too_much {
-                let most = MOST_HELD >> 20;
-                return Err(
-                    self.too_large(format!("more than {most} MiB combined with other responses"))
-                );
+    pub async fn read_body(mut self) -> Result<Bytes> {
+        let mut body = bytes::BytesMut::new();
+        let mut buffered = BufferedBytes(Arc::clone(&self.counters), 0);
+        while let Some(chunk) = self.next_chunk().await? {
+            body.extend_from_slice(&chunk);
+            let over_budget =
+                buffered.add(chunk.len()) > MAX_BUFFERED_BYTES && body.len() > SMALL_BODY_BYTES;
+            if self.limits.is_optional && over_budget {
+                let max_mib = MAX_BUFFERED_BYTES >> 20;
+                return Err(self.too_large_error(format!(
+                    "more than {max_mib} MiB combined with other responses"
+                )));
             }
         }
-        too_many_values(&whole).map_or_else(|| Ok(whole.freeze()), |has| Err(self.too_large(has)))
+        too_many_values(&body)
+            .map_or_else(|| Ok(body.freeze()), |excess| Err(self.too_large_error(excess)))
     }
 
     pub fn status(&self) -> u16 {
@@ -461,14 +530,18 @@ impl Answer {
     }
 
     /// Builds the error for a response that can't have come from a Docker Engine.
-    pub fn garbage(&self, why: String) -> EngineError {
-        let why = format!("{}: {}", self.what, brief(&why));
-        EngineError::Garbage { endpoint: self.endpoint.clone(), why }
+    pub fn invalid_response_error(&self, reason: String) -> EngineError {
+        let reason = format!("{}: {}", self.request_label, truncate_message(&reason));
+        EngineError::NotDocker { endpoint: self.endpoint.clone(), reason }
     }
 
-    /// Builds the error for a response that exceeds a limit. `has` describes the excess, such as
+    /// Builds the error for a response that exceeds a limit. `excess` describes the excess, such as
     /// "more than 64 MiB".
-    pub fn too_large(&self, has: String) -> EngineError {
-        EngineError::TooLarge { endpoint: self.endpoint.clone(), what: self.what.clone(), has }
+    pub fn too_large_error(&self, excess: String) -> EngineError {
+        EngineError::TooLarge {
+            endpoint: self.endpoint.clone(),
+            request: self.request_label.clone(),
+            excess,
+        }
     }
 }

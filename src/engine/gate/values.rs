@@ -2,14 +2,16 @@
 //! because the three bytes `{},` take hundreds of bytes once they are deserialized as a mount.
 
 /// Enough for 10,000 services, each with 400 values and 50 listed objects such as mounts and ports.
-const VALUES: usize = 4_000_000;
-const LISTED_OBJECTS: usize = 500_000;
+const MAX_VALUES: usize = 4_000_000;
+const MAX_LISTED_OBJECTS: usize = 500_000;
 
 /// Returns a description of the limit that `json` exceeds, if any.
 pub(in crate::engine) fn too_many_values(json: &[u8]) -> Option<String> {
     // Fast path: almost every document has too few commas and brackets to reach either limit.
     let count = |byte| memchr::memchr_iter(byte, json).count();
-    if count(b',') + count(b'[') <= LISTED_OBJECTS && count(b'{') <= VALUES - LISTED_OBJECTS {
+    if count(b',') + count(b'[') <= MAX_LISTED_OBJECTS
+        && count(b'{') <= MAX_VALUES - MAX_LISTED_OBJECTS
+    {
         return None;
     }
     let (mut values, mut objects, mut last) = (0, 0, 0);
@@ -23,11 +25,11 @@ pub(in crate::engine) fn too_many_values(json: &[u8]) -> Option<String> {
         values += usize::from(matches!(byte, b',' | b'[' | b'{'));
         // Count nested arrays as objects, because serde can deserialize a struct from an array.
         objects += usize::from(matches!((last, byte), (b',' | b'[', b'{' | b'[')));
-        if values > VALUES {
-            return Some(format!("more than {VALUES} values"));
+        if values > MAX_VALUES {
+            return Some(format!("more than {MAX_VALUES} values"));
         }
-        if objects > LISTED_OBJECTS {
-            return Some(format!("more than {LISTED_OBJECTS} objects"));
+        if objects > MAX_LISTED_OBJECTS {
+            return Some(format!("more than {MAX_LISTED_OBJECTS} objects"));
         }
         last = byte;
     }
@@ -40,12 +42,12 @@ mod tests {
 
     #[test]
     fn values_are_counted_outside_strings_only() {
-        let refused = |json: String| too_many_values(json.as_bytes()).is_some();
-        let objects = "{} , ".repeat(LISTED_OBJECTS);
-        assert!(refused(format!("[{objects}{{}}]")));
-        assert!(!refused(format!("[{objects}1]")));
-        assert!(!refused(format!(r#"["\"[{objects}{{}}]"]"#)));
-        assert!(refused(format!("[{}[]]", "[],".repeat(LISTED_OBJECTS))));
-        assert!(refused(format!("[{}1]", "1,".repeat(VALUES))));
+        let is_rejected = |json: String| too_many_values(json.as_bytes()).is_some();
+        let objects = "{} , ".repeat(MAX_LISTED_OBJECTS);
+        assert!(is_rejected(format!("[{objects}{{}}]")));
+        assert!(!is_rejected(format!("[{objects}1]")));
+        assert!(!is_rejected(format!(r#"["\"[{objects}{{}}]"]"#)));
+        assert!(is_rejected(format!("[{}[]]", "[],".repeat(MAX_LISTED_OBJECTS))));
+        assert!(is_rejected(format!("[{}1]", "1,".repeat(MAX_VALUES))));
     }
 }

@@ -6,70 +6,73 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 use crate::{
-    cluster::{Container, ContainerEnd, ContainerId},
+    cluster::{Container, ContainerExit, ContainerId},
     engine::{
-        client::{Engine, Price},
+        client::{Engine, ResponseCost},
         error::Result,
         gate::Limits,
-        lists::encode_text,
-        probe::DEADLINE,
-        wire::{Listed, decode_containers},
+        lists::percent_encode,
+        probe::PROBE_TIMEOUT,
+        wire::{DecodedList, decode_containers},
     },
-    text::within,
+    text::truncate_middle,
 };
 
 /// The timeout for the response headers of a container list.
-const LIST: Duration = Duration::from_secs(10);
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of bytes stored from a container's error or health check output.
-const WORDS: usize = 200;
+const MAX_MESSAGE_BYTES: usize = 200;
 
 /// The fields of `GET /containers/{id}/json` that explain why a container exited.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct WireEnded {
-    state: Option<WireEndState>,
+struct WireExitedContainer {
+    state: Option<WireExitState>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct WireEndState {
+struct WireExitState {
     #[serde(rename = "OOMKilled")]
     oom_killed: bool,
     error: String,
-    health: Option<WireChecks>,
+    health: Option<WireHealth>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct WireChecks {
-    log: Option<Vec<WireCheck>>,
+struct WireHealth {
+    log: Option<Vec<WireHealthCheck>>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct WireCheck {
+struct WireHealthCheck {
     exit_code: i64,
     output: String,
 }
 
-impl WireEnded {
-    fn end(self) -> ContainerEnd {
+impl WireExitedContainer {
+    fn into_exit_details(self) -> ContainerExit {
         let state = self.state.unwrap_or_default();
         let checks = state.health.and_then(|health| health.log).unwrap_or_default();
         let failed = checks.into_iter().rev().find(|check| check.exit_code != 0);
-        ContainerEnd {
+        ContainerExit {
             out_of_memory: state.oom_killed,
-            error: words(&state.error).into(),
-            check: words(&failed.unwrap_or_default().output).into(),
+            error: single_line(&state.error).into(),
+            health_output: single_line(&failed.unwrap_or_default().output).into(),
         }
     }
 }
 
 /// Collapses `text` into a single line and truncates it.
-fn words(text: &str) -> String {
-    let line = within(text, 4 * WORDS).split_whitespace().collect::<Vec<_>>().join(" ");
-    within(&line, WORDS).into_owned()
+fn single_line(text: &str) -> String {
+    let line = truncate_middle(text, 4 * MAX_MESSAGE_BYTES)
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
+    truncate_middle(&line, MAX_MESSAGE_BYTES).into_owned()
 }
 
 impl Engine {
@@ -77,35 +80,40 @@ impl Engine {
     ///
     /// # Errors
     /// Fails if the request fails or the response is invalid.
-    pub async fn container_end(&self, container: &str) -> Result<ContainerEnd> {
-        let path = format!("/containers/{}/json", encode_text(container));
-        let body = self.get(&path, DEADLINE, Limits::OPTIONAL).await?.whole().await?;
-        let read = serde_json::from_slice::<WireEnded>(&body);
-        read.map(WireEnded::end).map_err(|e| self.garbage("/containers/{id}/json", &e.to_string()))
+    pub async fn container_exit_details(&self, container: &str) -> Result<ContainerExit> {
+        let path = format!("/containers/{}/json", percent_encode(container));
+        let body = self.get(&path, PROBE_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
+        let decoded = serde_json::from_slice::<WireExitedContainer>(&body);
+        decoded
+            .map(WireExitedContainer::into_exit_details)
+            .map_err(|e| self.invalid_response("/containers/{id}/json", &e.to_string()))
     }
 
     /// Lists all containers on this node and returns the cost of the request.
     ///
     /// # Errors
     /// Fails if the request fails or the response is invalid.
-    pub async fn containers(&self) -> Result<(Listed<Container>, Price)> {
-        let begun = Instant::now();
-        let answer = self.get("/containers/json?all=1", LIST, Limits::WHOLE).await?;
-        let time = begun.elapsed();
-        let body = answer.whole().await?;
-        let begun = Instant::now();
-        let read =
-            decode_containers(&body).map_err(|why| self.garbage("/containers/json", &why))?;
-        Ok((read, Price { time, bytes: body.len() as u64, decoding: begun.elapsed() }))
+    pub async fn containers(&self) -> Result<(DecodedList<Container>, ResponseCost)> {
+        let started_at = Instant::now();
+        let response = self.get("/containers/json?all=1", LIST_TIMEOUT, Limits::BUFFERED).await?;
+        let time = started_at.elapsed();
+        let body = response.read_body().await?;
+        let started_at = Instant::now();
+        let decoded = decode_containers(&body)
+            .map_err(|reason| self.invalid_response("/containers/json", &reason))?;
+        Ok((
+            decoded,
+            ResponseCost { time, bytes: body.len() as u64, decoding: started_at.elapsed() },
+        ))
     }
 
     /// Fetches the raw inspect JSON of a container.
     ///
     /// # Errors
     /// Fails if the request fails.
-    pub async fn container_document(&self, id: &ContainerId) -> Result<Bytes> {
-        let path = format!("/containers/{}/json", encode_text(id.as_str()));
-        self.get(&path, DEADLINE, Limits::WHOLE).await?.whole().await
+    pub async fn inspect_container(&self, id: &ContainerId) -> Result<Bytes> {
+        let path = format!("/containers/{}/json", percent_encode(id.as_str()));
+        self.get(&path, PROBE_TIMEOUT, Limits::BUFFERED).await?.read_body().await
     }
 }
 
@@ -113,13 +121,13 @@ impl Engine {
 mod tests {
     use super::*;
 
-    fn end(json: &str) -> ContainerEnd {
-        serde_json::from_str::<WireEnded>(json).unwrap().end()
+    fn end(json: &str) -> ContainerExit {
+        serde_json::from_str::<WireExitedContainer>(json).unwrap().into_exit_details()
     }
 
     #[test]
     fn last_failed_health_check_is_reported_on_one_line() {
-        assert_eq!(end("{}"), ContainerEnd::default());
+        assert_eq!(end("{}"), ContainerExit::default());
         let long = "x".repeat(9_000);
         let json = format!(
             r#"{{"State":{{"OOMKilled":true,"Error":"{long}","Health":{{"Log":[
@@ -128,6 +136,6 @@ mod tests {
         );
         let end = end(&json);
         assert!(end.out_of_memory && end.error.len() < 300, "{}", end.error);
-        assert_eq!(&*end.check, "db unreachable");
+        assert_eq!(&*end.health_output, "db unreachable");
     }
 }

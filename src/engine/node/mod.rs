@@ -2,24 +2,24 @@
 //! metrics.
 
 mod containers;
-mod facts;
+mod host_metrics;
 
 use std::{sync::Arc, time::Duration};
 
 use serde::Deserialize;
 
 use super::{
-    client::Engine, error::Result, gate::Limits, lists::encode_text, probe::DEADLINE,
+    client::Engine, error::Result, gate::Limits, lists::percent_encode, probe::PROBE_TIMEOUT,
     wire::decode_nodes,
 };
 use crate::{
     cluster::{Machine, Node, NodeId, Timestamp},
     connect::Endpoint,
-    text::brief,
+    text::truncate_message,
 };
 
 /// The timeout for a liveness check.
-const ALIVE: Duration = Duration::from_secs(4);
+const PING_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The identity of the node that an engine runs on.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -50,19 +50,19 @@ struct WireNodeInfo {
     #[serde(rename = "NCPU")]
     cpus: u64,
     mem_total: u64,
-    swarm: Option<WireMember>,
+    swarm: Option<WireSwarmInfo>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct WireMember {
+struct WireSwarmInfo {
     #[serde(rename = "NodeID")]
     node_id: String,
 }
 
 impl WireNodeInfo {
-    fn read(self) -> NodeInfo {
-        let text = |text: &str| (!text.is_empty()).then(|| Arc::from(&*brief(text)));
+    fn into_node_info(self) -> NodeInfo {
+        let text = |text: &str| (!text.is_empty()).then(|| Arc::from(&*truncate_message(text)));
         let machine = Machine {
             engine: text(&self.server_version),
             kernel: text(&self.kernel_version),
@@ -77,8 +77,10 @@ impl WireNodeInfo {
         };
         let id = self.swarm.map(|swarm| swarm.node_id).unwrap_or_default();
         NodeInfo {
-            node: Some(id).filter(|id| !id.is_empty()).map(|id| NodeId::from(&*brief(&id))),
-            hostname: brief(&self.name).into(),
+            node: Some(id)
+                .filter(|id| !id.is_empty())
+                .map(|id| NodeId::from(&*truncate_message(&id))),
+            hostname: truncate_message(&self.name).into(),
             machine,
             root: self.docker_root_dir,
         }
@@ -93,30 +95,31 @@ impl Engine {
     pub async fn node_info(&mut self, now: impl Fn() -> Timestamp) -> Result<NodeInfo> {
         self.log_in().await?;
         self.negotiate(now).await?;
-        let body = self.get("/info", DEADLINE, Limits::OPTIONAL).await?.whole().await?;
+        let body = self.get("/info", PROBE_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
         let info: std::result::Result<WireNodeInfo, _> = serde_json::from_slice(&body);
-        info.map(WireNodeInfo::read).map_err(|e| self.garbage("/info", &e.to_string()))
+        info.map(WireNodeInfo::into_node_info)
+            .map_err(|e| self.invalid_response("/info", &e.to_string()))
     }
 
     /// Collects the host's current metrics. If they can't be read, the result records the reason.
     pub async fn machine(&self, info: &NodeInfo) -> Machine {
         let mut machine = info.machine.clone();
         if machine.is_windows {
-            machine.unread =
+            machine.read_error =
                 Some("load, memory, and disk usage are not supported on Windows".into());
             return machine;
         }
-        let read = match self.endpoint() {
-            Endpoint::Unix(path) => facts::local(path, info).await,
-            _ => match self.connector().run(&facts::command(&info.root)).await {
-                Some(read) => read.map_err(|e| e.to_string()),
+        let result = match self.endpoint() {
+            Endpoint::Unix(path) => host_metrics::collect_local(path, info).await,
+            _ => match self.connector().run(&host_metrics::command(&info.root)).await {
+                Some(result) => result.map_err(|e| e.to_string()),
                 None => Err("host metrics are not available over TCP".into()),
             },
         };
-        match read {
-            Ok(said) if facts::read(&said, &mut machine) => {}
-            Ok(_) => machine.unread = Some("the host returned no readable metrics".into()),
-            Err(why) => machine.unread = Some(brief(&why).into()),
+        match result {
+            Ok(output) if host_metrics::parse_metrics(&output, &mut machine) => {}
+            Ok(_) => machine.read_error = Some("the host returned no readable metrics".into()),
+            Err(reason) => machine.read_error = Some(truncate_message(&reason).into()),
         }
         machine
     }
@@ -126,15 +129,15 @@ impl Engine {
     /// # Errors
     /// Fails if the engine doesn't respond successfully in time.
     pub async fn sign_of_life(&self) -> Result<()> {
-        self.get("/_ping", ALIVE, Limits::OPTIONAL).await?.whole().await.map(drop)
+        self.get("/_ping", PING_TIMEOUT, Limits::OPTIONAL).await?.read_body().await.map(drop)
     }
 
     /// Checks that this manager can serve Swarm requests, which requires a leader.
     ///
     /// # Errors
     /// Fails if the manager rejects the request or doesn't respond in time.
-    pub async fn swarm_answers(&self) -> Result<()> {
-        self.get("/swarm", ALIVE, Limits::OPTIONAL).await?.whole().await.map(drop)
+    pub async fn check_swarm(&self) -> Result<()> {
+        self.get("/swarm", PING_TIMEOUT, Limits::OPTIONAL).await?.read_body().await.map(drop)
     }
 
     /// Fetches a node. This engine must be a manager.
@@ -142,12 +145,13 @@ impl Engine {
     /// # Errors
     /// Fails if the request fails or the response is invalid.
     pub async fn node(&self, id: &NodeId) -> Result<Node> {
-        let path = format!("/nodes/{}", encode_text(id.as_str()));
-        let body = self.get(&path, DEADLINE, Limits::OPTIONAL).await?.whole().await?;
+        let path = format!("/nodes/{}", percent_encode(id.as_str()));
+        let body = self.get(&path, PROBE_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
         let list = [b"[", &*body, b"]"].concat();
-        let read = decode_nodes(&list).map_err(|why| self.garbage(&path, &why))?;
-        let node = read.items.into_iter().next();
-        node.ok_or_else(|| self.garbage(&path, "the response contains no node"))
+        let decoded =
+            decode_nodes(&list).map_err(|reason| self.invalid_response(&path, &reason))?;
+        let node = decoded.items.into_iter().next();
+        node.ok_or_else(|| self.invalid_response(&path, "the response contains no node"))
     }
 }
 
@@ -157,7 +161,7 @@ mod tests {
     use crate::connect::Connector;
 
     fn info(json: &str) -> NodeInfo {
-        serde_json::from_str::<WireNodeInfo>(json).unwrap().read()
+        serde_json::from_str::<WireNodeInfo>(json).unwrap().into_node_info()
     }
 
     #[tokio::test]
@@ -167,7 +171,9 @@ mod tests {
         let endpoint = "ssh://127.0.0.1:1".parse().unwrap();
         let machine = Engine::new(Connector::new(endpoint)).machine(&info).await;
         assert!(machine.is_windows && machine.load.is_none() && machine.disk.is_none());
-        assert!(machine.unread.is_some_and(|why| why.ends_with("not supported on Windows")));
+        assert!(
+            machine.read_error.is_some_and(|reason| reason.ends_with("not supported on Windows"))
+        );
     }
 
     #[test]

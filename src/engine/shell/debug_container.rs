@@ -8,16 +8,16 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
-    exec::{Created, ExecState, TerminalSize},
+    exec::{CreateResponse, ExecState, TerminalSize},
     stream::ShellStream,
 };
 use crate::{
-    engine::{client::Engine, error::Result, gate::Limits, lists::encode_text},
-    text::brief,
+    engine::{client::Engine, error::Result, gate::Limits, lists::percent_encode},
+    text::truncate_message,
 };
 
 /// The timeout for creating or starting a container.
-const DEADLINE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The label set on every debug container.
 const LABEL: &str = "skep.debug";
@@ -29,7 +29,7 @@ pub struct Image {
     /// The image's names, without digests. May be empty.
     names: Vec<String>,
     /// The image's tags and the digests that it was pulled by, such as `api:2` and `sha256:...`.
-    pub marks: Vec<String>,
+    pub references: Vec<String>,
     /// The build time in seconds since the Unix epoch.
     created: i64,
 }
@@ -49,7 +49,7 @@ impl Image {
 
     /// Returns true if `name` is the image's ID or one of its names. The `:latest` tag may be
     /// omitted.
-    pub fn is_called(&self, name: &str) -> bool {
+    pub fn has_name(&self, name: &str) -> bool {
         let latest = format!("{name}:latest");
         self.label() == name
             || self.id == name
@@ -73,19 +73,20 @@ impl Engine {
             created: i64,
         }
         let path = "/images/json";
-        let body = self.get(path, DEADLINE, Limits::WHOLE).await?.whole().await?;
-        let all: Vec<Wire> =
-            serde_json::from_slice(&body).map_err(|e| self.garbage(path, &e.to_string()))?;
+        let body = self.get(path, REQUEST_TIMEOUT, Limits::BUFFERED).await?.read_body().await?;
+        let all: Vec<Wire> = serde_json::from_slice(&body)
+            .map_err(|e| self.invalid_response(path, &e.to_string()))?;
         let image = |wire: Wire| {
             let tags = wire.repo_tags.unwrap_or_default();
             let digests = wire.repo_digests.unwrap_or_default();
-            let of_digest = |name: &String| name.split_once('@').map(|(_, digest)| digest.into());
-            let marks = tags.iter().cloned().chain(digests.iter().filter_map(of_digest)).collect();
+            let digest_of = |name: &String| name.split_once('@').map(|(_, digest)| digest.into());
+            let references =
+                tags.iter().cloned().chain(digests.iter().filter_map(digest_of)).collect();
             let (tags, digests) = (tags.into_iter(), digests.into_iter());
             let names = tags.chain(digests).filter(|name| !name.contains("<none>"));
             // Swarm pulls images by digest, so they may have no tag.
-            let names = names.map(|name| before_digest(&brief(&name)));
-            Image { names: names.collect(), marks, id: wire.id, created: wire.created }
+            let names = names.map(|name| strip_digest(&truncate_message(&name)));
+            Image { names: names.collect(), references, id: wire.id, created: wire.created }
         };
         let mut images: Vec<Image> = all.into_iter().map(image).collect();
         images.sort_by_key(|image| std::cmp::Reverse(image.created));
@@ -96,22 +97,22 @@ impl Engine {
     ///
     /// # Errors
     /// Fails if a request fails or a response is invalid.
-    pub async fn images_but_of(&self, container: &str) -> Result<Vec<Image>> {
+    pub async fn images_except_used_by(&self, container: &str) -> Result<Vec<Image>> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
         struct Wire {
             image: String,
         }
-        let path = format!("/containers/{}/json", encode_text(container));
-        let body = self.get(&path, DEADLINE, Limits::OPTIONAL).await?.whole().await?;
-        let own: Wire =
-            serde_json::from_slice(&body).map_err(|e| self.garbage(&path, &e.to_string()))?;
+        let path = format!("/containers/{}/json", percent_encode(container));
+        let body = self.get(&path, REQUEST_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
+        let inspected: Wire = serde_json::from_slice(&body)
+            .map_err(|e| self.invalid_response(&path, &e.to_string()))?;
         let mut images = self.images().await?;
-        images.retain(|image| image.id != own.image);
+        images.retain(|image| image.id != inspected.image);
         Ok(images)
     }
 
-    /// Creates a debug container for the container `beside` without starting it. `mark` identifies
+    /// Creates a debug container for the container `target` without starting it. `debug_id` identifies
     /// the new container in its name and label.
     ///
     /// # Errors
@@ -119,11 +120,11 @@ impl Engine {
     pub async fn create_debug(
         &self,
         image: &Image,
-        beside: &str,
+        target: &str,
         command: &[String],
-        mark: &str,
+        debug_id: &str,
     ) -> Result<DebugContainer> {
-        let of = format!("container:{beside}");
+        let namespace_mode = format!("container:{target}");
         let (first, rest) = command.split_first().map_or(("sh", [].as_slice()), |(f, r)| (f, r));
         let body = json!({
             "Image": image.id,
@@ -138,13 +139,13 @@ impl Engine {
             "AttachStdout": true,
             "AttachStderr": true,
             "Healthcheck": { "Test": ["NONE"] },
-            "Labels": { LABEL: mark },
-            "HostConfig": { "PidMode": of, "NetworkMode": of, "CapAdd": ["SYS_PTRACE"] },
+            "Labels": { LABEL: debug_id },
+            "HostConfig": { "PidMode": namespace_mode, "NetworkMode": namespace_mode, "CapAdd": ["SYS_PTRACE"] },
         });
-        let path = format!("/containers/create?name=skep-debug-{}", encode_text(mark));
-        let answer = self.post(&path, Bytes::from(body.to_string()), DEADLINE).await?;
-        let Created { id } = serde_json::from_slice(&answer)
-            .map_err(|e| self.garbage("/containers/create", &e.to_string()))?;
+        let path = format!("/containers/create?name=skep-debug-{}", percent_encode(debug_id));
+        let response = self.post(&path, Bytes::from(body.to_string()), REQUEST_TIMEOUT).await?;
+        let CreateResponse { id } = serde_json::from_slice(&response)
+            .map_err(|e| self.invalid_response("/containers/create", &e.to_string()))?;
         Ok(DebugContainer { id })
     }
 
@@ -157,10 +158,10 @@ impl Engine {
         container: &DebugContainer,
         size: TerminalSize,
     ) -> Result<ShellStream> {
-        let id = encode_text(&container.id);
+        let id = percent_encode(&container.id);
         let path = format!("/containers/{id}/attach?stream=1&stdin=1&stdout=1&stderr=1");
-        let upgraded = self.gate.upgrade(&path, Bytes::new(), DEADLINE).await?;
-        self.post(&format!("/containers/{id}/start"), Bytes::new(), DEADLINE).await?;
+        let upgraded = self.gate.upgrade(&path, Bytes::new(), REQUEST_TIMEOUT).await?;
+        self.post(&format!("/containers/{id}/start"), Bytes::new(), REQUEST_TIMEOUT).await?;
         let _ = self.resize_debug(container, size).await;
         Ok(ShellStream::new(upgraded, true, self.endpoint().to_string()))
     }
@@ -171,9 +172,9 @@ impl Engine {
     /// Fails if the engine rejects the request.
     pub async fn resize_debug(&self, container: &DebugContainer, size: TerminalSize) -> Result<()> {
         let TerminalSize { columns, rows } = size;
-        let id = encode_text(&container.id);
+        let id = percent_encode(&container.id);
         let path = format!("/containers/{id}/resize?h={rows}&w={columns}");
-        self.post(&path, Bytes::new(), DEADLINE).await.map(drop)
+        self.post(&path, Bytes::new(), REQUEST_TIMEOUT).await.map(drop)
     }
 
     /// Fetches the state of a debug container.
@@ -186,27 +187,27 @@ impl Engine {
         struct Wire {
             state: ExecState,
         }
-        let path = format!("/containers/{}/json", encode_text(&container.id));
-        let body = self.get(&path, DEADLINE, Limits::OPTIONAL).await?.whole().await?;
-        let wire: Wire =
-            serde_json::from_slice(&body).map_err(|e| self.garbage(&path, &e.to_string()))?;
+        let path = format!("/containers/{}/json", percent_encode(&container.id));
+        let body = self.get(&path, REQUEST_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
+        let wire: Wire = serde_json::from_slice(&body)
+            .map_err(|e| self.invalid_response(&path, &e.to_string()))?;
         Ok(wire.state)
     }
 
-    /// Force-removes the debug container identified by `mark`. Succeeds if it is already gone.
+    /// Force-removes the debug container identified by `debug_id`. Succeeds if it is already gone.
     ///
     /// # Errors
     /// Fails if the engine rejects the request.
-    pub async fn remove_debug(&self, mark: &str) -> Result<()> {
-        let path = format!("/containers/skep-debug-{}?force=1&v=1", encode_text(mark));
-        match self.delete(&path, DEADLINE).await {
-            Err(error) if error.misses_container() => Ok(()),
+    pub async fn remove_debug(&self, debug_id: &str) -> Result<()> {
+        let path = format!("/containers/skep-debug-{}?force=1&v=1", percent_encode(debug_id));
+        match self.delete(&path, REQUEST_TIMEOUT).await {
+            Err(error) if error.is_container_not_found() => Ok(()),
             removed => removed,
         }
     }
 }
 
 /// Strips the digest from an image reference such as `nginx@sha256:...`.
-fn before_digest(name: &str) -> String {
+fn strip_digest(name: &str) -> String {
     name.split_once('@').map_or(name, |(name, _)| name).to_owned()
 }

@@ -7,15 +7,15 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::stream::ShellStream;
-use crate::engine::{client::Engine, error::Result, gate::Limits, lists::encode_text};
+use crate::engine::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
 
 /// The timeout for exec requests. A healthy engine responds to them immediately.
-const DEADLINE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A detach sequence that users are unlikely to type. The engine delays each key of the sequence
 /// until the next key arrives, so the default (Ctrl-P, Ctrl-Q) would break shell history
 /// navigation.
-const DETACH: &str = "ctrl-^,ctrl-^,q";
+const DETACH_KEYS: &str = "ctrl-^,ctrl-^,q";
 
 /// The size of a terminal in character cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl Exec {
 /// The engine's response to a create request.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Created {
+pub(super) struct CreateResponse {
     pub id: String,
 }
 
@@ -77,20 +77,20 @@ impl Engine {
     /// # Errors
     /// Fails if the container doesn't exist (404) or is paused or stopped (409).
     pub async fn create_exec(&self, spec: &ExecSpec) -> Result<Exec> {
-        let path = format!("/containers/{}/exec", encode_text(&spec.container));
+        let path = format!("/containers/{}/exec", percent_encode(&spec.container));
         let tty = spec.size.is_some();
         let body = json!({
             "AttachStdin": spec.stdin,
             "AttachStdout": true,
             "AttachStderr": true,
             "Tty": tty,
-            "DetachKeys": DETACH,
+            "DetachKeys": DETACH_KEYS,
             "Env": spec.env,
             "Cmd": spec.command,
         });
-        let answer = self.post(&path, Bytes::from(body.to_string()), DEADLINE).await?;
-        let Created { id } =
-            serde_json::from_slice(&answer).map_err(|e| self.garbage(&path, &e.to_string()))?;
+        let response = self.post(&path, Bytes::from(body.to_string()), REQUEST_TIMEOUT).await?;
+        let CreateResponse { id } = serde_json::from_slice(&response)
+            .map_err(|e| self.invalid_response(&path, &e.to_string()))?;
         Ok(Exec { id, size: spec.size })
     }
 
@@ -99,14 +99,15 @@ impl Engine {
     /// # Errors
     /// Fails if the engine rejects the request or a proxy blocks the connection upgrade.
     pub async fn start_exec(&self, exec: &Exec) -> Result<ShellStream> {
-        let path = format!("/exec/{}/start", encode_text(&exec.id));
+        let path = format!("/exec/{}/start", percent_encode(&exec.id));
         let mut body = json!({ "Detach": false, "Tty": exec.size.is_some() });
         if let Some(TerminalSize { columns, rows }) = exec.size {
             body["ConsoleSize"] = json!([rows, columns]);
         }
-        let upgraded = self.gate.upgrade(&path, Bytes::from(body.to_string()), DEADLINE).await?;
+        let upgraded =
+            self.gate.upgrade(&path, Bytes::from(body.to_string()), REQUEST_TIMEOUT).await?;
         let stream = ShellStream::new(upgraded, exec.size.is_some(), self.endpoint().to_string());
-        if let Some(size) = exec.size.filter(|_| !self.takes_first_size()) {
+        if let Some(size) = exec.size.filter(|_| !self.supports_console_size()) {
             // The TTY has no size yet. Ignore errors because the command may already have exited.
             let _ = self.resize_exec(exec, size).await;
         }
@@ -119,8 +120,8 @@ impl Engine {
     /// Fails if the engine rejects the request.
     pub async fn resize_exec(&self, exec: &Exec, size: TerminalSize) -> Result<()> {
         let TerminalSize { columns, rows } = size;
-        let path = format!("/exec/{}/resize?h={rows}&w={columns}", encode_text(&exec.id));
-        self.post(&path, Bytes::new(), DEADLINE).await.map(drop)
+        let path = format!("/exec/{}/resize?h={rows}&w={columns}", percent_encode(&exec.id));
+        self.post(&path, Bytes::new(), REQUEST_TIMEOUT).await.map(drop)
     }
 
     /// Fetches the state of an exec instance.
@@ -129,14 +130,14 @@ impl Engine {
     /// Fails if the request fails. The engine forgets an exec instance when its container is
     /// removed.
     pub async fn exec_state(&self, exec: &str) -> Result<ExecState> {
-        let path = format!("/exec/{}/json", encode_text(exec));
-        let body = self.get(&path, DEADLINE, Limits::OPTIONAL).await?.whole().await?;
-        serde_json::from_slice(&body).map_err(|e| self.garbage(&path, &e.to_string()))
+        let path = format!("/exec/{}/json", percent_encode(exec));
+        let body = self.get(&path, REQUEST_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
+        serde_json::from_slice(&body).map_err(|e| self.invalid_response(&path, &e.to_string()))
     }
 
     /// Returns true if the engine accepts `ConsoleSize` when starting an exec (API 1.42 and later).
     /// Older engines ignore it and need a separate resize request.
-    fn takes_first_size(&self) -> bool {
+    fn supports_console_size(&self) -> bool {
         let (major, minor) = self.api().split_once('.').unwrap_or_default();
         let number = |text: &str| text.parse::<u32>().unwrap_or(0);
         (number(major), number(minor)) >= (1, 42)

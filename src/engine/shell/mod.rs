@@ -8,5 +8,5 @@ mod stream;
 
 pub use debug_container::{DebugContainer, Image};
 pub use exec::{Exec, ExecSpec, ExecState, TerminalSize};
-pub use processes::{Process, family};
+pub use processes::{Process, process_tree};
 pub use stream::{ShellReader, ShellStream, ShellWriter};

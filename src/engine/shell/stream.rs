@@ -5,13 +5,15 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
-use crate::engine::{Output, error::EngineError, error::Result, transport_error::why_broken};
+use crate::engine::{
+    Output, error::EngineError, error::Result, transport_error::describe_disconnect,
+};
 
 /// The maximum number of bytes per read.
-const AT_ONCE: usize = 32 << 10;
+const READ_BUFFER_SIZE: usize = 32 << 10;
 /// The size of a frame header in a non-TTY stream: stream type, three zero bytes, and payload
 /// length.
-const HEADER: usize = 8;
+const FRAME_HEADER_LEN: usize = 8;
 
 /// A connection to a command's standard streams.
 pub struct ShellStream {
@@ -51,10 +53,13 @@ impl ShellReader {
     /// # Errors
     /// Fails if the connection is lost or a frame header is invalid.
     pub async fn next(&mut self) -> Result<Option<Vec<(Output, Bytes)>>> {
-        let mut bytes = BytesMut::with_capacity(AT_ONCE);
+        let mut bytes = BytesMut::with_capacity(READ_BUFFER_SIZE);
         loop {
             let read = self.stream.read_buf(&mut bytes).await.map_err(|error| {
-                EngineError::Broken { endpoint: self.endpoint.clone(), why: why_broken(&error) }
+                EngineError::ConnectionLost {
+                    endpoint: self.endpoint.clone(),
+                    reason: describe_disconnect(&error),
+                }
             })?;
             if read == 0 {
                 return Ok(None);
@@ -62,12 +67,12 @@ impl ShellReader {
             let Some(frames) = &mut self.frames else {
                 return Ok(Some(vec![(Output::Stdout, bytes.freeze())]));
             };
-            let pieces = frames.feed(&mut bytes).map_err(|why| EngineError::Garbage {
+            let chunks = frames.feed(&mut bytes).map_err(|reason| EngineError::NotDocker {
                 endpoint: self.endpoint.clone(),
-                why: why.into(),
+                reason: reason.into(),
             })?;
-            if !pieces.is_empty() {
-                return Ok(Some(pieces));
+            if !chunks.is_empty() {
+                return Ok(Some(chunks));
             }
         }
     }
@@ -83,9 +88,9 @@ impl ShellWriter {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
         };
-        sent.await.map_err(|error| EngineError::Broken {
+        sent.await.map_err(|error| EngineError::ConnectionLost {
             endpoint: self.endpoint.clone(),
-            why: why_broken(&error),
+            reason: describe_disconnect(&error),
         })
     }
 
@@ -100,7 +105,7 @@ impl ShellWriter {
 struct OutputFrames {
     header: Vec<u8>,
     /// The stream and the remaining length of the frame being read.
-    open: Option<(Output, usize)>,
+    current_frame: Option<(Output, usize)>,
 }
 
 impl OutputFrames {
@@ -108,20 +113,20 @@ impl OutputFrames {
         &mut self,
         bytes: &mut BytesMut,
     ) -> std::result::Result<Vec<(Output, Bytes)>, &'static str> {
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         while bytes.has_remaining() {
-            if let Some((output, left)) = self.open {
-                let piece = bytes.split_to(left.min(bytes.len())).freeze();
-                let left = left - piece.len();
-                self.open = (left > 0).then_some((output, left));
-                pieces.push((output, piece));
+            if let Some((output, remaining)) = self.current_frame {
+                let chunk = bytes.split_to(remaining.min(bytes.len())).freeze();
+                let remaining = remaining - chunk.len();
+                self.current_frame = (remaining > 0).then_some((output, remaining));
+                chunks.push((output, chunk));
                 continue;
             }
-            let missing = HEADER - self.header.len();
+            let missing = FRAME_HEADER_LEN - self.header.len();
             let part = bytes.split_to(missing.min(bytes.len()));
             self.header.extend_from_slice(&part);
             let [stream, 0, 0, 0, a, b, c, d] = self.header[..] else {
-                if self.header.len() < HEADER {
+                if self.header.len() < FRAME_HEADER_LEN {
                     continue;
                 }
                 return Err("invalid frame header in command output");
@@ -132,11 +137,11 @@ impl OutputFrames {
                 3 => Output::Engine,
                 _ => return Err("invalid frame header in command output"),
             };
-            let left = u32::from_be_bytes([a, b, c, d]) as usize;
+            let remaining = u32::from_be_bytes([a, b, c, d]) as usize;
             self.header.clear();
-            self.open = (left > 0).then_some((output, left));
+            self.current_frame = (remaining > 0).then_some((output, remaining));
         }
-        Ok(pieces)
+        Ok(chunks)
     }
 }
 
@@ -146,17 +151,17 @@ mod tests {
 
     #[test]
     fn frames_are_decoded_at_any_chunk_size() {
-        let mut whole = Vec::new();
+        let mut input = Vec::new();
         for (stream, text) in [(1, "out"), (2, "err"), (1, ""), (1, "more")] {
-            whole.extend([stream, 0, 0, 0, 0, 0, 0, text.len() as u8]);
-            whole.extend(text.bytes());
+            input.extend([stream, 0, 0, 0, 0, 0, 0, text.len() as u8]);
+            input.extend(text.bytes());
         }
-        for size in 1..=whole.len() {
+        for size in 1..=input.len() {
             let mut frames = OutputFrames::default();
             let (mut out, mut err) = (Vec::new(), Vec::new());
-            for part in whole.chunks(size) {
-                for (output, piece) in frames.feed(&mut BytesMut::from(part)).unwrap() {
-                    if output == Output::Stderr { &mut err } else { &mut out }.extend(piece);
+            for part in input.chunks(size) {
+                for (output, chunk) in frames.feed(&mut BytesMut::from(part)).unwrap() {
+                    if output == Output::Stderr { &mut err } else { &mut out }.extend(chunk);
                 }
             }
             assert_eq!((&*out, &*err), (&b"outmore"[..], &b"err"[..]), "chunk size {size}");

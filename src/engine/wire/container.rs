@@ -4,28 +4,31 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
-use super::{Labels, Listed, Text, check_id, element, list, named::Named, or_default};
+use super::{
+    DecodedList, Labels, Text, check_id, identity::ObjectIdentity, list, or_default,
+    parse_leading_value,
+};
 use crate::{
     cluster::{
         Container, ContainerHealth, ContainerId, ContainerPort, ContainerState, NodeId, TaskId,
         Timestamp,
     },
-    text::within,
+    text::truncate_middle,
 };
 
 /// Maximum number of bytes stored for a container's name, image, status or command.
-const TEXT: usize = 400;
+const MAX_TEXT_BYTES: usize = 400;
 
 /// Labels that Swarm sets on a task's container.
 const TASK: &str = "com.docker.swarm.task.id";
-const TASK_NAME: &str = "com.docker.swarm.task.name";
-const NODE: &str = "com.docker.swarm.node.id";
+const TASK_NAME_LABEL: &str = "com.docker.swarm.task.name";
+const NODE_ID_LABEL: &str = "com.docker.swarm.node.id";
 /// The label that Docker Compose sets on its containers.
-const PROJECT: &str = "com.docker.compose.project";
+const COMPOSE_PROJECT_LABEL: &str = "com.docker.compose.project";
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct WireListed<'a> {
+struct WireContainerSummary<'a> {
     #[serde(borrow)]
     id: Text<'a>,
     #[serde(borrow, deserialize_with = "or_default")]
@@ -57,50 +60,51 @@ struct WireBinding<'a> {
 }
 
 impl WireBinding<'_> {
-    fn model(&self) -> ContainerPort {
-        let on_all = matches!(&*self.ip, "0.0.0.0" | "::");
+    fn to_model(&self) -> ContainerPort {
+        let is_wildcard = matches!(&*self.ip, "0.0.0.0" | "::");
         ContainerPort {
             published: (self.public_port > 0).then_some(self.public_port),
-            address: if on_all { "".into() } else { kept(&self.ip) },
+            address: if is_wildcard { "".into() } else { truncated(&self.ip) },
             target: self.private_port,
-            protocol: kept(&self.kind),
+            protocol: truncated(&self.kind),
         }
     }
 }
 
-impl WireListed<'_> {
-    fn model(&self) -> Container {
+impl WireContainerSummary<'_> {
+    fn to_model(&self) -> Container {
         let label = |key: &str| self.labels.get(key).map_or("", |value| value);
         // Legacy links add names such as `/other/alias`, so pick the name with the fewest slashes.
         let name = self.names.iter().min_by_key(|name| name.matches('/').count());
         let name = name.map_or("", |name| name.strip_prefix('/').unwrap_or(name));
         let task = Some(label(TASK)).filter(|id| check_id(id).is_ok());
-        let named = label(TASK_NAME);
-        let named = task.and_then(|id| named.strip_suffix(id)?.strip_suffix('.')).unwrap_or(named);
-        let mut ports: Vec<ContainerPort> = self.ports.iter().map(WireBinding::model).collect();
+        let task_name = label(TASK_NAME_LABEL);
+        let task_name =
+            task.and_then(|id| task_name.strip_suffix(id)?.strip_suffix('.')).unwrap_or(task_name);
+        let mut ports: Vec<ContainerPort> = self.ports.iter().map(WireBinding::to_model).collect();
         ports.sort();
         ports.dedup();
         Container {
             id: ContainerId::from(&*self.id),
-            name: kept(if name.is_empty() { &self.id } else { name }),
-            image: kept(&self.image),
-            command: kept(&self.command),
+            name: truncated(if name.is_empty() { &self.id } else { name }),
+            image: truncated(&self.image),
+            command: truncated(&self.command),
             created: (self.created > 0).then(|| Timestamp::from_secs(self.created)),
-            state: ContainerState::from_word(&within(&self.state, TEXT)),
-            status: kept(&self.status),
+            state: ContainerState::from_api(&truncate_middle(&self.state, MAX_TEXT_BYTES)),
+            status: truncated(&self.status),
             exit_code: exit_code(&self.status),
             health: health(&self.status),
             ports,
             task: task.map(TaskId::from),
-            task_name: kept(named),
-            node: Some(label(NODE)).filter(|id| check_id(id).is_ok()).map(NodeId::from),
-            project: kept(label(PROJECT)),
+            task_name: truncated(task_name),
+            node: Some(label(NODE_ID_LABEL)).filter(|id| check_id(id).is_ok()).map(NodeId::from),
+            project: truncated(label(COMPOSE_PROJECT_LABEL)),
         }
     }
 }
 
-fn kept(text: &str) -> Arc<str> {
-    within(text, TEXT).into()
+fn truncated(text: &str) -> Arc<str> {
+    truncate_middle(text, MAX_TEXT_BYTES).into()
 }
 
 /// Parses the exit code from a status such as `Exited (137) 2 hours ago`. The container list has no
@@ -126,39 +130,40 @@ fn health(status: &str) -> ContainerHealth {
 ///
 /// # Errors
 /// Fails if the response is not a JSON array.
-pub fn decode_containers(json: &[u8]) -> Result<Listed<Container>, String> {
+pub fn decode_containers(json: &[u8]) -> Result<DecodedList<Container>, String> {
     let read = |text: &str| {
-        let (container, length) = element::<WireListed<'_>>(text)?;
+        let (container, length) = parse_leading_value::<WireContainerSummary<'_>>(text)?;
         check_id(&container.id)?;
-        Ok((container.model(), length))
+        Ok((container.to_model(), length))
     };
-    list(json, read, |text| Named::read(text, "Image").map(|named| named.name))
+    list(json, read, |text| ObjectIdentity::read(text, "Image").map(|named| named.name))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn one(json: &str) -> Container {
+    fn decode_one(json: &str) -> Container {
         decode_containers(format!("[{json}]").as_bytes()).unwrap().items.remove(0)
     }
 
     #[test]
     fn task_container_is_linked_to_its_task_and_node() {
-        let container =
-            one(r#"{"Id":"c1","Names":["/other/alias","/web.2.t1"],"Created":1700000000,
+        let container = decode_one(
+            r#"{"Id":"c1","Names":["/other/alias","/web.2.t1"],"Created":1700000000,
             "Image":"shop/web:1","State":"running","Status":"Up 3 minutes (unhealthy)",
             "Ports":[{"IP":"0.0.0.0","PrivatePort":80,"PublicPort":8080,"Type":"tcp"},
                 {"IP":"::","PrivatePort":80,"PublicPort":8080,"Type":"tcp"},
                 {"IP":"127.0.0.1","PrivatePort":81,"PublicPort":8081,"Type":"tcp"},
                 {"PrivatePort":9,"Type":"udp"}],
             "Labels":{"com.docker.swarm.task.id":"t1","com.docker.swarm.task.name":"web.2.t1",
-                "com.docker.swarm.node.id":"n1"}}"#);
+                "com.docker.swarm.node.id":"n1"}}"#,
+        );
         assert_eq!((&*container.name, &*container.task_name), ("web.2.t1", "web.2"));
         assert_eq!(container.task, Some(TaskId::from("t1")));
         assert_eq!(container.node, Some(NodeId::from("n1")));
         assert_eq!(container.health, ContainerHealth::Unhealthy);
-        assert_eq!(container.ports_said(), "9/udp, 8080→80/tcp, 127.0.0.1:8081→81/tcp");
+        assert_eq!(container.format_ports(), "9/udp, 8080→80/tcp, 127.0.0.1:8081→81/tcp");
         assert!(container.is_alive() && container.exit_code.is_none());
         assert_eq!(container.created, Some(Timestamp::from_secs(1_700_000_000)));
     }
@@ -177,7 +182,7 @@ mod tests {
             ("", None, ContainerHealth::None),
         ] {
             let json = format!(r#"{{"Id":"c1","State":"exited","Status":"{status}"}}"#);
-            let container = one(&json);
+            let container = decode_one(&json);
             assert_eq!((container.exit_code, container.health), (code, health), "{status}");
             assert!(!container.is_alive() && &*container.name == "c1");
         }

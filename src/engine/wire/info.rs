@@ -3,7 +3,7 @@
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 
 use super::{Labels, Text, labels, or_default};
-use crate::cluster::{Answering, ClusterInfo, EngineEvent, Timestamp};
+use crate::cluster::{ClusterInfo, EngineEvent, ManagerReport, Timestamp};
 
 /// Deserializes a field, falling back to its default if it has an unexpected type. This keeps skep
 /// working with newer or patched engines.
@@ -90,9 +90,9 @@ pub(in crate::engine) struct WireOrchestration {
 
 impl WireInfo {
     /// Returns the manager's view of itself and its peers, for use while the Swarm has no leader.
-    pub(in crate::engine) fn answering(&self) -> Answering {
+    pub(in crate::engine) fn responding_manager(&self) -> ManagerReport {
         let peers = self.swarm.remote_managers.iter();
-        Answering {
+        ManagerReport {
             id: self.swarm.node_id.as_str().into(),
             name: self.name.as_str().into(),
             managers: peers.map(|p| (p.node_id.as_str().into(), p.addr.as_str().into())).collect(),
@@ -106,7 +106,9 @@ impl WireInfo {
             manager_id: self.swarm.node_id.as_str().into(),
             engine: self.server_version.as_str().into(),
             api: api.into(),
-            cert_expiry: super::nanos(self.swarm.cluster.spec.ca_config.node_cert_expiry),
+            cert_expiry: super::duration_from_nanos(
+                self.swarm.cluster.spec.ca_config.node_cert_expiry,
+            ),
             history_limit: u64::try_from(
                 self.swarm.cluster.spec.orchestration.task_history_retention_limit,
             )
@@ -140,17 +142,17 @@ struct WireActor<'a> {
 
 /// Decodes one event from the event stream.
 pub(in crate::engine) fn decode_event(json: &[u8]) -> Result<EngineEvent, String> {
-    let w: WireEvent<'_> = serde_json::from_slice(json).map_err(|e| e.to_string())?;
-    let at = match w.time_nano {
-        0 => Timestamp::from_secs(w.time),
+    let wire: WireEvent<'_> = serde_json::from_slice(json).map_err(|e| e.to_string())?;
+    let at = match wire.time_nano {
+        0 => Timestamp::from_secs(wire.time),
         nanos => Timestamp::from_nanos(nanos),
     };
     Ok(EngineEvent {
         at,
-        kind: (*w.kind).into(),
-        action: (*w.action).into(),
-        id: (*w.actor.id).into(),
-        attributes: labels(&w.actor.attributes),
+        kind: (*wire.kind).into(),
+        action: (*wire.action).into(),
+        id: (*wire.actor.id).into(),
+        attributes: labels(&wire.actor.attributes),
     })
 }
 
@@ -160,10 +162,10 @@ mod tests {
 
     #[test]
     fn field_with_unexpected_type_does_not_affect_other_fields() {
-        let told = r#"{"Name": {"odd": 1}, "ServerVersion": null, "SystemTime": "2026-12-23T07:00:00Z",
+        let json = r#"{"Name": {"odd": 1}, "ServerVersion": null, "SystemTime": "2026-12-23T07:00:00Z",
             "Swarm": {"NodeID": "n", "LocalNodeState": "active", "ControlAvailable": true, "RemoteManagers": "none",
                 "Cluster": {"ID": "c", "Spec": {"Orchestration": [], "CAConfig": {"NodeCertExpiry": 5}}}}}"#;
-        let info: WireInfo = serde_json::from_str(told).unwrap();
+        let info: WireInfo = serde_json::from_str(json).unwrap();
         assert_eq!((&*info.swarm.cluster.id, &*info.name), ("c", ""));
         assert!(info.swarm.control_available && info.swarm.remote_managers.is_empty());
         assert_eq!(info.swarm.cluster.spec.ca_config.node_cert_expiry, 5);

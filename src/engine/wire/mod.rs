@@ -5,9 +5,9 @@
 //! through an [`Interner`].
 
 mod container;
+mod identity;
 mod info;
 mod members;
-mod named;
 mod node;
 mod object;
 mod service;
@@ -29,29 +29,29 @@ pub use task::TaskReader;
 use self::template::WireTemplate;
 use super::{
     gate::too_many_values,
-    json_array::{Gaps, Pieces},
+    json_array::{ArrayParser, DecodeErrors},
 };
 use crate::cluster::{NetworkId, Resources, TaskSpec, Timestamp};
 
 /// Limits on the number of cached specs and the total size of their JSON. Beyond these limits the
 /// specs are mostly unique, so caching them would waste memory.
-const SPECS: usize = 8_192;
-const SPEC_BYTES: usize = 32 << 20;
+const MAX_CACHED_SPECS: usize = 8_192;
+const MAX_CACHED_SPEC_BYTES: usize = 32 << 20;
 
 /// Length of the JSON prefix used to look up a cached spec.
-const LOOKS: usize = 128;
+const SPEC_PREFIX_LEN: usize = 128;
 /// Maximum number of spec lengths tried for one prefix.
-const LENGTHS: usize = 8;
+const MAX_LENGTHS_PER_PREFIX: usize = 8;
 /// Length of the JSON prefix used to look up a cached network. It includes the network ID.
-const NETWORK_LOOKS: usize = 36;
+const NETWORK_PREFIX_LEN: usize = 36;
 /// Maximum number of cached networks.
-const NETWORKS: usize = 8_192;
+const MAX_CACHED_NETWORKS: usize = 8_192;
 
 /// Deduplicates values across tasks. Even 100,000 tasks have few distinct specs, images, errors and
 /// node IDs.
 #[derive(Debug, Default)]
 pub struct Interner {
-    texts: HashSet<Arc<str>>,
+    strings: HashSet<Arc<str>>,
     /// Approximate memory used by interned strings and by the lists in specs and tasks.
     text_bytes: usize,
     /// Specs keyed by their JSON. The spec is most of a task's JSON, so each is parsed only once.
@@ -59,16 +59,16 @@ pub struct Interner {
     /// Total length of the keys in `specs`.
     spec_bytes: usize,
     /// The JSON lengths of the cached specs that start with each prefix.
-    lengths: HashMap<[u8; LOOKS], Vec<usize>>,
+    lengths: HashMap<[u8; SPEC_PREFIX_LEN], Vec<usize>>,
     /// The spec matched by the last call to `meet`.
-    met: Option<Arc<TaskSpec>>,
+    last_match: Option<Arc<TaskSpec>>,
     /// The JSON and ID of each attached network, keyed by the JSON prefix that contains the ID.
-    networks: HashMap<[u8; NETWORK_LOOKS], (Box<str>, NetworkId)>,
+    networks: HashMap<[u8; NETWORK_PREFIX_LEN], (Box<str>, NetworkId)>,
 }
 
 impl Interner {
-    fn share(&mut self, text: &str) -> Arc<str> {
-        Arc::clone(self.texts.get_or_insert_with(text, |text| {
+    fn intern(&mut self, text: &str) -> Arc<str> {
+        Arc::clone(self.strings.get_or_insert_with(text, |text| {
             self.text_bytes += text.len();
             text.into()
         }))
@@ -76,58 +76,60 @@ impl Interner {
 
     /// Returns the length of the cached spec that `text` starts with, if any. A prefix match is
     /// enough, because a complete JSON object doesn't depend on what follows it.
-    fn meet(&mut self, text: &str) -> Option<usize> {
-        self.met = None;
-        let lengths = self.lengths.get(text.as_bytes().first_chunk::<LOOKS>()?)?;
+    fn match_cached_spec(&mut self, text: &str) -> Option<usize> {
+        self.last_match = None;
+        let lengths = self.lengths.get(text.as_bytes().first_chunk::<SPEC_PREFIX_LEN>()?)?;
         lengths.iter().copied().find(|length| {
-            self.met = text.get(..*length).and_then(|text| self.specs.get(text)).cloned();
-            self.met.is_some()
+            self.last_match = text.get(..*length).and_then(|text| self.specs.get(text)).cloned();
+            self.last_match.is_some()
         })
     }
 
     /// Returns the ID and JSON length of the network at the start of `text`.
     fn network(&mut self, text: &str) -> Result<(NetworkId, usize), serde_json::Error> {
-        let looks = text.as_bytes().first_chunk::<NETWORK_LOOKS>();
-        if let Some((json, id)) = looks.and_then(|looks| self.networks.get(looks))
+        let prefix = text.as_bytes().first_chunk::<NETWORK_PREFIX_LEN>();
+        if let Some((json, id)) = prefix.and_then(|prefix| self.networks.get(prefix))
             && text.starts_with(&**json)
         {
             return Ok((id.clone(), json.len()));
         }
-        let (network, length) = element::<Option<WireAttachedTo<'_>>>(text)?;
-        let id = NetworkId::from(self.share(&network.unwrap_or_default().id));
+        let (network, length) = parse_leading_value::<Option<WireTaskNetwork<'_>>>(text)?;
+        let id = NetworkId::from(self.intern(&network.unwrap_or_default().id));
         // If the JSON is shorter than the prefix, the prefix doesn't identify the network.
-        if let Some(looks) = looks.filter(|_| length >= NETWORK_LOOKS) {
-            if self.networks.len() >= NETWORKS {
+        if let Some(prefix) = prefix.filter(|_| length >= NETWORK_PREFIX_LEN) {
+            if self.networks.len() >= MAX_CACHED_NETWORKS {
                 self.networks.clear();
             }
-            self.networks.insert(*looks, (text[..length].into(), id.clone()));
+            self.networks.insert(*prefix, (text[..length].into(), id.clone()));
         }
         Ok((id, length))
     }
 
     /// Returns the spec just matched by `meet`, or else looks up or parses `text`.
     fn spec(&mut self, text: &str) -> Result<Arc<TaskSpec>, serde_json::Error> {
-        if let Some(known) = self.met.take().or_else(|| self.specs.get(text).cloned()) {
-            return Ok(known);
+        if let Some(cached) = self.last_match.take().or_else(|| self.specs.get(text).cloned()) {
+            return Ok(cached);
         }
-        if let Some(has) = too_many_values(text.as_bytes()) {
-            return Err(serde::de::Error::custom(format_args!("the task spec has {has}")));
+        if let Some(excess) = too_many_values(text.as_bytes()) {
+            return Err(serde::de::Error::custom(format_args!("the task spec has {excess}")));
         }
-        let read: WireTemplate<'_> = serde_json::from_str(text)?;
-        let mut spec = read.model();
-        spec.image = self.share(&spec.image);
-        self.text_bytes += bytes_kept(&spec);
+        let template: WireTemplate<'_> = serde_json::from_str(text)?;
+        let mut spec = template.to_model();
+        spec.image = self.intern(&spec.image);
+        self.text_bytes += estimate_heap_bytes(&spec);
         let spec = Arc::new(spec);
-        if self.specs.len() >= SPECS || self.spec_bytes + text.len() > SPEC_BYTES {
+        if self.specs.len() >= MAX_CACHED_SPECS
+            || self.spec_bytes + text.len() > MAX_CACHED_SPEC_BYTES
+        {
             self.specs.clear();
             self.lengths.clear();
             self.spec_bytes = 0;
         }
         self.spec_bytes += text.len();
         self.specs.insert(text.into(), Arc::clone(&spec));
-        if let Some(looks) = text.as_bytes().first_chunk::<LOOKS>() {
-            let lengths = self.lengths.entry(*looks).or_default();
-            if lengths.len() < LENGTHS && !lengths.contains(&text.len()) {
+        if let Some(prefix) = text.as_bytes().first_chunk::<SPEC_PREFIX_LEN>() {
+            let lengths = self.lengths.entry(*prefix).or_default();
+            if lengths.len() < MAX_LENGTHS_PER_PREFIX && !lengths.contains(&text.len()) {
                 lengths.push(text.len());
             }
         }
@@ -143,15 +145,15 @@ fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
 }
 
 /// Estimates the heap memory used by a spec's lists and strings.
-fn bytes_kept(spec: &TaskSpec) -> usize {
+fn estimate_heap_bytes(spec: &TaskSpec) -> usize {
     let mounts =
         spec.mounts.iter().flat_map(|m| [&m.kind, &m.source, &m.target, &m.driver, &m.filesystem]);
     let platforms = spec.platforms.iter().flat_map(|platform| [&platform.os, &platform.arch]);
     let kinds = spec.reserved.generic.iter().chain(&spec.limits.generic).map(|(kind, _)| kind);
-    let texts =
+    let strings =
         mounts.chain(platforms).chain(kinds).chain(&spec.constraints).chain(&spec.log_driver);
-    let texts = texts.map(|text| &**text).chain(spec.networks.iter().map(NetworkId::as_str));
-    texts.map(|text| text.len() + 2 * size_of::<Arc<str>>()).sum()
+    let strings = strings.map(|text| &**text).chain(spec.networks.iter().map(NetworkId::as_str));
+    strings.map(|text| text.len() + 2 * size_of::<Arc<str>>()).sum()
 }
 
 /// A string that borrows from the input unless it contains escapes.
@@ -186,7 +188,7 @@ struct WireVersion {
 /// The network that a task is attached to.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct WireAttachedTo<'a> {
+struct WireTaskNetwork<'a> {
     #[serde(rename = "ID", borrow)]
     id: Text<'a>,
 }
@@ -201,7 +203,7 @@ struct WireDriver<'a> {
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct Res {
+struct WireResourceAmounts {
     #[serde(rename = "NanoCPUs")]
     nano_cpus: i64,
     memory_bytes: i64,
@@ -233,23 +235,23 @@ struct WireNamed {
 }
 
 /// Maximum number of generic resource kinds decoded per object. Merging kinds takes quadratic time.
-const GENERIC_KINDS: usize = 256;
+const MAX_GENERIC_KINDS: usize = 256;
 
-impl Res {
-    fn model(&self) -> Resources {
+impl WireResourceAmounts {
+    fn to_model(&self) -> Resources {
         let mut resources = Resources {
             nano_cpus: u64::try_from(self.nano_cpus).unwrap_or(0),
             memory: u64::try_from(self.memory_bytes).unwrap_or(0),
             generic: Vec::new(),
         };
-        for one in &self.generic_resources {
-            if resources.generic.len() >= GENERIC_KINDS {
+        for resource in &self.generic_resources {
+            if resources.generic.len() >= MAX_GENERIC_KINDS {
                 break;
             }
-            if let Some(d) = &one.discrete_resource_spec {
+            if let Some(d) = &resource.discrete_resource_spec {
                 resources.add_generic(&d.kind.as_str().into(), u64::try_from(d.value).unwrap_or(0));
             }
-            if let Some(n) = &one.named_resource_spec {
+            if let Some(n) = &resource.named_resource_spec {
                 resources.add_generic(&n.kind.as_str().into(), 1);
             }
         }
@@ -259,23 +261,23 @@ impl Res {
 
 /// Durations and task counts are clamped to these limits so that arithmetic on them can't overflow.
 /// No real Swarm comes close to either.
-const LONGEST: Duration = Duration::from_secs(10 * 365 * 86_400);
-const MOST_TASKS: u64 = u32::MAX as u64;
+const MAX_DURATION: Duration = Duration::from_secs(10 * 365 * 86_400);
+const MAX_TASK_COUNT: u64 = u32::MAX as u64;
 
 /// Converts a Go duration in nanoseconds. Negative values become zero.
-fn nanos(n: i64) -> Duration {
-    Duration::from_nanos(u64::try_from(n).unwrap_or(0)).min(LONGEST)
+fn duration_from_nanos(n: i64) -> Duration {
+    Duration::from_nanos(u64::try_from(n).unwrap_or(0)).min(MAX_DURATION)
 }
 
 /// A decoded list, with a record of the elements that failed to decode.
 #[derive(Clone, Debug)]
-pub struct Listed<T> {
+pub struct DecodedList<T> {
     pub items: Vec<T>,
     /// The elements that failed to decode.
-    pub gaps: Gaps,
+    pub gaps: DecodeErrors,
 }
 
-impl<T> std::ops::Deref for Listed<T> {
+impl<T> std::ops::Deref for DecodedList<T> {
     type Target = [T];
     fn deref(&self) -> &[T] {
         &self.items
@@ -283,55 +285,57 @@ impl<T> std::ops::Deref for Listed<T> {
 }
 
 /// Maximum list length. No Swarm has this many nodes or services, so a longer list is an error.
-const MOST_ELEMENTS: usize = 250_000;
+const MAX_LIST_LEN: usize = 250_000;
 
 /// Maximum number of unreadable elements that are reported by name.
-const NAMED: usize = 3;
+const MAX_REPORTED_NAMES: usize = 3;
 
 /// Decodes a JSON array one element at a time. An element that fails to decode is counted and
-/// skipped without failing the list, and `name` is called to extract its name for the report.
+/// skipped without failing the list, and `extract_name` is called to extract its name for the report.
 fn list<T>(
     json: &[u8],
-    mut read: impl FnMut(&str) -> Result<(T, usize), serde_json::Error>,
-    mut name: impl FnMut(&str) -> Option<Arc<str>>,
-) -> Result<Listed<T>, String> {
-    let mut pieces = Pieces::default();
+    mut decode: impl FnMut(&str) -> Result<(T, usize), serde_json::Error>,
+    mut extract_name: impl FnMut(&str) -> Option<Arc<str>>,
+) -> Result<DecodedList<T>, String> {
+    let mut parser = ArrayParser::default();
     let (mut items, mut names) = (Vec::new(), Vec::new());
-    let mut is_endless = false;
-    pieces.feed(json, |text| {
-        let (item, length) = read(text).inspect_err(|_| names.extend(name(text)))?;
-        if items.len() < MOST_ELEMENTS {
+    let mut is_too_long = false;
+    parser.feed(json, |text| {
+        let (item, length) = decode(text).inspect_err(|_| names.extend(extract_name(text)))?;
+        if items.len() < MAX_LIST_LEN {
             items.push(item);
         } else {
-            is_endless = true;
+            is_too_long = true;
         }
         Ok(length)
     })?;
-    pieces.finish()?;
-    if is_endless {
-        return Err(format!("a list has more than {MOST_ELEMENTS} elements"));
+    parser.finish()?;
+    if is_too_long {
+        return Err(format!("a list has more than {MAX_LIST_LEN} elements"));
     }
-    names.truncate(NAMED);
-    Ok(Listed { items, gaps: Gaps { names, ..pieces.gaps().clone() } })
+    names.truncate(MAX_REPORTED_NAMES);
+    Ok(DecodedList { items, gaps: DecodeErrors { names, ..parser.decode_errors().clone() } })
 }
 
 /// Maximum accepted ID length. Swarm object IDs have 25 characters.
-const LONGEST_ID: usize = 128;
+const MAX_ID_LEN: usize = 128;
 
 /// An object without a usable ID is rejected: it could not be distinguished from others.
 fn check_id(id: &str) -> Result<(), serde_json::Error> {
     match id.len() {
         0 => Err(serde::de::Error::custom("missing ID")),
-        1..=LONGEST_ID => Ok(()),
+        1..=MAX_ID_LEN => Ok(()),
         _ => Err(serde::de::Error::custom("the ID is too long")),
     }
 }
 
 /// Parses the JSON value at the start of `text`. Returns the value and its length in bytes.
-fn element<'a, T: Deserialize<'a>>(text: &'a str) -> Result<(T, usize), serde_json::Error> {
+fn parse_leading_value<'a, T: Deserialize<'a>>(
+    text: &'a str,
+) -> Result<(T, usize), serde_json::Error> {
     let mut stream = serde_json::Deserializer::from_str(text).into_iter();
     match stream.next() {
-        Some(read) => Ok((read?, stream.byte_offset())),
+        Some(value) => Ok((value?, stream.byte_offset())),
         None => Err(serde::de::Error::custom("expected a JSON value")),
     }
 }

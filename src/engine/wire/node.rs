@@ -5,12 +5,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use serde::Deserialize;
 
 use super::{
-    Labels, Listed, Res, Text, WireVersion, check_id, element, labels, list, named::Named,
-    or_default, template::WirePlatform,
+    DecodedList, Labels, Text, WireResourceAmounts, WireVersion, check_id,
+    identity::ObjectIdentity, labels, list, or_default, parse_leading_value,
+    template::WirePlatform,
 };
 use crate::{
     cluster::{Availability, Manager, Node, NodeId, NodeState, Reachability, Role},
-    text::brief,
+    text::truncate_message,
 };
 
 #[derive(Deserialize, Default)]
@@ -52,7 +53,7 @@ struct WireDescription<'a> {
     #[serde(borrow, deserialize_with = "or_default")]
     platform: WirePlatform<'a>,
     #[serde(deserialize_with = "or_default")]
-    resources: Res,
+    resources: WireResourceAmounts,
     #[serde(borrow, deserialize_with = "or_default")]
     engine: WireEngine<'a>,
     #[serde(rename = "TLSInfo", borrow, deserialize_with = "or_default")]
@@ -97,44 +98,44 @@ struct WireManager<'a> {
 }
 
 impl From<WireNode<'_>> for Node {
-    fn from(w: WireNode<'_>) -> Self {
-        let manager = w.manager_status.map(|m| Manager {
+    fn from(wire: WireNode<'_>) -> Self {
+        let manager = wire.manager_status.map(|m| Manager {
             leader: m.leader,
-            reachability: Reachability::from_word(&m.reachability),
+            reachability: Reachability::from_api(&m.reachability),
             addr: (*m.addr).into(),
         });
-        let addr = match (&*w.status.addr, &manager) {
+        let addr = match (&*wire.status.addr, &manager) {
             ("" | "0.0.0.0", Some(m)) => {
                 m.addr.rsplit_once(':').map_or(&*m.addr, |(host, _)| host).into()
             }
             (addr, _) => addr.into(),
         };
         // A node that never joined, such as one left by `--force-new-cluster`, has only an ID.
-        let hostname = match &*w.description.hostname {
-            "" => w.id.get(..12).unwrap_or(&w.id),
+        let hostname = match &*wire.description.hostname {
+            "" => wire.id.get(..12).unwrap_or(&wire.id),
             name => name,
         };
         Self {
-            id: NodeId::from(&*w.id),
-            version: w.version.index,
-            hostname: brief(hostname).into(),
-            role: Role::from_word(&w.spec.role),
-            availability: Availability::from_word(&w.spec.availability),
-            state: NodeState::from_word(&w.status.state),
-            message: brief(&w.status.message).into(),
+            id: NodeId::from(&*wire.id),
+            version: wire.version.index,
+            hostname: truncate_message(hostname).into(),
+            role: Role::from_api(&wire.spec.role),
+            availability: Availability::from_api(&wire.spec.availability),
+            state: NodeState::from_api(&wire.status.state),
+            message: truncate_message(&wire.status.message).into(),
             addr,
             manager,
-            engine: (*w.description.engine.engine_version).into(),
-            os: (*w.description.platform.os).into(),
-            arch: (*w.description.platform.architecture).into(),
-            nano_cpus: w.description.resources.model().nano_cpus,
-            memory: w.description.resources.model().memory,
-            generic: w.description.resources.model().generic,
-            labels: labels(&w.spec.labels),
-            engine_labels: labels(&w.description.engine.labels),
-            trust: fingerprint(&w.description.tls_info.trust_root),
-            created: w.created_at.time(),
-            updated: w.updated_at.time(),
+            engine: (*wire.description.engine.engine_version).into(),
+            os: (*wire.description.platform.os).into(),
+            arch: (*wire.description.platform.architecture).into(),
+            nano_cpus: wire.description.resources.to_model().nano_cpus,
+            memory: wire.description.resources.to_model().memory,
+            generic: wire.description.resources.to_model().generic,
+            labels: labels(&wire.spec.labels),
+            engine_labels: labels(&wire.description.engine.labels),
+            trust_root_fingerprint: fingerprint(&wire.description.tls_info.trust_root),
+            created: wire.created_at.time(),
+            updated: wire.updated_at.time(),
         }
     }
 }
@@ -150,11 +151,13 @@ fn fingerprint(pem: &str) -> u64 {
 }
 
 /// Decodes a list of nodes.
-pub fn decode_nodes(json: &[u8]) -> Result<Listed<Node>, String> {
+pub fn decode_nodes(json: &[u8]) -> Result<DecodedList<Node>, String> {
     let read = |text: &str| {
-        let (node, length) = element::<WireNode<'_>>(text)?;
+        let (node, length) = parse_leading_value::<WireNode<'_>>(text)?;
         check_id(&node.id)?;
         Ok((Node::from(node), length))
     };
-    list(json, read, |text| Named::read(text, "Description.Hostname").map(|named| named.name))
+    list(json, read, |text| {
+        ObjectIdentity::read(text, "Description.Hostname").map(|named| named.name)
+    })
 }

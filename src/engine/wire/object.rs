@@ -5,12 +5,12 @@ use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Deserializer, de::Visitor};
 
 use super::{
-    Labels, Listed, Text, WireDriver, WireVersion, check_id, element, labels, list, named::Named,
-    or_default,
+    DecodedList, Labels, Text, WireDriver, WireVersion, check_id, identity::ObjectIdentity, labels,
+    list, or_default, parse_leading_value,
 };
 use crate::{
     cluster::{Config, ConfigId, Network, NetworkId, Secret, SecretId, Subnet},
-    text::brief,
+    text::truncate_message,
 };
 
 #[derive(Deserialize, Default)]
@@ -60,7 +60,7 @@ struct WireSubnet<'a> {
 }
 
 impl WireSubnet<'_> {
-    fn model(&self) -> Subnet {
+    fn to_model(&self) -> Subnet {
         Subnet {
             subnet: (*self.subnet).into(),
             range: (*self.ip_range).into(),
@@ -71,20 +71,20 @@ impl WireSubnet<'_> {
 }
 
 impl From<WireNetwork<'_>> for Network {
-    fn from(w: WireNetwork<'_>) -> Self {
+    fn from(wire: WireNetwork<'_>) -> Self {
         Self {
-            id: NetworkId::from(&*w.id),
-            name: brief(&w.name).into(),
-            driver: (*w.driver).into(),
-            scope: (*w.scope).into(),
-            subnets: w.ipam.config.iter().map(WireSubnet::model).collect(),
-            ipv6: w.enable_ipv6,
-            internal: w.internal,
-            attachable: w.attachable,
-            ingress: w.ingress,
-            options: labels(&w.options),
-            labels: labels(&w.labels),
-            created: w.created.time(),
+            id: NetworkId::from(&*wire.id),
+            name: truncate_message(&wire.name).into(),
+            driver: (*wire.driver).into(),
+            scope: (*wire.scope).into(),
+            subnets: wire.ipam.config.iter().map(WireSubnet::to_model).collect(),
+            ipv6: wire.enable_ipv6,
+            internal: wire.internal,
+            attachable: wire.attachable,
+            ingress: wire.ingress,
+            options: labels(&wire.options),
+            labels: labels(&wire.labels),
+            created: wire.created.time(),
         }
     }
 }
@@ -139,7 +139,7 @@ impl<'de> Deserialize<'de> for Base64Size {
 }
 
 /// Checks that an object has a valid ID and a name, since services refer to it by name.
-fn check(id: &str, name: &str) -> Result<(), serde_json::Error> {
+fn check_id_and_name(id: &str, name: &str) -> Result<(), serde_json::Error> {
     check_id(id)?;
     if name.is_empty() {
         return Err(serde::de::Error::custom("missing name"));
@@ -151,13 +151,14 @@ fn check(id: &str, name: &str) -> Result<(), serde_json::Error> {
 ///
 /// # Errors
 /// Fails if the response is not a JSON array.
-pub fn decode_networks(json: &[u8]) -> Result<Listed<Network>, String> {
+pub fn decode_networks(json: &[u8]) -> Result<DecodedList<Network>, String> {
     let read = |text: &str| {
-        let (network, length) = element::<WireNetwork<'_>>(text)?;
-        check(&network.id, &network.name)?;
+        let (network, length) = parse_leading_value::<WireNetwork<'_>>(text)?;
+        check_id_and_name(&network.id, &network.name)?;
         Ok((Network::from(network), length))
     };
-    let mut all = list(json, read, |text| Named::read(text, "Name").map(|named| named.name))?;
+    let mut all =
+        list(json, read, |text| ObjectIdentity::read(text, "Name").map(|named| named.name))?;
     all.items.retain(|network| &*network.scope == "swarm");
     Ok(all)
 }
@@ -166,42 +167,42 @@ pub fn decode_networks(json: &[u8]) -> Result<Listed<Network>, String> {
 ///
 /// # Errors
 /// Fails if the response is not a JSON array.
-pub fn decode_secrets(json: &[u8]) -> Result<Listed<Secret>, String> {
+pub fn decode_secrets(json: &[u8]) -> Result<DecodedList<Secret>, String> {
     let read = |text: &str| {
-        let (w, length) = element::<WireObject<'_>>(text)?;
-        check(&w.id, &w.spec.name)?;
+        let (wire, length) = parse_leading_value::<WireObject<'_>>(text)?;
+        check_id_and_name(&wire.id, &wire.spec.name)?;
         let secret = Secret {
-            id: SecretId::from(&*w.id),
-            version: w.version.index,
-            name: brief(&w.spec.name).into(),
-            labels: labels(&w.spec.labels),
-            driver: (!w.spec.driver.name.is_empty()).then(|| Arc::from(&*w.spec.driver.name)),
-            created: w.created_at.time(),
-            updated: w.updated_at.time(),
+            id: SecretId::from(&*wire.id),
+            version: wire.version.index,
+            name: truncate_message(&wire.spec.name).into(),
+            labels: labels(&wire.spec.labels),
+            driver: (!wire.spec.driver.name.is_empty()).then(|| Arc::from(&*wire.spec.driver.name)),
+            created: wire.created_at.time(),
+            updated: wire.updated_at.time(),
         };
         Ok((secret, length))
     };
-    list(json, read, |text| Named::read(text, "Spec.Name").map(|named| named.name))
+    list(json, read, |text| ObjectIdentity::read(text, "Spec.Name").map(|named| named.name))
 }
 
 /// Decodes a list of configs, discarding their contents.
 ///
 /// # Errors
 /// Fails if the response is not a JSON array.
-pub fn decode_configs(json: &[u8]) -> Result<Listed<Config>, String> {
+pub fn decode_configs(json: &[u8]) -> Result<DecodedList<Config>, String> {
     let read = |text: &str| {
-        let (w, length) = element::<WireObject<'_>>(text)?;
-        check(&w.id, &w.spec.name)?;
+        let (wire, length) = parse_leading_value::<WireObject<'_>>(text)?;
+        check_id_and_name(&wire.id, &wire.spec.name)?;
         let config = Config {
-            id: ConfigId::from(&*w.id),
-            version: w.version.index,
-            name: brief(&w.spec.name).into(),
-            labels: labels(&w.spec.labels),
-            size: w.spec.data.0,
-            created: w.created_at.time(),
-            updated: w.updated_at.time(),
+            id: ConfigId::from(&*wire.id),
+            version: wire.version.index,
+            name: truncate_message(&wire.spec.name).into(),
+            labels: labels(&wire.spec.labels),
+            size: wire.spec.data.0,
+            created: wire.created_at.time(),
+            updated: wire.updated_at.time(),
         };
         Ok((config, length))
     };
-    list(json, read, |text| Named::read(text, "Spec.Name").map(|named| named.name))
+    list(json, read, |text| ObjectIdentity::read(text, "Spec.Name").map(|named| named.name))
 }

@@ -10,17 +10,17 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{
-    Labels, Listed, MOST_TASKS, Text, WireVersion, check_id, element, labels, list,
-    named::{Named, stack_of},
-    nanos, or_default,
-    template::{WireAttachment, WireReferences, WireTemplate, read_part},
+    DecodedList, Labels, MAX_TASK_COUNT, Text, WireVersion, check_id, duration_from_nanos,
+    identity::{ObjectIdentity, stack_of},
+    labels, list, or_default, parse_leading_value,
+    template::{WireAttachment, WireReferences, WireTemplate, parse_or_default},
 };
 use crate::{
     cluster::{
-        Counts, EndpointMode, FailureAction, Mode, NetworkId, Port, PublishMode, STACK_LABEL,
-        Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus,
+        EndpointMode, EngineTaskCounts, FailureAction, Mode, NetworkId, Port, PublishMode,
+        STACK_LABEL, Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus,
     },
-    text::brief,
+    text::truncate_message,
 };
 
 #[derive(Deserialize, Default)]
@@ -75,18 +75,18 @@ struct WireServiceSpec<'a> {
 
 impl<'a> WireServiceSpec<'a> {
     /// Returns the service's network attachments.
-    fn joins(&self) -> Vec<WireAttachment<'a>> {
-        let joins: Vec<WireAttachment<'_>> = read_part(self.task_template.networks);
-        if joins.is_empty() { read_part(self.networks) } else { joins }
+    fn attachments(&self) -> Vec<WireAttachment<'a>> {
+        let from_template: Vec<WireAttachment<'_>> = parse_or_default(self.task_template.networks);
+        if from_template.is_empty() { parse_or_default(self.networks) } else { from_template }
     }
 
     /// Returns the IDs of the networks, secrets and configs that the spec references.
-    fn names(&self) -> Vec<Arc<str>> {
-        let refers: WireReferences<'_> = read_part(self.task_template.container_spec);
-        let networks = self.joins();
-        let networks = networks.iter().map(|join| Arc::from(&*join.target));
-        let secrets = refers.secrets().into_iter().map(|secret| secret.id.as_str().into());
-        let configs = refers.configs().into_iter().map(|config| config.id.as_str().into());
+    fn referenced_ids(&self) -> Vec<Arc<str>> {
+        let references: WireReferences<'_> = parse_or_default(self.task_template.container_spec);
+        let networks = self.attachments();
+        let networks = networks.iter().map(|attachment| Arc::from(&*attachment.target));
+        let secrets = references.secrets().into_iter().map(|secret| secret.id.as_str().into());
+        let configs = references.configs().into_iter().map(|config| config.id.as_str().into());
         networks.chain(secrets).chain(configs).collect()
     }
 }
@@ -156,11 +156,11 @@ struct WireCounts {
 }
 
 impl WireCounts {
-    fn model(&self) -> Counts {
-        Counts {
-            running: self.running_tasks.min(MOST_TASKS),
-            desired: self.desired_tasks.min(MOST_TASKS),
-            completed: self.completed_tasks.min(MOST_TASKS),
+    fn to_model(&self) -> EngineTaskCounts {
+        EngineTaskCounts {
+            running: self.running_tasks.min(MAX_TASK_COUNT),
+            desired: self.desired_tasks.min(MAX_TASK_COUNT),
+            completed: self.completed_tasks.min(MAX_TASK_COUNT),
         }
     }
 }
@@ -180,7 +180,7 @@ fn mode(raw: Option<&RawValue>) -> Result<Mode, serde_json::Error> {
         return Ok(Mode::Other("unknown".into()));
     };
     let fields = fields.unwrap_or_default();
-    let tasks = |wanted: Option<u64>| wanted.unwrap_or(1).min(MOST_TASKS);
+    let tasks = |count: Option<u64>| count.unwrap_or(1).min(MAX_TASK_COUNT);
     Ok(match name.as_str() {
         "Replicated" => Mode::Replicated(tasks(fields.replicas)),
         "Global" => Mode::Global,
@@ -193,46 +193,51 @@ fn mode(raw: Option<&RawValue>) -> Result<Mode, serde_json::Error> {
     })
 }
 
-fn update_config(w: &WireUpdateConfig<'_>) -> UpdateConfig {
+fn update_config(wire: &WireUpdateConfig<'_>) -> UpdateConfig {
     let default = UpdateConfig::default();
     UpdateConfig {
-        parallelism: w.parallelism,
-        delay: nanos(w.delay),
-        monitor: if w.monitor > 0 { nanos(w.monitor) } else { default.monitor },
-        on_failure: match &*w.failure_action {
+        parallelism: wire.parallelism,
+        delay: duration_from_nanos(wire.delay),
+        monitor: if wire.monitor > 0 { duration_from_nanos(wire.monitor) } else { default.monitor },
+        on_failure: match &*wire.failure_action {
             "" => default.on_failure,
-            word => FailureAction::from_word(word),
+            word => FailureAction::from_api(word),
         },
-        order: if w.order.is_empty() { default.order } else { (*w.order).into() },
+        order: if wire.order.is_empty() { default.order } else { (*wire.order).into() },
     }
 }
 
 impl TryFrom<WireService<'_>> for Service {
     type Error = serde_json::Error;
 
-    fn try_from(w: WireService<'_>) -> Result<Self, Self::Error> {
-        check_id(&w.id)?;
+    fn try_from(wire: WireService<'_>) -> Result<Self, Self::Error> {
+        check_id(&wire.id)?;
         let spec: WireServiceSpec<'_> =
-            w.spec.map(|raw| serde_json::from_str(raw.get())).transpose()?.unwrap_or_default();
+            wire.spec.map(|raw| serde_json::from_str(raw.get())).transpose()?.unwrap_or_default();
         // The engine never creates a service without a name.
         if spec.name.is_empty() {
             return Err(serde::de::Error::custom("missing name"));
         }
         let template = &spec.task_template;
-        let refers: WireReferences<'_> = read_part(template.container_spec);
-        let task = template.model();
-        let joins = spec.joins();
-        let alias =
-            |join: &WireAttachment<'_>, alias: &str| (NetworkId::from(&*join.target), alias.into());
-        let before = w.previous_spec.map(|raw| read_part::<WireServiceSpec<'_>>(Some(raw)));
+        let references: WireReferences<'_> = parse_or_default(template.container_spec);
+        let task = template.to_model();
+        let joins = spec.attachments();
+        let alias = |attachment: &WireAttachment<'_>, alias: &str| {
+            (NetworkId::from(&*attachment.target), alias.into())
+        };
+        let previous_spec =
+            wire.previous_spec.map(|raw| parse_or_default::<WireServiceSpec<'_>>(Some(raw)));
         // The endpoint lists the allocated ports and the spec lists the requested ones. Host-mode
         // ports appear in both.
-        let ports =
-            if w.endpoint.ports.is_empty() { &spec.endpoint_spec.ports } else { &w.endpoint.ports };
+        let ports = if wire.endpoint.ports.is_empty() {
+            &spec.endpoint_spec.ports
+        } else {
+            &wire.endpoint.ports
+        };
         Ok(Self {
-            id: ServiceId::from(&*w.id),
-            version: w.version.index,
-            name: brief(&spec.name).into(),
+            id: ServiceId::from(&*wire.id),
+            version: wire.version.index,
+            name: truncate_message(&spec.name).into(),
             stack: spec.labels.get(STACK_LABEL).map(|s| (&**s).into()),
             labels: labels(&spec.labels),
             mode: mode(spec.mode)?,
@@ -243,12 +248,12 @@ impl TryFrom<WireService<'_>> for Service {
                     protocol: (*p.protocol).into(),
                     target: p.target_port,
                     published: p.published_port,
-                    mode: PublishMode::from_word(&p.publish_mode),
+                    mode: PublishMode::from_api(&p.publish_mode),
                 })
                 .collect(),
-            update: w.update_status.filter(|u| !u.state.is_empty()).map(|u| UpdateStatus {
-                state: UpdateState::from_word(&u.state),
-                message: brief(&u.message).into(),
+            update: wire.update_status.filter(|u| !u.state.is_empty()).map(|u| UpdateStatus {
+                state: UpdateState::from_api(&u.state),
+                message: truncate_message(&u.message).into(),
                 started: u.started_at.time(),
                 completed: u.completed_at.time(),
             }),
@@ -257,39 +262,48 @@ impl TryFrom<WireService<'_>> for Service {
             max_per_node: task.max_per_node,
             reserved: task.reserved,
             limits: task.limits,
-            networks: joins.iter().map(|join| NetworkId::from(&*join.target)).collect(),
+            networks: joins.iter().map(|attachment| NetworkId::from(&*attachment.target)).collect(),
             aliases: joins
                 .iter()
-                .flat_map(|join| join.aliases.iter().map(|name| alias(join, name)))
+                .flat_map(|attachment| {
+                    attachment.aliases.iter().map(|name| alias(attachment, name))
+                })
                 .collect(),
             endpoint_mode: match &*spec.endpoint_spec.mode {
                 "" => EndpointMode::Vip,
-                word => EndpointMode::from_word(word),
+                word => EndpointMode::from_api(word),
             },
-            vips: w
+            vips: wire
                 .endpoint
                 .virtual_ips
                 .iter()
                 .filter(|vip| !vip.addr.is_empty())
                 .map(|vip| (NetworkId::from(&*vip.network_id), (*vip.addr).into()))
                 .collect(),
-            secrets: refers.secrets(),
-            configs: refers.configs(),
+            secrets: references.secrets(),
+            configs: references.configs(),
             mounts: task.mounts,
-            health_check: refers.healthcheck.is_set(),
+            health_check: references.healthcheck.is_set(),
             restart: task.restart,
             platforms: task.platforms,
-            spec: w.spec.map_or("", RawValue::get).into(),
-            previous: w.previous_spec.map(RawValue::get).filter(|s| *s != "null").map(Into::into),
-            previous_template: before.as_ref().map(|spec| spec.task_template.fingerprint()),
-            named_before: before.as_ref().map(WireServiceSpec::names).unwrap_or_default(),
+            spec: wire.spec.map_or("", RawValue::get).into(),
+            previous: wire
+                .previous_spec
+                .map(RawValue::get)
+                .filter(|s| *s != "null")
+                .map(Into::into),
+            previous_template: previous_spec.as_ref().map(|spec| spec.task_template.fingerprint()),
+            previous_references: previous_spec
+                .as_ref()
+                .map(WireServiceSpec::referenced_ids)
+                .unwrap_or_default(),
             log_driver: task.log_driver,
             template: task.template,
-            run: w.job_status.job_iteration.index,
-            counts: w.service_status.as_ref().map(WireCounts::model),
-            is_unread: false,
-            created: w.created_at.time(),
-            updated: w.updated_at.time(),
+            job_iteration: wire.job_status.job_iteration.index,
+            counts: wire.service_status.as_ref().map(WireCounts::to_model),
+            is_unreadable: false,
+            created: wire.created_at.time(),
+            updated: wire.updated_at.time(),
         })
     }
 }
@@ -298,7 +312,7 @@ impl TryFrom<WireService<'_>> for Service {
 /// reused without parsing their specs again.
 #[derive(Debug, Default)]
 pub struct ServiceReader {
-    known: HashMap<ServiceId, Arc<Service>>,
+    cached: HashMap<ServiceId, Arc<Service>>,
 }
 
 impl ServiceReader {
@@ -306,85 +320,87 @@ impl ServiceReader {
     ///
     /// # Errors
     /// Fails if the response is not a JSON array.
-    pub fn read(&mut self, json: &[u8]) -> Result<Listed<Arc<Service>>, String> {
+    pub fn read(&mut self, json: &[u8]) -> Result<DecodedList<Arc<Service>>, String> {
         let services = self.decode(json)?;
         // Cache unreadable services too, to preserve their counts. They are always decoded again.
-        self.known = services.iter().map(|s| (s.id.clone(), Arc::clone(s))).collect();
+        self.cached = services.iter().map(|s| (s.id.clone(), Arc::clone(s))).collect();
         Ok(services)
     }
 
-    fn decode(&self, json: &[u8]) -> Result<Listed<Arc<Service>>, String> {
-        let mut unread = Vec::new();
+    fn decode(&self, json: &[u8]) -> Result<DecodedList<Arc<Service>>, String> {
+        let mut unreadable = Vec::new();
         let read = |text: &str| {
-            let (head, length) = element::<WireHead<'_>>(text)?;
-            let known = self.known.get(&*head.id);
+            let (head, length) = parse_leading_value::<WireServiceHeader<'_>>(text)?;
+            let cached = self.cached.get(&*head.id);
             let counts = head
                 .service_status
                 .as_ref()
-                .map(WireCounts::model)
-                .or(known.and_then(|k| k.counts));
-            let service = match known {
+                .map(WireCounts::to_model)
+                .or(cached.and_then(|k| k.counts));
+            let service = match cached {
                 // An unchanged version (the Raft index) means that only the counts can differ.
-                Some(known) if known.version == head.version.index && !known.is_unread => {
-                    if known.counts == counts {
-                        Arc::clone(known)
+                Some(cached) if cached.version == head.version.index && !cached.is_unreadable => {
+                    if cached.counts == counts {
+                        Arc::clone(cached)
                     } else {
-                        Arc::new(Service { counts, ..Service::clone(known) })
+                        Arc::new(Service { counts, ..Service::clone(cached) })
                     }
                 }
                 _ => {
-                    let (wire, _) = element::<WireService<'_>>(text)?;
+                    let (wire, _) = parse_leading_value::<WireService<'_>>(text)?;
                     Arc::new(Service { counts, ..Service::try_from(wire)? })
                 }
             };
             Ok((service, length))
         };
         let mut services = list(json, read, |text| {
-            let Named { id, name } = Named::read(text, "Spec.Name")?;
-            let head = element::<WireHead<'_>>(text).ok().and_then(|(head, _)| head.service_status);
+            let ObjectIdentity { id, name } = ObjectIdentity::read(text, "Spec.Name")?;
+            let head = parse_leading_value::<WireServiceHeader<'_>>(text)
+                .ok()
+                .and_then(|(head, _)| head.service_status);
             let id = ServiceId::from(&*id);
-            let counts = head.map(|counts| counts.model());
-            let counts = counts.or_else(|| self.known.get(&id).and_then(|known| known.counts));
-            let service = Service::unread(id, Arc::clone(&name), counts);
-            unread.push(Arc::new(Service { stack: stack_of(text), ..service }));
+            let counts = head.map(|counts| counts.to_model());
+            let counts = counts.or_else(|| self.cached.get(&id).and_then(|cached| cached.counts));
+            let service = Service::unreadable(id, Arc::clone(&name), counts);
+            unreadable.push(Arc::new(Service { stack: stack_of(text), ..service }));
             Some(name)
         })?;
-        services.items.append(&mut unread);
+        services.items.append(&mut unreadable);
         Ok(services)
     }
 
     /// Returns true if any services have been decoded and cached.
     pub fn has_read(&self) -> bool {
-        !self.known.is_empty()
+        !self.cached.is_empty()
     }
 
     /// Merges a partial list into the cached services and returns all of them.
     ///
     /// # Errors
     /// See [`ServiceReader::read`].
-    pub fn read_some(&mut self, json: &[u8]) -> Result<Listed<Arc<Service>>, String> {
-        let some = self.decode(json)?;
-        self.known.extend(some.iter().map(|s| (s.id.clone(), Arc::clone(s))));
-        Ok(Listed { items: self.all(), ..some })
+    pub fn read_partial(&mut self, json: &[u8]) -> Result<DecodedList<Arc<Service>>, String> {
+        let changed = self.decode(json)?;
+        self.cached.extend(changed.iter().map(|s| (s.id.clone(), Arc::clone(s))));
+        Ok(DecodedList { items: self.all(), ..changed })
     }
 
     /// Drops the `removed` services and returns the rest. Returns `None` if no list has been read
     /// yet, for example after a truncated response.
-    pub fn without(&mut self, removed: &HashSet<ServiceId>) -> Option<Vec<Arc<Service>>> {
+    pub fn remove_services(&mut self, removed: &HashSet<ServiceId>) -> Option<Vec<Arc<Service>>> {
         let has_read = self.has_read();
-        self.known.retain(|id, _| !removed.contains(id));
+        self.cached.retain(|id, _| !removed.contains(id));
         has_read.then(|| self.all())
     }
 
     fn all(&self) -> Vec<Arc<Service>> {
-        self.known.values().cloned().collect()
+        self.cached.values().cloned().collect()
     }
 }
 
 /// The fields needed to decide whether a service must be decoded again.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct WireHead<'a> {
+struct WireServiceHeader<'a> {
     #[serde(rename = "ID", borrow)]
     id: Text<'a>,
     version: WireVersion,

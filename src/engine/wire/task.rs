@@ -5,14 +5,14 @@ use std::{borrow::Cow, net::IpAddr, sync::Arc};
 use serde::{Deserialize, de::value::MapAccessDeserializer};
 
 use super::{
-    Interner, LONGEST_ID, Text, WireVersion, check_id,
-    members::{Members, UnreadMember, skip},
+    Interner, MAX_ID_LEN, Text, WireVersion, check_id,
+    members::{Members, RawMember, skip},
     or_default,
 };
 use crate::{
     cluster::{Attachment, NodeId, ServiceId, Task, TaskId, TaskSpec, TaskState},
-    engine::json_array::{Gaps, Pieces},
-    text::brief,
+    engine::json_array::{ArrayParser, DecodeErrors},
+    text::truncate_message,
 };
 
 #[derive(Deserialize, Default)]
@@ -26,7 +26,7 @@ struct WireTask<'a> {
     #[serde(borrow)]
     updated_at: Text<'a>,
     #[serde(borrow)]
-    spec: UnreadMember<'a>,
+    spec: RawMember<'a>,
     #[serde(rename = "ServiceID", borrow)]
     service_id: Text<'a>,
     slot: u64,
@@ -42,7 +42,7 @@ struct WireTask<'a> {
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct WireAttached<'a> {
+struct WireTaskAttachment<'a> {
     #[serde(borrow, deserialize_with = "or_default")]
     addresses: Vec<Cow<'a, str>>,
 }
@@ -50,7 +50,7 @@ struct WireAttached<'a> {
 /// Parses the network attachments at the start of `text` into `attached` and returns their JSON
 /// length. Each attachment embeds a large network object that many tasks share, so networks are
 /// cached in `interner`.
-fn attachments(
+fn parse_attachments(
     text: &str,
     interner: &mut Interner,
     attached: &mut Vec<Attachment>,
@@ -60,13 +60,13 @@ fn attachments(
         return skip(text);
     }
     let bytes = text.as_bytes();
-    let mut at = 1;
+    let mut position = 1;
     loop {
-        match bytes.get(at) {
-            Some(b' ' | b'\n' | b'\r' | b'\t' | b',') => at += 1,
+        match bytes.get(position) {
+            Some(b' ' | b'\n' | b'\r' | b'\t' | b',') => position += 1,
             Some(b'{') => {
                 let mut network = None;
-                let mut members = Members::of(&text[at..], |name, text| {
+                let mut members = Members::new(&text[position..], |name, text| {
                     if name != "Network" {
                         return Ok(None);
                     }
@@ -74,18 +74,19 @@ fn attachments(
                     network = Some(id);
                     Ok(Some(length))
                 })?;
-                let one = WireAttached::deserialize(MapAccessDeserializer::new(&mut members))?;
-                at += members.length();
-                let network = network.unwrap_or_else(|| interner.share("").into());
+                let attachment =
+                    WireTaskAttachment::deserialize(MapAccessDeserializer::new(&mut members))?;
+                position += members.length();
+                let network = network.unwrap_or_else(|| interner.intern("").into());
                 // Skip invalid addresses.
-                let addresses = one.addresses.iter().filter_map(|text| {
+                let addresses = attachment.addresses.iter().filter_map(|text| {
                     text.split('/').next().unwrap_or(text).parse::<IpAddr>().ok()
                 });
                 attached.extend(
                     addresses.map(|address| Attachment { network: network.clone(), address }),
                 );
             }
-            Some(b']') => return Ok(at + 1),
+            Some(b']') => return Ok(position + 1),
             _ => return skip(text),
         }
     }
@@ -117,17 +118,17 @@ struct WireContainerStatus<'a> {
 /// Returns true if `text` is a valid container ID. IDs are inserted into commands and request
 /// paths, so only hex digits are allowed.
 fn is_container_id(text: &str) -> bool {
-    (1..=LONGEST_ID).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_hexdigit())
+    (1..=MAX_ID_LEN).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
 fn task(
-    w: &WireTask<'_>,
+    wire: &WireTask<'_>,
     interner: &mut Interner,
     attached: &mut Vec<Attachment>,
 ) -> Result<Task, serde_json::Error> {
-    check_id(&w.id)?;
-    let state = TaskState::from_word(&w.status.state);
-    let container = w.status.container_status.as_ref();
+    check_id(&wire.id)?;
+    let state = TaskState::from_api(&wire.status.state);
+    let container = wire.status.container_status.as_ref();
     let exit_code = container.filter(|_| state.is_terminal()).map(|c| c.exit_code);
     // A finished task has released its addresses, although the engine still lists them.
     if state.is_terminal() {
@@ -136,17 +137,17 @@ fn task(
     interner.text_bytes += size_of_val(attached.as_slice());
     Ok(Task {
         attachments: attached.drain(..).collect(),
-        id: TaskId::from(&*w.id),
-        version: w.version.index,
-        service: ServiceId::from(interner.share(&w.service_id)),
-        slot: w.slot,
-        node: (!w.node_id.is_empty()).then(|| NodeId::from(interner.share(&w.node_id))),
-        desired: TaskState::from_word(&w.desired_state),
-        since: w.status.timestamp.time(),
-        created: w.created_at.time(),
-        updated: w.updated_at.time(),
-        message: interner.share(&brief(&w.status.message)),
-        err: interner.share(&brief(&w.status.err)),
+        id: TaskId::from(&*wire.id),
+        version: wire.version.index,
+        service: ServiceId::from(interner.intern(&wire.service_id)),
+        slot: wire.slot,
+        node: (!wire.node_id.is_empty()).then(|| NodeId::from(interner.intern(&wire.node_id))),
+        desired: TaskState::from_api(&wire.desired_state),
+        since: wire.status.timestamp.time(),
+        created: wire.created_at.time(),
+        updated: wire.updated_at.time(),
+        message: interner.intern(&truncate_message(&wire.status.message)),
+        err: interner.intern(&truncate_message(&wire.status.err)),
         container: container
             .filter(|c| is_container_id(&c.container_id))
             .map(|c| (*c.container_id).into()),
@@ -154,8 +155,8 @@ fn task(
         exit_code: exit_code
             .filter(|code| *code != 0 || container.is_some_and(|c| !c.container_id.is_empty())),
         state,
-        run: w.job_iteration.index,
-        spec: match w.spec.0 {
+        job_iteration: wire.job_iteration.index,
+        spec: match wire.spec.0 {
             "" | "null" => Arc::<TaskSpec>::default(),
             text => interner.spec(text)?,
         },
@@ -165,7 +166,7 @@ fn task(
 /// Decodes a task list incrementally to keep memory use low.
 #[derive(Debug, Default)]
 pub struct TaskReader {
-    pieces: Pieces,
+    parser: ArrayParser,
     interner: Interner,
 }
 
@@ -176,13 +177,13 @@ impl TaskReader {
     /// Fails if the response is not a JSON array.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<Vec<Task>, String> {
         let mut tasks = Vec::new();
-        let Self { pieces, interner } = self;
+        let Self { parser, interner } = self;
         let mut attached = Vec::new();
-        pieces.feed(bytes, |text| {
+        parser.feed(bytes, |text| {
             attached.clear();
-            let mut members = Members::of(text, |name, text| match name {
-                "Spec" => interner.meet(text).map_or_else(|| skip(text), Ok).map(Some),
-                "NetworksAttachments" => attachments(text, interner, &mut attached).map(Some),
+            let mut members = Members::new(text, |name, text| match name {
+                "Spec" => interner.match_cached_spec(text).map_or_else(|| skip(text), Ok).map(Some),
+                "NetworksAttachments" => parse_attachments(text, interner, &mut attached).map(Some),
                 _ => Ok(None),
             })?;
             let wire = WireTask::deserialize(MapAccessDeserializer::new(&mut members))?;
@@ -194,8 +195,8 @@ impl TaskReader {
     }
 
     /// Returns the elements that have failed to decode so far.
-    pub fn gaps(&self) -> &Gaps {
-        self.pieces.gaps()
+    pub fn gaps(&self) -> &DecodeErrors {
+        self.parser.decode_errors()
     }
 
     /// Returns the approximate memory used by the strings and lists of the decoded tasks.
@@ -204,18 +205,18 @@ impl TaskReader {
     }
 
     /// Resets the reader to start at an element boundary in the middle of a list.
-    pub(in crate::engine) fn begin_inside(&mut self) {
-        self.pieces = Pieces::inside();
+    pub(in crate::engine) fn start_mid_list(&mut self) {
+        self.parser = ArrayParser::mid_array();
     }
 
     /// Returns true if the reader is between two elements.
-    pub(in crate::engine) fn is_between(&self) -> bool {
-        self.pieces.is_between()
+    pub(in crate::engine) fn is_between_elements(&self) -> bool {
+        self.parser.is_between_elements()
     }
 
     /// Takes over the parsing position of another reader of the same list.
-    pub(in crate::engine) fn go_on_as(&mut self, other: &mut Self) {
-        self.pieces.go_on_as(std::mem::take(&mut other.pieces));
+    pub(in crate::engine) fn resume_from(&mut self, other: &mut Self) {
+        self.parser.continue_from(std::mem::take(&mut other.parser));
     }
 
     /// Checks that the whole list has been read.
@@ -223,7 +224,7 @@ impl TaskReader {
     /// # Errors
     /// Fails if the list is incomplete.
     pub fn finish(&self) -> Result<(), String> {
-        self.pieces.finish()
+        self.parser.finish()
     }
 }
 
@@ -232,18 +233,18 @@ mod tests {
     use super::*;
 
     /// Decodes one task per attachment list. Formats each attachment as `network address`.
-    fn attached(of: &[&str]) -> Vec<Vec<String>> {
+    fn attached(attachment_lists: &[&str]) -> Vec<Vec<String>> {
         let task = |(i, attached): (usize, &&str)| {
             format!(
                 r#"{{"ID":"t{i}","NetworksAttachments":{attached},"Status":{{"State":"running"}}}}"#
             )
         };
-        let json: Vec<String> = of.iter().enumerate().map(task).collect();
+        let json: Vec<String> = attachment_lists.iter().enumerate().map(task).collect();
         let json = format!("[{}]", json.join(","));
         let tasks = TaskReader::default().feed(json.as_bytes()).expect("a list");
-        assert_eq!(tasks.len(), of.len(), "{json}");
-        let say = |a: &Attachment| format!("{} {}", a.network.as_str(), a.address);
-        tasks.iter().map(|task| task.attachments.iter().map(say).collect()).collect()
+        assert_eq!(tasks.len(), attachment_lists.len(), "{json}");
+        let format_attachment = |a: &Attachment| format!("{} {}", a.network.as_str(), a.address);
+        tasks.iter().map(|task| task.attachments.iter().map(format_attachment).collect()).collect()
     }
 
     #[test]
@@ -253,10 +254,10 @@ mod tests {
                 r#"{{"ID":"hjad8vt902lujal23rr4ml0cy","Version":{{"Index":{version}}},"Spec":{{}}}}"#
             )
         };
-        let one = |version| {
+        let json_for = |version| {
             format!(r#"[{{"Network":{},"Addresses":["10.0.1.{version}/24"]}}]"#, network(version))
         };
-        let (first, again, changed) = (one(1), one(1), one(2));
+        let (first, again, changed) = (json_for(1), json_for(1), json_for(2));
         let two = format!(
             r#"[ {{ "Addresses" : ["10.0.0.7/16", "fd00::1/64", "odd"] , "Network" : {{"ID":"short"}} }} , {{"Network":{},"Addresses":null}},{{"Addresses":["10.0.9.9"]}} ]"#,
             network(1)
@@ -279,7 +280,7 @@ mod tests {
     /// The memory limit for task lists relies on this count.
     #[test]
     fn memory_estimate_includes_mounts_constraints_and_addresses() {
-        let many = |one: &str| [one; 1_000].join(",");
+        let many = |item: &str| [item; 1_000].join(",");
         for rest in [
             format!(r#""Spec":{{"ContainerSpec":{{"Mounts":[{}]}}}}"#, many("{}")),
             format!(r#""Spec":{{"Placement":{{"Constraints":[{}]}}}}"#, many(r#""""#)),

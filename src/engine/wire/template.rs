@@ -5,19 +5,19 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::{Res, Text, WireDriver, nanos, or_default};
+use super::{Text, WireDriver, WireResourceAmounts, duration_from_nanos, or_default};
 use crate::cluster::{
     ConfigId, HealthCheck, Mount, NetworkId, Platform, Reference, RestartCondition, RestartPolicy,
-    SecretId, TaskCheck, TaskSpec, TemplateParts,
+    SecretId, TaskHealthCheck, TaskSpec, TemplateParts,
 };
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct WireResources {
     #[serde(deserialize_with = "or_default")]
-    pub limits: Res,
+    pub limits: WireResourceAmounts,
     #[serde(deserialize_with = "or_default")]
-    pub reservations: Res,
+    pub reservations: WireResourceAmounts,
 }
 
 /// A service's `TaskTemplate` or a task's `Spec`.
@@ -54,47 +54,49 @@ impl WireTemplate<'_> {
     }
 
     pub fn container(&self) -> WireContainer<'_> {
-        read_part(self.container_spec)
+        parse_or_default(self.container_spec)
     }
 
     /// Returns the name of the log driver, if one is set.
-    pub fn driver(&self) -> Option<Arc<str>> {
-        let driver: WireDriver<'_> = read_part(self.log_driver);
+    pub fn log_driver_name(&self) -> Option<Arc<str>> {
+        let driver: WireDriver<'_> = parse_or_default(self.log_driver);
         (!driver.name.is_empty()).then(|| (*driver.name).into())
     }
 
     pub fn resources(&self) -> WireResources {
-        read_part(self.resources)
+        parse_or_default(self.resources)
     }
 
     /// Converts the template to a [`TaskSpec`].
-    pub fn model(&self) -> TaskSpec {
+    pub fn to_model(&self) -> TaskSpec {
         let resources = self.resources();
-        let restart: WireRestart<'_> = read_part(self.restart_policy);
-        let refers: WireReferences<'_> = read_part(self.container_spec);
-        let networks: Vec<WireAttachment<'_>> = read_part(self.networks);
+        let restart: WireRestart<'_> = parse_or_default(self.restart_policy);
+        let references: WireReferences<'_> = parse_or_default(self.container_spec);
+        let networks: Vec<WireAttachment<'_>> = parse_or_default(self.networks);
         let container = self.container();
         TaskSpec {
             image: (*container.image).into(),
-            health: container.healthcheck.model(),
+            health: container.healthcheck.to_model(),
             stop_grace: container.stop_grace(),
-            reserved: resources.reservations.model(),
-            limits: resources.limits.model(),
+            reserved: resources.reservations.to_model(),
+            limits: resources.limits.to_model(),
             constraints: self.placement.constraints.iter().map(|c| (&**c).into()).collect(),
             max_per_node: self.placement.max_replicas,
-            platforms: self.placement.platforms.iter().map(WirePlatform::model).collect(),
-            mounts: refers.mounts.iter().map(WireMount::model).collect(),
+            platforms: self.placement.platforms.iter().map(WirePlatform::to_model).collect(),
+            mounts: references.mounts.iter().map(WireMount::to_model).collect(),
             networks: networks.iter().map(|n| NetworkId::from(&*n.target)).collect(),
-            log_driver: self.driver(),
-            restart: restart.model(),
+            log_driver: self.log_driver_name(),
+            restart: restart.to_model(),
             template: self.fingerprint(),
         }
     }
 }
 
 /// Parses a raw JSON value, falling back to the default if it is missing or invalid.
-pub(super) fn read_part<'a, T: Default + Deserialize<'a>>(part: Option<&'a RawValue>) -> T {
-    part.and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default()
+pub(super) fn parse_or_default<'a, T: Default + Deserialize<'a>>(
+    raw_json: Option<&'a RawValue>,
+) -> T {
+    raw_json.and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default()
 }
 
 #[derive(Deserialize, Default)]
@@ -111,7 +113,7 @@ impl WireContainer<'_> {
     /// Returns the stop grace period. The engine's default is 10s (swarmkit
     /// `api/defaults/service.go`).
     pub fn stop_grace(&self) -> Duration {
-        self.stop_grace_period.map_or(Duration::from_secs(10), nanos)
+        self.stop_grace_period.map_or(Duration::from_secs(10), duration_from_nanos)
     }
 }
 
@@ -133,7 +135,7 @@ pub(super) struct WireReferences<'a> {
 
 impl WireReferences<'_> {
     pub fn secrets(&self) -> Vec<Reference<SecretId>> {
-        self.secrets.iter().filter_map(WireReference::model).collect()
+        self.secrets.iter().filter_map(WireReference::to_model).collect()
     }
 
     /// Returns the referenced configs, including the one that holds the credential spec, if any.
@@ -144,8 +146,10 @@ impl WireReferences<'_> {
             let named = self.configs.iter().find(|config| *config.id == *credentials);
             Reference { name: named.map_or(credentials, |config| &*config.name).into(), id }
         });
-        let mut all: Vec<_> = self.configs.iter().filter_map(WireReference::model).collect();
-        all.extend(credentials.filter(|one| all.iter().all(|known| known.id != one.id)));
+        let mut all: Vec<_> = self.configs.iter().filter_map(WireReference::to_model).collect();
+        all.extend(
+            credentials.filter(|reference| all.iter().all(|existing| existing.id != reference.id)),
+        );
         all
     }
 }
@@ -182,19 +186,23 @@ impl WireHealth<'_> {
 
     /// Converts the health check settings, treating 0 as the default. Timing overrides for the
     /// image's check count as a custom check.
-    pub fn model(&self) -> TaskCheck {
-        let has_figures = self.interval != 0 || self.retries != 0 || self.start_period != 0;
+    pub fn to_model(&self) -> TaskHealthCheck {
+        let has_overrides = self.interval != 0 || self.retries != 0 || self.start_period != 0;
         let default = HealthCheck::DEFAULT;
         if !self.test.is_empty() && !self.is_set() {
-            return TaskCheck::Off;
+            return TaskHealthCheck::Disabled;
         }
-        if self.test.is_empty() && !has_figures {
-            return TaskCheck::OfImage;
+        if self.test.is_empty() && !has_overrides {
+            return TaskHealthCheck::Inherited;
         }
-        TaskCheck::Own(HealthCheck {
-            interval: if self.interval > 0 { nanos(self.interval) } else { default.interval },
+        TaskHealthCheck::Defined(HealthCheck {
+            interval: if self.interval > 0 {
+                duration_from_nanos(self.interval)
+            } else {
+                default.interval
+            },
             retries: u32::try_from(self.retries).ok().filter(|n| *n > 0).unwrap_or(default.retries),
-            start_period: nanos(self.start_period),
+            start_period: duration_from_nanos(self.start_period),
         })
     }
 }
@@ -209,7 +217,7 @@ struct WireReference<'a> {
 }
 
 impl WireReference<'_> {
-    fn model<Id: for<'i> From<&'i str>>(&self) -> Option<Reference<Id>> {
+    fn to_model<Id: for<'i> From<&'i str>>(&self) -> Option<Reference<Id>> {
         (!self.id.is_empty())
             .then(|| Reference { id: (&*self.id).into(), name: (*self.name).into() })
     }
@@ -253,7 +261,7 @@ struct WireVolumeOptions<'a> {
 }
 
 impl WireMount<'_> {
-    pub fn model(&self) -> Mount {
+    pub fn to_model(&self) -> Mount {
         let driver = &self.volume_options.driver_config;
         Mount {
             kind: (*self.kind).into(),
@@ -285,7 +293,7 @@ pub(super) struct WirePlatform<'a> {
 }
 
 impl WirePlatform<'_> {
-    pub fn model(&self) -> Platform {
+    pub fn to_model(&self) -> Platform {
         Platform { os: (*self.os).into(), arch: (*self.architecture).into() }
     }
 }
@@ -301,16 +309,16 @@ pub(super) struct WireRestart<'a> {
 }
 
 impl WireRestart<'_> {
-    pub fn model(&self) -> RestartPolicy {
+    pub fn to_model(&self) -> RestartPolicy {
         let default = RestartPolicy::default();
         RestartPolicy {
             condition: match &*self.condition {
                 "" => default.condition,
-                word => RestartCondition::from_word(word),
+                word => RestartCondition::from_api(word),
             },
-            delay: self.delay.map_or(default.delay, nanos),
+            delay: self.delay.map_or(default.delay, duration_from_nanos),
             max_attempts: self.max_attempts,
-            window: nanos(self.window),
+            window: duration_from_nanos(self.window),
         }
     }
 }

@@ -2,29 +2,29 @@
 
 use super::Actor;
 use crate::{
-    action::{audit::Audit, follow::Learned, plan::ReadObject},
+    action::{audit::Audit, follow::ResolvedOutcome, plan::ReadBack},
     cluster::NodeId,
     engine::Engine,
-    keep::Record,
     session::{
         logs::{access::LogAccess, ends, follow},
-        nodes::{containers, ends::read_ends},
-        operations::{self, Writes},
-        outbox::Gone,
+        nodes::{container_exits::fetch_container_exits, containers},
+        operations::{self, PlanRunner},
+        outbox::UiClosed,
         protocol::{Command, Event},
-        shell::{ShellFault, ShellStarter},
-        stacks::list_folder,
+        shell::{ShellError, ShellStarter},
+        stacks::list_dir,
         watch::Watch,
     },
+    state::Record,
 };
 
 impl Actor {
-    pub(super) fn command(
+    pub(super) fn handle_command(
         &mut self,
         command: Command,
         engine: &Engine,
         watch: &mut Watch,
-        (writes, starter): (Option<&Writes>, Option<&ShellStarter>),
+        (writes, starter): (Option<&PlanRunner>, Option<&ShellStarter>),
     ) {
         match command {
             Command::Watch(services) => {
@@ -36,42 +36,46 @@ impl Actor {
                 self.tails.set(&self.log_reader(engine), &self.out, view, &tasks);
             }
             Command::OlderLogs(view, tasks) => {
-                follow::older(&self.log_reader(engine), &self.out, view, tasks);
+                follow::load_older_lines(&self.log_reader(engine), &self.out, view, tasks);
             }
-            Command::Remember(entries) => self.keep(Record::Entries(entries)),
-            Command::Quieted(quieted) => self.keep(Record::Quieted(quieted)),
-            Command::Beginnings(all) => self.keep(Record::Beginnings(all)),
-            Command::LastLines(task) => ends::last(engine, &self.out, task),
-            Command::Look(nodes) => self.nodes.watch(nodes),
+            Command::StoreTimeline(entries) => self.persist(Record::Entries(entries)),
+            Command::StoreMuted(muted) => self.persist(Record::Muted(muted)),
+            Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),
+            Command::LastLines(task) => ends::fetch_last_lines(engine, &self.out, task),
+            Command::WatchNodes(nodes) => self.nodes.watch(nodes),
             Command::Containers(node) => self.list_containers(node),
             Command::ContainerDocument(token, node, id) => {
-                containers::document(&self.nodes, &self.out, token, (node, id));
+                containers::inspect_container(&self.nodes, &self.out, token, (node, id));
             }
-            Command::Ends(tasks) => read_ends(&self.nodes, &self.out, tasks),
-            Command::Attend => watch.attend(),
+            Command::ContainerExits(tasks) => fetch_container_exits(&self.nodes, &self.out, tasks),
+            Command::UserActive => watch.record_keypress(),
             Command::Usage => {
                 let (out, usage) = (self.out.clone(), Box::new(watch.usage()));
                 tokio::spawn(async move { out.send(Event::Usage(usage)).await });
             }
-            Command::Documents(token, ids) => operations::read(engine, &self.out, token, ids),
+            Command::Documents(token, ids) => {
+                operations::fetch_documents(engine, &self.out, token, ids)
+            }
             Command::Versions(token, service) => {
-                operations::versions(engine, &self.out, token, service, self.kept_specs());
+                operations::versions(engine, &self.out, token, service, self.spec_history());
             }
             Command::PastDeploys(token, services) => {
-                operations::past_deploys(&self.out, token, services, self.kept_specs());
+                operations::past_deploys(&self.out, token, services, self.spec_history());
             }
-            Command::Learned(learned) => self.record(*learned),
-            Command::ReadBack(token, ids) => operations::find(engine, &self.out, token, ids),
-            Command::Raw(token, kind, id) => operations::raw(engine, &self.out, token, kind, id),
-            Command::CarryOut(approved) => {
+            Command::RecordOutcome(outcome) => self.record_outcome(*outcome),
+            Command::ReadBack(token, ids) => operations::read_back(engine, &self.out, token, ids),
+            Command::Raw(token, kind, id) => {
+                operations::fetch_raw_document(engine, &self.out, token, kind, id)
+            }
+            Command::Apply(approved) => {
                 // Another configured cluster may have turned out to be the same Swarm and read-only.
                 match writes.filter(|_| self.config.grant.is_some()) {
-                    Some(writes) => writes.carry_out(approved),
+                    Some(writes) => writes.apply(approved),
                     None => {
                         let out = self.out.clone();
                         tokio::spawn(async move {
-                            let why = "this cluster is read-only";
-                            operations::refuse(&out, &approved.plan().steps, why).await
+                            let reason = "this cluster is read-only";
+                            operations::reject_steps(&out, &approved.plan().steps, reason).await
                         });
                     }
                 }
@@ -81,8 +85,8 @@ impl Actor {
                 None => {
                     let out = self.out.clone();
                     tokio::spawn(async move {
-                        let why = "this cluster is read-only";
-                        operations::refuse(&out, &approved.plan().steps(), why).await
+                        let reason = "this cluster is read-only";
+                        operations::reject_steps(&out, &approved.plan().steps(), reason).await
                     });
                 }
             },
@@ -93,23 +97,23 @@ impl Actor {
             }
             Command::StopRecording => self.recorder.stop(),
             Command::DeployedFiles => self.read_deployed_files(),
-            Command::KeepFiles(files) => self.keep(Record::DeployedFiles(files)),
-            Command::KeepSpecs(specs) => self.keep(Record::Specs(specs)),
-            Command::KeepUndone(deploy) => self.keep(Record::Undone(deploy)),
-            Command::ListFolder(token, folder) => list_folder(&self.out, token, folder),
+            Command::StoreFiles(files) => self.persist(Record::DeployedFiles(files)),
+            Command::StoreSpecs(specs) => self.persist(Record::Specs(specs)),
+            Command::StoreUndoneDeploy(deploy) => self.persist(Record::Undone(deploy)),
+            Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
             Command::Shell(token, approved, means) => {
                 let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
                 let out = self.out.clone();
                 tokio::spawn(async move {
                     let started = match &starter {
                         Some(starter) => starter.start(&approved, means).await,
-                        None => Err(ShellFault::NotStarted("this cluster is read-only".into())),
+                        None => Err(ShellError::NotStarted("this cluster is read-only".into())),
                     };
                     let _ = out.send(Event::Shell(token, Box::new(started))).await;
                 });
             }
             Command::Retry => {
-                watch.ask_again();
+                watch.retry_failed_lists();
                 self.retry_nodes();
             }
         }
@@ -125,21 +129,23 @@ impl Actor {
     }
 
     /// Adds the resolved outcome of a write to the audit log, and stores its spec and author.
-    fn record(&self, learned: Learned) {
-        let by = (self.config.who.as_str(), learned.step.change.word());
-        if let Some(spec) = learned.written.as_ref().and_then(|now| now.written(by)) {
-            self.keep(Record::Specs(vec![spec]));
+    fn record_outcome(&self, outcome: ResolvedOutcome) {
+        let author = (self.config.user.as_str(), outcome.step.change.history_name());
+        if let Some(spec) =
+            outcome.written.as_ref().and_then(|document| document.to_write_record(author))
+        {
+            self.persist(Record::Specs(vec![spec]));
         }
-        let audit = Audit::new(self.config.history.audit.clone(), self.config.who.clone());
+        let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
         let (out, cluster) = (self.out.clone(), self.swarm.clone().unwrap_or_default());
         tokio::spawn(async move {
-            let target = learned.step.target.clone();
-            let record = move || {
-                let Learned { step, result, detail, .. } = &learned;
+            let target = outcome.step.target.clone();
+            let append = move || {
+                let ResolvedOutcome { step, result, detail, .. } = &outcome;
                 audit.record(&cluster, step, *result, detail)
             };
-            if let Ok(Err(why)) = tokio::task::spawn_blocking(record).await {
-                let _ = out.send(Event::Unrecorded(target, why)).await;
+            if let Ok(Err(reason)) = tokio::task::spawn_blocking(append).await {
+                let _ = out.send(Event::AuditFailed(target, reason)).await;
             }
         });
     }
@@ -149,45 +155,45 @@ impl Actor {
         self.containers.retry(&self.nodes, self.config.budget, &self.out);
     }
 
-    /// Awaits `what` while handling commands without an engine. Commands that need an engine fail
-    /// with the message `why`.
-    pub(super) async fn meanwhile<T>(
+    /// Awaits `future` while handling commands without an engine. Commands that need an engine fail
+    /// with the message `reason`.
+    pub(super) async fn wait_disconnected<T>(
         &mut self,
-        what: impl Future<Output = T>,
-        why: &str,
-    ) -> Result<T, Gone>
+        future: impl Future<Output = T>,
+        reason: &str,
+    ) -> Result<T, UiClosed>
     where
         T: Default,
     {
-        tokio::pin!(what);
+        tokio::pin!(future);
         loop {
             tokio::select! {
-                done = &mut what => return Ok(done),
-                Some(join) = self.joins.recv() => self.take_in(join).await,
-                command = self.inbox.recv() => match command.ok_or(Gone)? {
+                output = &mut future => return Ok(output),
+                Some(join) = self.joins.recv() => self.add_managers(join).await,
+                command = self.inbox.recv() => match command.ok_or(UiClosed)? {
                     Command::Watch(services) => self.watched = services,
                     Command::Logs(view, tasks) => self.logs = (view, tasks),
-                    Command::Remember(entries) => self.keep(Record::Entries(entries)),
-                    Command::Quieted(quieted) => self.keep(Record::Quieted(quieted)),
-                    Command::Beginnings(all) => self.keep(Record::Beginnings(all)),
-                    Command::Look(nodes) => self.nodes.watch(nodes),
+                    Command::StoreTimeline(entries) => self.persist(Record::Entries(entries)),
+                    Command::StoreMuted(muted) => self.persist(Record::Muted(muted)),
+                    Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),
+                    Command::WatchNodes(nodes) => self.nodes.watch(nodes),
                     Command::Containers(node) => self.list_containers(node),
                     Command::ContainerDocument(token, node, id) => {
-                        containers::document(&self.nodes, &self.out, token, (node, id));
+                        containers::inspect_container(&self.nodes, &self.out, token, (node, id));
                     }
-                    Command::Ends(tasks) => read_ends(&self.nodes, &self.out, tasks),
-                    Command::Usage | Command::Attend => {}
+                    Command::ContainerExits(tasks) => fetch_container_exits(&self.nodes, &self.out, tasks),
+                    Command::Usage | Command::UserActive => {}
                     Command::RecordStack(token, _) => {
-                        self.out.send(Event::StackRecorded(token, Err(why.to_owned()))).await?;
+                        self.out.send(Event::StackRecorded(token, Err(reason.to_owned()))).await?;
                     }
                     Command::StopRecording => self.recorder.stop(),
                     Command::DeployedFiles => self.read_deployed_files(),
-                    Command::KeepFiles(files) => self.keep(Record::DeployedFiles(files)),
-                    Command::KeepSpecs(specs) => self.keep(Record::Specs(specs)),
-                    Command::KeepUndone(deploy) => self.keep(Record::Undone(deploy)),
-                    Command::ListFolder(token, folder) => list_folder(&self.out, token, folder),
+                    Command::StoreFiles(files) => self.persist(Record::DeployedFiles(files)),
+                    Command::StoreSpecs(specs) => self.persist(Record::Specs(specs)),
+                    Command::StoreUndoneDeploy(deploy) => self.persist(Record::Undone(deploy)),
+                    Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
                     Command::LastLines(task) => {
-                        self.out.send(Event::LastLines(task, Err(why.to_owned()))).await?;
+                        self.out.send(Event::LastLines(task, Err(reason.to_owned()))).await?;
                     }
                     Command::OlderLogs(view, tasks) => {
                         for (task, _, _) in tasks {
@@ -195,32 +201,32 @@ impl Actor {
                         }
                     }
                     Command::Documents(token, _) => {
-                        self.out.send(Event::Documents(token, Err(why.to_owned()))).await?;
+                        self.out.send(Event::Documents(token, Err(reason.to_owned()))).await?;
                     }
                     Command::Versions(token, _) => {
-                        self.out.send(Event::Versions(token, Err(why.to_owned()))).await?;
+                        self.out.send(Event::Versions(token, Err(reason.to_owned()))).await?;
                     }
                     Command::PastDeploys(token, services) => {
-                        operations::past_deploys(&self.out, token, services, self.kept_specs());
+                        operations::past_deploys(&self.out, token, services, self.spec_history());
                     }
-                    Command::Learned(learned) => self.record(*learned),
+                    Command::RecordOutcome(outcome) => self.record_outcome(*outcome),
                     Command::ReadBack(token, targets) => {
-                        let unread = |target| (target, ReadObject::Unreadable(why.to_owned()));
-                        let found = targets.into_iter().map(unread).collect();
+                        let unreadable = |target| (target, ReadBack::Unreadable(reason.to_owned()));
+                        let found = targets.into_iter().map(unreadable).collect();
                         self.out.send(Event::ReadBack(token, found)).await?;
                     }
                     Command::Raw(token, _, _) => {
-                        self.out.send(Event::Raw(token, Err(why.to_owned()))).await?;
+                        self.out.send(Event::Raw(token, Err(reason.to_owned()))).await?;
                     }
                     Command::Shell(token, ..) => {
-                        let fault = ShellFault::NotReached(why.to_owned());
-                        self.out.send(Event::Shell(token, Box::new(Err(fault)))).await?;
+                        let error = ShellError::Unreachable(reason.to_owned());
+                        self.out.send(Event::Shell(token, Box::new(Err(error)))).await?;
                     }
-                    Command::CarryOut(approved) => {
-                        operations::refuse(&self.out, &approved.plan().steps, why).await?;
+                    Command::Apply(approved) => {
+                        operations::reject_steps(&self.out, &approved.plan().steps, reason).await?;
                     }
                     Command::Deploy(approved) => {
-                        operations::refuse(&self.out, &approved.plan().steps(), why).await?;
+                        operations::reject_steps(&self.out, &approved.plan().steps(), reason).await?;
                     }
                     // Abandon the current connection attempt so that the next one starts immediately.
                     Command::Retry => {

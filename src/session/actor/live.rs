@@ -4,106 +4,116 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use super::{Actor, LinkEnd};
+use super::{Actor, ConnectionEnd};
 use crate::{
     engine::{Engine, EngineError, Probe},
     session::{
-        clock::wall,
-        jobs::caught,
-        link::backoff::Backoff,
-        link::race::{Finish, Winner, race},
-        link::rescue::Rescue,
-        operations::Writes,
-        protocol::Link,
-        watch::{Watch, complaints::Complaint},
+        clock::wall_clock,
+        connection::backoff::Backoff,
+        connection::failover::Failover,
+        connection::race::{RaceOutcome, Winner, race},
+        jobs::catch_panic,
+        operations::PlanRunner,
+        protocol::ConnectionStatus,
+        watch::{Watch, failover_reason::FailoverReason},
     },
 };
 
 /// Time after which a connection counts as stable. This is also the minimum interval between
 /// switches away from a slow manager.
-const SETTLED: Duration = Duration::from_secs(15);
+const STABLE_AFTER: Duration = Duration::from_secs(15);
 /// Interval for probing the standby managers, which also keeps their connections warm.
-const ROUND: Duration = Duration::from_secs(20);
+const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 /// Probe interval when there is only one manager. The probe refreshes its latency and Swarm ID.
-const ROUND_ALONE: Duration = Duration::from_secs(90);
-const FIRST_ROUND: Duration = Duration::from_millis(500);
+const SINGLE_MANAGER_PROBE_INTERVAL: Duration = Duration::from_secs(90);
+const FIRST_PROBE_DELAY: Duration = Duration::from_millis(500);
 
 impl Actor {
     /// Watches through one manager until it fails or a better one is found.
     ///
     /// A stable connection resets `backoff`. A connection that fails during the initial load does
     /// not.
-    pub(super) async fn live(&mut self, winner: Box<Winner>, backoff: &mut Backoff) -> LinkEnd {
-        let Winner { at, engine, probe, mut watch } = *winner;
-        let writes = self.writes(&engine, &probe);
-        let is_writing = || writes.as_ref().is_some_and(Writes::is_busy);
+    pub(super) async fn run_connection(
+        &mut self,
+        winner: Box<Winner>,
+        backoff: &mut Backoff,
+    ) -> ConnectionEnd {
+        let Winner { index, engine, probe, mut watch } = *winner;
+        let writes = self.plan_runner(&engine, &probe);
+        let is_writing = || writes.as_ref().is_some_and(PlanRunner::is_busy);
         self.nodes.use_manager(engine.clone(), (&*probe.info.manager_id).into());
-        let starter = self.shells(&engine, &probe);
-        self.clean_up(starter.as_ref());
-        self.settle(writes.as_ref());
-        watch.open(self.generation).await;
+        let starter = self.shell_starter(&engine, &probe);
+        self.clean_up_shells(starter.as_ref());
+        self.resolve_pending_writes(writes.as_ref());
+        watch.activate(self.generation).await;
         let (skew, round_trip) = (probe.skew, probe.round_trip);
-        self.link(Link::Live { endpoint: engine.endpoint().to_string(), skew, round_trip }).await;
-        self.tell_managers().await;
-        self.recall();
-        self.keep_specs(&mut watch);
+        self.report_connection_status(ConnectionStatus::Live {
+            endpoint: engine.endpoint().to_string(),
+            skew,
+            round_trip,
+        })
+        .await;
+        self.report_managers().await;
+        self.load_history();
+        self.persist_specs(&mut watch);
         watch.watch(self.watched.clone());
         self.tails.set(&self.log_reader(&engine), &self.out, self.logs.0, &self.logs.1);
-        let began = Instant::now();
+        let started_at = Instant::now();
         // Run the first probe early, because the race ended before every manager had responded.
-        let mut round = tokio::time::interval_at((began + FIRST_ROUND).into(), ROUND);
-        round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut probed = began;
-        let mut looks = JoinSet::new();
-        let mut rescue = Rescue::default();
+        let mut probe_interval =
+            tokio::time::interval_at((started_at + FIRST_PROBE_DELAY).into(), PROBE_INTERVAL);
+        probe_interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut last_probed_at = started_at;
+        let mut probes = JoinSet::new();
+        let mut failover = Failover::default();
         loop {
-            if !backoff.is_fresh() && began.elapsed() > SETTLED && watch.is_loaded() {
+            if !backoff.is_fresh() && started_at.elapsed() > STABLE_AFTER && watch.is_loaded() {
                 *backoff = Backoff::default();
             }
-            self.missed_tasks &= !watch.had_tasks();
-            let due = rescue.due(&watch).filter(|_| self.managers.len() > 1);
+            self.missed_tasks &= !watch.has_received_tasks();
+            let due = failover.due(&watch).filter(|_| self.managers.len() > 1);
             tokio::select! {
                 biased;
                 command = self.inbox.recv() => {
-                    let Some(command) = command else { return LinkEnd::Gone };
-                    self.command(command, &engine, &mut watch, (writes.as_ref(), starter.as_ref()));
+                    let Some(command) = command else { return ConnectionEnd::UiClosed };
+                    self.handle_command(command, &engine, &mut watch, (writes.as_ref(), starter.as_ref()));
                 }
-                Some(join) = self.joins.recv() => self.take_in(join).await,
-                happening = watch.next() => {
-                    if let Err(error) = watch.take(happening).await.map_err(EngineError::of_manager) {
-                        return self.link_failed(at, watch, error).await;
+                Some(join) = self.joins.recv() => self.add_managers(join).await,
+                event = watch.next() => {
+                    if let Err(error) = watch.handle_event(event).await.map_err(EngineError::for_former_manager) {
+                        return self.handle_connection_failure(index, watch, error).await;
                     }
-                    self.keep_specs(&mut watch);
+                    self.persist_specs(&mut watch);
                 }
-                (why, finish) = rescue.next() => {
-                    rescue.rest(&why, &watch);
-                    let winner = self.note(finish).await.ok();
+                (reason, outcome) = failover.next() => {
+                    failover.start_cooldown(&reason, &watch);
+                    let winner = self.record_race(outcome).await.ok();
                     // Switching would interrupt a running plan, which is not worth it just for
                     // speed.
-                    let winner = winner.filter(|_| !(matches!(why, Complaint::Slow) && is_writing()));
-                    if let Some(end) = winner.and_then(|winner| self.leave(at, &watch, &why, winner)) {
+                    let winner = winner.filter(|_| !(matches!(reason, FailoverReason::Slow) && is_writing()));
+                    if let Some(end) = winner.and_then(|winner| self.switch_manager(index, &watch, &reason, winner)) {
                         return end;
                     }
                 }
-                why = when(due) => rescue.begin(why.clone(), self.race_others(at, why)),
-                _ = round.tick() => {
-                    if self.managers.len() == 1 && probed.elapsed() < ROUND_ALONE {
+                reason = wait_until_due(due) => failover.start(reason.clone(), self.race_others(index, reason)),
+                _ = probe_interval.tick() => {
+                    if self.managers.len() == 1 && last_probed_at.elapsed() < SINGLE_MANAGER_PROBE_INTERVAL {
                         continue;
                     }
-                    probed = Instant::now();
-                    for (at, mut engine) in self.managers.candidates(None) {
-                        looks.spawn(async move {
+                    last_probed_at = Instant::now();
+                    for (index, mut engine) in self.managers.candidates(None) {
+                        probes.spawn(async move {
                             let endpoint = engine.endpoint().to_string();
-                            let probe = caught(&endpoint, engine.probe(wall)).await;
-                            (at, engine, probe.and_then(|probe| probe))
+                            let probe = catch_panic(&endpoint, engine.probe(wall_clock)).await;
+                            (index, engine, probe.and_then(|probe| probe))
                         });
                     }
                 }
-                Some(Ok((of, engine, probe))) = looks.join_next() => {
-                    self.looked(at, of, engine, probe).await;
-                    let may_move = rescue.is_idle() && began.elapsed() > SETTLED && !is_writing();
-                    if may_move && !self.managers.faster().is_empty() {
-                        rescue.begin(Complaint::Slow, self.race_others(at, Complaint::Slow));
+                Some(Ok((probed_index, engine, probe))) = probes.join_next() => {
+                    self.handle_probe(index, probed_index, engine, probe).await;
+                    let may_switch = failover.is_idle() && started_at.elapsed() > STABLE_AFTER && !is_writing();
+                    if may_switch && !self.managers.faster().is_empty() {
+                        failover.start(FailoverReason::Slow, self.race_others(index, FailoverReason::Slow));
                     }
                 }
             }
@@ -111,88 +121,94 @@ impl Actor {
     }
 
     /// Records that the connection to the current manager has failed.
-    async fn link_failed(&mut self, at: usize, watch: Watch, error: EngineError) -> LinkEnd {
-        self.managers.failed_by(at, &error);
+    async fn handle_connection_failure(
+        &mut self,
+        index: usize,
+        watch: Watch,
+        error: EngineError,
+    ) -> ConnectionEnd {
+        self.managers.record_error(index, &error);
         if !watch.is_loaded() && !error.is_leaderless() {
             // Otherwise the same manager would win the next race.
-            self.managers.avoid(at);
+            self.managers.avoid(index);
             // Every reconnect refreshes the services, so stale tasks would appear equally current.
             if std::mem::replace(&mut self.missed_tasks, true) {
-                watch.forget_tasks(&error).await;
+                watch.discard_tasks(&error).await;
             }
         }
-        LinkEnd::Lost(error)
+        ConnectionEnd::Lost(error)
     }
 
     /// Switches to the winner of a race, unless it is no better than the current manager.
-    fn leave(
+    fn switch_manager(
         &mut self,
-        at: usize,
+        index: usize,
         watch: &Watch,
-        why: &Complaint,
+        reason: &FailoverReason,
         winner: Box<Winner>,
-    ) -> Option<LinkEnd> {
-        if winner.watch.is_cut_off() {
+    ) -> Option<ConnectionEnd> {
+        if winner.watch.is_partitioned() {
             return None;
         }
-        let is_down = matches!(why, Complaint::Hangs(_) | Complaint::CutOff);
+        let is_down =
+            matches!(reason, FailoverReason::Unresponsive(_) | FailoverReason::Partitioned);
         if !is_down && winner.watch.lacks_nodes() && !watch.lacks_nodes() {
-            self.managers.avoid(winner.at);
+            self.managers.avoid(winner.index);
             return None;
         }
-        let words = why.words(&self.managers.endpoint(at));
-        if !matches!(why, Complaint::Slow) {
-            self.managers.failed(at, words.clone());
+        let message = reason.message(&self.managers.endpoint(index));
+        if !matches!(reason, FailoverReason::Slow) {
+            self.managers.mark_failed(index, message.clone());
             // The manager may still respond quickly to probes and win the next race.
             if !watch.is_loaded() || !is_down {
-                self.managers.avoid(at);
+                self.managers.avoid(index);
             }
         }
-        Some(LinkEnd::Moved(words, winner))
+        Some(ConnectionEnd::Switched(message, winner))
     }
 
     /// Races the other managers to find a replacement for the current one.
     fn race_others(
         &self,
-        but: usize,
-        why: Complaint,
-    ) -> impl Future<Output = Finish> + Send + use<> {
-        let others = match why {
-            Complaint::Slow => self.managers.faster(),
-            _ => self.managers.candidates(Some(but)),
+        current: usize,
+        reason: FailoverReason,
+    ) -> impl Future<Output = RaceOutcome> + Send + use<> {
+        let others = match reason {
+            FailoverReason::Slow => self.managers.faster(),
+            _ => self.managers.candidates(Some(current)),
         };
         let (swarm, budget, out) = (self.swarm.clone(), self.config.budget, self.out.clone());
-        race(others, self.managers.avoided(), swarm, Some(why), self.generation, budget, out)
+        race(others, self.managers.avoided(), swarm, Some(reason), self.generation, budget, out)
     }
 
     /// Handles the result of probing a manager.
-    async fn looked(
+    async fn handle_probe(
         &mut self,
         in_use: usize,
-        of: usize,
+        probed_index: usize,
         engine: Engine,
         probe: Result<Probe, EngineError>,
     ) {
         match probe {
             Ok(probe) => match self.swarm.clone() {
-                Some(ours) if !probe.info.id.is_empty() && *ours != *probe.info.id => {
-                    self.stranger(of, &probe.info.id, &ours).await;
+                Some(our_id) if !probe.info.id.is_empty() && *our_id != *probe.info.id => {
+                    self.handle_foreign_manager(probed_index, &probe.info.id, &our_id).await;
                 }
                 // If either this manager or the current one does not report a Swarm ID, trust the
                 // user's configuration.
-                _ => self.managers.answered(of, engine, &probe),
+                _ => self.managers.record_probe(probed_index, engine, &probe),
             },
             // Failures of the current manager are reported by the watch.
-            Err(_) if of == in_use => {}
-            Err(error) => self.managers.failed_by(of, &error),
+            Err(_) if probed_index == in_use => {}
+            Err(error) => self.managers.record_error(probed_index, &error),
         }
-        self.tell_managers().await;
+        self.report_managers().await;
     }
 }
 
 /// Waits until a failover is due. Never completes if `due` is `None`.
-async fn when(due: Option<(Instant, Complaint)>) -> Complaint {
-    let Some((at, complaint)) = due else { return std::future::pending().await };
-    tokio::time::sleep_until(at.into()).await;
-    complaint
+async fn wait_until_due(due: Option<(Instant, FailoverReason)>) -> FailoverReason {
+    let Some((deadline, reason)) = due else { return std::future::pending().await };
+    tokio::time::sleep_until(deadline.into()).await;
+    reason
 }

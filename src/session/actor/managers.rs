@@ -2,82 +2,89 @@
 
 use super::Actor;
 use crate::session::{
-    link::race::{Finish, Winner},
+    connection::race::{RaceOutcome, Winner},
     protocol::Command,
     registrar::Join,
 };
 
 impl Actor {
     /// Records each manager's result from a race. Returns the winner, or the reason there is none.
-    pub(super) async fn note(&mut self, mut finish: Finish) -> Result<Box<Winner>, String> {
+    pub(super) async fn record_race(
+        &mut self,
+        mut outcome: RaceOutcome,
+    ) -> Result<Box<Winner>, String> {
         if self.swarm.is_some() {
-            let failed = finish.failed.into_iter();
-            finish.failed = failed.map(|(at, error)| (at, error.of_manager())).collect();
+            let failed = outcome.failed.into_iter();
+            outcome.failed =
+                failed.map(|(index, error)| (index, error.for_former_manager())).collect();
         }
         // Until the Swarm ID is known, the managers that responded may belong to any Swarm.
         let mut others = Vec::new();
-        for (at, engine, probe) in finish.answered {
-            others.push((at, probe.info.id.to_string()));
-            self.managers.answered(at, engine, &probe);
+        for (index, engine, probe) in outcome.responded {
+            others.push((index, probe.info.id.to_string()));
+            self.managers.record_probe(index, engine, &probe);
         }
-        for (at, error) in &finish.failed {
-            self.managers.failed_by(*at, error);
-            self.note_split(error);
+        for (index, error) in &outcome.failed {
+            self.managers.record_error(*index, error);
+            self.record_split_endpoint(error);
         }
-        let ours = self.swarm.clone();
-        let ours = ours.or_else(|| finish.winner.as_ref().map(|w| w.probe.info.id.to_string()));
+        let our_id = self.swarm.clone();
+        let our_id =
+            our_id.or_else(|| outcome.winner.as_ref().map(|w| w.probe.info.id.to_string()));
         // If every manager reports a different ID, the Swarm itself was recreated.
-        let anew = finish.winner.is_none() && finish.strangers.len() == self.managers.len();
-        for (at, id) in finish.strangers.iter().chain(&others).filter(|_| !anew) {
+        let was_recreated =
+            outcome.winner.is_none() && outcome.foreign.len() == self.managers.len();
+        for (index, id) in outcome.foreign.iter().chain(&others).filter(|_| !was_recreated) {
             // Trust a manager that does not report a Swarm ID.
-            let tell = |ours: &&str| ours != id && !ours.is_empty() && !id.is_empty();
-            if let Some(ours) = ours.as_deref().filter(tell) {
-                self.stranger(*at, id, ours).await;
+            let is_different = |our_id: &&str| our_id != id && !our_id.is_empty() && !id.is_empty();
+            if let Some(our_id) = our_id.as_deref().filter(is_different) {
+                self.handle_foreign_manager(*index, id, our_id).await;
             }
         }
-        self.tell_managers().await;
-        if let Some(winner) = finish.winner {
+        self.report_managers().await;
+        if let Some(winner) = outcome.winner {
             return Ok(winner);
         }
-        let mut others: Vec<_> = finish.strangers.iter().map(|(_, id)| id).collect();
+        let mut others: Vec<_> = outcome.foreign.iter().map(|(_, id)| id).collect();
         others.dedup();
-        if let [one] = others.as_slice()
-            && anew
+        if let [new_id] = others.as_slice()
+            && was_recreated
         {
-            let said = format!("the Swarm ID has changed to {}", short(one));
+            let message = format!("the Swarm ID has changed to {}", short_id(new_id));
             self.swarm = None;
-            return Err(said);
+            return Err(message);
         }
-        if finish.failed.is_empty() {
+        if outcome.failed.is_empty() {
             return Err("all managers now belong to another Swarm".into());
         }
-        Err(self.managers.trouble(&finish.failed))
+        Err(self.managers.failure_summary(&outcome.failed))
     }
 
     /// Handles a manager that belongs to another Swarm. If the endpoints were not explicitly
     /// configured as one cluster, the manager moves to another session. Otherwise it is marked
     /// failed.
-    pub(super) async fn stranger(&mut self, at: usize, id: &str, ours: &str) {
-        if self.config.mixed
-            && let Some(joiner) = self.registrar.home_of(id, self.out.no()).await
-            && let Some(manager) = self.managers.part(at)
+    pub(super) async fn handle_foreign_manager(&mut self, index: usize, id: &str, our_id: &str) {
+        if self.config.allow_multiple_swarms
+            && let Some(join_sender) = self.registrar.find_session(id, self.out.cluster_no()).await
+            && let Some(manager) = self.managers.detach(index)
         {
             let join = Join { managers: vec![manager], read_only: self.config.grant.is_none() };
-            let _ = joiner.send(join).await;
+            let _ = join_sender.send(join).await;
             return;
         }
-        let why = format!("belongs to another Swarm ({}, not {})", short(id), short(ours));
-        self.managers.failed(at, why);
+        let reason =
+            format!("belongs to another Swarm ({}, not {})", short_id(id), short_id(our_id));
+        self.managers.mark_failed(index, reason);
     }
 
     /// Waits until the session has a manager. Returns false if the session is shut down first.
-    pub(super) async fn has_managers(&mut self) -> bool {
+    pub(super) async fn wait_for_managers(&mut self) -> bool {
         while self.managers.len() == 0 {
             tokio::select! {
                 join = self.joins.recv() => {
                     let Some(join) = join else { return false };
-                    self.take_in(join).await;
-                    self.out.opened(self.managers.endpoint(0)).await;
+                    self.add_managers(join).await;
+                    self.out.report_opened(self.managers.endpoint(0)).await;
                 }
                 command = self.inbox.recv() => match command {
                     None => return false,
@@ -89,17 +96,17 @@ impl Actor {
         true
     }
 
-    pub(super) async fn take_in(&mut self, join: Join) {
+    pub(super) async fn add_managers(&mut self, join: Join) {
         self.managers.join(join.managers);
         if join.read_only {
             self.config.grant = None;
             self.config.shell = None;
         }
-        self.tell_managers().await;
+        self.report_managers().await;
     }
 }
 
 /// Returns the first 12 characters of an ID.
-fn short(id: &str) -> String {
+fn short_id(id: &str) -> String {
     id.chars().take(12).collect()
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     engine::{Engine, EngineError, LogRequest, LogStream},
-    session::{nodes::NodeEngines, protocol::LogWriterId},
+    session::{nodes::NodeEngines, protocol::LogSourceId},
 };
 
 /// The engines from which logs are read.
@@ -23,19 +23,20 @@ impl LogAccess {
     /// Opens a log on the engine that serves it.
     pub async fn open(
         &self,
-        of: &LogWriterId,
+        source: &LogSourceId,
         request: LogRequest,
     ) -> Result<LogStream, EngineError> {
-        match (of, &self.nodes) {
-            (LogWriterId::Task(task), _) => self.manager.task_logs(task, request).await,
-            (LogWriterId::Container(node, container), Some(nodes)) => {
+        match (source, &self.nodes) {
+            (LogSourceId::Task(task), _) => self.manager.task_logs(task, request).await,
+            (LogSourceId::Container(node, container), Some(nodes)) => {
                 let engine = nodes.engine(node).await;
-                let engine = engine.map_err(|no| EngineError::OutOfReach { said: no.why })?;
+                let engine = engine
+                    .map_err(|error| EngineError::NodeInaccessible { message: error.reason })?;
                 engine.container_logs(container, request).await
             }
-            (LogWriterId::Container(..), None) => {
-                Err(EngineError::OutOfReach { said: "only task logs are available here".into() })
-            }
+            (LogSourceId::Container(..), None) => Err(EngineError::NodeInaccessible {
+                message: "only task logs are available here".into(),
+            }),
         }
     }
 }

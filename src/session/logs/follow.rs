@@ -15,10 +15,10 @@ use std::{
 use tokio::{sync::Mutex, task::AbortHandle};
 
 use crate::session::{
-    jobs::caught,
+    jobs::catch_panic,
     logs::access::LogAccess,
-    outbox::{Gone, Out},
-    protocol::{Event, FollowedLog, LogWriterId, Token},
+    outbox::{EventSender, UiClosed},
+    protocol::{Event, FollowedLog, LogSourceId, Token},
 };
 use crate::{
     cluster::Timestamp,
@@ -26,27 +26,27 @@ use crate::{
 };
 
 /// Number of existing lines to read when a task's log is first opened.
-const TAIL: usize = 500;
+const DEFAULT_TAIL: usize = 500;
 /// Bounds of the backoff before a failed or closed stream is reopened.
-const FIRST_WAIT: Duration = Duration::from_secs(1);
-const LONGEST_WAIT: Duration = Duration::from_secs(30);
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Idle time after which a stream is checked for a stall. See moby#41733 and docker/cli#4678.
-const DOUBT: Duration = Duration::from_secs(10);
+const STALL_CHECK_DELAY: Duration = Duration::from_secs(10);
 /// Timeout for a one-off log read, such as a stall check.
-const LOOK: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The position at which to start reading a log for the first time.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::session) struct Begin {
+pub(in crate::session) struct StartPosition {
     /// Number of lines to read from the end of the log, or `None` for all lines.
     pub tail: Option<usize>,
     /// Skips lines older than this time.
     pub since: Option<Timestamp>,
 }
 
-impl Default for Begin {
+impl Default for StartPosition {
     fn default() -> Self {
-        Self { tail: Some(TAIL), since: None }
+        Self { tail: Some(DEFAULT_TAIL), since: None }
     }
 }
 
@@ -54,10 +54,10 @@ impl Default for Begin {
 #[derive(Debug, Default)]
 pub(in crate::session) struct Tails {
     view: Token,
-    begin: Begin,
-    running: HashMap<LogWriterId, AbortHandle>,
+    start: StartPosition,
+    running: HashMap<LogSourceId, AbortHandle>,
     /// Per-log state, which outlives a lost connection so that reading can resume.
-    known: HashMap<LogWriterId, Arc<LogState>>,
+    states: HashMap<LogSourceId, Arc<LogState>>,
 }
 
 /// The read state of one log.
@@ -66,8 +66,8 @@ struct LogState {
     /// Whether the task may still produce output.
     alive: AtomicBool,
     /// Whether an error was reported to the UI and no line has arrived since.
-    in_trouble: AtomicBool,
-    heard: Mutex<DeliveredLines>,
+    error_reported: AtomicBool,
+    delivered: Mutex<DeliveredLines>,
 }
 
 /// Tracks delivered lines in order to detect duplicates by timestamp and text.
@@ -80,7 +80,7 @@ struct DeliveredLines {
     newest: Option<Timestamp>,
     /// The newest timestamp of each output stream. The streams are timestamped independently and
     /// can be slightly out of order.
-    of_output: [Option<Timestamp>; 3],
+    newest_by_output: [Option<Timestamp>; 3],
     /// Fingerprints of the most recent lines, oldest first. `lookup` holds the same values as a
     /// set.
     recent: VecDeque<(Option<Timestamp>, u64)>,
@@ -90,9 +90,9 @@ struct DeliveredLines {
 }
 
 /// Maximum number of logs to keep state for. Watching a crash loop for weeks creates many tasks.
-const KNOWN: usize = 1_024;
+const MAX_TRACKED_LOGS: usize = 1_024;
 /// Number of lines remembered per task for duplicate detection.
-const RECENT: usize = 4_096;
+const DEDUP_WINDOW: usize = 4_096;
 
 impl DeliveredLines {
     fn key(frame: &LogFrame) -> (Option<Timestamp>, u64) {
@@ -103,13 +103,13 @@ impl DeliveredLines {
 
     /// Returns true if the line was already delivered. A line older than every remembered line
     /// counts as delivered, because it can only come from a node resending its log.
-    fn knows(&self, frame: &LogFrame) -> bool {
-        if frame.at.is_none() || frame.at > self.of_output[output(frame)] {
+    fn is_duplicate(&self, frame: &LogFrame) -> bool {
+        if frame.at.is_none() || frame.at > self.newest_by_output[output(frame)] {
             return false;
         }
-        let forgotten = self.recent.len() == RECENT
+        let is_before_window = self.recent.len() == DEDUP_WINDOW
             && self.recent.front().is_some_and(|(oldest, _)| frame.at < *oldest);
-        self.closed || forgotten || self.lookup.contains(&Self::key(frame))
+        self.closed || is_before_window || self.lookup.contains(&Self::key(frame))
     }
 
     /// Frees the fingerprints once the log has ended and has been delivered in full.
@@ -119,14 +119,14 @@ impl DeliveredLines {
         self.closed = true;
     }
 
-    fn note(&mut self, frame: (Option<Timestamp>, usize, (Option<Timestamp>, u64))) {
+    fn record(&mut self, frame: (Option<Timestamp>, usize, (Option<Timestamp>, u64))) {
         let (at, output, key) = frame;
         if at.is_none() {
             return;
         }
         self.newest = self.newest.max(at);
-        self.of_output[output] = self.of_output[output].max(at);
-        if self.recent.len() == RECENT
+        self.newest_by_output[output] = self.newest_by_output[output].max(at);
+        if self.recent.len() == DEDUP_WINDOW
             && let Some(oldest) = self.recent.pop_front()
         {
             self.lookup.remove(&oldest);
@@ -145,41 +145,47 @@ fn output(frame: &LogFrame) -> usize {
 }
 
 impl Tails {
-    /// Creates an empty set whose streams start at `begin` instead of the default position.
-    pub fn beginning(begin: Begin) -> Self {
+    /// Creates an empty set whose streams start at `start` instead of the default position.
+    pub fn starting_at(start: StartPosition) -> Self {
         let mut tails = Self::default();
-        tails.begin = begin;
+        tails.start = start;
         tails
     }
 
     /// Replaces the set of followed logs. Streams for logs that stay in the set keep running.
-    pub fn set(&mut self, access: &LogAccess, out: &Out, view: Token, logs: &[FollowedLog]) {
+    pub fn set(
+        &mut self,
+        access: &LogAccess,
+        out: &EventSender,
+        view: Token,
+        logs: &[FollowedLog],
+    ) {
         if view != self.view {
             self.pause();
-            self.known.clear();
+            self.states.clear();
             self.view = view;
         }
-        self.running.retain(|of, handle| {
-            let keep = logs.iter().any(|log| log.of == *of);
+        self.running.retain(|source, handle| {
+            let keep = logs.iter().any(|log| log.source == *source);
             if !keep {
                 handle.abort();
             }
             keep
         });
-        if self.known.len() > KNOWN {
-            self.known.retain(|of, _| self.running.contains_key(of));
+        if self.states.len() > MAX_TRACKED_LOGS {
+            self.states.retain(|source, _| self.running.contains_key(source));
         }
-        for wanted in logs {
-            let known = Arc::clone(self.known.entry(wanted.of.clone()).or_default());
-            known.alive.store(wanted.alive, Ordering::Relaxed);
-            self.running.entry(wanted.of.clone()).or_insert_with(|| {
+        for log_to_follow in logs {
+            let state = Arc::clone(self.states.entry(log_to_follow.source.clone()).or_default());
+            state.alive.store(log_to_follow.alive, Ordering::Relaxed);
+            self.running.entry(log_to_follow.source.clone()).or_insert_with(|| {
                 let tail = Tail {
                     access: access.clone(),
                     out: out.clone(),
                     view,
-                    of: wanted.of.clone(),
-                    begin: self.begin,
-                    known,
+                    source: log_to_follow.source.clone(),
+                    start: self.start,
+                    state,
                 };
                 tokio::spawn(tail.follow()).abort_handle()
             });
@@ -201,44 +207,48 @@ impl Drop for Tails {
 }
 
 /// Loads lines older than each log's given timestamp, if the engine still has them.
-pub(in crate::session) fn older(
+pub(in crate::session) fn load_older_lines(
     access: &LogAccess,
-    out: &Out,
+    out: &EventSender,
     view: Token,
-    logs: Vec<(LogWriterId, Timestamp, usize)>,
+    logs: Vec<(LogSourceId, Timestamp, usize)>,
 ) {
-    for (of, before, have) in logs {
+    for (source, before, loaded_count) in logs {
         let (access, out) = (access.clone(), out.clone());
         tokio::spawn(async move {
-            let request = LogRequest { follow: false, tail: Some(have + TAIL * 2), since: None };
-            let mut found = Vec::new();
+            let request = LogRequest {
+                follow: false,
+                tail: Some(loaded_count + DEFAULT_TAIL * 2),
+                since: None,
+            };
+            let mut lines = Vec::new();
             let read = async {
-                let mut stream = access.open(&of, request).await?;
+                let mut stream = access.open(&source, request).await?;
                 while let Some(frames) = stream.next().await? {
-                    found.extend(frames.into_iter().filter(|f| f.at.is_some_and(|at| at < before)));
+                    lines.extend(frames.into_iter().filter(|f| f.at.is_some_and(|at| at < before)));
                 }
                 Ok::<_, EngineError>(())
             };
             // Ignore errors, because a partial result is still useful.
-            let _ = caught(&access.endpoint(), tokio::time::timeout(LOOK, read)).await;
-            let _ = out.send(Event::OlderLines(view, of, found)).await;
+            let _ = catch_panic(&access.endpoint(), tokio::time::timeout(READ_TIMEOUT, read)).await;
+            let _ = out.send(Event::OlderLines(view, source, lines)).await;
         });
     }
 }
 
 struct Tail {
     access: LogAccess,
-    out: Out,
+    out: EventSender,
     view: Token,
-    of: LogWriterId,
-    begin: Begin,
-    known: Arc<LogState>,
+    source: LogSourceId,
+    start: StartPosition,
+    state: Arc<LogState>,
 }
 
 /// The reason that reading from a stream stopped.
 enum StreamEnd {
     /// The UI has closed.
-    Gone,
+    UiClosed,
     /// The engine closed the stream normally.
     Clean,
     /// The stream stalled or failed.
@@ -246,115 +256,115 @@ enum StreamEnd {
 }
 
 /// The result of checking an idle stream for a stall.
-enum SilenceCheck {
+enum StallCheck {
     /// The task has produced no new output.
-    Nothing,
+    Idle,
     /// The log has newer lines that the stream did not deliver.
-    Newer,
+    Stalled,
     /// The second request could not read the log either.
-    Unread(String),
+    Unreadable(String),
 }
 
 /// The error shown when the engine opens a log but never sends any data.
-pub(in crate::session) const NO_ANSWER: &str = "the node is not responding";
+pub(in crate::session) const NODE_NOT_RESPONDING: &str = "the node is not responding";
 
 impl Tail {
     async fn follow(self) {
-        let mut wait = FIRST_WAIT;
+        let mut delay = MIN_RETRY_DELAY;
         loop {
-            let began = Instant::now();
-            let alive = self.known.alive.load(Ordering::Relaxed);
-            let read = caught(&self.access.endpoint(), self.stream(alive)).await;
-            let (end, heard_any) =
-                read.unwrap_or_else(|fault| (StreamEnd::Broken(Some(fault)), false));
+            let started_at = Instant::now();
+            let alive = self.state.alive.load(Ordering::Relaxed);
+            let read = catch_panic(&self.access.endpoint(), self.stream(alive)).await;
+            let (end, received_any) =
+                read.unwrap_or_else(|panic_error| (StreamEnd::Broken(Some(panic_error)), false));
             match end {
-                StreamEnd::Gone => return,
+                StreamEnd::UiClosed => return,
                 // The task has stopped, so its log is complete.
                 StreamEnd::Clean if !alive => {
-                    self.known.heard.lock().await.close();
-                    let _ = self.out.send(Event::LogEnd(self.view, self.of.clone())).await;
+                    self.state.delivered.lock().await.close();
+                    let _ = self.out.send(Event::LogEnd(self.view, self.source.clone())).await;
                     return;
                 }
                 StreamEnd::Clean | StreamEnd::Broken(None) => {}
                 StreamEnd::Broken(Some(error)) => {
-                    self.known.in_trouble.store(true, Ordering::Relaxed);
-                    if self.trouble(Some(error.to_string())).await.is_err() {
+                    self.state.error_reported.store(true, Ordering::Relaxed);
+                    if self.report_error(Some(error.to_string())).await.is_err() {
                         return;
                     }
                 }
             }
             // Retry quickly after a brief outage, and back off if the engine stays unavailable.
-            wait = if heard_any || began.elapsed() > LONGEST_WAIT {
-                FIRST_WAIT
+            delay = if received_any || started_at.elapsed() > MAX_RETRY_DELAY {
+                MIN_RETRY_DELAY
             } else {
-                (wait * 2).min(LONGEST_WAIT)
+                (delay * 2).min(MAX_RETRY_DELAY)
             };
-            tokio::time::sleep(wait).await;
+            tokio::time::sleep(delay).await;
         }
     }
 
-    async fn trouble(&self, why: Option<String>) -> Result<(), Gone> {
-        self.out.send(Event::LogTrouble(self.view, self.of.clone(), why)).await
+    async fn report_error(&self, reason: Option<String>) -> Result<(), UiClosed> {
+        self.out.send(Event::LogError(self.view, self.source.clone(), reason)).await
     }
 
     /// Reads one stream to the end. Also returns whether it delivered any new lines.
     async fn stream(&self, follow: bool) -> (StreamEnd, bool) {
-        let from = self.known.heard.lock().await.newest;
+        let from = self.state.delivered.lock().await.newest;
         let resumed = from.is_some();
         let request = LogRequest {
             follow,
-            tail: if resumed { None } else { self.begin.tail },
-            since: from.or(self.begin.since),
+            tail: if resumed { None } else { self.start.tail },
+            since: from.or(self.start.since),
         };
-        let mut stream = match self.access.open(&self.of, request).await {
+        let mut stream = match self.access.open(&self.source, request).await {
             Ok(stream) => stream,
             Err(error) => return (StreamEnd::Broken(Some(error)), false),
         };
         // A resumed stream should start by repeating the last delivered lines. If it does not, the
         // engine has rotated its log files and the lines in between are lost.
         let mut overlapped = !resumed;
-        let mut any = false;
+        let mut received_any = false;
         loop {
             let frames = match self.next(&mut stream, follow).await {
                 Ok(Some(frames)) => frames,
-                Ok(None) => return (StreamEnd::Clean, any),
-                Err(error) => return (StreamEnd::Broken(error), any),
+                Ok(None) => return (StreamEnd::Clean, received_any),
+                Err(error) => return (StreamEnd::Broken(error), received_any),
             };
             // Hold the lock while sending so that an aborted stream cannot cause duplicate lines.
-            let mut heard = self.known.heard.lock().await;
-            let mut fresh = Vec::with_capacity(frames.len());
+            let mut delivered = self.state.delivered.lock().await;
+            let mut new_frames = Vec::with_capacity(frames.len());
             for frame in frames {
-                if heard.knows(&frame) {
+                if delivered.is_duplicate(&frame) {
                     overlapped = true;
                     continue;
                 }
                 if !std::mem::replace(&mut overlapped, true)
                     && let (Some(from), Some(to)) = (from, frame.at)
                 {
-                    let gap = Event::LogGap(self.view, self.of.clone(), from, to);
+                    let gap = Event::LogGap(self.view, self.source.clone(), from, to);
                     if self.out.send(gap).await.is_err() {
-                        return (StreamEnd::Gone, any);
+                        return (StreamEnd::UiClosed, received_any);
                     }
                 }
-                fresh.push(frame);
+                new_frames.push(frame);
             }
-            if fresh.is_empty() {
+            if new_frames.is_empty() {
                 continue;
             }
-            any = true;
-            if self.known.in_trouble.swap(false, Ordering::Relaxed)
-                && self.trouble(None).await.is_err()
+            received_any = true;
+            if self.state.error_reported.swap(false, Ordering::Relaxed)
+                && self.report_error(None).await.is_err()
             {
-                return (StreamEnd::Gone, any);
+                return (StreamEnd::UiClosed, received_any);
             }
-            let notes: Vec<_> =
-                fresh.iter().map(|f| (f.at, output(f), DeliveredLines::key(f))).collect();
-            let lines = Event::Lines(self.view, self.of.clone(), fresh);
+            let entries: Vec<_> =
+                new_frames.iter().map(|f| (f.at, output(f), DeliveredLines::key(f))).collect();
+            let lines = Event::Lines(self.view, self.source.clone(), new_frames);
             if self.out.send(lines).await.is_err() {
-                return (StreamEnd::Gone, any);
+                return (StreamEnd::UiClosed, received_any);
             }
-            for note in notes {
-                heard.note(note);
+            for entry in entries {
+                delivered.record(entry);
             }
         }
     }
@@ -372,49 +382,49 @@ impl Tail {
         if !follow {
             return stream.next().await.map_err(Some);
         }
-        let mut patience = DOUBT;
+        let mut idle_timeout = STALL_CHECK_DELAY;
         loop {
-            let found = tokio::select! {
+            let check = tokio::select! {
                 next = stream.next() => return next.map_err(Some),
-                found = self.look_beside(patience) => found,
+                check = self.check_for_stall(idle_timeout) => check,
             };
-            let (told, why) = match found {
-                SilenceCheck::Newer => return Err(None),
-                SilenceCheck::Nothing => {
-                    (self.known.in_trouble.swap(false, Ordering::Relaxed), None)
+            let (should_report, reason) = match check {
+                StallCheck::Stalled => return Err(None),
+                StallCheck::Idle => {
+                    (self.state.error_reported.swap(false, Ordering::Relaxed), None)
                 }
-                SilenceCheck::Unread(why) => {
-                    (!self.known.in_trouble.swap(true, Ordering::Relaxed), Some(why))
+                StallCheck::Unreadable(reason) => {
+                    (!self.state.error_reported.swap(true, Ordering::Relaxed), Some(reason))
                 }
             };
             // Check again soon after an error, but back off if the task is merely idle.
-            patience = if why.is_some() { DOUBT } else { patience * 2 };
-            if told && self.trouble(why).await.is_err() {
+            idle_timeout = if reason.is_some() { STALL_CHECK_DELAY } else { idle_timeout * 2 };
+            if should_report && self.report_error(reason).await.is_err() {
                 // The UI has closed. The caller notices when it sends the next lines.
                 return stream.next().await.map_err(Some);
             }
         }
     }
 
-    /// Waits for `patience` and then checks for a stall with a second request.
-    async fn look_beside(&self, patience: Duration) -> SilenceCheck {
-        tokio::time::sleep(patience).await;
-        let last = self.known.heard.lock().await.newest;
+    /// Waits for `idle_timeout` and then checks for a stall with a second request.
+    async fn check_for_stall(&self, idle_timeout: Duration) -> StallCheck {
+        tokio::time::sleep(idle_timeout).await;
+        let last = self.state.delivered.lock().await.newest;
         let request = LogRequest { follow: false, tail: Some(1), since: None };
-        let look = async {
-            let mut stream = self.access.open(&self.of, request).await?;
+        let read_newest = async {
+            let mut stream = self.access.open(&self.source, request).await?;
             let mut newest = None;
             while let Some(frames) = stream.next().await? {
                 newest = frames.iter().map(|f| f.at).max().unwrap_or(newest).max(newest);
             }
             Ok::<_, EngineError>(newest)
         };
-        match tokio::time::timeout(LOOK, look).await {
-            Ok(Ok(newest)) if last.is_some() && newest > last => SilenceCheck::Newer,
-            Ok(Err(EngineError::LogBroke { said })) => SilenceCheck::Unread(said),
+        match tokio::time::timeout(READ_TIMEOUT, read_newest).await {
+            Ok(Ok(newest)) if last.is_some() && newest > last => StallCheck::Stalled,
+            Ok(Err(EngineError::LogStream { message })) => StallCheck::Unreadable(message),
             // A lost connection is reported by the main stream.
-            Ok(_) => SilenceCheck::Nothing,
-            Err(_) => SilenceCheck::Unread(NO_ANSWER.into()),
+            Ok(_) => StallCheck::Idle,
+            Err(_) => StallCheck::Unreadable(NODE_NOT_RESPONDING.into()),
         }
     }
 }
@@ -431,61 +441,65 @@ mod tests {
         LogFrame { at: Some(Timestamp::from_nanos(at)), output: Output::Stdout, text: text.into() }
     }
 
-    fn tell(heard: &mut DeliveredLines, frame: &LogFrame) {
-        heard.note((frame.at, output(frame), DeliveredLines::key(frame)));
+    fn deliver(delivered: &mut DeliveredLines, frame: &LogFrame) {
+        delivered.record((frame.at, output(frame), DeliveredLines::key(frame)));
     }
 
     #[test]
     fn resent_lines_are_duplicates_and_new_lines_are_not() {
-        let mut heard = DeliveredLines::default();
+        let mut delivered = DeliveredLines::default();
         for at in 1..=10 {
-            tell(&mut heard, &frame(at, "x"));
+            deliver(&mut delivered, &frame(at, "x"));
         }
-        assert!(heard.knows(&frame(10, "x")) && heard.knows(&frame(3, "x")));
-        assert!(!heard.knows(&frame(11, "x")), "newer line");
-        assert!(!heard.knows(&frame(10, "y")), "different line with the same timestamp");
-        assert!(!heard.knows(&frame(3, "y")), "the clock was set back slightly");
+        assert!(delivered.is_duplicate(&frame(10, "x")) && delivered.is_duplicate(&frame(3, "x")));
+        assert!(!delivered.is_duplicate(&frame(11, "x")), "newer line");
+        assert!(!delivered.is_duplicate(&frame(10, "y")), "different line with the same timestamp");
+        assert!(!delivered.is_duplicate(&frame(3, "y")), "the clock was set back slightly");
         let late = LogFrame { output: Output::Stderr, ..frame(5, "x") };
-        assert!(!heard.knows(&late), "stderr lags behind stdout");
+        assert!(!delivered.is_duplicate(&late), "stderr lags behind stdout");
     }
 
     #[test]
     fn resent_log_longer_than_the_window_is_all_duplicates() {
-        let mut heard = DeliveredLines::default();
+        let mut delivered = DeliveredLines::default();
         for at in 1..=10_000 {
-            tell(&mut heard, &frame(at, "x"));
+            deliver(&mut delivered, &frame(at, "x"));
         }
-        assert!((1..=10_000).all(|at| heard.knows(&frame(at, "x"))));
-        assert_eq!(heard.lookup.len(), RECENT);
-        heard.close();
-        assert!((1..=10_000).all(|at| heard.knows(&frame(at, "x"))) && heard.lookup.is_empty());
+        assert!((1..=10_000).all(|at| delivered.is_duplicate(&frame(at, "x"))));
+        assert_eq!(delivered.lookup.len(), DEDUP_WINDOW);
+        delivered.close();
+        assert!(
+            (1..=10_000).all(|at| delivered.is_duplicate(&frame(at, "x")))
+                && delivered.lookup.is_empty()
+        );
     }
 
     #[test]
     fn old_line_on_another_stream_or_without_timestamp_is_not_a_duplicate() {
-        let mut heard = DeliveredLines::default();
+        let mut delivered = DeliveredLines::default();
         for at in 1..=10_000 {
-            tell(&mut heard, &frame(at, "x"));
+            deliver(&mut delivered, &frame(at, "x"));
         }
         let late = LogFrame { output: Output::Stderr, ..frame(5, "x") };
-        let timeless = LogFrame { at: None, ..frame(5, "x") };
-        assert!(!heard.knows(&late) && !heard.knows(&timeless));
-        heard.close();
-        assert!(!heard.knows(&timeless));
+        let without_timestamp = LogFrame { at: None, ..frame(5, "x") };
+        assert!(!delivered.is_duplicate(&late) && !delivered.is_duplicate(&without_timestamp));
+        delivered.close();
+        assert!(!delivered.is_duplicate(&without_timestamp));
     }
 
     #[tokio::test]
     async fn state_of_unfollowed_logs_is_eventually_evicted() {
         let manager = Engine::new(Connector::new(Endpoint::Unix("/none".into())));
-        let (access, (out, _told)) = (LogAccess { manager, nodes: None }, Out::alone(1));
+        let (access, (out, _told)) =
+            (LogAccess { manager, nodes: None }, EventSender::standalone(1));
         let mut tails = Tails::default();
-        let of = |n: usize| LogWriterId::Task(format!("t{n}").as_str().into());
-        let task = |n: usize| FollowedLog { of: of(n), alive: true };
-        for n in 0..3 * KNOWN {
+        let source = |n: usize| LogSourceId::Task(format!("t{n}").as_str().into());
+        let task = |n: usize| FollowedLog { source: source(n), alive: true };
+        for n in 0..3 * MAX_TRACKED_LOGS {
             tails.set(&access, &out, Token(1), &[task(n), task(n + 1)]);
-            assert!(tails.known.len() <= KNOWN + 2 && tails.running.len() == 2);
+            assert!(tails.states.len() <= MAX_TRACKED_LOGS + 2 && tails.running.len() == 2);
         }
         // The read position of a log that is still followed is never evicted.
-        assert!(tails.known.contains_key(&of(3 * KNOWN)));
+        assert!(tails.states.contains_key(&source(3 * MAX_TRACKED_LOGS)));
     }
 }

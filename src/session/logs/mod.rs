@@ -15,27 +15,27 @@ use std::{
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::session::{
-    clock::wall,
+    clock::wall_clock,
     jobs::Jobs,
     logs::{
         access::LogAccess,
-        follow::{Begin, NO_ANSWER, Tails},
-        silence::{Overdue, Silence},
+        follow::{NODE_NOT_RESPONDING, StartPosition, Tails},
+        silence::{Overdue, SilenceTracker},
     },
-    outbox::Out,
-    protocol::{Event, FollowedLog, LogWriterId, SessionEvent, Token},
-    watch::{lists::ended, refusals::or_refused},
+    outbox::EventSender,
+    protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
+    watch::{lists::task_list_end_deltas, refusals::catch_rejection},
 };
 use crate::{
-    cluster::{Delta, ListId, Part, Scope, ServiceId, Since, Store, TaskId, Timestamp},
+    cluster::{Delta, ListId, ListScope, ServiceId, Since, StatePart, Store, TaskId, Timestamp},
     connect::Connector,
     engine::{Engine, EngineError, LogFrame, Output, ServiceReader},
 };
 
 /// Interval between refreshes of the task list.
-const LOOK: Duration = Duration::from_secs(2);
+const TASK_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between checks for unresponsive logs.
-const TICK: Duration = Duration::from_millis(500);
+const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const VIEW: Token = Token(1);
 const NO_LOG_DRIVER: &str = "the log driver 'none' stores no logs. Choose another with 'docker service update --log-driver'.";
 
@@ -72,19 +72,19 @@ pub struct LogLine {
 
 /// An event produced while reading logs.
 #[derive(Debug)]
-pub enum LogSaid {
+pub enum LogEvent {
     /// The tasks whose logs are being read. Until a task sends a line or finishes, it may still
     /// produce lines older than those of the other tasks.
-    Reading(Vec<TaskId>),
+    Started(Vec<TaskId>),
     /// A task's log has ended or is idle, so other tasks' lines no longer need to wait for it.
-    Quiet(TaskId),
+    Idle(TaskId),
     /// Lines from one task, in order.
     Lines(Vec<LogLine>),
     /// A warning that a log is unreadable or incomplete.
-    Trouble(String),
+    Warning(String),
 }
 
-/// Reads logs and sends them to `said` until they end or, with `follow`, until the receiver is
+/// Reads logs and sends them to `output` until they end or, with `follow`, until the receiver is
 /// dropped. Returns the number of tasks whose logs could not be read in full.
 ///
 /// # Errors
@@ -92,170 +92,171 @@ pub enum LogSaid {
 pub async fn read_logs(
     connector: Connector,
     query: LogQuery,
-    said: mpsc::Sender<LogSaid>,
+    output: mpsc::Sender<LogEvent>,
 ) -> Result<usize, String> {
     let mut engine = Engine::new(connector);
-    let probe = engine.probe(wall).await.map_err(|e| e.to_string())?;
-    let mut reading = Reading { engine, store: Store::default(), ids: Vec::new(), list: 0 };
-    reading.store.apply(Delta::Cluster(probe.info), wall());
-    reading.services(&query.services).await?;
-    let (out, mut told) = Out::alone(256);
-    let now = wall().shifted(probe.skew);
-    let since = query.since.map(|since| since.before(now));
-    let mut tails = Tails::beginning(Begin { tail: query.tail, since });
-    let access = LogAccess { manager: reading.engine.clone(), nodes: None };
-    let mut silence = Silence::default();
+    let probe = engine.probe(wall_clock).await.map_err(|e| e.to_string())?;
+    let mut context = LogContext { engine, store: Store::default(), ids: Vec::new(), list: 0 };
+    context.store.apply(Delta::Cluster(probe.info), wall_clock());
+    context.resolve_services(&query.services).await?;
+    let (out, mut receiver) = EventSender::standalone(256);
+    let now = wall_clock().add_nanos(probe.skew);
+    let since = query.since.map(|since| since.resolve(now));
+    let mut tails = Tails::starting_at(StartPosition { tail: query.tail, since });
+    let access = LogAccess { manager: context.engine.clone(), nodes: None };
+    let mut silence = SilenceTracker::default();
     let mut unread: HashMap<TaskId, String> = HashMap::new();
     // Enforce the limit here, because an engine may ignore it and keep sending.
-    let most = query.tail.filter(|_| !query.follow);
-    let mut read: HashMap<TaskId, usize> = HashMap::new();
-    let mut look = tokio::time::interval(LOOK);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut lists = Jobs::new(reading.engine.endpoint().to_string());
+    let max_lines = query.tail.filter(|_| !query.follow);
+    let mut line_count: HashMap<TaskId, usize> = HashMap::new();
+    let mut refresh = tokio::time::interval(TASK_REFRESH_INTERVAL);
+    refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut lists = Jobs::new(context.engine.endpoint().to_string());
     let mut is_listing = false;
-    let mut first = true;
+    let mut is_first_list = true;
     // An incomplete task list counts as one missing log.
     let mut has_gaps = false;
     let missing = |unread: &HashMap<_, _>, gaps| unread.len() + usize::from(gaps);
     loop {
-        let waiting = Instant::now();
-        let mut news: Vec<LogSaid> = Vec::new();
+        let wait_started_at = Instant::now();
+        let mut pending: Vec<LogEvent> = Vec::new();
         tokio::select! {
-            _ = look.tick(), if !is_listing && (first || query.follow) => {
+            _ = refresh.tick(), if !is_listing && (is_first_list || query.follow) => {
                 is_listing = true;
-                lists.spawn(reading.list());
+                lists.spawn(context.list());
             }
             // The list request runs as a job so that logs keep streaming even if it hangs.
-            Some(listed) = lists.next() => {
+            Some(result) = lists.next() => {
                 is_listing = false;
-                match listed.and_then(|listed| listed) {
-                    Err(error) if first => return Err(error.to_string()),
+                match result.and_then(|result| result) {
+                    Err(error) if is_first_list => return Err(error.to_string()),
                     // The list is requested again on the next tick.
                     Err(_) => {}
                     Ok(deltas) => {
-                        let mut tasks = reading.tasks(deltas, query.follow);
+                        let mut tasks = context.tasks(deltas, query.follow);
                         tasks.retain(|log| {
-                            let Some(task) = log.of.task().filter(|id| reading.discards_logs(id)) else {
+                            let Some(task) = log.source.task().filter(|id| context.discards_logs(id)) else {
                                 return true;
                             };
-                            news.extend(reading.unread(&mut unread, task.clone(), NO_LOG_DRIVER.into()));
+                            pending.extend(context.record_unreadable(&mut unread, task.clone(), NO_LOG_DRIVER.into()));
                             false
                         });
-                        if first {
-                            let ids = tasks.iter().filter_map(|log| log.of.task().cloned());
+                        if is_first_list {
+                            let ids = tasks.iter().filter_map(|log| log.source.task().cloned());
                             let ids: Vec<TaskId> = ids.collect();
-                            if let Some(why) = reading.store.unread().why(Part::Tasks) {
+                            if let Some(reason) = context.store.unavailable().reason(StatePart::Tasks) {
                                 has_gaps = true;
-                                let said = format!("some logs are missing because tasks cannot be read: {why}");
-                                news.push(LogSaid::Trouble(said));
+                                let output = format!("some logs are missing because tasks cannot be read: {reason}");
+                                pending.push(LogEvent::Warning(output));
                             }
-                            silence.begin(ids.iter().cloned());
-                            news.push(LogSaid::Reading(ids));
+                            silence.start(ids.iter().cloned());
+                            pending.push(LogEvent::Started(ids));
                         }
                         tails.set(&access, &out, VIEW, &tasks);
-                        first = false;
+                        is_first_list = false;
                     }
                 }
             }
-            () = tokio::time::sleep(TICK), if !first && !query.follow => {
-                silence.wait(waiting.elapsed().min(TICK * 2));
+            () = tokio::time::sleep(SILENCE_CHECK_INTERVAL), if !is_first_list && !query.follow => {
+                silence.add_wait_time(wait_started_at.elapsed().min(SILENCE_CHECK_INTERVAL * 2));
             }
-            event = told.recv() => {
-                silence.wait(waiting.elapsed().min(TICK));
+            event = receiver.recv() => {
+                silence.add_wait_time(wait_started_at.elapsed().min(SILENCE_CHECK_INTERVAL));
                 let Some(SessionEvent::Cluster(_, event)) = event else {
                     return Ok(missing(&unread, has_gaps));
                 };
                 match event {
-                    Event::Lines(_, LogWriterId::Task(task), mut frames) => {
-                        silence.heard(&task);
-                        let read = read.entry(task.clone()).or_default();
-                        if let Some(most) = most {
-                            frames.truncate(most - *read);
+                    Event::Lines(_, LogSourceId::Task(task), mut frames) => {
+                        silence.record_activity(&task);
+                        let line_count = line_count.entry(task.clone()).or_default();
+                        if let Some(max_lines) = max_lines {
+                            frames.truncate(max_lines - *line_count);
                         }
-                        *read += frames.len();
-                        let is_all = most == Some(*read);
+                        *line_count += frames.len();
+                        let reached_limit = max_lines == Some(*line_count);
                         if query.follow {
                             unread.remove(&task);
                         }
-                        news.push(LogSaid::Lines(reading.lines(&task, frames)));
-                        if is_all {
+                        pending.push(LogEvent::Lines(context.lines(&task, frames)));
+                        if reached_limit {
                             silence.close(&task);
-                            news.push(LogSaid::Quiet(task));
+                            pending.push(LogEvent::Idle(task));
                         }
                     }
-                    Event::LogTrouble(_, LogWriterId::Task(task), Some(why)) => {
+                    Event::LogError(_, LogSourceId::Task(task), Some(reason)) => {
                         // Without `follow`, do not wait for an unreadable log.
                         silence.close(&task);
-                        let why = reading.why_silent(&task).unwrap_or(why);
-                        news.push(LogSaid::Quiet(task.clone()));
-                        news.extend(reading.unread(&mut unread, task, why));
+                        let reason = context.silence_reason(&task).unwrap_or(reason);
+                        pending.push(LogEvent::Idle(task.clone()));
+                        pending.extend(context.record_unreadable(&mut unread, task, reason));
                     }
-                    Event::LogTrouble(_, LogWriterId::Task(task), None) => {
+                    Event::LogError(_, LogSourceId::Task(task), None) => {
                         unread.remove(&task);
                     }
-                    Event::LogGap(_, LogWriterId::Task(task), from, to) => {
-                        let name = reading.name(&task);
-                        let secs = from.until(to) as f64 / 1e9;
-                        news.push(LogSaid::Trouble(format!("{name}: {secs:.1} s gap in the log")));
+                    Event::LogGap(_, LogSourceId::Task(task), from, to) => {
+                        let name = context.name(&task);
+                        let secs = from.nanos_until(to) as f64 / 1e9;
+                        pending.push(LogEvent::Warning(format!("{name}: {secs:.1} s gap in the log")));
                     }
-                    Event::LogEnd(_, LogWriterId::Task(task)) => {
+                    Event::LogEnd(_, LogSourceId::Task(task)) => {
                         silence.close(&task);
                         unread.remove(&task);
-                        news.push(LogSaid::Quiet(task));
+                        pending.push(LogEvent::Idle(task));
                     }
                     _ => {}
                 }
             }
         }
-        if !first && !query.follow {
-            let explained = |task: &TaskId| reading.why_silent(task).is_some();
-            for overdue in silence.overdue(since.is_some(), explained) {
+        if !is_first_list && !query.follow {
+            let has_known_cause = |task: &TaskId| context.silence_reason(task).is_some();
+            for overdue in silence.overdue(since.is_some(), has_known_cause) {
                 match overdue {
-                    Overdue::Release(task) => news.push(LogSaid::Quiet(task)),
-                    Overdue::Unread(task) => {
-                        let why = reading.why_silent(&task);
-                        let why = why.unwrap_or_else(|| NO_ANSWER.to_owned());
-                        news.push(LogSaid::Quiet(task.clone()));
-                        news.extend(reading.unread(&mut unread, task, why));
+                    Overdue::Release(task) => pending.push(LogEvent::Idle(task)),
+                    Overdue::Unreadable(task) => {
+                        let reason = context.silence_reason(&task);
+                        let reason = reason.unwrap_or_else(|| NODE_NOT_RESPONDING.to_owned());
+                        pending.push(LogEvent::Idle(task.clone()));
+                        pending.extend(context.record_unreadable(&mut unread, task, reason));
                     }
                 }
             }
         }
-        for news in news {
-            if said.send(news).await.is_err() {
+        for pending in pending {
+            if output.send(pending).await.is_err() {
                 return Ok(missing(&unread, has_gaps));
             }
         }
-        if !first && !query.follow && silence.is_over() {
+        if !is_first_list && !query.follow && silence.is_empty() {
             return Ok(missing(&unread, has_gaps));
         }
     }
 }
 
-struct Reading {
+struct LogContext {
     engine: Engine,
     store: Store,
     ids: Vec<ServiceId>,
     list: u64,
 }
 
-impl Reading {
-    async fn services(&mut self, names: &[String]) -> Result<(), String> {
-        let nodes = or_refused(self.engine.nodes()).await.map_err(|e| e.to_string())?;
+impl LogContext {
+    async fn resolve_services(&mut self, names: &[String]) -> Result<(), String> {
+        let nodes = catch_rejection(self.engine.nodes()).await.map_err(|e| e.to_string())?;
         let mut reader = ServiceReader::default();
         let services = self.engine.services(&mut reader, false).await;
         let (services, _) = services.map_err(|e| e.to_string())?;
         // If nodes cannot be listed, lines show the node ID instead of the hostname.
         if let Ok((nodes, _)) = nodes {
-            self.store.apply(Delta::Nodes(nodes.items), wall());
+            self.store.apply(Delta::Nodes(nodes.items), wall_clock());
         }
-        self.store.apply(Delta::Services(services.items), wall());
+        self.store.apply(Delta::Services(services.items), wall_clock());
         for name in names {
-            let found = self.store.service_called(name).into_iter();
+            let found = self.store.resolve_service(name).into_iter();
             let mut found: Vec<ServiceId> = found.map(|s| s.id.clone()).collect();
             if found.is_empty() {
-                let of_stack = self.store.services().filter(|s| s.stack.as_deref() == Some(name));
-                found = of_stack.map(|s| s.id.clone()).collect();
+                let stack_services =
+                    self.store.services().filter(|s| s.stack.as_deref() == Some(name));
+                found = stack_services.map(|s| s.id.clone()).collect();
             }
             if found.is_empty() {
                 return Err(format!(
@@ -271,15 +272,15 @@ impl Reading {
     fn list(&mut self) -> impl Future<Output = Result<Vec<Delta>, EngineError>> + Send + 'static {
         self.list += 1;
         let list = ListId(self.list);
-        let scope = Scope::Services(self.ids.clone());
+        let scope = ListScope::Services(self.ids.clone());
         let engine = self.engine.clone();
         async move {
             let mut tasks = engine.tasks(&scope).await?;
             let mut deltas = vec![Delta::TasksBegin(list, scope)];
-            while let Some(piece) = tasks.next().await? {
-                deltas.push(Delta::Tasks(list, piece));
+            while let Some(chunk) = tasks.next().await? {
+                deltas.push(Delta::Tasks(list, chunk));
             }
-            deltas.extend(ended(&tasks, list));
+            deltas.extend(task_list_end_deltas(&tasks, list));
             Ok(deltas)
         }
     }
@@ -288,27 +289,27 @@ impl Reading {
     /// only up to its current end.
     fn tasks(&mut self, deltas: Vec<Delta>, follow: bool) -> Vec<FollowedLog> {
         for delta in deltas {
-            self.store.apply(delta, wall());
+            self.store.apply(delta, wall_clock());
         }
         let all = self.ids.iter().flat_map(|id| self.store.tasks_of(id));
         let with_log = all.filter(|t| t.container.is_some());
         let alive = |t: &crate::cluster::Task| follow && !t.state.is_terminal();
-        with_log.map(|t| FollowedLog { of: t.id.clone().into(), alive: alive(t) }).collect()
+        with_log.map(|t| FollowedLog { source: t.id.clone().into(), alive: alive(t) }).collect()
     }
 
     /// Records that a log is unreadable. Returns a warning unless the same reason was already
     /// reported.
-    fn unread(
+    fn record_unreadable(
         &self,
         unread: &mut HashMap<TaskId, String>,
         task: TaskId,
-        why: String,
-    ) -> Option<LogSaid> {
+        reason: String,
+    ) -> Option<LogEvent> {
         let node = self.node(&task);
-        let place = if node.is_empty() { String::new() } else { format!(" on {node}") };
-        let said = format!("cannot read logs of {}{place}: {why}", self.name(&task));
-        let before = unread.insert(task, why.clone());
-        (before != Some(why)).then_some(LogSaid::Trouble(said))
+        let location = if node.is_empty() { String::new() } else { format!(" on {node}") };
+        let message = format!("cannot read logs of {}{location}: {reason}", self.name(&task));
+        let previous = unread.insert(task, reason.clone());
+        (previous != Some(reason)).then_some(LogEvent::Warning(message))
     }
 
     fn discards_logs(&self, task: &TaskId) -> bool {
@@ -317,7 +318,7 @@ impl Reading {
     }
 
     /// Explains an unresponsive log if the Swarm reports that the task's node is not up.
-    fn why_silent(&self, task: &TaskId) -> Option<String> {
+    fn silence_reason(&self, task: &TaskId) -> Option<String> {
         let task = self.store.task(task)?;
         let node = self.store.node(task.node.as_ref()?).filter(|n| !n.is_up())?;
         Some(format!("{} is {}", node.hostname, node.state))

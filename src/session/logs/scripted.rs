@@ -14,34 +14,34 @@ use tokio::{
 use super::{
     access::LogAccess,
     ends,
-    follow::{Tails, older},
+    follow::{Tails, load_older_lines},
 };
 use crate::{
     cluster::{TaskId, Timestamp},
     connect::{Connector, Endpoint},
     engine::Engine,
     session::{
-        outbox::Out,
-        protocol::{Event, FollowedLog, LogWriterId, SessionEvent, Token},
-        read_log_ends,
+        outbox::EventSender,
+        protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
+        read_log_tails,
     },
 };
 
 /// How a response ends after its lines.
 #[derive(Clone, Copy)]
-enum End {
+enum ResponseEnd {
     Clean,
-    Cut,
+    Truncated,
 }
 
 /// A scripted response of `(seconds, text)` lines. A line at second 0 is sent without a timestamp.
-type LogAnswer = (Vec<(i64, &'static str)>, End);
+type LogResponse = (Vec<(i64, &'static str)>, ResponseEnd);
 
-struct Scripted {
+struct ScriptedEngine {
     engine: Engine,
-    asked: Arc<Mutex<Vec<String>>>,
-    out: Out,
-    told: mpsc::Receiver<SessionEvent>,
+    requests: Arc<Mutex<Vec<String>>>,
+    out: EventSender,
+    events: mpsc::Receiver<SessionEvent>,
     _dir: tempfile::TempDir,
 }
 
@@ -58,18 +58,18 @@ fn frame((secs, text): (i64, &str)) -> Vec<u8> {
     frame
 }
 
-impl Scripted {
-    /// Starts an engine that serves `answers` in order and leaves any further request hanging.
-    fn new(answers: Vec<LogAnswer>) -> Self {
+impl ScriptedEngine {
+    /// Starts an engine that serves `responses` in order and leaves any further request hanging.
+    fn new(responses: Vec<LogResponse>) -> Self {
         let dir = tempfile::tempdir().expect("create temp dir");
         let socket = dir.path().join("d.sock");
         let listener = UnixListener::bind(&socket).expect("bind socket");
         listener.set_nonblocking(true).expect("set nonblocking");
         let listener = tokio::net::UnixListener::from_std(listener).expect("register listener");
-        let asked: Arc<Mutex<Vec<String>>> = Arc::default();
-        let log = Arc::clone(&asked);
+        let requests: Arc<Mutex<Vec<String>>> = Arc::default();
+        let log = Arc::clone(&requests);
         tokio::spawn(async move {
-            let mut answers = answers.into_iter();
+            let mut responses = responses.into_iter();
             let mut open = Vec::new();
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut head = Vec::new();
@@ -81,7 +81,7 @@ impl Scripted {
                 let head = String::from_utf8_lossy(&head).into_owned();
                 let path = head.split(' ').nth(1).unwrap_or_default().to_owned();
                 log.lock().expect("lock poisoned").push(path);
-                let Some((lines, end)) = answers.next() else {
+                let Some((lines, end)) = responses.next() else {
                     open.push(stream);
                     continue;
                 };
@@ -95,20 +95,20 @@ impl Scripted {
                 body.extend(frames);
                 body.extend(b"\r\n");
                 body.extend(match end {
-                    End::Clean => b"0\r\n\r\n".as_slice(),
-                    End::Cut => b"ff\r\n",
+                    ResponseEnd::Clean => b"0\r\n\r\n".as_slice(),
+                    ResponseEnd::Truncated => b"ff\r\n",
                 });
                 let _ = stream.write_all(&body).await;
             }
         });
         let engine = Engine::new(Connector::new(Endpoint::Unix(socket)));
-        let (out, told) = Out::alone(64);
-        Self { engine, asked, out, told, _dir: dir }
+        let (out, told) = EventSender::standalone(64);
+        Self { engine, requests, out, events: told, _dir: dir }
     }
 
     /// Waits for the next event and returns a short description of it.
-    async fn told(&mut self) -> String {
-        let told = tokio::time::timeout(Duration::from_secs(60), self.told.recv()).await;
+    async fn events(&mut self) -> String {
+        let told = tokio::time::timeout(Duration::from_secs(60), self.events.recv()).await;
         let Some(SessionEvent::Cluster(_, event)) = told.expect("an event should arrive") else {
             return "nothing".into();
         };
@@ -120,8 +120,10 @@ impl Scripted {
             Event::Lines(Token(view), _, frames) => format!("{view}: {}", texts(frames)),
             Event::OlderLines(_, _, frames) => format!("older {}", texts(frames)),
             Event::LastLines(_, Ok(frames)) => format!("last {}", texts(frames)),
-            Event::LogGap(_, _, from, to) => format!("gap {}", from.until(to) / 1_000_000_000),
-            Event::LogTrouble(_, _, why) => format!("trouble {}", why.is_some()),
+            Event::LogGap(_, _, from, to) => {
+                format!("gap {}", from.nanos_until(to) / 1_000_000_000)
+            }
+            Event::LogError(_, _, reason) => format!("trouble {}", reason.is_some()),
             Event::LogEnd(..) => "end".into(),
             other => format!("{other:?}"),
         }
@@ -131,70 +133,73 @@ impl Scripted {
         LogAccess { manager: self.engine.clone(), nodes: None }
     }
 
-    fn asked(&self, n: usize) -> String {
-        self.asked.lock().expect("lock poisoned")[n].clone()
+    fn requests(&self, n: usize) -> String {
+        self.requests.lock().expect("lock poisoned")[n].clone()
     }
 }
 
 fn task(alive: bool) -> [FollowedLog; 1] {
-    [FollowedLog { of: TaskId::from("t1").into(), alive }]
+    [FollowedLog { source: TaskId::from("t1").into(), alive }]
 }
 
 #[tokio::test]
 async fn log_resumes_after_its_last_line_and_reports_gaps() {
-    let mut engine = Scripted::new(vec![
-        (vec![(1, "a"), (2, "b")], End::Clean),
-        (vec![(2, "b"), (3, "c")], End::Cut),
-        (vec![(9, "x")], End::Clean),
-        (vec![(9, "x")], End::Clean),
-        (vec![(9, "x")], End::Clean),
+    let mut engine = ScriptedEngine::new(vec![
+        (vec![(1, "a"), (2, "b")], ResponseEnd::Clean),
+        (vec![(2, "b"), (3, "c")], ResponseEnd::Truncated),
+        (vec![(9, "x")], ResponseEnd::Clean),
+        (vec![(9, "x")], ResponseEnd::Clean),
+        (vec![(9, "x")], ResponseEnd::Clean),
     ]);
     let mut tails = Tails::default();
     tails.set(&engine.access(), &engine.out, Token(1), &task(true));
     let mut told = Vec::new();
     for _ in 0..6 {
-        told.push(engine.told().await);
+        told.push(engine.events().await);
     }
     // While the task is alive, the end of a stream is not the end of the log.
     assert_eq!(told, ["1: a b", "1: c", "trouble true", "gap 6", "trouble false", "1: x"]);
     tails.set(&engine.access(), &engine.out, Token(1), &task(false));
-    assert_eq!(engine.told().await, "end");
-    assert!(engine.asked(0).contains("tail=500") && !engine.asked(0).contains("since="));
+    assert_eq!(engine.events().await, "end");
+    assert!(engine.requests(0).contains("tail=500") && !engine.requests(0).contains("since="));
     for (n, since) in [(1, 2), (2, 3), (3, 9)] {
-        let asked = engine.asked(n);
+        let asked = engine.requests(n);
         let since = format!("&since={}.", 1_700_000_000 + since);
         assert!(asked.contains("tail=all") && asked.contains(&since), "{asked}");
     }
     // A new view starts from the beginning.
     tails.set(&engine.access(), &engine.out, Token(2), &task(false));
-    assert_eq!(engine.told().await, "2: x");
+    assert_eq!(engine.events().await, "2: x");
 }
 
 #[tokio::test]
 async fn older_lines_are_those_before_the_oldest_loaded_line() {
     let lines = vec![(1, "a"), (2, "b"), (3, "c"), (4, "d")];
-    let mut engine = Scripted::new(vec![(lines, End::Clean), (vec![(1, "a")], End::Cut)]);
-    let all = || vec![(LogWriterId::from(TaskId::from("t1")), at(3), 2)];
-    older(&engine.access(), &engine.out, Token(1), all());
-    assert_eq!(engine.told().await, "older a b");
-    older(&engine.access(), &engine.out, Token(1), all());
-    assert_eq!(engine.told().await, "older a", "a partial result should be delivered");
+    let mut engine = ScriptedEngine::new(vec![
+        (lines, ResponseEnd::Clean),
+        (vec![(1, "a")], ResponseEnd::Truncated),
+    ]);
+    let all = || vec![(LogSourceId::from(TaskId::from("t1")), at(3), 2)];
+    load_older_lines(&engine.access(), &engine.out, Token(1), all());
+    assert_eq!(engine.events().await, "older a b");
+    load_older_lines(&engine.access(), &engine.out, Token(1), all());
+    assert_eq!(engine.events().await, "older a", "a partial result should be delivered");
 }
 
 #[tokio::test]
 async fn last_lines_are_limited_to_ten_with_timestamps() {
     let mut lines: Vec<_> = (1..=12).map(|n| (n, "l")).collect();
     lines.push((0, "no time"));
-    let mut engine = Scripted::new(vec![(lines, End::Clean)]);
-    ends::last(&engine.engine, &engine.out, TaskId::from("t1"));
-    assert_eq!(engine.told().await, format!("last {}", ["l"; 10].join(" ")));
-    assert!(engine.asked(0).contains("tail=10"));
+    let mut engine = ScriptedEngine::new(vec![(lines, ResponseEnd::Clean)]);
+    ends::fetch_last_lines(&engine.engine, &engine.out, TaskId::from("t1"));
+    assert_eq!(engine.events().await, format!("last {}", ["l"; 10].join(" ")));
+    assert!(engine.requests(0).contains("tail=10"));
 }
 
 #[tokio::test]
 async fn last_lines_report_an_unreachable_engine() {
     let connector = Connector::new(Endpoint::Unix("/nowhere/d.sock".into()));
-    let ends = read_log_ends(connector, vec![TaskId::from("t1")]).await;
-    let why = ends[&TaskId::from("t1")].as_ref().expect_err("the read should fail");
-    assert!(why.contains("/nowhere/d.sock"), "{why}");
+    let tails = read_log_tails(connector, vec![TaskId::from("t1")]).await;
+    let reason = tails[&TaskId::from("t1")].as_ref().expect_err("the read should fail");
+    assert!(reason.contains("/nowhere/d.sock"), "{reason}");
 }

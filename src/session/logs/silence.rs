@@ -8,25 +8,25 @@ use std::{collections::HashMap, time::Duration};
 use crate::cluster::TaskId;
 
 /// Maximum time that other tasks' lines are held back while waiting for a silent log.
-const HELD: Duration = Duration::from_secs(3);
+const MAX_HOLD_BACK: Duration = Duration::from_secs(3);
 /// Time after which a silent log is considered unreadable.
-const UNREAD: Duration = Duration::from_secs(8);
+const READ_TIMEOUT: Duration = Duration::from_secs(8);
 /// Replaces `UNREAD` when `since` is set, because the node may have to scan a long log first.
-const SEARCHING: Duration = Duration::from_secs(30);
+const SEEK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Measures how long each open log has been silent.
 #[derive(Debug, Default)]
-pub(super) struct Silence {
+pub(super) struct SilenceTracker {
     /// Total time spent waiting for lines, excluding the time spent processing them.
     waited: Duration,
-    open: HashMap<TaskId, Open>,
+    open: HashMap<TaskId, OpenLog>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenLog {
     /// The total waiting time at the moment that the log last sent data.
-    heard: Duration,
-    held: bool,
+    last_activity: Duration,
+    blocks_others: bool,
 }
 
 /// The action to take for a silent log.
@@ -35,25 +35,27 @@ pub(super) enum Overdue {
     /// Stop holding back the lines of other tasks.
     Release(TaskId),
     /// Give up and report the log as unreadable.
-    Unread(TaskId),
+    Unreadable(TaskId),
 }
 
-impl Silence {
+impl SilenceTracker {
     /// Starts tracking the logs of these tasks.
-    pub fn begin(&mut self, tasks: impl Iterator<Item = TaskId>) {
+    pub fn start(&mut self, tasks: impl Iterator<Item = TaskId>) {
         let waited = self.waited;
-        self.open = tasks.map(|task| (task, Open { heard: waited, held: true })).collect();
+        self.open = tasks
+            .map(|task| (task, OpenLog { last_activity: waited, blocks_others: true }))
+            .collect();
     }
 
     /// Adds `time` to the total time spent waiting.
-    pub fn wait(&mut self, time: Duration) {
+    pub fn add_wait_time(&mut self, time: Duration) {
         self.waited += time;
     }
 
     /// Records that a log sent data.
-    pub fn heard(&mut self, task: &TaskId) {
+    pub fn record_activity(&mut self, task: &TaskId) {
         if let Some(open) = self.open.get_mut(task) {
-            open.heard = self.waited;
+            open.last_activity = self.waited;
         }
     }
 
@@ -63,26 +65,26 @@ impl Silence {
     }
 
     /// Returns true if no logs are left to track.
-    pub fn is_over(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 
     /// Returns the actions due for logs that have been silent too long, each only once. A log with
-    /// a known cause (`explained`) is given up after the shorter `HELD` timeout.
+    /// a known cause (`has_known_cause`) is given up after the shorter `MAX_HOLD_BACK` timeout.
     pub fn overdue(
         &mut self,
-        searching: bool,
-        explained: impl Fn(&TaskId) -> bool,
+        has_since: bool,
+        has_known_cause: impl Fn(&TaskId) -> bool,
     ) -> Vec<Overdue> {
-        let limit = if searching { SEARCHING } else { UNREAD };
+        let limit = if has_since { SEEK_TIMEOUT } else { READ_TIMEOUT };
         let mut overdue = Vec::new();
         self.open.retain(|task, open| {
-            let silent = self.waited.saturating_sub(open.heard);
-            if silent >= limit || (silent >= HELD && explained(task)) {
-                overdue.push(Overdue::Unread(task.clone()));
+            let silent_for = self.waited.saturating_sub(open.last_activity);
+            if silent_for >= limit || (silent_for >= MAX_HOLD_BACK && has_known_cause(task)) {
+                overdue.push(Overdue::Unreadable(task.clone()));
                 return false;
             }
-            if silent >= HELD && std::mem::take(&mut open.held) {
+            if silent_for >= MAX_HOLD_BACK && std::mem::take(&mut open.blocks_others) {
                 overdue.push(Overdue::Release(task.clone()));
             }
             true
@@ -105,29 +107,33 @@ mod tests {
 
     #[test]
     fn silent_log_releases_other_lines_and_later_times_out() {
-        let mut silence = Silence::default();
-        silence.begin(["a", "b"].into_iter().map(task));
-        silence.wait(secs(2));
-        silence.heard(&task("a"));
-        silence.wait(secs(1));
-        let known = |_: &TaskId| false;
-        assert_eq!(silence.overdue(false, known), [Overdue::Release(task("b"))]);
-        assert_eq!(silence.overdue(false, known), [], "reported only once");
+        let mut silence = SilenceTracker::default();
+        silence.start(["a", "b"].into_iter().map(task));
+        silence.add_wait_time(secs(2));
+        silence.record_activity(&task("a"));
+        silence.add_wait_time(secs(1));
+        let has_known_cause = |_: &TaskId| false;
+        assert_eq!(silence.overdue(false, has_known_cause), [Overdue::Release(task("b"))]);
+        assert_eq!(silence.overdue(false, has_known_cause), [], "reported only once");
         silence.close(&task("a"));
-        silence.wait(secs(5));
-        assert!(!silence.is_over());
-        assert_eq!(silence.overdue(true, known), [], "the timeout is longer with `since`");
-        assert_eq!(silence.overdue(false, known), [Overdue::Unread(task("b"))]);
-        assert!(silence.is_over());
+        silence.add_wait_time(secs(5));
+        assert!(!silence.is_empty());
+        assert_eq!(
+            silence.overdue(true, has_known_cause),
+            [],
+            "the timeout is longer with `since`"
+        );
+        assert_eq!(silence.overdue(false, has_known_cause), [Overdue::Unreadable(task("b"))]);
+        assert!(silence.is_empty());
     }
 
     #[test]
     fn log_on_a_down_node_times_out_early() {
-        let mut silence = Silence::default();
-        silence.begin(["a", "b"].into_iter().map(task));
-        silence.wait(secs(3));
-        silence.heard(&task("a"));
+        let mut silence = SilenceTracker::default();
+        silence.start(["a", "b"].into_iter().map(task));
+        silence.add_wait_time(secs(3));
+        silence.record_activity(&task("a"));
         let overdue = silence.overdue(true, |id| *id == task("b"));
-        assert_eq!(overdue, [Overdue::Unread(task("b"))]);
+        assert_eq!(overdue, [Overdue::Unreadable(task("b"))]);
     }
 }

@@ -4,85 +4,88 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use super::{NoReach, NodeReach, known_node::WithinReach, registry::OwnNode};
+use super::{NodeAccess, NodeAccessError, node_entry::NodeConnection, registry::EngineAndNode};
 use crate::{
     cluster::{Node, NodeId},
     connect::{
         Connector, Endpoint, NodeAddress, NodeRoute, NodeSettings, SshError, SshPrompts, node_route,
     },
     engine::{Engine, NodeInfo},
-    session::clock::wall,
-    text::brief,
+    session::clock::wall_clock,
+    text::truncate_message,
 };
 
 /// Limits concurrent logins across the process, because sshd rejects bursts of connections.
-static LOGINS: Semaphore = Semaphore::const_new(8);
+static LOGIN_PERMITS: Semaphore = Semaphore::const_new(8);
 
 /// The maximum number of login attempts when sshd reports too many concurrent connections.
-const TRIES: u32 = 3;
+const MAX_LOGIN_ATTEMPTS: u32 = 3;
 
 /// The engine label that marks nodes of the embedded Swarm. Their addresses don't lead to real
 /// hosts.
-const EMBEDDED: &str = "skep.embedded";
+const EMBEDDED_LABEL: &str = "skep.embedded";
 
 /// Connects to a node, using the address that the current manager reports for it.
 pub(super) async fn log_in(
     settings: Arc<NodeSettings>,
-    manager: Option<OwnNode>,
+    manager: Option<EngineAndNode>,
     node: NodeId,
-    ask: SshPrompts,
-) -> Result<WithinReach, NoReach> {
-    let Some((manager, own)) = manager else {
-        return Err(NoReach::new("no manager is connected", "skep will retry automatically"));
+    prompts: SshPrompts,
+) -> Result<NodeConnection, NodeAccessError> {
+    let Some((manager, manager_node)) = manager else {
+        return Err(NodeAccessError::new(
+            "no manager is connected",
+            "skep will retry automatically",
+        ));
     };
-    if node == own {
+    if node == manager_node {
         let mut engine = manager;
-        let info = engine.node_info(wall).await;
+        let info = engine.node_info(wall_clock).await;
         let info =
-            info.map_err(|e| NoReach::new(e.to_string(), "skep will retry automatically"))?;
-        let reach = NodeReach::over(engine.way(), false);
-        return checked(engine, info, reach, &node, &own_name(&node));
+            info.map_err(|e| NodeAccessError::new(e.to_string(), "skep will retry automatically"))?;
+        let access = NodeAccess::from_transport(engine.transport(), false);
+        return verify_identity(engine, info, access, &node, &fallback_name(&node));
     }
-    let known = manager.node(&node).await;
-    let known = known.map_err(|error| NoReach {
-        gone: error.misses(node.as_str()),
-        ..NoReach::new(error.to_string(), "check that the node is still in the Swarm")
+    let details = manager.node(&node).await;
+    let details = details.map_err(|error| NodeAccessError {
+        node_removed: error.is_not_found(node.as_str()),
+        ..NodeAccessError::new(error.to_string(), "check that the node is still in the Swarm")
     })?;
-    if known.engine_labels.iter().any(|(key, _)| &**key == EMBEDDED) {
+    if details.engine_labels.iter().any(|(key, _)| &**key == EMBEDDED_LABEL) {
         let hint = "on a real Swarm, skep connects over SSH (see 'skep help nodes')";
-        return Err(NoReach::new("the embedded Swarm has no machines to log in to", hint));
+        return Err(NodeAccessError::new("the embedded Swarm has no machines to log in to", hint));
     }
-    let raft = known.manager.as_ref().map(|m| &*m.addr);
-    let address = NodeAddress::new(node.as_str(), &known.hostname, raft, &known.addr);
+    let raft_addr = details.manager.as_ref().map(|m| &*m.addr);
+    let address = NodeAddress::new(node.as_str(), &details.hostname, raft_addr, &details.addr);
     let route = node_route(&settings, &address, manager.endpoint());
-    let route = route.map_err(|why| NoReach::new(why, hint(&settings)))?;
-    let _turn = LOGINS.acquire().await;
-    let connector = connect(&route, manager.connector(), ask).await;
-    let connector = connector.map_err(|error| refused(&settings, &route, &known, &error))?;
+    let route = route.map_err(|reason| NodeAccessError::new(reason, hint(&settings)))?;
+    let _turn = LOGIN_PERMITS.acquire().await;
+    let connector = connect(&route, manager.connector(), prompts).await;
+    let connector = connector.map_err(|error| login_error(&settings, &route, &details, &error))?;
     let mut engine = Engine::new(connector);
-    let info = engine.node_info(wall).await;
-    let info = info.map_err(|e| NoReach::new(e.to_string(), hint(&settings)))?;
-    let reach = NodeReach::over(engine.way(), route.jump);
-    checked(engine, info, reach, &node, &known.hostname)
+    let info = engine.node_info(wall_clock).await;
+    let info = info.map_err(|e| NodeAccessError::new(e.to_string(), hint(&settings)))?;
+    let access = NodeAccess::from_transport(engine.transport(), route.jump);
+    verify_identity(engine, info, access, &node, &details.hostname)
 }
 
-fn own_name(node: &NodeId) -> String {
+fn fallback_name(node: &NodeId) -> String {
     node.short().to_owned()
 }
 
 async fn connect(
     route: &NodeRoute,
     manager: &Connector,
-    ask: SshPrompts,
+    prompts: SshPrompts,
 ) -> Result<Connector, SshError> {
-    let mut tries = 0;
+    let mut attempts = 0;
     loop {
-        tries += 1;
-        let through = route.jump.then(|| manager.clone());
-        let connector = Connector::to_node(route.endpoint.clone(), through);
-        match connector.log_in(ask).await {
+        attempts += 1;
+        let jump_host = route.jump.then(|| manager.clone());
+        let connector = Connector::to_node(route.endpoint.clone(), jump_host);
+        match connector.log_in(prompts).await {
             Ok(()) => return Ok(connector),
-            Err(error) if error.is_busy() && tries < TRIES => {}
+            Err(error) if error.is_throttled() && attempts < MAX_LOGIN_ATTEMPTS => {}
             Err(error) => return Err(error),
         }
     }
@@ -90,36 +93,47 @@ async fn connect(
 
 /// Verifies that the engine belongs to `node`. Addresses get reused, and a hostname may resolve to
 /// a different machine.
-fn checked(
+fn verify_identity(
     engine: Engine,
     info: NodeInfo,
-    reach: NodeReach,
+    access: NodeAccess,
     node: &NodeId,
     hostname: &str,
-) -> Result<WithinReach, NoReach> {
+) -> Result<NodeConnection, NodeAccessError> {
     if info.node.as_ref() == Some(node) {
-        return Ok(WithinReach { engine, info, reach });
+        return Ok(NodeConnection { engine, info, access });
     }
-    let at = engine.endpoint();
+    let endpoint = engine.endpoint();
     let found = match &info.node {
         None => format!("{} (not in a Swarm)", info.hostname),
         Some(other) => format!("node {} ({})", info.hostname, other.short()),
     };
-    let why = format!("{at}: expected {hostname} but reached {found}");
-    Err(NoReach::new(brief(&why), "fix the node's address in the config file or in DNS"))
+    let reason = format!("{endpoint}: expected {hostname} but reached {found}");
+    Err(NodeAccessError::new(
+        truncate_message(&reason),
+        "fix the node's address in the config file or in DNS",
+    ))
 }
 
-fn refused(settings: &NodeSettings, route: &NodeRoute, node: &Node, error: &SshError) -> NoReach {
+fn login_error(
+    settings: &NodeSettings,
+    route: &NodeRoute,
+    node: &Node,
+    error: &SshError,
+) -> NodeAccessError {
     let through = if route.jump { " through the manager" } else { "" };
-    let why = format!("{}{through}: {error}", route.endpoint);
+    let reason = format!("{}{through}: {error}", route.endpoint);
     let hint = match &route.endpoint {
-        Endpoint::Ssh(_) if error.answerable => {
+        Endpoint::Ssh(_) if error.needs_prompt => {
             "run 'skep nodes --login' to log in to all nodes interactively".to_owned()
         }
         _ if node.is_up() => hint(settings),
         _ => "the Swarm also reports this node as down".to_owned(),
     };
-    NoReach { answerable: error.answerable, ..NoReach::new(brief(&why), hint) }
+    NodeAccessError {
+        needs_prompt: error.needs_prompt,
+        ..NodeAccessError::new(truncate_message(&reason), hint)
+    }
 }
 
 fn hint(settings: &NodeSettings) -> String {
@@ -136,17 +150,17 @@ mod tests {
 
     #[test]
     fn engine_with_wrong_node_id_is_rejected() {
-        let answers = |node: Option<&str>| {
+        let verify = |node: Option<&str>| {
             let engine = Engine::new(Connector::new(Endpoint::default_socket()));
             let mut info = NodeInfo::default();
             info.node = node.map(NodeId::from);
             info.hostname = "n4".into();
-            checked(engine, info, NodeReach::Local, &NodeId::from("id3"), "n3")
+            verify_identity(engine, info, NodeAccess::Local, &NodeId::from("id3"), "n3")
         };
-        assert!(answers(Some("id3")).is_ok());
-        let no = answers(Some("id4")).unwrap_err();
-        assert!(no.why.contains("expected n3 but reached node n4 (id4)"), "{}", no.why);
-        let no = answers(None).unwrap_err();
-        assert!(no.why.contains("reached n4 (not in a Swarm)"), "{}", no.why);
+        assert!(verify(Some("id3")).is_ok());
+        let error = verify(Some("id4")).unwrap_err();
+        assert!(error.reason.contains("expected n3 but reached node n4 (id4)"), "{}", error.reason);
+        let error = verify(None).unwrap_err();
+        assert!(error.reason.contains("reached n4 (not in a Swarm)"), "{}", error.reason);
     }
 }

@@ -3,102 +3,107 @@
 //! A connection is opened on first use, verified against the node ID, and closed after a period of
 //! inactivity. Until a node is needed, skep connects only to the manager.
 
+pub(in crate::session) mod container_exits;
 pub(in crate::session) mod containers;
-pub(in crate::session) mod ends;
-mod known_node;
 mod login;
+mod node_entry;
 mod registry;
 
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 
-use self::registry::{NodeRequest, ReachTimes, Registry};
+use self::registry::{NodeRequest, Registry, RegistryTimings};
 use crate::{
     cluster::{Machine, NodeId},
-    connect::{NodeSettings, SshPrompts, Way},
+    connect::{NodeSettings, SshPrompts, Transport},
     engine::Engine,
 };
 
 /// The reason that a node's engine can't be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoReach {
+pub struct NodeAccessError {
     /// A one-line description of the error.
-    pub why: String,
+    pub reason: String,
     /// A one-line suggestion for fixing the error.
     pub hint: String,
     /// Whether an interactive SSH prompt might resolve the error.
-    pub answerable: bool,
+    pub needs_prompt: bool,
     /// Whether the node has been removed from the Swarm.
-    pub gone: bool,
+    pub node_removed: bool,
 }
 
 /// How skep is connected to a node's engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum NodeReach {
+pub enum NodeAccess {
     /// No connection has been attempted.
     #[default]
     Untried,
     /// A connection attempt is in progress.
-    Reaching,
+    Connecting,
     /// Connected through a local socket.
     Local,
     /// Connected over SSH.
     Ssh {
         /// How the engine is accessed on the remote host.
-        way: Way,
+        transport: Transport,
         /// Whether the current manager is used as a jump host.
         jump: bool,
     },
     /// Connected over TCP, with or without TLS.
     Tcp {
         /// The transport, which determines whether the connection is secure.
-        way: Way,
+        transport: Transport,
     },
     /// The node is unreachable.
-    None {
+    Unreachable {
         /// A one-line description of the error.
-        why: String,
+        reason: String,
         /// A one-line suggestion for fixing the error.
         hint: String,
     },
 }
 
-impl NodeReach {
+impl NodeAccess {
     /// Returns `local`, `ssh` or `tcp` for a connected node, and `none` otherwise.
-    pub fn word(&self) -> &'static str {
+    pub fn label(&self) -> &'static str {
         match self {
             Self::Local => "local",
             Self::Ssh { .. } => "ssh",
             Self::Tcp { .. } => "tcp",
-            Self::Untried | Self::Reaching | Self::None { .. } => "none",
+            Self::Untried | Self::Connecting | Self::Unreachable { .. } => "none",
         }
     }
 
     /// Returns true if the node's engine is connected.
-    pub fn is_within(&self) -> bool {
+    pub fn is_connected(&self) -> bool {
         matches!(self, Self::Local | Self::Ssh { .. } | Self::Tcp { .. })
     }
 
-    fn over(way: Way, jump: bool) -> Self {
-        match way {
-            Way::Local => Self::Local,
-            Way::Ssh | Way::SshSocket | Way::SshStdio => Self::Ssh { way, jump },
-            Way::Tls | Way::TlsUnverified | Way::TcpLocal | Way::TcpPlain => Self::Tcp { way },
+    fn from_transport(transport: Transport, jump: bool) -> Self {
+        match transport {
+            Transport::Local => Self::Local,
+            Transport::Ssh | Transport::SshSocket | Transport::SshStdio => {
+                Self::Ssh { transport, jump }
+            }
+            Transport::Tls
+            | Transport::TlsUnverified
+            | Transport::TcpLocal
+            | Transport::TcpPlain => Self::Tcp { transport },
         }
     }
 }
 
 /// A node's connection status and latest host metrics.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct NodeSeen {
-    pub reach: NodeReach,
+pub struct NodeAccessStatus {
+    pub access: NodeAccess,
     /// The host metrics. Only available while the node is connected.
     pub machine: Option<Arc<Machine>>,
 }
 
 /// A change to a node's status.
-pub(in crate::session) type NodeNews = (NodeId, NodeSeen);
+pub(in crate::session) type NodeAccessUpdate = (NodeId, NodeAccessStatus);
 
 /// A handle for obtaining the engines of a cluster's nodes. Clones share the same connections,
 /// which close when the last clone is dropped.
@@ -107,14 +112,17 @@ pub struct NodeEngines(mpsc::UnboundedSender<NodeRequest>);
 
 impl NodeEngines {
     /// Starts an empty registry. Returns a handle and a receiver for node status updates.
-    pub fn start(settings: NodeSettings) -> (Self, mpsc::UnboundedReceiver<(NodeId, NodeSeen)>) {
-        let (requests, asked) = mpsc::unbounded_channel();
-        let (tell, news) = mpsc::unbounded_channel();
+    pub fn start(
+        settings: NodeSettings,
+    ) -> (Self, mpsc::UnboundedReceiver<(NodeId, NodeAccessStatus)>) {
+        let (requests, request_rx) = mpsc::unbounded_channel();
+        let (update_tx, update_rx) = mpsc::unbounded_channel();
         let settings = Arc::new(settings);
-        let login =
-            move |manager, node, ask| login::log_in(Arc::clone(&settings), manager, node, ask);
-        tokio::spawn(Registry::new(login, tell, ReachTimes::default()).run(asked));
-        (Self(requests), news)
+        let login = move |manager, node, prompts| {
+            login::log_in(Arc::clone(&settings), manager, node, prompts)
+        };
+        tokio::spawn(Registry::new(login, update_tx, RegistryTimings::default()).run(request_rx));
+        (Self(requests), update_rx)
     }
 
     /// Sets the current manager and its node ID. The manager's engine is used for its own node and
@@ -127,42 +135,47 @@ impl NodeEngines {
     ///
     /// # Errors
     /// Returns an error if the node is unreachable or a different engine responds.
-    pub async fn engine(&self, node: &NodeId) -> Result<Engine, NoReach> {
-        self.engine_asking(node, SshPrompts::Never).await
+    pub async fn engine(&self, node: &NodeId) -> Result<Engine, NodeAccessError> {
+        self.engine_with_prompts(node, SshPrompts::Never).await
     }
 
-    /// Like [`Self::engine`], but `ask` can allow SSH to prompt on the terminal. Prompts must not
+    /// Like [`Self::engine`], but `prompts` can allow SSH to prompt on the terminal. Prompts must not
     /// be allowed while the UI owns the terminal.
     ///
     /// # Errors
     /// Returns an error if the node is unreachable or a different engine responds.
-    pub async fn engine_asking(&self, node: &NodeId, ask: SshPrompts) -> Result<Engine, NoReach> {
-        let (answer, answered) = oneshot::channel();
-        let _ = self.0.send(NodeRequest::Engine(node.clone(), ask, answer));
-        answered.await.unwrap_or_else(|_| Err(NoReach::ended()))
+    pub async fn engine_with_prompts(
+        &self,
+        node: &NodeId,
+        prompts: SshPrompts,
+    ) -> Result<Engine, NodeAccessError> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::Engine(node.clone(), prompts, reply_tx));
+        reply_rx.await.unwrap_or_else(|_| Err(NodeAccessError::shutting_down()))
     }
 
     /// Returns a node's engine if it is already connected. Never opens a new connection.
-    pub async fn within_reach(&self, node: &NodeId) -> Option<Engine> {
-        let (answer, answered) = oneshot::channel();
-        let _ = self.0.send(NodeRequest::Within(node.clone(), answer));
-        answered.await.ok().flatten()
+    pub async fn connected_engine(&self, node: &NodeId) -> Option<Engine> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::ConnectedEngine(node.clone(), reply_tx));
+        reply_rx.await.ok().flatten()
     }
 
     /// Returns all connected engines with their node IDs.
-    pub async fn all_within_reach(&self) -> Vec<(Engine, NodeId)> {
-        let (answer, answered) = oneshot::channel();
-        let _ = self.0.send(NodeRequest::AllWithin(answer));
-        answered.await.unwrap_or_default()
+    pub async fn connected_engines(&self) -> Vec<(Engine, NodeId)> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::ConnectedEngines(reply_tx));
+        reply_rx.await.unwrap_or_default()
     }
 
     /// Returns a node's connection status and host metrics, connecting if necessary.
-    pub async fn look(&self, node: &NodeId) -> NodeSeen {
-        let (answer, answered) = oneshot::channel();
-        let _ = self.0.send(NodeRequest::Look(node.clone(), answer));
-        answered
-            .await
-            .unwrap_or_else(|_| NodeSeen { reach: NoReach::ended().into(), machine: None })
+    pub async fn status(&self, node: &NodeId) -> NodeAccessStatus {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::Status(node.clone(), reply_tx));
+        reply_rx.await.unwrap_or_else(|_| NodeAccessStatus {
+            access: NodeAccessError::shutting_down().into(),
+            machine: None,
+        })
     }
 
     /// Retries all failed connections.
@@ -176,18 +189,18 @@ impl NodeEngines {
     }
 }
 
-impl NoReach {
-    fn ended() -> Self {
+impl NodeAccessError {
+    fn shutting_down() -> Self {
         Self::new("skep is shutting down", "restart skep")
     }
 
-    fn new(why: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self { why: why.into(), hint: hint.into(), answerable: false, gone: false }
+    fn new(reason: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { reason: reason.into(), hint: hint.into(), needs_prompt: false, node_removed: false }
     }
 }
 
-impl From<NoReach> for NodeReach {
-    fn from(no: NoReach) -> Self {
-        Self::None { why: no.why, hint: no.hint }
+impl From<NodeAccessError> for NodeAccess {
+    fn from(error: NodeAccessError) -> Self {
+        Self::Unreachable { reason: error.reason, hint: error.hint }
     }
 }

@@ -9,110 +9,114 @@ use tokio::{
 };
 
 use super::{
-    NoReach, NodeNews, NodeReach, NodeSeen,
-    known_node::{KnownNode, ReachState, Waiter, WithinReach},
+    NodeAccess, NodeAccessError, NodeAccessStatus, NodeAccessUpdate,
+    node_entry::{ConnectionState, NodeConnection, NodeEntry, Waiter},
 };
 use crate::{
     cluster::{Machine, NodeId},
     connect::SshPrompts,
     engine::Engine,
-    session::{jobs::caught, link::backoff::Backoff},
+    session::{connection::backoff::Backoff, jobs::catch_panic},
 };
 
 /// The registry's timeouts and intervals.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReachTimes {
+pub(super) struct RegistryTimings {
     /// How long a node may go unused before it is disconnected.
-    unused: Duration,
+    idle_timeout: Duration,
     /// The interval between health checks of a watched node. Including the check's timeout, a lost
     /// node is reported within 15 s.
-    round: Duration,
-    /// The minimum interval between host metric reads when more than [`FEW`] nodes are watched.
-    slow_round: Duration,
+    check_interval: Duration,
+    /// The minimum interval between host metric reads when more than [`MAX_FAST_POLLED_NODES`] nodes are watched.
+    slow_metrics_interval: Duration,
     /// The metrics interval is also at least this long per watched node, because each read spawns
     /// one local process and several remote ones.
-    each: Duration,
+    metrics_interval_per_node: Duration,
     /// How long a failure is cached before a request triggers a new attempt.
-    fresh: Duration,
+    failure_ttl: Duration,
     /// How often the engine's identity is verified again when there is no persistent connection.
-    check_again: Duration,
+    reverify_interval: Duration,
     tick: Duration,
 }
 
-impl Default for ReachTimes {
+impl Default for RegistryTimings {
     fn default() -> Self {
         Self {
-            unused: Duration::from_secs(300),
-            round: Duration::from_secs(5),
-            slow_round: Duration::from_secs(30),
-            each: Duration::from_secs(1),
-            fresh: Duration::from_secs(2),
-            check_again: Duration::from_secs(20),
+            idle_timeout: Duration::from_secs(300),
+            check_interval: Duration::from_secs(5),
+            slow_metrics_interval: Duration::from_secs(30),
+            metrics_interval_per_node: Duration::from_secs(1),
+            failure_ttl: Duration::from_secs(2),
+            reverify_interval: Duration::from_secs(20),
             tick: Duration::from_millis(500),
         }
     }
 }
 
 /// With up to this many watched nodes, host metrics are read on every health check.
-const FEW: usize = 2;
+const MAX_FAST_POLLED_NODES: usize = 2;
 
 /// The current manager's engine and node ID.
-pub(super) type OwnNode = (Engine, NodeId);
+pub(super) type EngineAndNode = (Engine, NodeId);
 
 #[derive(Debug)]
 pub(super) enum NodeRequest {
     Manager(Engine, NodeId),
-    Engine(NodeId, SshPrompts, oneshot::Sender<Result<Engine, NoReach>>),
-    Look(NodeId, oneshot::Sender<NodeSeen>),
+    Engine(NodeId, SshPrompts, oneshot::Sender<Result<Engine, NodeAccessError>>),
+    Status(NodeId, oneshot::Sender<NodeAccessStatus>),
     /// Requests a node's engine only if it is already connected.
-    Within(NodeId, oneshot::Sender<Option<Engine>>),
+    ConnectedEngine(NodeId, oneshot::Sender<Option<Engine>>),
     /// Requests all connected engines.
-    AllWithin(oneshot::Sender<Vec<OwnNode>>),
+    ConnectedEngines(oneshot::Sender<Vec<EngineAndNode>>),
     Watch(Vec<NodeId>),
     /// Retries all failed connections.
     Retry,
 }
 
 enum JobResult {
-    Login(Result<Arc<WithinReach>, NoReach>),
+    Login(Result<Arc<NodeConnection>, NodeAccessError>),
     /// The result of a health check: the host metrics if they were requested, or an error message.
-    Round(Result<Option<Arc<Machine>>, String>),
+    HealthCheck(Result<Option<Arc<Machine>>, String>),
 }
 
 /// Manages the connections to nodes. `L` is the function that connects to one node.
 pub(super) struct Registry<L> {
     login: L,
-    tell: mpsc::UnboundedSender<NodeNews>,
-    manager: Option<OwnNode>,
-    nodes: HashMap<NodeId, KnownNode>,
+    updates: mpsc::UnboundedSender<NodeAccessUpdate>,
+    manager: Option<EngineAndNode>,
+    nodes: HashMap<NodeId, NodeEntry>,
     watched: Vec<NodeId>,
-    times: ReachTimes,
+    timings: RegistryTimings,
     jobs: JoinSet<(NodeId, u64, JobResult)>,
 }
 
 impl<L, F> Registry<L>
 where
-    L: Fn(Option<OwnNode>, NodeId, SshPrompts) -> F + Send + 'static,
-    F: Future<Output = Result<WithinReach, NoReach>> + Send + 'static,
+    L: Fn(Option<EngineAndNode>, NodeId, SshPrompts) -> F + Send + 'static,
+    F: Future<Output = Result<NodeConnection, NodeAccessError>> + Send + 'static,
 {
-    pub fn new(login: L, tell: mpsc::UnboundedSender<NodeNews>, times: ReachTimes) -> Self {
+    pub fn new(
+        login: L,
+        updates: mpsc::UnboundedSender<NodeAccessUpdate>,
+        timings: RegistryTimings,
+    ) -> Self {
         let (nodes, watched) = (HashMap::new(), Vec::new());
-        Self { login, tell, manager: None, nodes, watched, times, jobs: JoinSet::new() }
+        Self { login, updates, manager: None, nodes, watched, timings, jobs: JoinSet::new() }
     }
 
     /// Handles requests until all handles are dropped, then closes every connection.
-    pub async fn run(mut self, mut asked: mpsc::UnboundedReceiver<NodeRequest>) {
+    pub async fn run(mut self, mut request_rx: mpsc::UnboundedReceiver<NodeRequest>) {
         loop {
             let is_idle = self.nodes.is_empty();
             tokio::select! {
-                request = asked.recv() => match request {
+                request = request_rx.recv() => match request {
                     Some(request) => self.request(request).await,
                     None => return,
                 },
                 Some(Ok((node, generation, result))) = self.jobs.join_next() => {
-                    self.ended(&node, generation, result);
+                    self.handle_job_result(&node, generation, result);
                 }
-                () = tokio::time::sleep(self.times.tick), if !is_idle => self.tick(),
+                () = tokio::time::sleep(self.timings.tick), if !is_idle => self.tick(),
             }
         }
     }
@@ -120,53 +124,58 @@ where
     async fn request(&mut self, request: NodeRequest) {
         match request {
             NodeRequest::Manager(engine, node) => {
-                let before = self.manager.replace((engine, node.clone())).map(|(_, own)| own);
-                for own in before.into_iter().chain([node]) {
-                    if let Some(known) = self.nodes.get_mut(&own)
-                        && known.waiters.is_empty()
+                let before = self
+                    .manager
+                    .replace((engine, node.clone()))
+                    .map(|(_, manager_node)| manager_node);
+                for manager_node in before.into_iter().chain([node]) {
+                    if let Some(entry) = self.nodes.get_mut(&manager_node)
+                        && entry.waiters.is_empty()
                     {
-                        known.becomes(ReachState::Untried);
+                        entry.set_state(ConnectionState::Untried);
                     }
                 }
             }
-            NodeRequest::Engine(node, ask, answer) => {
+            NodeRequest::Engine(node, prompts, reply) => {
                 // No verification is needed, because the manager reported its own node ID.
-                if let Some((engine, own)) = &self.manager
-                    && *own == node
+                if let Some((engine, manager_node)) = &self.manager
+                    && *manager_node == node
                 {
-                    let _ = answer.send(Ok(engine.clone()));
+                    let _ = reply.send(Ok(engine.clone()));
                     return;
                 }
-                self.need(node, ask, Waiter::Engine(answer)).await;
+                self.add_waiter(node, prompts, Waiter::Engine(reply)).await;
             }
-            NodeRequest::Look(node, answer) => {
-                self.need(node, SshPrompts::Never, Waiter::Look(answer)).await;
+            NodeRequest::Status(node, reply) => {
+                self.add_waiter(node, SshPrompts::Never, Waiter::Status(reply)).await;
             }
-            NodeRequest::Within(node, answer) => {
-                let _ = answer.send(self.within(&node).await);
+            NodeRequest::ConnectedEngine(node, reply) => {
+                let _ = reply.send(self.connected_engine(&node).await);
             }
-            NodeRequest::AllWithin(answer) => {
-                let mut within: Vec<OwnNode> = self.manager.iter().cloned().collect();
-                let own = self.manager.as_ref().map(|(_, own)| own);
-                for node in self.nodes.keys().filter(|node| Some(*node) != own) {
-                    within.extend(self.within(node).await.map(|engine| (engine, node.clone())));
+            NodeRequest::ConnectedEngines(reply) => {
+                let mut engines: Vec<EngineAndNode> = self.manager.iter().cloned().collect();
+                let manager_node = self.manager.as_ref().map(|(_, manager_node)| manager_node);
+                for node in self.nodes.keys().filter(|node| Some(*node) != manager_node) {
+                    engines.extend(
+                        self.connected_engine(node).await.map(|engine| (engine, node.clone())),
+                    );
                 }
-                let _ = answer.send(within);
+                let _ = reply.send(engines);
             }
             NodeRequest::Retry => {
-                for known in self.nodes.values_mut() {
-                    known.forget_failure();
+                for entry in self.nodes.values_mut() {
+                    entry.clear_failure();
                 }
                 self.tick();
             }
             NodeRequest::Watch(nodes) => {
                 for node in &nodes {
-                    let known = self.nodes.entry(node.clone()).or_insert_with(KnownNode::new);
-                    known.used = Instant::now();
+                    let entry = self.nodes.entry(node.clone()).or_insert_with(NodeEntry::new);
+                    entry.last_used = Instant::now();
                     // The user may have logged in since this node was last watched.
-                    let is_old = known.since.elapsed() >= self.times.check_again;
+                    let is_old = entry.state_changed_at.elapsed() >= self.timings.reverify_interval;
                     if is_old && !self.watched.contains(node) {
-                        known.forget_failure();
+                        entry.clear_failure();
                     }
                 }
                 self.watched = nodes;
@@ -175,191 +184,209 @@ where
         }
     }
 
-    async fn within(&self, node: &NodeId) -> Option<Engine> {
-        if let Some((engine, own)) = &self.manager
-            && own == node
+    async fn connected_engine(&self, node: &NodeId) -> Option<Engine> {
+        if let Some((engine, manager_node)) = &self.manager
+            && manager_node == node
         {
             return Some(engine.clone());
         }
-        let ReachState::Within(within) = &self.nodes.get(node)?.state else { return None };
-        let stands = match within.reach {
-            NodeReach::Ssh { .. } => within.engine.connector().is_logged_in().await,
+        let ConnectionState::Connected(connection) = &self.nodes.get(node)?.state else {
+            return None;
+        };
+        let is_alive = match connection.access {
+            NodeAccess::Ssh { .. } => connection.engine.connector().is_logged_in().await,
             _ => true,
         };
-        stands.then(|| within.engine.clone())
+        is_alive.then(|| connection.engine.clone())
     }
 
     /// Replies to `waiter` with the cached state if it is still valid, or after connecting.
-    async fn need(&mut self, node: NodeId, ask: SshPrompts, waiter: Waiter) {
-        let known = self.nodes.entry(node.clone()).or_insert_with(KnownNode::new);
-        known.used = Instant::now();
-        let is_good = match &known.state {
-            ReachState::Within(within) => match within.reach {
-                NodeReach::Ssh { .. } => within.engine.connector().is_logged_in().await,
-                _ => known.since.elapsed() < self.times.check_again,
+    async fn add_waiter(&mut self, node: NodeId, prompts: SshPrompts, waiter: Waiter) {
+        let entry = self.nodes.entry(node.clone()).or_insert_with(NodeEntry::new);
+        entry.last_used = Instant::now();
+        let is_state_valid = match &entry.state {
+            ConnectionState::Connected(connection) => match connection.access {
+                NodeAccess::Ssh { .. } => connection.engine.connector().is_logged_in().await,
+                _ => entry.state_changed_at.elapsed() < self.timings.reverify_interval,
             },
-            ReachState::Out(_) => {
-                known.since.elapsed() < self.times.fresh && ask == SshPrompts::Never
+            ConnectionState::Failed(_) => {
+                entry.state_changed_at.elapsed() < self.timings.failure_ttl
+                    && prompts == SshPrompts::Never
             }
-            ReachState::Reaching => true,
-            ReachState::Untried => false,
+            ConnectionState::Connecting => true,
+            ConnectionState::Untried => false,
         };
-        known.waiters.push(waiter);
-        if is_good {
-            self.answer(&node);
+        entry.waiters.push(waiter);
+        if is_state_valid {
+            self.notify_waiters(&node);
         } else {
-            self.log_in(&node, ask);
+            self.log_in(&node, prompts);
         }
     }
 
-    fn log_in(&mut self, node: &NodeId, ask: SshPrompts) {
-        let Some(known) = self.nodes.get_mut(node) else { return };
-        known.becomes(ReachState::Reaching);
-        let (generation, id) = (known.generation, node.clone());
-        let login = (self.login)(self.manager.clone(), node.clone(), ask);
+    fn log_in(&mut self, node: &NodeId, prompts: SshPrompts) {
+        let Some(entry) = self.nodes.get_mut(node) else { return };
+        entry.set_state(ConnectionState::Connecting);
+        let (generation, id) = (entry.generation, node.clone());
+        let login = (self.login)(self.manager.clone(), node.clone(), prompts);
         self.jobs.spawn(async move {
-            let reached = caught(id.short(), login).await;
-            let reached = reached
-                .unwrap_or_else(|e| Err(NoReach::new(e.to_string(), "please report this bug")));
-            (id, generation, JobResult::Login(reached.map(Arc::new)))
+            let result = catch_panic(id.short(), login).await;
+            let result = result.unwrap_or_else(|e| {
+                Err(NodeAccessError::new(e.to_string(), "please report this bug"))
+            });
+            (id, generation, JobResult::Login(result.map(Arc::new)))
         });
-        self.tell(node);
+        self.updates(node);
     }
 
     /// Replies to a node's waiters if its connection attempt has finished.
-    fn answer(&mut self, node: &NodeId) {
-        let Some(known) = self.nodes.get_mut(node) else { return };
-        let mut looks = Vec::new();
-        match &known.state {
-            ReachState::Untried | ReachState::Reaching => return,
-            ReachState::Within(within) => {
-                for waiter in known.waiters.drain(..) {
+    fn notify_waiters(&mut self, node: &NodeId) {
+        let Some(entry) = self.nodes.get_mut(node) else { return };
+        let mut status_waiters = Vec::new();
+        match &entry.state {
+            ConnectionState::Untried | ConnectionState::Connecting => return,
+            ConnectionState::Connected(connection) => {
+                for waiter in entry.waiters.drain(..) {
                     match waiter {
-                        Waiter::Engine(answer) => drop(answer.send(Ok(within.engine.clone()))),
-                        Waiter::Look(answer) => looks.push(answer),
+                        Waiter::Engine(reply) => drop(reply.send(Ok(connection.engine.clone()))),
+                        Waiter::Status(reply) => status_waiters.push(reply),
                     }
                 }
             }
-            ReachState::Out(no) => {
-                for waiter in known.waiters.drain(..) {
+            ConnectionState::Failed(error) => {
+                for waiter in entry.waiters.drain(..) {
                     match waiter {
-                        Waiter::Engine(answer) => drop(answer.send(Err(no.clone()))),
-                        Waiter::Look(answer) => {
-                            let reach = no.clone().into();
-                            let _ = answer.send(NodeSeen { reach, machine: None });
+                        Waiter::Engine(reply) => drop(reply.send(Err(error.clone()))),
+                        Waiter::Status(reply) => {
+                            let access = error.clone().into();
+                            let _ = reply.send(NodeAccessStatus { access, machine: None });
                         }
                     }
                 }
             }
         }
-        let is_read = known.machine.is_some();
-        for answer in looks {
-            if is_read {
-                let _ = answer.send(known.seen());
+        let has_metrics = entry.machine.is_some();
+        for reply in status_waiters {
+            if has_metrics {
+                let _ = reply.send(entry.status());
             } else {
-                known.waiters.push(Waiter::Look(answer));
+                entry.waiters.push(Waiter::Status(reply));
             }
         }
-        if !known.waiters.is_empty() && !known.is_asked {
-            self.ask(&node.clone(), true);
+        if !entry.waiters.is_empty() && !entry.is_checking {
+            self.start_health_check(&node.clone(), true);
         }
     }
 
-    /// Starts a health check, which also reads the host metrics if `with_facts` is true.
-    fn ask(&mut self, node: &NodeId, with_facts: bool) {
-        let Some(known) = self.nodes.get_mut(node) else { return };
-        let ReachState::Within(within) = &known.state else { return };
+    /// Starts a health check, which also reads the host metrics if `with_metrics` is true.
+    fn start_health_check(&mut self, node: &NodeId, with_metrics: bool) {
+        let Some(entry) = self.nodes.get_mut(node) else { return };
+        let ConnectionState::Connected(connection) = &entry.state else { return };
         let now = Instant::now();
-        (known.is_asked, known.round) = (true, Some(now));
-        if with_facts {
-            known.facts = Some(now);
+        (entry.is_checking, entry.last_check) = (true, Some(now));
+        if with_metrics {
+            entry.last_metrics = Some(now);
         }
-        let (within, generation, id) = (Arc::clone(within), known.generation, node.clone());
+        let (connection, generation, id) = (Arc::clone(connection), entry.generation, node.clone());
         self.jobs.spawn(async move {
-            let round = async {
-                within.engine.sign_of_life().await.map_err(|e| e.to_string())?;
-                Ok(match with_facts {
-                    true => Some(Arc::new(within.engine.machine(&within.info).await)),
+            let check = async {
+                connection.engine.sign_of_life().await.map_err(|e| e.to_string())?;
+                Ok(match with_metrics {
+                    true => Some(Arc::new(connection.engine.machine(&connection.info).await)),
                     false => None,
                 })
             };
-            let round = caught(id.short(), round).await.unwrap_or_else(|e| Err(e.to_string()));
-            (id, generation, JobResult::Round(round))
+            let check = catch_panic(id.short(), check).await.unwrap_or_else(|e| Err(e.to_string()));
+            (id, generation, JobResult::HealthCheck(check))
         });
     }
 
-    fn ended(&mut self, node: &NodeId, generation: u64, result: JobResult) {
-        let Some(known) = self.nodes.get_mut(node) else { return };
-        if known.generation != generation {
+    fn handle_job_result(&mut self, node: &NodeId, generation: u64, result: JobResult) {
+        let Some(entry) = self.nodes.get_mut(node) else { return };
+        if entry.generation != generation {
             return;
         }
         match result {
-            JobResult::Login(Ok(within)) => {
-                known.becomes(ReachState::Within(within));
-                known.backoff = Backoff::default();
+            JobResult::Login(Ok(connection)) => {
+                entry.set_state(ConnectionState::Connected(connection));
+                entry.backoff = Backoff::default();
             }
-            JobResult::Login(Err(no)) => {
+            JobResult::Login(Err(error)) => {
                 // Rarely retry a failure that needs a prompt, because sshd counts failed attempts.
-                let wait = if no.answerable { self.times.unused } else { known.backoff.wait() };
-                known.becomes(ReachState::Out(no));
-                known.retry = Instant::now() + wait;
+                let wait = if error.needs_prompt {
+                    self.timings.idle_timeout
+                } else {
+                    entry.backoff.next_delay()
+                };
+                entry.set_state(ConnectionState::Failed(error));
+                entry.retry_at = Instant::now() + wait;
             }
-            JobResult::Round(Ok(machine)) => {
-                known.is_asked = false;
+            JobResult::HealthCheck(Ok(machine)) => {
+                entry.is_checking = false;
                 if let Some(machine) = machine {
-                    known.machine = Some(machine);
+                    entry.machine = Some(machine);
                 } else {
                     return;
                 }
             }
-            JobResult::Round(Err(why)) => {
-                known.becomes(ReachState::Out(NoReach::new(why, "skep will retry automatically")));
-                known.retry = Instant::now() + known.backoff.wait();
+            JobResult::HealthCheck(Err(reason)) => {
+                entry.set_state(ConnectionState::Failed(NodeAccessError::new(
+                    reason,
+                    "skep will retry automatically",
+                )));
+                entry.retry_at = Instant::now() + entry.backoff.next_delay();
             }
         }
-        self.answer(node);
-        self.tell(node);
+        self.notify_waiters(node);
+        self.updates(node);
         self.tick();
     }
 
-    fn tell(&self, node: &NodeId) {
-        if let Some(known) = self.nodes.get(node) {
-            let _ = self.tell.send((node.clone(), known.seen()));
+    fn updates(&self, node: &NodeId) {
+        if let Some(entry) = self.nodes.get(node) {
+            let _ = self.updates.send((node.clone(), entry.status()));
         }
     }
 
     /// Starts the logins and health checks that are due, and disconnects unused nodes.
     fn tick(&mut self) {
         let now = Instant::now();
-        let pace = match self.watched.len() {
-            0..=FEW => self.times.round,
-            many => self.times.slow_round.max(self.times.each * many as u32),
+        let interval = match self.watched.len() {
+            0..=MAX_FAST_POLLED_NODES => self.timings.check_interval,
+            count => self
+                .timings
+                .slow_metrics_interval
+                .max(self.timings.metrics_interval_per_node * count as u32),
         };
-        let is_due = |last: Option<Instant>, pace| last.is_none_or(|last| now - last >= pace);
+        let is_due =
+            |last: Option<Instant>, interval| last.is_none_or(|last| now - last >= interval);
         for node in self.watched.clone() {
-            let Some(known) = self.nodes.get_mut(&node) else { continue };
-            known.used = now;
-            match &known.state {
-                ReachState::Untried => self.log_in(&node, SshPrompts::Never),
-                ReachState::Out(_) if now >= known.retry => self.log_in(&node, SshPrompts::Never),
-                ReachState::Within(_)
-                    if !known.is_asked && is_due(known.round, self.times.round) =>
+            let Some(entry) = self.nodes.get_mut(&node) else { continue };
+            entry.last_used = now;
+            match &entry.state {
+                ConnectionState::Untried => self.log_in(&node, SshPrompts::Never),
+                ConnectionState::Failed(_) if now >= entry.retry_at => {
+                    self.log_in(&node, SshPrompts::Never)
+                }
+                ConnectionState::Connected(_)
+                    if !entry.is_checking
+                        && is_due(entry.last_check, self.timings.check_interval) =>
                 {
-                    let with_facts = is_due(known.facts, pace);
-                    self.ask(&node, with_facts);
+                    let with_metrics = is_due(entry.last_metrics, interval);
+                    self.start_health_check(&node, with_metrics);
                 }
                 _ => {}
             }
         }
-        let is_unused = |known: &KnownNode| {
-            known.waiters.is_empty()
-                && now - known.used >= self.times.unused
-                && !matches!(known.state, ReachState::Reaching)
+        let is_unused = |entry: &NodeEntry| {
+            entry.waiters.is_empty()
+                && now - entry.last_used >= self.timings.idle_timeout
+                && !matches!(entry.state, ConnectionState::Connecting)
         };
-        let unused = self.nodes.extract_if(|_, known| is_unused(known));
-        for (node, known) in unused {
-            if !matches!(known.state, ReachState::Untried) {
-                let _ = self.tell.send((node, NodeSeen::default()));
+        let unused = self.nodes.extract_if(|_, entry| is_unused(entry));
+        for (node, entry) in unused {
+            if !matches!(entry.state, ConnectionState::Untried) {
+                let _ = self.updates.send((node, NodeAccessStatus::default()));
             }
         }
     }
@@ -380,38 +407,44 @@ mod tests {
         Engine::new(Connector::new(Endpoint::Unix("/nowhere".into())))
     }
 
-    fn within() -> WithinReach {
+    fn connected_engine() -> NodeConnection {
         let info = NodeInfo::default();
-        WithinReach { engine: engine(), info, reach: NodeReach::Local }
+        NodeConnection { engine: engine(), info, access: NodeAccess::Local }
     }
 
     /// Starts a registry in which login attempt `n` fails if `fails(n)` is true. Also returns the
     /// status updates and the attempt counter.
     fn registry(
-        times: ReachTimes,
+        timings: RegistryTimings,
         fails: impl Fn(usize) -> bool + Send + Sync + 'static,
-    ) -> (NodeEngines, mpsc::UnboundedReceiver<NodeNews>, Arc<AtomicUsize>) {
+    ) -> (NodeEngines, mpsc::UnboundedReceiver<NodeAccessUpdate>, Arc<AtomicUsize>) {
         let count = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&count);
+        let counter = Arc::clone(&count);
         let login = move |_, _, _| {
-            let fails = fails(counted.fetch_add(1, Relaxed));
+            let fails = fails(counter.fetch_add(1, Relaxed));
             async move {
                 tokio::task::yield_now().await;
-                if fails { Err(NoReach::new("no", "fix it")) } else { Ok(within()) }
+                if fails {
+                    Err(NodeAccessError::new("no", "fix it"))
+                } else {
+                    Ok(connected_engine())
+                }
             }
         };
-        let ((requests, asked), (tell, news)) =
+        let ((requests, request_rx), (update_tx, update_rx)) =
             (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-        tokio::spawn(Registry::new(login, tell, times).run(asked));
-        (NodeEngines(requests), news, count)
+        tokio::spawn(Registry::new(login, update_tx, timings).run(request_rx));
+        (NodeEngines(requests), update_rx, count)
     }
 
     /// Waits for the next status update and returns a label for it.
-    async fn heard(news: &mut mpsc::UnboundedReceiver<NodeNews>) -> &'static str {
-        match news.recv().await.expect("the registry is running").1.reach {
-            NodeReach::Untried => "untried",
-            NodeReach::Reaching => "connecting",
-            NodeReach::None { .. } => "failed",
+    async fn next_status(
+        update_rx: &mut mpsc::UnboundedReceiver<NodeAccessUpdate>,
+    ) -> &'static str {
+        match update_rx.recv().await.expect("the registry is running").1.access {
+            NodeAccess::Untried => "untried",
+            NodeAccess::Connecting => "connecting",
+            NodeAccess::Unreachable { .. } => "failed",
             _ => "connected",
         }
     }
@@ -421,71 +454,82 @@ mod tests {
 
     #[tokio::test]
     async fn node_is_connected_once_and_disconnected_when_unused() {
-        let times = ReachTimes { unused: SHORT, tick: SHORT, ..ReachTimes::default() };
-        let (engines, mut news, count) = registry(times, |_| false);
+        let timings =
+            RegistryTimings { idle_timeout: SHORT, tick: SHORT, ..RegistryTimings::default() };
+        let (engines, mut update_rx, count) = registry(timings, |_| false);
         let node = NodeId::from("n1");
         let (a, b) = tokio::join!(engines.engine(&node), engines.engine(&node));
         assert!(a.is_ok() && b.is_ok() && count.load(Relaxed) == 1, "both wait for one login");
-        assert_eq!(heard(&mut news).await, "connecting");
-        assert_eq!(heard(&mut news).await, "connected");
-        assert_eq!(heard(&mut news).await, "untried", "an unused node is disconnected");
+        assert_eq!(next_status(&mut update_rx).await, "connecting");
+        assert_eq!(next_status(&mut update_rx).await, "connected");
+        assert_eq!(next_status(&mut update_rx).await, "untried", "an unused node is disconnected");
         assert!(engines.engine(&node).await.is_ok() && count.load(Relaxed) == 2);
     }
 
     #[tokio::test]
     async fn failure_is_cached_for_requests_but_retried_while_watched() {
-        let times = ReachTimes { fresh: LONG, tick: SHORT, round: LONG, ..ReachTimes::default() };
-        let (engines, mut news, count) = registry(times, |n| n < 2);
+        let timings = RegistryTimings {
+            failure_ttl: LONG,
+            tick: SHORT,
+            check_interval: LONG,
+            ..RegistryTimings::default()
+        };
+        let (engines, mut update_rx, count) = registry(timings, |n| n < 2);
         let node = NodeId::from("n1");
-        let no = engines.engine(&node).await.unwrap_err();
-        assert_eq!((&*no.why, &*no.hint), ("no", "fix it"));
-        assert_eq!(engines.engine(&node).await.unwrap_err(), no, "the failure is cached");
+        let error = engines.engine(&node).await.unwrap_err();
+        assert_eq!((&*error.reason, &*error.hint), ("no", "fix it"));
+        assert_eq!(engines.engine(&node).await.unwrap_err(), error, "the failure is cached");
         assert_eq!(count.load(Relaxed), 1);
         engines.watch(vec![node]);
-        for said in ["connecting", "failed", "connecting", "failed", "connecting", "connected"] {
-            assert_eq!(heard(&mut news).await, said);
+        for expected in ["connecting", "failed", "connecting", "failed", "connecting", "connected"]
+        {
+            assert_eq!(next_status(&mut update_rx).await, expected);
         }
     }
 
     #[tokio::test]
     async fn failed_node_is_retried_on_request_or_when_watched_again() {
-        let times = ReachTimes { check_again: Duration::ZERO, tick: LONG, ..ReachTimes::default() };
-        let (engines, mut news, count) = registry(times, |n| n < 3);
+        let timings = RegistryTimings {
+            reverify_interval: Duration::ZERO,
+            tick: LONG,
+            ..RegistryTimings::default()
+        };
+        let (engines, mut update_rx, count) = registry(timings, |n| n < 3);
         let node = NodeId::from("n1");
-        let mut hears = async |said: [&str; 2]| {
-            for said in said {
-                assert_eq!(heard(&mut news).await, said);
+        let mut expect_statuses = async |expected: [&str; 2]| {
+            for expected in expected {
+                assert_eq!(next_status(&mut update_rx).await, expected);
             }
         };
         engines.watch(vec![node.clone()]);
-        hears(["connecting", "failed"]).await;
+        expect_statuses(["connecting", "failed"]).await;
         engines.retry();
-        hears(["connecting", "failed"]).await;
+        expect_statuses(["connecting", "failed"]).await;
         engines.watch(Vec::new());
         engines.watch(vec![node.clone()]);
-        hears(["connecting", "failed"]).await;
+        expect_statuses(["connecting", "failed"]).await;
         engines.retry();
-        hears(["connecting", "connected"]).await;
+        expect_statuses(["connecting", "connected"]).await;
         assert_eq!(count.load(Relaxed), 4);
     }
 
     #[tokio::test]
     async fn failed_health_check_is_reported() {
         // The login succeeds, but the health check fails because the socket does not exist.
-        let times = ReachTimes { tick: SHORT, ..ReachTimes::default() };
-        let (engines, mut news, _) = registry(times, |n| n > 0);
+        let timings = RegistryTimings { tick: SHORT, ..RegistryTimings::default() };
+        let (engines, mut update_rx, _) = registry(timings, |n| n > 0);
         engines.watch(vec![NodeId::from("n1")]);
-        for said in ["connecting", "connected", "failed", "connecting"] {
-            assert_eq!(heard(&mut news).await, said);
+        for expected in ["connecting", "connected", "failed", "connecting"] {
+            assert_eq!(next_status(&mut update_rx).await, expected);
         }
     }
 
     #[tokio::test]
     async fn current_manager_node_needs_no_login() {
-        let (engines, _news, count) = registry(ReachTimes::default(), |_| true);
-        let own = NodeId::from("n1");
-        engines.use_manager(engine(), own.clone());
-        assert!(engines.engine(&own).await.is_ok());
+        let (engines, _news, count) = registry(RegistryTimings::default(), |_| true);
+        let manager_node = NodeId::from("n1");
+        engines.use_manager(engine(), manager_node.clone());
+        assert!(engines.engine(&manager_node).await.is_ok());
         assert!(engines.engine(&NodeId::from("n2")).await.is_err());
         assert_eq!(count.load(Relaxed), 1);
     }

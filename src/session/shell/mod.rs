@@ -1,24 +1,24 @@
 //! Runs commands in task containers. A command starts on the task's node, is attached to the local
 //! terminal, and is terminated when that terminal goes away.
 
+mod cleanup;
+mod exec_output;
 mod open_shells;
-mod refused;
 mod run;
-mod saying;
 mod start;
-mod sweep;
+mod start_error;
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 
-pub use open_shells::{OpenShells, ShellFact, ShellNews};
+pub use open_shells::{OpenShells, ShellWarning, ShellWarningKind};
 pub use start::ShellStarter;
 
 use crate::engine::{Output, TerminalSize};
 
 /// The local terminal or pipes that a command is attached to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ShellMeans {
+pub struct ShellIo {
     /// The terminal size, or `None` if there is no TTY.
     pub size: Option<TerminalSize>,
     /// Whether to attach stdin.
@@ -27,7 +27,7 @@ pub struct ShellMeans {
 
 /// A handle to a running command. Dropping it terminates the command.
 #[derive(Debug)]
-pub struct ShellLink {
+pub struct ShellHandle {
     pub input: mpsc::Sender<ShellInput>,
     pub output: mpsc::Receiver<ShellOutput>,
     /// Resizes the command's terminal.
@@ -42,23 +42,23 @@ pub enum ShellInput {
     /// Data for stdin.
     Bytes(Vec<u8>),
     /// Closes stdin.
-    End,
+    Eof,
     /// Terminates the command.
-    Leave,
+    Terminate,
 }
 
 /// A message from a running command.
 #[derive(Debug)]
 pub enum ShellOutput {
     /// Data from stdout or stderr.
-    Said(Output, Bytes),
+    Data(Output, Bytes),
     /// The command has ended. Any cleanup of leftover processes happens after this message.
-    Ended(ShellEnd),
+    Ended(ShellOutcome),
 }
 
 /// How a command ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ShellEnd {
+pub enum ShellOutcome {
     /// The command exited, with its exit code if known.
     Exited(Option<i64>),
     /// The command failed to start, for the given reason.
@@ -66,14 +66,14 @@ pub enum ShellEnd {
     /// The connection was lost, for the given reason.
     Lost(String),
     /// The user or caller terminated the command.
-    Left,
+    Terminated,
 }
 
 /// An error from starting a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ShellFault {
+pub enum ShellError {
     /// The node is unreachable, or the response to the start request was lost.
-    NotReached(String),
+    Unreachable(String),
     /// The command was rejected or failed to start.
     NotStarted(String),
     /// The container has no shell. Holds the images on the node that a debug container could use,
@@ -81,10 +81,10 @@ pub enum ShellFault {
     NoShell(Vec<String>),
 }
 
-impl std::fmt::Display for ShellFault {
+impl std::fmt::Display for ShellError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::NotReached(why) | Self::NotStarted(why) => f.write_str(why),
+            Self::Unreachable(reason) | Self::NotStarted(reason) => f.write_str(reason),
             Self::NoShell(_) => f.write_str("there is no shell in the container"),
         }
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    ShellEnd, ShellInput, ShellLink, ShellOutput,
-    open_shells::{ShellFact, Tracked},
-    refused::in_stream,
-    saying::Saying,
-    sweep::Sweeper,
+    ShellHandle, ShellInput, ShellOutcome, ShellOutput,
+    cleanup::ShellCleaner,
+    exec_output::ExecOutput,
+    open_shells::{ShellWarningKind, TrackedShell},
+    start_error::describe_start_error,
 };
 use crate::cluster::AuditResult;
 use crate::{
@@ -21,24 +21,24 @@ use crate::{
 };
 
 /// The number of chunks to buffer for a slow terminal or a slow command.
-const ROOM: usize = 4;
+const CHANNEL_CAPACITY: usize = 4;
 /// The interval between liveness checks. A dropped network link produces no error on the stream.
-const PULSE: Duration = Duration::from_secs(4);
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(4);
 /// The timeout for one request for the command's state.
-const PATIENCE: Duration = Duration::from_secs(8);
+const STATE_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long to wait for the engine to register an exit, or for the final output after an exit.
-const SETTLES: Duration = Duration::from_secs(3);
-const AGAIN: Duration = Duration::from_millis(40);
+const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(3);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(40);
 
 /// The engine object that runs the command.
-pub(super) enum Started {
+pub(super) enum ExecTarget {
     /// An exec in the task's container.
     Exec(Exec),
     /// A debug container attached to the task's container.
     Debug(DebugContainer),
 }
 
-impl Started {
+impl ExecTarget {
     async fn resize(&self, engine: &Engine, size: TerminalSize) -> Result<(), EngineError> {
         match self {
             Self::Exec(exec) => engine.resize_exec(exec, size).await,
@@ -55,164 +55,172 @@ impl Started {
 }
 
 /// A running command and the resources needed to clean up after it.
-pub(super) struct Running {
+pub(super) struct RunningCommand {
     pub engine: Engine,
-    pub started: Started,
-    pub saying: Saying,
+    pub target: ExecTarget,
+    pub output: ExecOutput,
     pub writer: ShellWriter,
-    pub tracked: Tracked,
-    pub sweeper: Sweeper,
+    pub tracked: TrackedShell,
+    pub cleaner: ShellCleaner,
     pub audit: Audit,
     pub shell: ShellPlan,
-    pub began: String,
+    pub started_at: String,
 }
 
-impl Running {
+impl RunningCommand {
     /// Spawns a task that forwards I/O until the command exits or the returned handle is dropped.
-    pub fn link(self, size: Option<TerminalSize>) -> ShellLink {
-        let (input, told) = mpsc::channel(ROOM);
-        let (say, output) = mpsc::channel(ROOM);
+    pub fn spawn(self, size: Option<TerminalSize>) -> ShellHandle {
+        let (input, input_rx) = mpsc::channel(CHANNEL_CAPACITY);
+        let (output_tx, output) = mpsc::channel(CHANNEL_CAPACITY);
         let (resize, sizes) = watch::channel(size);
         let name = self.shell.name.clone();
-        tokio::spawn(self.run(told, say, sizes));
-        ShellLink { input, output, size: resize, name }
+        tokio::spawn(self.run(input_rx, output_tx, sizes));
+        ShellHandle { input, output, size: resize, name }
     }
 
     async fn run(
         mut self,
-        told: mpsc::Receiver<ShellInput>,
-        say: mpsc::Sender<ShellOutput>,
+        input_rx: mpsc::Receiver<ShellInput>,
+        output_tx: mpsc::Sender<ShellOutput>,
         sizes: watch::Receiver<Option<TerminalSize>>,
     ) {
-        let end = tokio::select! {
+        let outcome = tokio::select! {
             biased;
-            end = saying(&mut self.saying, &say) => end,
-            end = telling(&mut self.writer, told) => end,
-            () = sizing(&self.started, &self.engine, sizes) => Stopped::Left,
-            end = silence(&self.started, &self.engine) => end,
+            outcome = forward_output(&mut self.output, &output_tx) => outcome,
+            outcome = forward_input(&mut self.writer, input_rx) => outcome,
+            () = forward_resizes(&self.target, &self.engine, sizes) => StopReason::Terminated,
+            outcome = monitor_liveness(&self.target, &self.engine) => outcome,
         };
-        let end = match end {
-            Stopped::Over => self.over(&say).await,
-            Stopped::Lost(why) => ShellEnd::Lost(why),
-            Stopped::Left => ShellEnd::Left,
+        let outcome = match outcome {
+            StopReason::Finished => self.finish(&output_tx).await,
+            StopReason::Lost(reason) => ShellOutcome::Lost(reason),
+            StopReason::Terminated => ShellOutcome::Terminated,
         };
-        let swarm = self.tracked.note().swarm.clone();
-        let record = match &end {
-            ShellEnd::Exited(exit) => (AuditResult::Exited, *exit, String::new()),
-            ShellEnd::NotStarted(why) => (AuditResult::Rejected, None, why.clone()),
-            ShellEnd::Lost(why) => (AuditResult::Disconnected, None, why.clone()),
-            ShellEnd::Left => (AuditResult::Detached, None, String::new()),
+        let swarm = self.tracked.record().swarm.clone();
+        let record = match &outcome {
+            ShellOutcome::Exited(exit) => (AuditResult::Exited, *exit, String::new()),
+            ShellOutcome::NotStarted(reason) => (AuditResult::Rejected, None, reason.clone()),
+            ShellOutcome::Lost(reason) => (AuditResult::Disconnected, None, reason.clone()),
+            ShellOutcome::Terminated => (AuditResult::Detached, None, String::new()),
         };
         let (result, exit, detail) = record;
         let record = ShellRecord { result, exit, detail };
-        if let Err(why) = self.audit.record_shell(&swarm, &self.shell, &self.began, Some(&record)) {
-            tracing::error!(why, "failed to write the shell's exit to the audit log");
-            self.tracked.open.tell(ShellFact::Unrecorded(why));
+        if let Err(reason) =
+            self.audit.record_shell(&swarm, &self.shell, &self.started_at, Some(&record))
+        {
+            tracing::error!(reason, "failed to write the shell's exit to the audit log");
+            self.tracked.guard.report(ShellWarningKind::AuditFailed(reason));
         }
-        let is_over = matches!(end, ShellEnd::Exited(_) | ShellEnd::NotStarted(_));
-        let is_beside = matches!(self.started, Started::Debug(_));
-        let _ = say.send(ShellOutput::Ended(end)).await;
-        if is_over && !is_beside {
+        let has_exited = matches!(outcome, ShellOutcome::Exited(_) | ShellOutcome::NotStarted(_));
+        let is_debug_container = matches!(self.target, ExecTarget::Debug(_));
+        let _ = output_tx.send(ShellOutput::Ended(outcome)).await;
+        if has_exited && !is_debug_container {
             return self.tracked.forget();
         }
         // Close the connection first, to release any process that is blocked writing output.
-        drop((self.writer, self.saying, say));
-        self.sweeper.end(self.tracked).await;
+        drop((self.writer, self.output, output_tx));
+        self.cleaner.clean_up(self.tracked).await;
     }
 
     /// Flushes the remaining output and determines how the command ended.
-    async fn over(&mut self, say: &mpsc::Sender<ShellOutput>) -> ShellEnd {
+    async fn finish(&mut self, output_tx: &mpsc::Sender<ShellOutput>) -> ShellOutcome {
         // A command's own output can look like an OCI start error, so check the exit code.
-        let mut end = None;
-        if let Some(words) = self.saying.words() {
-            match ended(&self.started, &self.engine).await {
-                ShellEnd::Exited(Some(126 | 127)) => {
-                    return ShellEnd::NotStarted(in_stream(&words));
+        let mut outcome = None;
+        if let Some(start_error) = self.output.start_error() {
+            match wait_for_exit(&self.target, &self.engine).await {
+                ShellOutcome::Exited(Some(126 | 127)) => {
+                    return ShellOutcome::NotStarted(describe_start_error(&start_error));
                 }
-                other => end = Some(other),
+                other => outcome = Some(other),
             }
         }
-        for (output, bytes) in self.saying.rest() {
-            let _ = say.send(ShellOutput::Said(output, bytes)).await;
+        for (output, bytes) in self.output.take_buffered() {
+            let _ = output_tx.send(ShellOutput::Data(output, bytes)).await;
         }
-        match end {
-            Some(end) => end,
-            None => ended(&self.started, &self.engine).await,
+        match outcome {
+            Some(outcome) => outcome,
+            None => wait_for_exit(&self.target, &self.engine).await,
         }
     }
 }
 
 /// Polls the engine until it reports how the command ended.
-async fn ended(started: &Started, engine: &Engine) -> ShellEnd {
-    let until = tokio::time::Instant::now() + SETTLES;
+async fn wait_for_exit(target: &ExecTarget, engine: &Engine) -> ShellOutcome {
+    let deadline = tokio::time::Instant::now() + EXIT_GRACE_PERIOD;
     loop {
-        let state = tokio::time::timeout(PATIENCE, started.state(engine)).await;
+        let state = tokio::time::timeout(STATE_TIMEOUT, target.state(engine)).await;
         match state {
             Ok(Ok(ExecState { running: false, exit_code, .. })) => {
-                return ShellEnd::Exited(exit_code);
+                return ShellOutcome::Exited(exit_code);
             }
             // The exec was removed along with its container.
-            Ok(Err(error)) if error.misses_container() => return ShellEnd::Exited(None),
-            Ok(Err(error)) => return ShellEnd::Lost(error.to_string()),
-            Err(_) => return ShellEnd::Lost("the engine stopped responding".into()),
-            Ok(Ok(_)) if tokio::time::Instant::now() > until => {
-                return ShellEnd::Lost("the connection was closed".into());
+            Ok(Err(error)) if error.is_container_not_found() => return ShellOutcome::Exited(None),
+            Ok(Err(error)) => return ShellOutcome::Lost(error.to_string()),
+            Err(_) => return ShellOutcome::Lost("the engine stopped responding".into()),
+            Ok(Ok(_)) if tokio::time::Instant::now() > deadline => {
+                return ShellOutcome::Lost("the connection was closed".into());
             }
-            Ok(Ok(_)) => tokio::time::sleep(AGAIN).await,
+            Ok(Ok(_)) => tokio::time::sleep(EXIT_POLL_INTERVAL).await,
         }
     }
 }
 
 /// The reason that I/O forwarding stopped.
-enum Stopped {
+enum StopReason {
     /// The stream ended.
-    Over,
+    Finished,
     Lost(String),
-    Left,
+    Terminated,
 }
 
-/// Forwards the command's output to `say`.
-async fn saying(saying: &mut Saying, say: &mpsc::Sender<ShellOutput>) -> Stopped {
+/// Forwards the command's output to `output_tx`.
+async fn forward_output(
+    reader: &mut ExecOutput,
+    output_tx: &mpsc::Sender<ShellOutput>,
+) -> StopReason {
     loop {
-        let pieces = match saying.next().await {
-            Ok(Some(pieces)) => pieces,
-            Ok(None) => return Stopped::Over,
-            Err(error) => return Stopped::Lost(error.to_string()),
+        let chunks = match reader.next().await {
+            Ok(Some(chunks)) => chunks,
+            Ok(None) => return StopReason::Finished,
+            Err(error) => return StopReason::Lost(error.to_string()),
         };
-        for (output, bytes) in pieces {
-            if say.send(ShellOutput::Said(output, bytes)).await.is_err() {
-                return Stopped::Left;
+        for (output, bytes) in chunks {
+            if output_tx.send(ShellOutput::Data(output, bytes)).await.is_err() {
+                return StopReason::Terminated;
             }
         }
     }
 }
 
 /// Forwards input to the command's stdin.
-async fn telling(writer: &mut ShellWriter, mut told: mpsc::Receiver<ShellInput>) -> Stopped {
+async fn forward_input(
+    writer: &mut ShellWriter,
+    mut input_rx: mpsc::Receiver<ShellInput>,
+) -> StopReason {
     loop {
-        match told.recv().await {
+        match input_rx.recv().await {
             Some(ShellInput::Bytes(bytes)) => {
                 if writer.send(&bytes).await.is_err() {
                     // Let the output side report why the stream closed.
                     return std::future::pending().await;
                 }
             }
-            Some(ShellInput::End) => writer.finish().await,
-            Some(ShellInput::Leave) | None => return Stopped::Left,
+            Some(ShellInput::Eof) => writer.finish().await,
+            Some(ShellInput::Terminate) | None => return StopReason::Terminated,
         }
     }
 }
 
 /// Forwards terminal resizes until the handle is dropped.
-async fn sizing(
-    started: &Started,
+async fn forward_resizes(
+    target: &ExecTarget,
     engine: &Engine,
     mut sizes: watch::Receiver<Option<TerminalSize>>,
 ) {
     while sizes.changed().await.is_ok() {
         let size = *sizes.borrow_and_update();
         if let Some(size) = size
-            && let Err(error) = started.resize(engine, size).await
+            && let Err(error) = target.resize(engine, size).await
         {
             tracing::debug!(%error, "failed to resize the shell's terminal");
         }
@@ -221,18 +229,20 @@ async fn sizing(
 
 /// Returns when the engine stops responding, or when the command has exited but a background
 /// process is holding its stream open.
-async fn silence(started: &Started, engine: &Engine) -> Stopped {
+async fn monitor_liveness(target: &ExecTarget, engine: &Engine) -> StopReason {
     loop {
-        tokio::time::sleep(PULSE).await;
-        match tokio::time::timeout(PATIENCE, started.state(engine)).await {
+        tokio::time::sleep(LIVENESS_INTERVAL).await;
+        match tokio::time::timeout(STATE_TIMEOUT, target.state(engine)).await {
             Ok(Ok(ExecState { running: true, .. })) => {}
-            Ok(Err(error)) if error.is_connection() => return Stopped::Lost(error.to_string()),
-            Ok(Err(error)) if !error.misses_container() => {}
-            Ok(_) => {
-                tokio::time::sleep(SETTLES).await;
-                return Stopped::Over;
+            Ok(Err(error)) if error.is_connection_error() => {
+                return StopReason::Lost(error.to_string());
             }
-            Err(_) => return Stopped::Lost("the engine stopped responding".into()),
+            Ok(Err(error)) if !error.is_container_not_found() => {}
+            Ok(_) => {
+                tokio::time::sleep(EXIT_GRACE_PERIOD).await;
+                return StopReason::Finished;
+            }
+            Err(_) => return StopReason::Lost("the engine stopped responding".into()),
         }
     }
 }

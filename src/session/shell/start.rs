@@ -3,31 +3,31 @@
 use std::time::Duration;
 
 use super::{
-    OpenShells, ShellFact, ShellFault, ShellLink, ShellMeans,
-    open_shells::{OpenShell, Tracked},
-    refused::{by_engine, in_stream, is_missing},
-    run::{Running, Started},
-    saying::Saying,
-    sweep::{MARK, Sweeper, new_mark},
+    OpenShells, ShellError, ShellHandle, ShellIo, ShellWarningKind,
+    cleanup::{MARKER_ENV_VAR, ShellCleaner, new_marker},
+    exec_output::ExecOutput,
+    open_shells::{OpenShellGuard, TrackedShell},
+    run::{ExecTarget, RunningCommand},
+    start_error::{describe_start_error, from_engine_error, is_missing_executable},
 };
 use crate::cluster::AuditResult;
 use crate::{
     action::{
         audit::{Audit, ShellRecord},
-        plan::{ApprovedShell, NotApproved, ShellPlan},
+        plan::{ApprovalError, ApprovedShell, ShellPlan},
     },
     connect::SshPrompts,
     engine::{Engine, EngineError, Exec, ExecSpec, Image, ShellStream, ShellWriter, TerminalSize},
     grant::ShellGrant,
-    keep::{HeldNote, ShellNote, Shells},
     session::nodes::NodeEngines,
+    state::{LockedShell, ShellStore, StoredShell},
 };
 
 /// How long to wait for a shell's first output. A start error arrives immediately, so a shell that
 /// stays silent is assumed to be running.
-const FIRST_WORD: Duration = Duration::from_secs(1);
+const FIRST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of images to try for a debug container.
-const MOST_IMAGES: usize = 8;
+const MAX_DEBUG_IMAGES: usize = 8;
 
 /// Starts commands in the tasks of one cluster. Creating one requires a [`ShellGrant`].
 #[derive(Clone, Debug)]
@@ -36,16 +36,16 @@ pub struct ShellStarter {
     /// The audit log that records each command.
     pub audit: Audit,
     /// Persistent records of running shells, used for cleanup after a crash.
-    pub shells: Shells,
+    pub records: ShellStore,
     /// The shells that this process may still have running.
-    pub open: OpenShells,
+    pub open_shells: OpenShells,
     /// Identifies the Swarm in the audit log and in shell records.
     pub swarm: String,
     pub nodes: NodeEngines,
     /// The configured image for debug containers.
     pub debug_image: Option<String>,
     /// Whether SSH may prompt on the terminal. Must not be allowed while the UI owns the terminal.
-    pub ask: SshPrompts,
+    pub ssh_prompts: SshPrompts,
 }
 
 impl ShellStarter {
@@ -59,208 +59,231 @@ impl ShellStarter {
     pub async fn start(
         &self,
         approved: &ApprovedShell,
-        means: ShellMeans,
-    ) -> Result<ShellLink, ShellFault> {
+        io: ShellIo,
+    ) -> Result<ShellHandle, ShellError> {
         let shell = approved.plan();
         if shell.cluster() != self.grant.cluster() {
-            return Err(ShellFault::NotStarted(NotApproved::OtherCluster.to_string()));
+            return Err(ShellError::NotStarted(ApprovalError::WrongCluster.to_string()));
         }
         let engine = self.engine(shell).await?;
-        let ends = || ShellFault::NotStarted("skep is shutting down".into());
-        let open = self.open.open(shell.cluster(), &shell.name).ok_or_else(ends)?;
+        let shutting_down = || ShellError::NotStarted("skep is shutting down".into());
+        let guard =
+            self.open_shells.open(shell.cluster(), &shell.name).ok_or_else(shutting_down)?;
         let (starter, shell) = (self.clone(), shell.clone());
-        let begun = tokio::spawn(async move { starter.begin(engine, shell, means, open).await });
-        begun.await.unwrap_or_else(|_| Err(ends()))
+        let startup = tokio::spawn(async move { starter.launch(engine, shell, io, guard).await });
+        startup.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 
-    async fn begin(
+    async fn launch(
         &self,
         engine: Engine,
         shell: ShellPlan,
-        means: ShellMeans,
-        open: OpenShell,
-    ) -> Result<ShellLink, ShellFault> {
-        let began = jiff::Timestamp::now().to_string();
-        let record = |end| self.audit.record_shell(&self.swarm, &shell, &began, end);
-        let tell = |why| open.tell(ShellFact::Unrecorded(why));
-        record(None).unwrap_or_else(tell);
-        let started = match (&shell.beside, means.size) {
-            (Some(image), Some(size)) => self.beside(&engine, &shell, image, size, &open).await,
-            (Some(_), None) => {
-                let why = "a debug container needs a terminal";
-                Err((ShellFault::NotStarted(why.into()), None))
+        io: ShellIo,
+        guard: OpenShellGuard,
+    ) -> Result<ShellHandle, ShellError> {
+        let started_at = jiff::Timestamp::now().to_string();
+        let record =
+            |end_record| self.audit.record_shell(&self.swarm, &shell, &started_at, end_record);
+        let report_audit_error = |reason| guard.report(ShellWarningKind::AuditFailed(reason));
+        record(None).unwrap_or_else(report_audit_error);
+        let started = match (&shell.debug_image, io.size) {
+            (Some(image), Some(size)) => {
+                self.start_debug_container(&engine, &shell, image, size, &guard).await
             }
-            (None, _) => self.exec(&engine, &shell, means, &open).await,
+            (Some(_), None) => {
+                let reason = "a debug container needs a terminal";
+                Err((ShellError::NotStarted(reason.into()), None))
+            }
+            (None, _) => self.exec(&engine, &shell, io, &guard).await,
         };
-        let (fault, left) = match started {
-            Ok((saying, started, writer, held)) => {
-                let (sweeper, audit) = (self.sweeper(), self.audit.clone());
-                let tracked = Tracked { held, open };
-                let running = Running {
+        let (shell_error, leftover) = match started {
+            Ok((output, started, writer, shell_record)) => {
+                let (sweeper, audit) = (self.cleaner(), self.audit.clone());
+                let tracked = TrackedShell { record: shell_record, guard };
+                let running = RunningCommand {
                     engine,
-                    started,
-                    saying,
+                    target: started,
+                    output,
                     writer,
                     tracked,
-                    sweeper,
+                    cleaner: sweeper,
                     audit,
                     shell,
-                    began,
+                    started_at,
                 };
-                return Ok(running.link(means.size));
+                return Ok(running.spawn(io.size));
             }
-            Err(refused) => refused,
+            Err(failure) => failure,
         };
-        let may_have_run = left.is_some() && matches!(fault, ShellFault::NotReached(_));
+        let may_have_run = leftover.is_some() && matches!(shell_error, ShellError::Unreachable(_));
         let result = if may_have_run { AuditResult::Disconnected } else { AuditResult::Rejected };
-        let end = ShellRecord { result, exit: None, detail: fault.to_string() };
-        if let Err(why) = record(Some(&end)) {
-            open.tell(ShellFact::Unrecorded(why));
+        let end_record = ShellRecord { result, exit: None, detail: shell_error.to_string() };
+        if let Err(reason) = record(Some(&end_record)) {
+            guard.report(ShellWarningKind::AuditFailed(reason));
         }
-        if let Some(held) = left {
-            tokio::spawn(self.sweeper().end(Tracked { held, open }));
+        if let Some(shell_record) = leftover {
+            tokio::spawn(self.cleaner().clean_up(TrackedShell { record: shell_record, guard }));
         }
-        Err(fault)
+        Err(shell_error)
     }
 
     /// Cleans up shells that an earlier run of skep left in this Swarm. Returns a message for each
     /// shell that could not be cleaned up.
     pub async fn clean_up(&self) -> Vec<String> {
-        let (shells, swarm) = (self.shells.clone(), self.swarm.clone());
-        let left = tokio::task::spawn_blocking(move || shells.left(&swarm)).await;
-        let all = left.unwrap_or_default().into_iter().map(|held| self.end(held));
-        futures_util::future::join_all(all).await.into_iter().flatten().collect()
+        let (records, swarm) = (self.records.clone(), self.swarm.clone());
+        let leftovers = tokio::task::spawn_blocking(move || records.claim_orphaned(&swarm)).await;
+        let cleanups = leftovers
+            .unwrap_or_default()
+            .into_iter()
+            .map(|shell_record| self.clean_up_leftover(shell_record));
+        futures_util::future::join_all(cleanups).await.into_iter().flatten().collect()
     }
 
-    fn sweeper(&self) -> Sweeper {
-        Sweeper { nodes: self.nodes.clone(), grant: self.grant.clone() }
+    fn cleaner(&self) -> ShellCleaner {
+        ShellCleaner { nodes: self.nodes.clone(), grant: self.grant.clone() }
     }
 
-    async fn end(&self, held: HeldNote) -> Option<String> {
-        let teller = self.open.teller(self.grant.cluster(), &held.note().task);
-        let (held, why) = self.sweeper().try_once(held, &teller).await.err()?;
-        let task = &held.note().task;
-        let told =
-            format!("a shell from an earlier skep session may still be running in {task}: {why}");
-        tokio::spawn(self.sweeper().until_done(held, teller));
-        Some(told)
+    async fn clean_up_leftover(&self, shell_record: LockedShell) -> Option<String> {
+        let reporter = self.open_shells.reporter(self.grant.cluster(), &shell_record.record().task);
+        let (shell_record, reason) =
+            self.cleaner().try_once(shell_record, &reporter).await.err()?;
+        let task = &shell_record.record().task;
+        let message = format!(
+            "a shell from an earlier skep session may still be running in {task}: {reason}"
+        );
+        tokio::spawn(self.cleaner().retry_until_done(shell_record, reporter));
+        Some(message)
     }
 
     /// Returns the candidate images for a debug container, in order of preference.
     ///
     /// # Errors
     /// Returns an error if the node is unreachable or has no suitable image.
-    pub async fn images_beside(&self, shell: &ShellPlan) -> Result<Vec<String>, ShellFault> {
+    pub async fn debug_image_candidates(
+        &self,
+        shell: &ShellPlan,
+    ) -> Result<Vec<String>, ShellError> {
         let engine = self.engine(shell).await?;
-        self.labels(&engine, shell, "").await
+        self.debug_image_labels(&engine, shell, "").await
     }
 
     /// Returns the engine of the task's node, with exec requests enabled.
-    async fn engine(&self, shell: &ShellPlan) -> Result<Engine, ShellFault> {
-        let mut reached = self.nodes.engine(&shell.node).await;
-        if self.ask == SshPrompts::Terminal && reached.as_ref().is_err_and(|no| no.answerable) {
-            reached = self.nodes.engine_asking(&shell.node, SshPrompts::Terminal).await;
+    async fn engine(&self, shell: &ShellPlan) -> Result<Engine, ShellError> {
+        let mut result = self.nodes.engine(&shell.node).await;
+        if self.ssh_prompts == SshPrompts::Terminal
+            && result.as_ref().is_err_and(|error| error.needs_prompt)
+        {
+            result = self.nodes.engine_with_prompts(&shell.node, SshPrompts::Terminal).await;
         }
-        let engine = reached.map_err(|fault| {
+        let engine = result.map_err(|shell_error| {
             let (name, host) = (&shell.name, &shell.host);
-            ShellFault::NotReached(format!(
+            ShellError::Unreachable(format!(
                 "{name} runs on {host}, which can't be reached: {}; {}",
-                fault.why, fault.hint
+                shell_error.reason, shell_error.hint
             ))
         })?;
         Ok(engine.for_shell(&self.grant))
     }
 
     /// Persists a record of a command before it starts. `exec` is `None` for a debug container.
-    fn hold(
+    fn persist_record(
         &self,
         shell: &ShellPlan,
-        mark: String,
+        marker: String,
         exec: Option<&Exec>,
-        open: &OpenShell,
-    ) -> HeldNote {
-        let note = ShellNote {
-            mark,
+        guard: &OpenShellGuard,
+    ) -> LockedShell {
+        let record = StoredShell {
+            mark: marker,
             swarm: self.swarm.clone(),
             node: shell.node.as_str().into(),
             task: shell.name.clone(),
             container: exec.map(|_| shell.container.to_string()),
             exec: exec.map(|exec| exec.id().to_owned()),
         };
-        let (held, why) = self.shells.hold(note);
-        if let Some(why) = why {
-            open.tell(ShellFact::Unnoted(why));
+        let (shell_record, reason) = self.records.register(record);
+        if let Some(reason) = reason {
+            guard.report(ShellWarningKind::RecordNotSaved(reason));
         }
-        held
+        shell_record
     }
 
     async fn exec(
         &self,
         engine: &Engine,
         shell: &ShellPlan,
-        means: ShellMeans,
-        open: &OpenShell,
-    ) -> Result<Begun, NotBegun> {
-        let mark = new_mark();
-        let mut env = vec![format!("{MARK}={mark}")];
-        env.extend(means.size.map(|_| "TERM=xterm-256color".into()));
+        io: ShellIo,
+        guard: &OpenShellGuard,
+    ) -> Result<StartedCommand, StartFailure> {
+        let marker = new_marker();
+        let mut env = vec![format!("{MARKER_ENV_VAR}={marker}")];
+        env.extend(io.size.map(|_| "TERM=xterm-256color".into()));
         let spec = ExecSpec {
             container: shell.container.to_string(),
-            command: shell.words(),
+            command: shell.argv(),
             env,
-            size: means.size,
-            stdin: means.stdin,
+            size: io.size,
+            stdin: io.stdin,
         };
         let exec = engine.create_exec(&spec).await;
-        let exec = exec.map_err(|error| (by_engine(&error, shell), None))?;
-        let held = self.hold(shell, mark, Some(&exec), open);
+        let exec = exec.map_err(|error| (from_engine_error(&error, shell), None))?;
+        let shell_record = self.persist_record(shell, marker, Some(&exec), guard);
         let stream = match engine.start_exec(&exec).await {
             Ok(stream) => stream,
-            Err(error) if error.leaves_unknown() => {
-                let said = format!("{}: {error}; the command may have run", shell.host);
-                return Err((ShellFault::NotReached(said), Some(held)));
+            Err(error) if error.is_outcome_unknown() => {
+                let message = format!("{}: {error}; the command may have run", shell.host);
+                return Err((ShellError::Unreachable(message), Some(shell_record)));
             }
             // The command may be running despite the error.
-            Err(error) => return Err((by_engine(&error, shell), Some(held))),
+            Err(error) => return Err((from_engine_error(&error, shell), Some(shell_record))),
         };
         let ShellStream { reader, writer } = stream;
-        let mut saying = Saying::new(reader);
+        let mut output = ExecOutput::new(reader);
         // A shell prints a prompt only if it has a TTY.
         if shell.is_shell()
-            && means.size.is_some()
-            && let Ok(Ok(false)) = tokio::time::timeout(FIRST_WORD, saying.begins()).await
-            && let Some(said) = saying.words()
+            && io.size.is_some()
+            && let Ok(Ok(false)) =
+                tokio::time::timeout(FIRST_OUTPUT_TIMEOUT, output.wait_for_output()).await
+            && let Some(message) = output.start_error()
         {
-            held.forget();
-            return Err((self.no_shell(engine, shell, &said).await, None));
+            shell_record.remove();
+            return Err((self.shell_start_error(engine, shell, &message).await, None));
         }
-        Ok((saying, Started::Exec(exec), writer, held))
+        Ok((output, ExecTarget::Exec(exec), writer, shell_record))
     }
 
     /// Builds the error for a shell that failed to start. If the shell is missing, the error lists
     /// the candidate images for a debug container.
-    async fn no_shell(&self, engine: &Engine, shell: &ShellPlan, said: &str) -> ShellFault {
-        let why = in_stream(said);
-        if !is_missing(said) {
-            return ShellFault::NotStarted(why);
-        }
-        let why = format!("{why}, and ");
-        self.labels(engine, shell, &why).await.map_or_else(|fault| fault, ShellFault::NoShell)
-    }
-
-    async fn labels(
+    async fn shell_start_error(
         &self,
         engine: &Engine,
         shell: &ShellPlan,
-        before: &str,
-    ) -> Result<Vec<String>, ShellFault> {
-        let refused = |why: String| Err(ShellFault::NotStarted(format!("{before}{why}")));
+        message: &str,
+    ) -> ShellError {
+        let reason = describe_start_error(message);
+        if !is_missing_executable(message) {
+            return ShellError::NotStarted(reason);
+        }
+        let reason = format!("{reason}, and ");
+        self.debug_image_labels(engine, shell, &reason)
+            .await
+            .map_or_else(|shell_error| shell_error, ShellError::NoShell)
+    }
+
+    async fn debug_image_labels(
+        &self,
+        engine: &Engine,
+        shell: &ShellPlan,
+        error_prefix: &str,
+    ) -> Result<Vec<String>, ShellError> {
+        let to_error =
+            |reason: String| Err(ShellError::NotStarted(format!("{error_prefix}{reason}")));
         match (self.images(engine, shell).await, &self.debug_image) {
-            (Err(error), _) => refused(error.to_string()),
-            (Ok(images), Some(wanted)) if images.is_empty() => refused(format!(
-                "debug_image {wanted} is not on the node (skep never pulls images)"
+            (Err(error), _) => to_error(error.to_string()),
+            (Ok(images), Some(configured)) if images.is_empty() => to_error(format!(
+                "debug_image {configured} is not on the node (skep never pulls images)"
             )),
-            (Ok(images), None) if images.is_empty() => refused(
+            (Ok(images), None) if images.is_empty() => to_error(
                 "the node has no image for a debug container (skep never pulls images)".into(),
             ),
             (Ok(images), _) => Ok(images.iter().map(Image::label).collect()),
@@ -273,52 +296,58 @@ impl ShellStarter {
         let mut images = match &self.debug_image {
             Some(_) => engine.images().await?,
             // Exclude the container's own image, which has no shell.
-            None => engine.images_but_of(&shell.container).await?,
+            None => engine.images_except_used_by(&shell.container).await?,
         };
-        if let Some(wanted) = &self.debug_image {
-            images.retain(|image| image.is_called(wanted));
+        if let Some(configured) = &self.debug_image {
+            images.retain(|image| image.has_name(configured));
         }
-        images.truncate(MOST_IMAGES);
+        images.truncate(MAX_DEBUG_IMAGES);
         Ok(images)
     }
 
     /// Starts a debug container from `image`, falling back to later candidates if it has no shell.
-    async fn beside(
+    async fn start_debug_container(
         &self,
         engine: &Engine,
         shell: &ShellPlan,
         image: &str,
         size: TerminalSize,
-        open: &OpenShell,
-    ) -> Result<Begun, NotBegun> {
-        let refused = |error: &EngineError| by_engine(error, shell);
-        let images = self.images(engine, shell).await.map_err(|error| (refused(&error), None))?;
-        let first = images.iter().position(|one| one.is_called(image)).unwrap_or(0);
-        let mark = new_mark();
-        let held = self.hold(shell, mark.clone(), None, open);
-        let mut fault = ShellFault::NotStarted(format!("{image} is no longer on {}", shell.host));
+        guard: &OpenShellGuard,
+    ) -> Result<StartedCommand, StartFailure> {
+        let to_error = |error: &EngineError| from_engine_error(error, shell);
+        let images = self.images(engine, shell).await.map_err(|error| (to_error(&error), None))?;
+        let first = images.iter().position(|candidate| candidate.has_name(image)).unwrap_or(0);
+        let marker = new_marker();
+        let shell_record = self.persist_record(shell, marker.clone(), None, guard);
+        let mut shell_error =
+            ShellError::NotStarted(format!("{image} is no longer on {}", shell.host));
         for image in &images[first..] {
-            let made = async {
-                let (beside, words) = (&shell.container, shell.words());
-                let container = engine.create_debug(image, beside, &words, &mark).await?;
+            let attempt = async {
+                let (target, command) = (&shell.container, shell.argv());
+                let container = engine.create_debug(image, target, &command, &marker).await?;
                 let stream = engine.start_debug(&container, size).await?;
                 Ok((container, stream))
             };
-            match made.await {
+            match attempt.await {
                 Ok((container, ShellStream { reader, writer })) => {
-                    return Ok((Saying::new(reader), Started::Debug(container), writer, held));
+                    return Ok((
+                        ExecOutput::new(reader),
+                        ExecTarget::Debug(container),
+                        writer,
+                        shell_record,
+                    ));
                 }
                 Err(error) => {
                     let error: EngineError = error;
-                    fault = refused(&error);
-                    if engine.remove_debug(&mark).await.is_err() {
+                    shell_error = to_error(&error);
+                    if engine.remove_debug(&marker).await.is_err() {
                         break;
                     }
-                    if !is_missing(&error.to_string()) {
+                    if !is_missing_executable(&error.to_string()) {
                         break;
                     }
-                    fault = ShellFault::NotStarted(match &self.debug_image {
-                        Some(named) => format!("debug_image {named} has no shell either"),
+                    shell_error = ShellError::NotStarted(match &self.debug_image {
+                        Some(configured) => format!("debug_image {configured} has no shell either"),
                         None => format!(
                             "none of the newest images on {} has a shell (last tried: {}); set debug_image in the config file",
                             shell.host,
@@ -328,11 +357,11 @@ impl ShellStarter {
                 }
             }
         }
-        Err((fault, Some(held)))
+        Err((shell_error, Some(shell_record)))
     }
 }
 
 /// The parts of a successfully started command.
-type Begun = (Saying, Started, ShellWriter, HeldNote);
+type StartedCommand = (ExecOutput, ExecTarget, ShellWriter, LockedShell);
 /// A start error, with the command's record if it may be running anyway.
-type NotBegun = (ShellFault, Option<HeldNote>);
+type StartFailure = (ShellError, Option<LockedShell>);

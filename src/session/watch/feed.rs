@@ -11,18 +11,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::session::{clock::wall, link::backoff::Backoff};
+use crate::session::{clock::wall_clock, connection::backoff::Backoff};
 use crate::{
     cluster::{EngineEvent, Timestamp},
     engine::{Engine, EngineError, EventStream},
 };
 
 /// The maximum number of events that the engine replays, and so the number to deduplicate against.
-const REPLAYED: usize = 256;
+const MAX_REPLAYED_EVENTS: usize = 256;
 /// A stream that stayed open for this long is reopened without backoff.
-const LONG: Duration = Duration::from_secs(5);
+const STABLE_STREAM_AGE: Duration = Duration::from_secs(5);
 /// The maximum plausible clock difference between managers, in nanoseconds.
-const CLOCKS: i64 = 3_600_000_000_000;
+const MAX_CLOCK_SKEW_NANOS: i64 = 3_600_000_000_000;
 
 type OpeningStream = Pin<Box<dyn Future<Output = Result<EventStream, EngineError>> + Send>>;
 
@@ -30,8 +30,8 @@ enum FeedState {
     Open(EventStream, Instant),
     Opening(OpeningStream),
     /// Backing off until the given time.
-    Resting(Instant),
-    Refused,
+    BackingOff(Instant),
+    Forbidden,
 }
 
 pub(in crate::session) enum FeedItem {
@@ -56,14 +56,14 @@ impl Feed {
         engine: Engine,
         since: Timestamp,
     ) -> Result<(Self, Option<String>), EngineError> {
-        let (state, refused) = match engine.events(since).await {
+        let (state, forbidden_reason) = match engine.events(since).await {
             Ok(stream) => (FeedState::Open(stream, Instant::now()), None),
-            Err(error) if error.is_forbidden() => (FeedState::Refused, Some(error.brief())),
+            Err(error) if error.is_forbidden() => (FeedState::Forbidden, Some(error.brief())),
             Err(error) => return Err(error),
         };
         let (recent, backoff) = (VecDeque::new(), Backoff::default());
-        let skew = wall().until(since);
-        Ok((Self { engine, since, skew, state, recent, backoff }, refused))
+        let skew = wall_clock().nanos_until(since);
+        Ok((Self { engine, since, skew, state, recent, backoff }, forbidden_reason))
     }
 
     /// Returns true if the stream is currently open.
@@ -77,8 +77,8 @@ impl Feed {
     }
 
     /// Returns true if the endpoint forbids the event stream.
-    pub fn is_refused(&self) -> bool {
-        matches!(self.state, FeedState::Refused)
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self.state, FeedState::Forbidden)
     }
 
     /// Waits for the next item. This method is cancel safe.
@@ -88,20 +88,24 @@ impl Feed {
     pub async fn next(&mut self) -> Result<FeedItem, EngineError> {
         loop {
             match &mut self.state {
-                FeedState::Open(stream, opened) => match stream.next().await {
-                    Ok(Some(events)) => return Ok(FeedItem::Events(self.fresh(events))),
+                FeedState::Open(stream, opened_at) => match stream.next().await {
+                    Ok(Some(events)) => return Ok(FeedItem::Events(self.deduplicate(events))),
                     // Reopening checks the engine, so don't report a lost connection yet.
-                    Ok(None) | Err(EngineError::Broken { .. } | EngineError::Unasked { .. }) => {
-                        if opened.elapsed() > LONG {
+                    Ok(None)
+                    | Err(
+                        EngineError::ConnectionLost { .. }
+                        | EngineError::ClosedBeforeRequest { .. },
+                    ) => {
+                        if opened_at.elapsed() > STABLE_STREAM_AGE {
                             self.backoff = Backoff::default();
                             self.reopen();
                         } else {
-                            self.rest();
+                            self.back_off();
                         }
                     }
                     Err(error) => return Err(error),
                 },
-                FeedState::Resting(until) => {
+                FeedState::BackingOff(until) => {
                     tokio::time::sleep_until((*until).into()).await;
                     self.reopen();
                 }
@@ -110,19 +114,19 @@ impl Feed {
                         self.state = FeedState::Open(stream, Instant::now());
                         return Ok(FeedItem::Reopened);
                     }
-                    Err(error) if error.is_connection() => return Err(error),
+                    Err(error) if error.is_connection_error() => return Err(error),
                     Err(error) => {
                         tracing::debug!(%error, "failed to reopen the event stream");
-                        self.rest();
+                        self.back_off();
                     }
                 },
-                FeedState::Refused => std::future::pending().await,
+                FeedState::Forbidden => std::future::pending().await,
             }
         }
     }
 
-    fn rest(&mut self) {
-        self.state = FeedState::Resting(Instant::now() + self.backoff.wait());
+    fn back_off(&mut self) {
+        self.state = FeedState::BackingOff(Instant::now() + self.backoff.next_delay());
     }
 
     /// Starts reopening the stream. The engine is checked first, because it often reveals why the
@@ -130,24 +134,26 @@ impl Feed {
     fn reopen(&mut self) {
         let (engine, since) = (self.engine.clone(), self.since);
         self.state = FeedState::Opening(Box::pin(async move {
-            engine.ask_why().await?;
+            engine.diagnose_stall().await?;
             engine.events(since).await
         }));
     }
 
     /// Drops duplicate events. An implausible timestamp (well before the stream started, or in the
     /// future) is replaced with the arrival time.
-    fn fresh(&mut self, events: Vec<EngineEvent>) -> Vec<EngineEvent> {
-        let mut fresh: Vec<_> = events.into_iter().filter(|e| !self.recent.contains(e)).collect();
-        self.recent.extend(fresh.iter().cloned());
-        let over = self.recent.len().saturating_sub(REPLAYED);
-        self.recent.drain(..over);
-        let now = wall().shifted(self.skew);
-        let possible = self.since.shifted(-CLOCKS)..=now.shifted(CLOCKS);
-        for event in fresh.iter_mut().filter(|event| !possible.contains(&event.at)) {
+    fn deduplicate(&mut self, events: Vec<EngineEvent>) -> Vec<EngineEvent> {
+        let mut new_events: Vec<_> =
+            events.into_iter().filter(|e| !self.recent.contains(e)).collect();
+        self.recent.extend(new_events.iter().cloned());
+        let excess = self.recent.len().saturating_sub(MAX_REPLAYED_EVENTS);
+        self.recent.drain(..excess);
+        let now = wall_clock().add_nanos(self.skew);
+        let plausible =
+            self.since.add_nanos(-MAX_CLOCK_SKEW_NANOS)..=now.add_nanos(MAX_CLOCK_SKEW_NANOS);
+        for event in new_events.iter_mut().filter(|event| !plausible.contains(&event.at)) {
             event.at = now;
         }
-        fresh
+        new_events
     }
 }
 
@@ -160,14 +166,14 @@ mod tests {
         Feed {
             engine: Engine::new(Connector::new(Endpoint::Unix("/none".into()))),
             since: Timestamp::from_secs(1),
-            skew: wall().until(Timestamp::from_secs(1)),
-            state: FeedState::Refused,
+            skew: wall_clock().nanos_until(Timestamp::from_secs(1)),
+            state: FeedState::Forbidden,
             recent: VecDeque::new(),
             backoff: Backoff::default(),
         }
     }
 
-    fn events(ats: std::ops::Range<usize>) -> Vec<EngineEvent> {
+    fn events(offsets: std::ops::Range<usize>) -> Vec<EngineEvent> {
         let event = |at: usize| EngineEvent {
             at: Timestamp::from_secs(at as i64 + 1),
             kind: "service".into(),
@@ -175,32 +181,44 @@ mod tests {
             id: "web".into(),
             attributes: Vec::new(),
         };
-        ats.map(event).collect()
+        offsets.map(event).collect()
     }
 
     #[tokio::test]
     async fn implausible_event_time_is_replaced_with_arrival_time() {
-        let since = wall();
+        let since = wall_clock();
         let mut feed = Feed { since, skew: 0, ..feed() };
-        for wrong in [Timestamp::from_secs(-5), since.shifted(2 * CLOCKS)] {
+        for wrong in [Timestamp::from_secs(-5), since.add_nanos(2 * MAX_CLOCK_SKEW_NANOS)] {
             let event = EngineEvent { at: wrong, ..events(0..1).remove(0) };
-            let heard = feed.fresh(vec![event.clone()]);
-            assert!(heard[0].at >= since && heard[0].at <= wall(), "{}", heard[0].at);
-            assert_eq!(feed.fresh(vec![event]), [], "the replayed event is still a duplicate");
+            let received = feed.deduplicate(vec![event.clone()]);
+            assert!(
+                received[0].at >= since && received[0].at <= wall_clock(),
+                "{}",
+                received[0].at
+            );
+            assert_eq!(
+                feed.deduplicate(vec![event]),
+                [],
+                "the replayed event is still a duplicate"
+            );
         }
-        let event = EngineEvent { at: since.shifted(5), ..events(0..1).remove(0) };
-        assert_eq!(feed.fresh(vec![event.clone()]), [event]);
+        let event = EngineEvent { at: since.add_nanos(5), ..events(0..1).remove(0) };
+        assert_eq!(feed.deduplicate(vec![event.clone()]), [event]);
     }
 
     #[tokio::test]
     async fn replayed_events_are_delivered_once() {
         let mut feed = feed();
-        assert_eq!(feed.fresh(events(0..3)).len(), 3);
-        assert_eq!(feed.fresh(events(0..5)), events(3..5), "only the new events are delivered");
-        assert_eq!(feed.fresh(events(5..5 + REPLAYED)).len(), REPLAYED);
-        let all = 5..5 + REPLAYED;
-        assert_eq!(feed.fresh(events(all)), [], "a full replay is deduplicated");
-        assert_eq!(feed.recent.len(), REPLAYED, "the history is bounded");
-        assert!(feed.is_refused());
+        assert_eq!(feed.deduplicate(events(0..3)).len(), 3);
+        assert_eq!(
+            feed.deduplicate(events(0..5)),
+            events(3..5),
+            "only the new events are delivered"
+        );
+        assert_eq!(feed.deduplicate(events(5..5 + MAX_REPLAYED_EVENTS)).len(), MAX_REPLAYED_EVENTS);
+        let all = 5..5 + MAX_REPLAYED_EVENTS;
+        assert_eq!(feed.deduplicate(events(all)), [], "a full replay is deduplicated");
+        assert_eq!(feed.recent.len(), MAX_REPLAYED_EVENTS, "the history is bounded");
+        assert!(feed.is_forbidden());
     }
 }

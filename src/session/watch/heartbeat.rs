@@ -11,47 +11,47 @@ use crate::engine::Engine;
 
 /// How long to go without a response before sending a heartbeat. This is shorter than the time
 /// after which the UI reports the manager as unresponsive.
-const QUIET: Duration = Duration::from_secs(4);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Checks that the manager is still responsive while the connection is idle.
 pub(super) struct Heartbeat {
     engine: Engine,
-    heard: Instant,
+    last_seen: Instant,
     /// The heartbeat request in flight, if any.
-    asked: JoinSet<bool>,
+    in_flight: JoinSet<bool>,
 }
 
 impl Heartbeat {
     /// Creates a heartbeat for a manager that has just responded.
     pub fn new(engine: Engine) -> Self {
-        Self { engine, heard: Instant::now(), asked: JoinSet::new() }
+        Self { engine, last_seen: Instant::now(), in_flight: JoinSet::new() }
     }
 
     /// Records a response from the manager, which postpones the next heartbeat.
-    pub fn heard(&mut self) {
-        self.heard = Instant::now();
+    pub fn last_seen(&mut self) {
+        self.last_seen = Instant::now();
     }
 
     /// Returns true if a heartbeat request is in flight.
-    pub fn is_asked(&self) -> bool {
-        !self.asked.is_empty()
+    pub fn is_pending(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 
     /// Sends heartbeats when they are due and returns once one succeeds. This method is cancel
     /// safe.
     pub async fn next(&mut self) {
         loop {
-            if let Some(answered) = self.asked.join_next().await {
-                self.heard();
-                if answered.unwrap_or_default() {
+            if let Some(is_alive) = self.in_flight.join_next().await {
+                self.last_seen();
+                if is_alive.unwrap_or_default() {
                     return;
                 }
             }
-            tokio::time::sleep_until((self.heard + QUIET).into()).await;
+            tokio::time::sleep_until((self.last_seen + HEARTBEAT_INTERVAL).into()).await;
             let engine = self.engine.clone();
-            self.asked.spawn(async move {
+            self.in_flight.spawn(async move {
                 // A 403 response also proves that the manager is alive.
-                engine.swarm_answers().await.map_or_else(|error| error.is_forbidden(), |()| true)
+                engine.check_swarm().await.map_or_else(|error| error.is_forbidden(), |()| true)
             });
         }
     }
@@ -73,21 +73,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("d.sock");
         let listener = UnixListener::bind(&socket).unwrap();
-        let asked = tokio::spawn(async move {
+        let server = tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let mut said = vec![0; 4096];
-            let length = stream.read(&mut said).await.unwrap();
-            let answer = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n";
-            stream.write_all(answer).await.unwrap();
-            String::from_utf8_lossy(&said[..length]).into_owned()
+            let mut request = vec![0; 4096];
+            let length = stream.read(&mut request).await.unwrap();
+            let response = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n";
+            stream.write_all(response).await.unwrap();
+            String::from_utf8_lossy(&request[..length]).into_owned()
         });
         let endpoint = Endpoint::parse(&format!("unix://{}", socket.display()), None).unwrap();
         let mut heartbeat = Heartbeat::new(Engine::new(Connector::new(endpoint)));
         assert_eq!(heartbeat.next().now_or_never(), None, "the manager responded recently");
-        assert!(!heartbeat.is_asked());
-        heartbeat.heard = Instant::now().checked_sub(QUIET).unwrap();
+        assert!(!heartbeat.is_pending());
+        heartbeat.last_seen = Instant::now().checked_sub(HEARTBEAT_INTERVAL).unwrap();
         heartbeat.next().await;
-        assert!(asked.await.unwrap().contains("/swarm"));
-        assert!(!heartbeat.is_asked() && heartbeat.heard.elapsed() < QUIET);
+        assert!(server.await.unwrap().contains("/swarm"));
+        assert!(!heartbeat.is_pending() && heartbeat.last_seen.elapsed() < HEARTBEAT_INTERVAL);
     }
 }

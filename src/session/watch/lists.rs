@@ -10,176 +10,187 @@ use std::{
 use hashbrown::DefaultHashBuilder;
 
 use crate::session::{
-    clock::wall,
-    jobs::caught,
-    outbox::Out,
+    clock::wall_clock,
+    jobs::catch_panic,
+    outbox::EventSender,
     protocol::{Event, Generation},
-    watch::objects::{ObjectLists, look_for},
+    watch::objects::{ObjectLists, resolve_references},
     watch::references::References,
-    watch::refusals::{gap_words, or_refused, told_nodes, told_services, unread},
+    watch::refusals::{catch_rejection, describe_gaps, node_deltas, service_deltas, unavailable},
 };
 use crate::{
     cluster::{
-        Delta, ListId, Node, NodeId, Part, Scope, ServiceId, Store, Task, TaskState, Timestamp,
+        Delta, ListId, ListScope, Node, NodeId, ServiceId, StatePart, Store, Task, TaskState,
+        Timestamp,
     },
     connect::Connector,
-    engine::{Engine, EngineError, Price, Probe, SOME_TASKS, ServiceReader, TaskList},
+    engine::{
+        Engine, EngineError, FILTERED_TASKS_TIMEOUT, Probe, ResponseCost, ServiceReader, TaskList,
+    },
 };
 
 /// The number of tasks per message. Small batches let the UI handle key presses in between.
-const BATCH: usize = 500;
+const TASK_BATCH_SIZE: usize = 500;
 
 /// How long to wait for networks, secrets and configs after everything else has loaded.
-const OBJECTS: Duration = Duration::from_secs(3);
+const OBJECT_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait before rechecking an unreachable manager. Managers exchange several Raft
 /// messages in this time.
-const MISSED: Duration = Duration::from_secs(3);
+const UNREACHABLE_RECHECK_DELAY: Duration = Duration::from_secs(3);
 
 /// The hasher for task list fingerprints, which are only comparable within this process.
-static PRINTS: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
+static FINGERPRINT_HASHER: LazyLock<DefaultHashBuilder> =
+    LazyLock::new(DefaultHashBuilder::default);
 
 /// Sends deltas to the UI, tagged with the generation of the connection that produced them.
 #[derive(Clone)]
-pub(in crate::session) struct Teller {
-    pub out: Out,
+pub(in crate::session) struct DeltaSender {
+    pub out: EventSender,
     pub generation: Generation,
     /// The manager's clock minus the local clock, in nanoseconds.
     pub skew: i64,
 }
 
-impl Teller {
+impl DeltaSender {
     /// Sends deltas to the UI, timestamped with the manager's clock.
-    pub async fn tell(&self, deltas: Vec<Delta>) {
-        let at = wall().shifted(self.skew);
+    pub async fn send(&self, deltas: Vec<Delta>) {
+        let at = wall_clock().add_nanos(self.skew);
         // A closed channel means that skep is exiting, which the actor detects on its own.
-        let _ = self.out.send(Event::Heard(self.generation, deltas, at)).await;
+        let _ = self.out.send(Event::Update(self.generation, deltas, at)).await;
     }
 }
 
 /// A summary of a task list that was read to the end.
 #[derive(Default)]
-pub(in crate::session) struct Streamed {
-    pub price: Price,
+pub(in crate::session) struct TaskListSummary {
+    pub cost: ResponseCost,
     /// A fingerprint of the tasks of each requested service, used to detect changes.
-    pub prints: Vec<(ServiceId, u64)>,
+    pub fingerprints: Vec<(ServiceId, u64)>,
     /// The task counts of each service that has tasks.
-    pub listed: hashbrown::HashMap<ServiceId, ListedTasks>,
+    pub counts: hashbrown::HashMap<ServiceId, ServiceTaskCounts>,
     /// The service and node of each task that is still shutting down.
     pub stopping: HashSet<(ServiceId, NodeId)>,
     /// The service and node of the first few assigned tasks.
-    pub first: Vec<(ServiceId, NodeId)>,
+    pub sample: Vec<(ServiceId, NodeId)>,
 }
 
 /// Task counts for one service, taken from a task list.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::session) struct ListedTasks {
+pub(in crate::session) struct ServiceTaskCounts {
     /// Running tasks, counted by state alone to match the engine's count.
     pub running: u64,
-    /// Tasks that failed within [`LATELY`].
+    /// Tasks that failed within [`RECENT_FAILURE_WINDOW`].
     pub failed: u64,
-    /// Tasks that should be running and made progress toward that within [`JUST_NOW`].
+    /// Tasks that should be running and made progress toward that within [`RECENT_PROGRESS_WINDOW`].
     pub starting: u64,
     /// Tasks that completed successfully, at any time.
     pub completed: u64,
 }
 
-const LATELY: Duration = Duration::from_secs(120);
-const JUST_NOW: Duration = Duration::from_secs(15);
+const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(120);
+const RECENT_PROGRESS_WINDOW: Duration = Duration::from_secs(15);
 
-impl ListedTasks {
+impl ServiceTaskCounts {
     fn add(&mut self, task: &Task, now: Timestamp) {
         let within = |limit| task.since.is_some_and(|at| at.age(now) < limit);
         self.running += u64::from(task.state == TaskState::Running);
-        self.failed += u64::from(task.failed() && within(LATELY));
-        self.starting += u64::from(task.is_on_its_way() && within(JUST_NOW));
+        self.failed += u64::from(task.failed() && within(RECENT_FAILURE_WINDOW));
+        self.starting += u64::from(task.is_starting() && within(RECENT_PROGRESS_WINDOW));
         self.completed += u64::from(task.state == TaskState::Complete);
     }
 
     /// Returns true if a task is starting, other than as part of a crash loop or recurring job.
-    pub fn starts_anew(self) -> bool {
-        self.starting > 0 && self.completed == 0 && !self.keeps_failing()
+    pub fn has_fresh_start(self) -> bool {
+        self.starting > 0 && self.completed == 0 && !self.is_crash_looping()
     }
 
     /// Returns true if the service appears to be crash-looping, even if all replicas are running.
-    pub fn keeps_failing(self) -> bool {
+    pub fn is_crash_looping(self) -> bool {
         self.failed > 1
     }
 }
 
 /// The number of tasks sampled to check that a task list comes from the same Swarm as the other
 /// lists.
-const FIRST: usize = 20;
+const TASK_SAMPLE_SIZE: usize = 20;
 
-fn note_first(first: &mut Vec<(ServiceId, NodeId)>, task: &Task) {
-    if let Some(node) = task.node.as_ref().filter(|_| first.len() < FIRST) {
-        first.push((task.service.clone(), node.clone()));
+fn add_to_sample(sample: &mut Vec<(ServiceId, NodeId)>, task: &Task) {
+    if let Some(node) = task.node.as_ref().filter(|_| sample.len() < TASK_SAMPLE_SIZE) {
+        sample.push((task.service.clone(), node.clone()));
     }
 }
 
 /// Streams a task list to the UI as deltas. `at` is the time of the request on the manager's clock.
 ///
-/// Batches are buffered until `teller` resolves.
+/// Batches are buffered until `sender` resolves.
 pub(in crate::session) async fn stream_list(
     mut tasks: TaskList,
     list: ListId,
-    scope: Scope,
+    scope: ListScope,
     at: Timestamp,
-    teller: impl Future<Output = Option<Teller>>,
-) -> Result<Streamed, EngineError> {
-    tokio::pin!(teller);
-    let mut told: Option<Teller> = None;
-    let mut full: Vec<Vec<Delta>> = Vec::new();
-    let mut prints: HashMap<ServiceId, u64> = match &scope {
-        Scope::All => HashMap::new(),
-        Scope::Services(ids) => ids.iter().map(|id| (id.clone(), 0)).collect(),
+    sender: impl Future<Output = Option<DeltaSender>>,
+) -> Result<TaskListSummary, EngineError> {
+    tokio::pin!(sender);
+    let mut resolved_sender: Option<DeltaSender> = None;
+    let mut full_batches: Vec<Vec<Delta>> = Vec::new();
+    let mut fingerprints: HashMap<ServiceId, u64> = match &scope {
+        ListScope::All => HashMap::new(),
+        ListScope::Services(ids) => ids.iter().map(|id| (id.clone(), 0)).collect(),
     };
     let mut batch = vec![Delta::TasksBegin(list, scope)];
-    let (mut held, mut stopping, mut first) = (0, HashSet::new(), Vec::new());
-    let mut listed = hashbrown::HashMap::<ServiceId, ListedTasks>::new();
+    let (mut batch_len, mut stopping, mut sample) = (0, HashSet::new(), Vec::new());
+    let mut counts = hashbrown::HashMap::<ServiceId, ServiceTaskCounts>::new();
     let result = loop {
-        let piece = {
+        let chunk = {
             let next = tasks.next();
             tokio::pin!(next);
             loop {
                 tokio::select! {
                     biased;
-                    found = &mut teller, if told.is_none() => {
-                        let Some(found) = found else { return Ok(Streamed::default()) };
-                        told = Some(found);
+                    resolved = &mut sender, if resolved_sender.is_none() => {
+                        let Some(resolved) = resolved else { return Ok(TaskListSummary::default()) };
+                        resolved_sender = Some(resolved);
                     }
-                    piece = &mut next => break piece,
+                    chunk = &mut next => break chunk,
                 }
             }
         };
-        match piece {
-            Ok(Some(piece)) => {
-                held += piece.len();
-                for task in &piece {
+        match chunk {
+            Ok(Some(chunk)) => {
+                batch_len += chunk.len();
+                for task in &chunk {
                     // Sum the hashes so that the fingerprint does not depend on task order.
-                    if let Some(print) = prints.get_mut(&task.service) {
-                        *print = print.wrapping_add(PRINTS.hash_one((&task.id, task.version)));
+                    if let Some(fingerprint) = fingerprints.get_mut(&task.service) {
+                        *fingerprint = fingerprint
+                            .wrapping_add(FINGERPRINT_HASHER.hash_one((&task.id, task.version)));
                     }
-                    listed.entry_ref(&task.service).or_default().add(task, at);
-                    note_first(&mut first, task);
+                    counts.entry_ref(&task.service).or_default().add(task, at);
+                    add_to_sample(&mut sample, task);
                     if let Some(node) = task.node.as_ref().filter(|_| task.is_stopping()) {
                         stopping.insert((task.service.clone(), node.clone()));
                     }
                 }
-                batch.push(Delta::Tasks(list, piece));
-                if held > BATCH {
-                    full.push(std::mem::take(&mut batch));
-                    held = 0;
+                batch.push(Delta::Tasks(list, chunk));
+                if batch_len > TASK_BATCH_SIZE {
+                    full_batches.push(std::mem::take(&mut batch));
+                    batch_len = 0;
                 }
-                if let Some(teller) = &told {
-                    for batch in full.drain(..) {
-                        teller.tell(batch).await;
+                if let Some(sender) = &resolved_sender {
+                    for batch in full_batches.drain(..) {
+                        sender.send(batch).await;
                     }
                 }
             }
             Ok(None) => {
-                batch.extend(ended(&tasks, list));
-                let prints = prints.into_iter().collect();
-                break Ok(Streamed { price: tasks.price(), prints, listed, stopping, first });
+                batch.extend(task_list_end_deltas(&tasks, list));
+                let fingerprints = fingerprints.into_iter().collect();
+                break Ok(TaskListSummary {
+                    cost: tasks.cost(),
+                    fingerprints,
+                    counts,
+                    stopping,
+                    sample,
+                });
             }
             Err(error) => {
                 batch.push(Delta::TasksAbort(list));
@@ -187,15 +198,15 @@ pub(in crate::session) async fn stream_list(
             }
         }
     };
-    let teller = match told {
-        Some(teller) => teller,
-        None => match teller.await {
-            Some(teller) => teller,
-            None => return Ok(Streamed::default()),
+    let sender = match resolved_sender {
+        Some(sender) => sender,
+        None => match sender.await {
+            Some(sender) => sender,
+            None => return Ok(TaskListSummary::default()),
         },
     };
-    for batch in full.into_iter().chain([batch]) {
-        teller.tell(batch).await;
+    for batch in full_batches.into_iter().chain([batch]) {
+        sender.send(batch).await;
     }
     result
 }
@@ -204,9 +215,9 @@ pub(in crate::session) async fn stream_list(
 ///
 /// # Errors
 /// Returns an error if the engine is unreachable or is not a usable manager.
-pub async fn greet(connector: Connector) -> Result<(Engine, Probe), EngineError> {
+pub async fn connect_and_probe(connector: Connector) -> Result<(Engine, Probe), EngineError> {
     let mut engine = Engine::new(connector);
-    let probe = engine.probe_once(wall).await?;
+    let probe = engine.probe_once(wall_clock).await?;
     Ok((engine, probe))
 }
 
@@ -215,7 +226,7 @@ pub async fn greet(connector: Connector) -> Result<(Engine, Probe), EngineError>
 /// # Errors
 /// Returns an error if the connection fails or a required list can't be fetched.
 pub async fn load_once(connector: Connector) -> Result<(Store, Probe, Timestamp), EngineError> {
-    let (engine, probe) = greet(connector).await?;
+    let (engine, probe) = connect_and_probe(connector).await?;
     let (store, at) = load(&engine, &probe).await?;
     Ok((store, probe, at))
 }
@@ -226,36 +237,36 @@ pub async fn load_once(connector: Connector) -> Result<(Store, Probe, Timestamp)
 /// Returns an error if a required list can't be fetched.
 pub async fn load(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp), EngineError> {
     let endpoint = engine.endpoint().to_string();
-    caught(&endpoint, read(engine, probe)).await.and_then(|read| read)
+    catch_panic(&endpoint, read(engine, probe)).await.and_then(|read| read)
 }
 
 /// Loads all lists. Networks, secrets and configs are fetched concurrently with the rest, and get
 /// only a short grace period if they are slower.
 async fn read(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp), EngineError> {
-    let mut beside = ObjectLists::default();
+    let mut object_lists = ObjectLists::default();
     let (mut store, at) = {
-        let others = beside.read(engine);
-        let rest = read_lists(engine, probe);
-        tokio::pin!(others, rest);
-        let mut is_read = false;
+        let fetch_objects = object_lists.read(engine);
+        let fetch_main_lists = read_lists(engine, probe);
+        tokio::pin!(fetch_objects, fetch_main_lists);
+        let mut objects_done = false;
         let read = loop {
             tokio::select! {
                 biased;
-                read = &mut rest => break read?,
-                () = &mut others, if !is_read => is_read = true,
+                read = &mut fetch_main_lists => break read?,
+                () = &mut fetch_objects, if !objects_done => objects_done = true,
             }
         };
-        if !is_read {
-            let _ = tokio::time::timeout(OBJECTS, others).await;
+        if !objects_done {
+            let _ = tokio::time::timeout(OBJECT_LIST_TIMEOUT, fetch_objects).await;
         }
         read
     };
     let mut references = References::default();
-    for delta in beside.deltas(&mut references) {
+    for delta in object_lists.deltas(&mut references) {
         store.apply(delta, at);
     }
-    let missing = look_for(engine, &mut references, store.services());
-    let missing = tokio::time::timeout(OBJECTS, missing).await.unwrap_or_default();
+    let missing = resolve_references(engine, &mut references, store.services());
+    let missing = tokio::time::timeout(OBJECT_LIST_TIMEOUT, missing).await.unwrap_or_default();
     for delta in missing {
         store.apply(delta, at);
     }
@@ -263,51 +274,51 @@ async fn read(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp), Engi
 }
 
 async fn read_lists(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp), EngineError> {
-    let at = wall().shifted(probe.skew);
+    let at = wall_clock().add_nanos(probe.skew);
     let mut store = Store::default();
     store.apply(Delta::Cluster(probe.info.clone()), at);
-    if let Some(why) = &probe.unread {
-        store.apply(unread(Part::Info, why), at);
+    if let Some(reason) = &probe.info_error {
+        store.apply(unavailable(StatePart::Info, reason), at);
     }
-    let nodes = match or_refused(engine.nodes()).await? {
-        Ok((nodes, _)) => told_nodes(nodes),
-        Err(why) => vec![unread(Part::Nodes, &why)],
+    let nodes = match catch_rejection(engine.nodes()).await? {
+        Ok((nodes, _)) => node_deltas(nodes),
+        Err(reason) => vec![unavailable(StatePart::Nodes, &reason)],
     };
-    let listed = Instant::now();
+    let nodes_fetched_at = Instant::now();
     let (services, _) = engine.services(&mut ServiceReader::default(), true).await?;
-    for delta in nodes.into_iter().chain(told_services(services)) {
+    for delta in nodes.into_iter().chain(service_deltas(services)) {
         store.apply(delta, at);
     }
     let list = ListId(1);
-    store.apply(Delta::TasksBegin(list, Scope::All), at);
-    let mut first = Vec::new();
-    let reading = async {
-        let mut tasks = engine.tasks_within(&Scope::All, SOME_TASKS).await?;
-        while let Some(piece) = tasks.next().await? {
-            piece.iter().for_each(|task| note_first(&mut first, task));
-            store.apply(Delta::Tasks(list, piece), at);
+    store.apply(Delta::TasksBegin(list, ListScope::All), at);
+    let mut sample = Vec::new();
+    let fetch_tasks = async {
+        let mut tasks = engine.tasks_within(&ListScope::All, FILTERED_TASKS_TIMEOUT).await?;
+        while let Some(chunk) = tasks.next().await? {
+            chunk.iter().for_each(|task| add_to_sample(&mut sample, task));
+            store.apply(Delta::Tasks(list, chunk), at);
         }
-        for delta in ended(&tasks, list) {
+        for delta in task_list_end_deltas(&tasks, list) {
             store.apply(delta, at);
         }
         Ok::<(), EngineError>(())
     };
-    match reading.await {
+    match fetch_tasks.await {
         Ok(()) => {}
-        Err(error) if error.costs_a_part() || error.is_timeout() => {
+        Err(error) if error.affects_one_list() || error.is_timeout() => {
             store.apply(Delta::TasksAbort(list), at);
-            store.apply(unread(Part::Tasks, &error.brief()), at);
+            store.apply(unavailable(StatePart::Tasks, &error.brief()), at);
         }
         Err(error) => return Err(error),
     }
-    if is_mixed(&store, &first) {
-        engine.is_one_swarm().await?;
+    if mixes_swarms(&store, &sample) {
+        engine.ensure_single_swarm().await?;
     }
     // Check again to distinguish a manager that is down from one that was briefly slow.
-    if store.nodes().any(Node::missed_a_message) {
-        tokio::time::sleep_until((listed + MISSED).into()).await;
+    if store.nodes().any(Node::is_up_but_unreachable) {
+        tokio::time::sleep_until((nodes_fetched_at + UNREACHABLE_RECHECK_DELAY).into()).await;
         if let Ok((nodes, _)) = engine.nodes().await {
-            for delta in told_nodes(nodes) {
+            for delta in node_deltas(nodes) {
                 store.apply(delta, at);
             }
         }
@@ -317,25 +328,25 @@ async fn read_lists(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp)
 
 /// Returns true if the lists appear to come from different Swarms.
 ///
-/// That is the case if this manager is not in the node list, or if the tasks in `first` all belong
+/// That is the case if this manager is not in the node list, or if the tasks in `sample` all belong
 /// to unknown services or are all on unknown nodes.
-fn is_mixed(store: &Store, first: &[(ServiceId, NodeId)]) -> bool {
+fn mixes_swarms(store: &Store, sample: &[(ServiceId, NodeId)]) -> bool {
     let manager = NodeId::from(&*store.info().manager_id);
-    let is_elsewhere = !manager.as_str().is_empty() && store.node(&manager).is_none();
-    let is_of_others = first.iter().all(|(service, _)| store.service(service).is_none())
-        || first.iter().all(|(_, node)| store.node(node).is_none());
-    store.nodes().len() > 0 && (is_elsewhere || !first.is_empty() && is_of_others)
+    let is_manager_missing = !manager.as_str().is_empty() && store.node(&manager).is_none();
+    let are_tasks_foreign = sample.iter().all(|(service, _)| store.service(service).is_none())
+        || sample.iter().all(|(_, node)| store.node(node).is_none());
+    store.nodes().len() > 0 && (is_manager_missing || !sample.is_empty() && are_tasks_foreign)
 }
 
 /// Returns the deltas that finish a task list and report any entries that could not be decoded.
 /// If no entry could be decoded, the list is aborted and the existing tasks stay unchanged.
-pub(in crate::session) fn ended(tasks: &TaskList, list: ListId) -> Vec<Delta> {
-    let (read, gaps) = (tasks.count(), tasks.gaps());
-    match gap_words(read, gaps) {
+pub(in crate::session) fn task_list_end_deltas(tasks: &TaskList, list: ListId) -> Vec<Delta> {
+    let (decoded, gaps) = (tasks.count(), tasks.decode_errors());
+    match describe_gaps(decoded, gaps) {
         None => vec![Delta::TasksEnd(list)],
-        Some(why) => vec![
-            Delta::TasksGaps(list, why.into()),
-            if read == 0 { Delta::TasksAbort(list) } else { Delta::TasksEnd(list) },
+        Some(reason) => vec![
+            Delta::TasksIncomplete(list, reason.into()),
+            if decoded == 0 { Delta::TasksAbort(list) } else { Delta::TasksEnd(list) },
         ],
     }
 }

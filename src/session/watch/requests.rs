@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Finished, Got, Watch};
+use super::{Finished, Payload, Watch};
 use crate::{
-    cluster::{ListId, Scope},
-    engine::{Price, ServiceReader},
+    cluster::{ListId, ListScope},
+    engine::{ResponseCost, ServiceReader},
     session::{
-        clock::wall,
+        clock::wall_clock,
         watch::{
-            lists::{Teller, stream_list},
+            lists::{DeltaSender, stream_list},
             objects::read_objects,
             usage::RequestKind,
         },
@@ -17,32 +17,32 @@ use crate::{
 };
 
 /// How long to defer a service request while another one is in flight.
-const SOON: Duration = Duration::from_millis(50);
+const READER_BUSY_DELAY: Duration = Duration::from_millis(50);
 
 impl Watch {
     pub(super) fn send_due(&mut self) {
         let now = Instant::now();
-        self.rest(now);
-        self.hot_services.is_attended = self.is_attended(now);
-        self.ask_services(now);
-        self.put_off_refused(now);
-        if self.pace(RequestKind::Nodes).is_due(now) {
-            self.pace(RequestKind::Nodes).sent(now);
+        self.update_intervals(now);
+        self.hot_services.is_user_active = self.is_user_active(now);
+        self.request_services(now);
+        self.defer_rejected(now);
+        if self.pacer(RequestKind::Nodes).is_due(now) {
+            self.pacer(RequestKind::Nodes).in_flight_since(now);
             let engine = self.engine.clone();
             self.jobs.spawn(async move {
-                let (result, price) = match engine.nodes().await {
-                    Ok((nodes, price)) => (Ok(Got::Nodes(nodes)), price),
-                    Err(error) => (Err(error), Price::default()),
+                let (result, cost) = match engine.nodes().await {
+                    Ok((nodes, cost)) => (Ok(Payload::Nodes(nodes)), cost),
+                    Err(error) => (Err(error), ResponseCost::default()),
                 };
-                Finished { kind: RequestKind::Nodes, price, result }
+                Finished { kind: RequestKind::Nodes, cost, result }
             });
         }
         for kind in [RequestKind::InView, RequestKind::Hot] {
             // While task requests are failing, only the sweep is used to detect recovery.
-            if self.silent_tasks.is_some() {
-                self.pace(kind).skip(now);
+            if self.tasks_stale_until.is_some() {
+                self.pacer(kind).skip(now);
             }
-            if !self.pace(kind).is_due(now) {
+            if !self.pacer(kind).is_due(now) {
                 continue;
             }
             let mut services = match kind {
@@ -53,127 +53,129 @@ impl Watch {
             // soon or the user is idle.
             if kind == RequestKind::InView
                 && !services.is_empty()
-                && (!self.is_attended(now)
-                    || self.paces[RequestKind::Hot as usize]
-                        .is_due_with(&self.paces[kind as usize], now))
-                && let Some(few) = self.hot_services.few_hot(now)
+                && (!self.is_user_active(now)
+                    || self.pacers[RequestKind::Hot as usize]
+                        .is_due_with(&self.pacers[kind as usize], now))
+                && let Some(hot) = self.hot_services.mergeable_hot(now)
             {
-                services.extend(few);
-                self.pace(RequestKind::Hot).skip(now);
+                services.extend(hot);
+                self.pacer(RequestKind::Hot).skip(now);
             }
-            if self.pace(RequestKind::Sweep).is_running() {
+            if self.pacer(RequestKind::Sweep).is_in_flight() {
                 // The sweep returns these tasks just as soon, and listing them twice costs the
                 // manager seconds.
                 services.retain(|id| !self.hot_services.is_large(id));
             }
             if services.is_empty() {
-                self.pace(kind).skip(now);
+                self.pacer(kind).skip(now);
             } else {
-                self.ask_tasks(kind, Scope::Services(services), now);
+                self.request_tasks(kind, ListScope::Services(services), now);
             }
         }
-        if self.pace(RequestKind::Sweep).is_due(now) {
-            self.ask_tasks(RequestKind::Sweep, Scope::All, now);
+        if self.pacer(RequestKind::Sweep).is_due(now) {
+            self.request_tasks(RequestKind::Sweep, ListScope::All, now);
         }
         for kind in RequestKind::OBJECTS {
-            if self.pace(kind).is_due(now) {
-                self.ask_objects(kind, now);
+            if self.pacer(kind).is_due(now) {
+                self.request_objects(kind, now);
             }
         }
     }
 
     /// Defers rejected lists until their retry time.
-    fn put_off_refused(&mut self, now: Instant) {
+    fn defer_rejected(&mut self, now: Instant) {
         for kind in RequestKind::ALL {
-            let Some(again) = self.refused.again(kind) else { continue };
+            let Some(retry_at) = self.refusals.retry_at(kind) else { continue };
             match kind {
                 // The sweep detects when tasks are available again.
-                RequestKind::InView | RequestKind::Hot => self.pace(kind).skip(now),
-                _ => self.pace(kind).put_off(again.max(now)),
+                RequestKind::InView | RequestKind::Hot => self.pacer(kind).skip(now),
+                _ => self.pacer(kind).defer(retry_at.max(now)),
             }
         }
     }
 
     /// Requests all services, or only the recently changed ones, if either request is due.
-    fn ask_services(&mut self, now: Instant) {
+    fn request_services(&mut self, now: Instant) {
         use RequestKind::{Changed, Pulse};
-        let Some(kind) = [Pulse, Changed].into_iter().find(|kind| self.pace(*kind).is_due(now))
+        let Some(kind) = [Pulse, Changed].into_iter().find(|kind| self.pacer(*kind).is_due(now))
         else {
             return;
         };
-        let changing = self.named_services.changing(now);
+        let changed = self.named_services.recently_changed(now);
         // Without a full list to merge into, a partial list would be mistaken for all services.
-        let has_all = self.reader.as_ref().is_none_or(ServiceReader::has_read);
-        if kind == Changed && (changing.is_empty() || !has_all) {
-            return self.pace(kind).skip(now);
+        let has_full_list = self.reader.as_ref().is_none_or(ServiceReader::has_read);
+        if kind == Changed && (changed.is_empty() || !has_full_list) {
+            return self.pacer(kind).skip(now);
         }
         // Service requests share one reader, so only one can be in flight.
         let Some(mut reader) = self.reader.take() else {
-            return self.pace(kind).put_off(now + SOON);
+            return self.pacer(kind).defer(now + READER_BUSY_DELAY);
         };
-        self.pace(kind).sent(now);
+        self.pacer(kind).in_flight_since(now);
         if kind == Pulse {
             // The full list includes the changed services.
-            self.pace(Changed).skip(now);
+            self.pacer(Changed).skip(now);
         }
         let engine = self.engine.clone();
         self.jobs.spawn(async move {
-            let read = match kind {
+            let fetched = match kind {
                 Pulse => engine.services(&mut reader, true).await,
-                _ => engine.some_services(&mut reader, &changing).await,
+                _ => engine.services_by_id(&mut reader, &changed).await,
             };
-            let (result, price) = match read {
-                Ok((services, price)) => (Ok(Got::Services(reader, services)), price),
-                Err(error) => (Err(error), Price::default()),
+            let (result, cost) = match fetched {
+                Ok((services, cost)) => (Ok(Payload::Services(reader, services)), cost),
+                Err(error) => (Err(error), ResponseCost::default()),
             };
-            Finished { kind, price, result }
+            Finished { kind, cost, result }
         });
     }
 
-    fn ask_tasks(&mut self, kind: RequestKind, scope: Scope, now: Instant) {
-        let teller = self.teller.clone();
-        self.ask_tasks_for(kind, scope, std::future::ready(Some(teller)), now);
+    fn request_tasks(&mut self, kind: RequestKind, scope: ListScope, now: Instant) {
+        let sender = self.delta_sender.clone();
+        self.request_tasks_with_sender(kind, scope, std::future::ready(Some(sender)), now);
     }
 
-    /// Requests tasks immediately, and delivers the response once `teller` resolves.
-    pub(super) fn ask_tasks_for(
+    /// Requests tasks immediately, and delivers the response once `sender` resolves.
+    pub(super) fn request_tasks_with_sender(
         &mut self,
         kind: RequestKind,
-        scope: Scope,
-        teller: impl Future<Output = Option<Teller>> + Send + 'static,
+        scope: ListScope,
+        sender: impl Future<Output = Option<DeltaSender>> + Send + 'static,
         now: Instant,
     ) {
-        self.pace(kind).sent(now);
-        self.asked_tasks.push((kind, scope.clone()));
-        let list = ListId(self.next_list);
-        self.next_list += 1;
-        let (engine, at) = (self.engine.clone(), wall().shifted(self.teller.skew));
+        self.pacer(kind).in_flight_since(now);
+        self.pending_task_requests.push((kind, scope.clone()));
+        let list = ListId(self.next_list_id);
+        self.next_list_id += 1;
+        let (engine, at) = (self.engine.clone(), wall_clock().add_nanos(self.delta_sender.skew));
         self.jobs.spawn(async move {
-            let read = async {
+            let fetched = async {
                 let tasks = engine.tasks(&scope).await?;
-                stream_list(tasks, list, scope, at, teller).await
+                stream_list(tasks, list, scope, at, sender).await
             };
-            match read.await {
-                Ok(read) => {
-                    Finished { kind, price: read.price, result: Ok(Got::Tasks(list, read)) }
+            match fetched.await {
+                Ok(fetched) => {
+                    Finished { kind, cost: fetched.cost, result: Ok(Payload::Tasks(list, fetched)) }
                 }
-                Err(error) => Finished { kind, price: Price::default(), result: Err(error) },
+                Err(error) => Finished { kind, cost: ResponseCost::default(), result: Err(error) },
             }
         });
     }
 
     /// Requests the list of networks, secrets or configs.
-    fn ask_objects(&mut self, kind: RequestKind, now: Instant) {
-        let Some(part) = kind.objects() else { return };
-        self.pace(kind).sent(now);
-        let (engine, sought) = (self.engine.clone(), self.references.wanted(part));
-        let gone = self.references.gone();
+    fn request_objects(&mut self, kind: RequestKind, now: Instant) {
+        let Some(part) = kind.object_part() else { return };
+        self.pacer(kind).in_flight_since(now);
+        let (engine, unresolved) = (self.engine.clone(), self.references.unresolved_ids(part));
+        let removed = self.references.removed_ids();
         self.jobs.spawn(async move {
-            match read_objects(&engine, part, sought, &gone).await {
-                Ok(read) => {
-                    Finished { kind, price: read.price, result: Ok(Got::Objects(Box::new(read))) }
-                }
-                Err(error) => Finished { kind, price: Price::default(), result: Err(error) },
+            match read_objects(&engine, part, unresolved, &removed).await {
+                Ok(fetched) => Finished {
+                    kind,
+                    cost: fetched.cost,
+                    result: Ok(Payload::Objects(Box::new(fetched))),
+                },
+                Err(error) => Finished { kind, cost: ResponseCost::default(), result: Err(error) },
             }
         });
     }

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cluster::Part;
-use crate::engine::Price;
-use crate::session::watch::budget::{Budget, Pace};
+use crate::cluster::StatePart;
+use crate::engine::ResponseCost;
+use crate::session::watch::budget::{Budget, Pacer};
 
 /// The purpose of a polling request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,16 +42,16 @@ impl RequestKind {
     pub const OBJECTS: [Self; 3] = [Self::Networks, Self::Secrets, Self::Configs];
 
     /// Returns the request kind for `part` if it is networks, secrets or configs.
-    pub fn of_objects(part: Part) -> Option<Self> {
-        Self::OBJECTS.into_iter().find(|kind| kind.objects() == Some(part))
+    pub fn from_object_part(part: StatePart) -> Option<Self> {
+        Self::OBJECTS.into_iter().find(|kind| kind.object_part() == Some(part))
     }
 
     /// Returns the part that this kind fetches if it is networks, secrets or configs.
-    pub fn objects(self) -> Option<Part> {
+    pub fn object_part(self) -> Option<StatePart> {
         match self {
-            Self::Networks => Some(Part::Networks),
-            Self::Secrets => Some(Part::Secrets),
-            Self::Configs => Some(Part::Configs),
+            Self::Networks => Some(StatePart::Networks),
+            Self::Secrets => Some(StatePart::Secrets),
+            Self::Configs => Some(StatePart::Configs),
             _ => None,
         }
     }
@@ -73,7 +73,7 @@ impl RequestKind {
 
 /// The cumulative cost of one kind of request.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Spent {
+pub struct RequestStats {
     /// The display name of the request kind.
     pub name: &'static str,
     pub requests: u64,
@@ -95,9 +95,9 @@ pub struct Usage {
     /// The bandwidth limit in bytes per second, if any.
     pub rate: Option<f64>,
     /// The time since measurement started.
-    pub over: Duration,
+    pub elapsed: Duration,
     /// Whether the cluster is idle.
-    pub calm: bool,
+    pub is_idle: bool,
     /// The number of events received.
     pub events: u64,
     /// The number of list requests that failed or were interrupted.
@@ -109,59 +109,62 @@ pub struct Usage {
     /// The number of messages queued for the UI.
     pub queued: usize,
     /// The cost of each kind of request.
-    pub spent: Vec<Spent>,
+    pub stats: Vec<RequestStats>,
 }
 
 impl Usage {
     /// Returns the fraction of the manager's time that skep has used.
-    pub fn used(&self) -> f64 {
-        let time: Duration = self.spent.iter().map(|s| s.time).sum();
-        time.as_secs_f64() / self.over.as_secs_f64().max(1.0)
+    pub fn used_share(&self) -> f64 {
+        let time: Duration = self.stats.iter().map(|s| s.time).sum();
+        time.as_secs_f64() / self.elapsed.as_secs_f64().max(1.0)
     }
 }
 
 /// Accumulates request costs and event counts.
 #[derive(Debug)]
 pub(in crate::session) struct Meter {
-    since: Instant,
+    started_at: Instant,
     pub events: u64,
     pub failures: u64,
-    spent: [Spent; RequestKind::ALL.len()],
+    stats: [RequestStats; RequestKind::ALL.len()],
 }
 
 impl Meter {
     pub fn new(now: Instant) -> Self {
-        let spent = RequestKind::ALL.map(|kind| Spent { name: kind.name(), ..Spent::default() });
-        Self { since: now, events: 0, failures: 0, spent }
+        let stats = RequestKind::ALL
+            .map(|kind| RequestStats { name: kind.name(), ..RequestStats::default() });
+        Self { started_at: now, events: 0, failures: 0, stats }
     }
 
     /// Records the cost of one request.
-    pub fn add(&mut self, kind: RequestKind, price: Price) {
-        let spent = &mut self.spent[kind as usize];
-        spent.requests += 1;
-        spent.bytes += price.bytes;
-        spent.time += price.time;
-        spent.decoding += price.decoding;
+    pub fn add(&mut self, kind: RequestKind, cost: ResponseCost) {
+        let stats = &mut self.stats[kind as usize];
+        stats.requests += 1;
+        stats.bytes += cost.bytes;
+        stats.time += cost.time;
+        stats.decoding += cost.decoding;
     }
 
     /// Returns the totals so far, along with the current polling intervals.
     pub fn usage<'p>(
         &self,
         budget: Budget,
-        calm: bool,
-        pace: impl Fn(RequestKind) -> &'p Pace,
+        is_idle: bool,
+        pacer: impl Fn(RequestKind) -> &'p Pacer,
         now: Instant,
     ) -> Usage {
-        let spent = RequestKind::ALL
-            .map(|kind| Spent { interval: pace(kind).interval(), ..self.spent[kind as usize] });
+        let stats = RequestKind::ALL.map(|kind| RequestStats {
+            interval: pacer(kind).interval(),
+            ..self.stats[kind as usize]
+        });
         Usage {
             share: budget.share,
             rate: budget.rate.is_finite().then_some(budget.rate),
-            over: now.duration_since(self.since),
-            calm,
+            elapsed: now.duration_since(self.started_at),
+            is_idle,
             events: self.events,
             failures: self.failures,
-            spent: spent.to_vec(),
+            stats: stats.to_vec(),
             ..Usage::default()
         }
     }

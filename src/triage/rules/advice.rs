@@ -2,47 +2,47 @@
 
 use crate::{
     cluster::Service,
-    text::span,
-    triage::{Remedy, ServiceContext, rule::Found},
+    text::format_duration,
+    triage::{Remedy, ServiceContext, rule::Finding},
 };
 
 /// Returns true if the service publishes a port.
-fn serves(service: &Service) -> bool {
+fn publishes_port(service: &Service) -> bool {
     service.ports.iter().any(|p| p.published > 0)
 }
 
 /// Reports a published service whose spec has no health check. The image may define one, but the
 /// API does not expose that.
-pub fn no_health_check(s: &ServiceContext<'_>) -> Option<Found> {
-    (serves(s.service) && !s.service.health_check && !s.service.mode.is_job()).then(|| {
-        Found::advice(format!("{} has no health check in its spec", s.service.name))
-            .why("Unless the image defines a health check, a hung task counts as running and updates can't detect a bad image.")
+pub fn no_health_check(s: &ServiceContext<'_>) -> Option<Finding> {
+    (publishes_port(s.service) && !s.service.health_check && !s.service.mode.is_job()).then(|| {
+        Finding::advice(format!("{} has no health check in its spec", s.service.name))
+            .explanation("Unless the image defines a health check, a hung task counts as running and updates can't detect a bad image.")
             .remedy(Remedy::Update, "add one (Ctrl-e: TaskTemplate.ContainerSpec.Healthcheck)")
     })
 }
 
 /// Reports a service that has no memory limit.
-pub fn no_limits(s: &ServiceContext<'_>) -> Option<Found> {
+pub fn no_limits(s: &ServiceContext<'_>) -> Option<Finding> {
     (s.service.limits.memory == 0 && !s.service.mode.is_job()).then(|| {
-        Found::advice(format!("{} has no memory limit", s.service.name))
-            .why("A memory leak in one task can take down its node and everything on it.")
+        Finding::advice(format!("{} has no memory limit", s.service.name))
+            .explanation("A memory leak in one task can take down its node and everything on it.")
             .remedy(Remedy::Update, "set one (Ctrl-e: TaskTemplate.Resources.Limits.MemoryBytes)")
     })
 }
 
 /// Reports a service that has run an unpinned `latest` tag for a long time without an update.
-pub fn image_latest(s: &ServiceContext<'_>) -> Option<Found> {
+pub fn image_latest(s: &ServiceContext<'_>) -> Option<Finding> {
     let tag = s.service.image_tag();
     let name = tag.rsplit('/').next().unwrap_or(tag);
     let latest = name.ends_with(":latest") || !name.contains(':');
     let pinned = s.service.image.contains('@');
-    let changed = s.changed.filter(|_| latest && !pinned)?;
-    if !s.cx.lasts(changed, s.cx.thresholds.latest) {
+    let changed = s.changed_at.filter(|_| latest && !pinned)?;
+    if !s.cx.has_elapsed(changed, s.cx.thresholds.latest) {
         return None;
     }
     Some(
-        Found::advice(format!("{} has run {tag} without an update for {}", s.service.name, span(changed.age(s.cx.now))))
-        .why("The tag may now point to a newer image, so a task on another node could run a different version.")
+        Finding::advice(format!("{} has run {tag} without an update for {}", s.service.name, format_duration(changed.age(s.cx.now))))
+        .explanation("The tag may now point to a newer image, so a task on another node could run a different version.")
         .remedy(Remedy::Update, "pin a version"),
     )
 }

@@ -3,55 +3,57 @@
 use std::collections::BinaryHeap;
 
 use crate::{
-    cluster::{Node, Resource, Resources, amount},
-    text::{bytes, count, cpus},
-    triage::{Began, Context, Remedy, Severity, rule::Found},
+    cluster::{Node, Resource, Resources, format_resource},
+    text::{format_bytes, format_cpus, pluralize},
+    triage::{Context, Onset, Remedy, Severity, rule::Finding},
 };
 
 /// Reports that reservations use almost all capacity of the available nodes, so new tasks may stay
 /// pending. For generic resources this is only advice, since GPUs are meant to be fully allocated.
-pub fn full(cx: &Context<'_>) -> Option<Found> {
-    let (mut used, mut all) = (Resources::default(), Resources::default());
-    for node in cx.usable() {
+pub fn full(cx: &Context<'_>) -> Option<Finding> {
+    let (mut used, mut total) = (Resources::default(), Resources::default());
+    for node in cx.schedulable_nodes() {
         used.add(&cx.store.reserved_on(node));
-        all.add(&node.capacity());
+        total.add(&node.capacity());
     }
-    let percent = |used: u64, all: u64| {
-        u64::try_from(u128::from(used) * 100 / u128::from(all.max(1))).unwrap_or(u64::MAX)
+    let percent = |used: u64, total: u64| {
+        u64::try_from(u128::from(used) * 100 / u128::from(total.max(1))).unwrap_or(u64::MAX)
     };
     let mut severity = Severity::Advice;
-    let mut said = Vec::new();
-    for (kind, all) in all.parts() {
-        let used = used.of(&kind);
-        if percent(used, all) < cx.thresholds.full_percent {
+    let mut descriptions = Vec::new();
+    for (kind, total) in total.amounts() {
+        let used = used.get(&kind);
+        if percent(used, total) < cx.thresholds.full_percent {
             continue;
         }
-        let percent = percent(used, all);
-        said.push(match &kind {
-            Resource::Cpu => format!("{percent}% of CPU ({} of {} CPU)", cpus(used), cpus(all)),
-            Resource::Memory => {
-                format!("{percent}% of memory ({} of {})", bytes(used), bytes(all))
+        let percent = percent(used, total);
+        descriptions.push(match &kind {
+            Resource::Cpu => {
+                format!("{percent}% of CPU ({} of {} CPU)", format_cpus(used), format_cpus(total))
             }
-            Resource::Generic(name) => format!("{percent}% of {name} ({used} of {all})"),
+            Resource::Memory => {
+                format!("{percent}% of memory ({} of {})", format_bytes(used), format_bytes(total))
+            }
+            Resource::Generic(name) => format!("{percent}% of {name} ({used} of {total})"),
         });
         if !matches!(kind, Resource::Generic(_)) {
             severity = Severity::Warning;
         }
     }
-    (!said.is_empty()).then(|| {
-        Found::new(
+    (!descriptions.is_empty()).then(|| {
+        Finding::new(
             severity,
-            format!("{} reserved on the available nodes", said.join(" and ")),
-            Began::Unknown,
+            format!("{} reserved on the available nodes", descriptions.join(" and ")),
+            Onset::Unknown,
         )
-        .why("New tasks may not be scheduled even if nodes are idle. The scheduler counts reservations, not actual usage.")
+        .explanation("New tasks may not be scheduled even if nodes are idle. The scheduler counts reservations, not actual usage.")
         .remedy(Remedy::Node, "see which nodes are full, then add a node or reserve less")
     })
 }
 
 /// Reports that the tasks of the node with the largest reservations would not fit on the others.
-pub fn spare(cx: &Context<'_>) -> Option<Found> {
-    let mut nodes: Vec<&Node> = cx.usable().collect();
+pub fn no_spare_capacity(cx: &Context<'_>) -> Option<Finding> {
+    let mut nodes: Vec<&Node> = cx.schedulable_nodes().collect();
     if nodes.len() < 2 {
         return None;
     }
@@ -60,19 +62,26 @@ pub fn spare(cx: &Context<'_>) -> Option<Found> {
         (std::cmp::Reverse((tally.memory, tally.nano_cpus)), &n.hostname)
     });
     let largest = nodes[0];
-    let homeless = homeless(cx, largest);
+    let homeless = unschedulable_tasks(cx, largest);
     (homeless > 0).then(|| {
-        let held = cx.store.reserved_on(largest);
-        let held: Vec<String> = [(Resource::Cpu, held.nano_cpus), (Resource::Memory, held.memory)]
-            .into_iter()
-            .chain(held.parts().filter(|(kind, _)| matches!(kind, Resource::Generic(_))))
-            .map(|(kind, n)| if kind == Resource::Memory { bytes(n) } else { amount(&kind, n) })
-            .collect();
-        Found::advice(format!(
+        let reserved = cx.store.reserved_on(largest);
+        let reserved: Vec<String> =
+            [(Resource::Cpu, reserved.nano_cpus), (Resource::Memory, reserved.memory)]
+                .into_iter()
+                .chain(reserved.amounts().filter(|(kind, _)| matches!(kind, Resource::Generic(_))))
+                .map(|(kind, n)| {
+                    if kind == Resource::Memory {
+                        format_bytes(n)
+                    } else {
+                        format_resource(&kind, n)
+                    }
+                })
+                .collect();
+        Finding::advice(format!(
             "if {} fails, {} can't be rescheduled ({} reserved there)",
             largest.hostname,
-            count(homeless, "task", "tasks"),
-            held.join(" and "),
+            pluralize(homeless, "task", "tasks"),
+            reserved.join(" and "),
         ))
         .remedy(Remedy::Node, "add a node, or reserve less")
     })
@@ -80,46 +89,48 @@ pub fn spare(cx: &Context<'_>) -> Option<Found> {
 
 /// Counts the tasks of `lost` whose reservations would not fit on another node. Places the largest
 /// task first, on the node with the most free memory, and ignores constraints.
-pub fn homeless(cx: &Context<'_>, lost: &Node) -> usize {
-    let others = cx.usable().filter(|n| n.id != lost.id);
-    let mut rooms: Vec<Resources> = others.map(|n| cx.store.free_on(n)).collect();
+pub fn unschedulable_tasks(cx: &Context<'_>, lost: &Node) -> usize {
+    let others = cx.schedulable_nodes().filter(|n| n.id != lost.id);
+    let mut free_resources: Vec<Resources> = others.map(|n| cx.store.free_on(n)).collect();
     // The heap yields the node with the most free memory first.
-    let order = |room: &Resources, at: usize| (room.memory, room.nano_cpus, at);
-    let mut by_room: BinaryHeap<(u64, u64, usize)> =
-        rooms.iter().enumerate().map(|(at, room)| order(room, at)).collect();
-    let mut wants: Vec<&Resources> = cx
+    let order = |free: &Resources, index: usize| (free.memory, free.nano_cpus, index);
+    let mut by_free_memory: BinaryHeap<(u64, u64, usize)> =
+        free_resources.iter().enumerate().map(|(index, free)| order(free, index)).collect();
+    let mut reservations: Vec<&Resources> = cx
         .store
         .tasks_on(&lost.id)
         .filter(|t| t.is_wanted() && !t.spec.reserved.is_empty())
         .map(|t| &t.spec.reserved)
         .collect();
-    wants.sort_by_key(|want| std::cmp::Reverse((want.memory, want.nano_cpus, &want.generic)));
+    reservations.sort_by_key(|reservation| {
+        std::cmp::Reverse((reservation.memory, reservation.nano_cpus, &reservation.generic))
+    });
     let mut homeless = 0;
-    for want in wants {
+    for reservation in reservations {
         // The top node may lack another resource. Try the next ones, and push skipped nodes back
         // later.
-        let mut full = Vec::new();
-        let mut place = None;
-        while let Some(top) = by_room.pop() {
-            if want.fits(&rooms[top.2]) {
-                place = Some(top.2);
+        let mut skipped = Vec::new();
+        let mut target = None;
+        while let Some(top) = by_free_memory.pop() {
+            if reservation.fits_in(&free_resources[top.2]) {
+                target = Some(top.2);
                 break;
             }
-            let no_memory = top.0 < want.memory;
-            full.push(top);
+            let no_memory = top.0 < reservation.memory;
+            skipped.push(top);
             // The remaining nodes have even less memory.
             if no_memory {
                 break;
             }
         }
-        match place {
-            Some(at) => {
-                rooms[at] = rooms[at].less(want);
-                by_room.push(order(&rooms[at], at));
+        match target {
+            Some(index) => {
+                free_resources[index] = free_resources[index].saturating_sub(reservation);
+                by_free_memory.push(order(&free_resources[index], index));
             }
             None => homeless += 1,
         }
-        by_room.extend(full);
+        by_free_memory.extend(skipped);
     }
     homeless
 }

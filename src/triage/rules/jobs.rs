@@ -1,16 +1,16 @@
 //! Rules for failed jobs and exhausted restart policies.
 
 use crate::{
-    cluster::{Availability, Idle, Mode, RestartCondition, Task, TaskState},
-    text::count,
-    triage::{Remedy, ServiceContext, rule::Found},
+    cluster::{Availability, IdleState, Mode, RestartCondition, Task, TaskState},
+    text::pluralize,
+    triage::{Remedy, ServiceContext, rule::Finding},
 };
 
 /// Reports an unfinished job with failed tasks, whether or not it is still retrying. This is only a
 /// warning, because a job does not serve traffic.
-pub fn failed(s: &ServiceContext<'_>) -> Option<Found> {
+pub fn failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let (done, total) = s.missing.job?;
-    let failures: Vec<&Task> = s.failures.iter().copied().filter(|t| !s.is_over(t)).collect();
+    let failures: Vec<&Task> = s.failures.iter().copied().filter(|t| !s.is_resolved(t)).collect();
     if done >= total {
         return None;
     }
@@ -23,17 +23,17 @@ pub fn failed(s: &ServiceContext<'_>) -> Option<Found> {
     let last = failures.first();
     let delay = last.map(|t| t.spec.restart.delay).unwrap_or_default();
     let pause = delay.saturating_add(s.cx.thresholds.grace);
-    let over = alive == 0 && s.cx.lasts(last.and_then(|t| t.since), pause);
-    let goes_on = if over { "no longer retrying" } else { "still retrying" };
-    let since = s.short_since();
+    let has_given_up = alive == 0 && s.cx.has_elapsed(last.and_then(|t| t.since), pause);
+    let retry_status = if has_given_up { "no longer retrying" } else { "still retrying" };
+    let since = s.degraded_since();
     let shown = failures.iter().copied().chain(s.waiting.iter().copied());
     Some(
-        Found::warning(
+        Finding::warning(
             format!(
-                "job {} {}: {}, {goes_on}",
+                "job {} {}: {}, {retry_status}",
                 s.service.name,
-                s.figures(),
-                count(failures.len(), "failed task", "failed tasks")
+                s.format_counts(),
+                pluralize(failures.len(), "failed task", "failed tasks")
             ),
             since,
         )
@@ -45,14 +45,14 @@ pub fn failed(s: &ServiceContext<'_>) -> Option<Found> {
 
 /// Reports a restart policy that prevents the replacement of a task that failed, was stopped by a
 /// drain or a node change, or was a server and exited with code 0.
-pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Found> {
-    if !s.is_short() || !matches!(s.service.mode, Mode::Replicated(_) | Mode::Global) {
+pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
+    if !s.is_missing_tasks() || !matches!(s.service.mode, Mode::Replicated(_) | Mode::Global) {
         return None;
     }
-    let given_up = |t: &&&Task| s.rests.get(&t.place()) == Some(&Idle::GivenUp);
+    let given_up = |t: &&&Task| s.idle_slots.get(&t.slot_key()) == Some(&IdleState::GivenUp);
     let newest = s.tasks.iter().filter(given_up).max_by_key(|t| t.created)?;
     let policy = &newest.spec.restart;
-    let said = match (&policy.condition, policy.max_attempts) {
+    let policy_reason = match (&policy.condition, policy.max_attempts) {
         (RestartCondition::None, _) => "its restart policy is none".to_owned(),
         (RestartCondition::OnFailure, _) if newest.state == TaskState::Complete => {
             "its restart policy is on-failure".to_owned()
@@ -61,10 +61,12 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Found> {
         (_, n) if n > 0 => format!("all {n} restart attempts are used up"),
         _ => return None,
     };
-    let end = exit_reason(s, newest);
+    let exit_description = exit_reason(s, newest);
     Some(
-        Found::cause(format!("{end}; not restarted because {said}"))
-            .why("The restart policy prevents a replacement. Only an update starts a new task.")
+        Finding::cause(format!("{exit_description}; not restarted because {policy_reason}"))
+            .explanation(
+                "The restart policy prevents a replacement. Only an update starts a new task.",
+            )
             .remedy(Remedy::Force, "start new tasks")
             .remedy(Remedy::Update, "or change the restart policy (Ctrl-e: RestartPolicy)")
             .tasks(s.cx, [*newest]),

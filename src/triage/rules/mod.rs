@@ -2,16 +2,16 @@
 
 pub mod advice;
 pub mod capacity;
+pub mod dependencies;
 pub mod exits;
 pub mod image;
 pub mod jobs;
 pub mod managers;
 pub mod nodes;
 pub mod objects;
-pub mod parts;
 pub mod placement;
+pub mod placement_diagnosis;
 pub mod quorum;
-pub mod refusal;
 pub mod service;
 pub mod spread;
 pub mod stuck;
@@ -23,63 +23,63 @@ use super::{
 };
 
 macro_rules! rules {
-    ($($id:literal, $family:ident, $severity:ident, $role:ident, $harm:literal, $check:ident($path:path), $catches:literal;)*) => {
+    ($($id:literal, $family:ident, $severity:ident, $role:ident, $impact:literal, $check:ident($path:path), $description:literal;)*) => {
         /// All rules. Causes are listed in order of precedence, most specific first.
         pub const RULES: &[Rule] = &[$(Rule {
             id: $id,
             family: Family::$family,
             severity: Severity::$severity,
             role: Role::$role,
-            harm: $harm,
-            catches: $catches,
+            impact: $impact,
+            description: $description,
             check: Check::$check($path),
         }),*];
     };
 }
 
 rules! {
-    "quorum-lost", Quorum, Critical, Standing, 100, Swarm(quorum::lost), "too few managers are reachable for quorum, so nothing can be changed or rescheduled";
+    "quorum-lost", Quorum, Critical, Standalone, 100, Swarm(quorum::lost), "too few managers are reachable for quorum, so nothing can be changed or rescheduled";
     "service-down", Shortage, Critical, Symptom, 95, Service(service::down), "a service has no running tasks although it should";
     "rollback-paused", Update, Critical, Symptom, 85, Service(update::rollback_paused), "an update failed, and its rollback failed too";
     "update-paused", Update, Critical, Symptom, 80, Service(update::paused), "an update paused partway because its tasks failed";
-    "quorum-risk", Quorum, Critical, Standing, 75, Swarm(quorum::risk), "losing one more manager would break quorum";
-    "node-down", NodeLoss, Critical, Standing, 70, Node(nodes::down), "a node is down; the problems it causes are grouped under it";
-    "node-disconnected", NodeLoss, Critical, Standing, 70, Node(nodes::disconnected), "a node lost its connection to the manager";
-    "update-endless", Update, Critical, Symptom, 68, Service(update::endless), "an update with failure action continue is running or has completed, but all new tasks fail";
+    "quorum-risk", Quorum, Critical, Standalone, 75, Swarm(quorum::risk), "losing one more manager would break quorum";
+    "node-down", NodeLoss, Critical, Standalone, 70, Node(nodes::down), "a node is down; the problems it causes are grouped under it";
+    "node-disconnected", NodeLoss, Critical, Standalone, 70, Node(nodes::disconnected), "a node lost its connection to the manager";
+    "update-endless", Update, Critical, Symptom, 68, Service(update::continuing_despite_failures), "an update with failure action continue is running or has completed, but all new tasks fail";
     "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update is stuck because its new task has an error or can't be scheduled, for example next to the old task with start-first";
-    "disk-full", Node, Warning, Standing, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
+    "disk-full", Node, Warning, Standalone, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
     "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";
     "global-missing", Tasks, Warning, Symptom, 55, Service(service::global_missing), "a global service has no task on an eligible node";
     "job-failed", Job, Warning, Symptom, 50, Service(jobs::failed), "a job has failing tasks or no attempts left";
     "crash-loop", Exit, Warning, Symptom, 50, Service(exits::crash_loop), "tasks fail repeatedly, even if one is running at every check; shows the rate, exit codes and whether the errors match";
     "update-rolled-back", Update, Warning, Symptom, 48, Service(update::rolled_back), "an update failed and triggered an automatic rollback";
     "update-slow", Update, Warning, Symptom, 45, Service(update::slow), "an update is taking much longer than its settings suggest";
-    "leader-changes", Manager, Warning, Standing, 44, Swarm(managers::leader_changes), "the leader keeps changing although no manager went down";
-    "node-flapping", Node, Warning, Standing, 43, Node(nodes::flapping), "a node went down several times in a short period";
-    "manager-unreachable", Manager, Warning, Standing, 42, Node(quorum::unreachable), "a manager is unreachable or otherwise unable to vote";
-    "role-pending", Manager, Warning, Standing, 41, Node(managers::role_pending), "a node's promotion or demotion has not taken effect";
-    "cert-expiry", Node, Warning, Standing, 40, Node(nodes::cert_expiry), "a node has been offline for so long that its certificate may have expired";
-    "clock-skew", Node, Warning, Standing, 38, Node(nodes::clock_skew), "a node's clock differs from the leader's";
-    "ca-rotation", Manager, Warning, Standing, 36, Swarm(managers::ca_rotation), "a root CA rotation is stuck, so nodes trust different root certificates";
-    "task-on-drained", Node, Warning, Standing, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";
-    "orphaned-tasks", Tasks, Warning, Standing, 32, Service(service::orphaned), "tasks were orphaned on a lost node and may still be running there";
-    "secret-gone", Part, Warning, Standing, 31, Service(objects::secret_gone), "a service refers to a secret that does not exist";
-    "config-gone", Part, Warning, Standing, 31, Service(objects::config_gone), "a service refers to a config that does not exist";
-    "network-gone", Part, Warning, Standing, 31, Service(objects::network_gone), "a service refers to a network that does not exist";
-    "network-full", Part, Warning, Standing, 31, Shared(objects::network_full), "a network is almost out of addresses";
-    "port-twice", Part, Warning, Standing, 30, Swarm(objects::port_twice), "several services publish the same routing mesh port";
-    "digest-drift", Image, Warning, Standing, 30, Service(image::digest_drift), "a service's tasks run different digests of the same tag";
-    "volume-left", Part, Warning, Standing, 29, Service(spread::volume_left), "a single-replica service moved away from the data in its local volume";
-    "capacity-full", Capacity, Warning, Standing, 28, Swarm(capacity::full), "almost all CPU or memory is reserved";
+    "leader-changes", Manager, Warning, Standalone, 44, Swarm(managers::leader_changes), "the leader keeps changing although no manager went down";
+    "node-flapping", Node, Warning, Standalone, 43, Node(nodes::flapping), "a node went down several times in a short period";
+    "manager-unreachable", Manager, Warning, Standalone, 42, Node(quorum::unreachable), "a manager is unreachable or otherwise unable to vote";
+    "role-pending", Manager, Warning, Standalone, 41, Node(managers::role_pending), "a node's promotion or demotion has not taken effect";
+    "cert-expiry", Node, Warning, Standalone, 40, Node(nodes::cert_expiry), "a node has been offline for so long that its certificate may have expired";
+    "clock-skew", Node, Warning, Standalone, 38, Node(nodes::clock_skew), "a node's clock differs from the leader's";
+    "ca-rotation", Manager, Warning, Standalone, 36, Swarm(managers::ca_rotation), "a root CA rotation is stuck, so nodes trust different root certificates";
+    "task-on-drained", Node, Warning, Standalone, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";
+    "orphaned-tasks", Tasks, Warning, Standalone, 32, Service(service::orphaned), "tasks were orphaned on a lost node and may still be running there";
+    "secret-gone", Dependency, Warning, Standalone, 31, Service(objects::secret_gone), "a service refers to a secret that does not exist";
+    "config-gone", Dependency, Warning, Standalone, 31, Service(objects::config_gone), "a service refers to a config that does not exist";
+    "network-gone", Dependency, Warning, Standalone, 31, Service(objects::network_gone), "a service refers to a network that does not exist";
+    "network-full", Dependency, Warning, Standalone, 31, Shared(objects::network_full), "a network is almost out of addresses";
+    "port-twice", Dependency, Warning, Standalone, 30, Swarm(objects::port_conflict), "several services publish the same routing mesh port";
+    "digest-drift", Image, Warning, Standalone, 30, Service(image::digest_drift), "a service's tasks run different digests of the same tag";
+    "volume-left", Dependency, Warning, Standalone, 29, Service(spread::volume_left), "a single-replica service moved away from the data in its local volume";
+    "capacity-full", Capacity, Warning, Standalone, 28, Swarm(capacity::full), "almost all CPU or memory is reserved";
 
-    "no-disk-space", Part, Warning, Cause, 0, Service(parts::disk_full), "tasks fail because the disk is full";
-    "bind-missing", Part, Warning, Cause, 0, Service(parts::bind_missing), "a bind mount's source path does not exist on the node";
-    "secret-missing", Part, Warning, Cause, 0, Service(parts::secret_missing), "a secret is not available on the node";
-    "config-missing", Part, Warning, Cause, 0, Service(parts::config_missing), "a config is not available on the node";
-    "network-missing", Part, Warning, Cause, 0, Service(parts::network_missing), "a network is not available on the node";
-    "volume-failed", Part, Warning, Cause, 0, Service(parts::volume_failed), "a volume can't be mounted";
-    "address-exhaustion", Address, Warning, Cause, 0, Service(parts::address_exhaustion), "a network is out of addresses";
-    "address-conflict", Address, Warning, Cause, 0, Service(parts::address_conflict), "a network's address or subnet conflicts with another on the node";
+    "no-disk-space", Dependency, Warning, Cause, 0, Service(dependencies::disk_full), "tasks fail because the disk is full";
+    "bind-missing", Dependency, Warning, Cause, 0, Service(dependencies::bind_missing), "a bind mount's source path does not exist on the node";
+    "secret-missing", Dependency, Warning, Cause, 0, Service(dependencies::secret_missing), "a secret is not available on the node";
+    "config-missing", Dependency, Warning, Cause, 0, Service(dependencies::config_missing), "a config is not available on the node";
+    "network-missing", Dependency, Warning, Cause, 0, Service(dependencies::network_missing), "a network is not available on the node";
+    "volume-failed", Dependency, Warning, Cause, 0, Service(dependencies::volume_failed), "a volume can't be mounted";
+    "address-exhaustion", Address, Warning, Cause, 0, Service(dependencies::address_exhaustion), "a network is out of addresses";
+    "address-conflict", Address, Warning, Cause, 0, Service(dependencies::address_conflict), "a network's address or subnet conflicts with another on the node";
     "registry-auth", Image, Warning, Cause, 0, Service(image::registry_auth), "the registry rejects the node's credentials";
     "registry-limit", Image, Warning, Cause, 0, Service(image::registry_limit), "the registry's rate limit was reached";
     "registry-unreachable", Image, Warning, Cause, 0, Service(image::registry_unreachable), "the node can't reach the registry";
@@ -91,7 +91,7 @@ rules! {
     "terminated", Exit, Warning, Cause, 0, Service(exits::terminated), "exit 143: the container received SIGTERM";
     "command-failed", Exit, Warning, Cause, 0, Service(exits::command_failed), "exit 126 or 127: the command can't be run";
     "start-failed", Exit, Warning, Cause, 0, Service(exits::start_failed), "the container can't be started";
-    "port-taken", Part, Warning, Cause, 0, Service(parts::port_taken), "another process on the node is using the port";
+    "port-taken", Dependency, Warning, Cause, 0, Service(dependencies::port_taken), "another process on the node is using the port";
     "no-node-constraint", Placement, Warning, Cause, 0, Service(placement::constraint), "no node meets the constraints; shows the failing constraint and each node's value";
     "no-node-resources", Placement, Warning, Cause, 0, Service(placement::resources), "no node has enough unreserved resources; shows each node's shortfall";
     "no-node-port", Placement, Warning, Cause, 0, Service(placement::port), "a host port is in use on every eligible node";
@@ -102,8 +102,8 @@ rules! {
     "no-node-available", Placement, Warning, Cause, 0, Service(placement::unavailable), "all eligible nodes are down, paused or drained";
     "attempts-used-up", Job, Warning, Cause, 0, Service(jobs::attempts_used_up), "the restart policy allows no further restarts";
     "exit-code", Exit, Warning, Cause, 0, Service(exits::exit_code), "the process exited with any other non-zero code";
-    "exit-zero", Exit, Warning, Cause, 0, Service(exits::ends), "the process keeps exiting with code 0 although its restart policy expects it to keep running";
-    "task-error", Exit, Warning, Cause, 0, Service(exits::other), "an engine error that no other rule recognizes, quoted verbatim";
+    "exit-zero", Exit, Warning, Cause, 0, Service(exits::exit_zero), "the process keeps exiting with code 0 although its restart policy expects it to keep running";
+    "task-error", Exit, Warning, Cause, 0, Service(exits::unrecognized_error), "an engine error that no other rule recognizes, quoted verbatim";
     "stuck-new", Waiting, Warning, Cause, 0, Service(stuck::new), "tasks are waiting for network addresses";
     "stuck-pending", Waiting, Warning, Cause, 0, Service(stuck::pending), "tasks are waiting to be scheduled";
     "stuck-allocated", Waiting, Warning, Cause, 0, Service(stuck::allocated), "tasks have addresses but have not reached the scheduler";
@@ -111,11 +111,11 @@ rules! {
     "stuck-preparing", Waiting, Warning, Cause, 0, Service(stuck::preparing), "tasks are stuck in `preparing`, usually on an image pull";
     "stuck-starting", Waiting, Warning, Cause, 0, Service(stuck::starting), "tasks are stuck in `starting` because the health check has not passed or the container has not started";
 
-    "managers-even", Manager, Advice, Advice, 20, Swarm(managers::even), "an even number of managers, which adds no fault tolerance";
+    "managers-even", Manager, Advice, Advice, 20, Swarm(managers::even_count), "an even number of managers, which adds no fault tolerance";
     "node-never-joined", Node, Advice, Advice, 20, Node(nodes::never_joined), "node entries left by an interrupted join";
-    "manager-single", Manager, Advice, Advice, 19, Swarm(managers::single), "a multi-node swarm with only one manager";
-    "node-left-behind", Node, Advice, Advice, 19, Node(quorum::left_behind), "stale entries of hosts that rejoined the swarm";
-    "capacity-spare", Capacity, Advice, Advice, 18, Swarm(capacity::spare), "not enough spare capacity to lose the node with the most reservations";
+    "manager-single", Manager, Advice, Advice, 19, Swarm(managers::single_manager), "a multi-node swarm with only one manager";
+    "node-left-behind", Node, Advice, Advice, 19, Node(quorum::stale_entry), "stale entries of hosts that rejoined the swarm";
+    "capacity-spare", Capacity, Advice, Advice, 18, Swarm(capacity::no_spare_capacity), "not enough spare capacity to lose the node with the most reservations";
     "manager-load", Manager, Advice, Advice, 17, Node(managers::load), "managers that also run heavy workloads";
     "engine-skew", Manager, Advice, Advice, 16, Swarm(managers::engine_skew), "nodes run different engine versions";
     "node-paused", Node, Advice, Advice, 15, Node(nodes::paused), "paused nodes, which keep their tasks but get no new ones";
@@ -128,9 +128,9 @@ rules! {
     "stack-drift", Spec, Advice, Advice, 13, Shared(objects::stack_drift), "stacks that have changed since their last deploy";
     "deploy-unfinished", Spec, Advice, Advice, 14, Shared(objects::deploy_unfinished), "skep deploys that were interrupted or failed partway";
     "single-replica", Spread, Advice, Advice, 11, Service(spread::single_replica), "services with only one replica";
-    "secret-unused", Part, Advice, Advice, 7, Swarm(objects::secret_unused), "unused secrets that are more than a day old";
-    "config-unused", Part, Advice, Advice, 7, Swarm(objects::config_unused), "unused configs that are more than a day old";
-    "network-unused", Part, Advice, Advice, 7, Swarm(objects::network_unused), "unused networks that are more than a day old";
+    "secret-unused", Dependency, Advice, Advice, 7, Swarm(objects::secret_unused), "unused secrets that are more than a day old";
+    "config-unused", Dependency, Advice, Advice, 7, Swarm(objects::config_unused), "unused configs that are more than a day old";
+    "network-unused", Dependency, Advice, Advice, 7, Swarm(objects::network_unused), "unused networks that are more than a day old";
     "no-health-check", Spec, Advice, Advice, 10, Service(advice::no_health_check), "published services with no health check in their spec";
     "no-limits", Spec, Advice, Advice, 9, Service(advice::no_limits), "services without a memory limit";
     "update-paused-done", Update, Advice, Advice, 9, Service(update::paused_when_done), "updates that Docker shows as paused only because their tasks completed";
@@ -158,8 +158,11 @@ mod tests {
             ("service-", Family::Shortage),
             ("address-", Family::Address),
         ] {
-            let alike: Vec<&Rule> = RULES.iter().filter(|r| r.id.starts_with(prefix)).collect();
-            assert!(!alike.is_empty() && alike.iter().all(|r| r.family == family), "{prefix}");
+            let matching: Vec<&Rule> = RULES.iter().filter(|r| r.id.starts_with(prefix)).collect();
+            assert!(
+                !matching.is_empty() && matching.iter().all(|r| r.family == family),
+                "{prefix}"
+            );
         }
     }
 }

@@ -4,14 +4,15 @@ use std::{cmp::Reverse, time::Duration};
 
 use crate::{
     cluster::{Availability, Node, NodeState, Role, Task, TaskState, Timestamp},
-    text::{count, span},
+    text::{format_duration, pluralize},
     triage::{
-        Began, Context, Remedy,
+        Context, Onset, Remedy,
         context::{
-            LATELY, nanos,
-            start_allowance::{has_space_again, lacks_space},
+            RECENT_WINDOW,
+            expected_delays::{has_disk_full_error, has_space_again},
+            nanos,
         },
-        rule::Found,
+        rule::Finding,
     },
 };
 
@@ -19,17 +20,17 @@ fn what(node: &Node) -> &'static str {
     if node.manager.is_some() { "manager" } else { "node" }
 }
 
-fn because(node: &Node) -> String {
+fn status_suffix(node: &Node) -> String {
     if node.message.is_empty() { String::new() } else { format!(" ({})", node.message) }
 }
 
 /// Returns true if the host has rejoined under a new node ID, which makes this entry stale.
-fn is_old_entry(cx: &Context<'_>, node: &Node) -> bool {
+fn is_stale_entry(cx: &Context<'_>, node: &Node) -> bool {
     cx.store.successor(node).is_some()
 }
 
 /// Returns the tasks that were running on `node` when it was lost.
-fn stranded<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
+fn stranded_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
     let mut tasks: Vec<&Task> =
         cx.store.tasks_on(&node.id).filter(|t| t.state == TaskState::Running).collect();
     tasks.sort_by_key(|t| cx.store.task_name(t));
@@ -40,33 +41,33 @@ fn stranded<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
 ///
 /// This is critical unless the node was drained first, which suggests planned maintenance.
 /// `unknown` does not count, because every node is unknown for a few seconds after a leader change.
-pub fn down(cx: &Context<'_>, node: &Node) -> Option<Found> {
-    if node.state != NodeState::Down || is_old_entry(cx, node) {
+pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    if node.state != NodeState::Down || is_stale_entry(cx, node) {
         return None;
     }
     let since = cx.state_since(node);
-    let tasks = stranded(cx, node);
+    let tasks = stranded_tasks(cx, node);
     let drained = node.availability == Availability::Drain;
-    let were = match tasks.len() {
+    let tasks_suffix = match tasks.len() {
         0 => String::new(),
         1 => ", 1 task was on it".to_owned(),
         n => format!(", {n} tasks were on it"),
     };
     let message = format!("{} {} is down", what(node), node.hostname);
-    let found =
-        if drained { Found::warning(message, since) } else { Found::critical(message, since) };
-    let found = found.details(&format!("{}{were}", because(node)));
+    let finding =
+        if drained { Finding::warning(message, since) } else { Finding::critical(message, since) };
+    let finding = finding.details(&format!("{}{tasks_suffix}", status_suffix(node)));
     // A former manager does not need to be demoted after `--force-new-cluster`.
     let was_manager = node.role == Role::Manager && node.manager.is_none();
-    let found = if was_manager {
-        found.remedy(Remedy::Delete, "remove it if it is gone for good; it was a manager before --force-new-cluster and becomes one again if it returns")
+    let finding = if was_manager {
+        finding.remedy(Remedy::Delete, "remove it if it is gone for good; it was a manager before --force-new-cluster and becomes one again if it returns")
     } else {
-        found
+        finding
     };
     Some(
-        found
-            .why("The engine stopped, the machine is off, or the network is down. The manager can't tell which.")
-            .fact(since, format!("{} {}{}", node.hostname, node.state, because(node)))
+        finding
+            .explanation("The engine stopped, the machine is off, or the network is down. The manager can't tell which.")
+            .fact(since, format!("{} {}{}", node.hostname, node.state, status_suffix(node)))
             .tasks(cx, tasks)
             .remedy(Remedy::Describe, "see what was running there and what is affected")
             .remedy(Remedy::Events, "see what led up to this"),
@@ -76,16 +77,16 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Found> {
 /// Reports a nameless node entry that stays `unknown` because its engine got a certificate but
 /// never connected. Docker creates a task of each global service for it, and those tasks never
 /// start.
-pub fn never_joined(cx: &Context<'_>, node: &Node) -> Option<Found> {
-    let is_one = node.never_joined() && cx.lasts(node.created, cx.thresholds.grace);
+pub fn never_joined(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    let never_connected = node.never_joined() && cx.has_elapsed(node.created, cx.thresholds.grace);
     let waiting = || cx.store.tasks_on(&node.id).filter(|t| t.is_wanted());
-    is_one.then(|| {
+    never_connected.then(|| {
         let tasks = match waiting().count() {
             0 => String::new(),
-            n => format!(", {} for it", count(n, "task is waiting", "tasks are waiting")),
+            n => format!(", {} for it", pluralize(n, "task is waiting", "tasks are waiting")),
         };
-        Found::advice(format!("node entry {} never joined{tasks}", node.hostname))
-            .why("The join was interrupted: the engine got a certificate but never connected. A later attempt creates a separate entry.")
+        Finding::advice(format!("node entry {} never joined{tasks}", node.hostname))
+            .explanation("The join was interrupted: the engine got a certificate but never connected. A later attempt creates a separate entry.")
             .fact(node.created, format!("{} was issued a certificate", node.hostname))
             .tasks(cx, waiting())
             .remedy(Remedy::Delete, "remove the entry; nothing is running on it")
@@ -93,61 +94,64 @@ pub fn never_joined(cx: &Context<'_>, node: &Node) -> Option<Found> {
 }
 
 /// The time that a node gets to report to a new leader. Its state is `unknown` until it does.
-const REPORTS: Duration = Duration::from_secs(20);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Reports a node that stays `disconnected` after its agent's session ended, which is critical.
 ///
 /// Also warns about a node in an unrecognized state, and about one that stays `unknown` after an
 /// election, since the manager takes a while to mark it as down.
-pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Found> {
+pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let since = cx.state_since(node);
-    if node.state == NodeState::Unknown && !node.never_joined() && !is_old_entry(cx, node) {
-        return cx.lasts(since, REPORTS).then(|| {
-            Found::warning(format!("{} {} is not reporting", what(node), node.hostname), since)
-                .why("Nodes normally report to a new leader within seconds, but this one has not.")
-                .tasks(cx, stranded(cx, node))
+    if node.state == NodeState::Unknown && !node.never_joined() && !is_stale_entry(cx, node) {
+        return cx.has_elapsed(since, REPORT_TIMEOUT).then(|| {
+            Finding::warning(format!("{} {} is not reporting", what(node), node.hostname), since)
+                .explanation(
+                    "Nodes normally report to a new leader within seconds, but this one has not.",
+                )
+                .tasks(cx, stranded_tasks(cx, node))
                 .remedy(Remedy::Describe, "see what is running there")
         });
     }
-    if let NodeState::Other(word) = &node.state
-        && !is_old_entry(cx, node)
+    if let NodeState::Other(state) = &node.state
+        && !is_stale_entry(cx, node)
     {
-        let said = match &**word {
+        let description = match &**state {
             "" => "has no state".to_owned(),
-            word => format!("is in an unrecognized state: {word}"),
+            state => format!("is in an unrecognized state: {state}"),
         };
-        return cx.lasts(since, REPORTS).then(|| {
-            Found::warning(format!("{} {} {said}", what(node), node.hostname), since)
-                .why(
+        return cx.has_elapsed(since, REPORT_TIMEOUT).then(|| {
+            Finding::warning(format!("{} {} {description}", what(node), node.hostname), since)
+                .explanation(
                     "The manager does not report the node as ready, so its tasks may not be running.",
                 )
-                .tasks(cx, stranded(cx, node))
+                .tasks(cx, stranded_tasks(cx, node))
                 .remedy(Remedy::Describe, "see what is running there")
         });
     }
-    let is_lost = node.state == NodeState::Disconnected && !is_old_entry(cx, node);
-    (is_lost && cx.lasts(since, cx.thresholds.grace)).then(|| {
-        Found::critical(format!("{} {} is disconnected", what(node), node.hostname), since)
-            .details(&because(node))
-            .why("The node lost its connection to the manager. Its tasks may still be running but can't be changed.")
-            .tasks(cx, stranded(cx, node))
+    let is_lost = node.state == NodeState::Disconnected && !is_stale_entry(cx, node);
+    (is_lost && cx.has_elapsed(since, cx.thresholds.grace)).then(|| {
+        Finding::critical(format!("{} {} is disconnected", what(node), node.hostname), since)
+            .details(&status_suffix(node))
+            .explanation("The node lost its connection to the manager. Its tasks may still be running but can't be changed.")
+            .tasks(cx, stranded_tasks(cx, node))
             .remedy(Remedy::Describe, "see what is running there")
     })
 }
 
 /// Reports a node where tasks ran out of disk space and none has started since. This is a warning,
 /// because running tasks are unaffected until they write to disk.
-pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Found> {
-    let is_so = |t: &&Task| lacks_space(t) && cx.recent(t.since, LATELY);
-    let mut failed: Vec<&Task> = cx.store.tasks_on(&node.id).filter(is_so).collect();
+pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    let is_recent_disk_error =
+        |t: &&Task| has_disk_full_error(t) && cx.is_recent(t.since, RECENT_WINDOW);
+    let mut failed: Vec<&Task> = cx.store.tasks_on(&node.id).filter(is_recent_disk_error).collect();
     failed.sort_by_key(|t| (Reverse(t.since), &t.id));
     let since = failed.last()?.since;
     if !node.is_up() || has_space_again(cx, &node.id) {
         return None;
     }
     Some(
-        Found::warning(format!("{} {} has no disk space left", what(node), node.hostname), since)
-            .why("The node is out of disk space or inodes. New tasks can't start, and running tasks can't write to disk.")
+        Finding::warning(format!("{} {} has no disk space left", what(node), node.hostname), since)
+            .explanation("The node is out of disk space or inodes. New tasks can't start, and running tasks can't write to disk.")
             .tasks(cx, failed)
             .remedy(Remedy::Node, "free up space on the node (docker system df, docker system prune)")
             .remedy(Remedy::Drain, "or drain it until space is available"),
@@ -156,35 +160,35 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Found> {
 
 /// Reports a node that went down several times within minutes, even if it is up now. Every outage
 /// reschedules its tasks.
-pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Found> {
+pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let (limit, within) = (cx.thresholds.flaps, cx.thresholds.flaps_within);
-    let memory = cx.store.memory().node(&node.id).filter(|_| !is_old_entry(cx, node))?;
+    let memory = cx.store.observations().node(&node.id).filter(|_| !is_stale_entry(cx, node))?;
     let lost: Vec<Timestamp> =
-        memory.losses.iter().copied().filter(|at| cx.recent(*at, within)).collect();
+        memory.losses.iter().copied().filter(|at| cx.is_recent(*at, within)).collect();
     (lost.len() >= limit).then(|| {
-        let mut found = Found::warning(
+        let mut finding = Finding::warning(
             format!(
                 "{} {} went down {} in {}",
                 what(node),
                 node.hostname,
-                count(lost.len(), "time", "times"),
-                span(within)
+                pluralize(lost.len(), "time", "times"),
+                format_duration(within)
             ),
             lost[0],
         )
-        .why("The network is unstable, or the engine keeps restarting.")
+        .explanation("The network is unstable, or the engine keeps restarting.")
         .remedy(Remedy::Drain, "keep tasks off it until it is stable")
         .remedy(Remedy::Describe, "see what is running there");
         for at in lost {
-            found = found.fact(at, format!("{} went down", node.hostname));
+            finding = finding.fact(at, format!("{} went down", node.hostname));
         }
-        found
+        finding
     })
 }
 
 /// Reports tasks that remain on a drained node. The orchestrator replaces tasks immediately, so any
 /// that remain either cannot move or are not stopping.
-pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Found> {
+pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     if node.availability != Availability::Drain || node.state != NodeState::Ready {
         return None;
     }
@@ -194,28 +198,28 @@ pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Found> {
     // stop grace period on top of that. A task in its restart delay is not moved until the delay
     // expires (swarmkit `orchestrator/restart`).
     tasks.retain(|t| {
-        let (told, grace) = match (t.is_wanted(), &t.state) {
-            _ if t.waits_for_its_delay() => (t.created, t.spec.restart.delay),
+        let (requested_at, grace) = match (t.is_wanted(), &t.state) {
+            _ if t.is_in_restart_delay() => (t.created, t.spec.restart.delay),
             (true, TaskState::Ready) => (node.updated.max(t.updated), Duration::ZERO),
             (true, _) => (node.updated, Duration::ZERO),
             (false, _) => (node.updated.max(t.updated), t.spec.stop_grace),
         };
-        cx.lasts(told, cx.thresholds.stuck.saturating_add(grace))
+        cx.has_elapsed(requested_at, cx.thresholds.stuck.saturating_add(grace))
     });
     tasks.sort_by_key(|t| cx.store.task_name(t));
     if tasks.is_empty() {
         return None;
     }
     Some(
-        Found::warning(
+        Finding::warning(
             format!(
                 "{} still on drained node {}",
-                count(tasks.len(), "task is", "tasks are"),
+                pluralize(tasks.len(), "task is", "tasks are"),
                 node.hostname
             ),
             node.updated,
         )
-        .why(
+        .explanation(
             "The tasks did not stop within their stop-grace-period, or volumes or jobs are keeping them on the node.",
         )
         .tasks(cx, tasks)
@@ -224,13 +228,13 @@ pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Found> {
 }
 
 /// Reports a paused node, which is easy to forget and can leave tasks unschedulable.
-pub fn paused(cx: &Context<'_>, node: &Node) -> Option<Found> {
+pub fn paused(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     (node.availability == Availability::Pause && node.state == NodeState::Ready).then(|| {
         let running = cx.store.node_tally(&node.id).running;
-        Found::advice(format!(
+        Finding::advice(format!(
             "{} is paused: it keeps its {} but gets no new ones",
             node.hostname,
-            count(running as usize, "task", "tasks")
+            pluralize(running as usize, "task", "tasks")
         ))
         .remedy(Remedy::Activate, "let it accept tasks again")
     })
@@ -242,29 +246,31 @@ pub fn paused(cx: &Context<'_>, node: &Node) -> Option<Found> {
 /// offline node cannot, and after expiry it fails with `Swarm certificates have expired`. The API
 /// does not expose certificate dates, so this assumes the worst case, in which a fifth of
 /// `CAConfig.NodeCertExpiry` remained when the node was lost.
-pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Found> {
-    let life = cx.store.info().cert_expiry;
-    let is_away = matches!(node.state, NodeState::Down | NodeState::Disconnected);
-    if !is_away || life.is_zero() || is_old_entry(cx, node) {
+pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    let lifetime = cx.store.info().cert_expiry;
+    let is_offline = matches!(node.state, NodeState::Down | NodeState::Disconnected);
+    if !is_offline || lifetime.is_zero() || is_stale_entry(cx, node) {
         return None;
     }
     let lost = cx.state_since(node)?;
     // A node that was lost in the first half of the lifetime still has its original certificate.
-    let joined = node.created.filter(|joined| lost <= joined.shifted(nanos(life / 2)));
-    let earliest =
-        joined.map_or_else(|| lost.shifted(nanos(life / 5)), |joined| joined.shifted(nanos(life)));
+    let joined = node.created.filter(|joined| lost <= joined.add_nanos(nanos(lifetime / 2)));
+    let earliest = joined.map_or_else(
+        || lost.add_nanos(nanos(lifetime / 5)),
+        |joined| joined.add_nanos(nanos(lifetime)),
+    );
     if earliest.age(cx.now).is_zero() {
-        cx.lasts(earliest, Duration::from_nanos(1));
+        cx.has_elapsed(earliest, Duration::from_nanos(1));
         return None;
     }
-    let surely = lost.age(cx.now) > life;
-    let sure = if surely { "has expired" } else { "may have expired" };
+    let is_certain = lost.age(cx.now) > lifetime;
+    let status = if is_certain { "has expired" } else { "may have expired" };
     Some(
-        Found::warning(
-            format!("{}'s certificate {sure}: offline for {}, certificates last {}", node.hostname, span(lost.age(cx.now)), span(life)),
+        Finding::warning(
+            format!("{}'s certificate {status}: offline for {}, certificates last {}", node.hostname, format_duration(lost.age(cx.now)), format_duration(lifetime)),
             earliest,
         )
-        .why("Nodes renew their certificates at 50-80% of their lifetime, but only while connected.")
+        .explanation("Nodes renew their certificates at 50-80% of their lifetime, but only while connected.")
         .remedy(Remedy::Describe, "once it is up, run docker swarm leave on it and docker node rm on a manager, then rejoin it"),
     )
 }
@@ -276,37 +282,37 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Found> {
 /// `CreatedAt` and `UpdatedAt` come from the leader's (verified by testing; see swarmkit
 /// `agent/exec/controller.go` and `manager/state/store`). A status later than `UpdatedAt` means
 /// that the node's clock is ahead, and one earlier than `CreatedAt` means that it is behind.
-pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Found> {
+pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let limit = nanos(cx.thresholds.clock_skew);
     let (mut ahead, mut behind, mut seen) = (0_i64, 0_i64, 0);
-    let mut proof: Vec<&Task> = Vec::new();
+    let mut skewed_tasks: Vec<&Task> = Vec::new();
     for task in cx.store.tasks_on(&node.id) {
-        let by_node =
+        let uses_node_clock =
             matches!(task.state, TaskState::Running | TaskState::Complete | TaskState::Failed);
-        let times = task.created.zip(task.updated).zip(task.since).filter(|_| by_node);
+        let times = task.created.zip(task.updated).zip(task.since).filter(|_| uses_node_clock);
         let Some(((created, updated), since)) = times else { continue };
         seen += 1;
-        let (fast, slow) = (updated.until(since), since.until(created));
+        let (fast, slow) = (updated.nanos_until(since), since.nanos_until(created));
         if fast > limit || slow > limit {
-            proof.push(task);
+            skewed_tasks.push(task);
         }
         ahead = ahead.max(fast);
         behind = behind.max(slow);
     }
-    let by = ahead.max(behind);
+    let skew = ahead.max(behind);
     // Require at least half of the tasks to agree, because a single status may be reported late.
-    if by <= limit || proof.len() * 2 < seen || node.state != NodeState::Ready {
+    if skew <= limit || skewed_tasks.len() * 2 < seen || node.state != NodeState::Ready {
         return None;
     }
-    let way = if ahead > behind { "ahead of" } else { "behind" };
-    let by = span(Duration::from_nanos(by.unsigned_abs()));
+    let direction = if ahead > behind { "ahead of" } else { "behind" };
+    let skew = format_duration(Duration::from_nanos(skew.unsigned_abs()));
     Some(
-        Found::warning(
-            format!("{}'s clock is at least {by} {way} the leader's", node.hostname),
-            Began::Unknown,
+        Finding::warning(
+            format!("{}'s clock is at least {skew} {direction} the leader's", node.hostname),
+            Onset::Unknown,
         )
-        .why("The node is not running a time service, or can't reach its time servers.")
-        .tasks(cx, proof)
+        .explanation("The node is not running a time service, or can't reach its time servers.")
+        .tasks(cx, skewed_tasks)
         .remedy(Remedy::Describe, "check chrony or systemd-timesyncd on that node"),
     )
 }

@@ -7,102 +7,111 @@ use std::{
 
 use crate::{
     cluster::{
-        AddressUse, Network, NetworkId, Part, PublishMode, Service, ServiceDrift, Stack, Subject,
-        Timestamp,
+        AddressUsage, Network, NetworkId, PublishMode, Service, ServiceDrift, Stack, StatePart,
+        Subject, Timestamp,
     },
-    text::count,
-    triage::{Began, Context, Remedy, ServiceContext, Severity, context::names, rule::Found},
+    text::pluralize,
+    triage::{
+        Context, Onset, Remedy, ServiceContext, Severity, context::format_names, rule::Finding,
+    },
 };
 
 /// The minimum age of an unused object. A newer one may be meant for an upcoming service.
-const UNUSED: Duration = Duration::from_secs(24 * 60 * 60);
+const MIN_UNUSED_AGE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Explains a dangling reference. The engine refuses to remove an object that is in use, but a race
 /// between two clients or a restore can still leave one.
-const GONE: &str = "Running tasks are not affected, but new tasks can't start.";
+const DANGLING_EXPLANATION: &str = "Running tasks are not affected, but new tasks can't start.";
 
-fn gone<'n>(
+fn dangling_reference<'n>(
     s: &ServiceContext<'_>,
-    (part, word): (Part, &str),
-    named: impl Iterator<Item = (&'n str, &'n str)>,
-) -> Option<Found> {
-    let absent = named.filter_map(|(id, name)| Some((name, s.cx.store.absent_since(part, id)?)));
+    (part, kind_name): (StatePart, &str),
+    references: impl Iterator<Item = (&'n str, &'n str)>,
+) -> Option<Finding> {
+    let absent =
+        references.filter_map(|(id, name)| Some((name, s.cx.store.absent_since(part, id)?)));
     // Wait for the grace period, because a service that was just updated may have dropped it.
     let absent: Vec<(&str, Timestamp)> =
-        absent.filter(|(_, at)| s.cx.lasts(*at, s.cx.thresholds.grace)).collect();
+        absent.filter(|(_, at)| s.cx.has_elapsed(*at, s.cx.thresholds.grace)).collect();
     let since = absent.iter().map(|(_, at)| *at).min()?;
-    let (what, exist) =
-        if absent.len() == 1 { (word.to_owned(), "does") } else { (format!("{word}s"), "do") };
-    let which = names(absent.iter().map(|(name, _)| *name));
+    let (noun, verb) = if absent.len() == 1 {
+        (kind_name.to_owned(), "does")
+    } else {
+        (format!("{kind_name}s"), "do")
+    };
+    let missing_names = format_names(absent.iter().map(|(name, _)| *name));
     Some(
-        Found::warning(
-            format!("{} refers to {what} {which}, which {exist} not exist", s.service.name),
+        Finding::warning(
+            format!("{} refers to {noun} {missing_names}, which {verb} not exist", s.service.name),
             since,
         )
-        .why(GONE)
-        .remedy(Remedy::Update, format!("use another {word}, or remove the reference (Ctrl-e)"))
+        .explanation(DANGLING_EXPLANATION)
+        .remedy(
+            Remedy::Update,
+            format!("use another {kind_name}, or remove the reference (Ctrl-e)"),
+        )
         .remedy(Remedy::Describe, "check the service's references"),
     )
 }
 
 /// Reports a service that refers to a secret that no longer exists.
-pub fn secret_gone(s: &ServiceContext<'_>) -> Option<Found> {
-    let named = s.service.secrets.iter().map(|r| (r.id.as_str(), &*r.name));
-    gone(s, (Part::Secrets, "secret"), named)
+pub fn secret_gone(s: &ServiceContext<'_>) -> Option<Finding> {
+    let references = s.service.secrets.iter().map(|r| (r.id.as_str(), &*r.name));
+    dangling_reference(s, (StatePart::Secrets, "secret"), references)
 }
 
 /// Reports a service that refers to a config that no longer exists.
-pub fn config_gone(s: &ServiceContext<'_>) -> Option<Found> {
-    let named = s.service.configs.iter().map(|r| (r.id.as_str(), &*r.name));
-    gone(s, (Part::Configs, "config"), named)
+pub fn config_gone(s: &ServiceContext<'_>) -> Option<Finding> {
+    let references = s.service.configs.iter().map(|r| (r.id.as_str(), &*r.name));
+    dangling_reference(s, (StatePart::Configs, "config"), references)
 }
 
 /// Reports a service that refers to a network that no longer exists. Node-local predefined networks
 /// are missing from the network list, so they are looked up separately.
-pub fn network_gone(s: &ServiceContext<'_>) -> Option<Found> {
-    let named = s.service.networks.iter().map(|id| (id.as_str(), id.short()));
-    gone(s, (Part::Networks, "network"), named)
+pub fn network_gone(s: &ServiceContext<'_>) -> Option<Finding> {
+    let references = s.service.networks.iter().map(|id| (id.as_str(), id.short()));
+    dangling_reference(s, (StatePart::Networks, "network"), references)
 }
 
 /// Reports networks that are almost out of addresses. Tasks that are shutting down are not counted,
 /// because an update temporarily uses extra addresses.
-pub fn network_full(cx: &Context<'_>) -> Vec<Found> {
+pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
     let store = cx.store;
-    if !store.lists(Part::Networks) || store.tasks_refused() {
+    if !store.has_list(StatePart::Networks) || store.tasks_unavailable() {
         return Vec::new();
     }
-    let is_full = |network: &Network| -> Option<AddressUse> {
-        let most = network.addresses()?;
-        let limit = |used: u64| used * 100 >= most * cx.thresholds.full_percent;
+    let is_full = |network: &Network| -> Option<AddressUsage> {
+        let capacity = network.address_capacity()?;
+        let limit = |used: u64| used * 100 >= capacity * cx.thresholds.full_percent;
         // The cheap upper bound rules out almost all networks.
-        let found =
-            limit(store.address_use_at_most(network)).then(|| store.address_use(network))?;
-        limit(found.used() - found.leaving).then_some(found)
+        let usage =
+            limit(store.max_address_usage(network)).then(|| store.address_usage(network))?;
+        limit(usage.used() - usage.stopping).then_some(usage)
     };
-    let told = |(network, found): (&Network, AddressUse)| {
-        let words = format!(
+    let to_finding = |(network, usage): (&Network, AddressUsage)| {
+        let message = format!(
             "network {}: {} of {} addresses are in use ({})",
             network.name,
-            found.used(),
-            found.capacity.unwrap_or_default(),
-            network.subnet_words()
+            usage.used(),
+            usage.capacity.unwrap_or_default(),
+            network.format_subnets()
         );
-        Found::warning(words, Began::Unknown)
+        Finding::warning(message, Onset::Unknown)
         .about(Subject::Network(network.id.clone()))
-        .why("Every task, service VIP and node with a task uses one address. So do standalone containers, which managers don't report. A subnet can't be resized.")
+        .explanation("Every task, service VIP and node with a task uses one address. So do standalone containers, which managers don't report. A subnet can't be resized.")
         .remedy(Remedy::Scale, "run fewer tasks on this network")
         .remedy(Remedy::Update, "or move services to a network with a larger subnet (Ctrl-e: Networks)")
     };
-    let mut full: Vec<(&Network, AddressUse)> =
+    let mut full: Vec<(&Network, AddressUsage)> =
         store.networks().filter_map(|n| Some((n, is_full(n)?))).collect();
     full.sort_by_key(|(network, _)| (&network.name, &network.id));
-    full.into_iter().map(told).collect()
+    full.into_iter().map(to_finding).collect()
 }
 
 /// Reports a port that several services publish. Host-mode ports can coexist because the scheduler
 /// keeps them on separate nodes, but the routing mesh binds its port on every node.
-pub fn port_twice(cx: &Context<'_>) -> Option<Found> {
-    let mut said: Vec<String> = Vec::new();
+pub fn port_conflict(cx: &Context<'_>) -> Option<Finding> {
+    let mut text: Vec<String> = Vec::new();
     let shared = cx.store.relations().ports().filter(|(.., publishers)| publishers.len() > 1);
     for (port, protocol, publishers) in shared {
         let services: BTreeSet<&str> = publishers
@@ -112,21 +121,21 @@ pub fn port_twice(cx: &Context<'_>) -> Option<Found> {
             .collect();
         let has_mesh = publishers.iter().any(|p| p.mode != PublishMode::Host);
         if has_mesh && services.len() > 1 {
-            said.push(format!("{port}/{protocol} is published by {}", names(services)));
+            text.push(format!("{port}/{protocol} is published by {}", format_names(services)));
         }
     }
-    let (first, others) = said.split_first()?;
+    let (first, others) = text.split_first()?;
     let more = match others.len() {
         0 => String::new(),
-        n => format!(" (and {})", count(n, "more port", "more ports")),
+        n => format!(" (and {})", pluralize(n, "more port", "more ports")),
     };
-    let mut found = Found::warning(format!("port {first}{more}"), Began::Unknown)
-        .why("The routing mesh binds the port on every node for a single service. Which service gets it is unpredictable.")
+    let mut finding = Finding::warning(format!("port {first}{more}"), Onset::Unknown)
+        .explanation("The routing mesh binds the port on every node for a single service. Which service gets it is unpredictable.")
         .remedy(Remedy::Update, "move one of the services to another port (Ctrl-e: EndpointSpec.Ports)");
-    for one in others {
-        found = found.fact(None, format!("port {one}"));
+    for conflict in others {
+        finding = finding.fact(None, format!("port {conflict}"));
     }
-    Some(found)
+    Some(finding)
 }
 
 /// Describes each image that a stack runs in several versions, ignoring recently updated services.
@@ -138,171 +147,178 @@ fn versions(cx: &Context<'_>, stack: &Stack) -> Vec<String> {
     }
     images.retain(|_, versions| versions.len() > 1);
     let settled = |service: &&Service| {
-        !service.is_updating() && cx.lasts(service.changed(), cx.thresholds.update_slow)
+        !service.is_updating()
+            && cx.has_elapsed(service.spec_changed_at(), cx.thresholds.update_slow)
     };
     let is_settled = |versions: &[(&str, Vec<&Service>)]| {
         versions.iter().all(|(_, all)| all.iter().all(settled))
     };
     images.retain(|_, versions| is_settled(versions));
-    let words = |(version, services): &(&str, Vec<&Service>)| {
-        format!("{version} ({})", names(services.iter().map(|s| &*s.name)))
+    let describe_version = |(version, services): &(&str, Vec<&Service>)| {
+        format!("{version} ({})", format_names(services.iter().map(|s| &*s.name)))
     };
-    let of = |(image, versions): (&str, Vec<(&str, Vec<&Service>)>)| {
-        let versions: Vec<String> = versions.iter().map(words).collect();
+    let describe_image = |(image, versions): (&str, Vec<(&str, Vec<&Service>)>)| {
+        let versions: Vec<String> = versions.iter().map(describe_version).collect();
         format!(
             "stack {} runs multiple versions of {image}: {}",
             stack.name,
             versions.join(" and ")
         )
     };
-    images.into_iter().map(of).collect()
+    images.into_iter().map(describe_image).collect()
 }
 
 /// Reports stacks whose services run different versions of one image outside of a deploy.
-pub fn stack_versions(cx: &Context<'_>) -> Vec<Found> {
-    let told = |stack: &Stack| {
-        let said = versions(cx, stack);
-        let (first, others) = said.split_first()?;
+pub fn stack_versions(cx: &Context<'_>) -> Vec<Finding> {
+    let to_finding = |stack: &Stack| {
+        let text = versions(cx, stack);
+        let (first, others) = text.split_first()?;
         let more = match others.len() {
             0 => String::new(),
             n => format!(", and {n} more"),
         };
-        let found = Found::advice(format!("{first}{more}"))
+        let finding = Finding::advice(format!("{first}{more}"))
             .about(Subject::Stack(stack.name.clone()))
-            .why("A deploy did not finish, or a service was updated manually.")
+            .explanation("A deploy did not finish, or a service was updated manually.")
             .remedy(Remedy::Update, "use the same version for all of them if they should match");
-        Some(others.iter().fold(found, |found, one| found.fact(None, one.clone())))
+        Some(others.iter().fold(finding, |finding, mismatch| finding.fact(None, mismatch.clone())))
     };
     let stacks = cx.store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
-    stacks.filter_map(told).collect()
+    stacks.filter_map(to_finding).collect()
 }
 
 /// The time that a deploy gets to update all of its services.
-const DEPLOYED: Duration = Duration::from_secs(60);
+const DEPLOY_GRACE: Duration = Duration::from_secs(60);
 /// The maximum number of drifted services to list in the message.
-const DRIFTED: usize = 2;
+const MAX_DRIFTED_LISTED: usize = 2;
 
 /// Reports stacks with changes since their last deploy, which the next deploy would revert.
-pub fn stack_drift(cx: &Context<'_>) -> Vec<Found> {
-    let told = |stack: &Stack| {
+pub fn stack_drift(cx: &Context<'_>) -> Vec<Finding> {
+    let to_finding = |stack: &Stack| {
         let drift = cx.store.drift(&stack.name).filter(|drift| drift.deploy.is_some())?;
         let services = stack.services.iter().filter_map(|id| cx.store.service(id));
         let updating: Vec<&str> =
-            services.filter(|one| one.is_updating()).map(|one| &*one.name).collect();
+            services.filter(|entry| entry.is_updating()).map(|entry| &*entry.name).collect();
         // Skip rollouts in progress, which someone is already watching, and replica changes, which
         // an autoscaler may make constantly.
-        let left = drift.services.iter().filter(|one| {
-            !one.is_only_scaled()
-                && !updating.contains(&&*one.name)
-                && cx.lasts(one.since, DEPLOYED)
+        let drifted = drift.services.iter().filter(|entry| {
+            !entry.is_only_scaled()
+                && !updating.contains(&&*entry.name)
+                && cx.has_elapsed(entry.since, DEPLOY_GRACE)
         });
-        let left: Vec<&ServiceDrift> = left.collect();
-        let newest = left.iter().max_by_key(|one| one.since)?;
-        let briefs = left.iter().map(|one| one.brief(&stack.name));
-        let mut said = briefs.clone().take(DRIFTED).collect::<Vec<_>>().join("; ");
-        if left.len() > DRIFTED {
-            said += &format!("; and {} more", left.len() - DRIFTED);
+        let drifted: Vec<&ServiceDrift> = drifted.collect();
+        let newest = drifted.iter().max_by_key(|entry| entry.since)?;
+        let briefs = drifted.iter().map(|entry| entry.summary(&stack.name));
+        let mut text = briefs.clone().take(MAX_DRIFTED_LISTED).collect::<Vec<_>>().join("; ");
+        if drifted.len() > MAX_DRIFTED_LISTED {
+            text += &format!("; and {} more", drifted.len() - MAX_DRIFTED_LISTED);
         }
-        if let Some(by) = newest.by.last() {
-            said += &format!(" ({by})");
+        if let Some(author) = newest.causes.last() {
+            text += &format!(" ({author})");
         }
-        let said = format!("{} differs from its last deploy: {said}", stack.name);
-        let found = Found::new(Severity::Advice, said, newest.since)
+        let text = format!("{} differs from its last deploy: {text}", stack.name);
+        let finding = Finding::new(Severity::Advice, text, newest.since)
             .about(Subject::Stack(stack.name.clone()))
-            .why("The next deploy reverts this unless you update the Compose file.")
+            .explanation("The next deploy reverts this unless you update the Compose file.")
             .remedy(Remedy::Update, "redeploy the stack; the plan shows what will be reverted");
-        Some(briefs.fold(found, |found, one| found.fact(None, one)))
+        Some(briefs.fold(finding, |finding, entry| finding.fact(None, entry)))
     };
     let stacks = cx.store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
-    stacks.filter_map(told).collect()
+    stacks.filter_map(to_finding).collect()
 }
 
 /// Reports stacks whose last deploy stopped before all of its changes were applied.
-pub fn deploy_unfinished(cx: &Context<'_>) -> Vec<Found> {
-    let told = |stack: &Stack| {
-        let one = cx.store.drift(&stack.name)?.unfinished.as_ref()?;
+pub fn deploy_unfinished(cx: &Context<'_>) -> Vec<Finding> {
+    let to_finding = |stack: &Stack| {
+        let unfinished = cx.store.drift(&stack.name)?.unfinished.as_ref()?;
         // Give the user time to resume or roll back the deploy.
-        if one.is_under_way || !cx.lasts(Some(one.deploy.at), DEPLOYED) {
+        if unfinished.is_in_progress || !cx.has_elapsed(Some(unfinished.deploy.at), DEPLOY_GRACE) {
             return None;
         }
-        let said = format!("{}: {}", stack.name, one.said());
-        let found = Found::new(Severity::Advice, said, Some(one.deploy.at))
+        let text = format!("{}: {}", stack.name, unfinished.describe());
+        let finding = Finding::new(Severity::Advice, text, Some(unfinished.deploy.at))
             .about(Subject::Stack(stack.name.clone()))
-            .why("The deploy was interrupted or one of its changes failed, so the stack only partly matches its Compose file.")
+            .explanation("The deploy was interrupted or one of its changes failed, so the stack only partly matches its Compose file.")
             .remedy(Remedy::Update, "redeploy the stack; the plan shows the remaining changes");
-        let left = one.writes.iter().skip(one.done);
-        Some(left.fold(found, |found, write| found.fact(None, write.clone())))
+        let remaining = unfinished.changes.iter().skip(unfinished.applied);
+        Some(remaining.fold(finding, |finding, write| finding.fact(None, write.clone())))
     };
     let stacks = cx.store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
-    stacks.filter_map(told).collect()
+    stacks.filter_map(to_finding).collect()
 }
 
 /// Returns the names of objects that no service uses in its current or previous spec.
 fn unused<'o>(
     cx: &Context<'_>,
-    part: Part,
+    part: StatePart,
     all: impl Iterator<Item = (&'o str, &'o str, Option<Timestamp>, bool)>,
 ) -> Vec<&'o str> {
     let store = cx.store;
     // With incomplete data, an object may be used by a service that was not listed.
-    if !store.lists(part) || !store.services_known() || store.leaderless().is_some() {
+    if !store.has_list(part) || !store.services_known() || store.leaderless().is_some() {
         return Vec::new();
     }
     let relations = store.relations();
-    let spare = all.filter(|(id, .., is_used)| !is_used && !relations.is_named_before(id));
-    let mut names: Vec<&str> =
-        spare.filter(|(_, _, made, _)| cx.lasts(*made, UNUSED)).map(|(_, name, ..)| name).collect();
+    let spare = all.filter(|(id, .., is_used)| !is_used && !relations.is_used_by_previous_spec(id));
+    let mut names: Vec<&str> = spare
+        .filter(|(_, _, created_at, _)| cx.has_elapsed(*created_at, MIN_UNUSED_AGE))
+        .map(|(_, name, ..)| name)
+        .collect();
     names.sort_unstable();
     names
 }
 
-fn told_unused(
-    names_of: Vec<&str>,
-    one: &str,
-    many: &str,
-    why: &str,
+fn unused_finding(
+    object_names: Vec<&str>,
+    singular: &str,
+    plural: &str,
+    explanation: &str,
     command: &str,
-) -> Option<Found> {
-    let how_many = count(names_of.len(), one, many);
-    let is = if names_of.len() == 1 { "is" } else { "are" };
-    (!names_of.is_empty()).then(|| {
-        Found::advice(format!("{how_many} {is} not used by any service: {}", names(names_of)))
-            .why(why)
-            .remedy(Remedy::Describe, format!("if no longer needed, run {command}"))
+) -> Option<Finding> {
+    let how_many = pluralize(object_names.len(), singular, plural);
+    let verb = if object_names.len() == 1 { "is" } else { "are" };
+    (!object_names.is_empty()).then(|| {
+        Finding::advice(format!(
+            "{how_many} {verb} not used by any service: {}",
+            format_names(object_names)
+        ))
+        .explanation(explanation)
+        .remedy(Remedy::Describe, format!("if no longer needed, run {command}"))
     })
 }
 
 /// Reports secrets that no service uses.
-pub fn secret_unused(cx: &Context<'_>) -> Option<Found> {
+pub fn secret_unused(cx: &Context<'_>) -> Option<Finding> {
     let relations = cx.store.relations();
     let used = |id| !relations.with_secret(id).is_empty();
     let all = cx.store.secrets().map(|s| (s.id.as_str(), &*s.name, s.created, used(&s.id)));
-    let why =
+    let explanation =
         "Unused secrets are often left over from a rotation and still contain old credentials.";
-    let names = unused(cx, Part::Secrets, all);
-    told_unused(names, "secret", "secrets", why, "docker secret rm")
+    let names = unused(cx, StatePart::Secrets, all);
+    unused_finding(names, "secret", "secrets", explanation, "docker secret rm")
 }
 
 /// Reports configs that no service uses.
-pub fn config_unused(cx: &Context<'_>) -> Option<Found> {
+pub fn config_unused(cx: &Context<'_>) -> Option<Finding> {
     let relations = cx.store.relations();
     let used = |id| !relations.with_config(id).is_empty();
     let all = cx.store.configs().map(|c| (c.id.as_str(), &*c.name, c.created, used(&c.id)));
-    let why = "Every manager stores unused configs and includes them in each snapshot of the swarm state.";
-    let names = unused(cx, Part::Configs, all);
-    told_unused(names, "config", "configs", why, "docker config rm")
+    let explanation = "Every manager stores unused configs and includes them in each snapshot of the swarm state.";
+    let names = unused(cx, StatePart::Configs, all);
+    unused_finding(names, "config", "configs", explanation, "docker config rm")
 }
 
 /// Reports networks that no service uses. Attachable networks are skipped, because managers do not
 /// report the standalone containers that may be using them.
-pub fn network_unused(cx: &Context<'_>) -> Option<Found> {
+pub fn network_unused(cx: &Context<'_>) -> Option<Finding> {
     let relations = cx.store.relations();
     let used = |n: &Network| {
         let joined = |id: &NetworkId| !relations.on_network(id).is_empty();
         n.ingress || n.attachable || n.is_predefined() || joined(&n.id)
     };
     let all = cx.store.networks().map(|n| (n.id.as_str(), &*n.name, n.created, used(n)));
-    let why = "An unused network still holds its subnet, so no other network can use that range.";
-    let names = unused(cx, Part::Networks, all);
-    told_unused(names, "network", "networks", why, "docker network rm")
+    let explanation =
+        "An unused network still holds its subnet, so no other network can use that range.";
+    let names = unused(cx, StatePart::Networks, all);
+    unused_finding(names, "network", "networks", explanation, "docker network rm")
 }

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use crate::{
     cluster::{
-        ELECTION, Leaderless, Lost, Node, NodeState, Quorum, Role, SUCCESSION, Subject, Timestamp,
-        Voter,
+        Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, Node, NodeState, Quorum, Role,
+        Subject, Timestamp, VoteLoss, Voter,
     },
-    text::span,
-    triage::{Began, Context, Remedy, context::names, rule::Found},
+    text::format_duration,
+    triage::{Context, Onset, Remedy, context::format_names, rule::Finding},
 };
 
 /// A manager that stays unreachable this long, across two polls, has missed more than one message.
-const MISSED: Duration = Duration::from_secs(6);
+const UNREACHABLE_GRACE: Duration = Duration::from_secs(6);
 
 /// Returns the quorum, ignoring managers that have only just become unreachable.
 ///
@@ -20,197 +20,207 @@ const MISSED: Duration = Duration::from_secs(6);
 /// `unreachable` after a single Raft message takes over 2 seconds, which happens on busy hosts and
 /// after every election. Both cases get a grace period. It is shorter if quorum depends on the
 /// manager, and there is none for a leader that had to be replaced.
-fn quorum_of<'a>(cx: &Context<'a>) -> Quorum<'a> {
+fn effective_quorum<'a>(cx: &Context<'a>) -> Quorum<'a> {
     let grace = cx.thresholds.grace;
     let quorum = cx.store.quorum();
-    let patience = if quorum.spare().is_none() { grace.min(MISSED) } else { grace };
-    quorum.pardon(|voter| {
+    let timeout =
+        if quorum.fault_tolerance().is_none() { grace.min(UNREACHABLE_GRACE) } else { grace };
+    quorum.treat_as_reachable(|voter| {
         let node = voter.node;
-        let leaves = node.role == Role::Worker && !cx.lasts(node.updated, grace);
-        let missed = voter.lost == Some(Lost::Unreachable) && node.state != NodeState::Down;
-        let is_certain = || lost_leading(cx, node).is_some();
-        leaves || (missed && !is_certain() && !cx.lasts(away_since(cx, node), patience))
+        let is_being_demoted = node.role == Role::Worker && !cx.has_elapsed(node.updated, grace);
+        let missed = voter.lost == Some(VoteLoss::Unreachable) && node.state != NodeState::Down;
+        let is_certain = || lost_leadership_at(cx, node).is_some();
+        is_being_demoted
+            || (missed && !is_certain() && !cx.has_elapsed(unreachable_since(cx, node), timeout))
     })
 }
 
 /// Returns when `node` lost leadership, if it was replaced because it became unreachable.
-fn lost_leading(cx: &Context<'_>, node: &Node) -> Option<Timestamp> {
-    let seen = cx.store.memory().node(&node.id)?;
-    let (led_until, away) = (seen.led_until?, seen.reach_since?);
-    (led_until <= away && led_until.age(away) <= SUCCESSION).then_some(led_until)
+fn lost_leadership_at(cx: &Context<'_>, node: &Node) -> Option<Timestamp> {
+    let seen = cx.store.observations().node(&node.id)?;
+    let (led_until, unreachable_at) = (seen.leader_until?, seen.reachability_since?);
+    (led_until <= unreachable_at && led_until.age(unreachable_at) <= MAX_LEADER_FAILOVER_TIME)
+        .then_some(led_until)
 }
 
 /// Returns when a manager became unreachable. Reachability does not update the node's timestamps,
 /// so this is only known if skep observed the change or the node is also down.
-fn away_since(cx: &Context<'_>, node: &Node) -> Option<Timestamp> {
-    let seen = || cx.store.memory().node(&node.id).and_then(|m| m.reach_since);
-    lost_leading(cx, node).or_else(seen).or(node.updated.filter(|_| node.state == NodeState::Down))
+fn unreachable_since(cx: &Context<'_>, node: &Node) -> Option<Timestamp> {
+    let seen = || cx.store.observations().node(&node.id).and_then(|m| m.reachability_since);
+    lost_leadership_at(cx, node)
+        .or_else(seen)
+        .or(node.updated.filter(|_| node.state == NodeState::Down))
 }
 
 fn since(cx: &Context<'_>, lost: &[&Voter<'_>]) -> Option<Timestamp> {
-    lost.iter().filter_map(|v| away_since(cx, v.node)).max()
+    lost.iter().filter_map(|v| unreachable_since(cx, v.node)).max()
 }
 
 /// Formats the names of lost managers. For a host that rejoined, this names the stale entry.
-fn called(lost: &[&Voter<'_>]) -> String {
+fn voter_names(lost: &[&Voter<'_>]) -> String {
     let name = |v: &&Voter<'_>| match v.lost {
-        Some(Lost::Replaced(_)) => entry(v.node),
+        Some(VoteLoss::Replaced(_)) => stale_entry_label(v.node),
         _ => v.node.hostname.to_string(),
     };
     let all: Vec<String> = lost.iter().map(name).collect();
-    names(all.iter().map(String::as_str))
+    format_names(all.iter().map(String::as_str))
 }
 
-fn entry(node: &Node) -> String {
+fn stale_entry_label(node: &Node) -> String {
     format!("stale entry {} of {}", node.id.short(), node.hostname)
 }
 
 /// Reports lost quorum. This is critical because failed tasks are no longer replaced.
-pub fn lost(cx: &Context<'_>) -> Option<Found> {
+pub fn lost(cx: &Context<'_>) -> Option<Finding> {
     // The last known manager states remain valid until there is a leader again.
-    let told = cx.store.leaderless().and_then(|leaderless| leader_lost(cx, leaderless));
-    told.or_else(|| managers_lost(cx))
+    let no_leader = cx.store.leaderless().and_then(|leaderless| leader_lost(cx, leaderless));
+    no_leader.or_else(|| managers_lost(cx))
 }
 
-fn managers_lost(cx: &Context<'_>) -> Option<Found> {
-    let q = quorum_of(cx);
-    let lost = q.lost();
-    (q.total() > 0 && q.spare().is_none()).then(|| {
+fn managers_lost(cx: &Context<'_>) -> Option<Finding> {
+    let quorum = effective_quorum(cx);
+    let lost = quorum.lost();
+    (quorum.total() > 0 && quorum.fault_tolerance().is_none()).then(|| {
         // A manager that cannot reach any other may itself be the isolated one.
-        let alone = match q.kept() {
-            1 if q.total() > 1 => match &*cx.store.info().manager {
+        let isolation_note = match quorum.reachable() {
+            1 if quorum.total() > 1 => match &*cx.store.info().manager {
                 "" => String::new(),
                 manager => format!(", or {manager} is isolated"),
             },
             _ => String::new(),
         };
         let message = format!(
-            "quorum lost{alone}: {} of {} managers reachable, {} needed (lost: {})",
-            q.kept(),
-            q.total(),
-            q.needed(),
-            called(&lost)
+            "quorum lost{isolation_note}: {} of {} managers reachable, {} needed (lost: {})",
+            quorum.reachable(),
+            quorum.total(),
+            quorum.needed(),
+            voter_names(&lost)
         );
-        told(message, since(cx, &lost), &called(&lost))
+        quorum_lost_finding(message, since(cx, &lost), &voter_names(&lost))
     })
 }
 
 /// Reports that the managers have no leader, either because too few of them respond or because an
 /// election is taking too long.
-fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Found> {
-    if !leaderless.is_certain() && !cx.lasts(leaderless.since, ELECTION) {
+fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
+    if !leaderless.is_quorum_lost() && !cx.has_elapsed(leaderless.since, MAX_ELECTION_TIME) {
         return None;
     }
-    let answering = leaderless.answering.iter().map(|a| &*a.name).filter(|n| !n.is_empty());
-    let mut answering: Vec<&str> = answering.collect();
-    answering.sort_unstable();
-    let others = leaderless.others(cx.store);
-    let others = names(others.iter().map(String::as_str));
-    let (answer, total) = (leaderless.answering.len(), leaderless.total());
+    let responding = leaderless.responding.iter().map(|a| &*a.name).filter(|n| !n.is_empty());
+    let mut responding: Vec<&str> = responding.collect();
+    responding.sort_unstable();
+    let others = leaderless.missing_managers(cx.store);
+    let others = format_names(others.iter().map(String::as_str));
+    let (response_count, total) = (leaderless.responding.len(), leaderless.total());
     // A manager waits up to 30 seconds for the old leader before it reports that there is none.
-    let since = Began::By(leaderless.since);
+    let since = Onset::By(leaderless.since);
     if total == 0 {
         let message = "quorum lost: the swarm has no leader, and manager details are unavailable";
-        return Some(told(message.into(), since, "the other managers"));
+        return Some(quorum_lost_finding(message.into(), since, "the other managers"));
     }
-    let answers = if answer == 1 { "responds" } else { "respond" };
-    let by = match answering.is_empty() {
+    let verb = if response_count == 1 { "responds" } else { "respond" };
+    let responder_names = match responding.is_empty() {
         true => String::new(),
-        false => format!(" ({})", names(answering.iter().copied())),
+        false => format!(" ({})", format_names(responding.iter().copied())),
     };
-    let rest = match (leaderless.is_certain(), others.is_empty()) {
+    let others_note = match (leaderless.is_quorum_lost(), others.is_empty()) {
         (_, true) => String::new(),
         (true, _) => format!("; no response from {others}"),
         (false, _) => format!("; not contacted or not responding: {others}"),
     };
-    if answer >= leaderless.needed() {
-        let message =
-            format!("no leader, although {answer} of {total} managers {answers}{by}{rest}");
-        let mut found = Found::critical(message, since)
-            .why("Enough managers are running. They are still electing a leader, or they can't reach each other.")
+    if response_count >= leaderless.needed() {
+        let message = format!(
+            "no leader, although {response_count} of {total} managers {verb}{responder_names}{others_note}"
+        );
+        let mut finding = Finding::critical(message, since)
+            .explanation("Enough managers are running. They are still electing a leader, or they can't reach each other.")
             .remedy(
                 Remedy::Node,
                 "wait a minute, then check the network between the managers (port 2377)",
             );
         // Rank this below lost quorum, because it may resolve on its own.
-        found.harm = Some(90);
-        return Some(found);
+        finding.impact = Some(90);
+        return Some(finding);
     }
     // If the other managers were not contacted, this one may be the isolated one.
-    let alone = match (leaderless.is_certain(), answering.as_slice()) {
-        (false, [one]) => format!(", or {one} is isolated"),
+    let isolation_note = match (leaderless.is_quorum_lost(), responding.as_slice()) {
+        (false, [only]) => format!(", or {only} is isolated"),
         _ => String::new(),
     };
     let message = format!(
-        "quorum lost{alone}: no leader, {answer} of {total} managers {answers}{by}, {} needed{rest}",
+        "quorum lost{isolation_note}: no leader, {response_count} of {total} managers {verb}{responder_names}, {} needed{others_note}",
         leaderless.needed()
     );
-    Some(told(message, since, if others.is_empty() { "the lost managers" } else { &others }))
+    Some(quorum_lost_finding(
+        message,
+        since,
+        if others.is_empty() { "the lost managers" } else { &others },
+    ))
 }
 
-fn told(message: String, since: impl Into<Began>, away: &str) -> Found {
-    Found::critical(message, since)
-        .why("Without a majority of managers, Swarm can't schedule, scale or replace tasks. Running tasks keep running.")
-        .remedy(Remedy::Node, format!("check the other managers. If one has a leader, this is a network partition. Otherwise, bring {away} back. Only if that is impossible, run docker swarm init --force-new-cluster on one manager"))
+fn quorum_lost_finding(message: String, since: impl Into<Onset>, lost_managers: &str) -> Finding {
+    Finding::critical(message, since)
+        .explanation("Without a majority of managers, Swarm can't schedule, scale or replace tasks. Running tasks keep running.")
+        .remedy(Remedy::Node, format!("check the other managers. If one has a leader, this is a network partition. Otherwise, bring {lost_managers} back. Only if that is impossible, run docker swarm init --force-new-cluster on one manager"))
 }
 
 /// Reports that losing one more manager would break quorum. Users are not affected yet, but this is
 /// critical because skep cannot repair lost quorum.
-pub fn risk(cx: &Context<'_>) -> Option<Found> {
-    let q = quorum_of(cx);
-    let lost = q.lost();
-    if lost.is_empty() || q.spare() != Some(0) || cx.store.leaderless().is_some() {
+pub fn risk(cx: &Context<'_>) -> Option<Finding> {
+    let quorum = effective_quorum(cx);
+    let lost = quorum.lost();
+    if lost.is_empty() || quorum.fault_tolerance() != Some(0) || cx.store.leaderless().is_some() {
         return None;
     }
     let message = format!(
         "quorum at risk: {} of {} managers reachable, can't lose another (lost: {})",
-        q.kept(),
-        q.total(),
-        called(&lost)
+        quorum.reachable(),
+        quorum.total(),
+        voter_names(&lost)
     );
-    let mut found = Found::critical(message, since(cx, &lost)).why(format!(
+    let mut finding = Finding::critical(message, since(cx, &lost)).explanation(format!(
         "A swarm with {} managers needs {} for quorum.",
-        q.total(),
-        q.needed()
+        quorum.total(),
+        quorum.needed()
     ));
     let old: Vec<&Voter<'_>> =
-        lost.iter().copied().filter(|v| matches!(v.lost, Some(Lost::Replaced(_)))).collect();
-    found = if old.is_empty() {
-        found.remedy(
+        lost.iter().copied().filter(|v| matches!(v.lost, Some(VoteLoss::Replaced(_)))).collect();
+    finding = if old.is_empty() {
+        finding.remedy(
             Remedy::Node,
-            format!("bring {} back, or remove it and add another manager", called(&lost)),
+            format!("bring {} back, or remove it and add another manager", voter_names(&lost)),
         )
     } else {
-        found.remedy(Remedy::Node, format!("demote {}, then remove it", called(&old)))
+        finding.remedy(Remedy::Node, format!("demote {}, then remove it", voter_names(&old)))
     };
-    if let [one] = lost.as_slice() {
-        found.blames = Some(Subject::Node(one.node.id.clone()));
+    if let [only] = lost.as_slice() {
+        finding.caused_by = Some(Subject::Node(only.node.id.clone()));
     }
-    Some(found)
+    Some(finding)
 }
 
 /// Reports a manager that cannot vote because it is unreachable (`ManagerStatus.Reachability`), is
 /// down, or has rejoined under a new ID. The quorum rules escalate this when necessary.
-pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Found> {
+pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     // Skip workers before computing the quorum, because there may be thousands of them.
     node.manager.as_ref()?;
-    let q = quorum_of(cx);
-    let lost = q.voter(&node.id)?.lost.clone()?;
-    let left = format!("{} of {} managers left", q.kept(), q.total());
-    let since = away_since(cx, node);
+    let quorum = effective_quorum(cx);
+    let lost = quorum.voter(&node.id)?.lost.clone()?;
+    let left = format!("{} of {} managers left", quorum.reachable(), quorum.total());
+    let since = unreachable_since(cx, node);
     Some(match lost {
-        Lost::Replaced(new) => Found::warning(
-            format!("{} still counts toward quorum: {left}", entry(node)),
+        VoteLoss::Replaced(new) => Finding::warning(
+            format!("{} still counts toward quorum: {left}", stale_entry_label(node)),
             since,
         )
-        .why(format!(
+        .explanation(format!(
             "The host rejoined as {}. Its stale entry can't vote but still counts toward quorum.",
             new.short()
         ))
         .remedy(Remedy::Demote, "demote the stale entry, then remove it"),
-        Lost::Down | Lost::Unreachable => {
-            Found::warning(format!("manager {} is unreachable: {left}", node.hostname), since)
-                .why(
+        VoteLoss::Down | VoteLoss::Unreachable => {
+            Finding::warning(format!("manager {} is unreachable: {left}", node.hostname), since)
+                .explanation(
                     "Its engine is down, its network is disconnected, or port 2377 is blocked between managers.",
                 )
                 .remedy(Remedy::Describe, "see its address and what was running there")
@@ -219,17 +229,21 @@ pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Found> {
 }
 
 /// Reports the stale entry of a host that rejoined. The entry is harmless but stays `down` forever.
-pub fn left_behind(cx: &Context<'_>, node: &Node) -> Option<Found> {
+pub fn stale_entry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     // A stale manager entry affects quorum, so `unreachable` reports it instead.
     if node.state != NodeState::Down || node.manager.is_some() {
         return None;
     }
-    let back = cx.store.successor(node)?;
-    let message = format!("{} remains after the node rejoined as {}", entry(node), back.id.short());
-    let ago = span(back.created?.age(cx.now));
+    let successor = cx.store.successor(node)?;
+    let message = format!(
+        "{} remains after the node rejoined as {}",
+        stale_entry_label(node),
+        successor.id.short()
+    );
+    let ago = format_duration(successor.created?.age(cx.now));
     Some(
-        Found::advice(message)
-            .why(format!(
+        Finding::advice(message)
+            .explanation(format!(
                 "The host rejoined the swarm {ago} ago. Its stale entry stays until you remove it."
             ))
             .remedy(Remedy::Delete, "remove the stale entry"),

@@ -2,13 +2,13 @@
 //! pending, assigned, accepted, preparing, ready and starting (swarmkit `api/types.proto`).
 
 use crate::{
-    cluster::{NodeState, Subject, Task, TaskCheck, TaskState},
-    text::count,
-    triage::{Remedy, ServiceContext, rule::Found},
+    cluster::{NodeState, Subject, Task, TaskHealthCheck, TaskState},
+    text::pluralize,
+    triage::{Remedy, ServiceContext, rule::Finding},
 };
 
 /// Returns the tasks without an error that have been in one of `states` for too long.
-fn stuck<'a>(s: &ServiceContext<'a>, states: &[TaskState]) -> Vec<&'a Task> {
+fn stuck_tasks<'a>(s: &ServiceContext<'a>, states: &[TaskState]) -> Vec<&'a Task> {
     let waiting = s.waiting.iter().copied();
     waiting
         .filter(|t| t.err.is_empty() && states.contains(&t.state))
@@ -16,21 +16,33 @@ fn stuck<'a>(s: &ServiceContext<'a>, states: &[TaskState]) -> Vec<&'a Task> {
         .collect()
 }
 
-fn cause(s: &ServiceContext<'_>, tasks: Vec<&Task>, state: &str, why: &str) -> Option<Found> {
+fn stuck_finding(
+    s: &ServiceContext<'_>,
+    tasks: Vec<&Task>,
+    state: &str,
+    explanation: &str,
+) -> Option<Finding> {
     (!tasks.is_empty()).then(|| {
-        let on = match s.hosts(&tasks) {
+        let location = match s.hosts(&tasks) {
             hosts if hosts.is_empty() => hosts,
             hosts => format!(" on {hosts}"),
         };
-        let said = format!("{} in {state}{}", count(tasks.len(), "task stuck", "tasks stuck"), on);
-        Found::cause(said).why(why).remedy(Remedy::Tasks, "inspect the tasks").tasks(s.cx, tasks)
+        let message = format!(
+            "{} in {state}{}",
+            pluralize(tasks.len(), "task stuck", "tasks stuck"),
+            location
+        );
+        Finding::cause(message)
+            .explanation(explanation)
+            .remedy(Remedy::Tasks, "inspect the tasks")
+            .tasks(s.cx, tasks)
     })
 }
 
 /// Explains tasks stuck in `new`, which are waiting for the allocator to assign network resources.
-pub fn new(s: &ServiceContext<'_>) -> Option<Found> {
-    let tasks = stuck(s, &[TaskState::New]);
-    cause(
+pub fn new(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = stuck_tasks(s, &[TaskState::New]);
+    stuck_finding(
         s,
         tasks,
         "new",
@@ -39,9 +51,9 @@ pub fn new(s: &ServiceContext<'_>) -> Option<Found> {
 }
 
 /// Explains tasks stuck in `pending` without an error, which the scheduler has not processed yet.
-pub fn pending(s: &ServiceContext<'_>) -> Option<Found> {
-    let tasks = stuck(s, &[TaskState::Pending]);
-    cause(
+pub fn pending(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = stuck_tasks(s, &[TaskState::Pending]);
+    stuck_finding(
         s,
         tasks,
         "pending",
@@ -50,9 +62,9 @@ pub fn pending(s: &ServiceContext<'_>) -> Option<Found> {
 }
 
 /// Explains tasks stuck in `allocated`, a state that normally lasts for milliseconds.
-pub fn allocated(s: &ServiceContext<'_>) -> Option<Found> {
-    let tasks = stuck(s, &[TaskState::Allocated]);
-    cause(
+pub fn allocated(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = stuck_tasks(s, &[TaskState::Allocated]);
+    stuck_finding(
         s,
         tasks,
         "allocated",
@@ -61,54 +73,55 @@ pub fn allocated(s: &ServiceContext<'_>) -> Option<Found> {
 }
 
 /// Explains tasks stuck in `assigned` or `accepted`. Blames the node if it is not ready.
-pub fn assigned(s: &ServiceContext<'_>) -> Option<Found> {
-    let tasks = stuck(s, &[TaskState::Assigned, TaskState::Accepted]);
-    let away = tasks.iter().find_map(|t| {
+pub fn assigned(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = stuck_tasks(s, &[TaskState::Assigned, TaskState::Accepted]);
+    let offline_node = tasks.iter().find_map(|t| {
         let node = s.cx.store.node(t.node.as_ref()?)?;
         (node.state != NodeState::Ready).then(|| node.id.clone())
     });
-    let why = "The node has not started the task. It is offline, or its engine is busy or hung.";
-    let mut found = cause(s, tasks, "assigned", why)?;
-    found.blames = away.map(Subject::Node);
-    Some(found)
+    let explanation =
+        "The node has not started the task. It is offline, or its engine is busy or hung.";
+    let mut finding = stuck_finding(s, tasks, "assigned", explanation)?;
+    finding.caused_by = offline_node.map(Subject::Node);
+    Some(finding)
 }
 
 /// Explains tasks stuck in `preparing`, where the node pulls the image and sets up networks and
 /// volumes.
-pub fn preparing(s: &ServiceContext<'_>) -> Option<Found> {
-    let tasks = stuck(s, &[TaskState::Preparing]);
+pub fn preparing(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = stuck_tasks(s, &[TaskState::Preparing]);
     let image = tasks.first().map_or("", |task| task.image_tag());
-    let why = format!(
+    let explanation = format!(
         "The node is still pulling {image} or setting up a volume or network. The image may be large, or the registry slow or unreachable."
     );
-    cause(s, tasks, "preparing (image pull or volume setup)", &why)
+    stuck_finding(s, tasks, "preparing (image pull or volume setup)", &explanation)
 }
 
 /// Explains tasks stuck in `starting` beyond both the threshold and their health check's own time
 /// limit. Either the container has not started or its health check has not passed.
-pub fn starting(s: &ServiceContext<'_>) -> Option<Found> {
-    let tasks = stuck(s, &[TaskState::Starting]);
+pub fn starting(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = stuck_tasks(s, &[TaskState::Starting]);
     if tasks.is_empty() {
         return None;
     }
-    let on = s.hosts(&tasks);
-    let wait = count(tasks.len(), "task stuck", "tasks stuck");
-    let (waits_for, why) = match tasks.first().map(|t| t.spec.health) {
-        Some(TaskCheck::Own(_)) => (
+    let location = s.hosts(&tasks);
+    let task_count = pluralize(tasks.len(), "task stuck", "tasks stuck");
+    let (suffix, explanation) = match tasks.first().map(|t| t.spec.health) {
+        Some(TaskHealthCheck::Defined(_)) => (
             ", waiting for the health check",
             "The health check has not passed yet. The application starts slowly, or the check is misconfigured.",
         ),
-        Some(TaskCheck::Off) => {
+        Some(TaskHealthCheck::Disabled) => {
             ("", "The engine has not started the container. It is busy or hung.")
         }
-        Some(TaskCheck::OfImage) | None => (
+        Some(TaskHealthCheck::Inherited) | None => (
             "",
             "Either the engine has not started the container, or a health check defined in the image has not passed yet.",
         ),
     };
     Some(
-        Found::cause(format!("{wait} in starting on {on}{waits_for}"))
-            .why(why)
+        Finding::cause(format!("{task_count} in starting on {location}{suffix}"))
+            .explanation(explanation)
             .remedy(Remedy::Tasks, "inspect the tasks")
             .tasks(s.cx, tasks)
             .remedy(Remedy::Logs, "read the startup output"),

@@ -6,84 +6,84 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use ratatui::style::Style;
 
 use crate::{
-    action::{follow::Follow, plan::Target},
+    action::{follow::ActionTracker, plan::Target},
     cluster::{NodeId, ServiceId, Subject, Task, TaskId, Timestamp},
     config::Slot,
     grant::ClusterNo,
-    session::{Command, DeployedFiles, Generation, ManagerLine, Token, Usage},
+    session::{Command, DeployedFiles, Generation, ManagerStatus, Token, Usage},
     triage::{Problem, Severity, Triage},
     ui::{
         app::{
-            Effect, Openable,
-            containers::AskedEnds,
-            link::{LinkNews, LinkState},
+            AvailableCluster, Effect,
+            connection::{ConnectionHistory, ConnectionState},
+            containers::ExitRequests,
             model::Model,
-            settings::{Elsewhere, Request, Settings},
+            settings::{OtherClusterAlert, Request, Settings},
             toast::Toast,
             trend::Trend,
         },
-        input::actions::{Act, KeyContext},
-        operate::under_way::Operations,
+        input::actions::{ActionKind, KeyContext},
+        operate::operations::Operations,
         terminal::performance::Performance,
     },
 };
 
 /// Minimum interval between user activity notifications to the session.
-const ATTENTION: Duration = Duration::from_secs(5);
+const ACTIVITY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A cluster's connection state and its current subscriptions with the session.
 pub struct Connection {
-    pub state: LinkState,
+    pub state: ConnectionState,
     /// The configured managers.
-    pub managers: Vec<ManagerLine>,
+    pub managers: Vec<ManagerStatus>,
     /// Disconnects and reconnects to record in the journal.
-    pub(in crate::ui) news: LinkNews,
+    pub(in crate::ui) history: ConnectionHistory,
     /// The most recently connected endpoint.
-    pub(in crate::ui) through: Option<String>,
+    pub(in crate::ui) last_endpoint: Option<String>,
     pub(in crate::ui) generation: Generation,
     /// The manager's clock minus the local clock, in nanoseconds.
     pub skew: i64,
     /// The local time of the last update from the cluster.
-    pub last_heard: Option<Timestamp>,
+    pub last_update: Option<Timestamp>,
     /// The services that the session was last asked to poll more often.
-    pub(in crate::ui) watched: Vec<ServiceId>,
+    pub(in crate::ui) watched_services: Vec<ServiceId>,
     /// The nodes that the session was last asked to stay connected to.
-    looked: Vec<NodeId>,
+    visible_nodes: Vec<NodeId>,
     /// The node whose containers the session was last asked to list.
-    listed: Option<NodeId>,
+    container_node: Option<NodeId>,
     /// The failed tasks whose container exit details have been requested.
-    asked_ends: AskedEnds,
+    exit_requests: ExitRequests,
     /// True if problems or nodes have changed since exit details were last requested.
-    pub ends_wanted: bool,
+    pub needs_exit_details: bool,
     /// When the session was last notified of user activity.
-    attended: Option<Timestamp>,
+    last_activity: Option<Timestamp>,
     /// The session's most recent report of its API and network usage.
     pub(in crate::ui) usage: Option<Box<Usage>>,
 }
 
 /// Popup state that is retained after the popup closes.
 #[derive(Default)]
-pub(in crate::ui) struct Remembered {
+pub(in crate::ui) struct PopupMemory {
     /// Palette history, most recent first.
     pub commands: Vec<String>,
     /// When `y` was last pressed, in any context.
-    pub last_y: Option<Timestamp>,
+    pub last_y_press: Option<Timestamp>,
     /// The files that each stack was last deployed from.
     pub files: Vec<DeployedFiles>,
     /// When the open page was last reloaded.
-    pub page_read: Option<Timestamp>,
+    pub page_loaded_at: Option<Timestamp>,
 }
 
 /// What this cluster's screens need to know about the other clusters.
 #[derive(Default)]
-pub(in crate::ui) struct Others {
+pub(in crate::ui) struct OtherClusters {
     /// The other cluster with the most urgent problem.
-    pub worst: Option<Elsewhere>,
+    pub worst: Option<OtherClusterAlert>,
     pub open: Vec<ClusterNo>,
     /// The names of all open clusters, for the palette.
     pub names: Vec<String>,
     /// The clusters that can be opened from the UI, including any that already have been.
-    pub openable: Vec<Openable>,
+    pub available_clusters: Vec<AvailableCluster>,
     /// True if another cluster has an action in progress.
     pub busy: bool,
     /// A stack in another cluster whose deploy failed and can be rolled back.
@@ -104,13 +104,13 @@ pub struct Cluster {
     /// Running task counts over the last hour.
     pub(in crate::ui) trend: Trend,
     /// True if derived state needs to be recomputed.
-    pub(in crate::ui) has_news: bool,
+    pub(in crate::ui) needs_refresh: bool,
     /// The store revision and the value of `is_live` when state was last derived.
-    pub(in crate::ui) derived: (u64, bool),
-    pub link: Connection,
+    pub(in crate::ui) last_derived: (u64, bool),
+    pub connection: Connection,
     pub(in crate::ui) operations: Operations,
-    pub(in crate::ui) remembered: Remembered,
-    pub(in crate::ui) others: Others,
+    pub(in crate::ui) popup_memory: PopupMemory,
+    pub(in crate::ui) others: OtherClusters,
     /// skep's own performance metrics.
     pub(in crate::ui) performance: Option<Performance>,
     pub(in crate::ui) toasts: Vec<Toast>,
@@ -138,27 +138,27 @@ impl Cluster {
             model: Model::at(now),
             triage,
             trend: Trend::default(),
-            has_news: false,
-            derived: (0, false),
-            link: Connection {
-                state: LinkState::Connecting { endpoint },
+            needs_refresh: false,
+            last_derived: (0, false),
+            connection: Connection {
+                state: ConnectionState::Connecting { endpoint },
                 managers: Vec::new(),
-                news: LinkNews::default(),
-                through: None,
+                history: ConnectionHistory::default(),
+                last_endpoint: None,
                 generation: Generation::default(),
                 skew: 0,
-                last_heard: None,
-                watched: Vec::new(),
-                looked: Vec::new(),
-                listed: None,
-                asked_ends: AskedEnds::default(),
-                ends_wanted: false,
-                attended: None,
+                last_update: None,
+                watched_services: Vec::new(),
+                visible_nodes: Vec::new(),
+                container_node: None,
+                exit_requests: ExitRequests::default(),
+                needs_exit_details: false,
+                last_activity: None,
                 usage: None,
             },
             operations: Operations::default(),
-            remembered: Remembered::default(),
-            others: Others::default(),
+            popup_memory: PopupMemory::default(),
+            others: OtherClusters::default(),
             performance: None,
             toasts: Vec::new(),
             requests: Vec::new(),
@@ -169,20 +169,20 @@ impl Cluster {
     }
 
     /// Notifies the session of user activity. Throttled, because keys can arrive in quick bursts.
-    pub(in crate::ui) fn attend(&mut self, now: Timestamp) {
-        if self.link.attended.is_none_or(|at| at.age(now) >= ATTENTION) {
-            self.link.attended = Some(now);
-            self.command(Command::Attend);
+    pub(in crate::ui) fn notify_activity(&mut self, now: Timestamp) {
+        if self.connection.last_activity.is_none_or(|at| at.age(now) >= ACTIVITY_INTERVAL) {
+            self.connection.last_activity = Some(now);
+            self.send_command(Command::UserActive);
         }
     }
 
     /// Queues a command for the session.
-    pub(in crate::ui) fn command(&mut self, command: Command) {
+    pub(in crate::ui) fn send_command(&mut self, command: Command) {
         self.effects.push(Effect::Session(self.no, command));
     }
 
     /// Returns a new token for matching a request to its response.
-    pub(in crate::ui) fn token(&mut self) -> Token {
+    pub(in crate::ui) fn new_token(&mut self) -> Token {
         self.next_token += 1;
         Token(self.next_token)
     }
@@ -200,8 +200,8 @@ impl Cluster {
     /// Returns true if an action is in progress.
     pub(in crate::ui) fn is_busy(&self) -> bool {
         let operations = &self.operations;
-        operations.follows.iter().any(|f| !f.is_found && !f.is_over())
-            || operations.stacks.iter().any(|one| !one.follow.is_over())
+        operations.follows.iter().any(|f| !f.is_adopted && !f.is_finished())
+            || operations.stacks.iter().any(|deploy| !deploy.follow.is_finished())
     }
 
     /// Returns all problems, most severe first.
@@ -210,190 +210,201 @@ impl Cluster {
     }
 
     /// Returns the problems that need attention, most severe first.
-    pub(in crate::ui) fn loud(&self) -> impl Iterator<Item = &Problem> {
-        self.problems().iter().map(|p| &**p).filter(|p| p.is_loud())
+    pub(in crate::ui) fn active_problems(&self) -> impl Iterator<Item = &Problem> {
+        self.problems().iter().map(|p| &**p).filter(|p| p.needs_attention())
     }
 
     /// Returns true if there are finished actions to dismiss.
     pub(in crate::ui) fn has_finished_actions(&self) -> bool {
         let operations = &self.operations;
-        operations.follows.iter().any(Follow::is_over)
-            || operations.stacks.iter().any(|one| one.follow.is_over())
+        operations.follows.iter().any(ActionTracker::is_finished)
+            || operations.stacks.iter().any(|deploy| deploy.follow.is_finished())
     }
 
     /// Returns an error message if a deploy in progress has yet to write to any of `targets`.
-    pub(in crate::ui) fn is_deploying<'t>(
+    pub(in crate::ui) fn deploy_conflict<'t>(
         &self,
         mut targets: impl Iterator<Item = &'t Target>,
     ) -> Option<String> {
         let stacks = &self.operations.stacks;
-        let busy =
-            targets.find_map(|target| stacks.iter().find(|one| one.follow.will_write(target)));
-        busy.map(|one| format!("Nothing was sent: {} is still in progress.", one.follow.title))
+        let busy = targets
+            .find_map(|target| stacks.iter().find(|deploy| deploy.follow.will_write(target)));
+        busy.map(|deploy| {
+            format!("Nothing was sent: {} is still in progress.", deploy.follow.title)
+        })
     }
 
     /// Recomputes action progress, problems and other state derived from the latest data.
     pub(in crate::ui) fn derive(&mut self, now: Timestamp) {
-        self.has_news = false;
-        let manager_now = now.shifted(self.link.skew);
+        self.needs_refresh = false;
+        let manager_now = now.add_nanos(self.connection.skew);
         self.model.set_now(manager_now);
-        self.age_toasts();
-        self.tell_of_link();
-        let is_linked = matches!(self.link.state, LinkState::Live { .. });
-        if is_linked {
-            self.find_rollouts();
+        self.expire_toasts();
+        self.log_stable_reconnect();
+        let is_connected = matches!(self.connection.state, ConnectionState::Live { .. });
+        if is_connected {
+            self.discover_canary_rollouts();
         }
         let demoted = self.lost_to_demotion();
         for follow in &mut self.operations.follows {
-            if is_linked {
+            if is_connected {
                 follow.update(self.model.live(), manager_now);
             } else {
-                follow.lose_sight();
+                follow.on_disconnect();
                 if demoted.as_ref().is_some_and(|node| follow.target.node() == Some(node)) {
-                    follow.hear_of_worker();
+                    follow.confirm_demotion();
                 }
             }
         }
-        let mut learned: Vec<_> =
-            self.operations.follows.iter_mut().filter_map(Follow::take_learned).collect();
-        let stacks = self.operations.stacks.iter_mut().filter(|_| is_linked);
-        learned.extend(stacks.filter_map(|one| one.follow.settle(self.model.live(), manager_now)));
-        for one in learned {
-            let object = (one.step.target.subject(), &*one.step.name);
-            let said = format!("{}: {} ({})", one.step.title(), one.result, one.detail);
-            let who = &self.settings.who;
-            self.model.live_mut().note_action(manager_now, object, said, who);
-            self.command(Command::Learned(Box::new(one)));
+        let mut outcomes: Vec<_> = self
+            .operations
+            .follows
+            .iter_mut()
+            .filter_map(ActionTracker::take_resolved_outcome)
+            .collect();
+        let stacks = self.operations.stacks.iter_mut().filter(|_| is_connected);
+        outcomes.extend(stacks.filter_map(|item| {
+            item.follow.resolve_unknown_outcome(self.model.live(), manager_now)
+        }));
+        for item in outcomes {
+            let object = (item.step.target.subject(), &*item.step.name);
+            let message = format!("{}: {} ({})", item.step.title(), item.result, item.detail);
+            let user = &self.settings.user;
+            self.model.live_mut().record_action(manager_now, object, message, user);
+            self.send_command(Command::RecordOutcome(Box::new(item)));
         }
-        for one in &mut self.operations.stacks {
-            if is_linked {
-                one.follow.update(self.model.live(), manager_now);
+        for item in &mut self.operations.stacks {
+            if is_connected {
+                item.follow.update(self.model.live(), manager_now);
             } else {
-                one.follow.lose_sight();
+                item.follow.on_disconnect();
             }
         }
-        self.operations.follows.retain(|follow| !follow.is_moot());
-        if self.operations.all().any(|follow| follow.wants_attention(manager_now)) {
+        self.operations.follows.retain(|follow| !follow.is_obsolete());
+        if self.operations.all().any(|follow| follow.needs_fast_polling(manager_now)) {
             // Poll as if the user were active, so that new tasks show up immediately.
-            self.attend(now);
+            self.notify_activity(now);
         }
         if self.is_live() {
             self.read_back();
         }
-        self.link.ends_wanted |= self.judge();
-        self.ask_for_ends();
-        self.remember();
+        self.connection.needs_exit_details |= self.run_triage();
+        self.request_exit_details();
+        self.persist_state();
         self.write_report();
-        let shown = (self.model.live().revision(), self.is_live());
-        self.dirty |= std::mem::replace(&mut self.derived, shown) != shown;
+        let current = (self.model.live().revision(), self.is_live());
+        self.dirty |= std::mem::replace(&mut self.last_derived, current) != current;
     }
 
-    /// Asks the session to poll `wanted` more often, along with the services of running actions.
-    pub(in crate::ui) fn watch(&mut self, mut wanted: Vec<ServiceId>) {
-        let going_on = self.operations.all().filter(|f| !f.is_over());
-        wanted.extend(going_on.flat_map(|follow| follow.services().cloned()));
-        wanted.sort();
-        wanted.dedup();
-        if wanted != self.link.watched {
-            self.link.watched.clone_from(&wanted);
-            self.command(Command::Watch(wanted));
+    /// Asks the session to poll `ids` more often, along with the services of running actions.
+    pub(in crate::ui) fn watch(&mut self, mut ids: Vec<ServiceId>) {
+        let in_progress = self.operations.all().filter(|f| !f.is_finished());
+        ids.extend(in_progress.flat_map(|follow| follow.services().cloned()));
+        ids.sort();
+        ids.dedup();
+        if ids != self.connection.watched_services {
+            self.connection.watched_services.clone_from(&ids);
+            self.send_command(Command::Watch(ids));
         }
     }
 
     /// Tells the session which nodes are on screen.
-    pub(in crate::ui) fn look_at(&mut self, mut wanted: Vec<NodeId>) {
-        wanted.retain(|node| !node.as_str().is_empty());
-        wanted.sort();
-        wanted.dedup();
-        if wanted != self.link.looked {
-            self.link.looked.clone_from(&wanted);
-            self.command(Command::Look(wanted));
+    pub(in crate::ui) fn set_visible_nodes(&mut self, mut ids: Vec<NodeId>) {
+        ids.retain(|node| !node.as_str().is_empty());
+        ids.sort();
+        ids.dedup();
+        if ids != self.connection.visible_nodes {
+            self.connection.visible_nodes.clone_from(&ids);
+            self.send_command(Command::WatchNodes(ids));
         }
     }
 
     /// Tells the session which node's containers to list.
     pub(in crate::ui) fn list_containers_of(&mut self, node: Option<NodeId>) {
         self.model.list_containers_of(node.as_ref());
-        if node != self.link.listed {
-            self.link.listed.clone_from(&node);
-            self.command(Command::Containers(node));
+        if node != self.connection.container_node {
+            self.connection.container_node.clone_from(&node);
+            self.send_command(Command::Containers(node));
         }
     }
 
     /// Requests container exit details for failed tasks on nodes that are already reachable.
-    fn ask_for_ends(&mut self) {
-        if !self.is_live() || !std::mem::take(&mut self.link.ends_wanted) {
+    fn request_exit_details(&mut self) {
+        if !self.is_live() || !std::mem::take(&mut self.connection.needs_exit_details) {
             return;
         }
-        let (store, link) = (self.model.live(), &mut self.link);
-        let own = NodeId::from(&*store.info().manager_id);
-        let near = self.model.within_reach().filter(|node| **node != own);
-        let tasks = std::iter::once(&own).chain(near).flat_map(|node| store.tasks_on(node));
-        let failed = tasks.filter(|t| t.state.is_failure() && !link.asked_ends.contains(t));
+        let (store, connection) = (self.model.live(), &mut self.connection);
+        let manager = NodeId::from(&*store.info().manager_id);
+        let reachable = self.model.reachable_nodes().filter(|node| **node != manager);
+        let tasks =
+            std::iter::once(&manager).chain(reachable).flat_map(|node| store.tasks_on(node));
+        let failed =
+            tasks.filter(|t| t.state.is_failure() && !connection.exit_requests.contains(t));
         // Index the failed tasks, because there are far fewer of them than evidence entries.
         let failed: HashMap<&TaskId, &Task> = failed.map(|task| (&task.id, task)).collect();
         if failed.is_empty() {
             return;
         }
-        let problems = self.triage.problems().iter().filter(|p| p.resolved.is_none());
-        let all = problems.flat_map(|p| std::iter::once(p).chain(&p.folded));
-        let told = all.flat_map(|p| &p.evidence).filter_map(|e| failed.get(e.task.as_ref()?));
-        let mut ends = Vec::new();
-        for task in told {
+        let problems = self.triage.problems().iter().filter(|p| p.resolved_at.is_none());
+        let all_problems = problems.flat_map(|p| std::iter::once(p).chain(&p.related));
+        let evidence_tasks =
+            all_problems.flat_map(|p| &p.evidence).filter_map(|e| failed.get(e.task.as_ref()?));
+        let mut requests = Vec::new();
+        for task in evidence_tasks {
             let (Some(node), Some(container)) = (&task.node, &task.container) else { continue };
-            if link.asked_ends.may_ask(task, self.model.now) {
-                ends.push((task.id.clone(), node.clone(), Arc::clone(container)));
+            if connection.exit_requests.try_request(task, self.model.now) {
+                requests.push((task.id.clone(), node.clone(), Arc::clone(container)));
             }
         }
-        link.asked_ends.forget(store);
-        if !ends.is_empty() {
-            self.command(Command::Ends(ends));
+        connection.exit_requests.prune(store);
+        if !requests.is_empty() {
+            self.send_command(Command::ContainerExits(requests));
         }
     }
 
     /// Runs one time slice of problem detection. Returns true if the problems changed.
-    pub(in crate::ui) fn judge(&mut self) -> bool {
+    pub(in crate::ui) fn run_triage(&mut self) -> bool {
         // Skip the rules while data is stale, or its growing age would produce false findings.
-        let flows = !self.model.is_paused();
-        let judged = if flows && self.is_live() {
+        let is_unpaused = !self.model.is_paused();
+        let changed = if is_unpaused && self.is_live() {
             self.triage.update(&mut self.model.store, self.model.now)
         } else {
             // Two things can still be diagnosed without updates: a missing leader, which the
             // manager reports, and lost quorum, if the last node list had too few managers.
-            flows
-                && (self.leaderless().is_some() || self.falls_silent_without_quorum())
-                && self.triage.look_at_swarm(&self.model.store, self.model.now)
+            is_unpaused
+                && (self.leaderless().is_some() || self.is_connected_without_quorum())
+                && self.triage.evaluate_swarm(&self.model.store, self.model.now)
         };
-        if judged {
+        if changed {
             self.dirty = true;
-            self.model.set_troubled(troubled(self.triage.problems()));
+            self.model.set_service_severities(service_severities(self.triage.problems()));
         }
-        judged
+        changed
     }
 
-    fn falls_silent_without_quorum(&self) -> bool {
+    fn is_connected_without_quorum(&self) -> bool {
         let store = self.model.live();
-        matches!(self.link.state, LinkState::Live { .. })
+        matches!(self.connection.state, ConnectionState::Live { .. })
             && store.is_loaded()
             && store.quorum().total() > 0
-            && store.quorum().spare().is_none()
+            && store.quorum().fault_tolerance().is_none()
     }
 
     /// Sends new journal entries and problem start times to the session to be persisted.
-    pub(in crate::ui) fn remember(&mut self) {
+    pub(in crate::ui) fn persist_state(&mut self) {
         let store = self.model.live_mut();
         if store.info().id.is_empty() {
             return;
         }
-        let fresh = store.take_unkept();
-        if !fresh.is_empty() {
-            self.command(Command::Remember(fresh));
+        let new_entries = store.take_unpersisted();
+        if !new_entries.is_empty() {
+            self.send_command(Command::StoreTimeline(new_entries));
         }
         if self.is_live()
             && !self.model.is_paused()
-            && let Some(all) = self.triage.take_beginnings(&self.model.store, self.model.now)
+            && let Some(onsets) = self.triage.take_onsets(&self.model.store, self.model.now)
         {
-            self.command(Command::Beginnings(all));
+            self.send_command(Command::StoreOnsets(onsets));
         }
     }
 
@@ -401,15 +412,15 @@ impl Cluster {
         self.model.store.service(id).map_or_else(|| id.short().to_owned(), |s| s.name.to_string())
     }
 
-    pub(in crate::ui) fn names_of(&self, targets: &[ServiceId]) -> String {
+    pub(in crate::ui) fn services_label(&self, targets: &[ServiceId]) -> String {
         match targets {
-            [one] => self.service_name(one),
+            [id] => self.service_name(id),
             many => format!("{} services", many.len()),
         }
     }
 
     /// Returns the name of a single target, or a count such as "3 services" for several.
-    pub(in crate::ui) fn names_of_targets(&self, targets: &[Target]) -> String {
+    pub(in crate::ui) fn targets_label(&self, targets: &[Target]) -> String {
         match targets {
             [Target::Service(id)] => self.service_name(id),
             [Target::Node(id)] => self.model.live().node_label(id),
@@ -421,14 +432,14 @@ impl Cluster {
     }
 
     /// Returns the names of all targets, separated by commas.
-    pub(in crate::ui) fn each_name(&self, targets: &[Target]) -> String {
-        let one = |target| self.names_of_targets(std::slice::from_ref(target));
-        targets.iter().map(one).collect::<Vec<_>>().join(", ")
+    pub(in crate::ui) fn target_names(&self, targets: &[Target]) -> String {
+        let name_of = |target| self.targets_label(std::slice::from_ref(target));
+        targets.iter().map(name_of).collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the key to display for an action in `context`, if one is bound.
-    pub(in crate::ui) fn key_of(&self, act: Act, context: KeyContext) -> Option<String> {
-        self.settings.keymap.first(act, context)
+    pub(in crate::ui) fn key_for(&self, act: ActionKind, context: KeyContext) -> Option<String> {
+        self.settings.keymap.first_key(act, context)
     }
 
     /// Returns the theme's style for `slot`.
@@ -438,21 +449,21 @@ impl Cluster {
 
     /// Returns true if the displayed data is out of date and should be marked as such.
     pub(in crate::ui) fn is_stale(&self) -> bool {
-        !self.is_live() && self.link.last_heard.is_some()
+        !self.is_live() && self.connection.last_update.is_some()
     }
 }
 
 /// Returns the highest severity of each service with an unresolved problem, including problems
 /// that are folded into others.
-fn troubled(problems: &[Arc<Problem>]) -> HashMap<ServiceId, Severity> {
+fn service_severities(problems: &[Arc<Problem>]) -> HashMap<ServiceId, Severity> {
     let mut troubled = HashMap::new();
-    for problem in problems.iter().filter(|p| p.resolved.is_none()) {
-        for one in std::iter::once(problem).chain(&problem.folded) {
-            if let Subject::Service(id) = &one.subject
-                && one.severity > Severity::Advice
+    for problem in problems.iter().filter(|p| p.resolved_at.is_none()) {
+        for related in std::iter::once(problem).chain(&problem.related) {
+            if let Subject::Service(id) = &related.subject
+                && related.severity > Severity::Advice
             {
-                let worst = troubled.entry(id.clone()).or_insert(one.severity);
-                *worst = one.severity.max(*worst);
+                let worst = troubled.entry(id.clone()).or_insert(related.severity);
+                *worst = related.severity.max(*worst);
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::{
         Container, ContainerId, Membership, NodeId, ServiceId, Store, Subject, Task, TaskId,
         Timestamp,
     },
-    session::NoReach,
+    session::NodeAccessError,
     ui::app::model::Model,
 };
 
@@ -20,16 +20,16 @@ use crate::{
 pub struct NodeContainers {
     pub node: NodeId,
     /// The most recent list, or `None` until the first response arrives.
-    pub all: Option<Vec<Container>>,
+    pub list: Option<Vec<Container>>,
     /// The number of containers that could not be parsed.
-    pub unread: u64,
+    pub unreadable: u64,
     /// The reason that the containers cannot currently be listed.
-    pub trouble: Option<NoReach>,
+    pub error: Option<NodeAccessError>,
 }
 
 impl NodeContainers {
-    fn of(node: NodeId) -> Self {
-        Self { node, all: None, unread: 0, trouble: None }
+    fn new(node: NodeId) -> Self {
+        Self { node, list: None, unreadable: 0, error: None }
     }
 }
 
@@ -41,8 +41,8 @@ impl Model {
 
     /// Looks up a container in the most recent list for `node`.
     pub fn container(&self, node: &NodeId, id: &ContainerId) -> Option<&Container> {
-        let mut all = self.containers_of(node)?.all.iter().flatten();
-        all.find(|container| container.id == *id)
+        let mut containers = self.containers_of(node)?.list.iter().flatten();
+        containers.find(|container| container.id == *id)
     }
 
     /// Returns a container's display name, which is its task name if it belongs to a task.
@@ -105,69 +105,69 @@ impl Model {
 
     /// Selects the node whose containers are listed. Does nothing while the display is paused.
     pub(in crate::ui) fn list_containers_of(&mut self, node: Option<&NodeId>) {
-        if self.is_paused() || self.containers.as_ref().map(|of| &of.node) == node {
+        if self.is_paused() || self.containers.as_ref().map(|containers| &containers.node) == node {
             return;
         }
-        self.containers = node.cloned().map(NodeContainers::of);
-        self.judged += 1;
+        self.containers = node.cloned().map(NodeContainers::new);
+        self.revision += 1;
     }
 
     /// Stores a container list or error. Late responses for a previous node are ignored.
-    pub(in crate::ui) fn heard_containers(
+    pub(in crate::ui) fn set_containers(
         &mut self,
         node: &NodeId,
-        heard: Result<(Vec<Container>, u64), NoReach>,
+        result: Result<(Vec<Container>, u64), NodeAccessError>,
     ) {
         if self.is_paused() {
             return;
         }
-        let Some(known) = self.containers.as_mut().filter(|known| known.node == *node) else {
+        let Some(current) = self.containers.as_mut().filter(|current| current.node == *node) else {
             return;
         };
-        match heard {
-            Ok((all, unread)) => {
-                (known.all, known.unread, known.trouble) = (Some(all), unread, None);
+        match result {
+            Ok((list, unreadable)) => {
+                (current.list, current.unreadable, current.error) = (Some(list), unreadable, None);
             }
-            Err(no) => known.trouble = Some(no),
+            Err(error) => current.error = Some(error),
         }
-        self.judged += 1;
+        self.revision += 1;
     }
 }
 
 /// The number of tracked tasks above which deleted tasks are pruned.
-const ASKED: usize = 1_000;
-/// Maximum requests per service in [`A_WHILE`]. Tasks in a crash loop tend to exit the same way.
-const FEW: usize = 3;
-const A_WHILE: Duration = Duration::from_secs(120);
+const PRUNE_THRESHOLD: usize = 1_000;
+/// Maximum requests per service in [`RATE_LIMIT_WINDOW`]. Tasks in a crash loop tend to exit the same way.
+const MAX_REQUESTS_PER_WINDOW: usize = 3;
+const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(120);
 
 /// Deduplicates and rate-limits requests for the exit details of failed tasks.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct AskedEnds {
+pub(in crate::ui) struct ExitRequests {
     tasks: HashSet<TaskId>,
     /// For each service, the start of the current window and the number of requests in it.
     counts: HashMap<ServiceId, (Timestamp, usize)>,
 }
 
-impl AskedEnds {
+impl ExitRequests {
     /// Returns true if exit details were already requested for `task`.
     pub fn contains(&self, task: &Task) -> bool {
         self.tasks.contains(&task.id)
     }
 
     /// Returns true and records the request if `task` is new and its service is within the limit.
-    pub fn may_ask(&mut self, task: &Task, now: Timestamp) -> bool {
+    pub fn try_request(&mut self, task: &Task, now: Timestamp) -> bool {
         let (since, count) = self.counts.entry(task.service.clone()).or_insert((now, 0));
-        if since.age(now) >= A_WHILE {
+        if since.age(now) >= RATE_LIMIT_WINDOW {
             (*since, *count) = (now, 0);
         }
-        let may = *count < FEW && self.tasks.insert(task.id.clone());
-        *count += usize::from(may);
-        may
+        let allowed = *count < MAX_REQUESTS_PER_WINDOW && self.tasks.insert(task.id.clone());
+        *count += usize::from(allowed);
+        allowed
     }
 
     /// Drops deleted tasks and services once too many tasks are tracked.
-    pub fn forget(&mut self, store: &Store) {
-        if self.tasks.len() > ASKED {
+    pub fn prune(&mut self, store: &Store) {
+        if self.tasks.len() > PRUNE_THRESHOLD {
             self.tasks.retain(|task| store.task(task).is_some());
             self.counts.retain(|service, _| store.service(service).is_some());
         }
@@ -181,18 +181,22 @@ mod tests {
 
     #[test]
     fn exit_requests_are_rate_limited_per_service() {
-        let mut asked = AskedEnds::default();
+        let mut requests = ExitRequests::default();
         let task = |n: u32| {
             let json =
                 format!(r#"[{{"ID":"t{n}","ServiceID":"web","Status":{{"State":"failed"}}}}]"#);
             TaskReader::default().feed(json.as_bytes()).unwrap().remove(0)
         };
         let at = |seconds: i64| Timestamp::from_nanos((seconds + 1) * 1_000_000_000);
-        let count = |asked: &mut AskedEnds, from, now| {
-            (from..from + 9).filter(|n| asked.may_ask(&task(*n), at(now))).count()
+        let count = |requests: &mut ExitRequests, from, now| {
+            (from..from + 9).filter(|n| requests.try_request(&task(*n), at(now))).count()
         };
-        assert_eq!(count(&mut asked, 0, 0), FEW);
-        assert_eq!(count(&mut asked, 9, 100), 0);
-        assert_eq!(count(&mut asked, 0, 120), FEW, "a new window should allow more requests");
+        assert_eq!(count(&mut requests, 0, 0), MAX_REQUESTS_PER_WINDOW);
+        assert_eq!(count(&mut requests, 9, 100), 0);
+        assert_eq!(
+            count(&mut requests, 0, 120),
+            MAX_REQUESTS_PER_WINDOW,
+            "a new window should allow more requests"
+        );
     }
 }

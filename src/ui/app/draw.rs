@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use ratatui::{Frame, buffer::Buffer, layout::Rect};
 
 use crate::ui::{
-    app::{App, cluster::Cluster, link::LinkState, workspace::Layers},
-    chrome::{clear, footer, header, tiny},
+    app::{App, cluster::Cluster, connection::ConnectionState, workspace::Layers},
+    chrome::{clear, draw_tiny, footer, header},
     operate::progress,
     popup::Popup,
     screen::Cx,
@@ -20,20 +20,20 @@ pub fn draw(app: &App, frame: &mut Frame<'_>) {
     let area = frame.area();
     frame.buffer_mut().set_style(area, appearance.theme.screen());
     screen(app, frame, area);
-    disarm(frame.buffer_mut());
+    sanitize_buffer(frame.buffer_mut());
     if appearance.ascii {
-        ascii::flatten(frame.buffer_mut());
+        ascii::convert_to_ascii(frame.buffer_mut());
     }
 }
 
 /// Sanitizes every cell, as a last defense against untrusted text drawn by third-party widgets.
-fn disarm(buffer: &mut Buffer) {
+fn sanitize_buffer(buffer: &mut Buffer) {
     for cell in &mut buffer.content {
         if let [b' '..=b'~'] = cell.symbol().as_bytes() {
             continue;
         }
-        if let Cow::Owned(harmless) = text::clean(cell.symbol()) {
-            cell.set_symbol(if harmless.is_empty() { " " } else { &harmless });
+        if let Cow::Owned(sanitized) = text::clean(cell.symbol()) {
+            cell.set_symbol(if sanitized.is_empty() { " " } else { &sanitized });
         }
     }
 }
@@ -44,59 +44,59 @@ pub(in crate::ui) fn is_tiny(area: Rect) -> bool {
 }
 
 /// Returns the area that remains after the header, problem strip and footer.
-pub(in crate::ui) fn body(cluster: &Cluster, area: Rect) -> Rect {
-    let top = (1 + strip_rows(cluster, area)).min(area.height);
+pub(in crate::ui) fn body_area(cluster: &Cluster, area: Rect) -> Rect {
+    let top = (1 + strip_height(cluster, area)).min(area.height);
     Rect { y: area.y + top, height: area.height.saturating_sub(top + 1), ..area }
 }
 
 /// Returns the height of the problem strip, or 0 if there is nothing to report.
-fn strip_rows(cluster: &Cluster, area: Rect) -> u16 {
-    let has_strip = cluster.loud().next().is_some()
-        || !matches!(cluster.link.state, LinkState::Live { .. })
-        || cluster.model.store.unread().has_gaps();
+fn strip_height(cluster: &Cluster, area: Rect) -> u16 {
+    let has_strip = cluster.active_problems().next().is_some()
+        || !matches!(cluster.connection.state, ConnectionState::Live { .. })
+        || cluster.model.store.unavailable().has_read_errors();
     if has_strip { header::strip_rows(cluster, area) } else { 0 }
 }
 
 fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
-    let (below, cx) = (app.below(), Cx::new(&app.clusters, app.current));
+    let (view_state, cx) = (app.view_state(), Cx::new(&app.clusters, app.current));
     let Layers { screens, popups } = &app.layers[app.current];
-    let cluster = below.cluster;
-    let over = app.together.screen();
-    if let Some(whole) = over.filter(|screen| screen.is_whole()) {
-        whole.draw(cx, frame, area);
+    let cluster = view_state.cluster;
+    let overlay = app.multi_cluster.screen();
+    if let Some(fullscreen) = overlay.filter(|screen| screen.is_fullscreen()) {
+        fullscreen.draw(cx, frame, area);
     } else if is_tiny(area) {
-        let question = "Dialog open. Enlarge the terminal or press Esc.";
-        return tiny(cluster, (!popups.is_empty()).then_some(question), frame, area);
+        let popup_hint = "Dialog open. Enlarge the terminal or press Esc.";
+        return draw_tiny(cluster, (!popups.is_empty()).then_some(popup_hint), frame, area);
     } else {
         header::draw(cluster, frame, Rect { height: 1, ..area });
-        let body = body(cluster, area);
+        let body = body_area(cluster, area);
         if body.y > area.y + 1 {
             let height = body.y - area.y - 1;
-            header::strip(cluster, frame, Rect { y: area.y + 1, height, ..area });
+            header::draw_strip(cluster, frame, Rect { y: area.y + 1, height, ..area });
         }
-        match over {
+        match overlay {
             Some(screen) => screen.draw(cx, frame, body),
             None => {
                 // Reserve space so that the progress card does not hide the bottom of the screen.
-                let card = progress::height(cluster, body);
-                screens.draw(cx, frame, body, card);
-                progress::draw(below, frame, body);
+                let card_height = progress::height(cluster, body);
+                screens.draw(cx, frame, body, card_height);
+                progress::draw(view_state, frame, body);
             }
         }
-        footer::draw(below, frame, Rect { y: area.bottom() - 1, height: 1, ..area });
+        footer::draw(view_state, frame, Rect { y: area.bottom() - 1, height: 1, ..area });
     }
-    let mut below = below;
+    let mut view_state = view_state;
     for popup in popups {
         // Pages can stay open for minutes, so keep the problem strip visible above them.
         let is_page = matches!(popup, Popup::Page(_));
-        let strip = if is_page { strip_rows(cluster, area) } else { 0 };
+        let strip = if is_page { strip_height(cluster, area) } else { 0 };
         if strip > 0 {
-            let lines = Rect { height: strip, ..area };
-            clear(cluster, frame, lines);
-            header::strip(cluster, frame, lines);
+            let strip_area = Rect { height: strip, ..area };
+            clear(cluster, frame, strip_area);
+            header::draw_strip(cluster, frame, strip_area);
         }
         let area = Rect { y: area.y + strip, height: area.height - strip, ..area };
-        popup.draw(below, frame, area);
-        below.beneath = popup.input();
+        popup.draw(view_state, frame, area);
+        view_state.parent_popup = popup.back_label();
     }
 }

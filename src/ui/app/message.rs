@@ -8,8 +8,8 @@ use ratatui::layout::Rect;
 use crate::{
     action::plan::ApprovedShell,
     grant::ClusterNo,
-    session::{Command, SessionEvent, ShellEnd, ShellLink, ShellNews, Token},
-    ui::terminal::user_files::FileNews,
+    session::{Command, SessionEvent, ShellHandle, ShellOutcome, ShellWarning, Token},
+    ui::terminal::user_files::FileEvent,
 };
 
 /// An event for the app to handle.
@@ -21,22 +21,22 @@ pub enum Msg {
     Mouse(MouseEvent, Rect),
     Session(SessionEvent),
     /// A shell in the given cluster has exited.
-    ShellOver(ClusterNo, ShellOver),
+    ShellExit(ClusterNo, ShellExit),
     /// A shell event other than its exit.
-    ShellNews(ShellNews),
+    ShellEvent(ShellWarning),
     /// The status of a file write that the user requested.
-    File(FileNews),
+    File(FileEvent),
     /// The periodic timer fired.
     Tick,
 }
 
 /// The result of a shell session that has ended.
 #[derive(Debug)]
-pub struct ShellOver {
+pub struct ShellExit {
     /// Name of the task that the shell ran in.
     pub name: String,
     /// How the shell ended.
-    pub end: ShellEnd,
+    pub end: ShellOutcome,
 }
 
 /// A side effect for the event loop to perform.
@@ -47,11 +47,11 @@ pub enum Effect {
     /// Starts the session of a cluster that was opened after startup.
     Open(ClusterNo),
     /// Probes the endpoint of a cluster that is not open.
-    Greet(ClusterNo),
+    Probe(ClusterNo),
     /// Starts a shell sized to fit the terminal.
     Shell(ClusterNo, Token, Box<ApprovedShell>),
     /// Hands the terminal over to a shell until the shell exits.
-    HandOver(ClusterNo, Box<ShellLink>),
+    HandOver(ClusterNo, Box<ShellHandle>),
     /// Copies text to the terminal's clipboard.
     Copy(String),
     /// Rings the terminal bell.
@@ -70,9 +70,9 @@ pub enum Effect {
         path: PathBuf,
         text: String,
         /// If true, the file must not exist yet. Otherwise, the text is appended.
-        fresh: bool,
+        create_new: bool,
         /// Message to show after a new file is written. If empty, nothing is shown.
-        done: String,
+        success_message: String,
     },
     /// Exits skep.
     Quit,

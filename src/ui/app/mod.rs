@@ -2,15 +2,15 @@
 //! All state changes go through [`App::update`].
 
 pub(in crate::ui) mod cluster;
+pub(in crate::ui) mod connection;
 pub(in crate::ui) mod containers;
 pub(in crate::ui) mod draw;
-pub(in crate::ui) mod link;
 pub(in crate::ui) mod message;
 pub(in crate::ui) mod model;
-pub(in crate::ui) mod opening;
 pub(in crate::ui) mod popups;
 pub(in crate::ui) mod session_events;
 pub(in crate::ui) mod settings;
+pub(in crate::ui) mod startup_options;
 pub(in crate::ui) mod switch;
 pub(in crate::ui) mod toast;
 pub(in crate::ui) mod trend;
@@ -25,27 +25,29 @@ use crate::{
     ui::{
         app::{
             cluster::Cluster,
-            draw::{body, is_tiny},
+            draw::{body_area, is_tiny},
             settings::{Input, Settings},
             workspace::{Layers, Workspace},
         },
-        input::mouse::Mouse,
+        input::mouse::MouseState,
         popup::Popup,
         screen::{
             Cx, Screen,
-            below::Below,
-            kinds::{TogetherView, View},
-            registry::Together,
+            kinds::{MultiClusterView, View},
+            registry::MultiClusterScreens,
+            screen_state::ScreenState,
         },
         terminal::{
             performance::Performance,
-            user_files::{Failed, FileNews},
+            user_files::{Failed, FileEvent},
         },
     },
 };
 
 pub use crate::ui::app::message::{Effect, Msg};
-pub use crate::ui::app::opening::{Appearance, OpenCluster, Openable, Opening};
+pub use crate::ui::app::startup_options::{
+    Appearance, AvailableCluster, OpenCluster, StartupOptions,
+};
 
 /// The complete state of the UI.
 pub struct App {
@@ -56,68 +58,69 @@ pub struct App {
     /// Index of the selected cluster.
     pub(in crate::ui) current: usize,
     /// The screens that span all clusters.
-    pub(in crate::ui) together: Together,
-    pub(in crate::ui) mouse: Mouse,
+    pub(in crate::ui) multi_cluster: MultiClusterScreens,
+    pub(in crate::ui) mouse: MouseState,
     pub(in crate::ui) now: Timestamp,
     /// True if the screen needs to be redrawn.
     pub(in crate::ui) dirty: bool,
     /// Marker file to create when help is first opened. The footer shows a hint until then.
-    hint: Option<PathBuf>,
+    help_marker: Option<PathBuf>,
 }
 
 impl App {
     /// Creates the UI in its initial state, before any session events have arrived.
-    pub fn new(opening: Opening, open_clusters: Vec<OpenCluster>, now: Timestamp) -> Self {
-        let layers = open_clusters.iter().map(|_| Layers::new(opening.view)).collect();
+    pub fn new(options: StartupOptions, open_clusters: Vec<OpenCluster>, now: Timestamp) -> Self {
+        let layers = open_clusters.iter().map(|_| Layers::new(options.view)).collect();
         let clusters: Vec<Cluster> = open_clusters
             .into_iter()
             .enumerate()
-            .map(|(no, open)| {
+            .map(|(index, config)| {
                 let settings = Settings {
-                    named: open.name.is_some(),
-                    name: open.name.unwrap_or_else(|| short(&open.endpoint)),
-                    colour: open.colour,
-                    production: open.production,
-                    logs_in_to_nodes: open.logs_in_to_nodes,
-                    grant: open.grant,
-                    shell: open.shell,
-                    appearance: opening.appearance.clone(),
-                    keymap: Arc::clone(&opening.keymap),
-                    hint: opening.hint.is_some(),
-                    log_keys: opening.log_keys.clone(),
-                    thresholds: opening.thresholds.clone(),
-                    watch: opening.watch,
-                    who: opening.who.clone(),
-                    folder: opening.folder.clone(),
-                    home: opening.home.clone(),
+                    has_custom_name: config.name.is_some(),
+                    name: config.name.unwrap_or_else(|| short_endpoint(&config.endpoint)),
+                    color: config.color,
+                    production: config.production,
+                    has_node_access: config.has_node_access,
+                    grant: config.grant,
+                    shell: config.shell,
+                    appearance: options.appearance.clone(),
+                    keymap: Arc::clone(&options.keymap),
+                    show_help_hint: options.help_marker.is_some(),
+                    log_keys: options.log_keys.clone(),
+                    thresholds: options.thresholds.clone(),
+                    canary_duration: options.canary_duration,
+                    user: options.user.clone(),
+                    working_dir: options.working_dir.clone(),
+                    home: options.home.clone(),
                 };
-                Cluster::new(ClusterNo(no), settings, (open.endpoint, !open.spare), now)
+                Cluster::new(ClusterNo(index), settings, (config.endpoint, !config.reserved), now)
             })
             .collect();
-        let over = match (opening.wall.open, opening.clusters) {
-            (true, _) => Some(TogetherView::Wall),
-            (false, true) => Some(TogetherView::Clusters),
+        let overlay = match (options.wall.open_at_startup, options.start_in_clusters_view) {
+            (true, _) => Some(MultiClusterView::Wall),
+            (false, true) => Some(MultiClusterView::Clusters),
             (false, false) => None,
         };
-        let mut together = Together { over, ..Together::default() };
-        together.wall.settings = opening.wall;
+        let mut multi_cluster =
+            MultiClusterScreens { active: overlay, ..MultiClusterScreens::default() };
+        multi_cluster.wall.settings = options.wall;
         let mut app = Self {
             clusters,
             layers,
             current: 0,
-            together,
-            mouse: Mouse::default(),
+            multi_cluster,
+            mouse: MouseState::default(),
             now,
             dirty: true,
-            hint: opening.hint,
+            help_marker: options.help_marker,
         };
         for cluster in &mut app.clusters {
-            cluster.others.openable.clone_from(&opening.openable);
+            cluster.others.available_clusters.clone_from(&options.available_clusters);
         }
-        for notice in opening.notices {
-            app.clusters[0].notice(notice);
+        for notice in options.notices {
+            app.clusters[0].show_warning(notice);
         }
-        app.tell_siblings();
+        app.sync_cluster_list();
         app.derive_cluster(0, now);
         app
     }
@@ -128,20 +131,25 @@ impl App {
     }
 
     /// Returns a read-only view of the selected cluster and its screens.
-    pub(in crate::ui) fn below(&self) -> Below<'_> {
+    pub(in crate::ui) fn view_state(&self) -> ScreenState<'_> {
         let screens = &self.layers[self.current].screens;
-        Below { cluster: self.cluster(), screens, together: &self.together, beneath: None }
+        ScreenState {
+            cluster: self.cluster(),
+            screens,
+            multi_cluster: &self.multi_cluster,
+            parent_popup: None,
+        }
     }
 
     /// Returns mutable access to a cluster and its screens and popups.
-    pub(in crate::ui) fn workspace(&mut self, no: usize) -> Workspace<'_> {
-        let Layers { screens, popups } = &mut self.layers[no];
-        let (cluster, together) = (&mut self.clusters[no], &mut self.together);
-        Workspace { cluster, screens, popups, together }
+    pub(in crate::ui) fn workspace(&mut self, index: usize) -> Workspace<'_> {
+        let Layers { screens, popups } = &mut self.layers[index];
+        let (cluster, multi_cluster) = (&mut self.clusters[index], &mut self.multi_cluster);
+        Workspace { cluster, screens, popups, multi_cluster }
     }
 
     /// Returns the clusters that are currently open.
-    pub(in crate::ui) fn open(&self) -> impl DoubleEndedIterator<Item = &Cluster> + Clone {
+    pub(in crate::ui) fn open_clusters(&self) -> impl DoubleEndedIterator<Item = &Cluster> + Clone {
         self.clusters.iter().filter(|cluster| cluster.is_open)
     }
 
@@ -151,38 +159,41 @@ impl App {
         self.dirty |= !matches!(msg, Msg::Session(_));
         match msg {
             Msg::Key(key) => {
-                self.note_others();
-                self.input(Input::Key(key), now);
+                self.update_other_clusters();
+                self.handle_input(Input::Key(key), now);
             }
-            Msg::Paste(text) => self.input(Input::Paste(text), now),
+            Msg::Paste(text) => self.handle_input(Input::Paste(text), now),
             Msg::Mouse(event, screen) => {
                 // The tiny layout has no panes to click on.
                 if !is_tiny(screen) {
-                    let body = body(self.cluster(), screen);
+                    let body = body_area(self.cluster(), screen);
                     let mut mouse = std::mem::take(&mut self.mouse);
                     self.clusters[self.current].now = now;
-                    mouse.take(event, body, &mut self.workspace(self.current));
+                    mouse.handle_event(event, body, &mut self.workspace(self.current));
                     self.mouse = mouse;
                 }
-                self.input(Input::Pointed, now);
+                self.handle_input(Input::Mouse, now);
             }
-            Msg::Session(told) => self.hear(told, now),
-            Msg::ShellOver(no, told) => {
-                if let Some(cluster) = self.clusters.get_mut(no.0) {
-                    cluster.shell_over(told);
+            Msg::Session(exit) => self.handle_session_event(exit, now),
+            Msg::ShellExit(index, exit) => {
+                if let Some(cluster) = self.clusters.get_mut(index.0) {
+                    cluster.handle_shell_exit(exit);
                 }
             }
-            Msg::ShellNews(news) => {
-                if let Some(cluster) = self.clusters.get_mut(news.cluster.0) {
-                    cluster.shell_news(&news);
+            Msg::ShellEvent(event) => {
+                if let Some(cluster) = self.clusters.get_mut(event.cluster.0) {
+                    cluster.handle_shell_event(&event);
                 }
             }
-            Msg::File(FileNews::Failed(failed)) => self.not_written(&failed),
-            Msg::File(FileNews::Written(done)) if done.is_empty() => {}
-            Msg::File(FileNews::Written(done)) => self.clusters[self.current].say(done),
-            Msg::File(FileNews::Late(path)) => {
-                let said = format!("Still writing {}. The disk is not responding.", path.display());
-                self.clusters[self.current].say(said);
+            Msg::File(FileEvent::Failed(failed)) => self.handle_write_failure(&failed),
+            Msg::File(FileEvent::Written(message)) if message.is_empty() => {}
+            Msg::File(FileEvent::Written(message)) => {
+                self.clusters[self.current].show_toast(message)
+            }
+            Msg::File(FileEvent::Overdue(path)) => {
+                let message =
+                    format!("Still writing {}. The disk is not responding.", path.display());
+                self.clusters[self.current].show_toast(message);
             }
             Msg::Tick => return self.tick(now),
         }
@@ -190,9 +201,9 @@ impl App {
     }
 
     /// Records whether other clusters have unfinished actions, for the quit confirmation.
-    fn note_others(&mut self) {
+    fn update_other_clusters(&mut self) {
         let (busy, failed_stack) = {
-            let mut others = self.open().filter(|cluster| cluster.no.0 != self.current);
+            let mut others = self.open_clusters().filter(|cluster| cluster.no.0 != self.current);
             let busy = others.clone().any(Cluster::is_busy);
             let failed = others.find_map(|cluster| cluster.operations.failed_stack());
             (busy, failed.map(str::to_owned))
@@ -202,63 +213,69 @@ impl App {
     }
 
     /// Passes user input to the selected cluster's workspace.
-    fn input(&mut self, input: Input, now: Timestamp) {
-        self.workspace(self.current).input(input, now);
-        self.clusters[self.current].has_news = true;
+    fn handle_input(&mut self, input: Input, now: Timestamp) {
+        self.workspace(self.current).handle_input(input, now);
+        self.clusters[self.current].needs_refresh = true;
     }
 
     /// Advances the clock of every cluster and runs periodic updates.
     fn tick(&mut self, now: Timestamp) -> Vec<Effect> {
         for (cluster, layers) in self.clusters.iter_mut().zip(&self.layers) {
             cluster.now = now;
-            cluster.trend.note(cluster.model.live(), now.shifted(cluster.link.skew));
-            if layers.shows_costs() {
-                cluster.command(Command::Usage);
+            cluster.trend.record(cluster.model.live(), now.add_nanos(cluster.connection.skew));
+            if layers.shows_usage() {
+                cluster.send_command(Command::Usage);
             }
-            cluster.has_news = true;
+            cluster.needs_refresh = true;
         }
         let mut effects = self.derive(now);
-        if let Some(screen) = self.together.screen_mut() {
+        if let Some(screen) = self.multi_cluster.screen_mut() {
             effects.extend(screen.tick(Cx::new(&self.clusters, self.current)));
         }
         effects
     }
 
     /// Applies a session event. Several events may be applied before [`App::catch_up`] runs.
-    pub(in crate::ui) fn hear(&mut self, told: SessionEvent, now: Timestamp) {
-        match told {
-            SessionEvent::Cluster(no, event) => {
-                if no.0 < self.clusters.len() {
-                    self.workspace(no.0).hear(event, now);
+    pub(in crate::ui) fn handle_session_event(
+        &mut self,
+        session_event: SessionEvent,
+        now: Timestamp,
+    ) {
+        match session_event {
+            SessionEvent::Cluster(index, event) => {
+                if index.0 < self.clusters.len() {
+                    self.workspace(index.0).handle_session_event(event, now);
                 }
             }
-            SessionEvent::Opened { no, endpoint } => {
-                if let Some(cluster) = self.clusters.get_mut(no.0) {
+            SessionEvent::Opened { cluster_no: index, endpoint } => {
+                if let Some(cluster) = self.clusters.get_mut(index.0) {
                     cluster.is_open = true;
-                    cluster.settings.name = short(&endpoint);
-                    self.tell_siblings();
+                    cluster.settings.name = short_endpoint(&endpoint);
+                    self.sync_cluster_list();
                     self.dirty = true;
                 }
             }
-            SessionEvent::Greeted { no, answer } => {
-                self.change_openable(|one| {
-                    if one.no == Some(no) {
-                        one.answer = Some(answer.clone());
+            SessionEvent::Probed { cluster_no: index, result: answer } => {
+                self.update_available_clusters(|candidate| {
+                    if candidate.cluster_no == Some(index) {
+                        candidate.probe_result = Some(answer.clone());
                     }
                 });
             }
-            SessionEvent::Merged { gone, into, read_only } => self.merge(gone, into, read_only),
+            SessionEvent::Merged { from: gone, into, read_only } => {
+                self.merge(gone, into, read_only)
+            }
         }
     }
 
     /// Continues work that was deferred to keep the UI responsive.
-    pub(in crate::ui) fn work(&mut self, now: Timestamp) -> Vec<Effect> {
-        let is_shown = self.shown();
-        for (no, (cluster, layers)) in self.clusters.iter_mut().zip(&self.layers).enumerate() {
-            let is_behind = is_shown == Some(no) && layers.is_behind();
+    pub(in crate::ui) fn run_deferred_work(&mut self, now: Timestamp) -> Vec<Effect> {
+        let is_shown = self.visible_cluster();
+        for (index, (cluster, layers)) in self.clusters.iter_mut().zip(&self.layers).enumerate() {
+            let is_behind = is_shown == Some(index) && layers.has_pending_rows();
             if has_work(cluster, layers) || is_behind {
                 cluster.now = now;
-                cluster.has_news = true;
+                cluster.needs_refresh = true;
                 // The filter's progress is displayed, so each step needs a redraw.
                 cluster.dirty |= layers.is_filtering() || is_behind;
             }
@@ -273,53 +290,58 @@ impl App {
     }
 
     fn derive(&mut self, now: Timestamp) -> Vec<Effect> {
-        self.derive_news(now);
-        self.answer_requests();
+        self.derive_updated_clusters(now);
+        self.handle_requests();
         // A request may have switched to another cluster.
-        self.derive_news(now);
-        self.look_elsewhere();
-        if let Some(screen) = self.together.screen_mut() {
+        self.derive_updated_clusters(now);
+        self.update_other_cluster_alert();
+        if let Some(screen) = self.multi_cluster.screen_mut() {
             screen.refresh(Cx::new(&self.clusters, self.current));
         }
         self.clusters.iter_mut().flat_map(Cluster::take_effects).collect()
     }
 
-    fn derive_news(&mut self, now: Timestamp) {
-        for no in 0..self.clusters.len() {
-            if self.clusters[no].has_news {
-                self.derive_cluster(no, now);
+    fn derive_updated_clusters(&mut self, now: Timestamp) {
+        for index in 0..self.clusters.len() {
+            if self.clusters[index].needs_refresh {
+                self.derive_cluster(index, now);
             }
         }
     }
 
     /// Recomputes a cluster's derived state: findings, table rows and session requests.
-    fn derive_cluster(&mut self, no: usize, now: Timestamp) {
+    fn derive_cluster(&mut self, index: usize, now: Timestamp) {
         // Rows are refreshed only for the visible cluster.
-        let is_shown = self.shown() == Some(no);
-        self.clusters[no].derive(now);
+        let is_shown = self.visible_cluster() == Some(index);
+        self.clusters[index].derive(now);
         if is_shown {
-            let screens = &mut self.layers[no].screens;
-            let model = &mut self.clusters[no].model;
+            let screens = &mut self.layers[index].screens;
+            let model = &mut self.clusters[index].model;
             model.refresh_order();
             model.refresh_versions();
             if screens.visible().contains(&View::Events) {
                 model.refresh_consequences();
             }
-            screens.refresh(Cx::new(&self.clusters, no));
+            screens.refresh(Cx::new(&self.clusters, index));
         }
-        self.workspace(no).refresh(is_shown);
-        let (screens, cx) = (&self.layers[no].screens, Cx::new(&self.clusters, no));
-        let mut wanted = Vec::new();
+        self.workspace(index).refresh(is_shown);
+        let (screens, cx) = (&self.layers[index].screens, Cx::new(&self.clusters, index));
+        let mut watched_services = Vec::new();
         if is_shown {
-            screens.interest(cx, &mut wanted);
+            screens.collect_watched_services(cx, &mut watched_services);
         }
         // An open log keeps streaming even while another view is shown.
-        screens.logs.interest(cx, &mut wanted);
-        let looks = if is_shown { self.layers[no].looks(&self.clusters[no]) } else { Vec::new() };
-        let listed = is_shown.then(|| self.layers[no].listed_node(&self.clusters[no])).flatten();
-        self.clusters[no].watch(wanted);
-        self.clusters[no].look_at(looks);
-        self.clusters[no].list_containers_of(listed);
+        screens.logs.collect_watched_services(cx, &mut watched_services);
+        let visible_nodes = if is_shown {
+            self.layers[index].visible_nodes(&self.clusters[index])
+        } else {
+            Vec::new()
+        };
+        let container_node =
+            is_shown.then(|| self.layers[index].container_node(&self.clusters[index])).flatten();
+        self.clusters[index].watch(watched_services);
+        self.clusters[index].set_visible_nodes(visible_nodes);
+        self.clusters[index].list_containers_of(container_node);
     }
 
     /// Returns true if any deferred work remains. Pending table rows count only once the previous
@@ -327,24 +349,27 @@ impl App {
     pub(in crate::ui) fn has_work(&self, drawn: bool) -> bool {
         let mut all = self.clusters.iter().zip(&self.layers);
         all.any(|(cluster, layers)| has_work(cluster, layers))
-            || (drawn && self.shown().is_some_and(|no| self.layers[no].is_behind()))
+            || (drawn
+                && self
+                    .visible_cluster()
+                    .is_some_and(|index| self.layers[index].has_pending_rows()))
     }
 
     /// Returns the index of the visible cluster, or `None` if a multi-cluster screen covers it.
-    fn shown(&self) -> Option<usize> {
-        self.together.over.is_none().then_some(self.current)
+    fn visible_cluster(&self) -> Option<usize> {
+        self.multi_cluster.active.is_none().then_some(self.current)
     }
 
     /// Reports a failed file write and stops any log that was being saved to that file.
-    pub(in crate::ui) fn not_written(&mut self, failed: &Failed) {
+    pub(in crate::ui) fn handle_write_failure(&mut self, failed: &Failed) {
         for layers in &mut self.layers {
             let log = layers.screens.logs.log.as_mut();
             if let Some(log) = log.filter(|log| log.tee.as_ref() == Some(&failed.path)) {
                 log.tee = None;
             }
         }
-        let said = format!("{}: {}", failed.path.display(), failed.why);
-        self.clusters[self.current].say_until_key(said);
+        let message = format!("{}: {}", failed.path.display(), failed.reason);
+        self.clusters[self.current].show_sticky_toast(message);
         self.dirty = true;
     }
 
@@ -359,26 +384,26 @@ impl App {
     }
 
     /// Records when the topmost confirmation popup was first drawn and became readable.
-    pub fn drawn(&mut self, now: Timestamp) {
-        let answer = match self.layers[self.current].popups.last_mut() {
-            Some(Popup::Plan(plan)) => &mut plan.answer,
-            Some(Popup::Shell(shell)) => &mut shell.answer,
-            Some(Popup::StackPlan(stack)) => match &mut stack.answer {
-                Some(answer) => answer,
+    pub fn mark_drawn(&mut self, now: Timestamp) {
+        let confirmation = match self.layers[self.current].popups.last_mut() {
+            Some(Popup::Plan(plan)) => &mut plan.prompt,
+            Some(Popup::Shell(shell)) => &mut shell.prompt,
+            Some(Popup::StackPlan(stack)) => match &mut stack.prompt {
+                Some(confirmation) => confirmation,
                 None => return,
             },
             _ => return,
         };
-        answer.drawn.get_or_insert(now);
+        confirmation.first_drawn_at.get_or_insert(now);
     }
 
     /// Returns true if the screen needs to be redrawn, and clears the dirty flags.
     pub(in crate::ui) fn take_dirty(&mut self) -> bool {
         let mut dirty = std::mem::take(&mut self.dirty);
-        for (at, cluster) in self.clusters.iter_mut().enumerate() {
-            let is_shown = at == self.current;
-            let over = self.together.screen();
-            let is_drawn = over.map_or(is_shown, |screen| screen.draws_news());
+        for (index, cluster) in self.clusters.iter_mut().enumerate() {
+            let is_shown = index == self.current;
+            let overlay = self.multi_cluster.screen();
+            let is_drawn = overlay.map_or(is_shown, |screen| screen.redraws_on_update());
             dirty |= cluster.take_dirty() && is_drawn;
         }
         dirty
@@ -392,12 +417,12 @@ impl App {
 
 /// Returns true if the cluster has work that was deferred to keep the UI responsive.
 fn has_work(cluster: &Cluster, layers: &Layers) -> bool {
-    let may_judge = !cluster.model.is_paused() && cluster.is_live();
-    layers.is_filtering() || (may_judge && cluster.triage.has_work())
+    let can_run_triage = !cluster.model.is_paused() && cluster.is_live();
+    layers.is_filtering() || (can_run_triage && cluster.triage.has_work())
 }
 
 /// Shortens an endpoint to its host or socket path, such as `10.0.0.1`, for use as a name.
-fn short(endpoint: &str) -> String {
+fn short_endpoint(endpoint: &str) -> String {
     let rest = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
     if endpoint.starts_with("unix://") {
         return rest.to_owned();

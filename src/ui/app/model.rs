@@ -4,10 +4,11 @@ use std::{collections::HashMap, sync::Arc};
 
 use crate::{
     cluster::{
-        Consequence, Kind, Node, NodeId, ServiceId, Store, Timestamp, consequences, usual_versions,
+        Consequence, DataKind, Node, NodeId, ServiceId, Store, Timestamp, consequences,
+        majority_versions,
     },
-    session::NodeSeen,
-    text::age,
+    session::NodeAccessStatus,
+    text::format_age,
     triage::Severity,
     ui::{app::containers::NodeContainers, table::order::NameOrder},
 };
@@ -20,27 +21,27 @@ pub struct Model {
     /// The current time on the manager's clock, used to compute ages.
     pub now: Timestamp,
     /// The highest severity of each service that needs attention.
-    pub troubled: HashMap<ServiceId, Severity>,
+    pub service_severities: HashMap<ServiceId, Severity>,
     /// Reachability and host details of the nodes that have been probed.
-    seen: HashMap<NodeId, NodeSeen>,
+    node_status: HashMap<NodeId, NodeAccessStatus>,
     /// Containers of the node that is shown in the containers view.
     pub(super) containers: Option<NodeContainers>,
     /// The versions that more than half of the nodes share, in the order of [`Model::versions`].
-    usual: [Option<Arc<str>>; 5],
-    usual_of: u64,
+    majority_versions: [Option<Arc<str>>; 5],
+    majority_versions_key: u64,
     /// Incremented whenever `troubled`, `seen` or `containers` changes.
-    pub(super) judged: u64,
+    pub(super) revision: u64,
     /// The consequences of each change, keyed by the sequence number of its event.
     pub consequences: HashMap<u64, Consequence>,
-    consequences_of: Option<(u64, usize)>,
+    consequences_key: Option<(u64, usize)>,
     /// Services and nodes sorted by name.
     pub(in crate::ui) order: NameOrder,
-    shown: Shown,
+    display_mode: DisplayMode,
 }
 
 /// Whether the display is live or paused.
 #[derive(Debug, Default)]
-enum Shown {
+enum DisplayMode {
     #[default]
     Live,
     /// A snapshot is displayed while `live` continues to receive updates.
@@ -53,45 +54,45 @@ impl Model {
         Self {
             store: Store::default(),
             now,
-            troubled: HashMap::new(),
-            seen: HashMap::new(),
+            service_severities: HashMap::new(),
+            node_status: HashMap::new(),
             containers: None,
-            usual: [const { None }; 5],
-            usual_of: u64::MAX,
-            judged: 0,
+            majority_versions: [const { None }; 5],
+            majority_versions_key: u64::MAX,
+            revision: 0,
             consequences: HashMap::new(),
-            consequences_of: None,
+            consequences_key: None,
             order: NameOrder::default(),
-            shown: Shown::default(),
+            display_mode: DisplayMode::default(),
         }
     }
 
     /// Formats the time since `at` compactly, or returns `?` if `at` is unknown.
     pub(in crate::ui) fn age(&self, at: Option<Timestamp>) -> String {
-        at.map_or_else(|| "?".to_owned(), |at| age(at.age(self.now)))
+        at.map_or_else(|| "?".to_owned(), |at| format_age(at.age(self.now)))
     }
 
     /// Returns the latest cluster state, even while the display is paused.
     pub(in crate::ui) fn live(&self) -> &Store {
-        match &self.shown {
-            Shown::Live => &self.store,
-            Shown::Paused { live, .. } => live,
+        match &self.display_mode {
+            DisplayMode::Live => &self.store,
+            DisplayMode::Paused { live, .. } => live,
         }
     }
 
     /// Mutable version of [`Model::live`].
     pub(in crate::ui) fn live_mut(&mut self) -> &mut Store {
-        match &mut self.shown {
-            Shown::Live => &mut self.store,
-            Shown::Paused { live, .. } => live,
+        match &mut self.display_mode {
+            DisplayMode::Live => &mut self.store,
+            DisplayMode::Paused { live, .. } => live,
         }
     }
 
     /// Returns the local time at which the display was paused.
     pub(in crate::ui) fn paused_at(&self) -> Option<Timestamp> {
-        match self.shown {
-            Shown::Live => None,
-            Shown::Paused { at, .. } => Some(at),
+        match self.display_mode {
+            DisplayMode::Live => None,
+            DisplayMode::Paused { at, .. } => Some(at),
         }
     }
 
@@ -101,12 +102,12 @@ impl Model {
 
     /// Freezes the display at the current state.
     pub(in crate::ui) fn pause(&mut self, at: Timestamp) {
-        self.shown = Shown::Paused { at, live: Box::new(self.store.clone()) };
+        self.display_mode = DisplayMode::Paused { at, live: Box::new(self.store.clone()) };
     }
 
     /// Switches the display back to the live state.
     pub(in crate::ui) fn resume(&mut self) {
-        if let Shown::Paused { live, .. } = std::mem::take(&mut self.shown) {
+        if let DisplayMode::Paused { live, .. } = std::mem::take(&mut self.display_mode) {
             self.store = *live;
         }
     }
@@ -119,65 +120,71 @@ impl Model {
     }
 
     /// Replaces the set of services that need attention.
-    pub(in crate::ui) fn set_troubled(&mut self, troubled: HashMap<ServiceId, Severity>) {
-        if self.troubled != troubled {
-            self.troubled = troubled;
-            self.judged += 1;
+    pub(in crate::ui) fn set_service_severities(
+        &mut self,
+        service_severities: HashMap<ServiceId, Severity>,
+    ) {
+        if self.service_severities != service_severities {
+            self.service_severities = service_severities;
+            self.revision += 1;
         }
     }
 
     /// Returns a node's reachability and host details, if the node has been probed.
-    pub fn seen(&self, node: &NodeId) -> Option<&NodeSeen> {
-        self.seen.get(node)
+    pub fn node_status(&self, node: &NodeId) -> Option<&NodeAccessStatus> {
+        self.node_status.get(node)
     }
 
     /// Returns the probed nodes whose engines are currently reachable.
-    pub(in crate::ui) fn within_reach(&self) -> impl Iterator<Item = &NodeId> {
-        self.seen.iter().filter(|(_, seen)| seen.reach.is_within()).map(|(node, _)| node)
+    pub(in crate::ui) fn reachable_nodes(&self) -> impl Iterator<Item = &NodeId> {
+        self.node_status
+            .iter()
+            .filter(|(_, status)| status.access.is_connected())
+            .map(|(node, _)| node)
     }
 
     /// Stores the latest probe result for a node.
-    pub(in crate::ui) fn heard_of(&mut self, node: NodeId, seen: NodeSeen) {
-        if self.seen.get(&node) != Some(&seen) {
-            self.seen.insert(node, seen);
-            self.judged += 1;
+    pub(in crate::ui) fn set_node_status(&mut self, node: NodeId, status: NodeAccessStatus) {
+        if self.node_status.get(&node) != Some(&status) {
+            self.node_status.insert(node, status);
+            self.revision += 1;
         }
     }
 
     /// Returns a node's engine, kernel, OS, storage driver and cgroup versions. Only the engine
     /// version is available without node access, because Swarm reports it.
     pub(in crate::ui) fn versions<'a>(&'a self, node: &'a Node) -> [Option<&'a str>; 5] {
-        let machine = self.seen.get(&node.id).and_then(|seen| seen.machine.as_deref());
+        let machine = self.node_status.get(&node.id).and_then(|status| status.machine.as_deref());
         let mut versions = machine.map_or([None; 5], |machine| machine.versions());
         versions[0] = Some(&*node.engine).filter(|engine| !engine.is_empty()).or(versions[0]);
         versions
     }
 
-    /// Returns the majority version at index `which` if `node` has a different one.
-    pub(in crate::ui) fn odd(&self, node: &Node, which: usize) -> Option<&str> {
-        let usual = self.usual[which].as_deref()?;
-        self.versions(node)[which].filter(|version| *version != usual).map(|_| usual)
+    /// Returns the majority version at index `index` if `node` has a different one.
+    pub(in crate::ui) fn version_mismatch(&self, node: &Node, index: usize) -> Option<&str> {
+        let majority = self.majority_versions[index].as_deref()?;
+        self.versions(node)[index].filter(|version| *version != majority).map(|_| majority)
     }
 
     /// Recomputes the majority versions if any node has changed.
     pub(in crate::ui) fn refresh_versions(&mut self) {
-        let stamp = self.stamp(&[Kind::Nodes]);
-        if self.usual_of == stamp {
+        let stamp = self.cache_key(&[DataKind::Nodes]);
+        if self.majority_versions_key == stamp {
             return;
         }
         let nodes = self.store.nodes().map(|node| self.versions(node));
-        let usual = usual_versions(nodes).map(|version| version.map(Arc::from));
-        (self.usual, self.usual_of) = (usual, stamp);
+        let usual = majority_versions(nodes).map(|version| version.map(Arc::from));
+        (self.majority_versions, self.majority_versions_key) = (usual, stamp);
     }
 
     /// Returns a cache key that changes whenever objects of the given kinds, service severities or
     /// node details change.
-    pub(in crate::ui) fn stamp(&self, kinds: &[Kind]) -> u64 {
-        (self.store.revision_of_all(kinds) << 16) ^ self.judged
+    pub(in crate::ui) fn cache_key(&self, kinds: &[DataKind]) -> u64 {
+        (self.store.revision_of_all(kinds) << 16) ^ self.revision
     }
 
     /// Returns a cache key that changes whenever the journal changes.
-    pub(in crate::ui) fn journal_stamp(&self) -> u64 {
+    pub(in crate::ui) fn journal_cache_key(&self) -> u64 {
         let journal = self.store.journal();
         // Loading stored history prepends entries, which changes only the length.
         (journal.next_seq() << 16) ^ journal.iter().len() as u64
@@ -192,9 +199,9 @@ impl Model {
     pub(in crate::ui) fn refresh_consequences(&mut self) {
         let journal = self.store.journal();
         let stamp = Some((journal.next_seq(), journal.iter().len()));
-        if self.consequences_of != stamp {
+        if self.consequences_key != stamp {
             self.consequences = consequences(journal);
-            self.consequences_of = stamp;
+            self.consequences_key = stamp;
         }
     }
 }

@@ -4,13 +4,13 @@ use crate::{
     cluster::{ConfigId, ServiceId, Subject},
     ui::{
         app::{cluster::Cluster, workspace::Workspace},
-        input::actions::{Act, KeyContext},
-        popup::{Host, KnownNames, Popup},
+        input::actions::{ActionKind, KeyContext},
+        popup::{CompletionSources, Host, Popup},
     },
 };
 
 /// Maximum number of commands in the palette's history.
-const RECENT: usize = 8;
+const MAX_RECENT_COMMANDS: usize = 8;
 
 impl Host for Workspace<'_> {
     fn compare(&mut self, configs: &[ConfigId]) {
@@ -21,26 +21,26 @@ impl Host for Workspace<'_> {
         self.cluster
     }
 
-    fn act(&mut self, act: Act) {
+    fn act(&mut self, act: ActionKind) {
         Self::act(self, act);
     }
 
-    fn act_on(&mut self, act: Act, id: ServiceId) {
-        Self::act_on(self, act, id);
+    fn act_on_service(&mut self, act: ActionKind, id: ServiceId) {
+        Self::act_on_service(self, act, id);
     }
 
     /// Runs a palette command. On failure, the palette stays open and shows the error.
-    fn enter_command(&mut self, command: String, key: &str) {
-        if let Err(why) = self.run(&command) {
+    fn run_palette_command(&mut self, command: String, key: &str) {
+        if let Err(error) = self.run_command(&command) {
             if let Some(Popup::Palette(palette)) = self.popups.last_mut() {
-                palette.error = Some(why);
+                palette.error = Some(error);
             }
         } else {
-            self.cluster.remembered.commands.retain(|c| *c != command);
-            self.cluster.remembered.commands.insert(0, command.clone());
-            self.cluster.remembered.commands.truncate(RECENT);
+            self.cluster.popup_memory.commands.retain(|c| *c != command);
+            self.cluster.popup_memory.commands.insert(0, command.clone());
+            self.cluster.popup_memory.commands.truncate(MAX_RECENT_COMMANDS);
             if !key.is_empty() && self.cluster.toast().is_none() {
-                self.cluster.say(format!("Tip: the shortcut for {command} is {key}"));
+                self.cluster.show_toast(format!("Tip: the shortcut for {command} is {key}"));
             }
         }
         self.preview();
@@ -48,22 +48,23 @@ impl Host for Workspace<'_> {
 
     /// Previews the theme that is highlighted in the palette.
     fn preview(&mut self) {
-        let known = KnownNames::of(self.below());
+        let names = CompletionSources::new(self.view_state());
         let Some(Popup::Palette(palette)) = self.popups.last() else { return };
-        let found = palette.suggestions(&known);
-        let name = found.get(palette.chosen).and_then(|s| s.command.strip_prefix("theme "));
+        let suggestions = palette.suggestions(&names);
+        let name = suggestions.get(palette.selected).and_then(|s| s.command.strip_prefix("theme "));
         let theme = name
             .filter(|n| !n.is_empty())
             .map(|n| self.cluster.settings.appearance.themes.get(Some(n)));
         let Some(Popup::Palette(palette)) = self.popups.last_mut() else { return };
         match theme {
             Some(Ok(theme)) => {
-                let before = std::mem::replace(&mut self.cluster.settings.appearance.theme, theme);
-                palette.before.get_or_insert(before);
+                let original =
+                    std::mem::replace(&mut self.cluster.settings.appearance.theme, theme);
+                palette.original_theme.get_or_insert(original);
             }
-            Some(Err(why)) => palette.error = Some(why),
+            Some(Err(error)) => palette.error = Some(error),
             None => {
-                if let Some(theme) = palette.before.take() {
+                if let Some(theme) = palette.original_theme.take() {
                     self.cluster.settings.appearance.theme = theme;
                 }
             }
@@ -78,19 +79,19 @@ impl Host for Workspace<'_> {
         Self::set_highlight(self, text);
     }
 
-    fn logs_of(&mut self, subject: Subject) {
-        self.open_logs_of(subject);
+    fn show_logs(&mut self, subject: Subject) {
+        self.open_logs_for(subject);
     }
 
-    fn help(&mut self, context: KeyContext) {
+    fn show_help(&mut self, context: KeyContext) {
         self.open_help(context);
     }
 
-    fn yaml_of(&mut self, subject: &Subject) {
-        Self::yaml_of(self, subject);
+    fn show_yaml(&mut self, subject: &Subject) {
+        Self::open_yaml_for(self, subject);
     }
 
-    fn show(&mut self, subject: &Subject) {
+    fn navigate_to(&mut self, subject: &Subject) {
         self.show_object(subject);
     }
 }

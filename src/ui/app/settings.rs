@@ -12,7 +12,7 @@ use crate::{
     grant::{ClusterNo, ShellGrant, WriteGrant},
     session::StackRequest,
     triage::Thresholds,
-    ui::{Appearance, Keymap, input::stack_line::Folders},
+    ui::{Appearance, Keymap, input::deploy_args::BaseDirs},
 };
 
 /// The settings of one cluster.
@@ -21,9 +21,9 @@ pub struct Settings {
     /// The display name, which defaults to a short form of the endpoint.
     pub name: String,
     /// True if the user chose the name, which makes it worth displaying.
-    pub named: bool,
+    pub has_custom_name: bool,
     /// The color that identifies the cluster.
-    pub colour: Option<Style>,
+    pub color: Option<Style>,
     /// If true, a banner is shown and every plan requires typed confirmation.
     pub production: bool,
     /// Permission to modify the cluster. `None` in read-only mode.
@@ -35,45 +35,45 @@ pub struct Settings {
     /// The fields to show from JSON log lines. If empty, all fields are shown.
     pub log_keys: Vec<String>,
     /// Whether the footer shows the help hint. Cleared once help has been opened.
-    pub hint: bool,
+    pub show_help_hint: bool,
     /// Thresholds for problem detection.
     pub thresholds: Thresholds,
     /// How long a canary rollout monitors each new task.
-    pub watch: Duration,
+    pub canary_duration: Duration,
     /// Name of the user running skep.
-    pub who: String,
+    pub user: String,
     /// True if the user has configured how to log in to the cluster's nodes.
-    pub logs_in_to_nodes: bool,
+    pub has_node_access: bool,
     /// The working directory, where files are saved.
-    pub folder: PathBuf,
+    pub working_dir: PathBuf,
     /// The user's home directory.
     pub home: Option<PathBuf>,
 }
 
 impl Settings {
     /// Returns the base directories for resolving paths that the user types.
-    pub(in crate::ui) fn folders(&self) -> Folders<'_> {
-        Folders { here: &self.folder, home: self.home.as_deref() }
+    pub(in crate::ui) fn base_dirs(&self) -> BaseDirs<'_> {
+        BaseDirs { working_dir: &self.working_dir, home: self.home.as_deref() }
     }
 }
 
 /// A request for a stack plan, with options for how to present it.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct StackWish {
+pub(in crate::ui) struct StackPlanOptions {
     /// The deploy, removal or rollback to plan.
     pub request: StackRequest,
     /// False if the plan is only a preview and cannot be applied.
-    pub is_to_do: bool,
+    pub can_apply: bool,
     /// Explains why the plan was reopened automatically after a conflict.
     pub notice: Option<String>,
     /// Whether to preselect a canary rollout, for example to keep that choice after a conflict.
-    pub is_careful: bool,
+    pub is_canary: bool,
 }
 
-impl StackWish {
+impl StackPlanOptions {
     /// Creates a request for a plan that can be applied.
     pub fn new(request: StackRequest) -> Self {
-        Self { request, is_to_do: true, notice: None, is_careful: false }
+        Self { request, can_apply: true, notice: None, is_canary: false }
     }
 }
 
@@ -83,7 +83,7 @@ pub(in crate::ui) enum Input {
     Key(KeyEvent),
     Paste(String),
     /// A mouse event was already handled, and derived state needs to be refreshed.
-    Pointed,
+    Mouse,
 }
 
 /// A request from a workspace to the app.
@@ -92,11 +92,11 @@ pub(in crate::ui) enum Request {
     /// Switches to a cluster and optionally jumps to an object in it.
     Open(ClusterNo, Option<Subject>),
     /// Probes the endpoints of all unopened clusters.
-    Greet,
+    Probe,
     /// Moves forward or backward through the open clusters by the given offset.
-    Turn(isize),
+    Cycle(isize),
     /// Switches to the cluster with the given name.
-    Named(String),
+    SwitchTo(String),
     /// Applies a theme to all clusters.
     Theme(Theme),
     /// Hides the help hint, because the user has opened help.
@@ -105,7 +105,7 @@ pub(in crate::ui) enum Request {
 
 /// The header's summary of other clusters that have problems.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::ui) struct Elsewhere {
+pub(in crate::ui) struct OtherClusterAlert {
     /// Name of the cluster with the most urgent problem.
     pub name: String,
     pub critical: bool,
@@ -115,11 +115,11 @@ pub(in crate::ui) struct Elsewhere {
 
 /// The operation to continue with once the requested documents arrive.
 #[derive(Clone, Debug)]
-pub(in crate::ui) enum Pending {
+pub(in crate::ui) enum PendingOperation {
     /// Plans the given change.
     Plan(Change),
     /// Opens the spec editor.
     Edit,
     /// Lists the specs that the service can be rolled back to.
-    GoBack,
+    Rollback,
 }

@@ -19,7 +19,7 @@ fn minute(at: Timestamp) -> i64 {
 
 impl Trend {
     /// Samples the number of running tasks. Each minute retains its lowest sample.
-    pub fn note(&mut self, store: &Store, now: Timestamp) {
+    pub fn record(&mut self, store: &Store, now: Timestamp) {
         if !store.is_loaded() {
             return;
         }
@@ -41,14 +41,14 @@ impl Trend {
 
 /// Returns the number of task failures in each of the last `minutes` minutes, oldest first.
 pub fn failures(journal: &Journal, now: Timestamp, minutes: usize) -> Vec<u64> {
-    let since = now.shifted(-60_000_000_000 * i64::try_from(minutes).unwrap_or(0));
+    let since = now.add_nanos(-60_000_000_000 * i64::try_from(minutes).unwrap_or(0));
     cluster::failures(journal, since, now, minutes).into_iter().map(u64::from).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Entry, Gravity, Meaning, Subject};
+    use crate::cluster::{Entry, EntryCategory, EntryLevel, Subject};
 
     #[test]
     fn failures_are_counted_per_minute() {
@@ -60,12 +60,12 @@ mod tests {
             name: "web.1".into(),
             text: "→ failed".into(),
             subject: Subject::Task(format!("t{secs}").as_str().into(), "web".into()),
-            gravity: Gravity::Bad,
-            meaning: Meaning::Failure,
+            gravity: EntryLevel::Bad,
+            meaning: EntryCategory::Failure,
             who: None,
         };
         let mut journal = Journal::default();
-        journal.recall(vec![entry(30), entry(3_540), entry(3_541), entry(3_605)]);
+        journal.merge_history(vec![entry(30), entry(3_540), entry(3_541), entry(3_605)]);
         let counts = failures(&journal, Timestamp::from_secs(3_610), 3);
         assert_eq!(counts, [0, 2, 1]);
     }

@@ -9,16 +9,16 @@ use crate::{
         popup::{Contexts, Help, Page, PageKind, Popup},
         screen::{
             Screen,
-            below::Below,
             kinds::View,
-            registry::{Screens, Together},
+            registry::{MultiClusterScreens, Screens},
+            screen_state::ScreenState,
         },
     },
 };
 
 /// Maximum number of nodes to log in to when comparing versions. Each connection uses memory on
 /// both ends.
-const COMPARED: usize = 50;
+const MAX_COMPARED_NODES: usize = 50;
 
 /// A cluster's screens and the popups on top of them.
 pub(in crate::ui) struct Layers {
@@ -39,57 +39,57 @@ impl Layers {
     }
 
     /// Returns true if the visible task table has rows waiting to be updated.
-    pub fn is_behind(&self) -> bool {
+    pub fn has_pending_rows(&self) -> bool {
         let screens = &self.screens;
-        screens.visible().contains(&View::Tasks) && screens.tasks.is_behind()
+        screens.visible().contains(&View::Tasks) && screens.tasks.has_deferred_work()
     }
 
     /// Returns true if any open page matches the predicate.
-    fn shows(&self, is_so: impl Fn(&PageKind) -> bool) -> bool {
-        self.popups.iter().any(|o| matches!(o, Popup::Page(page) if is_so(&page.kind)))
+    fn has_page(&self, predicate: impl Fn(&PageKind) -> bool) -> bool {
+        self.popups.iter().any(|popup| matches!(popup, Popup::Page(page) if predicate(&page.kind)))
     }
 
     /// Returns true if the stats page is open.
     pub fn shows_stats(&self) -> bool {
-        self.shows(|kind| matches!(kind, PageKind::Stats))
+        self.has_page(|kind| matches!(kind, PageKind::Stats))
     }
 
     /// Returns the nodes whose engine and host details are needed on screen.
     ///
     /// This always includes the node of an open page. The node list and the versions page add the
     /// connected manager, which needs no login, and their other nodes if node access is configured.
-    pub fn looks(&self, cluster: &Cluster) -> Vec<NodeId> {
+    pub fn visible_nodes(&self, cluster: &Cluster) -> Vec<NodeId> {
         let page = self.popups.iter().find_map(|popup| match popup {
             Popup::Page(page) => page.node(),
             _ => None,
         });
         let mut looks: Vec<NodeId> = page.into_iter().collect();
-        let compares = self.shows(|kind| matches!(kind, PageKind::Versions));
-        if compares || self.screens.view == View::Nodes {
+        let shows_versions = self.has_page(|kind| matches!(kind, PageKind::Versions));
+        if shows_versions || self.screens.view == View::Nodes {
             looks.push((&*cluster.model.live().info().manager_id).into());
         }
-        if !cluster.settings.logs_in_to_nodes {
+        if !cluster.settings.has_node_access {
             return looks;
         }
-        if compares {
+        if shows_versions {
             let mut nodes: Vec<&Node> = cluster.model.store.nodes().collect();
             nodes.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
-            looks.extend(nodes.into_iter().take(COMPARED).map(|node| node.id.clone()));
+            looks.extend(nodes.into_iter().take(MAX_COMPARED_NODES).map(|node| node.id.clone()));
         } else if self.screens.view == View::Nodes {
-            looks.extend(self.screens.nodes.table.in_window().iter().cloned());
+            looks.extend(self.screens.nodes.table.visible_rows().iter().cloned());
         }
         looks
     }
 
     /// Returns the node whose containers are on screen, unless the display is paused.
-    pub fn listed_node(&self, cluster: &Cluster) -> Option<NodeId> {
+    pub fn container_node(&self, cluster: &Cluster) -> Option<NodeId> {
         let is_shown = self.screens.view == View::Containers && !cluster.model.is_paused();
         is_shown.then(|| self.screens.containers.node(cluster)).flatten()
     }
 
     /// Returns true if an open popup displays API and network usage.
-    pub fn shows_costs(&self) -> bool {
-        self.shows_stats() || self.popups.iter().any(|o| matches!(o, Popup::Help(_)))
+    pub fn shows_usage(&self) -> bool {
+        self.shows_stats() || self.popups.iter().any(|popup| matches!(popup, Popup::Help(_)))
     }
 }
 
@@ -98,43 +98,43 @@ pub(in crate::ui) struct Workspace<'a> {
     pub cluster: &'a mut Cluster,
     pub screens: &'a mut Screens,
     pub popups: &'a mut Vec<Popup>,
-    pub together: &'a mut Together,
+    pub multi_cluster: &'a mut MultiClusterScreens,
 }
 
 impl Workspace<'_> {
     /// Returns a read-only view of the workspace.
-    pub(in crate::ui) fn below(&self) -> Below<'_> {
-        let (screens, together) = (&*self.screens, &*self.together);
-        Below { cluster: self.cluster, screens, together, beneath: None }
+    pub(in crate::ui) fn view_state(&self) -> ScreenState<'_> {
+        let (screens, multi_cluster) = (&*self.screens, &*self.multi_cluster);
+        ScreenState { cluster: self.cluster, screens, multi_cluster, parent_popup: None }
     }
 
     /// Returns the screen that has keyboard focus.
     pub(in crate::ui) fn screen_mut(&mut self) -> &mut dyn Screen {
-        match self.together.screen_mut() {
-            Some(over) => over,
+        match self.multi_cluster.screen_mut() {
+            Some(overlay) => overlay,
             None => self.screens.focused_mut(),
         }
     }
 
     /// Applies a session event. Several events may be applied before state is derived.
-    pub(in crate::ui) fn hear(&mut self, event: Event, now: Timestamp) {
+    pub(in crate::ui) fn handle_session_event(&mut self, event: Event, now: Timestamp) {
         self.cluster.now = now;
-        self.cluster.has_news = true;
+        self.cluster.needs_refresh = true;
         // Most polls report no changes, so they do not trigger a redraw by themselves.
-        self.cluster.dirty |= !matches!(event, Event::Heard(..));
-        self.session_event(event);
+        self.cluster.dirty |= !matches!(event, Event::Update(..));
+        self.apply_session_event(event);
     }
 
     /// Opens the key help for `context`.
     pub(in crate::ui) fn open_help(&mut self, context: KeyContext) {
-        self.cluster.command(Command::Usage);
+        self.cluster.send_command(Command::Usage);
         self.cluster.requests.push(Request::HelpUsed);
         self.popups.push(Popup::Help(Help::new(context)));
     }
 
     /// Opens the stats page, which shows skep's resource usage.
     pub(in crate::ui) fn open_stats(&mut self) {
-        self.cluster.command(Command::Usage);
+        self.cluster.send_command(Command::Usage);
         self.popups.push(Popup::Page(Page::new("Resource usage".into(), PageKind::Stats)));
     }
 
@@ -145,12 +145,12 @@ impl Workspace<'_> {
 
     /// Opens the list of available contexts and probes their endpoints.
     pub(in crate::ui) fn open_contexts(&mut self) {
-        self.cluster.requests.push(Request::Greet);
+        self.cluster.requests.push(Request::Probe);
         self.popups.push(Popup::Contexts(Contexts::default()));
     }
 
     /// Pauses or resumes the display.
-    pub(in crate::ui) fn pause(&mut self) {
+    pub(in crate::ui) fn toggle_pause(&mut self) {
         let model = &mut self.cluster.model;
         let log = self.screens.logs.log.as_mut();
         if model.is_paused() {
@@ -158,11 +158,11 @@ impl Workspace<'_> {
             if let Some(log) = log {
                 log.follow();
             }
-            self.screens.stale();
+            self.screens.invalidate();
         } else {
             model.pause(self.cluster.now);
-            if let Some(log) = log.filter(|log| log.follows()) {
-                log.toggle_hold();
+            if let Some(log) = log.filter(|log| log.is_following()) {
+                log.toggle_follow();
             }
         }
     }
@@ -179,8 +179,8 @@ impl Workspace<'_> {
     fn refresh_plans(&mut self) {
         for popup in &mut *self.popups {
             match popup {
-                Popup::Plan(plan) => plan.keep_up(self.cluster),
-                Popup::StackPlan(stack) => stack.keep_up(self.cluster),
+                Popup::Plan(plan) => plan.refresh(self.cluster),
+                Popup::StackPlan(stack) => stack.refresh(self.cluster),
                 _ => {}
             }
         }
@@ -189,23 +189,24 @@ impl Workspace<'_> {
     /// Requests the last log lines of the selected problem's evidence task when that task changes.
     fn refresh_evidence(&mut self, is_shown: bool) {
         let shown = is_shown && self.screens.view == View::Problems;
-        let witness = if shown { self.screens.problems.witness(self.cluster) } else { None };
+        let evidence_task =
+            if shown { self.screens.problems.evidence_task(self.cluster) } else { None };
         let detail = &mut self.screens.problems.detail;
-        if witness != detail.asked {
+        if evidence_task != detail.requested_task {
             detail.last_lines = None;
-            detail.asked.clone_from(&witness);
-            if let Some(task) = witness {
-                self.cluster.command(Command::LastLines(task));
+            detail.requested_task.clone_from(&evidence_task);
+            if let Some(task) = evidence_task {
+                self.cluster.send_command(Command::LastLines(task));
             }
         }
     }
 
     fn refresh_logs(&mut self) {
         let Some(log) = &mut self.screens.logs.log else { return };
-        log.work();
+        log.run_pending_work();
         if log.update_tasks(self.cluster.model.live()) {
             let command = Command::Logs(log.token, log.tasks.clone());
-            self.cluster.command(command);
+            self.cluster.send_command(command);
         }
     }
 }

@@ -14,8 +14,8 @@ use crate::{
     config::Slot,
     ui::{
         app::cluster::Cluster,
-        input::actions::{ACTIONS, Act},
-        screen::below::Below,
+        input::actions::{ACTIONS, ActionKind},
+        screen::screen_state::ScreenState,
         widget::text,
     },
 };
@@ -36,10 +36,13 @@ enum Priority {
 }
 
 impl Priority {
-    fn of(act: Act) -> Self {
-        match act {
-            Act::Force | Act::Palette => Self::Low,
-            Act::Edit | Act::Shell | Act::OpenLogs | Act::OnlySeverity => Self::High,
+    fn of(action: ActionKind) -> Self {
+        match action {
+            ActionKind::Force | ActionKind::Palette => Self::Low,
+            ActionKind::Edit
+            | ActionKind::Shell
+            | ActionKind::OpenLogs
+            | ActionKind::OnlySeverity => Self::High,
             _ => Self::Normal,
         }
     }
@@ -55,87 +58,96 @@ fn drop_until_fit(hints: &mut Vec<KeyHint>, width: usize) {
     }
 }
 
-pub(in crate::ui) fn draw(below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
+pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     let (cluster, screen) = (below.cluster, below.screen());
     if let Some(toast) = cluster.toast() {
-        return said(cluster, &text::clean(&toast.text), frame, area);
+        return draw_toast(cluster, &text::clean(&toast.text), frame, area);
     }
     let mut spans = Vec::new();
-    let marks = screen.rows().map_or((0, 0), |rows| rows.marks());
-    if let Some(said) = marked(marks) {
-        spans.push(Span::styled(said, cluster.style(Slot::Marked)));
+    let marks = screen.rows().map_or((0, 0), |rows| rows.mark_counts());
+    if let Some(label) = marks_label(marks) {
+        spans.push(Span::styled(label, cluster.style(Slot::Marked)));
     }
     let used: usize = spans.iter().map(Span::width).sum();
     let on_stack = matches!(below.subject(), Some(Subject::Stack(name)) if !name.is_empty());
-    let mut offered: Vec<(Act, &str)> = match screen.footer() {
-        Some(own) => own.to_vec(),
+    let mut offered: Vec<(ActionKind, &str)> = match screen.footer() {
+        Some(custom) => custom.to_vec(),
         None => ACTIONS
             .iter()
-            .filter(|a| (a.footer || on_stack && a.act == Act::Remove) && below.offers(a))
-            .map(|a| (a.act, if on_stack && a.act == Act::Update { "deploy" } else { a.short }))
+            .filter(|a| {
+                (a.footer || on_stack && a.kind == ActionKind::Remove) && below.is_available(a)
+            })
+            .map(|a| {
+                (a.kind, if on_stack && a.kind == ActionKind::Update { "deploy" } else { a.label })
+            })
             .collect(),
     };
-    if !screen.follows() {
-        offered.insert(0, (Act::Bottom, "follow"));
+    if !screen.is_following() {
+        offered.insert(0, (ActionKind::Bottom, "follow"));
     }
-    let hint = if cluster.settings.hint { " all keys: " } else { " help " };
+    let hint = if cluster.settings.show_help_hint { " all keys: " } else { " help " };
     let keymap = &cluster.settings.keymap;
     let context = below.context();
-    let help = keymap.first(Act::Help, context).unwrap_or_default();
-    let hinted = if help.is_empty() { 0 } else { hint.len() + text::width(&help) + 1 };
+    let help = keymap.first_key(ActionKind::Help, context).unwrap_or_default();
+    let hint_width = if help.is_empty() { 0 } else { hint.len() + text::width(&help) + 1 };
     // Skip the help key if it already has its own hint on the right.
-    offered.retain(|(act, _)| hinted == 0 || *act != Act::Help);
-    let key_hint = |(act, label): (Act, &str)| {
-        let key = format!(" {} ", keymap.first(act, context)?);
-        let label = format!("{} ", screen.footer_label(act).unwrap_or(label));
-        Some(KeyHint { priority: Priority::of(act), key, label })
+    offered.retain(|(action, _)| hint_width == 0 || *action != ActionKind::Help);
+    let key_hint = |(action, label): (ActionKind, &str)| {
+        let key = format!(" {} ", keymap.first_key(action, context)?);
+        let label = format!("{} ", screen.footer_label(action).unwrap_or(label));
+        Some(KeyHint { priority: Priority::of(action), key, label })
     };
     let mut hints: Vec<KeyHint> = offered.into_iter().filter_map(key_hint).collect();
-    drop_until_fit(&mut hints, usize::from(area.width).saturating_sub(used + hinted));
+    drop_until_fit(&mut hints, usize::from(area.width).saturating_sub(used + hint_width));
     for KeyHint { key, label, .. } in hints {
         spans.push(Span::styled(key, cluster.style(Slot::Key)));
         spans.push(Span::styled(label, cluster.style(Slot::Dim)));
     }
     frame.render_widget(Line::from(spans), area);
-    if hinted > 0 {
-        let place = Rect { x: area.right() - hinted as u16, width: hinted as u16, ..area };
+    if hint_width > 0 {
+        let rect = Rect { x: area.right() - hint_width as u16, width: hint_width as u16, ..area };
         let spans = [
             Span::styled(hint, cluster.style(Slot::Info)),
             Span::styled(help, cluster.style(Slot::Key)),
         ];
-        frame.render_widget(Line::from_iter(spans), place);
+        frame.render_widget(Line::from_iter(spans), rect);
     }
 }
 
 /// The maximum height of a toast, which must fit an error and the commands that fix it.
-const ROWS: usize = 8;
+const MAX_TOAST_ROWS: usize = 8;
 
 /// Draws a toast. A long message wraps and extends upward from the footer.
-pub(in crate::ui) fn said(cluster: &Cluster, said: &str, frame: &mut Frame<'_>, area: Rect) {
+pub(in crate::ui) fn draw_toast(
+    cluster: &Cluster,
+    message: &str,
+    frame: &mut Frame<'_>,
+    area: Rect,
+) {
     let width = area.width.saturating_sub(2).max(1) as usize;
-    let rows = ROWS.min(area.y as usize + 1);
+    let rows = MAX_TOAST_ROWS.min(area.y as usize + 1);
     let mut lines: Vec<Cow<'_, str>> =
-        text::wrapped(said, width).take(rows + 1).map(Cow::Borrowed).collect();
+        text::wrap_words(message, width).take(rows + 1).map(Cow::Borrowed).collect();
     if lines.len() > rows {
         lines.truncate(rows);
         lines[rows - 1] =
-            format!("{}…", text::fitting(lines[rows - 1].trim_end(), width - 1)).into();
+            format!("{}…", text::fitting_prefix(lines[rows - 1].trim_end(), width - 1)).into();
     }
     let height = lines.len() as u16;
-    let place = Rect { y: area.bottom() - height, height, ..area };
-    frame.render_widget(Clear, place);
+    let rect = Rect { y: area.bottom() - height, height, ..area };
+    frame.render_widget(Clear, rect);
     let style = cluster.style(Slot::Warn);
     let lines: Vec<Line<'_>> =
         lines.into_iter().map(|line| Line::styled(format!(" {line}"), style)).collect();
-    frame.render_widget(Text::from(lines), place);
+    frame.render_widget(Text::from(lines), rect);
 }
 
 /// Formats the counts of shown and hidden marked rows. Actions apply only to the shown rows.
-fn marked(marks: (usize, usize)) -> Option<String> {
+fn marks_label(marks: (usize, usize)) -> Option<String> {
     match marks {
         (0, 0) => None,
-        (seen, 0) => Some(format!(" {seen} marked:")),
+        (shown, 0) => Some(format!(" {shown} marked:")),
         (0, hidden) => Some(format!(" {hidden} marked but hidden (ignored):")),
-        (seen, hidden) => Some(format!(" {seen} marked ({hidden} hidden ignored):")),
+        (shown, hidden) => Some(format!(" {shown} marked ({hidden} hidden ignored):")),
     }
 }

@@ -9,30 +9,30 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{Part, clock_off},
+    cluster::{StatePart, describe_clock_skew},
     config::Slot,
-    session::{Reach, Way},
+    session::{Reachability, Transport},
     ui::{
-        app::{cluster::Cluster, link::LinkState},
-        screen::problems::words,
+        app::{cluster::Cluster, connection::ConnectionState},
+        screen::problems::format,
         widget::text,
     },
 };
 
 /// Draws the fallback view for a terminal that is too small for panes: a summary, as many problems
 /// as fit, and an optional note.
-pub(in crate::ui) fn tiny(
+pub(in crate::ui) fn draw_tiny(
     cluster: &Cluster,
     note: Option<&'static str>,
     frame: &mut Frame<'_>,
     area: Rect,
 ) {
     let mut lines = vec![summary(cluster)];
-    for problem in cluster.loud() {
-        let slot = words::slot(problem.severity);
-        let text = words::fitting(problem, area.width.saturating_sub(2) as usize);
+    for problem in cluster.active_problems() {
+        let slot = format::slot(problem.severity);
+        let text = format::fit_message(problem, area.width.saturating_sub(2) as usize);
         lines.push(Line::styled(
-            format!("{} {text}", words::glyph(problem.severity)),
+            format!("{} {text}", format::glyph(problem.severity)),
             cluster.style(slot),
         ));
     }
@@ -44,86 +44,97 @@ const TITLE: &str = " skep ";
 
 /// Header layouts to try, widest first, until the connection status fits. Each has the title, the
 /// width for this cluster's name, and the width for the name of another cluster with problems.
-const NAME_ROOMS: [(&str, usize, usize); 5] =
+const HEADER_LAYOUTS: [(&str, usize, usize); 5] =
     [(TITLE, 24, 12), ("", 24, 12), ("", 24, 6), ("", 12, 6), ("", 6, 3)];
 
 pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     frame.buffer_mut().set_style(area, cluster.style(Slot::Header));
-    let room = area.width as usize;
-    let fits = |(title, own, other): &(&'static str, usize, usize)| {
-        let start = start(cluster, title, *own);
-        start.iter().flatten().map(Span::width).sum::<usize>() + right(cluster, *other).width()
-            < room
+    let available = area.width as usize;
+    let fits = |(title, own_width, other_width): &(&'static str, usize, usize)| {
+        let start = leading_groups(cluster, title, *own_width);
+        start.iter().flatten().map(Span::width).sum::<usize>()
+            + right_side(cluster, *other_width).width()
+            < available
     };
-    let (title, own, other) = NAME_ROOMS.into_iter().find(fits).unwrap_or(NAME_ROOMS[0]);
-    let left = start(cluster, title, own).into_iter().chain(figures(cluster));
-    let right_width = right(cluster, other).width();
+    let (title, own_width, other_width) =
+        HEADER_LAYOUTS.into_iter().find(fits).unwrap_or(HEADER_LAYOUTS[0]);
+    let left = leading_groups(cluster, title, own_width).into_iter().chain(metric_groups(cluster));
+    let right_width = right_side(cluster, other_width).width();
     // Drop whole groups from the end of the left side, so that a label never appears without its
     // value. The mode and the clock on the right always stay.
     let mut spans = Vec::new();
     let mut used = 0;
     for group in left {
         let width: usize = group.iter().map(Span::width).sum();
-        if used + width + 1 + right_width > room {
+        if used + width + 1 + right_width > available {
             break;
         }
         used += width;
         spans.extend(group);
     }
     frame.render_widget(Line::from(spans), area);
-    let right = right(cluster, other + room.saturating_sub(used + 1 + right_width));
+    let right = right_side(cluster, other_width + available.saturating_sub(used + 1 + right_width));
     let x = area.right().saturating_sub(right.width() as u16);
     frame.render_widget(right, Rect { x, width: area.right() - x, ..area });
 }
 
 /// Returns the title, cluster name, and connection status.
-fn start(cluster: &Cluster, title: &'static str, name_room: usize) -> Vec<Vec<Span<'static>>> {
+fn leading_groups(
+    cluster: &Cluster,
+    title: &'static str,
+    name_width: usize,
+) -> Vec<Vec<Span<'static>>> {
     let mut groups = vec![vec![Span::styled(title, cluster.style(Slot::Title))]];
-    if cluster.settings.named || cluster.others.names.len() > 1 {
-        groups.push(vec![badge(cluster, name_room), Span::raw(" ")]);
+    if cluster.settings.has_custom_name || cluster.others.names.len() > 1 {
+        groups.push(vec![badge(cluster, name_width), Span::raw(" ")]);
     }
-    groups.push(vec![link(cluster)]);
+    groups.push(vec![connection_status(cluster)]);
     groups
 }
 
 /// Returns the header's metrics as groups of spans, most important first.
-fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
+fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
     let dim = cluster.style(Slot::Dim);
     let store = &cluster.model.store;
     let health = store.health();
     let mut groups = Vec::new();
-    let pair = |word: &'static str, figure: String, slot: Slot| {
-        vec![Span::styled(word, dim), Span::styled(figure, cluster.style(slot))]
+    let pair = |label: &'static str, value: String, slot: Slot| {
+        vec![Span::styled(label, dim), Span::styled(value, cluster.style(slot))]
     };
     // Without a leader, only the number of responding managers is current. The rest is stale.
     let leaderless = cluster.leaderless();
-    if let Some(told) = leaderless.filter(|told| told.total() > 0) {
-        let figure = format!("{}/{}", told.answering.len(), told.total());
-        groups.push(pair("  managers ", figure, Slot::Critical));
+    if let Some(managers) = leaderless.filter(|managers| managers.total() > 0) {
+        let value = format!("{}/{}", managers.responding.len(), managers.total());
+        groups.push(pair("  managers ", value, Slot::Critical));
     }
-    if cluster.link.last_heard.is_some() {
+    if cluster.connection.last_update.is_some() {
         let mut name = text::clean(&store.info().manager).into_owned();
-        let is_told = store.unread().why(Part::Info).is_none();
-        if !is_told {
-            name = cluster.link.through.clone().unwrap_or_default();
+        let has_info = store.unavailable().reason(StatePart::Info).is_none();
+        if !has_info {
+            name = cluster.connection.last_endpoint.clone().unwrap_or_default();
             name = name.split_once("://").map_or(&*name, |(_, rest)| rest).to_owned();
         }
-        let leads =
+        let is_leader =
             health.leader.as_ref().is_some_and(|id| id.as_str() == &*store.info().manager_id);
-        let role = match (is_told, leads && leaderless.is_none()) {
+        let role = match (has_info, is_leader && leaderless.is_none()) {
             (false, _) => "",
             (true, true) => " leader",
             (true, false) => " manager",
         };
-        groups.push(vec![Span::raw(format!(" {}", text::cut(&name, 20))), Span::styled(role, dim)]);
-        let of = |word: &'static str, (ok, all): (usize, usize), look: fn(&Cluster) -> Slot| {
-            let slot = if ok < all { look(cluster) } else { Slot::Text };
-            pair(word, format!("{ok}/{all}"), slot)
+        groups.push(vec![
+            Span::raw(format!(" {}", text::truncate(&name, 20))),
+            Span::styled(role, dim),
+        ]);
+        let ratio = |label: &'static str,
+                     (ok, total): (usize, usize),
+                     severity_slot: fn(&Cluster) -> Slot| {
+            let slot = if ok < total { severity_slot(cluster) } else { Slot::Text };
+            pair(label, format!("{ok}/{total}"), slot)
         };
-        let all = store.nodes().len();
-        let mut nodes = of("  nodes ", (health.ready, all), words::of_nodes);
-        let unknown = |word: &'static str| {
-            vec![Span::styled(word, dim), Span::styled("?", cluster.style(Slot::Warn))]
+        let total = store.nodes().len();
+        let mut nodes = ratio("  nodes ", (health.ready, total), format::node_count_color);
+        let unknown = |label: &'static str| {
+            vec![Span::styled(label, dim), Span::styled("?", cluster.style(Slot::Warn))]
         };
         let tasks = match (store.running(), store.is_loaded()) {
             (None, _) => unknown("  tasks "),
@@ -135,13 +146,13 @@ fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         if !store.nodes_known() {
             nodes = unknown("  nodes ");
         } else if leaderless.is_some() {
-            nodes = pair("  nodes ", format!("?/{all}"), Slot::Warn);
+            nodes = pair("  nodes ", format!("?/{total}"), Slot::Warn);
         }
         // No node is known to be down, so show a warning instead of an alarm.
-        else if health.unknown > 0 && health.ready + health.unknown == all {
+        else if health.unknown > 0 && health.ready + health.unknown == total {
             nodes = vec![
                 Span::styled("  nodes ", dim),
-                Span::styled(format!("{}/{all} ?", health.ready), cluster.style(Slot::Warn)),
+                Span::styled(format!("{}/{total} ?", health.ready), cluster.style(Slot::Warn)),
             ];
         }
         groups.push(nodes);
@@ -149,32 +160,35 @@ fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         let (reachable, managers) = (health.reachable, health.managers);
         let managers = match (leaderless.is_some(), store.nodes_known()) {
             (true, _) => None,
-            (false, true) => Some(of("  managers ", (reachable, managers), words::of_nodes)),
+            (false, true) => {
+                Some(ratio("  managers ", (reachable, managers), format::node_count_color))
+            }
             (false, false) => Some(unknown("  managers ")),
         };
-        let one_is_away = health.reachable < health.managers && store.nodes_known();
-        let (first, last) = if one_is_away { (managers, None) } else { (None, managers) };
+        let has_unreachable_manager = health.reachable < health.managers && store.nodes_known();
+        let (first, last) =
+            if has_unreachable_manager { (managers, None) } else { (None, managers) };
         groups.extend(first);
         let services = (health.converged, store.services().len());
         groups.push(match store.services_known() {
-            true => of("  services ", services, words::of_services),
+            true => ratio("  services ", services, format::service_count_color),
             false => unknown("  services "),
         });
         if health.updating > 0 {
             // Use the same glyph as updating services have in the tables.
-            let said = format!(" ◐{}", health.updating);
-            groups.push(vec![Span::styled(said, cluster.style(Slot::Busy))]);
+            let label = format!(" ◐{}", health.updating);
+            groups.push(vec![Span::styled(label, cluster.style(Slot::Busy))]);
         }
         groups.push(tasks);
         if health.missing > 0 {
-            let slot = words::of_services(cluster);
+            let slot = format::service_count_color(cluster);
             let glyph = match slot {
                 Slot::Critical => "✗",
                 Slot::Warn => "!",
                 _ => "◐",
             };
-            let said = format!(" {glyph}{} missing", health.missing);
-            groups.push(vec![Span::styled(said, cluster.style(slot))]);
+            let label = format!(" {glyph}{} missing", health.missing);
+            groups.push(vec![Span::styled(label, cluster.style(slot))]);
         }
         groups.extend(last);
     }
@@ -182,10 +196,10 @@ fn figures(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
 }
 
 /// Returns the cluster's name in its configured color. Production clusters get a prominent label.
-fn badge(cluster: &Cluster, room: usize) -> Span<'static> {
+fn badge(cluster: &Cluster, available: usize) -> Span<'static> {
     let name = text::clean(&cluster.settings.name).into_owned();
-    let name = text::name(&name, room);
-    let style = match (cluster.settings.colour, cluster.settings.production) {
+    let name = text::name(&name, available);
+    let style = match (cluster.settings.color, cluster.settings.production) {
         (Some(colour), _) => colour,
         (None, true) => cluster.style(Slot::Banner),
         (None, false) => cluster.style(Slot::Info),
@@ -198,146 +212,163 @@ fn badge(cluster: &Cluster, room: usize) -> Span<'static> {
 }
 
 /// Returns the connection status: `● live`, or what is wrong and for how long.
-fn link(cluster: &Cluster) -> Span<'static> {
-    match &cluster.link.state {
-        LinkState::Connecting { .. } => Span::styled("◌ connecting", cluster.style(Slot::Busy)),
-        LinkState::Live { .. } if cluster.is_live() => match cluster.silent_list() {
+fn connection_status(cluster: &Cluster) -> Span<'static> {
+    match &cluster.connection.state {
+        ConnectionState::Connecting { .. } => {
+            Span::styled("◌ connecting", cluster.style(Slot::Busy))
+        }
+        ConnectionState::Live { .. } if cluster.is_live() => match cluster.unresponsive_list() {
             Some((list, age)) => {
-                let said = format!("◍ {list} silent {}", text::age(age));
-                Span::styled(said, cluster.style(Slot::Warn))
+                let label = format!("◍ {list} silent {}", text::format_age(age));
+                Span::styled(label, cluster.style(Slot::Warn))
             }
-            None if cluster.model.live().unread().has_gaps() => {
+            None if cluster.model.live().unavailable().has_read_errors() => {
                 Span::styled("◍ partial data", cluster.style(Slot::Warn))
             }
             None => Span::styled("● live", cluster.style(Slot::Ok)),
         },
-        LinkState::Live { .. } => {
-            let age = text::age(cluster.data_age());
+        ConnectionState::Live { .. } => {
+            let age = text::format_age(cluster.data_age());
             Span::styled(format!("◍ silent {age}"), cluster.style(Slot::Warn))
         }
-        LinkState::Lost { .. } => {
-            let (lost, never) = match cluster.leaderless() {
+        ConnectionState::Lost { .. } => {
+            let (lost_label, never_connected_label) = match cluster.leaderless() {
                 Some(_) => ("✗ no leader", "✗ no leader"),
                 None => ("✗ lost", "✗ offline"),
             };
-            let age = if cluster.link.last_heard.is_some() {
-                format!("{lost}, data {} old", text::age(cluster.data_age()))
+            let age = if cluster.connection.last_update.is_some() {
+                format!("{lost_label}, data {} old", text::format_age(cluster.data_age()))
             } else {
-                never.into()
+                never_connected_label.into()
             };
             Span::styled(age, cluster.style(Slot::Critical))
         }
     }
 }
 
-/// Returns the right side of the header. Another cluster's name takes at most `name_room` columns.
-fn right(cluster: &Cluster, name_room: usize) -> Line<'static> {
+/// Returns the right side of the header. Another cluster's name takes at most `name_width` columns.
+fn right_side(cluster: &Cluster, name_width: usize) -> Line<'static> {
     let mut spans = Vec::new();
     if let Some(other) = &cluster.others.worst {
         let (glyph, slot) =
             if other.critical { ("✗", Slot::Critical) } else { ("!", Slot::Warn) };
         let name = text::clean(&other.name).into_owned();
         let more = if other.more > 0 { format!(" +{}", other.more) } else { String::new() };
-        let said = format!(" {glyph} {}{more}", text::name(&name, name_room));
-        spans.push(Span::styled(said, cluster.style(slot)));
+        let label = format!(" {glyph} {}{more}", text::name(&name, name_width));
+        spans.push(Span::styled(label, cluster.style(slot)));
     }
-    if cluster
-        .link
-        .managers
-        .iter()
-        .any(|m| m.way == Way::TcpPlain && matches!(m.reach, Reach::InUse { .. }))
-    {
+    if cluster.connection.managers.iter().any(|m| {
+        m.transport == Transport::TcpPlain && matches!(m.reachability, Reachability::InUse { .. })
+    }) {
         spans.push(Span::styled(" PLAIN TCP", cluster.style(Slot::Warn)));
     }
     if let Some(at) = cluster.model.paused_at() {
-        let age = text::age(at.age(cluster.now));
+        let age = text::format_age(at.age(cluster.now));
         spans.push(Span::styled(format!(" PAUSED {age} "), cluster.style(Slot::Banner)));
     }
-    if let Some(off) = clock_off(cluster.link.skew) {
-        spans.push(Span::styled(format!(" clock {off}"), cluster.style(Slot::Warn)));
+    if let Some(offset) = describe_clock_skew(cluster.connection.skew) {
+        spans.push(Span::styled(format!(" clock {offset}"), cluster.style(Slot::Warn)));
     }
     let (mode, slot) =
         if cluster.is_read_only() { (" RO ", Slot::Info) } else { (" RW ", Slot::Dim) };
     spans.push(Span::styled(mode, cluster.style(slot)));
-    spans.push(Span::raw(format!("{} ", cluster.now.shifted(cluster.link.skew).clock())));
+    spans.push(Span::raw(format!(
+        "{} ",
+        cluster.now.add_nanos(cluster.connection.skew).format_time()
+    )));
     Line::from(spans)
 }
 
 /// The widest retry countdown. Layout uses this so that the strip's height doesn't change as it
 /// counts.
-const LONGEST_WAIT: &str = "retry in 30s (C: now)";
+const WIDEST_RETRY_LABEL: &str = "retry in 30s (C: now)";
 /// The maximum height of a connection error.
-const MOST_ROWS: usize = 3;
+const MAX_ERROR_ROWS: usize = 3;
 
 /// Returns the connection error to display and the width available for it on a single line.
-fn reason(cluster: &Cluster, again: &str, width: u16) -> Option<(String, usize)> {
-    let LinkState::Lost { endpoint, .. } = &cluster.link.state else { return None };
-    let why = cluster.why_lost()?;
-    let room = (width as usize).saturating_sub(text::width(again) + 7);
-    let why = text::clean(&why);
+fn connection_error(cluster: &Cluster, retry_label: &str, width: u16) -> Option<(String, usize)> {
+    let ConnectionState::Lost { endpoint, .. } = &cluster.connection.state else { return None };
+    let error = cluster.disconnect_reason()?;
+    let available = (width as usize).saturating_sub(text::width(retry_label) + 7);
+    let error = text::clean(&error);
     // If space is short, drop the endpoint and keep the reason.
-    let reason = why.strip_prefix(&format!("{}: ", text::clean(endpoint)));
-    let why = reason.filter(|_| text::width(&why) > room).unwrap_or(&why);
-    Some((why.to_owned(), room))
+    let without_endpoint = error.strip_prefix(&format!("{}: ", text::clean(endpoint)));
+    let error = without_endpoint.filter(|_| text::width(&error) > available).unwrap_or(&error);
+    Some((error.to_owned(), available))
 }
 
 /// Returns the height of the status strip. Connection errors wrap instead of being truncated
 /// because they end with advice.
 pub(in crate::ui) fn strip_rows(cluster: &Cluster, area: Rect) -> u16 {
-    let Some((why, room)) = reason(cluster, LONGEST_WAIT, area.width) else { return 1 };
-    if text::width(&why) <= room {
+    let Some((error, available)) = connection_error(cluster, WIDEST_RETRY_LABEL, area.width) else {
+        return 1;
+    };
+    if text::width(&error) <= available {
         return 1;
     }
-    let most = MOST_ROWS.min(1 + usize::from(area.height) / 12);
-    lost_lines(&why, LONGEST_WAIT, area.width).take(most).count() as u16
+    let max_rows = MAX_ERROR_ROWS.min(1 + usize::from(area.height) / 12);
+    connection_error_lines(&error, WIDEST_RETRY_LABEL, area.width).take(max_rows).count() as u16
 }
 
 /// Wraps the connection error and the retry countdown to `width`.
-fn lost_lines(why: &str, again: &str, width: u16) -> impl Iterator<Item = String> {
+fn connection_error_lines(
+    error: &str,
+    retry_label: &str,
+    width: u16,
+) -> impl Iterator<Item = String> {
     // Non-breaking spaces keep the countdown on one line.
-    let said = format!("✗ {why} ·\u{a0}{}", again.replace(' ', "\u{a0}"));
-    let lines = text::wrapped(&said, usize::from(width).saturating_sub(2).max(1));
+    let message = format!("✗ {error} ·\u{a0}{}", retry_label.replace(' ', "\u{a0}"));
+    let lines = text::wrap_words(&message, usize::from(width).saturating_sub(2).max(1));
     lines.map(|line| format!(" {}", line.replace('\u{a0}', " "))).collect::<Vec<_>>().into_iter()
 }
 
 /// Draws the status strip: the connection state if not connected, or else the most severe problem.
-pub(in crate::ui) fn strip(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let line = match &cluster.link.state {
-        LinkState::Lost { next, .. } => {
-            let wait = cluster.now.until(*next).max(0) as u64;
-            let again = match wait.div_ceil(1_000_000_000) {
+pub(in crate::ui) fn draw_strip(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    let line = match &cluster.connection.state {
+        ConnectionState::Lost { retry_at: next, .. } => {
+            let wait = cluster.now.nanos_until(*next).max(0) as u64;
+            let retry_label = match wait.div_ceil(1_000_000_000) {
                 0 => "retrying".to_owned(),
                 s => format!("retry in {s}s (C: now)"),
             };
             let style = cluster.style(Slot::Banner);
-            let said = |again| reason(cluster, again, area.width).unwrap_or_default();
+            let error_for = |retry_label| {
+                connection_error(cluster, retry_label, area.width).unwrap_or_default()
+            };
             if area.height > 1 {
-                let (why, _) = said(LONGEST_WAIT);
-                let lines = lost_lines(&why, &again, area.width).map(|l| Line::styled(l, style));
+                let (error, _) = error_for(WIDEST_RETRY_LABEL);
+                let lines = connection_error_lines(&error, &retry_label, area.width)
+                    .map(|l| Line::styled(l, style));
                 let lines = Paragraph::new(lines.collect::<Vec<_>>()).style(style);
                 return frame.render_widget(lines, area);
             }
-            let (why, room) = said(&again);
-            Line::styled(format!(" ✗ {} · {again} ", text::cut(&why, room)), style)
+            let (error, available) = error_for(&retry_label);
+            Line::styled(
+                format!(" ✗ {} · {retry_label} ", text::truncate(&error, available)),
+                style,
+            )
         }
-        LinkState::Connecting { endpoint } => {
+        ConnectionState::Connecting { endpoint } => {
             Line::styled(format!(" connecting to {endpoint} …"), cluster.style(Slot::Busy))
         }
-        LinkState::Live { .. } => problem_line(cluster, area.width as usize),
+        ConnectionState::Live { .. } => problem_line(cluster, area.width as usize),
     };
     frame.render_widget(line, area);
 }
 
-fn problem_line(cluster: &Cluster, room: usize) -> Line<'static> {
-    let Some(worst) = cluster.loud().next() else {
-        let unread = cluster.model.store.unread();
-        let said = text::clean(&unread.sentence().unwrap_or_default()).into_owned();
-        let slot = if unread.has_gaps() { Slot::Warn } else { Slot::Dim };
-        return Line::styled(format!(" {}", text::cut(&said, room)), cluster.style(slot));
+fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
+    let Some(worst) = cluster.active_problems().next() else {
+        let unread = cluster.model.store.unavailable();
+        let message = text::clean(&unread.summary().unwrap_or_default()).into_owned();
+        let slot = if unread.has_read_errors() { Slot::Warn } else { Slot::Dim };
+        return Line::styled(
+            format!(" {}", text::truncate(&message, available)),
+            cluster.style(slot),
+        );
     };
     let now = cluster.model.now;
     let (new, old): (Vec<_>, Vec<_>) =
-        cluster.loud().skip(1).map(|p| p.is_new(now)).partition(|is_new| *is_new);
+        cluster.active_problems().skip(1).map(|p| p.is_new(now)).partition(|is_new| *is_new);
     let more = match (new.len(), old.len()) {
         (0, 0) => String::new(),
         (0, n) if !worst.is_new(now) => format!("  +{n} more"),
@@ -349,32 +380,33 @@ fn problem_line(cluster: &Cluster, room: usize) -> Line<'static> {
         0 => String::new(),
         n => format!("  +{n}"),
     };
-    let since = match worst.since.short(now) {
+    let since = match worst.since.format_age(now) {
         since if since.is_empty() => since,
         since => format!(", since {since}"),
     };
-    let glyph = words::glyph(worst.severity);
-    let news = words::news(worst, now);
+    let glyph = format::glyph(worst.severity);
+    let prefix = format::new_prefix(worst, now);
     // Shorten the trailing details before shortening the problem's message.
-    let room = |(since, more, key): &(&str, &str, &str)| {
-        let taken: usize = [since, more, key, &news].map(|said| text::width(said)).iter().sum();
-        room.saturating_sub(taken + 4)
+    let available = |(since, more, key): &(&str, &str, &str)| {
+        let used: usize =
+            [since, more, key, &prefix].map(|message| text::width(message)).iter().sum();
+        available.saturating_sub(used + 4)
     };
-    let short = text::width(&text::clean(&words::in_short(worst, usize::MAX)));
-    let sentence = text::width(&text::clean(&worst.message)).min(short);
+    let short_width = text::width(&text::clean(&format::short_message(worst, usize::MAX)));
+    let message_width = text::width(&text::clean(&worst.message)).min(short_width);
     let tails = [
         (&*since, &*more, "  press 7 "),
         (&*since, &*more, "  7 "),
         (&*since, &*others, "  7 "),
         ("", &*others, "  7 "),
     ];
-    let tail = tails.iter().find(|tail| sentence <= room(tail)).unwrap_or(&tails[3]);
-    let (room, (since, more, key)) = (room(tail), *tail);
-    let said = words::fitting(worst, room);
-    let style = cluster.style(words::slot(worst.severity));
+    let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[3]);
+    let (available, (since, more, key)) = (available(tail), *tail);
+    let message = format::fit_message(worst, available);
+    let style = cluster.style(format::slot(worst.severity));
     Line::from(vec![
-        Span::styled(format!(" {glyph} {news}"), style),
-        Span::styled(text::cut(&said, room).into_owned(), style),
+        Span::styled(format!(" {glyph} {prefix}"), style),
+        Span::styled(text::truncate(&message, available).into_owned(), style),
         Span::styled(since.to_owned(), cluster.style(Slot::Dim)),
         Span::styled(format!("{more}{key}"), cluster.style(Slot::Key)),
     ])
@@ -384,8 +416,8 @@ fn problem_line(cluster: &Cluster, room: usize) -> Line<'static> {
 pub(in crate::ui) fn summary(cluster: &Cluster) -> Line<'static> {
     let store = &cluster.model.store;
     let health = store.health();
-    let mut spans = vec![link(cluster)];
-    if cluster.link.last_heard.is_some() {
+    let mut spans = vec![connection_status(cluster)];
+    if cluster.connection.last_update.is_some() {
         spans.push(Span::raw(format!(
             " nodes {} services {} tasks {}",
             super::nodes_ready(store),
@@ -393,7 +425,7 @@ pub(in crate::ui) fn summary(cluster: &Cluster) -> Line<'static> {
             super::tasks_running(store),
         )));
         if health.missing > 0 {
-            let slot = words::of_services(cluster);
+            let slot = format::service_count_color(cluster);
             spans.push(Span::styled(format!(" -{}", health.missing), cluster.style(slot)));
         }
     }

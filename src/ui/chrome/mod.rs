@@ -4,8 +4,8 @@ pub(in crate::ui) mod footer;
 pub(in crate::ui) mod header;
 pub(in crate::ui) mod pane;
 
-pub(in crate::ui) use header::tiny;
+pub(in crate::ui) use header::draw_tiny;
 pub(in crate::ui) use pane::{
-    clear, empty, frame_of, missed, nodes_ready, popup, rows, rows_of, services_converged,
-    tasks_running, title, unknown,
+    clear, draw_border, draw_empty, draw_rows, draw_rows_with_staleness, nodes_ready, paused_badge,
+    popup, services_converged, tasks_running, title, unavailable_message,
 };

@@ -8,22 +8,22 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{Part, Store},
+    cluster::{StatePart, Store},
     config::{self, Slot},
     ui::{
-        app::{cluster::Cluster, link::LinkState},
+        app::{cluster::Cluster, connection::ConnectionState},
         table::{
             Row, Table,
             columns::{Column, TableView},
             filter::Filter,
-            hidden::Hidden,
+            hidden::HiddenRows,
         },
         widget::text,
     },
 };
 
 /// Draws a pane's border and returns the inner area.
-pub(in crate::ui) fn frame_of(
+pub(in crate::ui) fn draw_border(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     area: Rect,
@@ -48,10 +48,10 @@ pub(in crate::ui) fn title<'a>(
     cluster: &Cluster,
     name: &str,
     shown: usize,
-    all: usize,
+    total: usize,
     filter: &Filter,
 ) -> Line<'a> {
-    let count = if filter.is_empty() { format!(" {all} ") } else { format!(" {shown}/{all} ") };
+    let count = if filter.is_empty() { format!(" {total} ") } else { format!(" {shown}/{total} ") };
     let mut spans = vec![
         Span::styled(format!(" {name}"), cluster.style(Slot::Title)),
         Span::styled(count, cluster.style(Slot::Dim)),
@@ -70,23 +70,26 @@ pub(in crate::ui) fn title<'a>(
 
 /// Builds the ` PAUSED +12 ` badge, which counts the rows added since a list stopped following.
 /// Returns `None` while the list is following.
-pub(in crate::ui) fn missed(cluster: &Cluster, missed: Option<u64>) -> Option<Span<'static>> {
-    missed.map(|n| Span::styled(format!(" PAUSED +{n} "), cluster.style(Slot::Banner)))
+pub(in crate::ui) fn paused_badge(
+    cluster: &Cluster,
+    new_rows: Option<u64>,
+) -> Option<Span<'static>> {
+    new_rows.map(|n| Span::styled(format!(" PAUSED +{n} "), cluster.style(Slot::Banner)))
 }
 
 /// Draws a table's visible rows with the cursor, sort arrow, and marks.
-pub(in crate::ui) fn rows<'a, T: Row, R: 'a>(
+pub(in crate::ui) fn draw_rows<'a, T: Row, R: 'a>(
     cluster: &'a Cluster,
     frame: &mut Frame<'_>,
     inner: Rect,
     pane: (&'a Table<T>, &[Column<R>], bool),
     object: impl Fn(&'a T) -> Option<&'a R>,
 ) {
-    rows_of(cluster, frame, inner, pane, cluster.is_stale(), object);
+    draw_rows_with_staleness(cluster, frame, inner, pane, cluster.is_stale(), object);
 }
 
-/// Like [`rows`], but the caller decides whether the rows are dimmed as stale.
-pub(in crate::ui) fn rows_of<'a, T: Row, R: 'a>(
+/// Like [`draw_rows`], but the caller decides whether the rows are dimmed as stale.
+pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
     cluster: &'a Cluster,
     frame: &mut Frame<'_>,
     inner: Rect,
@@ -95,16 +98,16 @@ pub(in crate::ui) fn rows_of<'a, T: Row, R: 'a>(
     object: impl Fn(&'a T) -> Option<&'a R>,
 ) {
     let (window, selected) = table.window(inner.height.saturating_sub(1) as usize);
-    table.drawn_from(inner.y + 1);
+    table.set_first_line(inner.y + 1);
     let objects: Vec<&R> = window.iter().filter_map(object).collect();
     let view = TableView {
         columns,
         rows: &objects,
         context: &cluster.model,
         // Tables with a fixed order have no row actions, so show their cursor only when focused.
-        selected: selected.filter(|_| focused || table.sorted().is_some()),
+        selected: selected.filter(|_| focused || table.sort_column().is_some()),
         marked: &|i| window.get(i).is_some_and(|row| table.marked.contains(&row.id())),
-        sort: table.sorted(),
+        sort: table.sort_column(),
         focused,
         stale,
     };
@@ -134,47 +137,47 @@ pub(in crate::ui) fn tasks_running(store: &Store) -> String {
 }
 
 /// Returns the empty-state message for a pane whose data the endpoint refuses to provide.
-pub(in crate::ui) fn unknown(cluster: &Cluster, part: Part) -> Option<String> {
-    let why = cluster.model.store.unread().why(part)?;
-    Some(format!("unavailable: {}", text::clean(why)))
+pub(in crate::ui) fn unavailable_message(cluster: &Cluster, part: StatePart) -> Option<String> {
+    let reason = cluster.model.store.unavailable().reason(part)?;
+    Some(format!("unavailable: {}", text::clean(reason)))
 }
 
 /// Draws the message for a pane that has no rows.
-pub(in crate::ui) fn empty(
+pub(in crate::ui) fn draw_empty(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     area: Rect,
-    hidden: Option<Hidden>,
-    nothing: &str,
+    hidden: Option<HiddenRows>,
+    empty_message: &str,
 ) {
     if area.height < 2 {
         return;
     }
-    let said = if cluster.link.last_heard.is_none() {
-        match &cluster.link.state {
-            LinkState::Lost { .. } => "not connected yet",
+    let message = if cluster.connection.last_update.is_none() {
+        match &cluster.connection.state {
+            ConnectionState::Lost { .. } => "not connected yet",
             _ => "connecting…",
         }
-    } else if let Some(hidden) = hidden.filter(Hidden::is_so) {
-        &hidden.said(area.width.saturating_sub(2) as usize)
+    } else if let Some(hidden) = hidden.filter(HiddenRows::has_filters) {
+        &hidden.message(area.width.saturating_sub(2) as usize)
     } else {
-        nothing
+        empty_message
     };
-    let room = area.width.saturating_sub(2) as usize;
-    let lines = said.lines().flat_map(|said| text::wrapped(said, room.max(1)));
+    let width = area.width.saturating_sub(2) as usize;
+    let lines = message.lines().flat_map(|message| text::wrap_words(message, width.max(1)));
     let lines: Vec<Line<'_>> =
-        lines.map(|said| Line::styled(said.to_owned(), cluster.style(Slot::Dim))).collect();
-    let place = Rect {
+        lines.map(|message| Line::styled(message.to_owned(), cluster.style(Slot::Dim))).collect();
+    let rect = Rect {
         x: area.x + 1,
         y: area.y + 1,
         width: area.width.saturating_sub(1),
         height: area.height - 1,
     };
-    frame.render_widget(Text::from(lines), place);
+    frame.render_widget(Text::from(lines), rect);
 }
 
 /// A popup expands to the full width if it would leave fewer than this many columns beside it.
-const SLIVER: u16 = 8;
+const MIN_POPUP_MARGIN: u16 = 8;
 
 /// Draws a centered popup and returns its inner area.
 pub(in crate::ui) fn popup(
@@ -186,16 +189,16 @@ pub(in crate::ui) fn popup(
 ) -> Rect {
     let area = frame.area();
     // A narrow strip of the underlying view would be unreadable anyway.
-    let width = if width + SLIVER > area.width { area.width } else { width };
+    let width = if width + MIN_POPUP_MARGIN > area.width { area.width } else { width };
     let height = height.min(area.height);
-    let place = Rect {
+    let rect = Rect {
         x: area.x + (area.width - width) / 2,
         y: area.y + (area.height - height) / 2,
         width,
         height,
     };
-    clear(cluster, frame, place);
-    frame_of(cluster, frame, place, title, true)
+    clear(cluster, frame, rect);
+    draw_border(cluster, frame, rect, title, true)
 }
 
 /// Clears `area` to the theme's background so that an overlay can be drawn there.

@@ -4,13 +4,13 @@ use crate::{
     action::plan::{StackObject, Target},
     cluster::{Subject, TaskId},
     ui::{
-        input::actions::{Act, Action, KeyContext, Needs},
-        screen::{below::Below, kinds::View, tasks::TaskScope},
+        input::actions::{Action, ActionKind, KeyContext, Requirement},
+        screen::{kinds::View, screen_state::ScreenState, tasks::TaskScope},
     },
 };
 
 /// Returns the removal target for `subject`. Stacks and nodes are planned separately.
-pub(in crate::ui) fn removable(subject: &Subject) -> Option<Target> {
+pub(in crate::ui) fn removal_target(subject: &Subject) -> Option<Target> {
     Some(match subject {
         Subject::Service(id) => id.clone().into(),
         Subject::Network(id) => Target::Object(StackObject::Network, id.to_string()),
@@ -20,97 +20,103 @@ pub(in crate::ui) fn removable(subject: &Subject) -> Option<Target> {
     })
 }
 
-impl Below<'_> {
+impl ScreenState<'_> {
     /// Returns true if `action` is currently available. Write actions never are in read-only mode.
-    pub(in crate::ui) fn offers(&self, action: &Action) -> bool {
-        self.offers_in(action, self.context())
+    pub(in crate::ui) fn is_available(&self, action: &Action) -> bool {
+        self.is_available_in(action, self.context())
     }
 
     /// Returns true if `action` is currently available in `context`.
-    pub(in crate::ui) fn offers_in(&self, action: &Action, context: KeyContext) -> bool {
+    pub(in crate::ui) fn is_available_in(&self, action: &Action, context: KeyContext) -> bool {
         if (action.writes && self.cluster.is_read_only()) || !action.contexts.contains(&context) {
             return false;
         }
-        if let Some(would) = self.screen().offers(action.act, self.cluster) {
-            return would;
+        if let Some(available) = self.screen().is_action_enabled(action.kind, self.cluster) {
+            return available;
         }
         let subject = || self.subject();
-        let fits = match action.needs {
-            Needs::Nothing => true,
-            Needs::Rows => context != KeyContext::Log || self.screens.logs.log.is_some(),
-            Needs::Problem => {
+        let has_selection = match action.requires {
+            Requirement::Nothing => true,
+            Requirement::Rows => context != KeyContext::Log || self.screens.logs.log.is_some(),
+            Requirement::Problem => {
                 self.screens.focus() == View::Problems
                     && self.screens.problems.problem(self.cluster).is_some()
             }
-            Needs::Node => matches!(subject(), Some(Subject::Node(_))),
-            Needs::Removable => subject().is_some_and(|subject| match &subject {
+            Requirement::Node => matches!(subject(), Some(Subject::Node(_))),
+            Requirement::Removable => subject().is_some_and(|subject| match &subject {
                 Subject::Stack(name) => !name.is_empty(),
                 Subject::Node(_) => true,
-                _ => removable(&subject).is_some(),
+                _ => removal_target(&subject).is_some(),
             }),
-            Needs::Placed => matches!(subject(), Some(Subject::Node(_) | Subject::Task(..))),
-            Needs::Task => self.task().is_some(),
-            Needs::Object => subject().is_some(),
-            Needs::Service => {
+            Requirement::NodeOrTask => {
+                matches!(subject(), Some(Subject::Node(_) | Subject::Task(..)))
+            }
+            Requirement::Task => self.selected_task().is_some(),
+            Requirement::Object => subject().is_some(),
+            Requirement::Service => {
                 matches!(
                     subject(),
                     Some(Subject::Service(_) | Subject::Task(..) | Subject::Stack(_))
                 )
             }
         };
-        fits && self.would(action.act)
+        has_selection && self.meets_preconditions(action.kind)
     }
 
     /// Returns the task that corresponds to the selected object.
-    fn task(&self) -> Option<TaskId> {
+    fn selected_task(&self) -> Option<TaskId> {
         self.cluster.model.task_of(&self.subject()?)
     }
 
     /// Checks the preconditions that are specific to `act`.
-    fn would(&self, act: Act) -> bool {
+    fn meets_preconditions(&self, act: ActionKind) -> bool {
         let (screens, cluster) = (self.screens, self.cluster);
-        if let Some(would) = self.screen().offers(act, cluster) {
-            return would;
+        if let Some(available) = self.screen().is_action_enabled(act, cluster) {
+            return available;
         }
         let rows = self.screen().rows();
         match act {
-            Act::Go(View::Overview) => screens.view != View::Overview || screens.overview.zoomed,
-            Act::Go(View::Tasks) => {
+            ActionKind::GoTo(View::Overview) => {
+                screens.view != View::Overview || screens.overview.zoomed
+            }
+            ActionKind::GoTo(View::Tasks) => {
                 screens.view != View::Tasks || screens.tasks.scope != TaskScope::All
             }
-            Act::Go(view) => screens.view != view,
-            Act::NextCluster | Act::PreviousCluster => cluster.others.names.len() > 1,
-            Act::Back => self.together.over.is_some() || screens.goes_back(),
-            Act::Zoom => screens.can_zoom(),
-            Act::Edit => !matches!(self.subject(), Some(Subject::Stack(_))),
-            Act::Shell => self.task().is_some_and(|id| {
+            ActionKind::GoTo(view) => screens.view != view,
+            ActionKind::NextCluster | ActionKind::PreviousCluster => cluster.others.names.len() > 1,
+            ActionKind::Back => self.multi_cluster.active.is_some() || screens.can_go_back(),
+            ActionKind::Zoom => screens.can_zoom(),
+            ActionKind::Edit => !matches!(self.subject(), Some(Subject::Stack(_))),
+            ActionKind::Shell => self.selected_task().is_some_and(|id| {
                 let store = cluster.model.live();
                 store.task(&id).is_some_and(|task| store.is_running(task))
             }),
-            Act::Compare => matches!(self.subject(), Some(Subject::Config(_))),
-            Act::Yaml => self.subject().is_some_and(|subject| subject.has_document()),
-            Act::Mark => rows.is_some_and(|rows| rows.can_be_marked()),
-            Act::Sort | Act::Reverse => rows.is_some_and(|rows| rows.can_be_sorted()),
-            Act::History => screens.visible().contains(&View::Tasks) && screens.tasks.has_history(),
-            Act::OpenLogs => !(screens.view == View::Logs && screens.logs.log.is_some()),
-            Act::OpenMoreLogs => match self.subject() {
+            ActionKind::Compare => matches!(self.subject(), Some(Subject::Config(_))),
+            ActionKind::Yaml => self.subject().is_some_and(|subject| subject.is_inspectable()),
+            ActionKind::Mark => rows.is_some_and(|rows| rows.can_be_marked()),
+            ActionKind::Sort | ActionKind::Reverse => rows.is_some_and(|rows| rows.can_be_sorted()),
+            ActionKind::History => {
+                screens.visible().contains(&View::Tasks) && screens.tasks.has_history()
+            }
+            ActionKind::OpenLogs => !(screens.view == View::Logs && screens.logs.log.is_some()),
+            ActionKind::OpenMoreLogs => match self.subject() {
                 Some(Subject::Stack(name)) => !name.is_empty(),
                 Some(Subject::Service(id) | Subject::Task(_, id)) => {
                     cluster.model.store.service(&id).is_some_and(|s| s.stack.is_some())
                 }
                 _ => false,
             },
-            Act::FailedLog => cluster.telling_task().is_some(),
-            Act::FailedRollback => {
+            ActionKind::FailedLog => cluster.most_relevant_task().is_some(),
+            ActionKind::FailedRollback => {
                 let operations = &cluster.operations;
-                operations.stack_to_undo().is_some()
-                    || cluster.way_back().is_some()
-                    || operations.removed(cluster.model.live()).is_some()
+                operations.stack_to_roll_back().is_some()
+                    || cluster.rollback_change().is_some()
+                    || operations.last_removed_service(cluster.model.live()).is_some()
             }
-            Act::RestorePolicy => cluster.policy_words().is_some(),
-            Act::Dismiss => cluster.has_finished_actions(),
-            Act::Actions => !cluster.operations.is_empty(),
-            Act::NextHit | Act::PreviousHit => {
+            ActionKind::RestorePolicy => cluster.restore_policy_label().is_some(),
+            ActionKind::Dismiss => cluster.has_finished_actions(),
+            ActionKind::Actions => !cluster.operations.is_empty(),
+            ActionKind::NextMatch | ActionKind::PreviousMatch => {
                 screens.logs.log.as_ref().is_some_and(|log| !log.highlight.is_empty())
             }
             _ => true,

@@ -13,7 +13,7 @@ pub(in crate::ui) struct Chord {
 }
 
 /// Names of special keys. If a key has several names, the first is used for display.
-const NAMED: [(&str, KeyCode); 18] = [
+const KEY_NAMES: [(&str, KeyCode); 18] = [
     ("Space", KeyCode::Char(' ')),
     ("Enter", KeyCode::Enter),
     ("Esc", KeyCode::Esc),
@@ -48,7 +48,7 @@ impl Chord {
                 break;
             }
         }
-        let named = NAMED.iter().find(|(name, _)| name.eq_ignore_ascii_case(rest));
+        let named = KEY_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(rest));
         let function = rest.strip_prefix('F').and_then(|n| n.parse().ok());
         let mut chars = rest.chars();
         chord.code = match (named, function, chars.next(), chars.next()) {
@@ -66,14 +66,14 @@ impl Chord {
     }
 
     /// Returns the event that a terminal sends for this key combination.
-    pub fn event(self) -> KeyEvent {
-        let held = |is, key| if is { key } else { KeyModifiers::NONE };
-        let ctrl = held(self.ctrl, KeyModifiers::CONTROL);
-        KeyEvent::new(self.code, ctrl | held(self.alt, KeyModifiers::ALT))
+    pub fn to_event(self) -> KeyEvent {
+        let modifier_if = |pressed, key| if pressed { key } else { KeyModifiers::NONE };
+        let ctrl = modifier_if(self.ctrl, KeyModifiers::CONTROL);
+        KeyEvent::new(self.code, ctrl | modifier_if(self.alt, KeyModifiers::ALT))
     }
 
     /// Converts a terminal key event into a chord.
-    pub fn of(key: &KeyEvent) -> Self {
+    pub fn from_event(key: &KeyEvent) -> Self {
         let has = |modifier| key.modifiers.contains(modifier);
         Self { ctrl: has(KeyModifiers::CONTROL), alt: has(KeyModifiers::ALT), code: key.code }
     }
@@ -81,10 +81,10 @@ impl Chord {
 
 impl fmt::Display for Chord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (is, name) in [(self.ctrl, "Ctrl-"), (self.alt, "Alt-")] {
-            f.write_str(if is { name } else { "" })?;
+        for (pressed, name) in [(self.ctrl, "Ctrl-"), (self.alt, "Alt-")] {
+            f.write_str(if pressed { name } else { "" })?;
         }
-        match (NAMED.iter().find(|(_, code)| *code == self.code), self.code) {
+        match (KEY_NAMES.iter().find(|(_, code)| *code == self.code), self.code) {
             (Some((name, _)), _) => f.write_str(name),
             (None, KeyCode::F(n)) => write!(f, "F{n}"),
             (None, KeyCode::Char(c)) => write!(f, "{c}"),

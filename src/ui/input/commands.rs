@@ -6,12 +6,12 @@ use crate::{
     ui::{
         app::{settings::Request, workspace::Workspace},
         input::{
-            actions::{self, Act},
+            actions::{self, ActionKind},
             synonyms,
         },
-        popup::{Asking, Operate},
+        popup::{Operate, PromptKind},
         screen::{
-            kinds::{TogetherView, View},
+            kinds::{MultiClusterView, View},
             logs::LogSource,
             tasks::TaskScope,
         },
@@ -19,11 +19,11 @@ use crate::{
 };
 
 /// The error shown when `reach` is not given two services.
-const REACH: &str = "Usage: reach FROM TO";
+const REACH_USAGE: &str = "Usage: reach FROM TO";
 
 impl Workspace<'_> {
     /// Runs a palette command.
-    pub(in crate::ui) fn run(&mut self, command: &str) -> Result<(), String> {
+    pub(in crate::ui) fn run_command(&mut self, command: &str) -> Result<(), String> {
         let command = synonyms::expand(command.trim());
         let (verb, name) = match command.split_once(' ') {
             Some((verb, name)) => (verb, Some(name.trim())),
@@ -31,7 +31,7 @@ impl Workspace<'_> {
         };
         if verb == "theme" {
             let theme = self.cluster.settings.appearance.themes.get(name)?;
-            self.cluster.say(format!(
+            self.cluster.show_toast(format!(
                 "To keep this theme, set theme = \"{}\" in the config file.",
                 theme.name()
             ));
@@ -47,71 +47,71 @@ impl Workspace<'_> {
                     self.cluster.others.names.join(", ")
                 ));
             }
-            self.cluster.requests.push(Request::Named(name.to_owned()));
+            self.cluster.requests.push(Request::SwitchTo(name.to_owned()));
             self.popups.pop();
             return Ok(());
         }
         if matches!(verb, "q" | "q!" | "exit") {
             self.popups.pop();
-            self.act(Act::Quit);
+            self.act(ActionKind::Quit);
             return Ok(());
         }
         if verb == "stack"
-            && let Some(done) = name.and_then(|rest| self.stack_command(rest))
+            && let Some(result) = name.and_then(|rest| self.stack_command(rest))
         {
-            return done;
+            return result;
         }
-        if let Some(done) = self.log_command(verb, name) {
-            done?;
+        if let Some(result) = self.log_command(verb, name) {
+            result?;
             self.popups.pop();
             return Ok(());
         }
         let Some(name) = name else {
-            let verb = actions::today(verb);
-            let action = actions::ACTIONS.iter().find(|a| a.id == verb && a.has_name());
-            let act = match (action, View::named(verb)) {
-                (Some(action), _) => action.act,
-                (None, Some(view)) => Act::Go(view),
-                (None, None) if verb == "reach" => return Err(REACH.into()),
-                (None, None) if verb == "ctx" => Act::Contexts,
+            let verb = actions::canonical_id(verb);
+            let action = actions::ACTIONS.iter().find(|a| a.id == verb && a.is_in_palette());
+            let act = match (action, View::from_name(verb)) {
+                (Some(action), _) => action.kind,
+                (None, Some(view)) => ActionKind::GoTo(view),
+                (None, None) if verb == "reach" => return Err(REACH_USAGE.into()),
+                (None, None) if verb == "ctx" => ActionKind::Contexts,
                 (None, None) => {
                     let unknown = || match verb.parse::<u16>() {
                         Ok(port) => format!("no service publishes port {port}"),
                         Err(_) => format!("Unknown command: {verb}"),
                     };
-                    TogetherView::named(verb).ok_or_else(unknown)?.act()
+                    MultiClusterView::from_alias(verb).ok_or_else(unknown)?.action()
                 }
             };
             self.popups.pop();
             self.act(act);
             return Ok(());
         };
-        if let Some(done) = self.node_command(verb, name) {
-            done?;
+        if let Some(result) = self.node_command(verb, name) {
+            result?;
             return Ok(());
         }
-        let of_kind = View::named(verb).filter(|v| !matches!(v, View::Tasks | View::Logs));
-        if let Some(view) = of_kind {
+        let list_view = View::from_name(verb).filter(|v| !matches!(v, View::Tasks | View::Logs));
+        if let Some(view) = list_view {
             self.popups.pop();
-            self.act(Act::Go(view));
+            self.act(ActionKind::GoTo(view));
             self.set_filter(name);
             return Ok(());
         }
         if verb == "scale"
-            && let Some(done) = self.scale_command(name)
+            && let Some(result) = self.scale_command(name)
         {
-            return done;
+            return result;
         }
-        let named = |name: &str| {
-            let service = self.cluster.model.store.service_named(name).map(|s| s.id.clone());
+        let lookup = |name: &str| {
+            let service = self.cluster.model.store.service_by_name(name).map(|s| s.id.clone());
             service.ok_or_else(|| format!("No such service: {name}"))
         };
         if verb == "compare" {
             let configs: Result<Vec<ConfigId>, String> = name
                 .split_whitespace()
                 .map(|name| {
-                    let named = config_named(&self.cluster.model.store, name);
-                    named.ok_or_else(|| format!("No such config: {name}"))
+                    let lookup = find_config(&self.cluster.model.store, name);
+                    lookup.ok_or_else(|| format!("No such config: {name}"))
                 })
                 .collect();
             let configs = configs?;
@@ -120,37 +120,37 @@ impl Workspace<'_> {
             return Ok(());
         }
         if verb == "reach" {
-            let (from, to) = name.split_once(' ').ok_or(REACH)?;
-            let (from, to) = (named(from.trim())?, named(to.trim())?);
+            let (from, to) = name.split_once(' ').ok_or(REACH_USAGE)?;
+            let (from, to) = (lookup(from.trim())?, lookup(to.trim())?);
             self.popups.pop();
-            self.open_reach(from, to);
+            self.open_reachability(from, to);
             return Ok(());
         }
         let act = match verb {
-            "tasks" => Act::Enter,
-            "logs" => Act::OpenLogs,
-            "describe" => Act::Describe,
-            "scale" => Act::Scale,
-            "update" => Act::Update,
-            "rollback" => Act::Rollback,
-            "force" => Act::Force,
-            "remove" => Act::Remove,
-            "edit" => Act::Edit,
-            "yaml" => Act::Yaml,
-            "shell" => Act::Shell,
+            "tasks" => ActionKind::Enter,
+            "logs" => ActionKind::OpenLogs,
+            "describe" => ActionKind::Describe,
+            "scale" => ActionKind::Scale,
+            "update" => ActionKind::Update,
+            "rollback" => ActionKind::Rollback,
+            "force" => ActionKind::Force,
+            "remove" => ActionKind::Remove,
+            "edit" => ActionKind::Edit,
+            "yaml" => ActionKind::Yaml,
+            "shell" => ActionKind::Shell,
             other => return Err(format!("Unknown command: {other}")),
         };
-        let id = named(name)?;
+        let id = lookup(name)?;
         self.popups.pop();
-        self.act_on(act, id);
+        self.act_on_service(act, id);
         Ok(())
     }
 
     /// Handles `scale web 5`, or `scale 5` for the selection. Returns `None` if no count is given.
-    fn scale_command(&mut self, typed: &str) -> Option<Result<(), String>> {
-        let (name, number) = match typed.rsplit_once(' ') {
+    fn scale_command(&mut self, arguments: &str) -> Option<Result<(), String>> {
+        let (name, number) = match arguments.rsplit_once(' ') {
             Some((name, number)) => (Some(name.trim()), number),
-            None => (None, typed),
+            None => (None, arguments),
         };
         let to = ScaleTo::parse(number).ok()?;
         if self.cluster.is_read_only() {
@@ -158,7 +158,7 @@ impl Workspace<'_> {
         }
         let targets = match name {
             None => self.targets(),
-            Some(name) => match self.cluster.model.store.service_named(name) {
+            Some(name) => match self.cluster.model.store.service_by_name(name) {
                 Some(service) => vec![service.id.clone()],
                 None => return Some(Err(format!("No such service: {name}"))),
             },
@@ -179,9 +179,9 @@ impl Workspace<'_> {
             "labels" | "blast" | "node" | "containers" => None,
             _ => return None,
         };
-        let id = match node_named(&self.cluster.model.store, name) {
+        let id = match find_node(&self.cluster.model.store, name) {
             Ok(id) => id,
-            Err(why) => return Some(Err(why)),
+            Err(error) => return Some(Err(error)),
         };
         if (change.is_some() || verb == "labels") && self.cluster.is_read_only() {
             return Some(Err("read-only: changes are disabled".into()));
@@ -192,8 +192,8 @@ impl Workspace<'_> {
                 let label = self.cluster.model.store.node_label(&id);
                 self.read_and_plan(vec![id.into()], &label, Change::Node(change));
             }
-            (None, "labels") => self.ask_labels_of(&id),
-            (None, "blast") => self.open_blast(id),
+            (None, "labels") => self.prompt_for_labels(&id),
+            (None, "blast") => self.open_blast_radius(id),
             (None, "containers") => self.open_containers_of(id, None),
             (None, _) => self.describe_subject(Subject::Node(id)),
         }
@@ -201,52 +201,52 @@ impl Workspace<'_> {
     }
 
     /// Performs an action on the given service, regardless of the selection.
-    pub(in crate::ui) fn act_on(&mut self, act: Act, id: ServiceId) {
+    pub(in crate::ui) fn act_on_service(&mut self, act: ActionKind, id: ServiceId) {
         if actions::action(act).writes && self.cluster.is_read_only() {
-            return self.cluster.say("read-only: changes are disabled");
+            return self.cluster.show_toast("read-only: changes are disabled");
         }
         match act {
-            Act::Enter => self.open_tasks(TaskScope::Service(id)),
-            Act::OpenLogs => {
+            ActionKind::Enter => self.open_tasks(TaskScope::Service(id)),
+            ActionKind::OpenLogs => {
                 let name = self.cluster.service_name(&id);
                 self.follow_log(LogSource::Services(vec![id]), name);
-                self.go(View::Logs);
+                self.go_to(View::Logs);
             }
-            Act::Describe => self.describe_subject(Subject::Service(id)),
-            Act::Yaml => self.yaml_of(&Subject::Service(id)),
-            Act::Scale => self.ask_for(Asking::Scale, vec![id]),
-            Act::Update => self.ask_for(Asking::Image, vec![id]),
-            Act::Rollback => self.roll_back_one(id),
-            Act::Force => self.plan_change(vec![id], Change::Force),
-            Act::Remove => self.plan_change(vec![id], Change::Remove),
-            Act::Edit => self.edit(id),
-            Act::Shell => self.ask_shell_for(Some(Subject::Service(id))),
+            ActionKind::Describe => self.describe_subject(Subject::Service(id)),
+            ActionKind::Yaml => self.open_yaml_for(&Subject::Service(id)),
+            ActionKind::Scale => self.prompt_for_services(PromptKind::Scale, vec![id]),
+            ActionKind::Update => self.prompt_for_services(PromptKind::Image, vec![id]),
+            ActionKind::Rollback => self.roll_back_service(id),
+            ActionKind::Force => self.plan_change(vec![id], Change::Force),
+            ActionKind::Remove => self.plan_change(vec![id], Change::Remove),
+            ActionKind::Edit => self.edit(id),
+            ActionKind::Shell => self.confirm_shell_for(Some(Subject::Service(id))),
             _ => {}
         }
     }
 }
 
 /// Looks up a config by name.
-fn config_named(store: &Store, name: &str) -> Option<ConfigId> {
+fn find_config(store: &Store, name: &str) -> Option<ConfigId> {
     store.configs().find(|config| &*config.name == name).map(|config| config.id.clone())
 }
 
 /// Looks up a node by ID or by unambiguous hostname.
-fn node_named(store: &Store, name: &str) -> Result<NodeId, String> {
+fn find_node(store: &Store, name: &str) -> Result<NodeId, String> {
     if let Some(node) = store.nodes().find(|n| n.id.as_str() == name) {
         return Ok(node.id.clone());
     }
-    let mut found: Vec<NodeId> =
+    let mut matches: Vec<NodeId> =
         store.nodes().filter(|n| &*n.hostname == name).map(|n| n.id.clone()).collect();
-    found.sort();
-    match found.as_slice() {
-        [one] => Ok(one.clone()),
+    matches.sort();
+    match matches.as_slice() {
+        [id] => Ok(id.clone()),
         [] => Err(format!("No such node: {name}")),
-        some => {
-            let ids: Vec<&str> = some.iter().map(NodeId::as_str).collect();
+        candidates => {
+            let ids: Vec<&str> = candidates.iter().map(NodeId::as_str).collect();
             Err(format!(
                 "{} nodes are named {name}. Use an ID instead: {}",
-                some.len(),
+                candidates.len(),
                 ids.join(" or ")
             ))
         }

@@ -13,288 +13,296 @@ use crate::{
             settings::{Input, Request},
             workspace::Workspace,
         },
-        input::actions::{self, Act, KeyContext, Needs},
-        popup::{Asking, LinePrompt, Palette, Popup, Reaction, is_ctrl_c},
+        input::actions::{self, ActionKind, KeyContext, Requirement},
+        popup::{LinePrompt, Palette, Popup, PromptKind, Reaction, is_ctrl_c},
         screen::{
-            Handled, Screen, Then,
-            kinds::{TogetherView, View},
+            FollowUp, Handled, Screen,
+            kinds::{MultiClusterView, View},
             tasks::TaskScope,
         },
     },
 };
 
 /// The number of columns that the left and right arrow keys scroll a log.
-const PAN: isize = 20;
+const PAN_COLUMNS: isize = 20;
 
 impl Workspace<'_> {
     /// Handles user input. Derived state is recomputed afterward by the caller.
-    pub(in crate::ui) fn input(&mut self, input: Input, now: Timestamp) {
+    pub(in crate::ui) fn handle_input(&mut self, input: Input, now: Timestamp) {
         self.cluster.now = now;
         match input {
             Input::Key(key) => {
-                self.cluster.attend(now);
-                let dismissed = self.cluster.pass_toast();
+                self.cluster.notify_activity(now);
+                let dismissed = self.cluster.dismiss_toast();
                 if self.popups.is_empty() {
-                    self.screen_key(&key, dismissed);
+                    self.handle_screen_key(&key, dismissed);
                 } else {
-                    self.popup_key(&key);
+                    self.handle_popup_key(&key);
                 }
                 if key.code == KeyCode::Char('y') {
-                    self.cluster.remembered.last_y = Some(now);
+                    self.cluster.popup_memory.last_y_press = Some(now);
                 }
             }
             Input::Paste(text) => self.paste(&text),
-            Input::Pointed => self.cluster.attend(now),
+            Input::Mouse => self.cluster.notify_activity(now),
         }
     }
 
     pub(in crate::ui) fn paste(&mut self, text: &str) {
         if let Some(mut top) = self.popups.pop() {
-            let handled = top.behaviour_mut().paste(text);
-            self.after_popup(top, handled);
+            let reaction = top.behavior_mut().paste(text);
+            self.apply_popup_reaction(top, reaction);
         }
     }
 
     /// Passes a key to the topmost popup.
-    pub(in crate::ui) fn popup_key(&mut self, key: &KeyEvent) {
+    pub(in crate::ui) fn handle_popup_key(&mut self, key: &KeyEvent) {
         let Some(mut top) = self.popups.pop() else { return };
-        let handled = if is_ctrl_c(key) && !top.behaviour().takes_ctrl_c() {
-            Reaction::GivenUp
+        let reaction = if is_ctrl_c(key) && !top.behavior().handles_ctrl_c() {
+            Reaction::Cancel
         } else {
-            top.behaviour_mut().key(key, self.below())
+            top.behavior_mut().key(key, self.view_state())
         };
-        self.after_popup(top, handled);
+        self.apply_popup_reaction(top, reaction);
     }
 
-    fn after_popup(&mut self, mut top: Popup, handled: Reaction) {
-        match handled {
-            Reaction::Stays => self.popups.push(top),
-            Reaction::GivenUp => top.behaviour_mut().give_up(self),
-            Reaction::StaysThen(after) => {
+    fn apply_popup_reaction(&mut self, mut top: Popup, reaction: Reaction) {
+        match reaction {
+            Reaction::Stay => self.popups.push(top),
+            Reaction::Cancel => top.behavior_mut().cancel(self),
+            Reaction::StayAnd(callback) => {
                 self.popups.push(top);
-                after(self);
+                callback(self);
             }
-            Reaction::DoneThen(after) => after(self),
+            Reaction::CloseAnd(callback) => callback(self),
         }
     }
 
-    fn screen_key(&mut self, key: &KeyEvent, dismissed: bool) {
+    fn handle_screen_key(&mut self, key: &KeyEvent, dismissed: bool) {
         let ctrl_c =
             key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
-        match self.cluster.settings.keymap.of(self.below().context(), key) {
+        match self.cluster.settings.keymap.lookup(self.view_state().context(), key) {
             // Esc dismissed a toast, so it should not also navigate back.
-            Some(action) if dismissed && action.act == Act::Back => {}
-            Some(action) => self.act(action.act),
-            None if ctrl_c => self.act(Act::Quit),
+            Some(action) if dismissed && action.kind == ActionKind::Back => {}
+            Some(action) => self.act(action.kind),
+            None if ctrl_c => self.act(ActionKind::Quit),
             None => {
-                if self.below().context() == KeyContext::Log {
+                if self.view_state().context() == KeyContext::Log {
                     match key.code {
-                        KeyCode::Left => self.screens.logs.pan(-PAN),
-                        KeyCode::Right => self.screens.logs.pan(PAN),
+                        KeyCode::Left => self.screens.logs.scroll_horizontally(-PAN_COLUMNS),
+                        KeyCode::Right => self.screens.logs.scroll_horizontally(PAN_COLUMNS),
                         _ => {}
                     }
                 }
-                let context = self.below().context();
-                self.cluster.say_no_key(key, context);
+                let context = self.view_state().context();
+                self.cluster.show_unbound_key_hint(key, context);
             }
         }
     }
 
     /// Performs an action, whether it came from a key, the mouse or the palette.
-    pub(in crate::ui) fn act(&mut self, act: Act) {
+    pub(in crate::ui) fn act(&mut self, act: ActionKind) {
         let action = actions::action(act);
-        let on_object = [
-            Needs::Service,
-            Needs::Object,
-            Needs::Problem,
-            Needs::Node,
-            Needs::Removable,
-            Needs::Task,
+        let object_requirements = [
+            Requirement::Service,
+            Requirement::Object,
+            Requirement::Problem,
+            Requirement::Node,
+            Requirement::Removable,
+            Requirement::Task,
         ];
-        if self.below().context() != KeyContext::Log && on_object.contains(&action.needs) {
+        if self.view_state().context() != KeyContext::Log
+            && object_requirements.contains(&action.requires)
+        {
             // Pin the cursor to the selected object in case rows are inserted above it.
             if let Some(rows) = self.screen_mut().rows_mut() {
                 rows.step(0);
             }
         }
         if action.writes && self.cluster.is_read_only() {
-            return self.cluster.say("read-only: changes are disabled");
+            return self.cluster.show_toast("read-only: changes are disabled");
         }
-        let screen = match self.together.screen_mut() {
-            Some(over) => over,
+        let screen = match self.multi_cluster.screen_mut() {
+            Some(overlay) => overlay,
             None => self.screens.focused_mut(),
         };
-        match screen.act(act, self.cluster) {
-            Handled::No => self.act_outside(act),
+        match screen.handle_action(act, self.cluster) {
+            Handled::No => self.act_in_workspace(act),
             Handled::Yes => {}
-            Handled::Then(Then::LogsOfProblems) => self.logs_of_problems(),
-            Handled::Then(Then::Scale(id)) => self.act_on(Act::Scale, id),
-            Handled::Then(Then::Go(view)) => self.act(Act::Go(view)),
-            Handled::Then(Then::AskHighlight(text)) => {
+            Handled::FollowUp(FollowUp::OpenProblemLogs) => self.open_problem_logs(),
+            Handled::FollowUp(FollowUp::Scale(id)) => self.act_on_service(ActionKind::Scale, id),
+            Handled::FollowUp(FollowUp::Go(view)) => self.act(ActionKind::GoTo(view)),
+            Handled::FollowUp(FollowUp::PromptHighlight(text)) => {
                 self.popups.push(Popup::Line(LinePrompt::highlight(&text)));
             }
-            Handled::Then(Then::Open(cluster, subject)) => {
+            Handled::FollowUp(FollowUp::Open(cluster, subject)) => {
                 self.cluster.requests.push(Request::Open(cluster, subject));
             }
         }
     }
 
     /// Performs an action that the focused screen did not handle.
-    fn act_outside(&mut self, act: Act) {
+    fn act_in_workspace(&mut self, act: ActionKind) {
         match act {
-            Act::Go(view) => {
+            ActionKind::GoTo(view) => {
                 match view {
                     View::Tasks => self.screens.tasks.scope = TaskScope::All,
-                    View::Services => self.screens.services.open_all(),
+                    View::Services => self.screens.services.clear_scope(),
                     // If no log is open yet, open the log of the selected object.
                     View::Logs
-                        if self.screens.logs.log.is_none() && self.below().single().is_ok() =>
+                        if self.screens.logs.log.is_none()
+                            && self.view_state().single_target().is_ok() =>
                     {
                         self.open_logs();
                     }
                     View::Containers => {
-                        if let Some((node, container)) = self.containers_there() {
+                        if let Some((node, container)) = self.selected_node_and_container() {
                             return self.open_containers_of(node, container);
                         }
                     }
                     _ => {}
                 }
-                self.go(view);
+                self.go_to(view);
             }
-            Act::NextPane => self.screens.turn(1, self.cluster),
-            Act::PreviousPane => self.screens.turn(-1, self.cluster),
-            Act::Zoom if !self.screens.can_zoom() => {
-                self.cluster.say("Only Overview panes can be zoomed.");
+            ActionKind::NextPane => self.screens.cycle_focus(1, self.cluster),
+            ActionKind::PreviousPane => self.screens.cycle_focus(-1, self.cluster),
+            ActionKind::Zoom if !self.screens.can_zoom() => {
+                self.cluster.show_toast("Only Overview panes can be zoomed.");
             }
-            Act::Zoom => self.screens.zoom(self.cluster),
-            Act::Down
-            | Act::Up
-            | Act::Top
-            | Act::Bottom
-            | Act::HalfDown
-            | Act::HalfUp
-            | Act::PageDown
-            | Act::PageUp => {
-                if let Some(moved) = self.screen_mut().moved() {
-                    moved.moves(act);
+            ActionKind::Zoom => self.screens.toggle_zoom(self.cluster),
+            ActionKind::Down
+            | ActionKind::Up
+            | ActionKind::Top
+            | ActionKind::Bottom
+            | ActionKind::HalfDown
+            | ActionKind::HalfUp
+            | ActionKind::PageDown
+            | ActionKind::PageUp => {
+                if let Some(scrollable) = self.screen_mut().navigable_mut() {
+                    scrollable.navigate(act);
                 }
-                self.screens.logs.read_wanted(self.cluster);
+                self.screens.logs.load_older_if_requested(self.cluster);
             }
-            Act::Enter => self.enter(),
-            Act::Back if self.together.over.is_some() => self.together.over = None,
-            Act::Back => self.screens.go_back(self.cluster),
-            Act::Filter => {
+            ActionKind::Enter => self.drill_down(),
+            ActionKind::Back if self.multi_cluster.active.is_some() => {
+                self.multi_cluster.active = None
+            }
+            ActionKind::Back => self.screens.go_back(self.cluster),
+            ActionKind::Filter => {
                 let prompt = LinePrompt::filter(self.filter_text());
                 self.popups.push(Popup::Line(prompt));
             }
-            Act::Palette => self.popups.push(Popup::Palette(Palette::default())),
-            Act::Help => self.open_help(self.below().context()),
-            Act::Scale => self.ask(Asking::Scale),
-            Act::Update => self.update_selected(),
-            Act::Edit => self.edit_one(),
-            Act::Rollback => self.roll_back(),
-            Act::Force => self.plan_at_once(Change::Force),
-            Act::Shell => self.ask_selected_shell(),
-            Act::Drain => self.plan_node(NodeChange::Availability(Availability::Drain)),
-            Act::Activate => self.plan_node(NodeChange::Availability(Availability::Active)),
-            Act::PauseNode => self.plan_node(NodeChange::Availability(Availability::Pause)),
-            Act::Promote => self.plan_node(NodeChange::Role(Role::Manager)),
-            Act::Demote => self.plan_node(NodeChange::Role(Role::Worker)),
-            Act::Labels => self.ask_labels(),
-            Act::Remove => self.remove_selected(),
-            Act::OpenLogs => self.open_logs(),
-            Act::OpenMoreLogs => self.open_more_logs(),
-            Act::Containers => match self.containers_there() {
+            ActionKind::Palette => self.popups.push(Popup::Palette(Palette::default())),
+            ActionKind::Help => self.open_help(self.view_state().context()),
+            ActionKind::Scale => self.prompt_for_selection(PromptKind::Scale),
+            ActionKind::Update => self.update_selected(),
+            ActionKind::Edit => self.edit_selected(),
+            ActionKind::Rollback => self.roll_back(),
+            ActionKind::Force => self.plan_for_selection(Change::Force),
+            ActionKind::Shell => self.confirm_shell_in_selection(),
+            ActionKind::Drain => self.plan_node(NodeChange::Availability(Availability::Drain)),
+            ActionKind::Activate => self.plan_node(NodeChange::Availability(Availability::Active)),
+            ActionKind::PauseNode => self.plan_node(NodeChange::Availability(Availability::Pause)),
+            ActionKind::Promote => self.plan_node(NodeChange::Role(Role::Manager)),
+            ActionKind::Demote => self.plan_node(NodeChange::Role(Role::Worker)),
+            ActionKind::Labels => self.prompt_for_selected_labels(),
+            ActionKind::Remove => self.remove_selected(),
+            ActionKind::OpenLogs => self.open_logs(),
+            ActionKind::OpenMoreLogs => self.open_stack_logs_for_selection(),
+            ActionKind::Containers => match self.selected_node_and_container() {
                 Some((node, container)) => self.open_containers_of(node, container),
-                None => self.cluster.say("Select a node first, or use :containers NAME."),
+                None => self.cluster.show_toast("Select a node first, or use :containers NAME."),
             },
-            Act::Describe => self.describe(),
-            Act::Yaml => self.yaml(),
-            Act::Compare => self.compare(),
-            Act::Mark => match self.screen_mut().rows_mut() {
+            ActionKind::Describe => self.describe(),
+            ActionKind::Yaml => self.open_yaml(),
+            ActionKind::Compare => self.compare(),
+            ActionKind::Mark => match self.screen_mut().rows_mut() {
                 Some(rows) if rows.can_be_marked() => rows.mark(),
                 _ => {
-                    self.cluster
-                        .say("Marking works only in object lists, such as services and nodes.");
+                    self.cluster.show_toast(
+                        "Marking works only in object lists, such as services and nodes.",
+                    );
                 }
             },
-            Act::Sort => self.sort(false),
-            Act::Reverse => self.sort(true),
-            Act::Copy => self.copy(),
-            Act::Clusters => self.together.turn(TogetherView::Clusters, self.cluster),
-            Act::NextCluster => self.cluster.requests.push(Request::Turn(1)),
-            Act::PreviousCluster => self.cluster.requests.push(Request::Turn(-1)),
-            Act::Pause => self.pause(),
-            Act::History if !self.screens.visible().contains(&View::Tasks) => {
-                self.cluster.say("Task history is available in the Tasks view. Press 4.");
+            ActionKind::Sort => self.sort(false),
+            ActionKind::Reverse => self.sort(true),
+            ActionKind::Copy => self.copy(),
+            ActionKind::Clusters => {
+                self.multi_cluster.toggle(MultiClusterView::Clusters, self.cluster)
             }
-            Act::History => self.screens.tasks.turn_history(),
-            Act::FailedLog => self.failed_log(),
-            Act::FailedRollback => self.failed_rollback(),
-            Act::RestorePolicy => self.restore_policy(),
-            Act::Dismiss => self.dismiss(),
-            Act::Actions => self.open_actions(),
-            Act::Blast => self.blast(),
-            Act::Report => self.cluster.report(),
-            Act::Retry => self.cluster.command(Command::Retry),
-            Act::Wall => self.together.turn(TogetherView::Wall, self.cluster),
-            Act::Versions => self.open_versions(),
-            Act::Stats => self.open_stats(),
-            Act::Contexts => self.open_contexts(),
-            Act::Longer | Act::Shorter => {
-                self.cluster.say("The time range applies to the Events view. Press 5.");
+            ActionKind::NextCluster => self.cluster.requests.push(Request::Cycle(1)),
+            ActionKind::PreviousCluster => self.cluster.requests.push(Request::Cycle(-1)),
+            ActionKind::Pause => self.toggle_pause(),
+            ActionKind::History if !self.screens.visible().contains(&View::Tasks) => {
+                self.cluster.show_toast("Task history is available in the Tasks view. Press 4.");
             }
-            Act::Acknowledge | Act::Mute => {
-                self.cluster.say("No problem selected. Press 7 to list problems.");
+            ActionKind::History => self.screens.tasks.toggle_history(),
+            ActionKind::FailedLog => self.open_failed_task_log(),
+            ActionKind::FailedRollback => self.roll_back_failed_action(),
+            ActionKind::RestorePolicy => self.restore_policy(),
+            ActionKind::Dismiss => self.dismiss(),
+            ActionKind::Actions => self.open_actions(),
+            ActionKind::BlastRadius => self.open_selected_blast_radius(),
+            ActionKind::Report => self.cluster.report(),
+            ActionKind::Reconnect => self.cluster.send_command(Command::Retry),
+            ActionKind::Wall => self.multi_cluster.toggle(MultiClusterView::Wall, self.cluster),
+            ActionKind::Versions => self.open_versions(),
+            ActionKind::Stats => self.open_stats(),
+            ActionKind::Contexts => self.open_contexts(),
+            ActionKind::WidenRange | ActionKind::NarrowRange => {
+                self.cluster.show_toast("The time range applies to the Events view. Press 5.");
+            }
+            ActionKind::Acknowledge | ActionKind::Mute => {
+                self.cluster.show_toast("No problem selected. Press 7 to list problems.");
             }
             // The palette can run these from any view. They apply to the open log, if any.
-            Act::Highlight
-            | Act::NextHit
-            | Act::PreviousHit
-            | Act::NextError
-            | Act::PreviousError
-            | Act::OnlyTask
-            | Act::OnlyNode
-            | Act::OnlyStream
-            | Act::OnlySeverity
-            | Act::Wrap
-            | Act::Times => self.act_in_log(act),
-            Act::Redraw => self.cluster.effects.push(Effect::Redraw),
-            Act::Quit => self.quit(),
+            ActionKind::Highlight
+            | ActionKind::NextMatch
+            | ActionKind::PreviousMatch
+            | ActionKind::NextError
+            | ActionKind::PreviousError
+            | ActionKind::OnlyTask
+            | ActionKind::OnlyNode
+            | ActionKind::OnlyStream
+            | ActionKind::OnlySeverity
+            | ActionKind::Wrap
+            | ActionKind::CycleTimestamps => self.act_in_log(act),
+            ActionKind::Redraw => self.cluster.effects.push(Effect::Redraw),
+            ActionKind::Quit => self.quit(),
             // Popups handle these themselves.
-            Act::Reveal
-            | Act::ShowPlan
-            | Act::TurnRollout
-            | Act::RotateConfigs
-            | Act::PinToNode
-            | Act::CarryOut
-            | Act::Unfold => {}
+            ActionKind::Reveal
+            | ActionKind::ShowPlan
+            | ActionKind::ToggleCanary
+            | ActionKind::RotateConfigs
+            | ActionKind::PinToNode
+            | ActionKind::Apply
+            | ActionKind::ToggleDiff => {}
         }
     }
 
     /// Performs an action on the open log, even if it does not have focus.
-    fn act_in_log(&mut self, act: Act) {
-        let handled = self.screens.logs.act(act, self.cluster);
-        if let Handled::Then(Then::AskHighlight(text)) = handled {
+    fn act_in_log(&mut self, act: ActionKind) {
+        let handled = self.screens.logs.handle_action(act, self.cluster);
+        if let Handled::FollowUp(FollowUp::PromptHighlight(text)) = handled {
             self.popups.push(Popup::Line(LinePrompt::highlight(&text)));
         }
     }
 
     /// Switches to `view`.
-    pub(in crate::ui) fn go(&mut self, view: View) {
-        self.together.over = None;
+    pub(in crate::ui) fn go_to(&mut self, view: View) {
+        self.multi_cluster.active = None;
         self.screens.go(view, self.cluster);
     }
 
     /// Opens the Tasks view, limited to `scope`.
     pub(in crate::ui) fn open_tasks(&mut self, scope: TaskScope) {
-        self.go(View::Tasks);
+        self.go_to(View::Tasks);
         self.screens.tasks.open(scope);
     }
 
     /// Returns the selected node, or the node and container of the selected task.
-    fn containers_there(&self) -> Option<(NodeId, Option<ContainerId>)> {
-        match self.below().subject()? {
+    fn selected_node_and_container(&self) -> Option<(NodeId, Option<ContainerId>)> {
+        match self.view_state().subject()? {
             Subject::Node(id) => Some((id, None)),
             Subject::Task(id, _) => {
                 let task = self.cluster.model.store.task(&id)?;
@@ -311,11 +319,11 @@ impl Workspace<'_> {
         container: Option<ContainerId>,
     ) {
         self.screens.containers.open(node, container);
-        self.go(View::Containers);
+        self.go_to(View::Containers);
     }
 
-    fn enter(&mut self) {
-        match self.below().subject() {
+    fn drill_down(&mut self) {
+        match self.view_state().subject() {
             Some(Subject::Service(id)) => self.open_tasks(TaskScope::Service(id)),
             Some(Subject::Node(id)) => self.open_tasks(TaskScope::Node(id)),
             Some(Subject::Task(..) | Subject::Container(..)) => self.describe(),
@@ -344,28 +352,28 @@ impl Workspace<'_> {
             Subject::Other => return,
         };
         if view != View::Tasks {
-            self.act_outside(Act::Go(view));
+            self.act_in_workspace(ActionKind::GoTo(view));
         }
         self.set_filter("");
         self.screens.get_mut(view).select(subject, self.cluster);
     }
 
     /// Opens the Services view, limited to services that use the given object.
-    pub(in crate::ui) fn open_services(&mut self, of: Subject) {
-        self.go(View::Services);
-        self.screens.services.open(Some(of));
+    pub(in crate::ui) fn open_services(&mut self, subject: Subject) {
+        self.go_to(View::Services);
+        self.screens.services.open(Some(subject));
     }
 
     /// Shows a toast if the result is an error.
-    pub(in crate::ui) fn say_if(&mut self, done: Result<(), String>) {
-        if let Err(why) = done {
-            self.cluster.say(why);
+    pub(in crate::ui) fn show_if_error(&mut self, result: Result<(), String>) {
+        if let Err(error) = result {
+            self.cluster.show_toast(error);
         }
     }
 
     /// Returns the filter text of the focused list.
     pub(in crate::ui) fn filter_text(&self) -> &str {
-        self.below().screen().rows().map_or("", |rows| rows.filter_text())
+        self.view_state().screen().rows().map_or("", |rows| rows.filter_text())
     }
 
     pub(in crate::ui) fn set_filter(&mut self, text: &str) {
@@ -376,8 +384,8 @@ impl Workspace<'_> {
 
     fn sort(&mut self, reverse: bool) {
         if let Some(rows) = self.screen_mut().rows_mut() {
-            let said = rows.sort(reverse);
-            self.cluster.say(said);
+            let message = rows.sort(reverse);
+            self.cluster.show_toast(message);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crossterm::event::KeyEvent;
 
 use crate::ui::input::{
-    actions::{ACTIONS, Act, Action, KeyContext, VIEWS, action, today},
+    actions::{ACTIONS, Action, ActionKind, KeyContext, VIEWS, action, canonical_id},
     chord::Chord,
 };
 
@@ -17,7 +17,7 @@ pub const GLOBAL: &str = "global";
 
 /// A key binding override from the config file.
 #[derive(Clone, Copy, Debug)]
-pub struct KeyChange<'a> {
+pub struct KeyOverride<'a> {
     /// The context to override, or `None` for all of the action's contexts.
     pub context: Option<&'a str>,
     /// The action ID.
@@ -28,19 +28,19 @@ pub struct KeyChange<'a> {
 
 /// An error in the key binding configuration.
 #[derive(Debug, PartialEq, Eq)]
-pub struct KeyFault {
+pub struct KeymapError {
     /// Index of the invalid override, or `None` if the preset is invalid.
     pub change: Option<usize>,
-    pub why: String,
+    pub message: String,
 }
 
 /// The priority of a binding. When two bindings share a key, the higher priority wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
+enum Priority {
     /// A default added after 0.1.0, which must not break an older config file.
-    Newer,
+    Overridable,
     /// An original default or a user override. A conflict between two of these is an error.
-    Given,
+    Normal,
     /// A binding that cannot be changed.
     Fixed,
 }
@@ -48,24 +48,24 @@ enum Rank {
 /// The keys bound to one action in one context.
 #[derive(Clone, Debug)]
 struct Binding {
-    act: Act,
+    act: ActionKind,
     context: KeyContext,
-    keys: Vec<(Chord, Rank)>,
+    keys: Vec<(Chord, Priority)>,
     /// Index of the override that set these keys, if any.
     change: Option<usize>,
 }
 
 impl Binding {
     /// Returns the default binding of `action` in `context`.
-    fn of(action: &Action, context: KeyContext) -> Self {
-        let rank = |key: &str| match () {
-            () if action.fixed.contains(&context) => Rank::Fixed,
-            () if action.newer || !action.keys.contains(&key) => Rank::Newer,
-            () => Rank::Given,
+    fn default_for(action: &Action, context: KeyContext) -> Self {
+        let priority = |key: &str| match () {
+            () if action.fixed.contains(&context) => Priority::Fixed,
+            () if action.overridable || !action.keys.contains(&key) => Priority::Overridable,
+            () => Priority::Normal,
         };
         let keys = action.keys_in(context).iter();
-        let keys = keys.filter_map(|key| Some((Chord::parse(key)?, rank(key)))).collect();
-        Self { act: action.act, context, keys, change: None }
+        let keys = keys.filter_map(|key| Some((Chord::parse(key)?, priority(key)))).collect();
+        Self { act: action.kind, context, keys, change: None }
     }
 
     fn has(&self, key: Chord) -> bool {
@@ -77,14 +77,15 @@ impl Binding {
 #[derive(Clone, Debug)]
 pub struct Keymap {
     bindings: Vec<Binding>,
-    acts: HashMap<(KeyContext, Chord), Act>,
+    actions_by_key: HashMap<(KeyContext, Chord), ActionKind>,
 }
 
 impl Default for Keymap {
     fn default() -> Self {
-        let all = ACTIONS.iter().flat_map(|a| a.contexts.iter().map(|c| Binding::of(a, *c)));
-        let mut map = Self { bindings: all.collect(), acts: HashMap::new() };
-        map.index();
+        let all =
+            ACTIONS.iter().flat_map(|a| a.contexts.iter().map(|c| Binding::default_for(a, *c)));
+        let mut map = Self { bindings: all.collect(), actions_by_key: HashMap::new() };
+        map.rebuild_index();
         map
     }
 }
@@ -94,29 +95,31 @@ impl Keymap {
     ///
     /// # Errors
     /// Fails on the first unknown preset, action, context or key, or on a conflicting binding.
-    pub fn new(preset: Option<&str>, changes: &[KeyChange<'_>]) -> Result<Self, KeyFault> {
+    pub fn new(preset: Option<&str>, changes: &[KeyOverride<'_>]) -> Result<Self, KeymapError> {
         if let Some(name) = preset.filter(|name| !PRESETS.contains(name)) {
-            let why = format!("unknown preset '{name}' (available: {})", PRESETS.join(", "));
-            return Err(KeyFault { change: None, why });
+            let message = format!("unknown preset '{name}' (available: {})", PRESETS.join(", "));
+            return Err(KeymapError { change: None, message });
         }
         let mut map = Self::default();
         // Apply context-specific overrides last so that they take precedence over global ones.
-        let is_narrow = |change: &KeyChange<'_>| change.context.is_some_and(|c| c != GLOBAL);
-        for narrow in [false, true] {
-            for (at, change) in changes.iter().enumerate() {
-                if is_narrow(change) == narrow {
-                    map.change(at, change).map_err(|why| KeyFault { change: Some(at), why })?;
+        let is_context_specific =
+            |change: &KeyOverride<'_>| change.context.is_some_and(|c| c != GLOBAL);
+        for context_specific in [false, true] {
+            for (index, change) in changes.iter().enumerate() {
+                if is_context_specific(change) == context_specific {
+                    map.apply_override(index, change)
+                        .map_err(|message| KeymapError { change: Some(index), message })?;
                 }
             }
         }
-        map.yield_or_clash()?;
-        map.check_ways_out(changes)?;
-        map.index();
+        map.resolve_conflicts()?;
+        map.check_exit_keys(changes)?;
+        map.rebuild_index();
         Ok(map)
     }
 
-    fn change(&mut self, at: usize, change: &KeyChange<'_>) -> Result<(), String> {
-        let id = today(change.action);
+    fn apply_override(&mut self, index: usize, change: &KeyOverride<'_>) -> Result<(), String> {
+        let id = canonical_id(change.action);
         let action = ACTIONS
             .iter()
             .find(|a| a.id == id)
@@ -127,67 +130,74 @@ impl Keymap {
                 format!("invalid key '{key}' (examples: s, G, Ctrl-x, Alt-l, F5, Space, PgDn)")
             })?);
         }
-        let only = match change.context.filter(|c| *c != GLOBAL) {
+        let only_context = match change.context.filter(|c| *c != GLOBAL) {
             None => None,
-            Some(name) => Some(context_of(name, action)?),
+            Some(name) => Some(parse_context(name, action)?),
         };
         for binding in &mut self.bindings {
             let context = binding.context;
-            if binding.act != action.act || only.is_some_and(|only| only != context) {
+            if binding.act != action.kind
+                || only_context.is_some_and(|only_context| only_context != context)
+            {
                 continue;
             }
-            let text = chords.iter().find(|key| context.is_typed() && key.is_text());
-            if let Some(key) = text.filter(|_| only.is_some()) {
+            let text = chords.iter().find(|key| context.is_text_input() && key.is_text());
+            if let Some(key) = text.filter(|_| only_context.is_some()) {
                 return Err(format!(
                     "{key} is used for typing {} (use a key such as Ctrl-x, Alt-x or F5)",
-                    context.place()
+                    context.location_phrase()
                 ));
             }
-            let taken = chords.iter().find_map(|key| Some((key, fixed_in(context, *key)?)));
-            if let Some((key, other)) = taken.filter(|_| only.is_some()) {
-                let place = context.place();
+            let reserved =
+                chords.iter().find_map(|key| Some((key, reserved_action(context, *key)?)));
+            if let Some((key, other)) = reserved.filter(|_| only_context.is_some()) {
+                let location = context.location_phrase();
                 return Err(format!(
-                    "cannot bind {key} to {id} {place}: the key is reserved for {}",
+                    "cannot bind {key} to {id} {location}: the key is reserved for {}",
                     other.id
                 ));
             }
             if action.fixed.contains(&context) || text.is_some() {
                 continue;
             }
-            binding.keys = chords.iter().map(|key| (*key, Rank::Given)).collect();
-            binding.change = Some(at);
+            binding.keys = chords.iter().map(|key| (*key, Priority::Normal)).collect();
+            binding.change = Some(index);
         }
         Ok(())
     }
 
     /// Resolves key conflicts in favor of the higher priority. Fails if the priorities are equal.
-    fn yield_or_clash(&mut self) -> Result<(), KeyFault> {
-        let mut ranks: HashMap<(KeyContext, Chord), Rank> = HashMap::new();
+    fn resolve_conflicts(&mut self) -> Result<(), KeymapError> {
+        let mut priorities: HashMap<(KeyContext, Chord), Priority> = HashMap::new();
         for binding in &self.bindings {
-            for (key, rank) in &binding.keys {
-                let best = ranks.entry((binding.context, *key)).or_insert(*rank);
-                *best = (*best).max(*rank);
+            for (key, priority) in &binding.keys {
+                let best = priorities.entry((binding.context, *key)).or_insert(*priority);
+                *best = (*best).max(*priority);
             }
         }
         for binding in &mut self.bindings {
             let context = binding.context;
-            binding.keys.retain(|(key, rank)| ranks[&(context, *key)] == *rank);
+            binding.keys.retain(|(key, priority)| priorities[&(context, *key)] == *priority);
         }
-        for (at, one) in self.bindings.iter().enumerate() {
-            let is_rival = |other: &&Binding| one.context == other.context && one.act != other.act;
-            for other in self.bindings[..at].iter().filter(is_rival) {
-                let key = one.keys.iter().map(|(key, _)| *key).find(|key| other.has(*key));
+        for (index, binding) in self.bindings.iter().enumerate() {
+            let can_conflict =
+                |other: &&Binding| binding.context == other.context && binding.act != other.act;
+            for other in self.bindings[..index].iter().filter(can_conflict) {
+                let key = binding.keys.iter().map(|(key, _)| *key).find(|key| other.has(*key));
                 let Some(key) = key else { continue };
                 // Report the error against the user's override rather than the existing binding.
-                let (mine, theirs) =
-                    if one.change >= other.change { (one, other) } else { (other, one) };
-                let (id, place) = (action(theirs.act).id, mine.context.place());
-                return Err(KeyFault {
-                    change: mine.change,
-                    why: format!(
-                        "{key} is bound to both {} and {id} {place} (rebind {id}, or unbind it \
+                let (changed, existing) = if binding.change >= other.change {
+                    (binding, other)
+                } else {
+                    (other, binding)
+                };
+                let (id, location) = (action(existing.act).id, changed.context.location_phrase());
+                return Err(KeymapError {
+                    change: changed.change,
+                    message: format!(
+                        "{key} is bound to both {} and {id} {location} (rebind {id}, or unbind it \
                          with {id} = [])",
-                        action(mine.act).id
+                        action(changed.act).id
                     ),
                 });
             }
@@ -196,75 +206,75 @@ impl Keymap {
     }
 
     /// Ensures that quit and back are always bound, so that the user cannot get stuck.
-    fn check_ways_out(&self, changes: &[KeyChange<'_>]) -> Result<(), KeyFault> {
-        for act in [Act::Quit, Act::Back] {
-            let shut = self.bindings.iter().find(|b| b.act == act && b.keys.is_empty());
-            if let Some(shut) = shut {
+    fn check_exit_keys(&self, changes: &[KeyOverride<'_>]) -> Result<(), KeymapError> {
+        for act in [ActionKind::Quit, ActionKind::Back] {
+            let unbound = self.bindings.iter().find(|b| b.act == act && b.keys.is_empty());
+            if let Some(unbound) = unbound {
                 let id = action(act).id;
-                return Err(KeyFault {
+                return Err(KeymapError {
                     change: changes.iter().rposition(|change| change.action == id),
-                    why: format!("{id} needs a key {}", shut.context.place()),
+                    message: format!("{id} needs a key {}", unbound.context.location_phrase()),
                 });
             }
         }
         Ok(())
     }
 
-    fn index(&mut self) {
+    fn rebuild_index(&mut self) {
         let keys = |b: &Binding| {
             let (act, context) = (b.act, b.context);
             b.keys.iter().map(move |(key, _)| ((context, *key), act)).collect::<Vec<_>>()
         };
-        self.acts = self.bindings.iter().flat_map(keys).collect();
+        self.actions_by_key = self.bindings.iter().flat_map(keys).collect();
     }
 
     /// Parses a key name such as `Ctrl-x` into the event that the terminal would send.
-    pub fn press(written: &str) -> Option<KeyEvent> {
-        Some(Chord::parse(written)?.event())
+    pub fn parse_key(key_name: &str) -> Option<KeyEvent> {
+        Some(Chord::parse(key_name)?.to_event())
     }
 
     /// Returns the action bound to `key` in `context`.
-    pub fn of(&self, context: KeyContext, key: &KeyEvent) -> Option<&'static Action> {
+    pub fn lookup(&self, context: KeyContext, key: &KeyEvent) -> Option<&'static Action> {
         // Shift is ignored because the character's case already reflects it.
-        self.acts.get(&(context, Chord::of(key))).map(|act| action(*act))
+        self.actions_by_key.get(&(context, Chord::from_event(key))).map(|act| action(*act))
     }
 
     /// Returns the action bound to `key` in any view. Used to explain keys that are unbound here.
-    pub(in crate::ui) fn elsewhere(&self, key: &KeyEvent) -> Option<&'static Action> {
-        VIEWS.iter().find_map(|context| self.of(*context, key))
+    pub(in crate::ui) fn lookup_in_any_view(&self, key: &KeyEvent) -> Option<&'static Action> {
+        VIEWS.iter().find_map(|context| self.lookup(*context, key))
     }
 
     /// Returns the name of the first key bound to `act` in `context`.
-    pub fn first(&self, act: Act, context: KeyContext) -> Option<String> {
+    pub fn first_key(&self, act: ActionKind, context: KeyContext) -> Option<String> {
         self.chords(act, context).next().map(|key| key.to_string())
     }
 
     /// Returns the keys bound to `action` in `context`, or its palette command if there are none.
-    pub fn shown(&self, action: &Action, context: KeyContext) -> String {
-        let keys = self.keys(action.act, context);
+    pub fn keys_or_command(&self, action: &Action, context: KeyContext) -> String {
+        let keys = self.keys(action.kind, context);
         if keys.is_empty() { format!(":{}", action.id) } else { keys }
     }
 
     /// Returns the keys bound to `act` in `context`, separated by spaces.
-    pub fn keys(&self, act: Act, context: KeyContext) -> String {
+    pub fn keys(&self, act: ActionKind, context: KeyContext) -> String {
         let keys: Vec<String> = self.chords(act, context).map(|key| key.to_string()).collect();
         keys.join(" ")
     }
 
-    fn chords(&self, act: Act, context: KeyContext) -> impl Iterator<Item = Chord> {
-        let of = self.bindings.iter().find(|b| b.act == act && b.context == context);
-        of.into_iter().flat_map(|binding| &binding.keys).map(|(key, _)| *key)
+    fn chords(&self, act: ActionKind, context: KeyContext) -> impl Iterator<Item = Chord> {
+        let binding = self.bindings.iter().find(|b| b.act == act && b.context == context);
+        binding.into_iter().flat_map(|binding| &binding.keys).map(|(key, _)| *key)
     }
 }
 
 /// Returns the action for which `key` is reserved in `context`, if any.
-fn fixed_in(context: KeyContext, key: Chord) -> Option<&'static Action> {
-    let here = ACTIONS.iter().filter(|a| a.fixed.contains(&context));
-    here.into_iter().find(|a| Binding::of(a, context).has(key))
+fn reserved_action(context: KeyContext, key: Chord) -> Option<&'static Action> {
+    let reserved = ACTIONS.iter().filter(|a| a.fixed.contains(&context));
+    reserved.into_iter().find(|a| Binding::default_for(a, context).has(key))
 }
 
 /// Looks up a context by name and checks that `action` can be rebound in it.
-fn context_of(name: &str, action: &Action) -> Result<KeyContext, String> {
+fn parse_context(name: &str, action: &Action) -> Result<KeyContext, String> {
     let ids = |contexts: &[KeyContext]| {
         let ids: Vec<&str> = contexts.iter().map(|c| c.id()).collect();
         ids.join(", ")
@@ -273,15 +283,15 @@ fn context_of(name: &str, action: &Action) -> Result<KeyContext, String> {
         format!("unknown context '{name}' (available: {GLOBAL}, {})", ids(&KeyContext::ALL))
     })?;
     if !action.contexts.contains(&found) {
-        let has = ids(action.contexts);
+        let valid_contexts = ids(action.contexts);
         return Err(format!(
-            "{} is not available {} (valid contexts: {has})",
+            "{} is not available {} (valid contexts: {valid_contexts})",
             action.id,
-            found.place()
+            found.location_phrase()
         ));
     }
     if action.fixed.contains(&found) {
-        return Err(format!("{} cannot be rebound {}", action.id, found.place()));
+        return Err(format!("{} cannot be rebound {}", action.id, found.location_phrase()));
     }
     Ok(found)
 }
@@ -293,12 +303,12 @@ mod tests {
     use super::*;
 
     /// Builds a keymap from pairs of an action (`id` or `context.id`) and its keys.
-    fn with(changes: &[(&str, &[&str])]) -> Result<Keymap, KeyFault> {
+    fn keymap_with(changes: &[(&str, &[&str])]) -> Result<Keymap, KeymapError> {
         let keys: Vec<Vec<String>> = changes
             .iter()
             .map(|(_, keys)| keys.iter().map(ToString::to_string).collect())
             .collect();
-        let changes: Vec<KeyChange<'_>> = changes
+        let changes: Vec<KeyOverride<'_>> = changes
             .iter()
             .zip(&keys)
             .map(|((name, _), keys)| {
@@ -306,28 +316,28 @@ mod tests {
                     Some((context, id)) => (Some(context), id),
                     None => (None, *name),
                 };
-                KeyChange { context, action, keys }
+                KeyOverride { context, action, keys }
             })
             .collect();
         Keymap::new(None, &changes)
     }
 
-    fn press(map: &Keymap, context: KeyContext, written: &str) -> Option<Act> {
-        map.of(context, &Keymap::press(written).unwrap()).map(|a| a.act)
+    fn press(map: &Keymap, context: KeyContext, key_name: &str) -> Option<ActionKind> {
+        map.lookup(context, &Keymap::parse_key(key_name).unwrap()).map(|a| a.kind)
     }
 
     #[test]
     fn modifiers_distinguish_keys() {
         let map = Keymap::default();
         let of = |code, modifiers| {
-            map.of(KeyContext::Table, &KeyEvent::new(code, modifiers)).map(|a| a.act)
+            map.lookup(KeyContext::Table, &KeyEvent::new(code, modifiers)).map(|a| a.kind)
         };
         let none = KeyModifiers::NONE;
-        assert_eq!(of(KeyCode::Char('d'), none), Some(Act::Describe));
-        assert_eq!(of(KeyCode::Char('d'), KeyModifiers::CONTROL), Some(Act::HalfDown));
-        assert_eq!(of(KeyCode::Char('G'), KeyModifiers::SHIFT), Some(Act::Bottom));
-        assert_eq!(of(KeyCode::BackTab, KeyModifiers::SHIFT), Some(Act::PreviousPane));
-        assert_eq!(of(KeyCode::Char('c'), KeyModifiers::CONTROL), Some(Act::Quit));
+        assert_eq!(of(KeyCode::Char('d'), none), Some(ActionKind::Describe));
+        assert_eq!(of(KeyCode::Char('d'), KeyModifiers::CONTROL), Some(ActionKind::HalfDown));
+        assert_eq!(of(KeyCode::Char('G'), KeyModifiers::SHIFT), Some(ActionKind::Bottom));
+        assert_eq!(of(KeyCode::BackTab, KeyModifiers::SHIFT), Some(ActionKind::PreviousPane));
+        assert_eq!(of(KeyCode::Char('c'), KeyModifiers::CONTROL), Some(ActionKind::Quit));
         assert_eq!(of(KeyCode::Char('d'), KeyModifiers::ALT), None);
     }
 
@@ -335,21 +345,21 @@ mod tests {
     fn same_key_maps_to_different_actions_by_context() {
         let map = Keymap::default();
         for (key, in_table, in_log) in [
-            ("f", Act::Force, Some(Act::PageDown)),
-            ("b", Act::Blast, Some(Act::PageUp)),
-            ("d", Act::Describe, Some(Act::HalfDown)),
-            ("u", Act::Update, Some(Act::HalfUp)),
-            ("t", Act::Labels, Some(Act::Times)),
-            ("e", Act::Edit, Some(Act::NextError)),
-            ("s", Act::Scale, None),
-            ("G", Act::Bottom, Some(Act::Bottom)),
+            ("f", ActionKind::Force, Some(ActionKind::PageDown)),
+            ("b", ActionKind::BlastRadius, Some(ActionKind::PageUp)),
+            ("d", ActionKind::Describe, Some(ActionKind::HalfDown)),
+            ("u", ActionKind::Update, Some(ActionKind::HalfUp)),
+            ("t", ActionKind::Labels, Some(ActionKind::CycleTimestamps)),
+            ("e", ActionKind::Edit, Some(ActionKind::NextError)),
+            ("s", ActionKind::Scale, None),
+            ("G", ActionKind::Bottom, Some(ActionKind::Bottom)),
         ] {
             assert_eq!(press(&map, KeyContext::Table, key), Some(in_table), "{key}");
             assert_eq!(press(&map, KeyContext::Log, key), in_log, "{key}");
         }
-        assert_eq!(press(&map, KeyContext::Log, "F"), Some(Act::Bottom));
-        assert_eq!(press(&map, KeyContext::Plan, "y"), Some(Act::CarryOut));
-        assert_eq!(press(&map, KeyContext::Page, "q"), Some(Act::Back));
+        assert_eq!(press(&map, KeyContext::Log, "F"), Some(ActionKind::Bottom));
+        assert_eq!(press(&map, KeyContext::Plan, "y"), Some(ActionKind::Apply));
+        assert_eq!(press(&map, KeyContext::Page, "q"), Some(ActionKind::Back));
     }
 
     #[test]
@@ -361,85 +371,100 @@ mod tests {
                 for key in keys {
                     assert_eq!(Chord::parse(key).map(|c| c.to_string()).as_deref(), Some(*key));
                 }
-                assert_eq!(map.chords(action.act, *context).count(), keys.len(), "{}", action.id);
+                assert_eq!(map.chords(action.kind, *context).count(), keys.len(), "{}", action.id);
             }
         }
     }
 
     #[test]
     fn override_replaces_default_keys() {
-        let map = with(&[("scale", &["F5", "Alt-s"]), ("dismiss", &["s"])]).unwrap();
+        let map = keymap_with(&[("scale", &["F5", "Alt-s"]), ("dismiss", &["s"])]).unwrap();
         for context in [KeyContext::Table, KeyContext::Problems, KeyContext::Page] {
-            assert_eq!(press(&map, context, "F5"), Some(Act::Scale));
-            assert_eq!(press(&map, context, "Alt-s"), Some(Act::Scale));
+            assert_eq!(press(&map, context, "F5"), Some(ActionKind::Scale));
+            assert_eq!(press(&map, context, "Alt-s"), Some(ActionKind::Scale));
         }
-        assert_eq!(press(&map, KeyContext::Table, "s"), Some(Act::Dismiss));
+        assert_eq!(press(&map, KeyContext::Table, "s"), Some(ActionKind::Dismiss));
         assert_eq!(press(&map, KeyContext::Table, "x"), None);
-        assert_eq!(map.shown(action(Act::Scale), KeyContext::Table), "F5 Alt-s");
-        let map = with(&[("force", &[])]).unwrap();
-        assert_eq!(map.shown(action(Act::Force), KeyContext::Table), ":force");
+        assert_eq!(map.keys_or_command(action(ActionKind::Scale), KeyContext::Table), "F5 Alt-s");
+        let map = keymap_with(&[("force", &[])]).unwrap();
+        assert_eq!(map.keys_or_command(action(ActionKind::Force), KeyContext::Table), ":force");
     }
 
     #[test]
     fn context_override_affects_only_that_context() {
-        let map =
-            with(&[("log.wrap", &["F2"]), ("log.pause", &[]), ("log.times", &["p"])]).unwrap();
-        assert_eq!(press(&map, KeyContext::Log, "F2"), Some(Act::Wrap));
-        assert_eq!(press(&map, KeyContext::Log, "p"), Some(Act::Times));
+        let map = keymap_with(&[("log.wrap", &["F2"]), ("log.pause", &[]), ("log.times", &["p"])])
+            .unwrap();
+        assert_eq!(press(&map, KeyContext::Log, "F2"), Some(ActionKind::Wrap));
+        assert_eq!(press(&map, KeyContext::Log, "p"), Some(ActionKind::CycleTimestamps));
         assert_eq!(
             press(&map, KeyContext::Table, "p"),
-            Some(Act::Pause),
+            Some(ActionKind::Pause),
             "tables should be unaffected"
         );
         // A context-specific override beats a global one, regardless of their order.
-        let map = with(&[("log.down", &["J"]), ("down", &["F3"]), ("global.up", &["F4"])]).unwrap();
-        assert_eq!(press(&map, KeyContext::Log, "J"), Some(Act::Down));
+        let map = keymap_with(&[("log.down", &["J"]), ("down", &["F3"]), ("global.up", &["F4"])])
+            .unwrap();
+        assert_eq!(press(&map, KeyContext::Log, "J"), Some(ActionKind::Down));
         assert_eq!(press(&map, KeyContext::Log, "F3"), None);
-        assert_eq!(press(&map, KeyContext::Events, "F3"), Some(Act::Down));
-        assert_eq!(press(&map, KeyContext::Plan, "F4"), Some(Act::Up));
+        assert_eq!(press(&map, KeyContext::Events, "F3"), Some(ActionKind::Down));
+        assert_eq!(press(&map, KeyContext::Plan, "F4"), Some(ActionKind::Up));
     }
 
     /// Adding a default key must not break an existing config file.
     #[test]
     fn user_bindings_override_newer_defaults() {
-        let map = with(&[("pause", &["f"]), ("force", &[]), ("drain", &["t"]), ("times", &["F2"])]);
+        let map = keymap_with(&[
+            ("pause", &["f"]),
+            ("force", &[]),
+            ("drain", &["t"]),
+            ("times", &["F2"]),
+        ]);
         let map = map.unwrap();
-        assert_eq!(press(&map, KeyContext::Log, "f"), Some(Act::Pause));
-        assert_eq!(press(&map, KeyContext::Log, "PgDn"), Some(Act::PageDown));
-        assert_eq!(press(&map, KeyContext::Table, "t"), Some(Act::Drain));
-        assert_eq!(map.shown(action(Act::Labels), KeyContext::Table), ":labels");
-        let map = with(&[("labels", &["Ctrl-l"])]).unwrap();
-        assert_eq!(press(&map, KeyContext::Table, "Ctrl-l"), Some(Act::Labels));
-        assert_eq!(press(&map, KeyContext::Log, "Ctrl-l"), Some(Act::Redraw));
+        assert_eq!(press(&map, KeyContext::Log, "f"), Some(ActionKind::Pause));
+        assert_eq!(press(&map, KeyContext::Log, "PgDn"), Some(ActionKind::PageDown));
+        assert_eq!(press(&map, KeyContext::Table, "t"), Some(ActionKind::Drain));
+        assert_eq!(map.keys_or_command(action(ActionKind::Labels), KeyContext::Table), ":labels");
+        let map = keymap_with(&[("labels", &["Ctrl-l"])]).unwrap();
+        assert_eq!(press(&map, KeyContext::Table, "Ctrl-l"), Some(ActionKind::Labels));
+        assert_eq!(press(&map, KeyContext::Log, "Ctrl-l"), Some(ActionKind::Redraw));
     }
 
     /// In a plan, `y` always applies and Esc always cancels. In a prompt, letters are always text.
     #[test]
     fn reserved_keys_cannot_be_rebound() {
-        let map = with(&[("down", &["y", "Esc"]), ("yaml", &[]), ("back", &["F9"])]).unwrap();
-        assert_eq!(press(&map, KeyContext::Plan, "y"), Some(Act::CarryOut));
-        assert_eq!(press(&map, KeyContext::Plan, "Esc"), Some(Act::Back));
-        assert_eq!(press(&map, KeyContext::Table, "y"), Some(Act::Down));
-        assert_eq!(press(&map, KeyContext::Table, "F9"), Some(Act::Back));
-        let map = with(&[("edit", &["E"])]).unwrap();
-        assert_eq!(press(&map, KeyContext::Table, "E"), Some(Act::Edit));
+        let map =
+            keymap_with(&[("down", &["y", "Esc"]), ("yaml", &[]), ("back", &["F9"])]).unwrap();
+        assert_eq!(press(&map, KeyContext::Plan, "y"), Some(ActionKind::Apply));
+        assert_eq!(press(&map, KeyContext::Plan, "Esc"), Some(ActionKind::Back));
+        assert_eq!(press(&map, KeyContext::Table, "y"), Some(ActionKind::Down));
+        assert_eq!(press(&map, KeyContext::Table, "F9"), Some(ActionKind::Back));
+        let map = keymap_with(&[("edit", &["E"])]).unwrap();
+        assert_eq!(press(&map, KeyContext::Table, "E"), Some(ActionKind::Edit));
         assert_eq!(press(&map, KeyContext::Prompt, "E"), None);
-        assert_eq!(press(&map, KeyContext::Prompt, "Ctrl-e"), Some(Act::Edit));
+        assert_eq!(press(&map, KeyContext::Prompt, "Ctrl-e"), Some(ActionKind::Edit));
     }
 
     #[test]
     fn invalid_overrides_report_descriptive_errors() {
-        let fault = |changes: &[(&str, &[&str])]| with(changes).unwrap_err();
-        let two = fault(&[("pause", &["F1"]), ("scale", &["u"])]);
-        assert_eq!(two.change, Some(1));
-        assert!(two.why.contains("u is bound to both scale and update in a table"), "{}", two.why);
-        let two = fault(&[("quit", &["s"])]);
-        assert!(two.why.contains("quit and scale"), "{}", two.why);
-        let two = fault(&[("log.wrap", &["p"])]);
-        assert!(two.why.contains("both wrap and pause in a log"), "{}", two.why);
-        let two = fault(&[("log.wrap", &["F6"]), ("log.times", &["F6"])]);
-        assert!(two.why.contains("times and wrap") && two.change == Some(1), "{}", two.why);
-        for (changes, says) in [
+        let error = |changes: &[(&str, &[&str])]| keymap_with(changes).unwrap_err();
+        let conflict = error(&[("pause", &["F1"]), ("scale", &["u"])]);
+        assert_eq!(conflict.change, Some(1));
+        assert!(
+            conflict.message.contains("u is bound to both scale and update in a table"),
+            "{}",
+            conflict.message
+        );
+        let conflict = error(&[("quit", &["s"])]);
+        assert!(conflict.message.contains("quit and scale"), "{}", conflict.message);
+        let conflict = error(&[("log.wrap", &["p"])]);
+        assert!(conflict.message.contains("both wrap and pause in a log"), "{}", conflict.message);
+        let conflict = error(&[("log.wrap", &["F6"]), ("log.times", &["F6"])]);
+        assert!(
+            conflict.message.contains("times and wrap") && conflict.change == Some(1),
+            "{}",
+            conflict.message
+        );
+        for (changes, expected) in [
             (("scael", "u"), "unknown action 'scael' (run 'skep help keys'"),
             (("scale", "Hyper-x"), "invalid key 'Hyper-x'"),
             (("lgo.scale", "u"), "unknown context 'lgo' (available: global, table, "),
@@ -452,15 +477,19 @@ mod tests {
                 "cannot bind y to down in a plan: the key is reserved for carry-out",
             ),
         ] {
-            let fault = fault(&[(changes.0, &[changes.1])]);
-            assert!(fault.why.contains(says) && fault.change == Some(0), "{}", fault.why);
+            let error = error(&[(changes.0, &[changes.1])]);
+            assert!(
+                error.message.contains(expected) && error.change == Some(0),
+                "{}",
+                error.message
+            );
         }
-        assert!(fault(&[("quit", &[])]).why.contains("quit needs a key"));
-        assert!(fault(&[("log.quit", &[])]).why.contains("quit needs a key in a log"));
+        assert!(error(&[("quit", &[])]).message.contains("quit needs a key"));
+        assert!(error(&[("log.quit", &[])]).message.contains("quit needs a key in a log"));
         assert!(Keymap::new(Some("default"), &[]).is_ok());
-        let fault = Keymap::new(Some("vim"), &[]).unwrap_err();
+        let error = Keymap::new(Some("vim"), &[]).unwrap_err();
         assert_eq!(
-            (fault.change, &*fault.why),
+            (error.change, &*error.message),
             (None, "unknown preset 'vim' (available: default)")
         );
     }

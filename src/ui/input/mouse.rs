@@ -9,85 +9,86 @@ use crate::{
     cluster::Timestamp,
     ui::{
         app::workspace::Workspace,
-        input::actions::Act,
+        input::actions::ActionKind,
         screen::{kinds::View, overview::Edge},
     },
 };
 
 /// The number of rows to scroll per wheel step.
-const NOTCH: isize = 3;
+const SCROLL_ROWS: isize = 3;
 /// Maximum interval between the clicks of a double-click.
-const DOUBLE: Duration = Duration::from_millis(400);
+const DOUBLE_CLICK_INTERVAL: Duration = Duration::from_millis(400);
 
 /// State for detecting double-clicks and tracking drags.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct Mouse {
-    clicked: Option<(u16, u16, Timestamp)>,
-    dragged: Option<Edge>,
+pub(in crate::ui) struct MouseState {
+    last_click: Option<(u16, u16, Timestamp)>,
+    dragged_edge: Option<Edge>,
 }
 
-impl Mouse {
+impl MouseState {
     /// Handles a mouse event. `area` is the body of the screen.
-    pub(in crate::ui) fn take(
+    pub(in crate::ui) fn handle_event(
         &mut self,
         event: MouseEvent,
         area: Rect,
         workspace: &mut Workspace<'_>,
     ) {
         let wheel = match event.kind {
-            MouseEventKind::ScrollDown => NOTCH,
-            MouseEventKind::ScrollUp => -NOTCH,
+            MouseEventKind::ScrollDown => SCROLL_ROWS,
+            MouseEventKind::ScrollUp => -SCROLL_ROWS,
             _ => 0,
         };
         let now = workspace.cluster.now;
         if !workspace.popups.is_empty() {
             let code = if wheel > 0 { KeyCode::Down } else { KeyCode::Up };
             for _ in 0..wheel.abs() {
-                workspace.popup_key(&KeyEvent::new(code, KeyModifiers::NONE));
+                workspace.handle_popup_key(&KeyEvent::new(code, KeyModifiers::NONE));
             }
             return;
         }
-        if let Some(over) = workspace.together.screen_mut() {
-            if let Some(moved) = over.moved().filter(|_| wheel != 0) {
-                moved.step(wheel);
+        if let Some(overlay) = workspace.multi_cluster.screen_mut() {
+            if let Some(scrollable) = overlay.navigable_mut().filter(|_| wheel != 0) {
+                scrollable.step(wheel);
             }
             return;
         }
         // Terminals can report coordinates outside the screen.
         let (x, y) = (event.column.min(area.right()), event.row.min(area.bottom()));
         if wheel != 0 {
-            if workspace.point(area, x, y) {
-                workspace.act_times(wheel);
+            if workspace.focus_pane_at(area, x, y) {
+                workspace.move_cursor(wheel);
             }
             return;
         }
         match event.kind {
             MouseEventKind::Down(MouseButton::Left) => {
-                let edge = workspace.screens.edge(area, x, y);
-                if let Some(pane) = workspace.screens.tab(area, x, y) {
-                    return workspace.screens.enter_pane(pane);
+                let edge = workspace.screens.edge_at(area, x, y);
+                if let Some(pane) = workspace.screens.tab_at(area, x, y) {
+                    return workspace.screens.focus_pane(pane);
                 }
-                let twice =
-                    |(a, b, at): (u16, u16, Timestamp)| (a, b) == (x, y) && at.age(now) < DOUBLE;
-                let double = self.clicked.take().is_some_and(twice);
-                self.dragged = edge;
+                let is_repeat = |(a, b, at): (u16, u16, Timestamp)| {
+                    (a, b) == (x, y) && at.age(now) < DOUBLE_CLICK_INTERVAL
+                };
+                let is_double_click = self.last_click.take().is_some_and(is_repeat);
+                self.dragged_edge = edge;
                 let hit = edge.is_none()
-                    && workspace.point(area, x, y)
+                    && workspace.focus_pane_at(area, x, y)
                     && workspace.screens.focused_mut().click(y);
                 if hit {
-                    if double {
-                        workspace.act(Act::Enter);
+                    if is_double_click {
+                        workspace.act(ActionKind::Enter);
                     } else {
-                        self.clicked = Some((x, y, now));
+                        self.last_click = Some((x, y, now));
                     }
                 }
             }
             MouseEventKind::Drag(MouseButton::Left) => {
-                if let Some(edge) = self.dragged {
+                if let Some(edge) = self.dragged_edge {
                     workspace.screens.drag(area, edge, x, y);
                 }
             }
-            MouseEventKind::Up(_) => self.dragged = None,
+            MouseEventKind::Up(_) => self.dragged_edge = None,
             _ => {}
         }
     }
@@ -95,21 +96,21 @@ impl Mouse {
 
 impl Workspace<'_> {
     /// Focuses the pane under the pointer. Returns false if there is none.
-    fn point(&mut self, area: Rect, x: u16, y: u16) -> bool {
+    fn focus_pane_at(&mut self, area: Rect, x: u16, y: u16) -> bool {
         if self.screens.view == View::Overview {
             let panes = self.screens.panes(area);
-            let hit = panes.iter().find(|(_, place)| place.contains((x, y).into()));
+            let hit = panes.iter().find(|(_, rect)| rect.contains((x, y).into()));
             let Some((pane, _)) = hit else { return false };
             if *pane != self.screens.overview.pane() {
-                self.screens.enter_pane(*pane);
+                self.screens.focus_pane(*pane);
             }
         }
         area.contains((x, y).into())
     }
 
-    fn act_times(&mut self, by: isize) {
-        let act = if by > 0 { Act::Down } else { Act::Up };
-        for _ in 0..by.abs() {
+    fn move_cursor(&mut self, rows: isize) {
+        let act = if rows > 0 { ActionKind::Down } else { ActionKind::Up };
+        for _ in 0..rows.abs() {
             self.act(act);
         }
     }

@@ -35,8 +35,8 @@ const MIN_PREFIX_LEN: usize = 3;
 /// Replaces the first word of `line` with its command if that word is a synonym.
 pub fn expand(line: &str) -> String {
     let (word, arguments) = line.split_at(line.find(' ').unwrap_or(line.len()));
-    let known = SYNONYMS.iter().find(|(synonym, _)| *synonym == word);
-    format!("{}{arguments}", known.map_or(word, |(_, command)| command))
+    let entry = SYNONYMS.iter().find(|(synonym, _)| *synonym == word);
+    format!("{}{arguments}", entry.map_or(word, |(_, command)| command))
 }
 
 /// Returns the synonyms that `prefix` is an incomplete form of, with their commands.

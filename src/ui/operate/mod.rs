@@ -8,7 +8,7 @@
 //! 3. [`input::dispatch`](crate::ui::input::dispatch) routes the key to the top popup or an action.
 //! 4. This module selects the targets, opens the prompt, requests the documents, builds the plan
 //!    and sends the command that applies it.
-//! 5. [`popup::ask`](crate::ui::popup::ask) prompts for a value.
+//! 5. [`popup::prompt_for_selection`](crate::ui::popup::ask) prompts for a value.
 //! 6. `session::actor::commands` receives the command in the cluster's session.
 //! 7. `session::operations` reads the documents, and later applies the approved plan.
 //! 8. [`app::session_events`](crate::ui::app::session_events) handles the responses.
@@ -19,44 +19,47 @@
 //! In addition, [`crate::action::plan`] builds plans from documents, [`outcome`] handles the
 //! results of the requests, and [`progress`] displays them.
 
-pub(in crate::ui) mod go_back;
+pub(in crate::ui) mod connected_manager;
+pub(in crate::ui) mod operations;
 pub(in crate::ui) mod outcome;
-pub(in crate::ui) mod own_manager;
 pub(in crate::ui) mod progress;
 pub(in crate::ui) mod report;
+pub(in crate::ui) mod rollback;
 pub(in crate::ui) mod shell;
 pub(in crate::ui) mod stack_card;
 pub(in crate::ui) mod stacks;
-pub(in crate::ui) mod under_way;
 
 use std::path::PathBuf;
 
 use crate::{
     action::{
-        follow::{Follow, Phase},
+        follow::{ActionTracker, Phase},
         plan::{
-            Approved, ApprovedShell, ApprovedStack, Change, Document, NodeChange, Plan, Target,
-            labels_text,
+            ApprovedPlan, ApprovedShell, ApprovedStack, Change, Document, NodeChange, Plan, Target,
+            format_labels,
         },
     },
-    cluster::{Kind, NodeId, Role, ServiceId, Subject, TaskId},
+    cluster::{DataKind, NodeId, Role, ServiceId, Subject, TaskId},
     grant::WriteGrant,
     session::{Command, StackRequest, Token},
     ui::{
         app::{
             cluster::Cluster,
-            settings::{Pending, StackWish},
+            settings::{PendingOperation, StackPlanOptions},
             workspace::Workspace,
         },
         input::line_editor::LineEditor,
-        popup::{Ask, Asking, Editor, Operate, PlanBox, Popup, Waiting, ask::value_of},
+        popup::{
+            Editor, Operate, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting,
+            value_prompt::current_value,
+        },
     },
 };
 
 impl Workspace<'_> {
     /// Returns the services that an action applies to.
     pub(in crate::ui) fn targets(&self) -> Vec<ServiceId> {
-        self.below().targets()
+        self.view_state().target_services()
     }
 
     /// Returns the nodes that an action applies to.
@@ -65,53 +68,53 @@ impl Workspace<'_> {
             Subject::Node(id) => Some(Target::from(id)),
             _ => None,
         };
-        self.below().chosen().into_iter().filter_map(node).collect()
+        self.view_state().action_targets().into_iter().filter_map(node).collect()
     }
 
-    pub(in crate::ui) fn ask(&mut self, asking: Asking) {
+    pub(in crate::ui) fn prompt_for_selection(&mut self, kind: PromptKind) {
         let targets = self.targets();
-        self.ask_for(asking, targets);
+        self.prompt_for_services(kind, targets);
     }
 
-    pub(in crate::ui) fn ask_for(&mut self, asking: Asking, targets: Vec<ServiceId>) {
+    pub(in crate::ui) fn prompt_for_services(&mut self, kind: PromptKind, targets: Vec<ServiceId>) {
         if targets.is_empty() {
-            return self.cluster.say("no service is selected");
+            return self.cluster.show_toast("no service is selected");
         }
         let store = self.cluster.model.live();
         let services: Vec<_> = targets.iter().filter_map(|id| store.service(id)).collect();
-        let verb = match asking {
-            Asking::Scale => {
-                let fixed: Vec<_> =
-                    services.iter().filter(|s| !s.mode.can_scale() && !s.is_unread).collect();
-                if !fixed.is_empty() && fixed.len() == services.len() {
-                    let first = fixed[0];
-                    let said = format!(
+        let verb = match kind {
+            PromptKind::Scale => {
+                let unscalable: Vec<_> =
+                    services.iter().filter(|s| !s.mode.can_scale() && !s.is_unreadable).collect();
+                if !unscalable.is_empty() && unscalable.len() == services.len() {
+                    let first = unscalable[0];
+                    let message = format!(
                         "{} is {}: scale can only be used with replicated or replicated-job mode",
                         first.name,
-                        first.mode.word()
+                        first.mode.as_str()
                     );
-                    return self.cluster.say(said);
+                    return self.cluster.show_toast(message);
                 }
                 "Scale"
             }
-            Asking::Image | Asking::Labels => "Update image of",
+            PromptKind::Image | PromptKind::Labels => "Update image of",
         };
-        let shown = value_of(asking, services.into_iter());
-        let title = format!("{verb} {}", self.cluster.names_of(&targets));
+        let initial_value = current_value(kind, services.into_iter());
+        let title = format!("{verb} {}", self.cluster.services_label(&targets));
         let targets = targets.into_iter().map(Target::from).collect();
-        let input = LineEditor::prefilled(&shown);
-        self.popups.push(Popup::Ask(Ask {
-            asking,
+        let input = LineEditor::prefilled(&initial_value);
+        self.popups.push(Popup::ValuePrompt(ValuePrompt {
+            kind,
             targets,
             title,
-            shown,
+            initial_value,
             input,
             error: None,
-            waiting: None,
+            pending_request: None,
         }));
     }
 
-    pub(in crate::ui) fn plan_at_once(&mut self, change: Change) {
+    pub(in crate::ui) fn plan_for_selection(&mut self, change: Change) {
         let targets = self.targets();
         self.plan_change(targets, change);
     }
@@ -119,9 +122,9 @@ impl Workspace<'_> {
     /// Reads the documents and then shows the plan.
     pub(in crate::ui) fn plan_change(&mut self, targets: Vec<ServiceId>, change: Change) {
         if targets.is_empty() {
-            return self.cluster.say("no service is selected");
+            return self.cluster.show_toast("no service is selected");
         }
-        let names = self.cluster.names_of(&targets);
+        let names = self.cluster.services_label(&targets);
         self.read_and_plan(targets.into_iter().map(Target::from).collect(), &names, change);
     }
 
@@ -129,135 +132,140 @@ impl Workspace<'_> {
     pub(in crate::ui) fn plan_node(&mut self, change: NodeChange) {
         let targets = self.node_targets();
         if targets.is_empty() {
-            return self.cluster.say("no node is selected");
+            return self.cluster.show_toast("no node is selected");
         }
-        let weakens = matches!(change, NodeChange::Role(Role::Worker) | NodeChange::Remove);
-        if weakens && targets.len() > 1 {
-            return self
-                .cluster
-                .say("Select a single node. Each one affects the managers' fault tolerance.");
+        let may_reduce_quorum =
+            matches!(change, NodeChange::Role(Role::Worker) | NodeChange::Remove);
+        if may_reduce_quorum && targets.len() > 1 {
+            return self.cluster.show_toast(
+                "Select a single node. Each one affects the managers' fault tolerance.",
+            );
         }
-        let names = self.cluster.names_of_targets(&targets);
+        let names = self.cluster.targets_label(&targets);
         self.read_and_plan(targets, &names, Change::Node(change));
     }
 
     /// Prompts for the labels of the selected node.
-    pub(in crate::ui) fn ask_labels(&mut self) {
+    pub(in crate::ui) fn prompt_for_selected_labels(&mut self) {
         match self.node_targets().as_slice() {
-            [Target::Node(id)] => self.ask_labels_of(id),
-            [] => self.cluster.say("no node is selected"),
-            _ => self.cluster.say("Select a single node to edit labels. Esc clears the marks."),
+            [Target::Node(id)] => self.prompt_for_labels(id),
+            [] => self.cluster.show_toast("no node is selected"),
+            _ => self
+                .cluster
+                .show_toast("Select a single node to edit labels. Esc clears the marks."),
         }
     }
 
-    pub(in crate::ui) fn ask_labels_of(&mut self, id: &NodeId) {
+    pub(in crate::ui) fn prompt_for_labels(&mut self, id: &NodeId) {
         let Some(node) = self.cluster.model.live().node(id) else { return };
-        let labels = labels_text(node.labels.iter().map(|(k, v)| (&**k, &**v)));
+        let labels = format_labels(node.labels.iter().map(|(k, v)| (&**k, &**v)));
         let title = format!("Labels of {}", self.cluster.model.live().node_label(&node.id));
-        self.popups.push(Popup::Ask(Ask {
-            asking: Asking::Labels,
+        self.popups.push(Popup::ValuePrompt(ValuePrompt {
+            kind: PromptKind::Labels,
             targets: vec![id.clone().into()],
             title,
             // Typing should edit the existing labels instead of replacing them.
-            input: LineEditor::with(&labels),
-            shown: labels,
+            input: LineEditor::with_text(&labels),
+            initial_value: labels,
             error: None,
-            waiting: None,
+            pending_request: None,
         }));
     }
 
     /// Opens the editor on the spec of the service under the cursor.
-    pub(in crate::ui) fn edit_one(&mut self) {
+    pub(in crate::ui) fn edit_selected(&mut self) {
         match self.targets().as_slice() {
-            [one] => self.edit(one.clone()),
-            [] => self.cluster.say("no service is selected"),
-            _ if matches!(self.below().subject(), Some(Subject::Stack(_))) => {
-                self.cluster
-                    .say("Select a single service to edit. Enter lists the stack's services.");
+            [id] => self.edit(id.clone()),
+            [] => self.cluster.show_toast("no service is selected"),
+            _ if matches!(self.view_state().subject(), Some(Subject::Stack(_))) => {
+                self.cluster.show_toast(
+                    "Select a single service to edit. Enter lists the stack's services.",
+                );
             }
-            _ => self.cluster.say("Select a single service to edit. Esc clears the marks."),
+            _ => self.cluster.show_toast("Select a single service to edit. Esc clears the marks."),
         }
     }
 }
 
 impl Operate for Workspace<'_> {
     fn read_and_plan(&mut self, targets: Vec<Target>, names: &str, change: Change) {
-        let token = self.cluster.token();
-        let what = format!("{} {names}", change.verb());
+        let token = self.cluster.new_token();
+        let description = format!("{} {names}", change.verb());
         match self.popups.last_mut() {
-            Some(Popup::Ask(ask)) => ask.waiting = Some(token),
-            _ => self.popups.push(Popup::Waiting(Waiting { token, what, verb: "Reading" })),
+            Some(Popup::ValuePrompt(prompt)) => prompt.pending_request = Some(token),
+            _ => self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Reading" })),
         }
-        self.cluster.operations.pending = Some((token, Pending::Plan(change)));
-        self.cluster.command(Command::Documents(token, targets));
+        self.cluster.operations.pending = Some((token, PendingOperation::Plan(change)));
+        self.cluster.send_command(Command::Documents(token, targets));
     }
 
     /// Opens the editor on a service's spec.
     fn edit(&mut self, target: ServiceId) {
-        let token = self.cluster.token();
-        let what = format!("the spec of {}", self.cluster.service_name(&target));
-        self.popups.push(Popup::Waiting(Waiting { token, what, verb: "Reading" }));
-        self.cluster.operations.pending = Some((token, Pending::Edit));
-        self.cluster.command(Command::Documents(token, vec![target.into()]));
+        let token = self.cluster.new_token();
+        let description = format!("the spec of {}", self.cluster.service_name(&target));
+        self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Reading" }));
+        self.cluster.operations.pending = Some((token, PendingOperation::Edit));
+        self.cluster.send_command(Command::Documents(token, vec![target.into()]));
     }
 
     fn open_plan(&mut self, mut plan: Plan, notice: Option<String>) {
-        if self.cluster.settings.grant.as_ref().is_some_and(WriteGrant::wants_typing) {
-            plan.ask_typing();
+        if self.cluster.settings.grant.as_ref().is_some_and(WriteGrant::requires_typed_confirmation)
+        {
+            plan.require_typed_confirmation();
         }
         if plan.is_empty() {
-            let why = refusals(&plan.refused);
+            let reason = join_reasons(&plan.skipped);
             match self.popups.last_mut() {
-                Some(Popup::Ask(ask)) => ask.error = Some(why),
-                Some(Popup::Editor(editor)) => editor.refuse(why),
-                _ => self.cluster.say(why),
+                Some(Popup::ValuePrompt(prompt)) => prompt.error = Some(reason),
+                Some(Popup::Editor(editor)) => editor.show_error(reason),
+                _ => self.cluster.show_toast(reason),
             }
             return;
         }
-        self.popups.push(Popup::Plan(PlanBox::new(plan, notice)));
+        self.popups.push(Popup::Plan(PlanPopup::new(plan, notice)));
     }
 
     /// Sends an approved plan and tracks each of its steps.
-    fn carry_out(&mut self, approved: Approved) {
+    fn apply_plan(&mut self, approved: ApprovedPlan) {
         let targets = approved.plan().steps.iter().map(|step| &step.target);
-        if let Some(why) = self.cluster.is_deploying(targets) {
-            return self.cluster.notice(why);
+        if let Some(reason) = self.cluster.deploy_conflict(targets) {
+            return self.cluster.show_warning(reason);
         }
-        let begun = self.cluster.now.shifted(self.cluster.link.skew);
+        let started_at = self.cluster.now.add_nanos(self.cluster.connection.skew);
         for step in &approved.plan().steps {
-            self.cluster.follow(Follow::new(step, begun));
+            self.cluster.follow(ActionTracker::new(step, started_at));
         }
         self.popups.clear();
         self.screens.clear_marks();
-        self.cluster.command(Command::CarryOut(approved));
+        self.cluster.send_command(Command::Apply(approved));
     }
 
-    fn ask_files(&mut self, stack: Option<&str>) {
-        self.ask_for_files(stack);
+    fn prompt_for_files(&mut self, stack: Option<&str>) {
+        self.prompt_for_files(stack);
     }
 
-    fn plan_stack(&mut self, wish: StackWish) {
-        self.record_stack(wish);
+    fn plan_stack(&mut self, options: StackPlanOptions) {
+        self.record_stack(options);
     }
 
-    fn list_folder(&mut self, folder: PathBuf) {
-        let token = self.cluster.token();
+    fn list_dir(&mut self, folder: PathBuf) {
+        let token = self.cluster.new_token();
         if let Some(Popup::StackFiles(prompt)) = self.popups.last_mut() {
-            prompt.completes(token);
+            prompt.start_completion(token);
         }
-        self.cluster.command(Command::ListFolder(token, folder));
+        self.cluster.send_command(Command::ListDirectory(token, folder));
     }
 
     fn stop_recording(&mut self) {
-        self.end_recording();
+        self.cancel_recording();
     }
 
-    fn carry_out_stack(&mut self, approved: ApprovedStack, request: StackRequest) {
+    fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest) {
         self.send_stack(approved, request);
     }
 
-    fn ask_shell(&mut self, task: &TaskId) {
-        self.ask_shell_in(task);
+    fn confirm_shell(&mut self, task: &TaskId) {
+        self.confirm_shell_in(task);
     }
 
     fn start_shell(&mut self, approved: ApprovedShell) {
@@ -277,24 +285,24 @@ impl Workspace<'_> {
         {
             self.popups.pop();
         }
-        if let Some(Popup::Ask(ask)) = self.popups.last_mut() {
-            ask.waiting = None;
-            ask.error = result.as_ref().err().cloned();
+        if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
+            prompt.pending_request = None;
+            prompt.error = result.as_ref().err().cloned();
         }
         match (result, pending) {
             (Err(error), _) => {
-                if !matches!(self.popups.last(), Some(Popup::Ask(_))) {
-                    self.cluster.say_until_key(error);
+                if !matches!(self.popups.last(), Some(Popup::ValuePrompt(_))) {
+                    self.cluster.show_sticky_toast(error);
                 }
             }
             // A rollback needs more than documents and has its own response handlers.
-            (Ok(_), Pending::GoBack) => {}
-            (Ok(documents), Pending::Plan(change)) => {
-                let plan = self.cluster.plan(&documents, &change);
+            (Ok(_), PendingOperation::Rollback) => {}
+            (Ok(handle_documents), PendingOperation::Plan(change)) => {
+                let plan = self.cluster.plan(&handle_documents, &change);
                 self.open_plan(plan, None);
             }
-            (Ok(mut documents), Pending::Edit) => {
-                if let Some(document) = documents.pop() {
+            (Ok(mut handle_documents), PendingOperation::Edit) => {
+                if let Some(document) = handle_documents.pop() {
                     self.popups.push(Popup::Editor(Box::new(Editor::new(document))));
                 }
             }
@@ -304,51 +312,52 @@ impl Workspace<'_> {
 
 impl Cluster {
     /// Starts tracking an action, replacing any earlier action on the same object.
-    fn follow(&mut self, mut follow: Follow) {
+    fn follow(&mut self, mut follow: ActionTracker) {
         let follows = &mut self.operations.follows;
-        if let Some(at) = follows.iter().position(|f| f.target == follow.target) {
-            follow.succeed(&follows.remove(at));
+        if let Some(index) = follows.iter().position(|f| f.target == follow.target) {
+            follow.continue_from(&follows.remove(index));
         }
         follows.push(follow);
     }
 
     /// Starts tracking canary rollouts in progress that were not started in this session.
-    pub(in crate::ui) fn find_rollouts(&mut self) {
+    pub(in crate::ui) fn discover_canary_rollouts(&mut self) {
         let store = self.model.live();
-        let revision = store.revision_of(Kind::Services);
-        if std::mem::replace(&mut self.operations.searched, revision) == revision {
+        let revision = store.revision_of(DataKind::Services);
+        if std::mem::replace(&mut self.operations.searched_revision, revision) == revision {
             return;
         }
         let follows = &self.operations.follows;
         let stacks = &self.operations.stacks;
-        let is_followed = |found: &Follow| {
-            let of_stack = |one: &under_way::StackUnderWay| {
-                !one.follow.is_over() && one.follow.writes_to(&found.target)
+        let is_followed = |found: &ActionTracker| {
+            let is_tracked_by_stack = |stack: &operations::StackOperation| {
+                !stack.follow.is_finished() && stack.follow.writes_to(&found.target)
             };
             follows.iter().any(|f| f.target == found.target && f.phase != Phase::Done)
-                || stacks.iter().any(of_stack)
+                || stacks.iter().any(is_tracked_by_stack)
         };
-        let found = store.services().filter_map(Follow::found).filter(|f| !is_followed(f));
+        let found =
+            store.services().filter_map(ActionTracker::adopt_canary).filter(|f| !is_followed(f));
         for follow in found.collect::<Vec<_>>() {
             self.follow(follow);
         }
     }
 
-    /// Rebuilds the plan `read` from the current state. Returns the new plan only if it is riskier.
-    pub(in crate::ui) fn plan_by_now(&self, read: &Plan) -> Option<Plan> {
-        let (documents, change) = read.parts()?;
-        let mut now = self.plan(documents, change);
+    /// Rebuilds the plan `reviewed` from the current state. Returns the new plan only if it is riskier.
+    pub(in crate::ui) fn replan_if_riskier(&self, reviewed: &Plan) -> Option<Plan> {
+        let (documents, change) = reviewed.inputs()?;
+        let mut current = self.plan(documents, change);
         // Skipped objects were not read again, so carry over their original reasons.
-        let earlier = |why: &String| match why.ends_with(EARLIER) {
-            true => why.clone(),
-            false => format!("{why}{EARLIER}"),
+        let mark_as_earlier = |reason: &String| match reason.ends_with(EARLIER_PLAN_SUFFIX) {
+            true => reason.clone(),
+            false => format!("{reason}{EARLIER_PLAN_SUFFIX}"),
         };
-        now.refused.splice(0..0, read.refused.iter().map(earlier));
-        if !read.is_outdated_by(&now) {
+        current.skipped.splice(0..0, reviewed.skipped.iter().map(mark_as_earlier));
+        if !reviewed.is_outdated_by(&current) {
             return None;
         }
-        now.succeed(read);
-        Some(now)
+        current.inherit_seen_warnings(reviewed);
+        Some(current)
     }
 
     /// Plans a change, including its effect on skep's own connection.
@@ -356,23 +365,23 @@ impl Cluster {
         let store = self.model.live();
         let mut plan = Plan::new(self.no, documents, change, store);
         if *change == Change::Node(NodeChange::Role(Role::Worker)) {
-            self.warn_of_own_manager(&mut plan);
+            self.warn_if_demoting_connected_manager(&mut plan);
         }
         plan
     }
 }
 
 /// The suffix for skip reasons that are carried over from an earlier plan.
-const EARLIER: &str = " (when first planned)";
+const EARLIER_PLAN_SUFFIX: &str = " (when first planned)";
 
 /// The maximum number of reasons to show in full. The rest are counted.
-const REFUSALS: usize = 2;
+const MAX_REASONS: usize = 2;
 
 /// Joins the reasons why objects were skipped into one line.
-pub(in crate::ui) fn refusals(all: &[String]) -> String {
-    let mut said = all[..all.len().min(REFUSALS)].join("; ");
-    if all.len() > REFUSALS {
-        said += &format!("; and {} more", all.len() - REFUSALS);
+pub(in crate::ui) fn join_reasons(reasons: &[String]) -> String {
+    let mut message = reasons[..reasons.len().min(MAX_REASONS)].join("; ");
+    if reasons.len() > MAX_REASONS {
+        message += &format!("; and {} more", reasons.len() - MAX_REASONS);
     }
-    said
+    message
 }

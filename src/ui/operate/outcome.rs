@@ -3,70 +3,78 @@
 use crate::{
     action::{
         follow::Phase,
-        plan::{Change, ReadObject, Step, Target},
+        plan::{Change, ReadBack, Step, Target},
     },
     cluster::Timestamp,
     session::{Command, Outcome, Token},
-    text::brief,
+    text::truncate_message,
     ui::{
-        app::{cluster::Cluster, link::LinkState, workspace::Workspace},
+        app::{cluster::Cluster, connection::ConnectionState, workspace::Workspace},
         popup::{Editor, Operate, Popup},
     },
 };
 
 /// The minimum interval between attempts to read back an object.
-const BETWEEN_READS: std::time::Duration = std::time::Duration::from_secs(1);
+const READ_BACK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 
 impl Cluster {
     /// Reads back the targets of writes that were in flight when the connection was lost.
     pub(in crate::ui) fn read_back(&mut self) {
-        let now = self.now.shifted(self.link.skew);
+        let now = self.now.add_nanos(self.connection.skew);
         let unknown: Vec<Target> = self
             .operations
             .follows
             .iter()
-            .filter(|f| f.wants_reading(self.model.live(), now))
+            .filter(|f| f.needs_read_back(self.model.live(), now))
             .map(|f| f.target.clone())
             .collect();
-        let again = self.operations.read_back_at.is_none_or(|at| at.age(self.now) >= BETWEEN_READS);
-        if !unknown.is_empty() && self.operations.reading_back.is_none() && again {
-            let token = self.token();
+        let is_due = self
+            .operations
+            .read_back_at
+            .is_none_or(|last_read| last_read.age(self.now) >= READ_BACK_INTERVAL);
+        if !unknown.is_empty() && self.operations.reading_back.is_none() && is_due {
+            let token = self.new_token();
             self.operations.reading_back = Some(token);
             self.operations.read_back_at = Some(self.now);
-            self.command(Command::ReadBack(token, unknown));
+            self.send_command(Command::ReadBack(token, unknown));
         }
     }
 
     /// Handles the objects that were read back.
-    pub(in crate::ui) fn found(&mut self, token: Token, found: &[(Target, ReadObject)]) {
-        if self.operations.reading_back.take_if(|asked| *asked == token).is_none() {
+    pub(in crate::ui) fn handle_read_back(&mut self, token: Token, objects: &[(Target, ReadBack)]) {
+        if self.operations.reading_back.take_if(|pending| *pending == token).is_none() {
             return;
         }
-        let now = self.now.shifted(self.link.skew);
-        for (target, found) in found {
+        let now = self.now.add_nanos(self.connection.skew);
+        for (target, objects) in objects {
             for follow in self.operations.follows.iter_mut().filter(|f| f.target == *target) {
-                follow.read_back(found, now);
+                follow.read_back(objects, now);
             }
         }
     }
 
     /// Adds an action to the timeline. This waits for the outcome, because a rejected action
     /// changes nothing.
-    pub(in crate::ui) fn note_outcome(&mut self, begun: Timestamp, step: &Step, outcome: &Outcome) {
-        let came_to = match outcome {
-            Outcome::Taken { .. } => String::new(),
-            Outcome::Refused(why) | Outcome::Outdated(why) => {
-                format!(" (rejected: {})", brief(why))
+    pub(in crate::ui) fn record_outcome(
+        &mut self,
+        started_at: Timestamp,
+        step: &Step,
+        outcome: &Outcome,
+    ) {
+        let suffix = match outcome {
+            Outcome::Applied { .. } => String::new(),
+            Outcome::Rejected(reason) | Outcome::Outdated(reason) => {
+                format!(" (rejected: {})", truncate_message(reason))
             }
             Outcome::Conflict(_) => " (not sent: changed by another update)".into(),
             Outcome::Unknown(_) => " (outcome unknown)".into(),
         };
         let object = (step.target.subject(), &*step.name);
-        let said = format!("{}{came_to}", step.title());
-        self.model.live_mut().note_action(begun, object, said, &self.settings.who);
+        let message = format!("{}{suffix}", step.title());
+        self.model.live_mut().record_action(started_at, object, message, &self.settings.user);
     }
 
-    fn sending(&self, target: &Target) -> Option<usize> {
+    fn sending_index(&self, target: &Target) -> Option<usize> {
         self.operations
             .follows
             .iter()
@@ -74,56 +82,58 @@ impl Cluster {
     }
 
     /// Reports that a write is missing from the audit file, both as a toast and next to the action.
-    pub(in crate::ui) fn unrecorded(&mut self, target: &Target, why: &str) {
-        let said = format!("not recorded in the audit file: {why}");
+    pub(in crate::ui) fn report_audit_failure(&mut self, target: &Target, reason: &str) {
+        let message = format!("not recorded in the audit file: {reason}");
         let operations = &mut self.operations;
-        if let Some(one) = operations.stacks.iter_mut().find(|one| one.follow.expects(target)) {
-            one.follow.unrecorded = Some(said.clone());
+        if let Some(operation) =
+            operations.stacks.iter_mut().find(|operation| operation.follow.expects(target))
+        {
+            operation.follow.audit_error = Some(message.clone());
         } else if let Some(follow) = operations.follows.iter_mut().rfind(|f| f.target == *target) {
-            follow.unrecorded = Some(said.clone());
+            follow.audit_error = Some(message.clone());
         }
-        self.say(said);
+        self.show_toast(message);
     }
 }
 
 impl Workspace<'_> {
     /// Handles the outcome of one step of a plan.
     pub(in crate::ui) fn outcome(&mut self, target: &Target, outcome: Outcome) {
-        let Some(at) = self.cluster.sending(target) else {
+        let Some(index) = self.cluster.sending_index(target) else {
             return self.stack_outcome(target, outcome);
         };
-        let follow = &self.cluster.operations.follows[at];
-        let (begun, step) = (follow.begun, follow.step().clone());
-        self.cluster.note_outcome(begun, &step, &outcome);
+        let follow = &self.cluster.operations.follows[index];
+        let (started_at, step) = (follow.started_at, follow.step().clone());
+        self.cluster.record_outcome(started_at, &step, &outcome);
         match outcome {
-            Outcome::Taken { version, warnings } => {
-                self.cluster.operations.follows[at].sent(version);
+            Outcome::Applied { version, warnings } => {
+                self.cluster.operations.follows[index].mark_applied(version);
                 if !warnings.is_empty() {
-                    self.cluster.say_until_key(warnings.join("; "));
+                    self.cluster.show_sticky_toast(warnings.join("; "));
                 }
             }
-            Outcome::Refused(why) | Outcome::Outdated(why) => {
-                self.cluster.operations.follows[at].phase = Phase::Failed(why);
+            Outcome::Rejected(reason) | Outcome::Outdated(reason) => {
+                self.cluster.operations.follows[index].phase = Phase::Failed(reason);
             }
-            Outcome::Unknown(why) => {
-                self.cluster.operations.follows[at].phase = Phase::unknown(why);
+            Outcome::Unknown(reason) => {
+                self.cluster.operations.follows[index].phase = Phase::unknown(reason);
                 // The connection may have been restored before the write timed out.
-                if matches!(self.cluster.link.state, LinkState::Live { .. }) {
+                if matches!(self.cluster.connection.state, ConnectionState::Live { .. }) {
                     self.cluster.read_back();
                 }
             }
             Outcome::Conflict(document) => {
-                let follow = self.cluster.operations.follows.remove(at);
-                let change = follow.step().change_again(&document);
+                let follow = self.cluster.operations.follows.remove(index);
+                let change = follow.step().rebased_change(&document);
                 let plan = self.cluster.plan(std::slice::from_ref(&document), &change);
                 let notice = format!(
                     "{} has changed since it was read, so nothing was applied. New plan:",
                     follow.name
                 );
                 if plan.is_empty() {
-                    self.cluster.say_until_key(format!(
+                    self.cluster.show_sticky_toast(format!(
                         "{notice} nothing left to do ({})",
-                        super::refusals(&plan.refused)
+                        super::join_reasons(&plan.skipped)
                     ));
                 } else {
                     // Reopen the editor below the plan so that the user does not have to retype

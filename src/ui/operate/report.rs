@@ -6,76 +6,79 @@ use crate::{
     cluster::{TaskId, Timestamp},
     logs::ansi::plain_text,
     session::{Command, LogFrame},
-    text::count,
+    text::pluralize,
     triage::{
-        incident::{Incident, LogEnds, no_log, witnesses},
+        incident::{Incident, LogTails, evidence_tasks, logs_unavailable_reason},
         rank,
     },
-    ui::app::{Effect, cluster::Cluster, link::LinkState},
+    ui::app::{Effect, cluster::Cluster, connection::ConnectionState},
 };
 
 const SECOND: i64 = 1_000_000_000;
 /// The period that a report covers.
-const HOUR: i64 = 3_600 * SECOND;
+const REPORT_PERIOD: i64 = 3_600 * SECOND;
 /// How long to wait for the logs.
-const PATIENCE: i64 = 5 * SECOND;
+const LOG_TIMEOUT: i64 = 5 * SECOND;
 
 /// A report that is waiting for logs.
 #[derive(Debug)]
 pub(in crate::ui) struct PendingReport {
     missing: Vec<TaskId>,
-    ends: LogEnds,
-    until: Timestamp,
+    log_tails: LogTails,
+    deadline: Timestamp,
 }
 
 impl Cluster {
     /// Requests the logs of the affected tasks, then writes the incident report to a new file.
     pub(in crate::ui) fn report(&mut self) {
         if self.operations.report.is_some() {
-            return self.say("a report is already being written");
+            return self.show_toast("a report is already being written");
         }
         let store = &self.model.store;
-        let mut ends = LogEnds::new();
-        let mut missing = witnesses(store, self.problems());
-        missing.retain(|task| match no_log(store, task) {
-            Some(why) => {
-                ends.insert(task.clone(), Err(why));
+        let mut log_tails = LogTails::new();
+        let mut missing = evidence_tasks(store, self.problems());
+        missing.retain(|task| match logs_unavailable_reason(store, task) {
+            Some(reason) => {
+                log_tails.insert(task.clone(), Err(reason));
                 false
             }
             None => true,
         });
         if !self.is_live() {
-            ends.extend(
+            log_tails.extend(
                 missing.drain(..).map(|task| (task, Err("no manager is reachable".into()))),
             );
         }
         for task in &missing {
-            self.command(Command::LastLines(task.clone()));
+            self.send_command(Command::LastLines(task.clone()));
         }
         if !missing.is_empty() {
-            self.say(format!("reading {} for the report…", count(missing.len(), "log", "logs")));
+            self.show_toast(format!(
+                "reading {} for the report…",
+                pluralize(missing.len(), "log", "logs")
+            ));
         }
-        let until = self.now.shifted(PATIENCE);
-        self.operations.report = Some(PendingReport { missing, ends, until });
+        let deadline = self.now.add_nanos(LOG_TIMEOUT);
+        self.operations.report = Some(PendingReport { missing, log_tails, deadline });
         self.write_report();
     }
 
     /// Adds the last log lines of `task` to the pending report.
-    pub(in crate::ui) fn take_log_end(
+    pub(in crate::ui) fn handle_log_tail(
         &mut self,
         task: &TaskId,
         lines: &Result<Vec<LogFrame>, String>,
     ) {
         let Some(report) = &mut self.operations.report else { return };
-        if let Some(at) = report.missing.iter().position(|missing| missing == task) {
-            report.missing.swap_remove(at);
+        if let Some(index) = report.missing.iter().position(|missing| missing == task) {
+            report.missing.swap_remove(index);
             let lines = lines
                 .as_ref()
                 .map(|frames| {
                     frames.iter().filter_map(|f| Some((f.at?, plain_text(&f.text)))).collect()
                 })
                 .map_err(Clone::clone);
-            report.ends.insert(task.clone(), lines);
+            report.log_tails.insert(task.clone(), lines);
         }
         self.write_report();
     }
@@ -86,20 +89,22 @@ impl Cluster {
         let Some(mut report) = self
             .operations
             .report
-            .take_if(|report| report.missing.is_empty() || now >= report.until)
+            .take_if(|report| report.missing.is_empty() || now >= report.deadline)
         else {
             return;
         };
         for task in report.missing.drain(..) {
-            report.ends.insert(task, Err("timed out after 5s".into()));
+            report.log_tails.insert(task, Err("timed out after 5s".into()));
         }
-        let link = match &self.link.state {
-            LinkState::Live { .. } if self.is_live() => None,
-            LinkState::Lost { .. } => self.why_lost().map(|why| format!("lost: {why}")),
+        let connection_status = match &self.connection.state {
+            ConnectionState::Live { .. } if self.is_live() => None,
+            ConnectionState::Lost { .. } => {
+                self.disconnect_reason().map(|reason| format!("lost: {reason}"))
+            }
             _ => Some("not responding: this report may be out of date".into()),
         };
         let now = self.model.now;
-        let endpoint = self.link.through.clone().unwrap_or_default();
+        let endpoint = self.connection.last_endpoint.clone().unwrap_or_default();
         // The report is read later, so rank the problems without favoring new ones.
         let mut problems = self.problems().to_vec();
         rank(&mut problems);
@@ -109,18 +114,20 @@ impl Cluster {
             store: &self.model.store,
             problems: &problems,
             now,
-            skew: self.link.skew,
-            since: now.shifted(-HOUR),
-            link: link.as_deref(),
-            logs: &report.ends,
+            skew: self.connection.skew,
+            since: now.add_nanos(-REPORT_PERIOD),
+            connection_status: connection_status.as_deref(),
+            logs: &report.log_tails,
         };
-        let (path, text) = (self.settings.folder.join(incident.file_name()), incident.markdown());
-        let done = format!("saved a report of the last hour to {}", self.shown_path(&path));
-        self.effects.push(Effect::Write { path, text, fresh: true, done });
+        let (path, text) =
+            (self.settings.working_dir.join(incident.file_name()), incident.markdown());
+        let success_message =
+            format!("saved a report of the last hour to {}", self.display_path(&path));
+        self.effects.push(Effect::Write { path, text, create_new: true, success_message });
     }
 
     /// Formats `path` with the home directory abbreviated to `~`.
-    pub(in crate::ui) fn shown_path(&self, path: &std::path::Path) -> String {
+    pub(in crate::ui) fn display_path(&self, path: &std::path::Path) -> String {
         let in_home = self.settings.home.as_ref().and_then(|home| path.strip_prefix(home).ok());
         in_home
             .map_or_else(|| path.to_owned(), |rest| PathBuf::from("~").join(rest))

@@ -4,10 +4,10 @@
 use crate::{
     action::plan::{ApprovedShell, ShellPlan},
     cluster::{Subject, TaskId},
-    session::{ShellEnd, ShellFact, ShellFault, ShellLink, ShellNews, Token},
+    session::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind, Token},
     ui::{
-        app::{Effect, cluster::Cluster, message::ShellOver, workspace::Workspace},
-        popup::{Operate, Popup, ShellBox, Waiting},
+        app::{Effect, cluster::Cluster, message::ShellExit, workspace::Workspace},
+        popup::{Operate, Popup, ShellPopup, Waiting},
     },
 };
 
@@ -15,39 +15,41 @@ const NO_SHELL: &str = "This container has no shell. You can start a debug conta
 
 impl Workspace<'_> {
     /// Asks whether to start a shell in the selected task.
-    pub(in crate::ui) fn ask_selected_shell(&mut self) {
-        self.ask_shell_for(self.below().subject());
+    pub(in crate::ui) fn confirm_shell_in_selection(&mut self) {
+        self.confirm_shell_for(self.view_state().subject());
     }
 
     /// Asks whether to start a shell in the task that `subject` stands for.
-    pub(in crate::ui) fn ask_shell_for(&mut self, subject: Option<Subject>) {
+    pub(in crate::ui) fn confirm_shell_for(&mut self, subject: Option<Subject>) {
         match subject.and_then(|subject| self.cluster.model.task_of(&subject)) {
-            Some(id) => self.ask_shell(&id),
-            None => self
-                .cluster
-                .say("Select a running task to open a shell. Enter on a service lists its tasks."),
+            Some(id) => self.confirm_shell(&id),
+            None => self.cluster.show_toast(
+                "Select a running task to open a shell. Enter on a service lists its tasks.",
+            ),
         }
     }
 
-    pub(in crate::ui) fn ask_shell_in(&mut self, id: &TaskId) {
+    pub(in crate::ui) fn confirm_shell_in(&mut self, id: &TaskId) {
         let Some(grant) = self.cluster.settings.shell.as_ref() else {
-            return self.cluster.say("read-only: running commands in containers is disabled");
+            return self
+                .cluster
+                .show_toast("read-only: running commands in containers is disabled");
         };
         let store = self.cluster.model.live();
         let Some(task) = store.task(id) else {
-            return self.cluster.say("this task no longer exists");
+            return self.cluster.show_toast("this task no longer exists");
         };
         match ShellPlan::new(grant, task, Vec::new(), store) {
-            Ok(plan) => self.popups.push(Popup::Shell(Box::new(ShellBox::new(plan, None)))),
-            Err(why) => self.cluster.say(why),
+            Ok(plan) => self.popups.push(Popup::Shell(Box::new(ShellPopup::new(plan, None)))),
+            Err(reason) => self.cluster.show_toast(reason),
         }
     }
 
     pub(in crate::ui) fn start_approved_shell(&mut self, approved: ApprovedShell) {
-        let token = self.cluster.token();
+        let token = self.cluster.new_token();
         let plan = approved.plan().clone();
-        let what = format!("a shell in {} on {}", plan.name, plan.host);
-        self.popups.push(Popup::Waiting(Waiting { token, what, verb: "Starting" }));
+        let description = format!("a shell in {} on {}", plan.name, plan.host);
+        self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Starting" }));
         self.cluster.operations.shell = Some((token, plan));
         self.cluster.effects.push(Effect::Shell(self.cluster.no, token, Box::new(approved)));
     }
@@ -57,7 +59,7 @@ impl Workspace<'_> {
     pub(in crate::ui) fn shell_started(
         &mut self,
         token: Token,
-        started: Result<ShellLink, ShellFault>,
+        started: Result<ShellHandle, ShellError>,
     ) {
         let Some((_, plan)) = self.cluster.operations.shell.take_if(|(t, _)| *t == token) else {
             return;
@@ -67,42 +69,44 @@ impl Workspace<'_> {
             self.popups.pop();
         }
         match started {
-            Ok(link) => {
-                self.cluster.effects.push(Effect::HandOver(self.cluster.no, Box::new(link)));
+            Ok(connection) => {
+                self.cluster.effects.push(Effect::HandOver(self.cluster.no, Box::new(connection)));
             }
-            Err(ShellFault::NoShell(images)) => {
-                let plan = plan.beside(&images);
-                self.popups.push(Popup::Shell(Box::new(ShellBox::new(plan, Some(NO_SHELL)))));
+            Err(ShellError::NoShell(images)) => {
+                let plan = plan.debug_image(&images);
+                self.popups.push(Popup::Shell(Box::new(ShellPopup::new(plan, Some(NO_SHELL)))));
             }
-            Err(fault) => self.cluster.notice(fault.to_string()),
+            Err(error) => self.cluster.show_warning(error.to_string()),
         }
     }
 }
 
 impl Cluster {
     /// Reports how a shell ended.
-    pub(in crate::ui) fn shell_over(&mut self, ShellOver { name, end }: ShellOver) {
-        let said = match end {
-            ShellEnd::Exited(Some(code)) => {
-                return self.say(format!("{name}: the shell exited with code {code}"));
+    pub(in crate::ui) fn handle_shell_exit(&mut self, ShellExit { name, end }: ShellExit) {
+        let message = match end {
+            ShellOutcome::Exited(Some(code)) => {
+                return self.show_toast(format!("{name}: the shell exited with code {code}"));
             }
-            ShellEnd::Exited(None) => {
+            ShellOutcome::Exited(None) => {
                 format!("{name}: the shell ended because its container stopped")
             }
-            ShellEnd::NotStarted(why) => format!("{name}: {why}"),
-            ShellEnd::Lost(why) => format!("{name}: lost the connection to the shell: {why}"),
-            ShellEnd::Left => {
-                return self.say(format!("{name}: disconnected, stopping the shell"));
+            ShellOutcome::NotStarted(reason) => format!("{name}: {reason}"),
+            ShellOutcome::Lost(reason) => {
+                format!("{name}: lost the connection to the shell: {reason}")
+            }
+            ShellOutcome::Terminated => {
+                return self.show_toast(format!("{name}: disconnected, stopping the shell"));
             }
         };
-        self.notice(said);
+        self.show_warning(message);
     }
 
     /// Shows a notice for a shell event, such as a failed cleanup.
-    pub(in crate::ui) fn shell_news(&mut self, news: &ShellNews) {
-        self.notice(match &news.what {
-            ShellFact::Left(_) => format!("{news}; skep will keep trying"),
-            _ => news.to_string(),
+    pub(in crate::ui) fn handle_shell_event(&mut self, event: &ShellWarning) {
+        self.show_warning(match &event.kind {
+            ShellWarningKind::CleanupFailed(_) => format!("{event}; skep will keep trying"),
+            _ => event.to_string(),
         });
     }
 }

@@ -3,57 +3,57 @@
 
 use crate::{
     action::{
-        follow::{Phase, StackFollow, is_changed_secret},
+        follow::{Phase, StackTracker, is_changed_secret},
         plan::{ApprovedStack, Change, NodeChange, Recording, StackPlan, Step, Target},
     },
     cluster::{StackDeploy, Subject},
     session::{Command, DeployedFiles, Outcome, StackRequest, Token},
     ui::{
-        app::{cluster::Cluster, settings::StackWish, workspace::Workspace},
-        input::{availability::removable, line_editor::LineEditor, stack_line::StackLine},
-        operate::under_way::StackUnderWay,
-        popup::{Asking, Operate, Popup, StackBox, StackPrompt, Waiting},
+        app::{cluster::Cluster, settings::StackPlanOptions, workspace::Workspace},
+        input::{availability::removal_target, deploy_args::DeployArgs, line_editor::LineEditor},
+        operate::operations::StackOperation,
+        popup::{Operate, Popup, PromptKind, StackPlanPopup, StackPrompt, Waiting},
         screen::kinds::View,
     },
 };
 
-const ONE: &str = "Select a single stack. Esc clears the marks.";
+const SINGLE_STACK_HINT: &str = "Select a single stack. Esc clears the marks.";
 /// The usage of the palette's stack commands.
-const COMMANDS: &str = "stack deploy FILE… [NAME], stack plan FILE… [NAME], stack rm NAME";
+const USAGE: &str = "stack deploy FILE… [NAME], stack plan FILE… [NAME], stack rm NAME";
 
 impl Workspace<'_> {
     /// Redeploys the selected stack, or prompts for an image if services are selected.
     pub(in crate::ui) fn update_selected(&mut self) {
-        match self.below().chosen().as_slice() {
+        match self.view_state().action_targets().as_slice() {
             [Subject::Stack(name)] if !name.is_empty() => {
                 let name = name.to_string();
-                self.ask_files(Some(&name));
+                self.prompt_for_files(Some(&name));
             }
-            [Subject::Stack(_), _, ..] => self.cluster.say(ONE),
-            [] if self.screens.focus() == View::Stacks => self.ask_files(None),
-            _ => self.ask(Asking::Image),
+            [Subject::Stack(_), _, ..] => self.cluster.show_toast(SINGLE_STACK_HINT),
+            [] if self.screens.focus() == View::Stacks => self.prompt_for_files(None),
+            _ => self.prompt_for_selection(PromptKind::Image),
         }
     }
 
     /// Plans the removal of the marked objects, or of the one under the cursor.
     pub(in crate::ui) fn remove_selected(&mut self) {
-        match self.below().chosen().as_slice() {
+        match self.view_state().action_targets().as_slice() {
             [Subject::Stack(name)] if name.is_empty() => {
-                self.cluster.say("these services don't belong to a stack");
+                self.cluster.show_toast("these services don't belong to a stack");
             }
             [Subject::Stack(name)] => {
                 let name = name.to_string();
                 self.remove_stack(name);
             }
-            [Subject::Stack(_), _, ..] => self.cluster.say(ONE),
-            [] => self.cluster.say("nothing is selected to remove"),
+            [Subject::Stack(_), _, ..] => self.cluster.show_toast(SINGLE_STACK_HINT),
+            [] => self.cluster.show_toast("nothing is selected to remove"),
             [Subject::Node(_), ..] => self.plan_node(NodeChange::Remove),
-            chosen => {
-                let targets: Vec<Target> = chosen.iter().filter_map(removable).collect();
+            selection => {
+                let targets: Vec<Target> = selection.iter().filter_map(removal_target).collect();
                 if targets.is_empty() {
-                    return self.cluster.say("this can't be removed from here");
+                    return self.cluster.show_toast("this can't be removed from here");
                 }
-                let names = self.cluster.names_of_targets(&targets);
+                let names = self.cluster.targets_label(&targets);
                 self.read_and_plan(targets, &names, Change::Remove);
             }
         }
@@ -61,63 +61,67 @@ impl Workspace<'_> {
 
     fn remove_stack(&mut self, name: String) {
         let request = StackRequest::Removal(name);
-        self.plan_stack(StackWish::new(request));
+        self.plan_stack(StackPlanOptions::new(request));
     }
 
     /// Plans the rollback of the most recent deploy that can be rolled back.
-    pub(in crate::ui) fn undo_stack(&mut self) {
-        let failed = self.cluster.operations.stack_to_undo();
-        let Some((stack, written)) =
-            failed.and_then(|one| Some((one.follow.stack.clone(), one.follow.to_undo()?.clone())))
-        else {
+    pub(in crate::ui) fn roll_back_deploy(&mut self) {
+        let failed = self.cluster.operations.stack_to_roll_back();
+        let Some((stack, written)) = failed.and_then(|operation| {
+            Some((operation.follow.stack.clone(), operation.follow.undoable_objects()?.clone()))
+        }) else {
             return;
         };
-        let request = StackRequest::WayBack(stack, written);
-        self.plan_stack(StackWish::new(request));
+        let request = StackRequest::Undo(stack, written);
+        self.plan_stack(StackPlanOptions::new(request));
     }
 
     /// Runs a `stack` palette command. Returns `None` if `rest` does not start with a known verb.
     pub(in crate::ui) fn stack_command(&mut self, rest: &str) -> Option<Result<(), String>> {
         let (verb, rest) = rest.split_once(' ').unwrap_or((rest, ""));
         let rest = rest.trim();
-        let is_to_do = match verb {
+        let can_apply = match verb {
             "plan" => false,
             "deploy" | "rm" => true,
             _ => return None,
         };
-        if is_to_do && self.cluster.is_read_only() {
+        if can_apply && self.cluster.is_read_only() {
             return Some(Err("read-only: changes are disabled".into()));
         }
         if verb == "rm" {
             if rest.is_empty() {
-                return Some(Err(format!("Missing stack name. Usage: {COMMANDS}")));
+                return Some(Err(format!("Missing stack name. Usage: {USAGE}")));
             }
             self.popups.pop();
             self.remove_stack(rest.to_owned());
             return Some(Ok(()));
         }
-        let line = match StackLine::parse(rest, false) {
+        let line = match DeployArgs::parse(rest, false) {
             Ok(line) => line,
-            Err(why) => return Some(Err(why)),
+            Err(reason) => return Some(Err(reason)),
         };
         self.popups.pop();
         if line.files.is_empty() {
-            self.ask_files(line.name.as_deref());
+            self.prompt_for_files(line.name.as_deref());
             if let Some(Popup::StackFiles(prompt)) = self.popups.last_mut() {
-                prompt.is_to_do = is_to_do;
+                prompt.can_apply = can_apply;
             }
             return Some(Ok(()));
         }
-        let mut prompt = StackPrompt::new(None, LineEditor::with(rest));
-        prompt.is_to_do = is_to_do;
+        let mut prompt = StackPrompt::new(None, LineEditor::with_text(rest));
+        prompt.can_apply = can_apply;
         // Without a stack name, the prompt stays open and suggests the directory's name.
-        let request = line.request(None, self.cluster.settings.folders());
+        let request = line.request(None, self.cluster.settings.base_dirs());
         let request = request.ok().filter(|_| line.name.is_some());
-        prompt.is_passed = request.is_some();
+        prompt.is_from_command = request.is_some();
         self.popups.push(Popup::StackFiles(prompt));
         if let Some(request) = request {
-            let is_careful = line.canary;
-            self.plan_stack(StackWish { is_to_do, is_careful, ..StackWish::new(request) });
+            let is_canary = line.canary;
+            self.plan_stack(StackPlanOptions {
+                can_apply,
+                is_canary,
+                ..StackPlanOptions::new(request)
+            });
         }
         Some(Ok(()))
     }
@@ -128,8 +132,8 @@ impl Workspace<'_> {
         token: Token,
         recorded: Result<Box<Recording>, String>,
     ) {
-        let asked = self.cluster.operations.stack_plan.take_if(|(t, _)| *t == token);
-        let Some((_, wish)) = asked else { return };
+        let pending = self.cluster.operations.stack_plan.take_if(|(t, _)| *t == token);
+        let Some((_, options)) = pending else { return };
         if matches!(self.popups.last(), Some(Popup::Waiting(Waiting { token: t, .. })) if *t == token)
         {
             self.popups.pop();
@@ -139,24 +143,25 @@ impl Workspace<'_> {
             _ => None,
         };
         match (recorded, prompt) {
-            (Err(why), Some(prompt)) => {
-                (prompt.waiting, prompt.error, prompt.is_passed) = (None, Some(why), false);
+            (Err(reason), Some(prompt)) => {
+                (prompt.waiting, prompt.error, prompt.is_from_command) =
+                    (None, Some(reason), false);
             }
-            (Err(why), None) => self.cluster.notice(why),
+            (Err(reason), None) => self.cluster.show_warning(reason),
             (Ok(recording), prompt) => {
                 // If the user typed in the prompt, it stays below the plan so that Esc returns to
                 // it.
                 match prompt {
-                    Some(prompt) if prompt.is_passed => drop(self.popups.pop()),
+                    Some(prompt) if prompt.is_from_command => drop(self.popups.pop()),
                     Some(prompt) => prompt.waiting = None,
                     None => {}
                 }
-                let is_to_do = wish.is_to_do;
-                let shown = StackBox::new(self.cluster, *recording, wish);
-                if is_to_do && !shown.plan.has_changes() {
-                    self.cluster.keep_unchanged(&shown.plan);
+                let can_apply = options.can_apply;
+                let popup = StackPlanPopup::new(self.cluster, *recording, options);
+                if can_apply && !popup.plan.has_changes() {
+                    self.cluster.store_unchanged_specs(&popup.plan);
                 }
-                self.popups.push(Popup::StackPlan(Box::new(shown)));
+                self.popups.push(Popup::StackPlan(Box::new(popup)));
             }
         }
     }
@@ -164,75 +169,79 @@ impl Workspace<'_> {
     /// Handles the outcome of one step of a stack plan.
     pub(in crate::ui) fn stack_outcome(&mut self, target: &Target, outcome: Outcome) {
         let stacks = &self.cluster.operations.stacks;
-        let Some(at) = stacks.iter().position(|one| one.follow.expects(target)) else { return };
-        let (begun, step) = (stacks[at].follow.begun, stacks[at].follow.next_step().cloned());
+        let Some(index) = stacks.iter().position(|operation| operation.follow.expects(target))
+        else {
+            return;
+        };
+        let (started_at, step) =
+            (stacks[index].follow.started_at, stacks[index].follow.next_step().cloned());
         if let Some(step) = &step {
-            self.cluster.note_outcome(begun, step, &outcome);
+            self.cluster.record_outcome(started_at, step, &outcome);
         }
-        let one = &mut self.cluster.operations.stacks[at];
+        let operation = &mut self.cluster.operations.stacks[index];
         match outcome {
-            Outcome::Taken { version, warnings } => {
-                one.follow.taken(version);
+            Outcome::Applied { version, warnings } => {
+                operation.follow.mark_applied(version);
                 if !warnings.is_empty() {
-                    self.cluster.say_until_key(warnings.join("; "));
+                    self.cluster.show_sticky_toast(warnings.join("; "));
                 }
             }
-            Outcome::Refused(why) => {
-                let is_first = one.follow.stopped.is_none();
-                match step.filter(|step| is_first && is_changed_secret(step, &why)) {
-                    Some(step) => self.rotate_secret(at, &step),
-                    None => one.follow.failed(why),
+            Outcome::Rejected(reason) => {
+                let is_first = operation.follow.stopped.is_none();
+                match step.filter(|step| is_first && is_changed_secret(step, &reason)) {
+                    Some(step) => self.rotate_secret(index, &step),
+                    None => operation.follow.mark_failed(reason),
                 }
             }
-            Outcome::Unknown(why) => one.follow.unknown(why),
+            Outcome::Unknown(reason) => operation.follow.mark_unknown(reason),
             Outcome::Conflict(document) => {
-                one.follow.failed("the object has changed since it was read".into());
-                self.plan_again(
+                operation.follow.mark_failed("the object has changed since it was read".into());
+                self.replan_stack(
                     target,
                     &format!("{} has changed since it was read", document.name),
                 );
             }
-            Outcome::Outdated(why) => {
-                one.follow.failed(why.clone());
-                self.plan_again(target, &why);
+            Outcome::Outdated(reason) => {
+                operation.follow.mark_failed(reason.clone());
+                self.replan_stack(target, &reason);
             }
         }
     }
 
     /// Stops the deploy at a secret whose file has changed, and plans a deploy that rotates the
     /// secret.
-    fn rotate_secret(&mut self, at: usize, step: &Step) {
-        let (name, one) = (&step.name, &mut self.cluster.operations.stacks[at]);
-        one.follow.failed(format!(
+    fn rotate_secret(&mut self, index: usize, step: &Step) {
+        let (name, operation) = (&step.name, &mut self.cluster.operations.stacks[index]);
+        operation.follow.mark_failed(format!(
             "secrets are immutable. Deploy with --rotate-secret {name} to create a new version."
         ));
-        if let StackRequest::Deploy(_, rotation) = &mut one.request {
+        if let StackRequest::Deploy(_, rotation) = &mut operation.request {
             rotation.secrets.push(name.clone());
-            let said =
+            let message =
                 format!("The file for secret {name} has changed, so a new version is needed");
-            self.plan_again(&step.target, &said);
+            self.replan_stack(&step.target, &message);
         }
     }
 
     /// Plans a stack operation again after it stopped at `target`.
-    fn plan_again(&mut self, target: &Target, why: &str) {
+    fn replan_stack(&mut self, target: &Target, reason: &str) {
         let operations = &self.cluster.operations;
         // Don't replace a plan that the user is waiting for.
         if operations.stack_plan.is_some() {
             return;
         }
-        let stopped = |one: &&StackUnderWay| one.follow.stopped_at(target);
-        let Some(one) = operations.stacks.iter().find(stopped) else { return };
-        let (written, all) = one.follow.written();
-        let notice = format!("{why}. Applied {written} of {all} steps. New plan:");
-        let is_deploy = matches!(one.request, StackRequest::Deploy(..));
-        let is_careful = is_deploy && one.follow.is_careful();
-        let wish = StackWish::new(one.request.clone());
-        self.plan_stack(StackWish { notice: Some(notice), is_careful, ..wish });
+        let stopped = |operation: &&StackOperation| operation.follow.stopped_at(target);
+        let Some(operation) = operations.stacks.iter().find(stopped) else { return };
+        let (written, total) = operation.follow.write_progress();
+        let notice = format!("{reason}. Applied {written} of {total} steps. New plan:");
+        let is_deploy = matches!(operation.request, StackRequest::Deploy(..));
+        let is_canary = is_deploy && operation.follow.is_canary();
+        let options = StackPlanOptions::new(operation.request.clone());
+        self.plan_stack(StackPlanOptions { notice: Some(notice), is_canary, ..options });
     }
 
     /// Returns an error message if a write to one of `targets` is already in flight.
-    fn is_busy_with(&self, targets: &[Target]) -> Option<String> {
+    fn busy_message(&self, targets: &[Target]) -> Option<String> {
         let sending = self.cluster.operations.follows.iter().filter(|f| f.phase == Phase::Sending);
         let busy = sending.into_iter().find(|follow| targets.contains(&follow.target));
         busy.map(|follow| format!("nothing was sent: {} is already being updated", follow.name))
@@ -242,114 +251,120 @@ impl Workspace<'_> {
 impl Cluster {
     /// Returns the files and options of the stack's last deploy, as the user would type them.
     fn last_files(&self, stack: Option<&str>) -> String {
-        let known = &self.remembered.files;
-        let known = stack.and_then(|stack| known.iter().find(|one| one.stack == stack));
-        known.map(|last| StackLine::format(last, self.settings.folders())).unwrap_or_default()
+        let last_deploys = &self.popup_memory.files;
+        let last_deploys =
+            stack.and_then(|stack| last_deploys.iter().find(|files| files.stack == stack));
+        last_deploys
+            .map(|last| DeployArgs::format(last, self.settings.base_dirs()))
+            .unwrap_or_default()
     }
 
     /// Records the specs that already match the Compose files as deployed, for a plan without
     /// changes.
-    fn keep_unchanged(&mut self, plan: &StackPlan) {
-        let at = self.now.shifted(self.link.skew);
-        let deploy = StackDeploy { at, who: Some(self.settings.who.as_str().into()) };
+    fn store_unchanged_specs(&mut self, plan: &StackPlan) {
+        let now = self.now.add_nanos(self.connection.skew);
+        let deploy = StackDeploy { at: now, who: Some(self.settings.user.as_str().into()) };
         let specs = plan.unchanged_services(&deploy);
         if !self.is_read_only() && !specs.is_empty() {
-            self.command(Command::KeepSpecs(specs));
+            self.send_command(Command::StoreSpecs(specs));
         }
         if let Some(undone) = plan.undone.clone().filter(|_| !self.is_read_only()) {
-            self.command(Command::KeepUndone(undone));
+            self.send_command(Command::StoreUndoneDeploy(undone));
         }
     }
 }
 
 impl Workspace<'_> {
-    pub(in crate::ui) fn ask_for_files(&mut self, stack: Option<&str>) {
+    pub(in crate::ui) fn prompt_for_files(&mut self, stack: Option<&str>) {
         let line = self.cluster.last_files(stack);
-        let prompt = StackPrompt::new(stack, LineEditor::with(&line));
+        let prompt = StackPrompt::new(stack, LineEditor::with_text(&line));
         self.popups.push(Popup::StackFiles(prompt));
         if stack.is_some() {
-            self.cluster.command(Command::DeployedFiles);
+            self.cluster.send_command(Command::DeployedFiles);
         }
     }
 
     /// Stores the files of each stack's last deploy, which may have come from another skep process.
     /// An open prompt is updated with them unless the user has edited it.
-    pub(in crate::ui) fn deployed_files(&mut self, files: Vec<DeployedFiles>) {
+    pub(in crate::ui) fn handle_deployed_files(&mut self, files: Vec<DeployedFiles>) {
         let prompt = match self.popups.last_mut() {
             Some(Popup::StackFiles(prompt)) if prompt.waiting.is_none() => Some(prompt),
             _ => None,
         };
-        let offers = |one: &&mut StackPrompt, cluster: &Cluster| {
+        let is_unedited = |one: &&mut StackPrompt, cluster: &Cluster| {
             one.input.text() == cluster.last_files(one.stack.as_deref())
         };
-        let prompt = prompt.filter(|one| one.stack.is_some() && offers(one, self.cluster));
-        self.cluster.remembered.files = files;
+        let prompt = prompt.filter(|one| one.stack.is_some() && is_unedited(one, self.cluster));
+        self.cluster.popup_memory.files = files;
         if let Some(prompt) = prompt {
-            prompt.input = LineEditor::with(&self.cluster.last_files(prompt.stack.as_deref()));
+            prompt.input = LineEditor::with_text(&self.cluster.last_files(prompt.stack.as_deref()));
         }
     }
 
-    pub(in crate::ui) fn record_stack(&mut self, wish: StackWish) {
-        let token = self.cluster.token();
+    pub(in crate::ui) fn record_stack(&mut self, options: StackPlanOptions) {
+        let token = self.cluster.new_token();
         match self.popups.last_mut() {
             Some(Popup::StackFiles(prompt)) => prompt.waiting = Some(token),
             // An automatic replan must not take keyboard focus until the plan is ready.
-            _ if wish.notice.is_some() => {}
+            _ if options.notice.is_some() => {}
             _ => {
-                let what = format!("stack {}", wish.request.stack());
-                self.popups.push(Popup::Waiting(Waiting { token, what, verb: "Reading" }));
+                let description = format!("stack {}", options.request.stack());
+                self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Reading" }));
             }
         }
-        self.cluster.command(Command::RecordStack(token, wish.request.clone()));
-        self.cluster.operations.stack_plan = Some((token, wish));
+        self.cluster.send_command(Command::RecordStack(token, options.request.clone()));
+        self.cluster.operations.stack_plan = Some((token, options));
     }
 
-    pub(in crate::ui) fn end_recording(&mut self) {
+    pub(in crate::ui) fn cancel_recording(&mut self) {
         self.cluster.operations.stack_plan = None;
-        self.cluster.command(Command::StopRecording);
+        self.cluster.send_command(Command::StopRecording);
     }
 
     /// Sends an approved stack plan and tracks it as a single action.
     pub(in crate::ui) fn send_stack(&mut self, approved: ApprovedStack, request: StackRequest) {
-        let begun = self.cluster.now.shifted(self.cluster.link.skew);
+        let started_at = self.cluster.now.add_nanos(self.cluster.connection.skew);
         let stack = approved.plan().stack.clone();
         let steps = approved.plan().steps();
         let targets: Vec<Target> = steps.iter().map(|step| step.target.clone()).collect();
         let stacks = &self.cluster.operations.stacks;
-        let is_sent = |one: &&StackUnderWay| one.follow.stack == stack && !one.follow.is_sent();
-        let busy = self.is_busy_with(&targets).or_else(|| {
-            let one = stacks.iter().find(is_sent)?;
-            Some(format!("nothing was sent: {} is still in progress", one.follow.title))
+        let is_sending = |operation: &&StackOperation| {
+            operation.follow.stack == stack && !operation.follow.all_steps_finished()
+        };
+        let busy = self.busy_message(&targets).or_else(|| {
+            let operation = stacks.iter().find(is_sending)?;
+            Some(format!("nothing was sent: {} is still in progress", operation.follow.title))
         });
-        if let Some(why) = busy {
-            return self.cluster.notice(why);
+        if let Some(reason) = busy {
+            return self.cluster.show_warning(reason);
         }
-        if let Some(deployed) = request.deployed_files(approved.plan().watch().is_some()) {
-            let known = &mut self.cluster.remembered.files;
-            known.retain(|one| one.stack != stack);
-            known.insert(0, deployed.clone());
-            self.cluster.command(Command::KeepFiles(deployed));
+        if let Some(deployed) = request.deployed_files(approved.plan().monitor().is_some()) {
+            let last_deploys = &mut self.cluster.popup_memory.files;
+            last_deploys.retain(|operation| operation.stack != stack);
+            last_deploys.insert(0, deployed.clone());
+            self.cluster.send_command(Command::StoreFiles(deployed));
         }
-        let mut follow = StackFollow::new(
+        let mut follow = StackTracker::new(
             &stack,
-            request.title(approved.plan().watch().is_some()),
+            request.title(approved.plan().monitor().is_some()),
             steps,
-            begun,
+            started_at,
         );
-        let mut policies = approved.plan().own_policies();
+        let mut policies = approved.plan().original_policies();
         let operations = &mut self.cluster.operations;
-        if matches!(request, StackRequest::OwnPolicies { .. })
-            && let Some(earlier) = operations.stacks.iter().find(|one| one.follow.stack == stack)
+        if matches!(request, StackRequest::RestorePolicies { .. })
+            && let Some(earlier) =
+                operations.stacks.iter().find(|operation| operation.follow.stack == stack)
         {
-            follow.succeed(&earlier.follow);
+            follow.continue_from(&earlier.follow);
             policies.clone_from(&earlier.policies);
         }
         // Track only the most recent action on each object.
         operations.follows.retain(|follow| !targets.contains(&follow.target));
-        operations.stacks.retain(|one| one.follow.stack != stack);
-        operations.stacks.push(StackUnderWay { follow, request, policies });
+        operations.stacks.retain(|operation| operation.follow.stack != stack);
+        operations.stacks.push(StackOperation { follow, request, policies });
         self.popups.clear();
         self.screens.clear_marks();
-        self.cluster.command(Command::Deploy(Box::new(approved)));
+        self.cluster.send_command(Command::Deploy(Box::new(approved)));
     }
 }

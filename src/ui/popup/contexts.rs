@@ -10,119 +10,134 @@ use ratatui::{
 use crate::{
     config::Slot,
     ui::{
-        app::{Openable, cluster::Cluster, settings::Request},
-        chrome::{clear, frame_of},
-        popup::behaviour::{Behaviour, Reaction, lines_at, moved, title},
-        screen::below::Below,
+        app::{AvailableCluster, cluster::Cluster, settings::Request},
+        chrome::{clear, draw_border},
+        popup::behavior::{PopupBehavior, Reaction, draw_lines, move_cursor, title},
+        screen::screen_state::ScreenState,
         widget::text,
     },
 };
 
 /// Rows reserved for the full status of the selected entry.
-const DETAIL: u16 = 2;
+const DETAIL_ROWS: u16 = 2;
 
 /// The state of the context list.
 #[derive(Debug, Default)]
 pub struct Contexts {
     /// Index of the selected row.
-    at: usize,
+    selected: usize,
 }
 
-impl Behaviour for Contexts {
-    fn key(&mut self, key: &KeyEvent, below: Below<'_>) -> Reaction {
-        let all = &below.cluster.others.openable;
-        if let Some(at) = moved(key, self.at, all.len()) {
-            self.at = at;
+impl PopupBehavior for Contexts {
+    fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
+        let entries = &view_state.cluster.others.available_clusters;
+        if let Some(selected) = move_cursor(key, self.selected, entries.len()) {
+            self.selected = selected;
         }
         match key.code {
-            KeyCode::Esc | KeyCode::Char('q') => return Reaction::GivenUp,
+            KeyCode::Esc | KeyCode::Char('q') => return Reaction::Cancel,
             KeyCode::Enter => {
                 // Refuse to open an unreachable cluster, because it could not be closed again.
-                let one = all.get(self.at);
-                let one = one.filter(|one| {
-                    is_open(below.cluster, one) || !matches!(one.answer, Some(Err(_)))
+                let entry = entries.get(self.selected);
+                let entry = entry.filter(|entry| {
+                    is_open(view_state.cluster, entry)
+                        || !matches!(entry.probe_result, Some(Err(_)))
                 });
-                if let Some(no) = one.and_then(|one| one.no) {
-                    return Reaction::done_then(move |host| {
+                if let Some(no) = entry.and_then(|entry| entry.cluster_no) {
+                    return Reaction::close_and(move |host| {
                         host.cluster_mut().requests.push(Request::Open(no, None));
                     });
                 }
             }
             _ => {}
         }
-        Reaction::Stays
+        Reaction::Stay
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let cluster = below.cluster;
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let cluster = view_state.cluster;
         clear(cluster, frame, area);
-        let inner = frame_of(cluster, frame, area, title(cluster, "Contexts"), true);
+        let inner = draw_border(cluster, frame, area, title(cluster, "Contexts"), true);
         let keys = [("j k", "move"), ("Enter", "open"), ("Esc", "back")];
         let keys: Vec<Span<'_>> = keys
             .into_iter()
-            .flat_map(|(key, words)| {
-                let words = Span::styled(format!("{words} "), cluster.style(Slot::Dim));
-                [Span::styled(format!(" {key} "), cluster.style(Slot::Key)), words]
+            .flat_map(|(key, label)| {
+                let label = Span::styled(format!("{label} "), cluster.style(Slot::Dim));
+                [Span::styled(format!(" {key} "), cluster.style(Slot::Key)), label]
             })
             .collect();
-        let foot = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
-        frame.render_widget(Line::from(keys), foot);
-        let body = Rect { height: inner.height.saturating_sub(1 + DETAIL), ..inner };
-        let all = &cluster.others.openable;
-        if all.is_empty() {
-            let said =
+        let footer = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
+        frame.render_widget(Line::from(keys), footer);
+        let body = Rect { height: inner.height.saturating_sub(1 + DETAIL_ROWS), ..inner };
+        let entries = &cluster.others.available_clusters;
+        if entries.is_empty() {
+            let message =
                 "No other contexts. Add one with 'docker context create' or in the config file.";
-            return frame.render_widget(Line::styled(said, cluster.style(Slot::Dim)), body);
+            return frame.render_widget(Line::styled(message, cluster.style(Slot::Dim)), body);
         }
-        let wide = |of: fn(&Openable) -> &str, most: usize| {
-            all.iter().map(|one| text::width(&text::clean(of(one)))).max().unwrap_or(0).min(most)
+        let column_width = |field: fn(&AvailableCluster) -> &str, max: usize| {
+            entries
+                .iter()
+                .map(|entry| text::width(&text::clean(field(entry))))
+                .max()
+                .unwrap_or(0)
+                .min(max)
         };
         let width = body.width as usize;
-        let name = wide(|one| &one.name, 20);
-        let endpoint = wide(|one| &one.endpoint, (width / 3).max(16));
+        let name = column_width(|entry| &entry.name, 20);
+        let endpoint = column_width(|entry| &entry.endpoint, (width / 3).max(16));
         let rest = width.saturating_sub(2 + name + 2 + 6 + 2 + endpoint + 2);
         let rows = body.height as usize;
-        let from = (self.at + 1).saturating_sub(rows);
-        for (row, one) in all.iter().enumerate().skip(from).take(rows) {
-            let place = Rect { y: body.y + (row - from) as u16, height: 1, ..body };
-            if row == self.at {
-                frame.buffer_mut().set_style(place, cluster.style(Slot::Selected));
+        let from = (self.selected + 1).saturating_sub(rows);
+        for (row, entry) in entries.iter().enumerate().skip(from).take(rows) {
+            let row_area = Rect { y: body.y + (row - from) as u16, height: 1, ..body };
+            if row == self.selected {
+                frame.buffer_mut().set_style(row_area, cluster.style(Slot::Selected));
             }
-            let (said, slot) = state(cluster, one);
-            let cell = |said: &str, wide: usize| {
-                let said = text::clean(said);
-                let said = text::cut(&said, wide);
-                format!("{said}{}  ", " ".repeat(wide.saturating_sub(text::width(&said))))
+            let (message, slot) = status(cluster, entry);
+            let cell = |message: &str, column_width: usize| {
+                let message = text::clean(message);
+                let message = text::truncate(&message, column_width);
+                format!(
+                    "{message}{}  ",
+                    " ".repeat(column_width.saturating_sub(text::width(&message)))
+                )
             };
             let line = Line::from(vec![
-                Span::styled(if row == self.at { "› " } else { "  " }, cluster.style(Slot::Focus)),
-                Span::styled(cell(&one.name, name), cluster.style(Slot::Title)),
-                Span::styled(cell(one.source, 6), cluster.style(Slot::Dim)),
-                Span::styled(cell(&one.endpoint, endpoint), cluster.style(Slot::Dim)),
-                Span::styled(text::cut(&text::clean(said), rest).into_owned(), cluster.style(slot)),
+                Span::styled(
+                    if row == self.selected { "› " } else { "  " },
+                    cluster.style(Slot::Focus),
+                ),
+                Span::styled(cell(&entry.name, name), cluster.style(Slot::Title)),
+                Span::styled(cell(entry.source, 6), cluster.style(Slot::Dim)),
+                Span::styled(cell(&entry.endpoint, endpoint), cluster.style(Slot::Dim)),
+                Span::styled(
+                    text::truncate(&text::clean(message), rest).into_owned(),
+                    cluster.style(slot),
+                ),
             ]);
-            frame.render_widget(line, place);
+            frame.render_widget(line, row_area);
         }
-        let Some(one) = all.get(self.at) else { return };
-        let (said, slot) = state(cluster, one);
-        let said = text::clean(said);
-        let lines = text::wrapped(&said, width).take(DETAIL as usize);
+        let Some(entry) = entries.get(self.selected) else { return };
+        let (message, slot) = status(cluster, entry);
+        let message = text::clean(message);
+        let lines = text::wrap_words(&message, width).take(DETAIL_ROWS as usize);
         let lines = lines.map(|line| Line::styled(line.to_owned(), cluster.style(slot))).collect();
-        lines_at(frame, Rect { y: body.bottom(), height: DETAIL, ..inner }, lines);
+        draw_lines(frame, Rect { y: body.bottom(), height: DETAIL_ROWS, ..inner }, lines);
     }
 }
 
 /// Returns an entry's status text and its style slot.
-fn state<'o>(cluster: &Cluster, one: &'o Openable) -> (&'o str, Slot) {
-    match &one.answer {
-        _ if is_open(cluster, one) => ("open (Enter to switch)", Slot::Ok),
+fn status<'o>(cluster: &Cluster, entry: &'o AvailableCluster) -> (&'o str, Slot) {
+    match &entry.probe_result {
+        _ if is_open(cluster, entry) => ("open (Enter to switch)", Slot::Ok),
         None => ("checking…", Slot::Dim),
-        Some(Ok(said)) => (said, Slot::Text),
-        Some(Err(why)) => (why, Slot::Critical),
+        Some(Ok(message)) => (message, Slot::Text),
+        Some(Err(error)) => (error, Slot::Critical),
     }
 }
 
 /// Returns true if the entry's cluster is already open.
-fn is_open(cluster: &Cluster, one: &Openable) -> bool {
-    one.no.is_some_and(|no| cluster.no == no || cluster.others.open.contains(&no))
+fn is_open(cluster: &Cluster, entry: &AvailableCluster) -> bool {
+    entry.cluster_no.is_some_and(|no| cluster.no == no || cluster.others.open.contains(&no))
 }

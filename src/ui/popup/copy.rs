@@ -12,34 +12,34 @@ use crate::{
     ui::{
         app::Effect,
         chrome::popup,
-        popup::behaviour::{Behaviour, Reaction, lines_at, title},
-        screen::below::Below,
+        popup::behavior::{PopupBehavior, Reaction, draw_lines, title},
+        screen::screen_state::ScreenState,
         widget::text,
     },
 };
 
 /// The values that the copy menu offers.
 #[derive(Debug)]
-pub struct CopyChoice {
+pub struct CopyMenu {
     pub id: String,
     pub name: String,
 }
 
-impl Behaviour for CopyChoice {
-    fn key(&mut self, key: &KeyEvent, _: Below<'_>) -> Reaction {
+impl PopupBehavior for CopyMenu {
+    fn key(&mut self, key: &KeyEvent, _: ScreenState<'_>) -> Reaction {
         let chosen = match key.code {
             KeyCode::Char('i') => self.id.clone(),
             KeyCode::Char('n' | 'c') | KeyCode::Enter => self.name.clone(),
-            _ => return Reaction::GivenUp,
+            _ => return Reaction::Cancel,
         };
-        Reaction::done_then(move |host| {
-            host.cluster_mut().say(format!("copied {chosen}"));
+        Reaction::close_and(move |host| {
+            host.cluster_mut().show_toast(format!("copied {chosen}"));
             host.cluster_mut().effects.push(Effect::Copy(chosen));
         })
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, _: Rect) {
-        let cluster = below.cluster;
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
+        let cluster = view_state.cluster;
         let inner = popup(cluster, frame, 64, 4, title(cluster, "Copy"));
         let row = |key: &'static str, value: &str| {
             Line::from(vec![
@@ -47,6 +47,6 @@ impl Behaviour for CopyChoice {
                 Span::raw(text::clean(value).into_owned()),
             ])
         };
-        lines_at(frame, inner, vec![row("n", &self.name), row("i", &self.id)]);
+        draw_lines(frame, inner, vec![row("n", &self.name), row("i", &self.id)]);
     }
 }

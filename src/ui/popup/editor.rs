@@ -12,13 +12,13 @@ use serde_json::Value;
 use tui_textarea::{CursorMove, DataCursor, TextArea};
 
 use crate::{
-    action::plan::{Change, Document, EditError, Plan, from_yaml, mask_to_edit, to_yaml},
+    action::plan::{Change, Document, EditError, Plan, from_yaml, mask_for_editing, to_yaml},
     config::Slot,
     ui::{
-        chrome::{clear, frame_of},
-        input::actions::{Act, KeyContext},
-        popup::behaviour::{Behaviour, Reaction, is_ctrl_c, is_plain, title},
-        screen::below::Below,
+        chrome::{clear, draw_border},
+        input::actions::{ActionKind, KeyContext},
+        popup::behavior::{PopupBehavior, Reaction, is_ctrl_c, is_unmodified, title},
+        screen::screen_state::ScreenState,
         widget::text,
     },
 };
@@ -29,7 +29,7 @@ pub struct Editor {
     /// The service as it was fetched.
     pub document: Document,
     /// The unmasked spec from which hidden values are restored.
-    secrets_of: Value,
+    unmasked_spec: Value,
     /// The initial text, used to detect changes.
     pub original: String,
     /// The text area. Drawing mutates it to record the viewport size, which paging depends on.
@@ -37,34 +37,34 @@ pub struct Editor {
     /// The parse or validation error to display.
     pub error: Option<EditError>,
     /// True while the user is being asked whether to discard unsaved changes.
-    pub discarding: bool,
+    pub confirming_discard: bool,
 }
 
 impl Editor {
     pub(in crate::ui) fn new(document: Document) -> Self {
-        let mut shown = document.spec.clone();
-        mask_to_edit(&mut shown);
-        let original = to_yaml(&shown);
+        let mut masked = document.spec.clone();
+        mask_for_editing(&mut masked);
+        let original = to_yaml(&masked);
         let mut area = tui_textarea::TextArea::from(original.lines());
         area.set_tab_length(2);
-        let secrets_of = document.spec.clone();
+        let unmasked_spec = document.spec.clone();
         let area = area.into();
-        Self { document, secrets_of, original, area, error: None, discarding: false }
+        Self { document, unmasked_spec, original, area, error: None, confirming_discard: false }
     }
 
     /// Reopens an edit on top of a newer `document` after someone else changed the service.
     pub(in crate::ui) fn resume(document: Document, edited: Value) -> Self {
-        let typed = Self::new(Document { spec: edited, ..document.clone() });
-        Self { area: typed.area, secrets_of: typed.secrets_of, ..Self::new(document) }
+        let draft = Self::new(Document { spec: edited, ..document.clone() });
+        Self { area: draft.area, unmasked_spec: draft.unmasked_spec, ..Self::new(document) }
     }
 
     /// Shows the reason that no plan could be created as an error on line 1.
-    pub(in crate::ui) fn refuse(&mut self, message: String) {
+    pub(in crate::ui) fn show_error(&mut self, message: String) {
         self.error = Some(EditError { line: 1, message });
     }
 
     /// Inserts a newline and carries over the indentation, which is significant in YAML.
-    fn break_line(&mut self) {
+    fn insert_indented_newline(&mut self) {
         let area = self.area.get_mut();
         let DataCursor(row, column) = area.cursor();
         let line = area.lines().get(row).map_or("", String::as_str);
@@ -84,18 +84,18 @@ impl Editor {
     /// Parses the text and opens the resulting plan, or jumps to the first error.
     fn show_plan(&mut self) -> Reaction {
         let text = self.area.get_mut().lines().join("\n") + "\n";
-        match from_yaml(&text, &self.secrets_of) {
+        match from_yaml(&text, &self.unmasked_spec) {
             Err(error) => {
                 let line = error.line.saturating_sub(1) as u16;
                 self.area.get_mut().move_cursor(CursorMove::Jump(line, 0));
                 self.error = Some(error);
-                Reaction::Stays
+                Reaction::Stay
             }
             Ok(spec) => {
                 self.error = None;
                 let document = self.document.clone();
                 let change = Change::Spec(Box::new(spec));
-                Reaction::stays_then(move |host| {
+                Reaction::stay_and(move |host| {
                     let cluster = host.cluster_mut();
                     let plan = Plan::new(cluster.no, &[document], &change, cluster.model.live());
                     host.open_plan(plan, None);
@@ -107,7 +107,7 @@ impl Editor {
 
 /// Maps keys that jump to the start or end of the text, which the text area does not handle as
 /// expected. `top` is the first visible line.
-fn far(key: &KeyEvent, top: u16) -> Option<CursorMove> {
+fn jump_for_key(key: &KeyEvent, top: u16) -> Option<CursorMove> {
     let ctrl = key.modifiers.contains(KeyModifiers::CONTROL);
     match key.code {
         KeyCode::Home if ctrl => Some(CursorMove::Jump(0, 0)),
@@ -118,80 +118,81 @@ fn far(key: &KeyEvent, top: u16) -> Option<CursorMove> {
 }
 
 /// Scrolls back if paging down went past the last full page, without moving the cursor.
-fn end_with_text(area: &mut TextArea<'_>, height: u16) {
+fn clamp_scroll(area: &mut TextArea<'_>, height: u16) {
     let last = area.lines().len().saturating_sub(height.into());
-    let beyond = usize::from(area.scroll_offset().0).saturating_sub(last);
-    if beyond > 0 {
+    let overscroll = usize::from(area.scroll_offset().0).saturating_sub(last);
+    if overscroll > 0 {
         let DataCursor(row, column) = area.cursor();
-        area.scroll((-i16::try_from(beyond).unwrap_or(i16::MAX), 0));
+        area.scroll((-i16::try_from(overscroll).unwrap_or(i16::MAX), 0));
         area.move_cursor(CursorMove::Jump(row as u16, column as u16));
     }
 }
 
-impl Behaviour for Editor {
-    fn key(&mut self, key: &KeyEvent, below: Below<'_>) -> Reaction {
-        let cluster = below.cluster;
-        let act = cluster.settings.keymap.of(KeyContext::Editor, key).map(|action| action.act);
-        if self.discarding {
-            self.discarding = false;
-            if key.code == KeyCode::Char('y') && is_plain(key) {
-                return Reaction::GivenUp;
+impl PopupBehavior for Editor {
+    fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
+        let cluster = view_state.cluster;
+        let act = cluster.settings.keymap.lookup(KeyContext::Editor, key).map(|action| action.kind);
+        if self.confirming_discard {
+            self.confirming_discard = false;
+            if key.code == KeyCode::Char('y') && is_unmodified(key) {
+                return Reaction::Cancel;
             }
-            return Reaction::Stays;
+            return Reaction::Stay;
         }
         match key.code {
-            KeyCode::Esc if self.is_changed() => self.discarding = true,
-            KeyCode::Esc => return Reaction::GivenUp,
-            _ if is_ctrl_c(key) => self.discarding = self.is_changed(),
-            _ if act == Some(Act::ShowPlan) => return self.show_plan(),
+            KeyCode::Esc if self.is_changed() => self.confirming_discard = true,
+            KeyCode::Esc => return Reaction::Cancel,
+            _ if is_ctrl_c(key) => self.confirming_discard = self.is_changed(),
+            _ if act == Some(ActionKind::ShowPlan) => return self.show_plan(),
             KeyCode::Enter => {
                 self.error = None;
-                self.break_line();
+                self.insert_indented_newline();
             }
             _ => {
                 let area = self.area.get_mut();
-                if let Some(to) = far(key, area.scroll_offset().0) {
+                if let Some(to) = jump_for_key(key, area.scroll_offset().0) {
                     area.move_cursor(to);
                 } else if area.input(*key) {
                     self.error = None;
                 }
             }
         }
-        Reaction::Stays
+        Reaction::Stay
     }
 
     fn paste(&mut self, text: &str) -> Reaction {
         self.area.get_mut().insert_str(text.replace("\r\n", "\n").replace('\r', "\n"));
-        Reaction::Stays
+        Reaction::Stay
     }
 
-    fn takes_ctrl_c(&self) -> bool {
+    fn handles_ctrl_c(&self) -> bool {
         true
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let cluster = below.cluster;
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let cluster = view_state.cluster;
         clear(cluster, frame, area);
         let name = format!("Edit {} · version {}", self.document.name, self.document.version);
-        let inner = frame_of(cluster, frame, area, title(cluster, &name), true);
+        let inner = draw_border(cluster, frame, area, title(cluster, &name), true);
         let body = Rect { height: inner.height.saturating_sub(1), ..inner };
-        let mut shown = self.area.borrow_mut();
-        end_with_text(&mut shown, body.height);
-        shown.set_style(cluster.style(Slot::Text));
-        shown.set_line_number_style(cluster.style(Slot::Dim));
-        shown.set_cursor_line_style(cluster.style(Slot::Unfocused));
-        frame.render_widget(&*shown, body);
-        let place = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
-        let line = if self.discarding {
+        let mut text_area = self.area.borrow_mut();
+        clamp_scroll(&mut text_area, body.height);
+        text_area.set_style(cluster.style(Slot::Text));
+        text_area.set_line_number_style(cluster.style(Slot::Dim));
+        text_area.set_cursor_line_style(cluster.style(Slot::Unfocused));
+        frame.render_widget(&*text_area, body);
+        let footer = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
+        let line = if self.confirming_discard {
             Line::styled(
                 " Discard changes? y to discard, any other key to keep editing",
                 cluster.style(Slot::Banner),
             )
         } else if let Some(error) = &self.error {
-            let said = text::clean(&error.to_string()).into_owned();
-            Line::styled(format!(" ✗ {said}"), cluster.style(Slot::Critical))
+            let message = text::clean(&error.to_string()).into_owned();
+            Line::styled(format!(" ✗ {message}"), cluster.style(Slot::Critical))
         } else {
-            let plan = cluster.key_of(Act::ShowPlan, KeyContext::Editor).unwrap_or_default();
+            let plan =
+                cluster.key_for(ActionKind::ShowPlan, KeyContext::Editor).unwrap_or_default();
             let mut line = Line::from(vec![
                 Span::styled(format!(" {plan} "), cluster.style(Slot::Key)),
                 Span::styled("show plan  ", cluster.style(Slot::Dim)),
@@ -202,12 +203,12 @@ impl Behaviour for Editor {
                 Span::styled("<hidden N> keeps its value", cluster.style(Slot::Dim)),
             ]);
             let page = [("  PgUp PgDn ", Slot::Key), ("page", Slot::Dim)];
-            let page = page.map(|(said, slot)| Span::styled(said, cluster.style(slot)));
-            if line.width() + page.iter().map(Span::width).sum::<usize>() <= place.width.into() {
+            let page = page.map(|(message, slot)| Span::styled(message, cluster.style(slot)));
+            if line.width() + page.iter().map(Span::width).sum::<usize>() <= footer.width.into() {
                 line.extend(page);
             }
             line
         };
-        frame.render_widget(line, place);
+        frame.render_widget(line, footer);
     }
 }

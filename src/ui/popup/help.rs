@@ -11,15 +11,15 @@ use crate::{
     config::Slot,
     ui::{
         chrome::popup,
-        input::actions::{ACTIONS, Act, Action, KeyContext, Needs, ROWS},
+        input::actions::{ACTIONS, Action, ActionKind, KeyContext, LIST_VIEWS, Requirement},
         popup::{
-            behaviour::{Behaviour, Reaction, redraw, title},
+            behavior::{PopupBehavior, Reaction, redraw, title},
             plan::wrap,
-            scroll::{Scroll, scroll_keys, scrolled},
+            scroll::{Scroll, draw_scrolled, scroll_keys},
             stats,
         },
-        screen::below::Below,
-        table::rows::Moving,
+        screen::screen_state::ScreenState,
+        table::rows::Navigable,
         widget::text,
     },
 };
@@ -37,23 +37,23 @@ impl Help {
     }
 }
 
-impl Behaviour for Help {
-    fn key(&mut self, key: &KeyEvent, below: Below<'_>) -> Reaction {
-        let cluster = below.cluster;
-        match cluster.settings.keymap.of(KeyContext::Page, key).map(|action| action.act) {
-            Some(Act::Redraw) => redraw(),
-            Some(act) if self.scroll.moves(act) => Reaction::Stays,
-            _ => Reaction::GivenUp,
+impl PopupBehavior for Help {
+    fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
+        let cluster = view_state.cluster;
+        match cluster.settings.keymap.lookup(KeyContext::Page, key).map(|action| action.kind) {
+            Some(ActionKind::Redraw) => redraw(),
+            Some(act) if self.scroll.navigate(act) => Reaction::Stay,
+            _ => Reaction::Cancel,
         }
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let cluster = below.cluster;
-        let lines = lines(below, self.context, area.width.into());
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let cluster = view_state.cluster;
+        let lines = lines(view_state, self.context, area.width.into());
         let height = (lines.len() as u16 + 2).min(area.height);
         let width = lines.iter().map(Line::width).max().unwrap_or(0) as u16 + 3;
         // Mention the scroll keys only if the content overflows.
-        let said = match lines.len() + 2 > usize::from(area.height) {
+        let heading = match lines.len() + 2 > usize::from(area.height) {
             true => {
                 format!(
                     "Help · {} scroll, any other key closes",
@@ -62,51 +62,52 @@ impl Behaviour for Help {
             }
             false => "Help · any other key closes".to_owned(),
         };
-        let title = title(cluster, &said);
+        let title = title(cluster, &heading);
         let inner = popup(cluster, frame, width, height, title);
-        scrolled(frame, inner, lines, &self.scroll);
+        draw_scrolled(frame, inner, lines, &self.scroll);
     }
 }
 
 /// Builds the content of the help popup.
-fn lines(below: Below<'_>, context: KeyContext, width: usize) -> Vec<Line<'static>> {
-    let cluster = below.cluster;
+fn lines(view_state: ScreenState<'_>, context: KeyContext, width: usize) -> Vec<Line<'static>> {
+    let cluster = view_state.cluster;
     let mut lines = vec![Line::styled(
         format!(
             "{} · {}",
-            below.name(),
+            view_state.name(),
             if cluster.is_read_only() { "read-only" } else { "read-write" }
         ),
         cluster.style(Slot::Dim),
     )];
     // List view-specific actions before global ones, and omit those that are unavailable.
-    let everywhere = |a: &&Action| {
-        ROWS.iter().all(|view| a.contexts.contains(view))
-            && matches!(a.needs, Needs::Nothing | Needs::Rows)
+    let is_global = |a: &&Action| {
+        LIST_VIEWS.iter().all(|view| a.contexts.contains(view))
+            && matches!(a.requires, Requirement::Nothing | Requirement::Rows)
     };
-    let offered = || ACTIONS.iter().filter(|a| below.offers_in(a, context));
-    let here: Vec<_> = offered().filter(|a| !everywhere(a)).collect();
-    let all: Vec<_> = offered().filter(everywhere).collect();
-    for (title, actions) in [("This view", here), ("Global", all)] {
+    let available = || ACTIONS.iter().filter(|a| view_state.is_available_in(a, context));
+    let local: Vec<_> = available().filter(|a| !is_global(a)).collect();
+    let global: Vec<_> = available().filter(is_global).collect();
+    for (title, actions) in [("This view", local), ("Global", global)] {
         if actions.is_empty() {
             continue;
         }
         lines.push(Line::styled(title, cluster.style(Slot::Title)));
         for action in actions {
-            let keys = format!("{:>14}  ", cluster.settings.keymap.shown(action, context));
-            let room = width.saturating_sub(text::width(&keys) + 3);
-            for (row, words) in wrap(action.words, room).into_iter().enumerate() {
+            let keys =
+                format!("{:>14}  ", cluster.settings.keymap.keys_or_command(action, context));
+            let max_width = width.saturating_sub(text::width(&keys) + 3);
+            for (row, description) in wrap(action.description, max_width).into_iter().enumerate() {
                 let keys = if row == 0 { keys.clone() } else { " ".repeat(text::width(&keys)) };
                 lines.push(Line::from(vec![
                     Span::styled(keys, cluster.style(Slot::Key)),
-                    Span::styled(words, cluster.style(Slot::Text)),
+                    Span::styled(description, cluster.style(Slot::Text)),
                 ]));
             }
         }
     }
     lines.push(Line::default());
-    if let Some(usage) = &cluster.link.usage {
-        lines.push(Line::styled(stats::budget(usage), cluster.style(Slot::Dim)));
+    if let Some(usage) = &cluster.connection.usage {
+        lines.push(Line::styled(stats::budget_summary(usage), cluster.style(Slot::Dim)));
     }
     lines.push(Line::styled(
         "Symbols: · OK   ◐ in progress   ! warning   ✗ critical   ★ leader   – ended",

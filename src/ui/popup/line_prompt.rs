@@ -11,9 +11,9 @@ use crate::{
     config::Slot,
     ui::{
         chrome::clear,
-        input::{actions::Act, line_editor::LineEditor},
-        popup::behaviour::{Behaviour, Host, Reaction, input_spans},
-        screen::below::Below,
+        input::{actions::ActionKind, line_editor::LineEditor},
+        popup::behavior::{Host, PopupBehavior, Reaction, input_spans},
+        screen::screen_state::ScreenState,
     },
 };
 
@@ -32,18 +32,18 @@ enum Purpose {
 
 impl LinePrompt {
     /// Opens the filter prompt. Typing replaces the current filter, and a cursor key keeps it.
-    pub fn filter(now: &str) -> Self {
-        Self { purpose: Purpose::Filter, input: LineEditor::prefilled(now) }
+    pub fn filter(current: &str) -> Self {
+        Self { purpose: Purpose::Filter, input: LineEditor::prefilled(current) }
     }
 
     /// Opens the highlight prompt with the current pattern ready for editing.
-    pub fn highlight(now: &str) -> Self {
-        Self { purpose: Purpose::Highlight, input: LineEditor::with(now) }
+    pub fn highlight(current: &str) -> Self {
+        Self { purpose: Purpose::Highlight, input: LineEditor::with_text(current) }
     }
 
-    fn at_work(&self) -> Reaction {
+    fn apply(&self) -> Reaction {
         let (purpose, text) = (self.purpose, self.input.text().to_owned());
-        Reaction::stays_then(move |host| purpose.set(host, &text))
+        Reaction::stay_and(move |host| purpose.set(host, &text))
     }
 }
 
@@ -56,37 +56,39 @@ impl Purpose {
     }
 }
 
-impl Behaviour for LinePrompt {
-    fn key(&mut self, key: &KeyEvent, _: Below<'_>) -> Reaction {
+impl PopupBehavior for LinePrompt {
+    fn key(&mut self, key: &KeyEvent, _: ScreenState<'_>) -> Reaction {
         let purpose = self.purpose;
         match (key.code, purpose) {
-            (KeyCode::Enter, Purpose::Filter) => Reaction::done(),
+            (KeyCode::Enter, Purpose::Filter) => Reaction::close(),
             (KeyCode::Enter, Purpose::Highlight) => {
-                Reaction::done_then(|host| host.act(Act::PreviousHit))
+                Reaction::close_and(|host| host.act(ActionKind::PreviousMatch))
             }
-            (KeyCode::Esc, _) => Reaction::done_then(move |host| purpose.set(host, "")),
-            (KeyCode::Down, Purpose::Filter) => Reaction::stays_then(|host| host.act(Act::Down)),
-            (KeyCode::Up, Purpose::Filter) => Reaction::stays_then(|host| host.act(Act::Up)),
-            _ if self.input.key(key) => self.at_work(),
-            _ => Reaction::Stays,
+            (KeyCode::Esc, _) => Reaction::close_and(move |host| purpose.set(host, "")),
+            (KeyCode::Down, Purpose::Filter) => {
+                Reaction::stay_and(|host| host.act(ActionKind::Down))
+            }
+            (KeyCode::Up, Purpose::Filter) => Reaction::stay_and(|host| host.act(ActionKind::Up)),
+            _ if self.input.handle_key(key) => self.apply(),
+            _ => Reaction::Stay,
         }
     }
 
     fn paste(&mut self, text: &str) -> Reaction {
-        if self.input.insert(text) { self.at_work() } else { Reaction::Stays }
+        if self.input.insert(text) { self.apply() } else { Reaction::Stay }
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let cluster = below.cluster;
-        let place = Rect { y: area.bottom() - 1, height: 1, ..area };
-        clear(cluster, frame, place);
-        let sign = if self.purpose == Purpose::Filter { " / " } else { " & " };
-        let mut line = vec![Span::styled(sign, cluster.style(Slot::Key))];
-        line.extend(input_spans(cluster, &self.input, place.width.saturating_sub(3)));
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let cluster = view_state.cluster;
+        let row_area = Rect { y: area.bottom() - 1, height: 1, ..area };
+        clear(cluster, frame, row_area);
+        let prefix = if self.purpose == Purpose::Filter { " / " } else { " & " };
+        let mut line = vec![Span::styled(prefix, cluster.style(Slot::Key))];
+        line.extend(input_spans(cluster, &self.input, row_area.width.saturating_sub(3)));
         line.push(Span::styled(
             "   ! inverts  /regex/  ~fuzzy   Enter apply  Esc clear",
             cluster.style(Slot::Dim),
         ));
-        frame.render_widget(Line::from(line), place);
+        frame.render_widget(Line::from(line), row_area);
     }
 }

@@ -14,19 +14,19 @@ use crate::{
     session::Token,
     ui::{
         app::cluster::Cluster,
-        chrome::{clear, footer::said, frame_of},
-        input::actions::{Act, KeyContext, Needs},
+        chrome::{clear, draw_border, footer::draw_toast},
+        input::actions::{ActionKind, KeyContext, Requirement},
         popup::{
-            behaviour::{Behaviour, Reaction, redraw, title},
+            behavior::{PopupBehavior, Reaction, redraw, title},
             describe::{
                 self,
                 compare::{self, Comparison},
             },
-            scroll::{Scroll, scroll_keys, scrolled},
+            scroll::{Scroll, draw_scrolled, scroll_keys},
             stats,
         },
-        screen::below::Below,
-        table::rows::Moving,
+        screen::screen_state::ScreenState,
+        table::rows::Navigable,
         widget::text,
     },
 };
@@ -40,9 +40,9 @@ pub enum PageKind {
     /// Details of an object. Most come from the live model, and the rest from `document`.
     Describe { subject: Subject, document: Option<DocumentResult>, token: Token },
     /// The impact of losing a node, computed from the live model.
-    Blast(NodeId),
+    BlastRadius(NodeId),
     /// Whether one service can reach another.
-    Reach(ServiceId, ServiceId),
+    Connectivity(ServiceId, ServiceId),
     /// A diff of two configs.
     Compare(Box<Comparison>),
     /// Content that is regenerated from the cluster on every frame.
@@ -83,96 +83,96 @@ impl Page {
     fn subject(&self) -> Option<Subject> {
         match &self.kind {
             PageKind::Describe { subject, .. } => Some(subject.clone()),
-            PageKind::Blast(id) => Some(Subject::Node(id.clone())),
+            PageKind::BlastRadius(id) => Some(Subject::Node(id.clone())),
             PageKind::Yaml { .. }
             | PageKind::Stats
             | PageKind::Live(_)
             | PageKind::Versions
-            | PageKind::Reach(..)
+            | PageKind::Connectivity(..)
             | PageKind::Compare(_) => None,
         }
     }
 }
 
-impl Behaviour for Page {
-    fn key(&mut self, key: &KeyEvent, below: Below<'_>) -> Reaction {
-        let cluster = below.cluster;
-        let Some(action) = cluster.settings.keymap.of(KeyContext::Page, key) else {
+impl PopupBehavior for Page {
+    fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
+        let cluster = view_state.cluster;
+        let Some(action) = cluster.settings.keymap.lookup(KeyContext::Page, key) else {
             let key = *key;
-            return Reaction::stays_then(move |host| {
-                host.cluster_mut().say_no_key(&key, KeyContext::Page);
+            return Reaction::stay_and(move |host| {
+                host.cluster_mut().show_unbound_key_hint(&key, KeyContext::Page);
             });
         };
-        match action.act {
-            Act::Reveal => self.reveal = !self.reveal,
-            Act::Redraw => return redraw(),
-            Act::Yaml => {
+        match action.kind {
+            ActionKind::Reveal => self.reveal = !self.reveal,
+            ActionKind::Redraw => return redraw(),
+            ActionKind::Yaml => {
                 let subject = self.subject();
-                return Reaction::done_then(move |host| {
+                return Reaction::close_and(move |host| {
                     if let Some(subject) = subject {
-                        host.yaml_of(&subject);
+                        host.show_yaml(&subject);
                     }
                 });
             }
-            Act::Compare => {
+            ActionKind::Compare => {
                 if let Some(Subject::Config(id)) = self.subject() {
-                    return Reaction::stays_then(move |host| host.compare(&[id]));
+                    return Reaction::stay_and(move |host| host.compare(&[id]));
                 }
             }
-            Act::Shell => {
+            ActionKind::Shell => {
                 let subject = self.subject();
                 if let Some(id) = subject.and_then(|subject| cluster.model.task_of(&subject)) {
-                    return Reaction::stays_then(move |host| host.ask_shell(&id));
+                    return Reaction::stay_and(move |host| host.confirm_shell(&id));
                 }
-                return say("A shell requires a task. Select one first.");
+                return toast("A shell requires a task. Select one first.");
             }
-            Act::OpenLogs => {
+            ActionKind::OpenLogs => {
                 let Some(subject) = self.subject() else {
-                    return say("No logs are available for this page.");
+                    return toast("No logs are available for this page.");
                 };
-                return Reaction::done_then(move |host| host.logs_of(subject));
+                return Reaction::close_and(move |host| host.show_logs(subject));
             }
-            Act::Help => return Reaction::stays_then(|host| host.help(KeyContext::Page)),
-            Act::Back => return Reaction::GivenUp,
-            act @ Act::Go(_) => return Reaction::done_then(move |host| host.act(act)),
-            Act::Update if matches!(self.subject(), Some(Subject::Stack(_))) => {
+            ActionKind::Help => return Reaction::stay_and(|host| host.show_help(KeyContext::Page)),
+            ActionKind::Back => return Reaction::Cancel,
+            act @ ActionKind::GoTo(_) => return Reaction::close_and(move |host| host.act(act)),
+            ActionKind::Update if matches!(self.subject(), Some(Subject::Stack(_))) => {
                 if let Some(Subject::Stack(name)) = self.subject()
                     && !cluster.is_read_only()
                     && !name.is_empty()
                 {
-                    return Reaction::done_then(move |host| host.ask_files(Some(&name)));
+                    return Reaction::close_and(move |host| host.prompt_for_files(Some(&name)));
                 }
             }
-            act if self.scroll.moves(act) => {}
+            act if self.scroll.navigate(act) => {}
             // Service actions apply to the service that the page describes.
             act => {
                 if let Some(Subject::Service(id)) = self.subject()
-                    && action.needs == Needs::Service
+                    && action.requires == Requirement::Service
                 {
-                    return Reaction::done_then(move |host| host.act_on(act, id));
+                    return Reaction::close_and(move |host| host.act_on_service(act, id));
                 }
-                return say("This action is available only for services.");
+                return toast("This action is available only for services.");
             }
         }
-        Reaction::Stays
+        Reaction::Stay
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let cluster = below.cluster;
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let cluster = view_state.cluster;
         clear(cluster, frame, area);
-        let inner = frame_of(cluster, frame, area, title(cluster, &self.title), true);
+        let inner = draw_border(cluster, frame, area, title(cluster, &self.title), true);
         let body = Rect { height: inner.height.saturating_sub(1), ..inner };
-        let back = cluster.key_of(Act::Back, KeyContext::Page);
+        let back = cluster.key_for(ActionKind::Back, KeyContext::Page);
         let mut keys =
             vec![(Some(scroll_keys(cluster, KeyContext::Page)), "scroll"), (back, "back")];
         let reveal = (
-            cluster.key_of(Act::Reveal, KeyContext::Page),
+            cluster.key_for(ActionKind::Reveal, KeyContext::Page),
             if self.reveal { "hide secrets" } else { "show secrets" },
         );
         let lines = match &self.kind {
             PageKind::Describe { subject, document, .. } => {
-                if subject.has_document() {
-                    keys.push((cluster.key_of(Act::Yaml, KeyContext::Page), "YAML"));
+                if subject.is_inspectable() {
+                    keys.push((cluster.key_for(ActionKind::Yaml, KeyContext::Page), "YAML"));
                     if !matches!(subject, Subject::Secret(_)) {
                         keys.push(reveal);
                     }
@@ -184,93 +184,95 @@ impl Behaviour for Page {
                         .and_then(|id| store.task(&id))
                         .is_some_and(|task| store.is_running(task))
                 {
-                    keys.push((cluster.key_of(Act::Shell, KeyContext::Page), "shell"));
+                    keys.push((cluster.key_for(ActionKind::Shell, KeyContext::Page), "shell"));
                 }
                 if matches!(subject, Subject::Service(_)) && !cluster.is_read_only() {
-                    keys.push((cluster.key_of(Act::Edit, KeyContext::Page), "edit"));
+                    keys.push((cluster.key_for(ActionKind::Edit, KeyContext::Page), "edit"));
                 }
                 if matches!(subject, Subject::Stack(name) if !name.is_empty())
                     && !cluster.is_read_only()
                 {
-                    keys.push((cluster.key_of(Act::Update, KeyContext::Page), "deploy"));
+                    keys.push((cluster.key_for(ActionKind::Update, KeyContext::Page), "deploy"));
                 }
                 if let Subject::Config(id) = subject
                     && let Some(config) = cluster.model.store.config(id.as_str())
                     && compare::predecessor(&cluster.model.store, config).is_some()
                 {
-                    let key = cluster.key_of(Act::Compare, KeyContext::Page);
+                    let key = cluster.key_for(ActionKind::Compare, KeyContext::Page);
                     keys.push((key, "diff with previous"));
                 }
                 let width = body.width as usize;
                 describe::lines(cluster, subject, document.as_ref(), self.reveal, width)
             }
-            PageKind::Blast(id) => describe::blast_lines(cluster, id, body.width as usize),
-            PageKind::Reach(from, to) => {
-                describe::reach::lines(cluster, (from, to), body.width as usize)
+            PageKind::BlastRadius(id) => {
+                describe::blast_radius_lines(cluster, id, body.width as usize)
             }
-            PageKind::Compare(both) => {
+            PageKind::Connectivity(from, to) => {
+                describe::connectivity::lines(cluster, (from, to), body.width as usize)
+            }
+            PageKind::Compare(comparison) => {
                 keys.push(reveal);
-                compare::lines(cluster, both, self.reveal, body.width as usize)
+                compare::lines(cluster, comparison, self.reveal, body.width as usize)
             }
             PageKind::Versions => describe::versions::lines(cluster, body.width as usize),
             PageKind::Live(lines) => lines(cluster, body.width as usize),
-            PageKind::Stats => stats::lines(below),
+            PageKind::Stats => stats::lines(view_state),
             PageKind::Yaml { value: None, .. } => {
                 vec![Line::styled("loading…", cluster.style(Slot::Dim))]
             }
-            PageKind::Yaml { value: Some(Err(why)), .. } => {
-                vec![Line::styled(text::clean(why).into_owned(), cluster.style(Slot::Critical))]
+            PageKind::Yaml { value: Some(Err(message)), .. } => {
+                vec![Line::styled(text::clean(message).into_owned(), cluster.style(Slot::Critical))]
             }
             PageKind::Yaml { value: Some(Ok(value)), .. } => {
                 keys.push(reveal);
-                let shown = if self.reveal {
+                let yaml = if self.reveal {
                     to_yaml(value)
                 } else {
                     let mut masked = (**value).clone();
                     mask_document(&mut masked);
                     to_yaml(&masked)
                 };
-                shown.lines().map(|l| yaml_line(cluster, l)).collect()
+                yaml.lines().map(|l| yaml_line(cluster, l)).collect()
             }
         };
-        scrolled(frame, body, lines, &self.scroll);
+        draw_scrolled(frame, body, lines, &self.scroll);
         if self.subject().is_some() {
-            keys.push((cluster.key_of(Act::OpenLogs, KeyContext::Page), "logs"));
+            keys.push((cluster.key_for(ActionKind::OpenLogs, KeyContext::Page), "logs"));
         }
-        keys.push((cluster.key_of(Act::Help, KeyContext::Page), "help"));
-        let place = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
+        keys.push((cluster.key_for(ActionKind::Help, KeyContext::Page), "help"));
+        let footer = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
         if let Some(toast) = cluster.toast() {
-            return said(cluster, &text::clean(&toast.text), frame, place);
+            return draw_toast(cluster, &text::clean(&toast.text), frame, footer);
         }
         let mut spans: Vec<Span<'_>> = Vec::new();
-        let mut left = place.width as usize;
-        for (key, words) in keys {
+        let mut remaining = footer.width as usize;
+        for (key, label) in keys {
             let Some(key) = key.filter(|key| !key.is_empty()) else { continue };
-            let (key, words) = (format!(" {key} "), format!("{words} "));
-            let Some(rest) = left.checked_sub(text::width(&key) + text::width(&words)) else {
+            let (key, label) = (format!(" {key} "), format!("{label} "));
+            let Some(rest) = remaining.checked_sub(text::width(&key) + text::width(&label)) else {
                 break;
             };
-            left = rest;
+            remaining = rest;
             spans.push(Span::styled(key, cluster.style(Slot::Key)));
-            spans.push(Span::styled(words, cluster.style(Slot::Dim)));
+            spans.push(Span::styled(label, cluster.style(Slot::Dim)));
         }
-        frame.render_widget(Line::from(spans), place);
+        frame.render_widget(Line::from(spans), footer);
     }
 }
 
-fn say(why: &'static str) -> Reaction {
-    Reaction::stays_then(move |host| host.cluster_mut().say(why))
+fn toast(message: &'static str) -> Reaction {
+    Reaction::stay_and(move |host| host.cluster_mut().show_toast(message))
 }
 
 /// Styles a line of YAML, using different colors for the key and the value.
 fn yaml_line(cluster: &Cluster, line: &str) -> Line<'static> {
-    let clean = text::clean(line).into_owned();
-    match clean.split_once(": ") {
+    let sanitized = text::clean(line).into_owned();
+    match sanitized.split_once(": ") {
         Some((key, value)) if !key.contains('"') => Line::from(vec![
             Span::styled(format!("{key}: "), cluster.style(Slot::Info)),
             Span::styled(value.to_owned(), cluster.style(Slot::Text)),
         ]),
-        _ if clean.ends_with(':') => Line::styled(clean, cluster.style(Slot::Info)),
-        _ => Line::styled(clean, cluster.style(Slot::Text)),
+        _ if sanitized.ends_with(':') => Line::styled(sanitized, cluster.style(Slot::Info)),
+        _ => Line::styled(sanitized, cluster.style(Slot::Text)),
     }
 }

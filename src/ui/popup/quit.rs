@@ -13,10 +13,10 @@ use crate::{
         app::Effect,
         chrome::popup,
         popup::{
-            behaviour::{Behaviour, Reaction, is_ctrl_c, is_plain, lines_at, title},
+            behavior::{PopupBehavior, Reaction, draw_lines, is_ctrl_c, is_unmodified, title},
             plan::wrap,
         },
-        screen::below::Below,
+        screen::screen_state::ScreenState,
         widget::text,
     },
 };
@@ -27,35 +27,37 @@ pub struct Quit {
     /// True if an action is in progress.
     pub busy: bool,
     /// A stack whose deploy failed and can be rolled back.
-    pub failed: Option<String>,
+    pub failed_stack: Option<String>,
 }
 
 /// Width of the popup in columns.
 const WIDTH: u16 = 68;
 
-impl Behaviour for Quit {
-    fn key(&mut self, key: &KeyEvent, _: Below<'_>) -> Reaction {
-        let yes = key.code == KeyCode::Char('y') && is_plain(key);
-        if yes || is_ctrl_c(key) {
-            return Reaction::done_then(|host| host.cluster_mut().effects.push(Effect::Quit));
+impl PopupBehavior for Quit {
+    fn key(&mut self, key: &KeyEvent, _: ScreenState<'_>) -> Reaction {
+        let confirmed = key.code == KeyCode::Char('y') && is_unmodified(key);
+        if confirmed || is_ctrl_c(key) {
+            return Reaction::close_and(|host| host.cluster_mut().effects.push(Effect::Quit));
         }
-        Reaction::GivenUp
+        Reaction::Cancel
     }
 
-    fn takes_ctrl_c(&self) -> bool {
+    fn handles_ctrl_c(&self) -> bool {
         true
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, _: Rect) {
-        let cluster = below.cluster;
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
+        let cluster = view_state.cluster;
         let busy = "An action is in progress. Swarm will continue it unmonitored.";
-        let failed = self.failed.as_ref().map(|stack| {
+        let failed = self.failed_stack.as_ref().map(|stack| {
             let stack = text::clean(stack);
             format!("If you quit, the failed deploy of {stack} can no longer be rolled back in one step.")
         });
-        let said = self.busy.then(|| busy.to_owned()).into_iter().chain(failed);
-        let said = said.flat_map(|said| wrap(&said, usize::from(WIDTH) - 4));
-        let mut lines: Vec<Line<'_>> = said.map(|line| Line::raw(format!(" {line}"))).collect();
+        let text_lines = self.busy.then(|| busy.to_owned()).into_iter().chain(failed);
+        let text_lines =
+            text_lines.flat_map(|text_lines| wrap(&text_lines, usize::from(WIDTH) - 4));
+        let mut lines: Vec<Line<'_>> =
+            text_lines.map(|line| Line::raw(format!(" {line}"))).collect();
         lines.push(Line::from(vec![
             Span::styled(" y ", cluster.style(Slot::Key)),
             Span::raw("quit   "),
@@ -64,6 +66,6 @@ impl Behaviour for Quit {
         ]));
         let height = lines.len() as u16 + 2;
         let inner = popup(cluster, frame, WIDTH, height, title(cluster, "Quit?"));
-        lines_at(frame, inner, lines);
+        draw_lines(frame, inner, lines);
     }
 }

@@ -6,9 +6,9 @@ use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::ui::{
     app::cluster::Cluster,
-    input::actions::{Act, KeyContext},
-    popup::behaviour::lines_at,
-    table::rows::Moving,
+    input::actions::{ActionKind, KeyContext},
+    popup::behavior::draw_lines,
+    table::rows::Navigable,
 };
 
 /// A scroll position. It is clamped to the content when the popup is drawn.
@@ -17,21 +17,21 @@ pub struct Scroll {
     /// The index of the first visible line.
     first: Cell<usize>,
     /// The number of visible rows at the last draw.
-    room: Cell<usize>,
+    visible_rows: Cell<usize>,
 }
 
 impl Scroll {
     /// Clamps the position so that the last page is full, and returns the first visible line.
-    pub fn fit(&self, lines: usize, room: usize) -> usize {
-        self.room.set(room);
-        self.first.set(self.first.get().min(lines.saturating_sub(room)));
+    pub fn clamp(&self, lines: usize, visible_rows: usize) -> usize {
+        self.visible_rows.set(visible_rows);
+        self.first.set(self.first.get().min(lines.saturating_sub(visible_rows)));
         self.first.get()
     }
 }
 
-impl Moving for Scroll {
-    fn step(&mut self, by: isize) {
-        self.first.set(self.first.get().saturating_add_signed(by));
+impl Navigable for Scroll {
+    fn step(&mut self, delta: isize) {
+        self.first.set(self.first.get().saturating_add_signed(delta));
     }
 
     fn jump(&mut self, to_top: bool) {
@@ -39,23 +39,25 @@ impl Moving for Scroll {
     }
 
     fn page_size(&self) -> usize {
-        self.room.get()
+        self.visible_rows.get()
     }
 }
 
 /// Returns the keys that scroll, such as `j k`.
 pub(in crate::ui) fn scroll_keys(cluster: &Cluster, context: KeyContext) -> String {
-    let keys = [Act::Down, Act::Up].into_iter().filter_map(|act| cluster.key_of(act, context));
+    let keys = [ActionKind::Down, ActionKind::Up]
+        .into_iter()
+        .filter_map(|act| cluster.key_for(act, context));
     keys.collect::<Vec<_>>().join(" ")
 }
 
 /// Draws the lines that are visible at the scroll position.
-pub(in crate::ui) fn scrolled(
+pub(in crate::ui) fn draw_scrolled(
     frame: &mut Frame<'_>,
     area: Rect,
     lines: Vec<Line<'_>>,
     scroll: &Scroll,
 ) {
-    let from = scroll.fit(lines.len(), area.height.into());
-    lines_at(frame, area, lines.into_iter().skip(from).collect());
+    let first = scroll.clamp(lines.len(), area.height.into());
+    draw_lines(frame, area, lines.into_iter().skip(first).collect());
 }

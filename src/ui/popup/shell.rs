@@ -8,36 +8,36 @@ use ratatui::{
 };
 
 use crate::{
-    action::plan::{NotApproved, ShellPlan},
+    action::plan::{ApprovalError, ShellPlan},
     config::Slot,
     ui::{
         app::cluster::Cluster,
-        input::actions::Act,
+        input::actions::ActionKind,
         popup::{
-            behaviour::{Behaviour, Reaction, redraw},
-            plan::{AskedBox, Reply, Slip, wrap},
+            behavior::{PopupBehavior, Reaction, redraw},
+            plan::{ConfirmDialog, ConfirmError, ConfirmPrompt, wrap},
             scroll::Scroll,
         },
-        screen::below::Below,
+        screen::screen_state::ScreenState,
         widget::text,
     },
 };
 
 /// A popup that asks for confirmation before starting a shell.
 #[derive(Debug)]
-pub struct ShellBox {
+pub struct ShellPopup {
     pub plan: ShellPlan,
     /// The state of the confirmation prompt.
-    pub answer: Reply,
+    pub prompt: ConfirmPrompt,
     pub scroll: Scroll,
     /// Explains why the popup appeared without being requested: the container has no shell.
     pub notice: Option<&'static str>,
 }
 
-impl ShellBox {
+impl ShellPopup {
     pub fn new(plan: ShellPlan, notice: Option<&'static str>) -> Self {
-        let answer = Reply { verb: "open", ..Reply::new(plan.confirm.clone()) };
-        Self { plan, answer, scroll: Scroll::default(), notice }
+        let prompt = ConfirmPrompt { verb: "open", ..ConfirmPrompt::new(plan.confirm.clone()) };
+        Self { plan, prompt, scroll: Scroll::default(), notice }
     }
 
     fn lines(&self, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
@@ -49,12 +49,12 @@ impl ShellBox {
         let rows = [
             ("task", plan.name.as_str()),
             ("node", &plan.host),
-            ("container", plan.short_container()),
-            ("command", &plan.shown()),
+            ("container", plan.short_container_id()),
+            ("command", &plan.display_command()),
         ];
-        for (what, value) in rows {
+        for (label, value) in rows {
             lines.push(Line::from(vec![
-                Span::styled(format!("{what:<11}"), cluster.style(Slot::Dim)),
+                Span::styled(format!("{label:<11}"), cluster.style(Slot::Dim)),
                 Span::styled(text::clean(value).into_owned(), cluster.style(Slot::Text)),
             ]));
         }
@@ -63,57 +63,57 @@ impl ShellBox {
                 lines.push(Line::styled(line, cluster.style(Slot::Warn)));
             }
         }
-        let way_out = "To disconnect, press Enter and type ~. (tilde, period). Anything still running is then stopped. \
+        let disconnect_hint = "To disconnect, press Enter and type ~. (tilde, period). Anything still running is then stopped. \
              The session is recorded in the audit file.";
-        for line in wrap(way_out, width) {
+        for line in wrap(disconnect_hint, width) {
             lines.push(Line::styled(line, cluster.style(Slot::Dim)));
         }
         lines
     }
 }
 
-impl Behaviour for ShellBox {
-    fn key(&mut self, key: &KeyEvent, below: Below<'_>) -> Reaction {
+impl PopupBehavior for ShellPopup {
+    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         let cluster = below.cluster;
-        let act = self.answer.act_of(key, cluster);
+        let act = self.prompt.action_for(key, cluster);
         match act {
-            Some(Act::Back) => return Reaction::GivenUp,
-            Some(Act::Redraw) => return redraw(),
+            Some(ActionKind::Back) => return Reaction::Cancel,
+            Some(ActionKind::Redraw) => return redraw(),
             _ => {}
         }
-        let answer = self.answer.key(key, act, cluster, &mut self.scroll);
-        let (Some(answer), Some(grant)) = (answer, &cluster.settings.shell) else {
-            return Reaction::Stays;
+        let confirmation = self.prompt.key(key, act, cluster, &mut self.scroll);
+        let (Some(confirmation), Some(grant)) = (confirmation, &cluster.settings.shell) else {
+            return Reaction::Stay;
         };
-        match self.plan.clone().approve(grant, &answer) {
-            Ok(approved) => Reaction::done_then(|host| host.start_shell(approved)),
-            Err(NotApproved::Answer) => {
-                self.answer.slip = Some(Slip::Wrong);
-                Reaction::Stays
+        match self.plan.clone().approve(grant, &confirmation) {
+            Ok(approved) => Reaction::close_and(|host| host.start_shell(approved)),
+            Err(ApprovalError::NotConfirmed) => {
+                self.prompt.error = Some(ConfirmError::Mismatch);
+                Reaction::Stay
             }
-            Err(why @ NotApproved::OtherCluster) => {
-                let said = format!("nothing was started: {why}");
-                Reaction::stays_then(move |host| host.cluster_mut().notice(said))
+            Err(reason @ ApprovalError::WrongCluster) => {
+                let message = format!("nothing was started: {reason}");
+                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
             }
         }
     }
 
     fn paste(&mut self, text: &str) -> Reaction {
-        self.answer.typed.insert(text);
-        Reaction::Stays
+        self.prompt.input.insert(text);
+        Reaction::Stay
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
+    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
         let width = (area.width - 4).min(90);
-        let asked = AskedBox {
+        let dialog = ConfirmDialog {
             title: format!("Shell in {}", self.plan.name),
             width,
             lines: self.lines(cluster, width as usize - 4),
             scroll: &self.scroll,
-            answer: Some(&self.answer),
+            prompt: Some(&self.prompt),
             keys: Vec::new(),
         };
-        asked.draw(below, frame, area);
+        dialog.draw(below, frame, area);
     }
 }

@@ -7,38 +7,39 @@ use ratatui::text::{Line, Span};
 use crate::{
     config::Slot,
     session::Usage,
-    text::{span, took},
+    text::{format_duration, format_elapsed},
     ui::{
-        app::cluster::Cluster, screen::below::Below, terminal::performance::Performance,
-        widget::text,
+        app::cluster::Cluster, screen::screen_state::ScreenState,
+        terminal::performance::Performance, widget::text,
     },
 };
 
 /// Builds the content of the stats page.
-pub(in crate::ui) fn lines(below: Below<'_>) -> Vec<Line<'static>> {
-    let cluster = below.cluster;
+pub(in crate::ui) fn lines(view_state: ScreenState<'_>) -> Vec<Line<'static>> {
+    let cluster = view_state.cluster;
     let mut lines = Vec::new();
-    match &cluster.link.usage {
+    match &cluster.connection.usage {
         None => lines.push(Line::styled(" loading…", cluster.style(Slot::Dim))),
-        Some(usage) => costs(cluster, usage, &mut lines),
+        Some(usage) => push_usage(cluster, usage, &mut lines),
     }
     lines.push(Line::default());
-    model(
+    push_model_stats(
         cluster,
-        below.screens.logs.log.as_ref().map_or(0, |log| log.buffer.dropped()),
+        view_state.screens.logs.log.as_ref().map_or(0, |log| log.buffer.dropped()),
         &mut lines,
     );
     if let Some(performance) = &cluster.performance {
-        own(cluster, performance, &mut lines);
+        push_performance(cluster, performance, &mut lines);
     }
     lines
 }
 
 /// Summarizes the load on the manager and its limit in one line. Also shown in the help.
-pub(in crate::ui) fn budget(usage: &Usage) -> String {
-    let link = usage.rate.map_or(String::new(), |r| format!(" and {}/s", text::bytes(r as u64)));
-    let (used, share) = (percent(usage.used()), percent(usage.share));
-    format!("using {used} of manager time, limit {share}{link} (--budget)")
+pub(in crate::ui) fn budget_summary(usage: &Usage) -> String {
+    let rate_limit =
+        usage.rate.map_or(String::new(), |r| format!(" and {}/s", text::format_bytes(r as u64)));
+    let (used, share) = (percent(usage.used_share()), percent(usage.share));
+    format!("using {used} of manager time, limit {share}{rate_limit} (--budget)")
 }
 
 fn percent(share: f64) -> String {
@@ -46,18 +47,18 @@ fn percent(share: f64) -> String {
     if percent >= 10.0 { format!("{percent:.0}%") } else { format!("{percent:.1}%") }
 }
 
-fn costs(cluster: &Cluster, usage: &Usage, lines: &mut Vec<Line<'static>>) {
+fn push_usage(cluster: &Cluster, usage: &Usage, lines: &mut Vec<Line<'static>>) {
     let dim = cluster.style(Slot::Dim);
-    let over = usage.used() > usage.share;
-    let slot = if over { Slot::Warn } else { Slot::Text };
-    lines.push(Line::styled(format!(" {}", budget(usage)), cluster.style(slot)));
+    let is_over_budget = usage.used_share() > usage.share;
+    let slot = if is_over_budget { Slot::Warn } else { Slot::Text };
+    lines.push(Line::styled(format!(" {}", budget_summary(usage)), cluster.style(slot)));
     lines.push(Line::styled(
         format!(
             " {} · in {}: {} requests, {}, {} events, {} failures",
-            if usage.calm { "idle" } else { "busy" },
-            text::age(usage.over),
+            if usage.is_idle { "idle" } else { "busy" },
+            text::format_age(usage.elapsed),
             usage.requests,
-            text::bytes(usage.bytes),
+            text::format_bytes(usage.bytes),
             usage.events,
             usage.failures,
         ),
@@ -71,26 +72,26 @@ fn costs(cluster: &Cluster, usage: &Usage, lines: &mut Vec<Line<'static>>) {
         ),
         dim,
     ));
-    for spent in &usage.spent {
-        let slot = if spent.requests == 0 { Slot::Dim } else { Slot::Text };
+    for cost in &usage.stats {
+        let slot = if cost.requests == 0 { Slot::Dim } else { Slot::Text };
         lines.push(Line::styled(
             format!(
                 " {:<18}{:>9}{:>11}{:>12}{:>11}{:>10}",
-                spent.name,
-                spent.requests,
-                text::bytes(spent.bytes),
-                took(spent.time),
-                took(spent.decoding),
-                span(spent.interval),
+                cost.name,
+                cost.requests,
+                text::format_bytes(cost.bytes),
+                format_elapsed(cost.time),
+                format_elapsed(cost.decoding),
+                format_duration(cost.interval),
             ),
             cluster.style(slot),
         ));
     }
 }
 
-fn model(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'static>>) {
+fn push_model_stats(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'static>>) {
     let store = cluster.model.live();
-    pair(
+    push_field(
         cluster,
         lines,
         "model",
@@ -98,17 +99,22 @@ fn model(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'static>>) {
             "{} nodes, {} services, {} tasks ({} active)",
             if store.nodes_known() { store.nodes().len().to_string() } else { "?".into() },
             if store.services_known() { store.services().len().to_string() } else { "?".into() },
-            if store.tasks_refused() { "?".into() } else { store.task_count().to_string() },
-            if store.tasks_refused() { "?".into() } else { store.total().wanted.to_string() },
+            if store.tasks_unavailable() { "?".into() } else { store.task_count().to_string() },
+            if store.tasks_unavailable() { "?".into() } else { store.total().desired.to_string() },
         ),
     );
-    for (part, why) in store.unread().iter() {
-        pair(cluster, lines, "", format!("{} unavailable: {}", part.word(), text::clean(why)));
+    for (part, reason) in store.unavailable().iter() {
+        push_field(
+            cluster,
+            lines,
+            "",
+            format!("{} unavailable: {}", part.as_str(), text::clean(reason)),
+        );
     }
     let (events, problems) = (store.journal().iter().len(), cluster.problems().len());
-    pair(cluster, lines, "", format!("{events} events, {problems} problems"));
-    let queued = cluster.link.usage.as_ref().map_or(0, |u| u.queued);
-    pair(
+    push_field(cluster, lines, "", format!("{events} events, {problems} problems"));
+    let queued = cluster.connection.usage.as_ref().map_or(0, |u| u.queued);
+    push_field(
         cluster,
         lines,
         "queues",
@@ -116,34 +122,53 @@ fn model(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'static>>) {
     );
 }
 
-fn own(cluster: &Cluster, performance: &Performance, lines: &mut Vec<Line<'static>>) {
-    let figures = |[p50, p99, worst]: [Duration; 3]| {
-        format!("p50 {}, p99 {}, max {}", took(p50), took(p99), took(worst))
+fn push_performance(cluster: &Cluster, performance: &Performance, lines: &mut Vec<Line<'static>>) {
+    let format_percentiles = |[p50, p99, max]: [Duration; 3]| {
+        format!(
+            "p50 {}, p99 {}, max {}",
+            format_elapsed(p50),
+            format_elapsed(p99),
+            format_elapsed(max)
+        )
     };
-    pair(
+    push_field(
         cluster,
         lines,
         "frames",
         format!(
             "{} drawn, {} written, {} delayed, min interval {}",
             performance.frames,
-            text::bytes(performance.bytes),
-            performance.held,
-            took(performance.between)
+            text::format_bytes(performance.bytes),
+            performance.delayed_frames,
+            format_elapsed(performance.frame_interval)
         ),
     );
-    pair(cluster, lines, "drawing", figures(performance.drawing.figures()));
-    pair(cluster, lines, "applying", figures(performance.applying.figures()));
-    pair(
+    push_field(cluster, lines, "drawing", format_percentiles(performance.draw_times.percentiles()));
+    push_field(
+        cluster,
+        lines,
+        "applying",
+        format_percentiles(performance.apply_times.percentiles()),
+    );
+    push_field(
         cluster,
         lines,
         "loop",
-        format!("{}, {} events", figures(performance.turns.figures()), performance.told),
+        format!(
+            "{}, {} events",
+            format_percentiles(performance.iteration_times.percentiles()),
+            performance.events_applied
+        ),
     );
-    pair(cluster, lines, "memory", format!("{} resident", text::bytes(performance.memory)));
+    push_field(
+        cluster,
+        lines,
+        "memory",
+        format!("{} resident", text::format_bytes(performance.memory)),
+    );
 }
 
-fn pair(cluster: &Cluster, lines: &mut Vec<Line<'static>>, name: &str, value: String) {
+fn push_field(cluster: &Cluster, lines: &mut Vec<Line<'static>>, name: &str, value: String) {
     lines.push(Line::from(vec![
         Span::styled(format!(" {name:<9}"), cluster.style(Slot::Dim)),
         Span::raw(value),

@@ -8,8 +8,8 @@ use crate::{
     session::Token,
     ui::{
         chrome::popup,
-        popup::behaviour::{Behaviour, Host, Reaction, title},
-        screen::below::Below,
+        popup::behavior::{Host, PopupBehavior, Reaction, title},
+        screen::screen_state::ScreenState,
         widget::text,
     },
 };
@@ -20,17 +20,17 @@ pub struct Waiting {
     /// Identifies the pending request.
     pub token: Token,
     /// A description of what is being loaded.
-    pub what: String,
+    pub description: String,
     /// The popup's title, such as `Reading`.
     pub verb: &'static str,
 }
 
-impl Behaviour for Waiting {
-    fn key(&mut self, key: &KeyEvent, _: Below<'_>) -> Reaction {
-        if key.code == KeyCode::Esc { Reaction::GivenUp } else { Reaction::Stays }
+impl PopupBehavior for Waiting {
+    fn key(&mut self, key: &KeyEvent, _: ScreenState<'_>) -> Reaction {
+        if key.code == KeyCode::Esc { Reaction::Cancel } else { Reaction::Stay }
     }
 
-    fn give_up(&mut self, host: &mut dyn Host) {
+    fn cancel(&mut self, host: &mut dyn Host) {
         let operations = &mut host.cluster_mut().operations;
         operations.pending = None;
         operations.shell = None;
@@ -39,10 +39,10 @@ impl Behaviour for Waiting {
         }
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, _: Rect) {
-        let cluster = below.cluster;
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
+        let cluster = view_state.cluster;
         let inner = popup(cluster, frame, 60, 3, title(cluster, self.verb));
-        let said = format!(" {} …   Esc cancel", text::clean(&self.what));
-        frame.render_widget(Line::styled(said, cluster.style(Slot::Dim)), inner);
+        let message = format!(" {} …   Esc cancel", text::clean(&self.description));
+        frame.render_widget(Line::styled(message, cluster.style(Slot::Dim)), inner);
     }
 }

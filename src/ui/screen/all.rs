@@ -8,9 +8,9 @@ use crate::{
     config::Slot,
     ui::{
         app::cluster::Cluster,
-        chrome::{frame_of, rows, title},
-        input::actions::Act,
-        screen::{Count, Cx, Handled, Screen, Then, kinds::View, list::column},
+        chrome::{draw_border, draw_rows, title},
+        input::actions::ActionKind,
+        screen::{Count, Cx, FollowUp, Handled, Screen, kinds::View, list::column},
         table::{
             Row, Sorting, Table,
             columns::{Cell, Column, Key},
@@ -40,7 +40,7 @@ const COLUMNS: &[Column<KindRow>] = &[
         0,
         false,
         |r, _| Cell::name(r.view.name(), Slot::Text),
-        |_, _| Key::Place,
+        |_, _| Key::Position,
     ),
     column(
         "COUNT",
@@ -53,9 +53,9 @@ const COLUMNS: &[Column<KindRow>] = &[
             Count::Unknown => Cell::new("?", Slot::Warn),
             Count::Uncounted => Cell::dim(""),
         },
-        |_, _| Key::Place,
+        |_, _| Key::Position,
     ),
-    column("KEY", (3, 8), 0, false, |r, _| Cell::new(&*r.key, Slot::Key), |_, _| Key::Place),
+    column("KEY", (3, 8), 0, false, |r, _| Cell::new(&*r.key, Slot::Key), |_, _| Key::Position),
     column(
         "COMMAND",
         (10, 40),
@@ -66,7 +66,7 @@ const COLUMNS: &[Column<KindRow>] = &[
             let names = [&[kind.id], kind.aliases].concat();
             Cell::dim(names.iter().map(|name| format!(":{name}")).collect::<Vec<_>>().join(" "))
         },
-        |_, _| Key::Place,
+        |_, _| Key::Position,
     ),
 ];
 
@@ -79,7 +79,7 @@ pub(in crate::ui) struct All {
 
 impl Default for All {
     fn default() -> Self {
-        let table = Table::ordered(Sorting::Fixed("sorted by key"));
+        let table = Table::with_sorting(Sorting::Fixed("sorted by key"));
         Self { table, counts: Vec::new() }
     }
 }
@@ -91,21 +91,21 @@ impl Screen for All {
         let row = |(view, count): &(View, Count)| KindRow {
             view: *view,
             count: *count,
-            key: cluster.key_of(Act::Go(*view), self.context()).unwrap_or_default(),
+            key: cluster.key_for(ActionKind::GoTo(*view), self.context()).unwrap_or_default(),
         };
-        let all = self.counts.len();
+        let total = self.counts.len();
         let names =
             |view: View| [view.kind().id].into_iter().chain(view.kind().aliases.iter().copied());
         let rows = self.counts.iter().filter(|(view, _)| filter.passes(names(*view)));
         let rows = rows.map(row).collect();
-        self.table.set(rows, all, 0, cluster.now);
+        self.table.set_rows(rows, total, 0, cluster.now);
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
-        let head = title(cluster, "All kinds", table.rows().len(), table.all, &table.filter);
-        let inner = frame_of(cluster, frame, area, head, cx.focused);
-        rows(cluster, frame, inner, (table, COLUMNS, cx.focused), Some);
+        let heading = title(cluster, "All kinds", table.rows().len(), table.total, &table.filter);
+        let inner = draw_border(cluster, frame, area, heading, cx.focused);
+        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), Some);
     }
 
     fn rows(&self) -> Option<&dyn Rows> {
@@ -120,14 +120,14 @@ impl Screen for All {
         None
     }
 
-    fn act(&mut self, act: Act, _: &mut Cluster) -> Handled {
+    fn handle_action(&mut self, act: ActionKind, _: &mut Cluster) -> Handled {
         match (act, self.table.current()) {
-            (Act::Enter, Some(row)) => Handled::Then(Then::Go(row.view)),
+            (ActionKind::Enter, Some(row)) => Handled::FollowUp(FollowUp::Go(row.view)),
             _ => Handled::No,
         }
     }
 
-    fn offers(&self, act: Act, _: &Cluster) -> Option<bool> {
-        (act == Act::Enter).then(|| self.table.current().is_some())
+    fn is_action_enabled(&self, act: ActionKind, _: &Cluster) -> Option<bool> {
+        (act == ActionKind::Enter).then(|| self.table.current().is_some())
     }
 }

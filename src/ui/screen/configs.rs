@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::{
-    cluster::{Kind, Part, Store, Subject},
+    cluster::{DataKind, StatePart, Store, Subject},
     ui::{
         app::{cluster::Cluster, model::Model},
         screen::list::{
@@ -22,10 +22,11 @@ impl ListKind for ConfigKind {
     type Row = SecretOrConfig;
 
     const TITLE: &'static str = "Configs";
-    const FROM: &'static [Kind] = &[Kind::Swarm, Kind::Configs, Kind::Services];
-    const PART: Part = Part::Configs;
-    const NOTHING: &'static str = "no configs";
-    const SEARCHED: &'static str = both::SEARCHED;
+    const SOURCE_KINDS: &'static [DataKind] =
+        &[DataKind::Swarm, DataKind::Configs, DataKind::Services];
+    const PART: StatePart = StatePart::Configs;
+    const EMPTY_MESSAGE: &'static str = "no configs";
+    const SEARCH_FIELDS: &'static str = both::SEARCH_FIELDS;
     const COLUMNS: &'static [Column<SecretOrConfig>] = &[
         both::NAME,
         both::SERVICES,
@@ -49,7 +50,7 @@ impl ListKind for ConfigKind {
         both::subject(row)
     }
 
-    fn texts<'r>(row: &'r SecretOrConfig, model: &'r Model) -> Vec<Cow<'r, str>> {
-        both::texts(row, model)
+    fn search_texts<'r>(row: &'r SecretOrConfig, model: &'r Model) -> Vec<Cow<'r, str>> {
+        both::search_texts(row, model)
     }
 }

@@ -12,20 +12,20 @@ use ratatui::{
 use crate::{
     action::plan::mask_text,
     cluster::{
-        Container, ContainerHealth, ContainerId, ContainerState, Kind, Membership, NodeId, Store,
-        Subject,
+        Container, ContainerHealth, ContainerId, ContainerState, DataKind, Membership, NodeId,
+        Store, Subject,
     },
     config::Slot,
-    session::{NoReach, NodeReach},
+    session::{NodeAccess, NodeAccessError},
     ui::{
         app::{cluster::Cluster, containers::NodeContainers, model::Model},
-        chrome::{empty, frame_of, rows_of, title},
-        input::actions::{Act, KeyContext},
+        chrome::{draw_border, draw_empty, draw_rows_with_staleness, title},
+        input::actions::{ActionKind, KeyContext},
         screen::{Count, Cx, Screen, list::column},
         table::{
             Row, Sorting, Table,
             columns::{Cell, Column, Key},
-            order::{natural, sort},
+            order::{natural_cmp, sort},
             rows::Rows,
         },
         widget::text,
@@ -37,81 +37,81 @@ pub(in crate::ui) struct ContainerRow {
     container: Container,
     membership: Membership,
     name: String,
-    look: Look,
+    condition: Condition,
 }
 
 /// The condition of a container, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::ui) enum Look {
+pub(in crate::ui) enum Condition {
     /// Dead, restarting, or failing its health check.
-    Bad,
+    Unhealthy,
     /// Exited with an error.
     Failed,
     /// Paused or in an unrecognized state.
-    Odd,
+    Unusual,
     /// Starting or being removed.
-    Passing,
+    Transitioning,
     /// Running normally.
-    Fine,
+    Running,
     /// Exited as expected.
-    Over,
+    Finished,
 }
 
-impl Look {
+impl Condition {
     /// Classifies a container.
     ///
     /// For a task's container, the task state decides whether a nonzero exit code is a failure,
     /// because a task that is being replaced is often killed.
-    pub fn of(container: &Container, membership: &Membership, store: &Store) -> Self {
+    pub fn classify(container: &Container, membership: &Membership, store: &Store) -> Self {
         let failed = || match membership {
             Membership::Task(id) => store.task(id).is_some_and(|task| task.state.is_failure()),
             Membership::Unlisted => false,
             _ => true,
         };
         match &container.state {
-            ContainerState::Dead | ContainerState::Restarting => Self::Bad,
+            ContainerState::Dead | ContainerState::Restarting => Self::Unhealthy,
             ContainerState::Running => match container.health {
-                ContainerHealth::Unhealthy => Self::Bad,
-                ContainerHealth::Starting => Self::Passing,
-                ContainerHealth::Healthy | ContainerHealth::None => Self::Fine,
+                ContainerHealth::Unhealthy => Self::Unhealthy,
+                ContainerHealth::Starting => Self::Transitioning,
+                ContainerHealth::Healthy | ContainerHealth::None => Self::Running,
             },
             ContainerState::Exited if container.exit_code.is_some_and(|code| code != 0) => {
-                if failed() { Self::Failed } else { Self::Over }
+                if failed() { Self::Failed } else { Self::Finished }
             }
-            ContainerState::Exited => Self::Over,
-            ContainerState::Created | ContainerState::Removing => Self::Passing,
-            ContainerState::Paused | ContainerState::Other(_) => Self::Odd,
+            ContainerState::Exited => Self::Finished,
+            ContainerState::Created | ContainerState::Removing => Self::Transitioning,
+            ContainerState::Paused | ContainerState::Other(_) => Self::Unusual,
         }
     }
 
     fn glyph(self) -> &'static str {
         match self {
-            Self::Bad | Self::Failed => "✗",
-            Self::Odd => "!",
-            Self::Passing => "◐",
-            Self::Fine => "·",
-            Self::Over => "–",
+            Self::Unhealthy | Self::Failed => "✗",
+            Self::Unusual => "!",
+            Self::Transitioning => "◐",
+            Self::Running => "·",
+            Self::Finished => "–",
         }
     }
 
     /// Returns the color for this condition.
     pub fn slot(self) -> Slot {
         match self {
-            Self::Bad => Slot::Critical,
-            Self::Failed | Self::Odd => Slot::Warn,
-            Self::Passing => Slot::Busy,
-            Self::Fine => Slot::Ok,
-            Self::Over => Slot::Dim,
+            Self::Unhealthy => Slot::Critical,
+            Self::Failed | Self::Unusual => Slot::Warn,
+            Self::Transitioning => Slot::Busy,
+            Self::Running => Slot::Ok,
+            Self::Finished => Slot::Dim,
         }
     }
 }
 
 impl ContainerRow {
-    fn of(container: &Container, node: &NodeId, model: &Model) -> Self {
+    fn new(container: &Container, node: &NodeId, model: &Model) -> Self {
         let membership = model.store.membership(container, node);
         Self {
             name: model.container_label(container, &membership).into_owned(),
-            look: Look::of(container, &membership, &model.store),
+            condition: Condition::classify(container, &membership, &model.store),
             container: container.clone(),
             membership,
         }
@@ -126,7 +126,7 @@ impl Row for ContainerRow {
 }
 
 /// Returns the label and color that describe how a container relates to the Swarm.
-pub(in crate::ui) fn relation(
+pub(in crate::ui) fn membership_label(
     container: &Container,
     membership: &Membership,
 ) -> (Cow<'static, str>, Slot) {
@@ -136,28 +136,29 @@ pub(in crate::ui) fn relation(
         Membership::Unlisted if container.is_alive() => ("task ?".into(), Slot::Dim),
         Membership::Unlisted => ("old task".into(), Slot::Dim),
         Membership::OtherSwarm => ("other Swarm".into(), Slot::Warn),
-        Membership::Outside if container.project.is_empty() => ("outside".into(), Slot::Info),
-        Membership::Outside => (format!("outside, {}", container.project).into(), Slot::Info),
+        Membership::Standalone if container.project.is_empty() => ("outside".into(), Slot::Info),
+        Membership::Standalone => (format!("outside, {}", container.project).into(), Slot::Info),
         Membership::Unknown => ("?".into(), Slot::Dim),
     }
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-const SEARCHED: &str = "name, ID, task, image, status, ports, command, outside, Compose project";
+const SEARCH_FIELDS: &str =
+    "name, ID, task, image, status, ports, command, outside, Compose project";
 
 fn texts(row: &ContainerRow) -> Vec<Cow<'_, str>> {
     let container = &row.container;
     let mut texts: Vec<Cow<'_, str>> = [
         &*row.name,
         &container.image,
-        container.state.word(),
+        container.state.as_str(),
         &container.status,
         &container.command,
     ]
     .map(Cow::Borrowed)
     .to_vec();
-    texts.push(container.ports_said().into());
-    texts.push(relation(container, &row.membership).0);
+    texts.push(container.format_ports().into());
+    texts.push(membership_label(container, &row.membership).0);
     texts
 }
 
@@ -169,7 +170,7 @@ fn ids(row: &ContainerRow) -> [&str; 3] {
 }
 
 /// Phrases in Docker's status text and their abbreviations for narrow columns.
-const SHORTER: [(&str, &str); 12] = [
+const ABBREVIATIONS: [(&str, &str); 12] = [
     ("Less than a second", "0s"),
     ("About a minute", "1m"),
     ("About an hour", "1h"),
@@ -185,8 +186,8 @@ const SHORTER: [(&str, &str); 12] = [
 ];
 
 /// Abbreviates a status, for example to `Exited (137) 14m ago`.
-fn brief_status(status: &str) -> String {
-    SHORTER.iter().fold(status.to_owned(), |said, (long, short)| said.replace(long, short))
+fn abbreviate_status(status: &str) -> String {
+    ABBREVIATIONS.iter().fold(status.to_owned(), |label, (long, short)| label.replace(long, short))
 }
 
 const COLUMNS: &[Column<ContainerRow>] = &[
@@ -196,22 +197,30 @@ const COLUMNS: &[Column<ContainerRow>] = &[
         0,
         false,
         |r, _| {
-            let slot = if r.look == Look::Fine { Slot::Dim } else { r.look.slot() };
-            Cell::new(r.look.glyph(), slot)
+            let slot =
+                if r.condition == Condition::Running { Slot::Dim } else { r.condition.slot() };
+            Cell::new(r.condition.glyph(), slot)
         },
-        |r, _| Key::Number(r.look as i64),
+        |r, _| Key::Number(r.condition as i64),
     ),
-    column("NAME", (12, 48), 0, false, |r, _| Cell::name(&*r.name, Slot::Text), |_, _| Key::Place),
+    column(
+        "NAME",
+        (12, 48),
+        0,
+        false,
+        |r, _| Cell::name(&*r.name, Slot::Text),
+        |_, _| Key::Position,
+    ),
     column(
         "SWARM",
         (7, 20),
         0,
         false,
         |r, _| {
-            let (said, slot) = relation(&r.container, &r.membership);
-            Cell::new(said, slot)
+            let (label, slot) = membership_label(&r.container, &r.membership);
+            Cell::new(label, slot)
         },
-        |r, _| Key::text(relation(&r.container, &r.membership).0),
+        |r, _| Key::text(membership_label(&r.container, &r.membership).0),
     ),
     column(
         "STATUS",
@@ -220,7 +229,7 @@ const COLUMNS: &[Column<ContainerRow>] = &[
         false,
         |r, _| {
             let status = &*r.container.status;
-            Cell::new(status, r.look.slot()).or(|_| brief_status(status))
+            Cell::new(status, r.condition.slot()).with_short_form(|_| abbreviate_status(status))
         },
         |r, _| Key::text(&*r.container.status),
     ),
@@ -231,7 +240,8 @@ const COLUMNS: &[Column<ContainerRow>] = &[
         false,
         |r, _| {
             let image = r.container.image.split('@').next().unwrap_or_default();
-            Cell::dim(image).or(|room| crate::ui::widget::image::shorten(image, room))
+            Cell::dim(image)
+                .with_short_form(|width| crate::ui::widget::image::shorten(image, width))
         },
         |r, _| Key::text(&*r.container.image),
     ),
@@ -248,8 +258,8 @@ const COLUMNS: &[Column<ContainerRow>] = &[
         (14, 40),
         3,
         false,
-        |r, _| Cell::dim(r.container.ports_said()),
-        |r, _| Key::text(r.container.ports_said()),
+        |r, _| Cell::dim(r.container.format_ports()),
+        |r, _| Key::text(r.container.format_ports()),
     ),
     column(
         "ID",
@@ -270,7 +280,8 @@ const COLUMNS: &[Column<ContainerRow>] = &[
 ];
 
 /// The object kinds that the rows depend on, in addition to the container list.
-const FROM: &[Kind] = &[Kind::Swarm, Kind::Services, Kind::Tasks, Kind::Nodes];
+const SOURCE_KINDS: &[DataKind] =
+    &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes];
 
 /// The state of the Containers screen.
 pub struct Containers {
@@ -278,12 +289,12 @@ pub struct Containers {
     node: Option<NodeId>,
     table: Table<ContainerRow>,
     /// The node that `table` was built for.
-    made_of: Option<NodeId>,
+    table_node: Option<NodeId>,
 }
 
 impl Default for Containers {
     fn default() -> Self {
-        Self { node: None, table: Table::ordered(Sorting::By(titles)), made_of: None }
+        Self { node: None, table: Table::with_sorting(Sorting::By(titles)), table_node: None }
     }
 }
 
@@ -294,7 +305,7 @@ fn titles() -> Vec<&'static str> {
 impl Containers {
     /// Shows the containers on `node`, optionally moving the cursor to one of them.
     pub fn open(&mut self, node: NodeId, container: Option<ContainerId>) {
-        self.turn_to(&node);
+        self.switch_node(&node);
         self.node = Some(node);
         if let Some(id) = container {
             self.table.set_filter("");
@@ -304,35 +315,35 @@ impl Containers {
 
     /// Returns the node whose containers are shown.
     pub fn node(&self, cluster: &Cluster) -> Option<NodeId> {
-        let own = || NodeId::from(&*cluster.model.live().info().manager_id);
-        let node = self.node.clone().unwrap_or_else(own);
+        let manager_node = || NodeId::from(&*cluster.model.live().info().manager_id);
+        let node = self.node.clone().unwrap_or_else(manager_node);
         Some(node).filter(|node| !node.as_str().is_empty())
     }
 
-    fn turn_to(&mut self, node: &NodeId) {
-        if self.made_of.as_ref() != Some(node) {
+    fn switch_node(&mut self, node: &NodeId) {
+        if self.table_node.as_ref() != Some(node) {
             self.table = Self::default().table;
-            self.made_of = Some(node.clone());
+            self.table_node = Some(node.clone());
         }
     }
 
     /// Returns the message to show when there are no rows.
-    fn why_none(&self, node: &NodeId, cluster: &Cluster) -> String {
+    fn empty_message(&self, node: &NodeId, cluster: &Cluster) -> String {
         let model = &cluster.model;
-        let listed = model.containers_of(node);
-        if let Some(no) = listed.and_then(|listed| listed.trouble.as_ref()) {
+        let listing = model.containers_of(node);
+        if let Some(error) = listing.and_then(|listing| listing.error.as_ref()) {
             let host = model.store.hostname(node);
-            let again = match cluster.key_of(Act::Retry, KeyContext::Table) {
-                Some(key) if no.answerable => format!("; then press {key} to retry"),
+            let retry_hint = match cluster.key_for(ActionKind::Reconnect, KeyContext::Table) {
+                Some(key) if error.needs_prompt => format!("; then press {key} to retry"),
                 _ => String::new(),
             };
-            let NoReach { why, hint, .. } = no;
-            return format!("cannot list containers on {host}: {why}\n{hint}{again}");
+            let NodeAccessError { reason: why, hint, .. } = error;
+            return format!("cannot list containers on {host}: {why}\n{hint}{retry_hint}");
         }
-        match model.seen(node).map(|seen| &seen.reach) {
-            _ if listed.is_some_and(|listed| listed.all.is_some()) => "no containers",
-            _ if listed.is_none() && model.is_paused() => "not loaded while the screen is paused",
-            Some(NodeReach::Reaching) => "connecting to the node…",
+        match model.node_status(node).map(|seen| &seen.access) {
+            _ if listing.is_some_and(|listing| listing.list.is_some()) => "no containers",
+            _ if listing.is_none() && model.is_paused() => "not loaded while the screen is paused",
+            Some(NodeAccess::Connecting) => "connecting to the node…",
             _ => "loading…",
         }
         .to_owned()
@@ -342,55 +353,73 @@ impl Containers {
 impl Screen for Containers {
     fn refresh(&mut self, cx: Cx<'_>) {
         let Some(node) = self.node(cx.cluster) else { return };
-        self.turn_to(&node);
+        self.switch_node(&node);
         let (model, table) = (&cx.cluster.model, &mut self.table);
-        let Some(all) = model.containers_of(&node).and_then(|of| of.all.as_ref()) else { return };
-        let stamp = model.stamp(FROM);
+        let Some(containers) = model.containers_of(&node).and_then(|listing| listing.list.as_ref())
+        else {
+            return;
+        };
+        let stamp = model.cache_key(SOURCE_KINDS);
         if table.is_fresh(stamp, cx.cluster.now) {
             return;
         }
         let mut rows: Vec<ContainerRow> =
-            all.iter().map(|one| ContainerRow::of(one, &node, model)).collect();
-        rows.sort_by(|a, b| natural(&a.name, &b.name));
-        let passes = |row: &&ContainerRow| table.filter.passes_ids(&ids(row), || texts(row));
-        let found: Vec<&ContainerRow> = rows.iter().filter(passes).collect();
+            containers.iter().map(|container| ContainerRow::new(container, &node, model)).collect();
+        rows.sort_by(|a, b| natural_cmp(&a.name, &b.name));
+        let is_match = |row: &&ContainerRow| table.filter.passes_ids(&ids(row), || texts(row));
+        let matching: Vec<&ContainerRow> = rows.iter().filter(is_match).collect();
         let key = COLUMNS[table.sort].key;
-        let sorted = sort(&found, table.reverse, |_| false, |row| key(row, model));
+        let sorted = sort(&matching, table.reverse, |_| false, |row| key(row, model));
         let sorted = sorted.into_iter().cloned().collect();
-        table.set(sorted, all.len(), stamp, cx.cluster.now);
+        table.set_rows(sorted, containers.len(), stamp, cx.cluster.now);
     }
 
-    fn stale(&mut self) {
-        self.table.stale();
+    fn invalidate(&mut self) {
+        self.table.invalidate();
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
         let node = self.node(cluster);
-        let listed = node.as_ref().and_then(|node| cluster.model.containers_of(node));
-        let is_listed = listed.is_some_and(|listed| listed.all.is_some());
+        let listing = node.as_ref().and_then(|node| cluster.model.containers_of(node));
+        let is_listed = listing.is_some_and(|listing| listing.list.is_some());
         let host = node.as_ref().map_or("?", |node| cluster.model.store.hostname(node));
         let name = format!("Containers on {}", text::clean(host));
-        let head = match is_listed {
-            true => title(cluster, &name, table.rows().len(), table.all, &table.filter),
+        let heading = match is_listed {
+            true => title(cluster, &name, table.rows().len(), table.total, &table.filter),
             false => Line::styled(format!(" {name} ? "), cluster.style(Slot::Title)),
         };
-        let inner = frame_of(cluster, frame, area, head, cx.focused);
+        let inner = draw_border(cluster, frame, area, heading, cx.focused);
         let Some(node) = node else {
-            return empty(cluster, frame, inner, None, "the manager has not reported its node ID");
+            return draw_empty(
+                cluster,
+                frame,
+                inner,
+                None,
+                "the manager has not reported its node ID",
+            );
         };
-        let Some(listed) = listed.filter(|_| is_listed && !table.rows().is_empty()) else {
-            let hidden = if is_listed { table.hidden("containers", SEARCHED) } else { None };
-            return empty(cluster, frame, inner, hidden, &self.why_none(&node, cluster));
+        let Some(listing) = listing.filter(|_| is_listed && !table.rows().is_empty()) else {
+            let hidden =
+                if is_listed { table.hidden_rows("containers", SEARCH_FIELDS) } else { None };
+            return draw_empty(cluster, frame, inner, hidden, &self.empty_message(&node, cluster));
         };
-        let said = below(listed, inner.width as usize);
-        let lines = (said.len() as u16).min(inner.height / 2);
-        let place = Rect { height: inner.height - lines, ..inner };
-        let is_old = cluster.is_stale() || listed.trouble.is_some();
-        rows_of(cluster, frame, place, (table, COLUMNS, cx.focused), is_old, Some);
-        let place = Rect { y: place.bottom(), height: lines, ..inner };
-        let said = said.into_iter().map(|said| Line::styled(said, cluster.style(Slot::Warn)));
-        frame.render_widget(Text::from_iter(said), place);
+        let warnings = list_warnings(listing, inner.width as usize);
+        let lines = (warnings.len() as u16).min(inner.height / 2);
+        let rect = Rect { height: inner.height - lines, ..inner };
+        let is_stale = cluster.is_stale() || listing.error.is_some();
+        draw_rows_with_staleness(
+            cluster,
+            frame,
+            rect,
+            (table, COLUMNS, cx.focused),
+            is_stale,
+            Some,
+        );
+        let rect = Rect { y: rect.bottom(), height: lines, ..inner };
+        let warnings =
+            warnings.into_iter().map(|warnings| Line::styled(warnings, cluster.style(Slot::Warn)));
+        frame.render_widget(Text::from_iter(warnings), rect);
     }
 
     fn rows(&self) -> Option<&dyn Rows> {
@@ -404,7 +433,7 @@ impl Screen for Containers {
     fn subject(&self, cluster: &Cluster) -> Option<Subject> {
         let node = self.node(cluster)?;
         // Rows from a previous visit are hidden until the containers are listed again.
-        cluster.model.containers_of(&node)?.all.as_ref()?;
+        cluster.model.containers_of(&node)?.list.as_ref()?;
         Some(Subject::Container(node, self.table.current()?.id()))
     }
 
@@ -414,13 +443,16 @@ impl Screen for Containers {
 }
 
 /// Returns the warnings shown below the rows when the list is stale or incomplete.
-fn below(listed: &NodeContainers, room: usize) -> Vec<String> {
-    let mut said = Vec::new();
-    if let Some(no) = &listed.trouble {
-        said.push(format!(" no longer updating: {}", no.why));
+fn list_warnings(listing: &NodeContainers, width: usize) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if let Some(error) = &listing.error {
+        warnings.push(format!(" no longer updating: {}", error.reason));
     }
-    if listed.unread > 0 {
-        said.push(format!(" {} more can't be read", listed.unread));
+    if listing.unreadable > 0 {
+        warnings.push(format!(" {} more can't be read", listing.unreadable));
     }
-    said.iter().map(|said| text::cut(&text::clean(said), room).into_owned()).collect()
+    warnings
+        .iter()
+        .map(|warnings| text::truncate(&text::clean(warnings), width).into_owned())
+        .collect()
 }

@@ -42,13 +42,13 @@ mod tests {
 
     use crate::{
         cluster::Timestamp,
-        ui::{App, Msg, OpenCluster, Opening, View, draw},
+        ui::{App, Msg, OpenCluster, StartupOptions, View, draw},
     };
 
     const NOW: Timestamp = Timestamp::from_nanos(1_000_000_000);
 
     fn app() -> App {
-        App::new(Opening::default(), vec![OpenCluster::default()], NOW)
+        App::new(StartupOptions::default(), vec![OpenCluster::default()], NOW)
     }
 
     fn press(app: &mut App, code: KeyCode) {
@@ -63,16 +63,16 @@ mod tests {
 
     #[test]
     fn registered_screen_is_available_by_key_help_and_palette() {
-        assert_eq!(View::named("fixture"), Some(View::Fixture));
-        assert_eq!(View::named("FX"), Some(View::Fixture));
+        assert_eq!(View::from_name("fixture"), Some(View::Fixture));
+        assert_eq!(View::from_name("FX"), Some(View::Fixture));
         // The key opens the screen.
         let mut by_key = app();
         press(&mut by_key, KeyCode::F(12));
         assert!(screen(&by_key).contains("the fixture is drawn"));
         // The help lists the screen and its key.
-        let mut helped = app();
-        press(&mut helped, KeyCode::Char('?'));
-        assert!(screen(&helped).contains("F12  Fixture"), "{}", screen(&helped));
+        let mut with_help = app();
+        press(&mut with_help, KeyCode::Char('?'));
+        assert!(screen(&with_help).contains("F12  Fixture"), "{}", screen(&with_help));
         // The palette accepts both the name and the alias.
         for command in [":fixture", ":fx"] {
             let mut by_name = app();

@@ -3,12 +3,12 @@
 //! Screen names, keys, aliases, tabs, `--view` values, the help, and the table in the README are
 //! all derived from this list. [`super::registry`] uses it to construct the screens.
 
-use crate::ui::input::actions::Act;
+use crate::ui::input::actions::ActionKind;
 
 /// Invokes the given macro with the list of single-cluster screens.
 macro_rules! kinds {
-    ($to:ident) => {
-        $to! {
+    ($callback:ident) => {
+        $callback! {
             Services: services, "Services", ["svc", "service"], ["2"];
             Nodes: nodes, "Nodes", ["no", "node"], ["3"];
             Tasks: tasks, "Tasks", ["po", "task"], ["4"];
@@ -31,16 +31,16 @@ macro_rules! kinds {
 pub(in crate::ui) use kinds;
 
 /// Invokes the given macro with the list of multi-cluster screens.
-macro_rules! together {
-    ($to:ident) => {
-        $to! {
+macro_rules! multi_cluster_kinds {
+    ($callback:ident) => {
+        $callback! {
             Clusters: clusters, "Clusters", [];
             Wall: wall, "Wall", [];
         }
     };
 }
 
-pub(in crate::ui) use together;
+pub(in crate::ui) use multi_cluster_kinds;
 
 /// The names and key bindings of a screen.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub struct ScreenKind {
 }
 
 macro_rules! views {
-    ($($(#[$when:meta])* $view:ident: $id:ident, $name:literal, $aliases:tt, $keys:tt;)*) => {
+    ($($(#[$attr:meta])* $view:ident: $id:ident, $name:literal, $aliases:tt, $keys:tt;)*) => {
         /// A full-size screen, or the Overview.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum View {
@@ -64,14 +64,14 @@ macro_rules! views {
             Overview,
             $(
                 #[doc = concat!($name, ".")]
-                $(#[$when])*
+                $(#[$attr])*
                 $view,
             )*
         }
 
         impl View {
             /// All views, in the order of their keys.
-            pub const ALL: &'static [Self] = &[Self::Overview, $($(#[$when])* Self::$view),*];
+            pub const ALL: &'static [Self] = &[Self::Overview, $($(#[$attr])* Self::$view),*];
 
             /// Returns the view's names and key bindings.
             pub const fn kind(self) -> &'static ScreenKind {
@@ -79,7 +79,7 @@ macro_rules! views {
                     Self::Overview => {
                         &ScreenKind { id: "overview", name: "Overview", aliases: &["ov"], keys: &["1"] }
                     }
-                    $($(#[$when])* Self::$view => &ScreenKind {
+                    $($(#[$attr])* Self::$view => &ScreenKind {
                         id: stringify!($id),
                         name: $name,
                         aliases: &$aliases,
@@ -93,48 +93,48 @@ macro_rules! views {
 
 kinds!(views);
 
-macro_rules! all_together {
-    ($($over:ident: $id:ident, $name:literal, $aliases:tt;)*) => {
+macro_rules! multi_cluster_views {
+    ($($view:ident: $id:ident, $name:literal, $aliases:tt;)*) => {
         /// A multi-cluster screen, shown on top of the current cluster's screens.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(in crate::ui) enum TogetherView {
+        pub(in crate::ui) enum MultiClusterView {
             $(
                 #[doc = concat!($name, ".")]
-                $over,
+                $view,
             )*
         }
 
-        impl TogetherView {
+        impl MultiClusterView {
             /// Returns the display name.
             pub fn name(self) -> &'static str {
                 match self {
-                    $(Self::$over => $name,)*
+                    $(Self::$view => $name,)*
                 }
             }
 
             /// Returns alternative names for the palette. These match k9s where possible.
             pub fn aliases(self) -> &'static [&'static str] {
                 match self {
-                    $(Self::$over => &$aliases,)*
+                    $(Self::$view => &$aliases,)*
                 }
             }
 
             /// Returns the action that opens the screen.
-            pub fn act(self) -> Act {
+            pub fn action(self) -> ActionKind {
                 match self {
-                    $(Self::$over => Act::$over,)*
+                    $(Self::$view => ActionKind::$view,)*
                 }
             }
 
             /// Looks up a screen by alias.
-            pub fn named(alias: &str) -> Option<Self> {
-                [$(Self::$over),*].into_iter().find(|over| over.aliases().contains(&alias))
+            pub fn from_alias(alias: &str) -> Option<Self> {
+                [$(Self::$view),*].into_iter().find(|view| view.aliases().contains(&alias))
             }
         }
     };
 }
 
-together!(all_together);
+multi_cluster_kinds!(multi_cluster_views);
 
 impl View {
     /// Returns the display name.
@@ -143,10 +143,10 @@ impl View {
     }
 
     /// Looks up a view by name or alias, ignoring case.
-    pub fn named(name: &str) -> Option<Self> {
-        let is_so = |called: &str| called.eq_ignore_ascii_case(name);
+    pub fn from_name(name: &str) -> Option<Self> {
+        let is_match = |candidate: &str| candidate.eq_ignore_ascii_case(name);
         Self::ALL.iter().copied().find(|view| {
-            is_so(view.kind().id) || view.kind().aliases.iter().any(|alias| is_so(alias))
+            is_match(view.kind().id) || view.kind().aliases.iter().any(|alias| is_match(alias))
         })
     }
 }

@@ -2,7 +2,6 @@
 //! Screens are registered only in [`kinds`].
 
 pub(in crate::ui) mod all;
-pub(in crate::ui) mod below;
 pub(in crate::ui) mod clusters;
 pub(in crate::ui) mod configs;
 pub(in crate::ui) mod containers;
@@ -19,6 +18,7 @@ pub(in crate::ui) mod open;
 pub(in crate::ui) mod overview;
 pub(in crate::ui) mod problems;
 pub(in crate::ui) mod registry;
+pub(in crate::ui) mod screen_state;
 pub(in crate::ui) mod secrets;
 pub(in crate::ui) mod services;
 pub(in crate::ui) mod stacks;
@@ -33,9 +33,9 @@ use crate::{
     grant::ClusterNo,
     ui::{
         app::{Effect, cluster::Cluster},
-        input::actions::{Act, KeyContext},
+        input::actions::{ActionKind, KeyContext},
         screen::kinds::View,
-        table::rows::{Moving, Rows},
+        table::rows::{Navigable, Rows},
     },
 };
 
@@ -43,29 +43,36 @@ use crate::{
 #[derive(Clone, Copy)]
 pub(in crate::ui) struct Cx<'a> {
     /// All clusters, including those that are not open.
-    pub all: &'a [Cluster],
+    pub clusters: &'a [Cluster],
     /// The cluster being shown.
     pub cluster: &'a Cluster,
     /// Whether the screen has keyboard focus.
     pub focused: bool,
     /// Whether the screen fills the body instead of being a pane of the Overview.
-    pub full: bool,
+    pub is_full_size: bool,
     /// The service or node selected on the Overview, whose tasks the Tasks pane shows.
-    pub leader: Option<&'a Subject>,
+    pub task_parent: Option<&'a Subject>,
     /// The name of the hidden screen that shares this pane of the Overview.
-    pub behind: Option<&'static str>,
+    pub hidden_tab: Option<&'static str>,
 }
 
 impl<'a> Cx<'a> {
     /// Creates the context for a focused, full-size screen.
-    pub fn new(all: &'a [Cluster], at: usize) -> Self {
-        let cluster = &all[at];
-        Self { all, cluster, focused: true, full: true, leader: None, behind: None }
+    pub fn new(clusters: &'a [Cluster], index: usize) -> Self {
+        let cluster = &clusters[index];
+        Self {
+            clusters,
+            cluster,
+            focused: true,
+            is_full_size: true,
+            task_parent: None,
+            hidden_tab: None,
+        }
     }
 
     /// Returns the open clusters.
-    pub fn open(&self) -> impl DoubleEndedIterator<Item = &'a Cluster> + Clone + use<'a> {
-        self.all.iter().filter(|cluster| cluster.is_open)
+    pub fn open_clusters(&self) -> impl DoubleEndedIterator<Item = &'a Cluster> + Clone + use<'a> {
+        self.clusters.iter().filter(|cluster| cluster.is_open)
     }
 }
 
@@ -81,7 +88,7 @@ pub(in crate::ui) enum Count {
 
 impl Count {
     /// Returns `number` if `is_known` is true, and `Unknown` otherwise.
-    pub fn known(is_known: bool, number: usize) -> Self {
+    pub fn if_known(is_known: bool, number: usize) -> Self {
         if is_known { Self::Of(number) } else { Self::Unknown }
     }
 }
@@ -93,19 +100,19 @@ pub(in crate::ui) enum Handled {
     /// The screen handled the action.
     Yes,
     /// The caller must perform a follow-up action.
-    Then(Then),
+    FollowUp(FollowUp),
 }
 
 /// A follow-up action that a screen can't perform itself.
-pub(in crate::ui) enum Then {
+pub(in crate::ui) enum FollowUp {
     /// Opens the logs of all services that have problems.
-    LogsOfProblems,
+    OpenProblemLogs,
     /// Scales a service other than the one under the cursor.
     Scale(ServiceId),
     /// Switches to another screen.
     Go(View),
     /// Prompts for text to highlight, starting with the given text.
-    AskHighlight(String),
+    PromptHighlight(String),
     /// Switches to a cluster, and optionally jumps to an object in it.
     Open(ClusterNo, Option<Subject>),
 }
@@ -126,26 +133,26 @@ pub(in crate::ui) trait Screen {
     }
 
     /// Forces the next refresh to rebuild the rows.
-    fn stale(&mut self) {}
+    fn invalidate(&mut self) {}
 
     /// Returns true if the screen fills the terminal, hiding the header and footer.
-    fn is_whole(&self) -> bool {
+    fn is_fullscreen(&self) -> bool {
         false
     }
 
     /// Returns true if cluster updates trigger a redraw. Otherwise, the screen is redrawn on a
     /// timer.
-    fn draws_news(&self) -> bool {
+    fn redraws_on_update(&self) -> bool {
         true
     }
 
     /// Returns the footer's key hints, or `None` to use the defaults from the action table.
-    fn footer(&self) -> Option<&'static [(Act, &'static str)]> {
+    fn footer(&self) -> Option<&'static [(ActionKind, &'static str)]> {
         None
     }
 
     /// Returns the footer's label for `act` if the label depends on the state of the screen.
-    fn footer_label(&self, _act: Act) -> Option<&'static str> {
+    fn footer_label(&self, _act: ActionKind) -> Option<&'static str> {
         None
     }
 
@@ -157,8 +164,8 @@ pub(in crate::ui) trait Screen {
     fn rows_mut(&mut self) -> Option<&mut dyn Rows>;
 
     /// Returns the widget that the navigation keys control.
-    fn moved(&mut self) -> Option<&mut dyn Moving> {
-        self.rows_mut().map(|rows| rows as &mut dyn Moving)
+    fn navigable_mut(&mut self) -> Option<&mut dyn Navigable> {
+        self.rows_mut().map(|rows| rows as &mut dyn Navigable)
     }
 
     /// Returns the object under the cursor.
@@ -168,7 +175,7 @@ pub(in crate::ui) trait Screen {
     fn select(&mut self, _subject: &Subject, _cluster: &Cluster) {}
 
     /// Returns the objects that an action applies to: the marked ones, or the one under the cursor.
-    fn chosen(&self, cluster: &Cluster) -> Vec<Subject> {
+    fn action_targets(&self, cluster: &Cluster) -> Vec<Subject> {
         self.subject(cluster).into_iter().collect()
     }
 
@@ -178,26 +185,26 @@ pub(in crate::ui) trait Screen {
     }
 
     /// Appends the services that the session should keep up to date for this screen.
-    fn interest(&self, _cx: Cx<'_>, _wanted: &mut Vec<ServiceId>) {}
+    fn collect_watched_services(&self, _cx: Cx<'_>, _wanted: &mut Vec<ServiceId>) {}
 
     /// Handles a screen-specific action.
-    fn act(&mut self, _act: Act, _cluster: &mut Cluster) -> Handled {
+    fn handle_action(&mut self, _act: ActionKind, _cluster: &mut Cluster) -> Handled {
         Handled::No
     }
 
     /// Returns whether an action would have any effect, or `None` if the screen doesn't handle it.
-    fn offers(&self, _act: Act, _cluster: &Cluster) -> Option<bool> {
+    fn is_action_enabled(&self, _act: ActionKind, _cluster: &Cluster) -> Option<bool> {
         None
     }
 
     /// Returns false if the user has stopped the screen from scrolling to new entries.
-    fn follows(&self) -> bool {
+    fn is_following(&self) -> bool {
         true
     }
 
     /// Handles Esc by clearing the innermost state, such as a filter. Returns false if there is
     /// nothing to clear.
-    fn leave(&mut self) -> bool {
+    fn handle_escape(&mut self) -> bool {
         match self.rows_mut() {
             Some(rows) if !rows.filter_text().is_empty() => {
                 rows.set_filter("");
@@ -207,13 +214,13 @@ pub(in crate::ui) trait Screen {
         }
     }
 
-    /// Returns true if [`Screen::leave`] has something to clear.
-    fn can_leave(&self) -> bool {
+    /// Returns true if [`Screen::handle_escape`] has something to clear.
+    fn handles_escape(&self) -> bool {
         self.rows().is_some_and(|rows| !rows.filter_text().is_empty())
     }
 
     /// Called when the screen is shown. `_again` is true if the user returned to it with Esc.
-    fn opened(&mut self, _again: bool, _cluster: &Cluster) {}
+    fn on_open(&mut self, _again: bool, _cluster: &Cluster) {}
 
     /// Moves the cursor to the row at terminal line `line`. Returns false if there is no row there.
     fn click(&mut self, line: u16) -> bool {

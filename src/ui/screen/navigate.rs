@@ -6,14 +6,14 @@ use crate::{
         app::cluster::Cluster,
         screen::{
             Count, Cx, Screen,
-            kinds::{TogetherView, View},
-            registry::{Screens, Together},
+            kinds::{MultiClusterView, View},
+            registry::{MultiClusterScreens, Screens},
         },
     },
 };
 
 /// Maximum number of views in the navigation history.
-const BACK: usize = 50;
+const MAX_HISTORY: usize = 50;
 
 impl Screens {
     /// Returns the focused view. On the Overview, this is the focused pane.
@@ -40,25 +40,25 @@ impl Screens {
         match self.view {
             View::Overview => OVERVIEW,
             view => {
-                let at = View::ALL.iter().position(|other| *other == view).unwrap_or(0);
-                &View::ALL[at..=at]
+                let index = View::ALL.iter().position(|other| *other == view).unwrap_or(0);
+                &View::ALL[index..=index]
             }
         }
     }
 
     /// Returns the object whose tasks the Overview shows, or `None` on other screens.
-    pub fn leader(&self, cluster: &Cluster) -> Option<Subject> {
+    pub fn task_parent(&self, cluster: &Cluster) -> Option<Subject> {
         if self.view != View::Overview {
             return None;
         }
-        let view = if self.overview.tasks_of_node { View::Nodes } else { View::Services };
+        let view = if self.overview.shows_node_tasks { View::Nodes } else { View::Services };
         Some(self.get(view).subject(cluster).unwrap_or(Subject::Other))
     }
 
     /// Derives the context for `view` from the shared context `cx`.
     pub fn cx<'a>(&self, view: View, cx: Cx<'a>, leader: Option<&'a Subject>) -> Cx<'a> {
-        let full = self.view != View::Overview || self.overview.zoomed;
-        Cx { focused: self.focus() == view, full, leader, ..cx }
+        let is_full_size = self.view != View::Overview || self.overview.zoomed;
+        Cx { focused: self.focus() == view, is_full_size, task_parent: leader, ..cx }
     }
 
     /// Refreshes the rows of the visible screens.
@@ -67,7 +67,7 @@ impl Screens {
             self.all.counts = self.counts(cx.cluster);
         }
         for view in self.visible() {
-            let leader = self.leader(cx.cluster);
+            let leader = self.task_parent(cx.cluster);
             let cx = self.cx(*view, cx, leader.as_ref());
             self.get_mut(*view).refresh(cx);
         }
@@ -80,27 +80,27 @@ impl Screens {
     }
 
     /// Appends the services that the session should keep up to date for the visible screens.
-    pub fn interest(&self, cx: Cx<'_>, wanted: &mut Vec<ServiceId>) {
-        let leader = self.leader(cx.cluster);
+    pub fn collect_watched_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
+        let leader = self.task_parent(cx.cluster);
         for view in self.visible() {
-            self.get(*view).interest(self.cx(*view, cx, leader.as_ref()), wanted);
+            self.get(*view).collect_watched_services(self.cx(*view, cx, leader.as_ref()), services);
         }
     }
 
     /// Forces every screen to rebuild its rows on the next refresh.
-    pub fn stale(&mut self) {
+    pub fn invalidate(&mut self) {
         for view in &View::ALL[1..] {
-            self.get_mut(*view).stale();
+            self.get_mut(*view).invalidate();
         }
     }
 
     /// Returns true if a visible list has marks, even on rows hidden by a filter.
-    fn marks_shown(&self) -> bool {
+    fn has_visible_marks(&self) -> bool {
         self.visible().iter().any(|view| self.has_marks(*view))
     }
 
     /// Returns true if any list has marks, whether or not it is visible.
-    fn any_marks(&self) -> bool {
+    fn has_any_marks(&self) -> bool {
         View::ALL[1..].iter().any(|view| self.has_marks(*view))
     }
 
@@ -121,31 +121,31 @@ impl Screens {
     pub fn go(&mut self, view: View, cluster: &Cluster) {
         if view != self.view {
             self.back.push((self.view, self.tasks.scope.clone()));
-            if self.back.len() > BACK {
+            if self.back.len() > MAX_HISTORY {
                 self.back.remove(0);
             }
             self.view = view;
         }
-        self.get_mut(view).opened(false, cluster);
-        self.end_narrowing();
+        self.get_mut(view).on_open(false, cluster);
+        self.reset_overview_scope();
         self.overview.zoomed = false;
-        self.tasks.stale();
+        self.tasks.invalidate();
     }
 
     /// Clears the Services screen's scope on the Overview, which always shows all services.
-    fn end_narrowing(&mut self) {
+    fn reset_overview_scope(&mut self) {
         if self.view == View::Overview {
-            self.services.open_all();
+            self.services.clear_scope();
         }
     }
 
     /// Handles Esc by clearing marks or a filter, closing a detail pane, or returning to the
     /// previous view.
     pub fn go_back(&mut self, cluster: &Cluster) {
-        if self.marks_shown() {
+        if self.has_visible_marks() {
             return self.clear_marks();
         }
-        if self.focused_mut().leave() {
+        if self.focused_mut().handle_escape() {
             return;
         }
         if self.overview.zoomed {
@@ -153,66 +153,66 @@ impl Screens {
         } else if let Some((view, scope)) = self.back.pop() {
             self.view = view;
             self.tasks.scope = scope;
-            self.tasks.stale();
-            self.get_mut(view).opened(true, cluster);
-            self.end_narrowing();
-        } else if self.any_marks() {
+            self.tasks.invalidate();
+            self.get_mut(view).on_open(true, cluster);
+            self.reset_overview_scope();
+        } else if self.has_any_marks() {
             self.clear_marks();
         } else {
             self.view = View::Overview;
-            self.end_narrowing();
+            self.reset_overview_scope();
         }
     }
 
     /// Returns true if Esc would have any effect.
-    pub fn goes_back(&self) -> bool {
+    pub fn can_go_back(&self) -> bool {
         self.view != View::Overview
             || self.overview.zoomed
             || !self.back.is_empty()
-            || self.focused().can_leave()
-            || self.any_marks()
+            || self.focused().handles_escape()
+            || self.has_any_marks()
     }
 
-    /// Moves the focus by `by` panes on the Overview, or by `by` views elsewhere.
-    pub fn turn(&mut self, by: isize, cluster: &Cluster) {
+    /// Moves the focus by `delta` panes on the Overview, or by `delta` views elsewhere.
+    pub fn cycle_focus(&mut self, delta: isize, cluster: &Cluster) {
         if self.view == View::Overview {
-            return self.enter_pane(self.overview.next(by));
+            return self.focus_pane(self.overview.next(delta));
         }
-        let at = View::ALL.iter().position(|v| *v == self.view).unwrap_or(0);
-        let next = (at as isize + by).rem_euclid(View::ALL.len() as isize) as usize;
+        let index = View::ALL.iter().position(|v| *v == self.view).unwrap_or(0);
+        let next = (index as isize + delta).rem_euclid(View::ALL.len() as isize) as usize;
         self.go(View::ALL[next], cluster);
     }
 
     /// Focuses a pane of the Overview.
-    pub fn enter_pane(&mut self, pane: View) {
-        self.overview.enter(pane);
-        self.tasks.stale();
+    pub fn focus_pane(&mut self, pane: View) {
+        self.overview.focus(pane);
+        self.tasks.invalidate();
     }
 
     /// Returns true if the current view is the Overview or has a pane on it.
     pub fn can_zoom(&self) -> bool {
-        self.view == View::Overview || self.overview.has(self.view)
+        self.view == View::Overview || self.overview.has_pane(self.view)
     }
 
     /// Toggles between a pane of the Overview and its full-size view.
-    pub fn zoom(&mut self, cluster: &Cluster) {
+    pub fn toggle_zoom(&mut self, cluster: &Cluster) {
         if self.view == View::Overview {
             self.overview.zoomed = !self.overview.zoomed;
         } else if self.can_zoom() {
             // A full-size view is already zoomed, so return to its pane on the Overview.
             let focus = self.focus();
             self.go(View::Overview, cluster);
-            self.overview.enter(focus);
+            self.overview.focus(focus);
         }
     }
 }
 
-impl Together {
+impl MultiClusterScreens {
     /// Shows a multi-cluster screen, or hides it if it is already shown.
-    pub fn turn(&mut self, over: TogetherView, cluster: &Cluster) {
-        self.over = if self.over == Some(over) { None } else { Some(over) };
+    pub fn toggle(&mut self, view: MultiClusterView, cluster: &Cluster) {
+        self.active = if self.active == Some(view) { None } else { Some(view) };
         if let Some(screen) = self.screen_mut() {
-            screen.opened(false, cluster);
+            screen.on_open(false, cluster);
         }
     }
 }

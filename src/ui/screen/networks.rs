@@ -3,15 +3,15 @@
 use std::{borrow::Cow, sync::Arc};
 
 use crate::{
-    cluster::{AddressUse, Kind, Network, NetworkId, Part, Store, Subject},
+    cluster::{AddressUsage, DataKind, Network, NetworkId, StatePart, Store, Subject},
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
-        screen::list::{List, ListKind, column, users},
+        screen::list::{List, ListKind, column, usage_cell},
         table::{
             Row,
             columns::{Cell, Column, Key},
-            order::natural,
+            order::natural_cmp,
         },
         widget::text,
     },
@@ -23,7 +23,7 @@ pub(in crate::ui) type Networks = List<NetworkKind>;
 pub(in crate::ui) struct NetworkRow {
     network: Network,
     services: usize,
-    addresses: AddressUse,
+    addresses: AddressUsage,
 }
 
 impl Row for NetworkRow {
@@ -35,27 +35,28 @@ impl Row for NetworkRow {
 
 /// Lists a network's enabled properties, such as `attachable encrypted`.
 pub(in crate::ui) fn flags(network: &Network) -> String {
-    let all = [
+    let candidates = [
         (network.ingress, "routing-mesh"),
         (network.attachable, "attachable"),
         (network.internal, "internal"),
         (network.is_encrypted(), "encrypted"),
         (network.ipv6, "IPv6"),
     ];
-    let said: Vec<&str> = all.iter().filter(|(is, _)| *is).map(|(_, word)| *word).collect();
-    said.join(" ")
+    let enabled: Vec<&str> =
+        candidates.iter().filter(|(is_set, _)| *is_set).map(|(_, label)| *label).collect();
+    enabled.join(" ")
 }
 
 /// Formats the numbers of used and total addresses, such as `12/253`.
-pub(in crate::ui) fn addresses(of: &AddressUse) -> String {
-    match of.capacity {
-        Some(all) => format!("{}/{all}", of.used()),
-        None => of.used().to_string(),
+pub(in crate::ui) fn addresses(usage: &AddressUsage) -> String {
+    match usage.capacity {
+        Some(capacity) => format!("{}/{capacity}", usage.used()),
+        None => usage.used().to_string(),
     }
 }
 
 /// The address usage, in percent, at which a network is flagged as nearly full.
-const NEARLY_FULL: u64 = 80;
+const NEARLY_FULL_PERCENT: u64 = 80;
 
 pub(in crate::ui) struct NetworkKind;
 
@@ -63,10 +64,12 @@ impl ListKind for NetworkKind {
     type Row = NetworkRow;
 
     const TITLE: &'static str = "Networks";
-    const FROM: &'static [Kind] = &[Kind::Swarm, Kind::Networks, Kind::Services, Kind::Tasks];
-    const PART: Part = Part::Networks;
-    const NOTHING: &'static str = "no networks";
-    const SEARCHED: &'static str = "name, ID, driver, scope, subnets, options, labels, services";
+    const SOURCE_KINDS: &'static [DataKind] =
+        &[DataKind::Swarm, DataKind::Networks, DataKind::Services, DataKind::Tasks];
+    const PART: StatePart = StatePart::Networks;
+    const EMPTY_MESSAGE: &'static str = "no networks";
+    const SEARCH_FIELDS: &'static str =
+        "name, ID, driver, scope, subnets, options, labels, services";
     const COLUMNS: &'static [Column<NetworkRow>] = &[
         column(
             "NAME",
@@ -74,7 +77,7 @@ impl ListKind for NetworkKind {
             0,
             false,
             |r, _| Cell::name(&*r.network.name, Slot::Text),
-            |_, _| Key::Place,
+            |_, _| Key::Position,
         ),
         column(
             "DRIVER",
@@ -91,13 +94,13 @@ impl ListKind for NetworkKind {
             1,
             false,
             |r, _| {
-                let subnets = r.network.subnet_words();
-                Cell::text(subnets.clone()).or(move |room| {
-                    let some = text::some_words(&subnets.replace(", ", " "), room);
-                    text::end(&some, room).into_owned()
+                let subnets = r.network.format_subnets();
+                Cell::text(subnets.clone()).with_short_form(move |width| {
+                    let shortened = text::fit_words(&subnets.replace(", ", " "), width);
+                    text::end(&shortened, width).into_owned()
                 })
             },
-            |r, _| Key::text(r.network.subnet_words()),
+            |r, _| Key::text(r.network.format_subnets()),
         ),
         column(
             "ADDRESSES",
@@ -105,7 +108,7 @@ impl ListKind for NetworkKind {
             0,
             true,
             |r, _| match r.addresses.percent() {
-                Some(percent) if percent >= NEARLY_FULL => {
+                Some(percent) if percent >= NEARLY_FULL_PERCENT => {
                     Cell::new(addresses(&r.addresses), Slot::Warn)
                 }
                 _ => Cell::text(addresses(&r.addresses)),
@@ -121,7 +124,7 @@ impl ListKind for NetworkKind {
                 if r.network.ingress || (r.network.attachable && r.services == 0) {
                     Cell::text(r.services.to_string())
                 } else {
-                    users(r.services, &c.store)
+                    usage_cell(r.services, &c.store)
                 }
             },
             |r, _| Key::Number(-(r.services as i64)),
@@ -132,7 +135,8 @@ impl ListKind for NetworkKind {
             2,
             false,
             |r, _| {
-                Cell::dim(flags(&r.network)).or(|room| text::some_words(&flags(&r.network), room))
+                Cell::dim(flags(&r.network))
+                    .with_short_form(|width| text::fit_words(&flags(&r.network), width))
             },
             |r, _| Key::text(flags(&r.network)),
         ),
@@ -160,11 +164,11 @@ impl ListKind for NetworkKind {
             .networks()
             .map(|network| NetworkRow {
                 services: store.relations().on_network(&network.id).len(),
-                addresses: store.address_use(network),
+                addresses: store.address_usage(network),
                 network: network.clone(),
             })
             .collect();
-        rows.sort_by(|a, b| natural(&a.network.name, &b.network.name));
+        rows.sort_by(|a, b| natural_cmp(&a.network.name, &b.network.name));
         rows
     }
 
@@ -176,7 +180,7 @@ impl ListKind for NetworkKind {
         Subject::Network(row.network.id.clone())
     }
 
-    fn texts<'r>(row: &'r NetworkRow, model: &'r Model) -> Vec<Cow<'r, str>> {
+    fn search_texts<'r>(row: &'r NetworkRow, model: &'r Model) -> Vec<Cow<'r, str>> {
         let network = &row.network;
         let mut texts: Vec<Cow<'_, str>> = vec![
             (&*network.name).into(),

@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
-    cluster::{Availability, Kind, Machine, Node, NodeId, NodeState, Part, Subject},
+    cluster::{Availability, DataKind, Machine, Node, NodeId, NodeState, StatePart, Subject},
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
-        chrome::{empty, frame_of, rows, title, unknown},
+        chrome::{draw_border, draw_empty, draw_rows, title, unavailable_message},
         screen::{Count, Cx, Screen},
         table::{
             Sorting, Table,
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Returns the color for a node's state.
-pub(in crate::ui) fn state(node: &Node) -> Slot {
+pub(in crate::ui) fn state_color(node: &Node) -> Slot {
     match node.state {
         NodeState::Ready => Slot::Text,
         NodeState::Unknown => Slot::Warn,
@@ -41,21 +41,21 @@ pub(in crate::ui) fn glyph(node: &Node) -> Cell<'static> {
 }
 
 fn role(node: &Node) -> &str {
-    if node.is_leader() { "leader" } else { node.role.word() }
+    if node.is_leader() { "leader" } else { node.role.as_str() }
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-const SEARCHED: &str =
+const SEARCH_FIELDS: &str =
     "name, ID, role, status, availability, address, engine, system, message, labels";
 
 /// Returns the strings that a filter is matched against.
-pub fn texts(node: &Node) -> Vec<Cow<'_, str>> {
+pub fn search_texts(node: &Node) -> Vec<Cow<'_, str>> {
     let mut texts: Vec<Cow<'_, str>> = [
         &node.hostname,
         role(node),
-        node.role.word(),
-        node.state.word(),
-        node.availability.word(),
+        node.role.as_str(),
+        node.state.as_str(),
+        node.availability.as_str(),
         &node.addr,
         &node.engine,
         &node.message,
@@ -64,7 +64,7 @@ pub fn texts(node: &Node) -> Vec<Cow<'_, str>> {
     .to_vec();
     texts.push(Cow::Owned(format!("{}/{}", node.os, node.arch)));
     if let Some(manager) = &node.manager {
-        texts.extend([manager.reachability.word(), &manager.addr].map(Cow::Borrowed));
+        texts.extend([manager.reachability.as_str(), &manager.addr].map(Cow::Borrowed));
     }
     let labels = node.labels.iter().chain(&node.engine_labels);
     texts.extend(labels.map(|(key, value)| Cow::Owned(format!("{key}={value}"))));
@@ -72,18 +72,18 @@ pub fn texts(node: &Node) -> Vec<Cow<'_, str>> {
 }
 
 /// Formats reserved and total resources, such as `▰▰▱▱ 0.5/2`. Narrow columns omit the bar.
-fn reserved(part: u64, whole: u64, write: fn(u64, u64) -> String) -> Cell<'static> {
-    let said = format!("{} {}", bar(part, whole, 4), write(part, whole));
-    Cell::new(said, load(part, whole)).or(move |_| write(part, whole))
+fn reservation_cell(used: u64, total: u64, format_ratio: fn(u64, u64) -> String) -> Cell<'static> {
+    let label = format!("{} {}", bar(used, total, 4), format_ratio(used, total));
+    Cell::new(label, usage_color(used, total)).with_short_form(move |_| format_ratio(used, total))
 }
 
-fn cpus_of(part: u64, whole: u64) -> String {
-    format!("{}/{}", text::cpus(part), text::cpus(whole))
+fn format_cpus(used: u64, total: u64) -> String {
+    format!("{}/{}", text::format_cpus(used), text::format_cpus(total))
 }
 
 /// Returns the color for a usage ratio: a warning from 80%, and critical from 95%.
-pub(in crate::ui) fn load(part: u64, whole: u64) -> Slot {
-    match part.saturating_mul(100).checked_div(whole).unwrap_or(0) {
+pub(in crate::ui) fn usage_color(used: u64, total: u64) -> Slot {
+    match used.saturating_mul(100).checked_div(total).unwrap_or(0) {
         0..=79 => Slot::Dim,
         80..=94 => Slot::Warn,
         _ => Slot::Critical,
@@ -106,80 +106,84 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: "",
         min: 1,
         max: 1,
-        shed: 0,
-        right: false,
+        drop_priority: 0,
+        align_right: false,
         cell: |n, _| glyph(n),
         key: |n, _| {
-            let bad = match (&n.state, &n.availability) {
+            let rank = match (&n.state, &n.availability) {
                 (NodeState::Down | NodeState::Disconnected, _) => 0,
                 (NodeState::Ready, Availability::Active) => 2 + i64::from(n.manager.is_none()),
                 _ => 1,
             };
-            Key::Number(bad)
+            Key::Number(rank)
         },
     },
     Column {
         title: "NAME",
         min: 12,
         max: 30,
-        shed: 0,
-        right: false,
-        cell: |n, _| Cell::name(&*n.hostname, state(n)),
-        key: |_, _| Key::Place,
+        drop_priority: 0,
+        align_right: false,
+        cell: |n, _| Cell::name(&*n.hostname, state_color(n)),
+        key: |_, _| Key::Position,
     },
     Column {
         title: "ROLE",
         min: 6,
         max: 8,
-        shed: 1,
-        right: false,
+        drop_priority: 1,
+        align_right: false,
         cell: |n, c| {
-            let lost = n.manager.is_some() && !c.store.quorum().keeps(&n.id);
-            Cell::new(role(n), if lost { Slot::Critical } else { Slot::Text })
+            let is_unreachable = n.manager.is_some() && !c.store.quorum().has_active_vote(&n.id);
+            Cell::new(role(n), if is_unreachable { Slot::Critical } else { Slot::Text })
         },
-        key: |n, _| Key::text(n.role.word()),
+        key: |n, _| Key::text(n.role.as_str()),
     },
     Column {
         title: "STATUS",
         min: 5,
         max: 12,
-        shed: 0,
-        right: false,
+        drop_priority: 0,
+        align_right: false,
         cell: |n, _| {
-            let slot = if n.state == NodeState::Ready { Slot::Dim } else { state(n) };
-            Cell::new(n.state.word(), slot)
+            let slot = if n.state == NodeState::Ready { Slot::Dim } else { state_color(n) };
+            Cell::new(n.state.as_str(), slot)
         },
-        key: |n, _| Key::text(n.state.word()),
+        key: |n, _| Key::text(n.state.as_str()),
     },
     Column {
         title: "AVAIL",
         min: 5,
         max: 6,
-        shed: 2,
-        right: false,
+        drop_priority: 2,
+        align_right: false,
         cell: |n, _| match n.availability {
             Availability::Active => Cell::dim("active"),
-            _ => Cell::new(n.availability.word(), Slot::Warn),
+            _ => Cell::new(n.availability.as_str(), Slot::Warn),
         },
-        key: |n, _| Key::text(n.availability.word()),
+        key: |n, _| Key::text(n.availability.as_str()),
     },
     Column {
         title: "TASKS",
         min: 3,
         max: 5,
-        shed: 1,
-        right: true,
-        cell: |n, c: &Model| told(c, || Cell::text(c.store.node_tally(&n.id).running.to_string())),
+        drop_priority: 1,
+        align_right: true,
+        cell: |n, c: &Model| {
+            task_stat_cell(c, || Cell::text(c.store.node_tally(&n.id).running.to_string()))
+        },
         key: |n, c| Key::Number(-(c.store.node_tally(&n.id).running as i64)),
     },
     Column {
         title: "CPU RESERVED",
         min: 12,
         max: 24,
-        shed: 3,
-        right: false,
+        drop_priority: 3,
+        align_right: false,
         cell: |n, c| {
-            told(c, || reserved(c.store.node_tally(&n.id).nano_cpus, n.nano_cpus, cpus_of))
+            task_stat_cell(c, || {
+                reservation_cell(c.store.node_tally(&n.id).nano_cpus, n.nano_cpus, format_cpus)
+            })
         },
         key: |n, c| Key::Number(-(c.store.node_tally(&n.id).nano_cpus as i64)),
     },
@@ -187,10 +191,16 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: "MEM RESERVED",
         min: 14,
         max: 24,
-        shed: 4,
-        right: false,
+        drop_priority: 4,
+        align_right: false,
         cell: |n, c| {
-            told(c, || reserved(c.store.node_tally(&n.id).memory, n.memory, text::bytes_of))
+            task_stat_cell(c, || {
+                reservation_cell(
+                    c.store.node_tally(&n.id).memory,
+                    n.memory,
+                    text::format_bytes_ratio,
+                )
+            })
         },
         key: |n, c| Key::Number(-(c.store.node_tally(&n.id).memory as i64)),
     },
@@ -198,8 +208,8 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: "ADDRESS",
         min: 13,
         max: 23,
-        shed: 6,
-        right: false,
+        drop_priority: 6,
+        align_right: false,
         cell: |n, _| Cell::dim(&*n.addr),
         key: |n, _| Key::text(&*n.addr),
     },
@@ -207,8 +217,8 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: "ENGINE",
         min: 10,
         max: 20,
-        shed: 7,
-        right: false,
+        drop_priority: 7,
+        align_right: false,
         cell: |n, c| version(n, c, 0),
         key: |n, _| Key::text(&*n.engine),
     },
@@ -216,8 +226,8 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: "KERNEL",
         min: 8,
         max: 20,
-        shed: 13,
-        right: false,
+        drop_priority: 13,
+        align_right: false,
         cell: |n, c| version(n, c, 1),
         key: |n, c| Key::text(c.versions(n)[1].unwrap_or_default()),
     },
@@ -225,8 +235,8 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: "SYSTEM",
         min: 9,
         max: 24,
-        shed: 14,
-        right: false,
+        drop_priority: 14,
+        align_right: false,
         cell: |n, c| version(n, c, 2),
         key: |n, c| Key::text(c.versions(n)[2].unwrap_or_default()),
     },
@@ -234,23 +244,28 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: LOAD,
         min: 5,
         max: 7,
-        shed: 10,
-        right: true,
-        cell: |n, c| machine(n, c, |m| m.load.map(|load| Cell::text(format!("{:.2}", load[0])))),
+        drop_priority: 10,
+        align_right: true,
+        cell: |n, c| {
+            machine(n, c, |m| {
+                m.load.map(|usage_color| Cell::text(format!("{:.2}", usage_color[0])))
+            })
+        },
         key: |n, c| {
-            let load = c.seen(&n.id).and_then(|seen| seen.machine.as_ref()?.load);
-            Key::Number(load.map_or(1, |load| (load[0] * -100.0) as i64))
+            let usage_color = c.node_status(&n.id).and_then(|seen| seen.machine.as_ref()?.load);
+            Key::Number(usage_color.map_or(1, |usage_color| (usage_color[0] * -100.0) as i64))
         },
     },
     Column {
         title: "MEM FREE",
         min: 8,
         max: 14,
-        shed: 11,
-        right: true,
-        cell: |n, c| machine(n, c, |m| Some(left(m.available?, m.memory?))),
+        drop_priority: 11,
+        align_right: true,
+        cell: |n, c| machine(n, c, |m| Some(free_bytes_cell(m.available_memory?, m.memory?))),
         key: |n, c| {
-            let free = c.seen(&n.id).and_then(|seen| seen.machine.as_ref()?.available);
+            let free =
+                c.node_status(&n.id).and_then(|seen| seen.machine.as_ref()?.available_memory);
             Key::Number(free.map_or(i64::MAX, |free| free as i64))
         },
     },
@@ -258,11 +273,11 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: DISK_FREE,
         min: 9,
         max: 14,
-        shed: 12,
-        right: true,
-        cell: |n, c| machine(n, c, |m| m.disk.map(|disk| left(disk.free, disk.total))),
+        drop_priority: 12,
+        align_right: true,
+        cell: |n, c| machine(n, c, |m| m.disk.map(|disk| free_bytes_cell(disk.free, disk.total))),
         key: |n, c| {
-            let disk = c.seen(&n.id).and_then(|seen| seen.machine.as_ref()?.disk);
+            let disk = c.node_status(&n.id).and_then(|seen| seen.machine.as_ref()?.disk);
             Key::Number(disk.map_or(i64::MAX, |disk| disk.free as i64))
         },
     },
@@ -270,8 +285,8 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: "MESSAGE",
         min: 12,
         max: 40,
-        shed: 5,
-        right: false,
+        drop_priority: 5,
+        align_right: false,
         cell: |n, _| Cell::new(&*n.message, Slot::Warn),
         key: |n, _| Key::text(&*n.message),
     },
@@ -279,8 +294,8 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: "LABELS",
         min: 10,
         max: 60,
-        shed: 9,
-        right: false,
+        drop_priority: 9,
+        align_right: false,
         cell: |n, _| Cell::dim(labels(n)),
         key: |n, _| Key::text(labels(n)),
     },
@@ -292,34 +307,34 @@ pub const COLUMNS: &[Column<Node>] = &[
 /// measurements, those two columns hold only question marks and are among the first to be dropped.
 fn columns(model: &Model) -> Vec<Column<Node>> {
     let mut machines =
-        model.store.nodes().filter_map(|node| model.seen(&node.id)?.machine.as_ref());
+        model.store.nodes().filter_map(|node| model.node_status(&node.id)?.machine.as_ref());
     let has_measurements = machines.any(|machine| machine.load.is_some() || machine.disk.is_some());
     let ranked = |column: &Column<Node>| match column.title {
-        LOAD | DISK_FREE if has_measurements => Column { shed: 2, ..*column },
+        LOAD | DISK_FREE if has_measurements => Column { drop_priority: 2, ..*column },
         _ => Column { ..*column },
     };
     COLUMNS.iter().map(ranked).collect()
 }
 
 /// Returns `cell()` if the task list is available, and `?` otherwise.
-fn told<'a>(c: &Model, cell: impl FnOnce() -> Cell<'a>) -> Cell<'a> {
-    if c.store.tasks_refused() || !c.store.tasks_known() { Cell::dim("?") } else { cell() }
+fn task_stat_cell<'a>(c: &Model, cell: impl FnOnce() -> Cell<'a>) -> Cell<'a> {
+    if c.store.tasks_unavailable() || !c.store.tasks_known() { Cell::dim("?") } else { cell() }
 }
 
 /// Returns a cell for one of the node's host metrics, or `?` if the metric is unavailable.
 fn machine<'a>(n: &Node, c: &'a Model, read: impl Fn(&'a Machine) -> Option<Cell<'a>>) -> Cell<'a> {
-    let machine = c.seen(&n.id).and_then(|seen| seen.machine.as_deref());
+    let machine = c.node_status(&n.id).and_then(|seen| seen.machine.as_deref());
     machine.and_then(read).unwrap_or_else(|| Cell::dim("?"))
 }
 
 /// Returns a cell for free bytes, colored by how full the resource is.
-fn left(free: u64, total: u64) -> Cell<'static> {
-    Cell::new(text::bytes(free), load(total.saturating_sub(free), total))
+fn free_bytes_cell(free: u64, total: u64) -> Cell<'static> {
+    Cell::new(text::format_bytes(free), usage_color(total.saturating_sub(free), total))
 }
 
 /// Returns a cell for a version, flagged if most nodes run a different one.
-fn version<'a>(n: &'a Node, c: &'a Model, which: usize) -> Cell<'a> {
-    match (c.versions(n)[which], c.odd(n, which)) {
+fn version<'a>(n: &'a Node, c: &'a Model, index: usize) -> Cell<'a> {
+    match (c.versions(n)[index], c.version_mismatch(n, index)) {
         (None, _) => Cell::dim("?"),
         (Some(version), None) => Cell::dim(version),
         (Some(version), Some(_)) => Cell::new(format!("{version} !"), Slot::Warn),
@@ -327,7 +342,7 @@ fn version<'a>(n: &'a Node, c: &'a Model, which: usize) -> Cell<'a> {
 }
 
 /// The object kinds that the rows depend on.
-const SHOWN: &[Kind] = &[Kind::Swarm, Kind::Nodes, Kind::Tasks];
+const SOURCE_KINDS: &[DataKind] = &[DataKind::Swarm, DataKind::Nodes, DataKind::Tasks];
 
 /// The state of the Nodes screen.
 pub struct Nodes {
@@ -336,7 +351,7 @@ pub struct Nodes {
 
 impl Default for Nodes {
     fn default() -> Self {
-        let mut table = Table::ordered(Sorting::By(titles));
+        let mut table = Table::with_sorting(Sorting::By(titles));
         table.can_be_marked = true;
         Self { table }
     }
@@ -349,40 +364,40 @@ fn titles() -> Vec<&'static str> {
 impl Screen for Nodes {
     fn refresh(&mut self, cx: Cx<'_>) {
         let (model, table) = (&cx.cluster.model, &mut self.table);
-        if table.is_fresh(model.stamp(SHOWN), cx.cluster.now) {
+        if table.is_fresh(model.cache_key(SOURCE_KINDS), cx.cluster.now) {
             return;
         }
         let store = &model.store;
-        let known = model.order.nodes.iter().filter_map(|id| store.node(id));
-        let passes = |n: &&Node| table.filter.passes_object(n.id.as_str(), || texts(n));
-        let found: Vec<_> = known.filter(passes).collect();
+        let nodes = model.order.nodes.iter().filter_map(|id| store.node(id));
+        let is_match = |n: &&Node| table.filter.passes_object(n.id.as_str(), || search_texts(n));
+        let matching: Vec<_> = nodes.filter(is_match).collect();
         let key = COLUMNS[table.sort].key;
-        let sorted = sort(&found, table.reverse, |_| false, |n| key(n, model));
+        let sorted = sort(&matching, table.reverse, |_| false, |n| key(n, model));
         let rows = sorted.into_iter().map(|n| n.id.clone()).collect();
-        table.set(rows, store.nodes().len(), model.stamp(SHOWN), cx.cluster.now);
-        table.aim(|id| store.node(id).map(|node| &*node.hostname));
+        table.set_rows(rows, store.nodes().len(), model.cache_key(SOURCE_KINDS), cx.cluster.now);
+        table.jump_to_match(|id| store.node(id).map(|node| &*node.hostname));
     }
 
-    fn stale(&mut self) {
-        self.table.stale();
+    fn invalidate(&mut self) {
+        self.table.invalidate();
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
-        let mut head = title(cluster, "Nodes", table.rows().len(), table.all, &table.filter);
+        let mut heading = title(cluster, "Nodes", table.rows().len(), table.total, &table.filter);
         if !cluster.model.store.nodes_known() {
-            head = Line::styled(" Nodes ? ", cluster.style(Slot::Title));
+            heading = Line::styled(" Nodes ? ", cluster.style(Slot::Title));
         }
-        let inner = frame_of(cluster, frame, area, head, cx.focused);
+        let inner = draw_border(cluster, frame, area, heading, cx.focused);
         if table.rows().is_empty() {
-            let unknown = unknown(cluster, Part::Nodes);
-            let nothing = unknown.as_deref().unwrap_or("no nodes");
-            let hidden = table.hidden("nodes", SEARCHED);
-            return empty(cluster, frame, inner, hidden, nothing);
+            let unknown = unavailable_message(cluster, StatePart::Nodes);
+            let empty_message = unknown.as_deref().unwrap_or("no nodes");
+            let hidden = table.hidden_rows("nodes", SEARCH_FIELDS);
+            return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
         let store = &cluster.model.store;
         let columns = columns(&cluster.model);
-        rows(cluster, frame, inner, (table, &columns, cx.focused), |id| store.node(id));
+        draw_rows(cluster, frame, inner, (table, &columns, cx.focused), |id| store.node(id));
     }
 
     fn rows(&self) -> Option<&dyn Rows> {
@@ -401,14 +416,14 @@ impl Screen for Nodes {
 
     fn count(&self, cluster: &Cluster) -> Count {
         let store = &cluster.model.store;
-        Count::known(store.nodes_known(), store.nodes().len())
+        Count::if_known(store.nodes_known(), store.nodes().len())
     }
 
     fn subject(&self, _: &Cluster) -> Option<Subject> {
         self.table.current().cloned().map(Subject::Node)
     }
 
-    fn chosen(&self, _: &Cluster) -> Vec<Subject> {
-        self.table.chosen().into_iter().map(Subject::Node).collect()
+    fn action_targets(&self, _: &Cluster) -> Vec<Subject> {
+        self.table.action_targets().into_iter().map(Subject::Node).collect()
     }
 }

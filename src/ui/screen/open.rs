@@ -8,20 +8,20 @@ use crate::{
         app::workspace::Workspace,
         popup::{
             Popup,
-            copy::CopyChoice,
+            copy::CopyMenu,
             describe::compare::{self, Comparison},
             page::{Page, PageKind},
         },
         screen::{
             kinds::View,
-            logs::{LogPane, LogPlace, LogSource, LoggedContainer},
+            logs::{LogPane, LogSlot, LogSource, LoggedContainer},
             tasks::TaskScope,
         },
     },
 };
 
 /// Minimum interval between reloads of an open describe page.
-const READ_AGAIN: std::time::Duration = std::time::Duration::from_secs(2);
+const RELOAD_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Returns the ID of an object. Volumes and stacks have no ID.
 fn id_of(subject: &Subject) -> Option<String> {
@@ -38,7 +38,7 @@ fn id_of(subject: &Subject) -> Option<String> {
 }
 
 /// Returns the command that inspects an object, or `None` if it can't be inspected.
-fn reading(subject: &Subject, token: Token) -> Option<Command> {
+fn inspect_command(subject: &Subject, token: Token) -> Option<Command> {
     let kind = match subject {
         Subject::Service(_) => RawKind::Service,
         Subject::Node(_) => RawKind::Node,
@@ -57,55 +57,56 @@ fn reading(subject: &Subject, token: Token) -> Option<Command> {
 
 impl Workspace<'_> {
     pub(in crate::ui) fn open_logs(&mut self) {
-        let of_services = |ids: Vec<ServiceId>| {
-            let names = self.cluster.names_of(&ids);
+        let services_source = |ids: Vec<ServiceId>| {
+            let names = self.cluster.services_label(&ids);
             (LogSource::Services(ids), names)
         };
         let store = &self.cluster.model.store;
-        let used = |s: &Subject| {
+        let is_service_resource = |s: &Subject| {
             use Subject::{Config, Network, Secret, Stack, Volume};
             matches!(s, Network(_) | Secret(_) | Config(_) | Volume(_) | Stack(_))
         };
-        let chosen = self.below().chosen();
-        let found = match self.below().single() {
-            _ if chosen.len() > 1 && chosen.iter().all(used) => {
+        let targets = self.view_state().action_targets();
+        let found = match self.view_state().single_target() {
+            _ if targets.len() > 1 && targets.iter().all(is_service_resource) => {
                 let mut users: Vec<ServiceId> =
-                    chosen.iter().flat_map(|one| store.users_of(one)).cloned().collect();
+                    targets.iter().flat_map(|subject| store.users_of(subject)).cloned().collect();
                 users.sort();
                 users.dedup();
                 if users.is_empty() {
-                    return self.cluster.say("no logs: no service uses the marked objects");
+                    return self.cluster.show_toast("no logs: no service uses the marked objects");
                 }
-                let title = format!("services of {} marked {}s", chosen.len(), chosen[0].kind());
+                let title = format!("services of {} marked {}s", targets.len(), targets[0].kind());
                 Ok((LogSource::Services(users), title))
             }
             _ if self.screens.focus() == View::Services
                 && self.screens.services.table.current().is_some() =>
             {
-                Ok(of_services(self.targets()))
+                Ok(services_source(self.targets()))
             }
             Ok(Subject::Stack(name)) if !name.is_empty() => {
-                let done = self.logs_of_stack(&name);
-                return self.say_if(done);
+                let result = self.open_stack_logs(&name);
+                return self.show_if_error(result);
             }
-            Ok(subject) => self.log_of(subject),
-            Err(why) => Err(why),
+            Ok(subject) => self.log_source_for(subject),
+            Err(reason) => Err(reason),
         };
         let (source, title) = match found {
             Ok(found) => found,
-            Err(why) => return self.cluster.say(why),
+            Err(reason) => return self.cluster.show_toast(reason),
         };
         // When opened from an event, jump to the time of the event.
-        let moment = self.screens.events.entry(self.cluster).map(|entry| entry.at);
-        let moment = moment.filter(|_| self.screens.focus() == View::Events);
+        let event_time = self.screens.events.entry(self.cluster).map(|entry| entry.at);
+        let event_time = event_time.filter(|_| self.screens.focus() == View::Events);
         let in_problems = self.screens.focus() == View::Problems;
-        let witness = in_problems.then(|| self.screens.problems.witness(self.cluster)).flatten();
+        let evidence_task =
+            in_problems.then(|| self.screens.problems.evidence_task(self.cluster)).flatten();
         self.follow_log(source, title);
-        if let (Some(at), Some(log)) = (moment, &mut self.screens.logs.log) {
+        if let (Some(at), Some(log)) = (event_time, &mut self.screens.logs.log) {
             log.seek_time(at);
         }
         // When opened from a problem, jump to the end of the task cited as evidence.
-        if let (Some(task), Some(log)) = (witness, &mut self.screens.logs.log)
+        if let (Some(task), Some(log)) = (evidence_task, &mut self.screens.logs.log)
             && self.cluster.model.store.task(&task).is_some_and(|t| t.state.is_terminal())
         {
             log.seek_end(task.into());
@@ -113,33 +114,33 @@ impl Workspace<'_> {
         if self.screens.view == View::Overview && !self.screens.overview.zoomed {
             // Logs open in the bottom pane first. Pressing `l` again, or `6`, makes them full size.
             if self.screens.focus() == View::Logs {
-                self.go(View::Logs);
+                self.go_to(View::Logs);
             }
-            self.screens.overview.enter(View::Logs);
+            self.screens.overview.focus(View::Logs);
         } else {
-            self.go(View::Logs);
+            self.go_to(View::Logs);
         }
     }
 
     /// Opens the logs of `subject`, regardless of the cursor position.
-    pub(in crate::ui) fn open_logs_of(&mut self, subject: Subject) {
+    pub(in crate::ui) fn open_logs_for(&mut self, subject: Subject) {
         if let Subject::Stack(name) = &subject
             && !name.is_empty()
         {
-            let done = self.logs_of_stack(name);
-            return self.say_if(done);
+            let result = self.open_stack_logs(name);
+            return self.show_if_error(result);
         }
-        match self.log_of(subject) {
+        match self.log_source_for(subject) {
             Ok((source, title)) => {
                 self.follow_log(source, title);
-                self.go(View::Logs);
+                self.go_to(View::Logs);
             }
-            Err(why) => self.cluster.say(why),
+            Err(reason) => self.cluster.show_toast(reason),
         }
     }
 
     /// Returns the log source and title for an object, or a message explaining why it has no logs.
-    fn log_of(&self, subject: Subject) -> Result<(LogSource, String), String> {
+    fn log_source_for(&self, subject: Subject) -> Result<(LogSource, String), String> {
         let store = &self.cluster.model.store;
         Ok(match subject {
             Subject::Service(id) => {
@@ -152,7 +153,7 @@ impl Workspace<'_> {
                 // Follow the whole slot of a live task. If the task is pending or has restarted,
                 // the cause is in its predecessor's log.
                 match task.filter(|task| task.is_live()) {
-                    Some(task) => (LogSource::Place(LogPlace::of(task)), name),
+                    Some(task) => (LogSource::Slot(LogSlot::from_task(task)), name),
                     None => (LogSource::Tasks(vec![id]), name),
                 }
             }
@@ -190,11 +191,11 @@ impl Workspace<'_> {
         if self.screens.logs.log.as_ref().is_some_and(|l| l.source == source) {
             return;
         }
-        let token = self.cluster.token();
+        let token = self.cluster.new_token();
         let mut log = LogPane::new(token, source, title);
-        log.keys.clone_from(&self.cluster.settings.log_keys);
-        if let Some(file) = self.screens.logs.log.replace(log).and_then(|before| before.tee) {
-            self.cluster.say_until_key(format!(
+        log.json_keys.clone_from(&self.cluster.settings.log_keys);
+        if let Some(file) = self.screens.logs.log.replace(log).and_then(|previous| previous.tee) {
+            self.cluster.show_sticky_toast(format!(
                 ":tee to {} stopped because the log was closed",
                 file.display()
             ));
@@ -202,18 +203,18 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn describe(&mut self) {
-        match self.below().single() {
+        match self.view_state().single_target() {
             Ok(subject) => self.describe_subject(subject),
-            Err(why) => self.cluster.say(why),
+            Err(reason) => self.cluster.show_toast(reason),
         }
     }
 
     pub(in crate::ui) fn describe_subject(&mut self, subject: Subject) {
         let title = self.subject_title(&subject);
-        let token = self.cluster.token();
+        let token = self.cluster.new_token();
         let mut document = None;
-        match reading(&subject, token) {
-            Some(command) => self.cluster.command(command),
+        match inspect_command(&subject, token) {
+            Some(command) => self.cluster.send_command(command),
             // There is nothing to fetch for this object.
             None => document = Some(Ok(Box::default())),
         }
@@ -240,23 +241,23 @@ impl Workspace<'_> {
         }
     }
 
-    pub(in crate::ui) fn yaml(&mut self) {
-        match self.below().single() {
-            Ok(subject) => self.yaml_of(&subject),
-            Err(why) => self.cluster.say(why),
+    pub(in crate::ui) fn open_yaml(&mut self) {
+        match self.view_state().single_target() {
+            Ok(subject) => self.open_yaml_for(&subject),
+            Err(reason) => self.cluster.show_toast(reason),
         }
     }
 
-    pub(in crate::ui) fn yaml_of(&mut self, subject: &Subject) {
-        let token = self.cluster.token();
-        let Some(command) = reading(subject, token) else {
-            let said = format!("a {} has no YAML; press d to describe it", subject.kind());
-            return self.cluster.say(said);
+    pub(in crate::ui) fn open_yaml_for(&mut self, subject: &Subject) {
+        let token = self.cluster.new_token();
+        let Some(command) = inspect_command(subject, token) else {
+            let message = format!("a {} has no YAML; press d to describe it", subject.kind());
+            return self.cluster.show_toast(message);
         };
         let title = format!("{} · YAML", self.subject_title(subject));
         let page = PageKind::Yaml { value: None, token };
         self.popups.push(Popup::Page(Page::new(title, page)));
-        self.cluster.command(command);
+        self.cluster.send_command(command);
     }
 
     /// Reloads the open describe page if its object has changed.
@@ -280,19 +281,19 @@ impl Workspace<'_> {
             Subject::Container(..) => !self.cluster.model.is_paused(),
             _ => version > document["Version"]["Index"].as_u64(),
         };
-        let read = &mut self.cluster.remembered.page_read;
-        if !is_changed || read.is_some_and(|at| at.age(self.cluster.now) < READ_AGAIN) {
+        let last_reload = &mut self.cluster.popup_memory.page_loaded_at;
+        if !is_changed || last_reload.is_some_and(|at| at.age(self.cluster.now) < RELOAD_INTERVAL) {
             return;
         }
-        *read = Some(self.cluster.now);
+        *last_reload = Some(self.cluster.now);
         let subject = subject.clone();
-        let fresh = self.cluster.token();
+        let new_token = self.cluster.new_token();
         if let Some(Popup::Page(Page { kind: PageKind::Describe { token, .. }, .. })) =
             self.popups.last_mut()
-            && let Some(command) = reading(&subject, fresh)
+            && let Some(command) = inspect_command(&subject, new_token)
         {
-            *token = fresh;
-            self.cluster.command(command);
+            *token = new_token;
+            self.cluster.send_command(command);
         }
     }
 
@@ -302,7 +303,7 @@ impl Workspace<'_> {
             Subject::Service(id) => self.open_tasks(TaskScope::Service(id.clone())),
             Subject::Node(id) => self.open_tasks(TaskScope::Node(id.clone())),
             Subject::Task(_, service) => self.open_tasks(TaskScope::Service(service.clone())),
-            Subject::Other => self.go(View::Events),
+            Subject::Other => self.go_to(View::Events),
             Subject::Container(node, id) => {
                 self.open_containers_of(node.clone(), Some(id.clone()));
             }
@@ -312,47 +313,47 @@ impl Workspace<'_> {
 
     pub(in crate::ui) fn copy(&mut self) {
         let store = &self.cluster.model.store;
-        let (id, name) = match self.below().single() {
+        let (id, name) = match self.view_state().single_target() {
             Ok(Subject::Service(id)) => (id.to_string(), self.cluster.service_name(&id)),
             Ok(Subject::Node(id)) => (id.to_string(), store.hostname(&id).to_owned()),
             Ok(Subject::Task(id, _)) => {
                 let name = store.task(&id).map_or_else(String::new, |t| store.task_name(t));
                 (id.to_string(), name)
             }
-            Ok(Subject::Other) => return self.cluster.say("nothing is selected"),
+            Ok(Subject::Other) => return self.cluster.show_toast("nothing is selected"),
             Ok(other) => {
                 let id = id_of(&other);
                 let name = self.cluster.model.name_of(&other);
                 (id.unwrap_or_else(|| name.clone()), name)
             }
-            Err(why) => return self.cluster.say(why),
+            Err(reason) => return self.cluster.show_toast(reason),
         };
         // Strip control characters so that the pasted text matches what is displayed.
         let [id, name] = [id, name].map(|text| clean(&text).into_owned());
-        self.popups.push(Popup::Copy(CopyChoice { id, name }));
+        self.popups.push(Popup::Copy(CopyMenu { id, name }));
     }
 
     /// Opens the blast radius page for the node under the cursor.
-    pub(in crate::ui) fn blast(&mut self) {
-        let node = match self.below().single() {
+    pub(in crate::ui) fn open_selected_blast_radius(&mut self) {
+        let node = match self.view_state().single_target() {
             Ok(Subject::Node(id)) => Some(id),
             Ok(Subject::Task(id, _)) => {
                 self.cluster.model.store.task(&id).and_then(|t| t.node.clone())
             }
-            Err(why) => return self.cluster.say(why),
+            Err(reason) => return self.cluster.show_toast(reason),
             Ok(_) => None,
         };
         match node {
-            Some(id) => self.open_blast(id),
-            None => self.cluster.say("no node is selected; press 3 to list nodes"),
+            Some(id) => self.open_blast_radius(id),
+            None => self.cluster.show_toast("no node is selected; press 3 to list nodes"),
         }
     }
 
     /// Compares the marked configs, or the config under the cursor with its previous version.
     pub(in crate::ui) fn compare(&mut self) {
         let configs: Vec<ConfigId> = self
-            .below()
-            .chosen()
+            .view_state()
+            .action_targets()
             .into_iter()
             .filter_map(|subject| match subject {
                 Subject::Config(id) => Some(id),
@@ -365,13 +366,13 @@ impl Workspace<'_> {
     /// Opens a diff of two configs. A single config is compared with its previous version.
     pub(in crate::ui) fn compare_configs(&mut self, configs: &[ConfigId]) {
         let store = &self.cluster.model.store;
-        let both = match configs {
-            [old, new] => Ok(compare::by_age(store, [old.clone(), new.clone()])),
-            [one] => store
-                .config(one.as_str())
+        let pair = match configs {
+            [old, new] => Ok(compare::sort_by_age(store, [old.clone(), new.clone()])),
+            [id] => store
+                .config(id.as_str())
                 .ok_or_else(|| "this config no longer exists".to_owned())
                 .and_then(|config| match compare::predecessor(store, config) {
-                    Some(before) => Ok([before.id.clone(), config.id.clone()]),
+                    Some(previous) => Ok([previous.id.clone(), config.id.clone()]),
                     None => Err(format!(
                         "{} has no earlier version; mark two configs or use :compare A B",
                         config.name
@@ -380,29 +381,29 @@ impl Workspace<'_> {
             [] => Err("only configs can be compared; use :configs to list them".into()),
             _ => Err(format!("{} configs are marked; mark two to compare", configs.len())),
         };
-        let both = match both {
-            Ok(both) => both,
-            Err(why) => return self.cluster.say(why),
+        let pair = match pair {
+            Ok(pair) => pair,
+            Err(reason) => return self.cluster.show_toast(reason),
         };
         let title =
-            both.each_ref().map(|id| store.name_of(&Subject::Config(id.clone()))).join(" → ");
-        let sides = both.map(|id| (id, self.cluster.token()));
+            pair.each_ref().map(|id| store.name_of(&Subject::Config(id.clone()))).join(" → ");
+        let sides = pair.map(|id| (id, self.cluster.new_token()));
         for (id, token) in &sides {
-            self.cluster.command(Command::Raw(*token, RawKind::Config, id.to_string()));
+            self.cluster.send_command(Command::Raw(*token, RawKind::Config, id.to_string()));
         }
         let kind = PageKind::Compare(Box::new(Comparison::new(sides)));
         self.popups.push(Popup::Page(Page::new(title, kind)));
     }
 
     /// Opens the page that shows whether one service can reach another.
-    pub(in crate::ui) fn open_reach(&mut self, from: ServiceId, to: ServiceId) {
+    pub(in crate::ui) fn open_reachability(&mut self, from: ServiceId, to: ServiceId) {
         let name = |id| self.cluster.service_name(id);
         let title = format!("Can {} reach {}?", name(&from), name(&to));
-        self.popups.push(Popup::Page(Page::new(title, PageKind::Reach(from, to))));
+        self.popups.push(Popup::Page(Page::new(title, PageKind::Connectivity(from, to))));
     }
 
-    pub(in crate::ui) fn open_blast(&mut self, id: NodeId) {
+    pub(in crate::ui) fn open_blast_radius(&mut self, id: NodeId) {
         let title = format!("What if {} fails?", self.cluster.model.store.node_label(&id));
-        self.popups.push(Popup::Page(Page::new(title, PageKind::Blast(id))));
+        self.popups.push(Popup::Page(Page::new(title, PageKind::BlastRadius(id))));
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     config::Slot,
     ui::{
         app::cluster::Cluster,
-        input::actions::{Act, KeyContext},
+        input::actions::{ActionKind, KeyContext},
         screen::{Cx, kinds::View, registry::Screens},
     },
 };
@@ -20,11 +20,11 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default)]
 struct Split {
     /// Width of the top left pane.
-    left: Option<u16>,
+    left_width: Option<u16>,
     /// Height of the top panes.
-    top: Option<u16>,
+    top_height: Option<u16>,
     /// Height of the middle pane.
-    middle: Option<u16>,
+    middle_height: Option<u16>,
 }
 
 /// A draggable border between panes.
@@ -39,10 +39,10 @@ pub enum Edge {
 const PANES: [View; 5] = [View::Services, View::Nodes, View::Tasks, View::Events, View::Logs];
 
 /// Returns key hints for screens that have no pane. A small terminal has no other hint for them.
-fn other_screens(cluster: &Cluster) -> Line<'static> {
+fn other_screen_hints(cluster: &Cluster) -> Line<'static> {
     let mut spans = Vec::new();
     for view in [View::Stacks, View::All] {
-        if let Some(key) = cluster.key_of(Act::Go(view), KeyContext::Table) {
+        if let Some(key) = cluster.key_for(ActionKind::GoTo(view), KeyContext::Table) {
             spans.push(Span::styled(key, cluster.style(Slot::Key)));
             spans.push(Span::styled(format!(" {}  ", view.name()), cluster.style(Slot::Dim)));
         }
@@ -51,7 +51,7 @@ fn other_screens(cluster: &Cluster) -> Line<'static> {
 }
 
 /// Minimum terminal width for showing events and logs side by side.
-const BESIDE: u16 = 180;
+const SIDE_BY_SIDE_MIN_WIDTH: u16 = 180;
 
 /// The focus and layout of the Overview.
 #[derive(Debug)]
@@ -60,9 +60,9 @@ pub struct Overview {
     /// Whether the focused pane fills the body.
     pub zoomed: bool,
     /// Whether the bottom pane shows logs instead of events.
-    pub bottom_logs: bool,
+    pub shows_logs: bool,
     /// Whether the Tasks pane follows the selected node instead of the selected service.
-    pub tasks_of_node: bool,
+    pub shows_node_tasks: bool,
     split: Split,
 }
 
@@ -71,8 +71,8 @@ impl Default for Overview {
         Self {
             pane: View::Services,
             zoomed: false,
-            bottom_logs: false,
-            tasks_of_node: false,
+            shows_logs: false,
+            shows_node_tasks: false,
             split: Split::default(),
         }
     }
@@ -84,32 +84,32 @@ impl Overview {
         self.pane
     }
 
-    /// Returns the pane `by` positions after the focused one, wrapping around.
-    pub fn next(&self, by: isize) -> View {
-        let at = PANES.iter().position(|p| *p == self.pane).unwrap_or(0);
-        PANES[(at as isize + by).rem_euclid(PANES.len() as isize) as usize]
+    /// Returns the pane `delta` positions after the focused one, wrapping around.
+    pub fn next(&self, delta: isize) -> View {
+        let index = PANES.iter().position(|p| *p == self.pane).unwrap_or(0);
+        PANES[(index as isize + delta).rem_euclid(PANES.len() as isize) as usize]
     }
 
     /// Focuses a pane and updates what the dependent panes show.
-    pub fn enter(&mut self, pane: View) {
+    pub fn focus(&mut self, pane: View) {
         self.pane = pane;
         match self.pane {
-            View::Services => self.tasks_of_node = false,
-            View::Nodes => self.tasks_of_node = true,
-            View::Events => self.bottom_logs = false,
-            View::Logs => self.bottom_logs = true,
+            View::Services => self.shows_node_tasks = false,
+            View::Nodes => self.shows_node_tasks = true,
+            View::Events => self.shows_logs = false,
+            View::Logs => self.shows_logs = true,
             _ => {}
         }
     }
 
     /// Returns true if `view` has a pane on the Overview.
-    pub fn has(&self, view: View) -> bool {
+    pub fn has_pane(&self, view: View) -> bool {
         PANES.contains(&view)
     }
 }
 
 /// Rows taken by a pane's borders and column headings.
-const HEAD: u16 = 3;
+const PANE_CHROME_HEIGHT: u16 = 3;
 
 fn is_tabbed(area: Rect) -> bool {
     area.width < 100 || area.height < 26
@@ -117,8 +117,8 @@ fn is_tabbed(area: Rect) -> bool {
 
 impl Screens {
     /// Returns true if a log is open and fits next to the events.
-    fn has_both(&self, columns: u16) -> bool {
-        columns >= BESIDE && self.logs.log.is_some()
+    fn shows_events_and_logs(&self, columns: u16) -> bool {
+        columns >= SIDE_BY_SIDE_MIN_WIDTH && self.logs.log.is_some()
     }
 
     /// Returns the visible panes and their areas.
@@ -140,35 +140,37 @@ impl Screens {
             if body.height < 14 {
                 return vec![(pane, body)];
             }
-            let top = split.top.unwrap_or(list as u16 + 3).clamp(6, body.height * 3 / 5);
+            let top = split.top_height.unwrap_or(list as u16 + 3).clamp(6, body.height * 3 / 5);
             let [top, bottom] =
                 Layout::vertical([Constraint::Length(top), Constraint::Min(5)]).areas(body);
             return vec![(pane, top), (View::Tasks, bottom)];
         }
         let rows = services.max(nodes) as u16 + 3;
-        let most = area.height - 12;
-        let top = split.top.map_or(rows.clamp(7, area.height * 2 / 5), |n| n.clamp(4, most));
+        let max_top_height = area.height - 12;
+        let top = split
+            .top_height
+            .map_or(rows.clamp(7, area.height * 2 / 5), |n| n.clamp(4, max_top_height));
         let task_rows = self.tasks.table.rows().len() as u16 + 3;
-        let middle = split.middle.map_or(task_rows.clamp(6, area.height * 3 / 10), |n| {
+        let middle = split.middle_height.map_or(task_rows.clamp(6, area.height * 3 / 10), |n| {
             n.clamp(4, area.height - top - 6)
         });
-        let (top, middle) = self.grown(area.height, top, middle, (rows, task_rows));
+        let (top, middle) = self.distribute_spare_rows(area.height, top, middle, (rows, task_rows));
         let [top, middle, bottom] = Layout::vertical([
             Constraint::Length(top),
             Constraint::Length(middle),
             Constraint::Min(6),
         ])
         .areas(area);
-        let left = split.left.map_or(area.width * 61 / 100, |n| n.clamp(30, area.width - 30));
+        let left = split.left_width.map_or(area.width * 61 / 100, |n| n.clamp(30, area.width - 30));
         let [left, right] =
             Layout::horizontal([Constraint::Length(left), Constraint::Min(30)]).areas(top);
         let mut panes = vec![(View::Services, left), (View::Nodes, right), (View::Tasks, middle)];
-        if self.has_both(area.width) {
+        if self.shows_events_and_logs(area.width) {
             let [events, logs] =
                 Layout::horizontal([Constraint::Percentage(45), Constraint::Min(80)]).areas(bottom);
             panes.extend([(View::Events, events), (View::Logs, logs)]);
         } else {
-            let shown = if self.overview.bottom_logs { View::Logs } else { View::Events };
+            let shown = if self.overview.shows_logs { View::Logs } else { View::Events };
             panes.push((shown, bottom));
         }
         panes
@@ -176,25 +178,32 @@ impl Screens {
 
     /// Returns the heights of the top and middle panes after giving them any rows that they need
     /// and the Events pane doesn't.
-    fn grown(&self, all: u16, top: u16, middle: u16, wanted: (u16, u16)) -> (u16, u16) {
-        if self.overview.bottom_logs {
+    fn distribute_spare_rows(
+        &self,
+        total_height: u16,
+        top: u16,
+        middle: u16,
+        desired: (u16, u16),
+    ) -> (u16, u16) {
+        if self.overview.shows_logs {
             return (top, middle);
         }
         let split = self.overview.split;
         let events = (self.events.table.rows().len() as u16).saturating_add(3).max(6);
-        let mut spare = all.saturating_sub(top + middle).saturating_sub(events.max(all / 5));
-        let mut grow = |rows: u16, wanted: u16, held: Option<u16>| {
-            let more = wanted.saturating_sub(rows).min(spare);
-            let more = if held.is_some() { 0 } else { more };
-            spare -= more;
-            rows + more
+        let mut spare =
+            total_height.saturating_sub(top + middle).saturating_sub(events.max(total_height / 5));
+        let mut grow = |rows: u16, desired: u16, fixed: Option<u16>| {
+            let extra = desired.saturating_sub(rows).min(spare);
+            let extra = if fixed.is_some() { 0 } else { extra };
+            spare -= extra;
+            rows + extra
         };
-        let top = grow(top, wanted.0, split.top);
-        (top, grow(middle, wanted.1, split.middle))
+        let top = grow(top, desired.0, split.top_height);
+        (top, grow(middle, desired.1, split.middle_height))
     }
 
     /// Returns the tab at the given position. Only small terminals show tabs.
-    pub fn tab(&self, area: Rect, x: u16, y: u16) -> Option<View> {
+    pub fn tab_at(&self, area: Rect, x: u16, y: u16) -> Option<View> {
         let is_overview = self.view == View::Overview && !self.overview.zoomed;
         if !is_overview || !is_tabbed(area) || y != area.y {
             return None;
@@ -207,7 +216,7 @@ impl Screens {
     }
 
     /// Returns the draggable border at the given position.
-    pub fn edge(&self, area: Rect, x: u16, y: u16) -> Option<Edge> {
+    pub fn edge_at(&self, area: Rect, x: u16, y: u16) -> Option<Edge> {
         if self.view != View::Overview {
             return None;
         }
@@ -229,42 +238,42 @@ impl Screens {
     pub fn drag(&mut self, area: Rect, edge: Edge, x: u16, y: u16) {
         let rows = |from: u16| Some(y.saturating_sub(from));
         match edge {
-            Edge::Left => self.overview.split.left = Some(x.saturating_sub(area.x)),
-            Edge::Top => self.overview.split.top = rows(area.y),
+            Edge::Left => self.overview.split.left_width = Some(x.saturating_sub(area.x)),
+            Edge::Top => self.overview.split.top_height = rows(area.y),
             Edge::Middle => {
                 let top = self.panes(area).first().map_or(area.y, |(_, left)| left.bottom());
-                self.overview.split.middle = rows(top);
+                self.overview.split.middle_height = rows(top);
             }
         }
     }
 
-    /// Draws the current screen, leaving the bottom `taken` rows free.
-    pub fn draw(&self, all: Cx<'_>, frame: &mut Frame<'_>, area: Rect, taken: u16) {
-        let leader = self.leader(all.cluster);
-        let cx = |view| self.cx(view, all, leader.as_ref());
-        let above = |pane: Rect| {
-            let room = (area.bottom() - taken.min(area.height)).saturating_sub(pane.y);
-            Rect { height: pane.height.min(room), ..pane }
+    /// Draws the current screen, leaving the bottom `reserved_rows` rows free.
+    pub fn draw(&self, shared_cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect, reserved_rows: u16) {
+        let task_parent = self.task_parent(shared_cx.cluster);
+        let cx = |view| self.cx(view, shared_cx, task_parent.as_ref());
+        let clip = |pane: Rect| {
+            let available = (area.bottom() - reserved_rows.min(area.height)).saturating_sub(pane.y);
+            Rect { height: pane.height.min(available), ..pane }
         };
         if self.view != View::Overview {
-            return self.get(self.view).draw(cx(self.view), frame, above(area));
+            return self.get(self.view).draw(cx(self.view), frame, clip(area));
         }
         if !self.overview.zoomed && is_tabbed(area) {
-            self.draw_tabs(all.cluster, frame, area);
+            self.draw_tabs(shared_cx.cluster, frame, area);
         }
-        let behind = (!self.has_both(frame.area().width)).then_some("Logs");
+        let hidden_tab = (!self.shows_events_and_logs(frame.area().width)).then_some("Logs");
         let mut panes: Vec<_> =
-            self.panes(area).into_iter().map(|(view, pane)| (view, above(pane))).collect();
+            self.panes(area).into_iter().map(|(view, pane)| (view, clip(pane))).collect();
         // If the lower pane is too short to show a row, give its space to the pane above.
         if is_tabbed(area)
             && let [(_, first), (_, second)] = panes.as_mut_slice()
-            && second.height <= HEAD
+            && second.height <= PANE_CHROME_HEIGHT
         {
             first.height += std::mem::take(&mut second.height);
         }
         for (view, area) in panes {
             let mut cx = cx(view);
-            cx.behind = behind;
+            cx.hidden_tab = hidden_tab;
             if area.height > 2 {
                 self.get(view).draw(cx, frame, area);
             }
@@ -282,7 +291,7 @@ impl Screens {
             }
         }
         spans.push(Span::styled("  Tab", cluster.style(Slot::Dim)));
-        let (tabs, others) = (Line::from(spans), other_screens(cluster));
+        let (tabs, others) = (Line::from(spans), other_screen_hints(cluster));
         let row = Rect { height: 1, ..area };
         if tabs.width() + others.width() < row.width.into() {
             frame.render_widget(others.right_aligned(), row);

@@ -2,20 +2,20 @@
 
 use crate::ui::screen::{
     Screen,
-    kinds::{TogetherView, View, kinds, together},
+    kinds::{MultiClusterView, View, kinds, multi_cluster_kinds},
     overview::Overview,
     tasks::TaskScope,
 };
 
 macro_rules! screens {
-    ($($(#[$when:meta])* $view:ident: $module:ident, $name:literal, $aliases:tt, $keys:tt;)*) => {
+    ($($(#[$attr:meta])* $view:ident: $module:ident, $name:literal, $aliases:tt, $keys:tt;)*) => {
         /// The screens of one cluster and the current view.
         pub(in crate::ui) struct Screens {
             pub view: View,
             /// The navigation history that Esc goes back through.
             pub back: Vec<(View, TaskScope)>,
             pub overview: Overview,
-            $($(#[$when])* pub $module: crate::ui::screen::$module::$view,)*
+            $($(#[$attr])* pub $module: crate::ui::screen::$module::$view,)*
         }
 
         impl Screens {
@@ -25,7 +25,7 @@ macro_rules! screens {
                     view,
                     back: Vec::new(),
                     overview: Overview::default(),
-                    $($(#[$when])* $module: crate::ui::screen::$module::$view::default(),)*
+                    $($(#[$attr])* $module: crate::ui::screen::$module::$view::default(),)*
                 }
             }
 
@@ -33,7 +33,7 @@ macro_rules! screens {
             pub fn get(&self, view: View) -> &dyn Screen {
                 match view {
                     View::Overview => self.get(self.overview.pane()),
-                    $($(#[$when])* View::$view => &self.$module,)*
+                    $($(#[$attr])* View::$view => &self.$module,)*
                 }
             }
 
@@ -41,7 +41,7 @@ macro_rules! screens {
             pub fn get_mut(&mut self, view: View) -> &mut dyn Screen {
                 match view {
                     View::Overview => self.get_mut(self.overview.pane()),
-                    $($(#[$when])* View::$view => &mut self.$module,)*
+                    $($(#[$attr])* View::$view => &mut self.$module,)*
                 }
             }
         }
@@ -50,31 +50,31 @@ macro_rules! screens {
 
 kinds!(screens);
 
-macro_rules! all_together {
-    ($($over:ident: $module:ident, $name:literal, $aliases:tt;)*) => {
+macro_rules! multi_cluster_views {
+    ($($view:ident: $module:ident, $name:literal, $aliases:tt;)*) => {
         /// The multi-cluster screens, at most one of which is active.
         #[derive(Default)]
-        pub(in crate::ui) struct Together {
-            pub over: Option<TogetherView>,
-            $(pub $module: crate::ui::screen::$module::$over,)*
+        pub(in crate::ui) struct MultiClusterScreens {
+            pub active: Option<MultiClusterView>,
+            $(pub $module: crate::ui::screen::$module::$view,)*
         }
 
-        impl Together {
+        impl MultiClusterScreens {
             /// Returns the active multi-cluster screen, which covers the cluster's own screens.
             pub fn screen(&self) -> Option<&dyn Screen> {
-                match self.over? {
-                    $(TogetherView::$over => Some(&self.$module),)*
+                match self.active? {
+                    $(MultiClusterView::$view => Some(&self.$module),)*
                 }
             }
 
-            /// The mutable version of [`Together::screen`].
+            /// The mutable version of [`MultiClusterScreens::screen`].
             pub fn screen_mut(&mut self) -> Option<&mut dyn Screen> {
-                match self.over? {
-                    $(TogetherView::$over => Some(&mut self.$module),)*
+                match self.active? {
+                    $(MultiClusterView::$view => Some(&mut self.$module),)*
                 }
             }
         }
     };
 }
 
-together!(all_together);
+multi_cluster_kinds!(multi_cluster_views);

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::{
-    cluster::{Kind, Part, Store, Subject},
+    cluster::{DataKind, StatePart, Store, Subject},
     ui::{
         app::{cluster::Cluster, model::Model},
         screen::list::{
@@ -22,10 +22,11 @@ impl ListKind for SecretKind {
     type Row = SecretOrConfig;
 
     const TITLE: &'static str = "Secrets";
-    const FROM: &'static [Kind] = &[Kind::Swarm, Kind::Secrets, Kind::Services];
-    const PART: Part = Part::Secrets;
-    const NOTHING: &'static str = "no secrets";
-    const SEARCHED: &'static str = both::SEARCHED;
+    const SOURCE_KINDS: &'static [DataKind] =
+        &[DataKind::Swarm, DataKind::Secrets, DataKind::Services];
+    const PART: StatePart = StatePart::Secrets;
+    const EMPTY_MESSAGE: &'static str = "no secrets";
+    const SEARCH_FIELDS: &'static str = both::SEARCH_FIELDS;
     const COLUMNS: &'static [Column<SecretOrConfig>] =
         &[both::NAME, both::SERVICES, both::AGE, both::FAMILY, both::STACK, both::LABELS];
 
@@ -42,7 +43,7 @@ impl ListKind for SecretKind {
         both::subject(row)
     }
 
-    fn texts<'r>(row: &'r SecretOrConfig, model: &'r Model) -> Vec<Cow<'r, str>> {
-        both::texts(row, model)
+    fn search_texts<'r>(row: &'r SecretOrConfig, model: &'r Model) -> Vec<Cow<'r, str>> {
+        both::search_texts(row, model)
     }
 }

@@ -6,14 +6,14 @@ use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
     cluster::{
-        Kind, Loss, Missing, Mode, Part, Port, PublishMode, Service, ServiceId, Subject, Timestamp,
-        UpdateState, without_spare,
+        DataKind, Mode, NodeLossImpact, Port, PublishMode, Service, ServiceId, ServiceProgress,
+        StatePart, Subject, Timestamp, UpdateState, worst_node_loss,
     },
     config::Slot,
     triage::Severity,
     ui::{
         app::{cluster::Cluster, model::Model},
-        chrome::{empty, frame_of, rows, title, unknown},
+        chrome::{draw_border, draw_empty, draw_rows, title, unavailable_message},
         screen::{Count, Cx, Screen},
         table::{
             Sorting, Table,
@@ -29,51 +29,51 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     Down,
-    Short,
+    Degraded,
     /// The engine lists the service, but its data can't be decoded.
-    Unread,
-    Busy,
-    Well,
+    Unreadable,
+    Converging,
+    Healthy,
 }
 
 /// Returns the health of a service.
 pub fn health(service: &Service, model: &Model) -> Health {
-    if service.is_unread {
-        return Health::Unread;
+    if service.is_unreadable {
+        return Health::Unreadable;
     }
-    let missing = model.store.missing(service);
-    let stopped = service
+    let missing = model.store.service_progress(service);
+    let is_update_paused = service
         .update
         .as_ref()
         .is_some_and(|u| matches!(u.state, UpdateState::Paused | UpdateState::RollbackPaused));
     // Use the triage findings so that all screens agree. Replica counts alone fluctuate.
-    let found = model.troubled.get(&service.id);
-    if stopped || found == Some(&Severity::Critical) {
+    let severity = model.service_severities.get(&service.id);
+    if is_update_paused || severity == Some(&Severity::Critical) {
         Health::Down
-    } else if found == Some(&Severity::Warning) {
-        Health::Short
-    } else if service.is_updating() || !missing.none() {
+    } else if severity == Some(&Severity::Warning) {
+        Health::Degraded
+    } else if service.is_updating() || !missing.is_satisfied() {
         // Replicas are missing but there is no finding, so the service is still converging.
-        Health::Busy
+        Health::Converging
     } else {
-        Health::Well
+        Health::Healthy
     }
 }
 
 impl Health {
     fn cell(self) -> Cell<'static> {
-        let (glyph, slot) = self.look();
+        let (glyph, slot) = self.glyph_and_color();
         Cell::new(glyph, slot)
     }
 
     /// Returns the status glyph and its color.
-    pub fn look(self) -> (&'static str, Slot) {
+    pub fn glyph_and_color(self) -> (&'static str, Slot) {
         match self {
             Self::Down => ("✗", Slot::Critical),
-            Self::Short => ("!", Slot::Warn),
-            Self::Unread => ("?", Slot::Warn),
-            Self::Busy => ("◐", Slot::Busy),
-            Self::Well => ("·", Slot::Dim),
+            Self::Degraded => ("!", Slot::Warn),
+            Self::Unreadable => ("?", Slot::Warn),
+            Self::Converging => ("◐", Slot::Busy),
+            Self::Healthy => ("·", Slot::Dim),
         }
     }
 
@@ -81,39 +81,40 @@ impl Health {
     pub fn slot(self) -> Slot {
         match self {
             Self::Down => Slot::Critical,
-            Self::Short | Self::Unread => Slot::Warn,
-            Self::Busy => Slot::Busy,
-            Self::Well => Slot::Text,
+            Self::Degraded | Self::Unreadable => Slot::Warn,
+            Self::Converging => Slot::Busy,
+            Self::Healthy => Slot::Text,
         }
     }
 }
 
 fn replicas(service: &Service, model: &Model) -> String {
-    if service.is_unread || model.store.tasks_refused() && service.counts.is_none() {
+    if service.is_unreadable || model.store.tasks_unavailable() && service.counts.is_none() {
         return "?".to_owned();
     }
-    let m = model.store.missing(service);
-    let (part, whole, word) = match m.job {
+    let counts = model.store.service_progress(service);
+    let (current, whole, suffix) = match counts.job {
         Some((done, total)) => (done, total, " done"),
-        None => (m.running, m.desired, ""),
+        None => (counts.running, counts.desired, ""),
     };
-    if health(service, model) == Health::Well {
-        return match resting(&m, model.now) {
-            Some(said) => said,
-            None => format!("{part}/{whole}{word}"),
+    if health(service, model) == Health::Healthy {
+        return match idle_summary(&counts, model.now) {
+            Some(label) => label,
+            None => format!("{current}/{whole}{suffix}"),
         };
     }
     let cells = usize::try_from(whole.clamp(1, 6)).unwrap_or(6);
-    format!("{:<5} {}", format!("{part}/{whole}{word}"), bar(part, whole, cells))
+    format!("{:<5} {}", format!("{current}/{whole}{suffix}"), bar(current, whole, cells))
 }
 
 /// Explains why a healthy service runs fewer tasks than desired: `1 done`, `0/1 next in 3h`.
-pub fn resting(m: &Missing, now: Timestamp) -> Option<String> {
-    let (part, whole) = (m.running, m.desired);
-    if m.rests.waiting > 0 {
-        Some(format!("{part}/{whole} {}", meaning(m, now)?))
+pub fn idle_summary(counts: &ServiceProgress, now: Timestamp) -> Option<String> {
+    let (current, total) = (counts.running, counts.desired);
+    if counts.idle.waiting > 0 {
+        Some(format!("{current}/{total} {}", meaning(counts, now)?))
     } else {
-        (m.rests.done > 0 && m.none()).then(|| format!("{part}/{whole} {} done", m.rests.done))
+        (counts.idle.done > 0 && counts.is_satisfied())
+            .then(|| format!("{current}/{total} {} done", counts.idle.done))
     }
 }
 
@@ -121,17 +122,17 @@ pub fn resting(m: &Missing, now: Timestamp) -> Option<String> {
 ///
 /// Tasks that have completed or are waiting for their next run count as healthy. Otherwise, the
 /// service would look down from a distance.
-pub fn well(m: &Missing) -> (u64, u64) {
-    m.job.unwrap_or((m.running + m.rests.done + m.rests.waiting, m.desired))
+pub fn healthy_counts(counts: &ServiceProgress) -> (u64, u64) {
+    counts.job.unwrap_or((counts.running + counts.idle.done + counts.idle.waiting, counts.desired))
 }
 
 /// Returns a label for counts that include idle tasks, such as `done` or `next in 3h`.
-pub fn meaning(m: &Missing, now: Timestamp) -> Option<String> {
-    if let Some(next) = m.rests.next_run.filter(|_| m.rests.waiting > 0) {
-        return Some(format!("next in {}", text::age(now.age(next))));
+pub fn meaning(counts: &ServiceProgress, now: Timestamp) -> Option<String> {
+    if let Some(next) = counts.idle.next_run.filter(|_| counts.idle.waiting > 0) {
+        return Some(format!("next in {}", text::format_age(now.age(next))));
     }
-    let done = m.rests.done;
-    match (m.job, m.running) {
+    let done = counts.idle.done;
+    match (counts.job, counts.running) {
         (Some(_), _) => Some("done".to_owned()),
         (None, 0) => (done > 0).then(|| "done".to_owned()),
         (None, _) => (done > 0).then(|| format!("{done} done")),
@@ -148,18 +149,18 @@ pub(in crate::ui) fn update(service: &Service) -> Cell<'static> {
         UpdateState::RollbackStarted => Cell::new("rolling back", Slot::Warn),
         UpdateState::RollbackPaused => Cell::new("rollback paused", Slot::Critical),
         UpdateState::RollbackCompleted => Cell::new("rolled back", Slot::Warn),
-        UpdateState::Other(word) => Cell::new(word.to_string(), Slot::Info),
+        UpdateState::Other(state) => Cell::new(state.to_string(), Slot::Info),
     }
 }
 
 /// Returns a cell with the replicas that would survive the loss of the node that runs the most.
 /// The cell is empty unless fewer than half would survive.
-fn spare(service: &Service, model: &Model) -> Cell<'static> {
-    match without_spare(&model.store, service) {
+fn spare_cell(service: &Service, model: &Model) -> Cell<'static> {
+    match worst_node_loss(&model.store, service) {
         // A single replica is intentional, so it doesn't get a warning color.
         Some(loss) if loss.desired == 1 => Cell::dim("none"),
-        Some(loss) if loss.is_whole() => Cell::new("none", Slot::Warn),
-        Some(loss) => Cell::new(format!("{}/{}", loss.keeps, loss.desired), Slot::Warn),
+        Some(loss) if loss.is_total() => Cell::new("none", Slot::Warn),
+        Some(loss) => Cell::new(format!("{}/{}", loss.remaining, loss.desired), Slot::Warn),
         None => Cell::dim(""),
     }
 }
@@ -167,29 +168,29 @@ fn spare(service: &Service, model: &Model) -> Cell<'static> {
 /// Formats the published ports like the Docker CLI.
 pub fn ports(service: &Service) -> String {
     let published = service.ports.iter().filter(|p| p.published > 0);
-    published.map(port_in_words).collect::<Vec<_>>().join(" ")
+    published.map(format_port).collect::<Vec<_>>().join(" ")
 }
 
-/// Formats the published ports to fit `room` columns, omitting defaults such as `/tcp`.
-fn ports_in_short(service: &Service, room: usize) -> String {
+/// Formats the published ports to fit `width` columns, omitting defaults such as `/tcp`.
+fn format_ports_compact(service: &Service, width: usize) -> String {
     let published = service.ports.iter().filter(|p| p.published > 0);
-    let all = published.map(|p| match (p.published == p.target, &*p.protocol) {
+    let entries = published.map(|p| match (p.published == p.target, &*p.protocol) {
         (true, "tcp") => format!(":{}", p.published),
         (false, "tcp") => format!("{}→{}", p.published, p.target),
         (true, protocol) => format!(":{}/{protocol}", p.published),
         (false, protocol) => format!("{}→{}/{protocol}", p.published, p.target),
     });
-    let all: Vec<String> = all.collect();
-    let said = all.join(" ");
-    match all.as_slice() {
-        [first, rest @ ..] if text::width(&said) > room && !rest.is_empty() => {
+    let entries: Vec<String> = entries.collect();
+    let label = entries.join(" ");
+    match entries.as_slice() {
+        [first, rest @ ..] if text::width(&label) > width && !rest.is_empty() => {
             format!("{first} +{}", rest.len())
         }
-        _ => said,
+        _ => label,
     }
 }
 
-fn port_in_words(port: &Port) -> String {
+fn format_port(port: &Port) -> String {
     let (from, to) = (port.published, port.target);
     match port.mode {
         PublishMode::Host => format!("{from}→{to}/{} host", port.protocol),
@@ -198,41 +199,43 @@ fn port_in_words(port: &Port) -> String {
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-const SEARCHED: &str = "name, ID, stack, mode, replicas, severity, image and digest, update, ports, \
+const SEARCH_FIELDS: &str = "name, ID, stack, mode, replicas, severity, image and digest, update, ports, \
     labels, constraints, addresses, networks, secrets, configs, mounts";
 
 /// Returns the strings that a filter is matched against.
-pub fn texts<'a>(service: &'a Service, model: &'a Model) -> Vec<Cow<'a, str>> {
-    let plain = |text: &'a str| Cow::Borrowed(text);
+pub fn search_texts<'a>(service: &'a Service, model: &'a Model) -> Vec<Cow<'a, str>> {
+    let borrowed = |text: &'a str| Cow::Borrowed(text);
     let mut texts = vec![
-        plain(&service.name),
-        plain(service.mode.word()),
-        plain(&service.image),
+        borrowed(&service.name),
+        borrowed(service.mode.as_str()),
+        borrowed(&service.image),
         Cow::Owned(replicas(service, model)),
         update(service).text,
     ];
-    texts.extend(service.stack.as_deref().map(plain));
-    texts.extend(service.update.as_ref().map(|update| plain(update.state.word())));
-    texts.extend(model.troubled.get(&service.id).map(|severity| plain(severity.word())));
+    texts.extend(service.stack.as_deref().map(borrowed));
+    texts.extend(service.update.as_ref().map(|update| borrowed(update.state.as_str())));
+    texts.extend(
+        model.service_severities.get(&service.id).map(|severity| borrowed(severity.as_str())),
+    );
     for port in &service.ports {
-        texts.push(Cow::Owned(port_in_words(port)));
+        texts.push(Cow::Owned(format_port(port)));
         // Also match the Docker CLI's output and `--publish` formats.
         let (from, to, protocol) = (port.published, port.target, &port.protocol);
         texts.push(Cow::Owned(format!("*:{from}->{to}/{protocol} {from}:{to}")));
-        texts.push(plain(if port.mode == PublishMode::Host { "host" } else { "ingress" }));
+        texts.push(borrowed(if port.mode == PublishMode::Host { "host" } else { "ingress" }));
     }
     // Skip the stack labels, which every service in a stack has.
     let labels = service.labels.iter().filter(|(key, _)| !key.starts_with("com.docker.stack."));
     texts.extend(labels.map(|(key, value)| Cow::Owned(format!("{key}={value}"))));
-    texts.extend(service.constraints.iter().map(|constraint| plain(constraint)));
-    texts.extend(service.vips.iter().map(|(_, address)| plain(address)));
-    texts.extend(service.aliases.iter().map(|(_, name)| plain(name)));
-    let network = |id| Some(plain(&model.store.network(id)?.name));
+    texts.extend(service.constraints.iter().map(|constraint| borrowed(constraint)));
+    texts.extend(service.vips.iter().map(|(_, address)| borrowed(address)));
+    texts.extend(service.aliases.iter().map(|(_, name)| borrowed(name)));
+    let network = |id| Some(borrowed(&model.store.network(id)?.name));
     texts.extend(service.networks.iter().filter_map(|id| network(id.as_str())));
-    texts.extend(service.secrets.iter().map(|secret| plain(&secret.name)));
-    texts.extend(service.configs.iter().map(|config| plain(&config.name)));
+    texts.extend(service.secrets.iter().map(|secret| borrowed(&secret.name)));
+    texts.extend(service.configs.iter().map(|config| borrowed(&config.name)));
     for mount in &service.mounts {
-        texts.extend([plain(&mount.source), plain(&mount.target)]);
+        texts.extend([borrowed(&mount.source), borrowed(&mount.target)]);
     }
     texts
 }
@@ -242,8 +245,8 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: "",
         min: 1,
         max: 1,
-        shed: 0,
-        right: false,
+        drop_priority: 0,
+        align_right: false,
         cell: |s, c| health(s, c).cell(),
         key: |s, c| Key::Number(health(s, c) as i64),
     },
@@ -251,17 +254,17 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: "NAME",
         min: 16,
         max: 40,
-        shed: 0,
-        right: false,
+        drop_priority: 0,
+        align_right: false,
         cell: |s, c| Cell::name(&*s.name, health(s, c).slot()),
-        key: |_, _| Key::Place,
+        key: |_, _| Key::Position,
     },
     Column {
         title: "STACK",
         min: 8,
         max: 24,
-        shed: 8,
-        right: false,
+        drop_priority: 8,
+        align_right: false,
         cell: |s, _| Cell::dim(s.stack.as_deref().unwrap_or("")),
         key: |s, _| Key::text(s.stack.as_deref().unwrap_or("")),
     },
@@ -269,35 +272,35 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: "MODE",
         min: 4,
         max: 14,
-        shed: 7,
-        right: false,
+        drop_priority: 7,
+        align_right: false,
         cell: |s, _| {
             Cell::dim(match s.mode {
                 Mode::Replicated(_) => "repl",
-                ref other => other.word(),
+                ref other => other.as_str(),
             })
         },
-        key: |s, _| Key::text(s.mode.word()),
+        key: |s, _| Key::text(s.mode.as_str()),
     },
     Column {
         title: "REPLICAS",
         min: 12,
         max: 16,
-        shed: 0,
-        right: false,
+        drop_priority: 0,
+        align_right: false,
         cell: |s, c| {
             let slot = match health(s, c) {
-                Health::Well => Slot::Text,
+                Health::Healthy => Slot::Text,
                 other => other.slot(),
             };
             Cell::new(replicas(s, c), slot)
         },
         key: |s, c| {
-            let m = c.store.missing(s);
-            Key::Number(if m.job.is_some() {
-                m.running as i64 - m.desired as i64
+            let counts = c.store.service_progress(s);
+            Key::Number(if counts.job.is_some() {
+                counts.running as i64 - counts.desired as i64
             } else {
-                -(m.lacking() as i64)
+                -(counts.shortfall() as i64)
             })
         },
     },
@@ -305,13 +308,14 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: "IMAGE",
         min: 10,
         max: 44,
-        shed: 3,
-        right: false,
+        drop_priority: 3,
+        align_right: false,
         cell: |s, _| {
-            if s.is_unread {
+            if s.is_unreadable {
                 Cell::new("unreadable", Slot::Warn)
             } else {
-                Cell::text(s.image_tag()).or(|room| image::shorten(s.image_tag(), room))
+                Cell::text(s.image_tag())
+                    .with_short_form(|width| image::shorten(s.image_tag(), width))
             }
         },
         key: |s, _| Key::text(&*s.image),
@@ -320,74 +324,76 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: "UPDATE",
         min: 9,
         max: 15,
-        shed: 2,
-        right: false,
+        drop_priority: 2,
+        align_right: false,
         cell: |s, _| update(s),
-        key: |s, _| Key::text(s.update.as_ref().map_or("", |u| u.state.word())),
+        key: |s, _| Key::text(s.update.as_ref().map_or("", |u| u.state.as_str())),
     },
     Column {
         title: "PORTS",
         min: 7,
         max: 30,
-        shed: 4,
-        right: false,
-        cell: |s, _| Cell::dim(ports(s)).or(|room| ports_in_short(s, room)),
+        drop_priority: 4,
+        align_right: false,
+        cell: |s, _| Cell::dim(ports(s)).with_short_form(|width| format_ports_compact(s, width)),
         key: |s, _| Key::Number(s.ports.first().map_or(0, |p| i64::from(p.published))),
     },
     Column {
         title: "SPARE",
         min: 5,
         max: 7,
-        shed: 9,
-        right: false,
-        cell: spare,
+        drop_priority: 9,
+        align_right: false,
+        cell: spare_cell,
         key: |s, c| {
-            let left = |loss: Loss| (loss.keeps * 1_000 / loss.desired.max(1)) as i64;
-            Key::Number(without_spare(&c.store, s).map_or(i64::MAX, left))
+            let surviving_permille =
+                |loss: NodeLossImpact| (loss.remaining * 1_000 / loss.desired.max(1)) as i64;
+            Key::Number(worst_node_loss(&c.store, s).map_or(i64::MAX, surviving_permille))
         },
     },
     Column {
         title: "CHANGED",
         min: 4,
         max: 7,
-        shed: 1,
-        right: true,
-        cell: |s, c| Cell::dim(c.age(c.store.changed(s))),
-        key: |s, c| Key::newest_first(c.store.changed(s)),
+        drop_priority: 1,
+        align_right: true,
+        cell: |s, c| Cell::dim(c.age(c.store.spec_changed_at(s))),
+        key: |s, c| Key::newest_first(c.store.spec_changed_at(s)),
     },
 ];
 
 /// The object kinds that the rows depend on. A service's health depends on its tasks and nodes.
-const SHOWN: &[Kind] = &[Kind::Swarm, Kind::Services, Kind::Tasks, Kind::Nodes];
+const SOURCE_KINDS: &[DataKind] =
+    &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes];
 
 /// The state of the Services screen.
 pub struct Services {
     pub table: Table<ServiceId>,
     /// If set, only services that use or belong to this object are listed.
-    of: Option<Subject>,
+    scope: Option<Subject>,
 }
 
 impl Services {
-    /// Lists the services that use or belong to an object, or all services if `of` is `None`.
-    pub fn open(&mut self, of: Option<Subject>) {
-        self.of = of;
+    /// Lists the services that use or belong to an object, or all services if `scope` is `None`.
+    pub fn open(&mut self, scope: Option<Subject>) {
+        self.scope = scope;
         self.table.set_filter("");
         self.table.reset();
     }
 
     /// Clears the scope so that all services are listed.
-    pub fn open_all(&mut self) {
-        if self.of.take().is_some() {
-            self.table.stale();
+    pub fn clear_scope(&mut self) {
+        if self.scope.take().is_some() {
+            self.table.invalidate();
         }
     }
 }
 
 impl Default for Services {
     fn default() -> Self {
-        let mut table = Table::ordered(Sorting::By(titles));
+        let mut table = Table::with_sorting(Sorting::By(titles));
         table.can_be_marked = true;
-        Self { table, of: None }
+        Self { table, scope: None }
     }
 }
 
@@ -398,58 +404,61 @@ fn titles() -> Vec<&'static str> {
 impl Screen for Services {
     fn refresh(&mut self, cx: Cx<'_>) {
         let (model, table) = (&cx.cluster.model, &mut self.table);
-        if table.is_fresh(model.stamp(SHOWN), cx.cluster.now) {
+        if table.is_fresh(model.cache_key(SOURCE_KINDS), cx.cluster.now) {
             return;
         }
         let store = &model.store;
-        let of = self.of.as_ref().map(|of| store.users_of(of).iter().collect::<HashSet<_>>());
-        let listed = |id: &&ServiceId| of.as_ref().is_none_or(|of| of.contains(id));
-        let known = model.order.services.iter().filter(listed).filter_map(|id| store.service(id));
-        let passes = |s: &&Service| table.filter.passes_object(s.id.as_str(), || texts(s, model));
-        let found: Vec<_> = known.filter(passes).collect();
+        let scope =
+            self.scope.as_ref().map(|scope| store.users_of(scope).iter().collect::<HashSet<_>>());
+        let is_in_scope = |id: &&ServiceId| scope.as_ref().is_none_or(|scope| scope.contains(id));
+        let services =
+            model.order.services.iter().filter(is_in_scope).filter_map(|id| store.service(id));
+        let is_match =
+            |s: &&Service| table.filter.passes_object(s.id.as_str(), || search_texts(s, model));
+        let matching: Vec<_> = services.filter(is_match).collect();
         let key = COLUMNS[table.sort].key;
-        let sorted = sort(&found, table.reverse, |_| false, |s| key(s, model));
+        let sorted = sort(&matching, table.reverse, |_| false, |s| key(s, model));
         let rows = sorted.into_iter().map(|s| s.id.clone()).collect();
         table.marked.retain(|id| store.service(id).is_some());
-        let all = of.as_ref().map_or(store.services().len(), HashSet::len);
-        table.set(rows, all, model.stamp(SHOWN), cx.cluster.now);
-        table.aim(|id| store.service(id).map(|service| &*service.name));
+        let total = scope.as_ref().map_or(store.services().len(), HashSet::len);
+        table.set_rows(rows, total, model.cache_key(SOURCE_KINDS), cx.cluster.now);
+        table.jump_to_match(|id| store.service(id).map(|service| &*service.name));
     }
 
-    fn stale(&mut self) {
-        self.table.stale();
+    fn invalidate(&mut self) {
+        self.table.invalidate();
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
-        let name = match &self.of {
+        let name = match &self.scope {
             None => "Services".to_owned(),
             Some(Subject::Stack(stack)) if stack.is_empty() => {
                 "Services without a stack".to_owned()
             }
-            Some(of) => {
-                let name = cluster.model.store.name_of(of);
-                format!("Services of {} {}", of.kind(), text::clean(&name))
+            Some(scope) => {
+                let name = cluster.model.store.name_of(scope);
+                format!("Services of {} {}", scope.kind(), text::clean(&name))
             }
         };
-        let all = table.all;
-        let unknown = unknown(cluster, Part::Services);
-        let mut head = title(cluster, &name, table.rows().len(), all, &table.filter);
-        if unknown.is_some() && all == 0 {
-            head = Line::styled(format!(" {name} ? "), cluster.style(Slot::Title));
+        let total = table.total;
+        let unknown = unavailable_message(cluster, StatePart::Services);
+        let mut heading = title(cluster, &name, table.rows().len(), total, &table.filter);
+        if unknown.is_some() && total == 0 {
+            heading = Line::styled(format!(" {name} ? "), cluster.style(Slot::Title));
         }
-        let inner = frame_of(cluster, frame, area, head, cx.focused);
+        let inner = draw_border(cluster, frame, area, heading, cx.focused);
         if table.rows().is_empty() {
-            let nothing = match (&unknown, &self.of) {
+            let empty_message = match (&unknown, &self.scope) {
                 (Some(unknown), _) => unknown,
                 (None, None) => "no services yet; create one with docker service create",
                 (None, Some(_)) => "not used by any service",
             };
-            let hidden = table.hidden("services", SEARCHED);
-            return empty(cluster, frame, inner, hidden, nothing);
+            let hidden = table.hidden_rows("services", SEARCH_FIELDS);
+            return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
         let store = &cluster.model.store;
-        rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |id| store.service(id));
+        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |id| store.service(id));
     }
 
     fn rows(&self) -> Option<&dyn Rows> {
@@ -468,19 +477,19 @@ impl Screen for Services {
 
     fn count(&self, cluster: &Cluster) -> Count {
         let store = &cluster.model.store;
-        Count::known(store.services_known(), store.services().len())
+        Count::if_known(store.services_known(), store.services().len())
     }
 
     fn subject(&self, _: &Cluster) -> Option<Subject> {
         self.table.current().cloned().map(Subject::Service)
     }
 
-    fn chosen(&self, _: &Cluster) -> Vec<Subject> {
-        self.table.chosen().into_iter().map(Subject::Service).collect()
+    fn action_targets(&self, _: &Cluster) -> Vec<Subject> {
+        self.table.action_targets().into_iter().map(Subject::Service).collect()
     }
 
-    fn interest(&self, cx: Cx<'_>, wanted: &mut Vec<ServiceId>) {
-        if cx.leader.is_none() {
+    fn collect_watched_services(&self, cx: Cx<'_>, wanted: &mut Vec<ServiceId>) {
+        if cx.task_parent.is_none() {
             wanted.extend(self.table.current().cloned());
         }
     }

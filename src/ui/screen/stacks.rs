@@ -3,19 +3,19 @@
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
 use crate::{
-    cluster::{Kind, Part, ServiceId, StackProgress, Store, Subject, Timestamp},
+    cluster::{DataKind, ServiceId, StackProgress, StatePart, Store, Subject, Timestamp},
     config::Slot,
     triage::{Problem, Severity},
     ui::{
         app::{cluster::Cluster, model::Model},
         screen::{
             list::{List, ListKind, column},
-            problems::words,
+            problems::format,
         },
         table::{
             Row,
             columns::{Cell, Column, Key},
-            order::natural,
+            order::natural_cmp,
         },
     },
 };
@@ -62,35 +62,36 @@ fn name(row: &StackRow) -> &str {
 }
 
 /// Returns a ratio cell, which takes the stack's health color if the count falls short.
-fn pair(row: &StackRow, part: u64, whole: u64) -> Cell<'static> {
-    let slot = if part < whole { health(row).1 } else { Slot::Text };
-    Cell::new(format!("{part}/{whole}"), slot)
+fn ratio_cell(row: &StackRow, current: u64, total: u64) -> Cell<'static> {
+    let slot = if current < total { health(row).1 } else { Slot::Text };
+    Cell::new(format!("{current}/{total}"), slot)
 }
 
 /// Lists images by their last path component and the versions in use: `api:1.8 web:2.3,2.4`.
 fn images(stack: &crate::cluster::Stack) -> String {
-    let mut said: Vec<(&str, Vec<&str>)> = Vec::new();
+    let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
     for image in &stack.images {
         let short = image.repository.rsplit('/').next().unwrap_or_default();
         let version = match image.version.strip_prefix("sha256:") {
             Some(digest) => &digest[..digest.len().min(7)],
             None => &image.version,
         };
-        match said.last_mut().filter(|(name, _)| *name == short) {
+        match groups.last_mut().filter(|(name, _)| *name == short) {
             Some((_, versions)) => versions.push(version),
-            None => said.push((short, vec![version])),
+            None => groups.push((short, vec![version])),
         }
     }
-    let one = |(name, versions): &(&str, Vec<&str>)| format!("{name}:{}", versions.join(","));
-    said.iter().map(one).collect::<Vec<_>>().join(" ")
+    let format_group =
+        |(name, versions): &(&str, Vec<&str>)| format!("{name}:{}", versions.join(","));
+    groups.iter().map(format_group).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the worst problem of each stack, including problems folded into another problem.
 fn worst_by_stack(cluster: &Cluster) -> HashMap<&str, &Problem> {
     let store = &cluster.model.store;
     let mut worst = HashMap::new();
-    for problem in cluster.loud() {
-        let folded = problem.folded.iter().map(|folded| &folded.subject);
+    for problem in cluster.active_problems() {
+        let folded = problem.related.iter().map(|folded| &folded.subject);
         for subject in [&problem.subject].into_iter().chain(folded) {
             if let Some(service) = subject.service().and_then(|id| store.service(id)) {
                 // Problems are sorted worst first, so keep the first one.
@@ -107,10 +108,11 @@ impl ListKind for StackKind {
     type Row = StackRow;
 
     const TITLE: &'static str = "Stacks";
-    const FROM: &'static [Kind] = &[Kind::Swarm, Kind::Services, Kind::Tasks, Kind::Nodes];
-    const PART: Part = Part::Services;
-    const NOTHING: &'static str = "no stacks yet; deploy one with :stack deploy FILE NAME";
-    const SEARCHED: &'static str = "name, images, problems, services";
+    const SOURCE_KINDS: &'static [DataKind] =
+        &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes];
+    const PART: StatePart = StatePart::Services;
+    const EMPTY_MESSAGE: &'static str = "no stacks yet; deploy one with :stack deploy FILE NAME";
+    const SEARCH_FIELDS: &'static str = "name, images, problems, services";
     const COLUMNS: &'static [Column<StackRow>] = &[
         column(
             "",
@@ -128,14 +130,14 @@ impl ListKind for StackKind {
             |r, _| {
                 Cell::name(name(r), if health(r).1 == Slot::Dim { Slot::Text } else { health(r).1 })
             },
-            |_, _| Key::Place,
+            |_, _| Key::Position,
         ),
         column(
             "SERVICES",
             (8, 9),
             0,
             true,
-            |r, _| pair(r, r.progress.converged as u64, r.progress.services as u64),
+            |r, _| ratio_cell(r, r.progress.converged as u64, r.progress.services as u64),
             |r, _| Key::Number(-(r.progress.services as i64)),
         ),
         column(
@@ -148,7 +150,7 @@ impl ListKind for StackKind {
                 tasks if tasks.desired == 0 && tasks.done > 0 => {
                     Cell::dim(format!("{} done", tasks.done))
                 }
-                tasks => pair(r, tasks.running, tasks.desired),
+                tasks => ratio_cell(r, tasks.running, tasks.desired),
             },
             |r, _| Key::Number(-(r.progress.desired as i64)),
         ),
@@ -166,17 +168,18 @@ impl ListKind for StackKind {
             1,
             false,
             |r, m| match &r.drift {
-                None if !r.name.is_empty() && !m.store.knows_drifts() => Cell::dim("…"),
-                Some((differ, all, said)) => {
-                    let of_all = format!("{differ}/{all}");
-                    let whole = format!("{of_all} {said}");
+                None if !r.name.is_empty() && !m.store.is_drift_loaded() => Cell::dim("…"),
+                Some((drifted, total, summary)) => {
+                    let ratio = format!("{drifted}/{total}");
+                    let full_label = format!("{ratio} {summary}");
                     // A truncated summary is more useful than no summary.
-                    Cell::dim(whole.clone())
-                        .or(move |width| if width < 12 { &of_all } else { &whole }.clone())
+                    Cell::dim(full_label.clone()).with_short_form(move |width| {
+                        if width < 12 { &ratio } else { &full_label }.clone()
+                    })
                 }
                 None => Cell::dim(""),
             },
-            |r, _| Key::Number(-(r.drift.as_ref().map_or(0, |(differ, ..)| *differ) as i64)),
+            |r, _| Key::Number(-(r.drift.as_ref().map_or(0, |(drifted, ..)| *drifted) as i64)),
         ),
         column(
             "WORST",
@@ -184,7 +187,7 @@ impl ListKind for StackKind {
             0,
             false,
             |r, _| match &r.worst {
-                Some((severity, said)) => Cell::new(&**said, words::slot(*severity)),
+                Some((severity, summary)) => Cell::new(&**summary, format::slot(*severity)),
                 None if r.progress.updating > 0 => {
                     Cell::new(format!("{} updating", r.progress.updating), Slot::Busy)
                 }
@@ -213,14 +216,15 @@ impl ListKind for StackKind {
                 let worst = worst.get(&*stack.name);
                 let services = stack.services.iter().filter_map(|id| store.service(id));
                 let drift = store.drift(&stack.name).map(|drift| {
-                    let unfinished = drift.unfinished.as_ref().map(|one| match one.is_under_way {
-                        true => "deploy in progress".to_owned(),
-                        false => "deploy incomplete".to_owned(),
-                    });
-                    let newest = unfinished.or_else(|| Some(drift.newest()?.brief(&stack.name)));
-                    let gone = drift.services.iter().filter(|one| one.is_gone).count();
-                    let all = stack.services.len() + gone;
-                    (drift.services.len(), all, newest.unwrap_or_default())
+                    let unfinished =
+                        drift.unfinished.as_ref().map(|entry| match entry.is_in_progress {
+                            true => "deploy in progress".to_owned(),
+                            false => "deploy incomplete".to_owned(),
+                        });
+                    let newest = unfinished.or_else(|| Some(drift.newest()?.summary(&stack.name)));
+                    let removed = drift.services.iter().filter(|entry| entry.is_removed).count();
+                    let total = stack.services.len() + removed;
+                    (drift.services.len(), total, newest.unwrap_or_default())
                 });
                 StackRow {
                     name: stack.name.clone(),
@@ -228,14 +232,14 @@ impl ListKind for StackKind {
                     progress: store.progress(stack),
                     worst: worst.map(|problem| (problem.severity, problem.message.clone())),
                     images: images(stack),
-                    changed: services.filter_map(|s| store.changed(s)).max(),
+                    changed: services.filter_map(|s| store.spec_changed_at(s)).max(),
                     drift,
                 }
             })
             .collect();
         // Services without a stack come last.
         rows.sort_by(|a, b| {
-            a.name.is_empty().cmp(&b.name.is_empty()).then_with(|| natural(&a.name, &b.name))
+            a.name.is_empty().cmp(&b.name.is_empty()).then_with(|| natural_cmp(&a.name, &b.name))
         });
         rows
     }
@@ -248,9 +252,9 @@ impl ListKind for StackKind {
         Subject::Stack(row.name.clone())
     }
 
-    fn texts<'r>(row: &'r StackRow, model: &'r Model) -> Vec<Cow<'r, str>> {
+    fn search_texts<'r>(row: &'r StackRow, model: &'r Model) -> Vec<Cow<'r, str>> {
         let mut texts: Vec<Cow<'_, str>> = vec![name(row).into(), (&*row.images).into()];
-        texts.extend(row.worst.iter().map(|(_, said)| Cow::from(&**said)));
+        texts.extend(row.worst.iter().map(|(_, summary)| Cow::from(&**summary)));
         let services = row.services.iter().filter_map(|id| model.store.service(id));
         for service in services {
             texts.push((&*service.name).into());

@@ -4,7 +4,7 @@
 use std::{borrow::Cow, sync::Arc};
 
 use crate::{
-    cluster::{Kind, Part, Store, Subject, Volume},
+    cluster::{DataKind, StatePart, Store, Subject, Volume},
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
@@ -12,7 +12,7 @@ use crate::{
         table::{
             Row,
             columns::{Cell, Column, Key},
-            order::natural,
+            order::natural_cmp,
         },
         widget::text,
     },
@@ -37,7 +37,7 @@ impl Row for VolumeRow {
 }
 
 /// Describes where a volume's data is stored.
-pub(in crate::ui) fn place(volume: &Volume) -> &'static str {
+pub(in crate::ui) fn storage_label(volume: &Volume) -> &'static str {
     match (volume.is_cluster, volume.is_local()) {
         (true, _) => "cluster volume (CSI)",
         (_, true) => "local to each node",
@@ -46,8 +46,8 @@ pub(in crate::ui) fn place(volume: &Volume) -> &'static str {
 }
 
 /// Returns a cell that shows as many of the space-separated names as fit.
-fn some(names: String) -> Cell<'static> {
-    Cell::text(names.clone()).or(move |room| text::some_words(&names, room))
+fn name_list_cell(names: String) -> Cell<'static> {
+    Cell::text(names.clone()).with_short_form(move |width| text::fit_words(&names, width))
 }
 
 pub(in crate::ui) struct VolumeKind;
@@ -56,10 +56,11 @@ impl ListKind for VolumeKind {
     type Row = VolumeRow;
 
     const TITLE: &'static str = "Volumes";
-    const FROM: &'static [Kind] = &[Kind::Swarm, Kind::Services, Kind::Tasks, Kind::Nodes];
-    const PART: Part = Part::Services;
-    const NOTHING: &'static str = "no service mounts a named volume";
-    const SEARCHED: &'static str = "name, driver, services, nodes";
+    const SOURCE_KINDS: &'static [DataKind] =
+        &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes];
+    const PART: StatePart = StatePart::Services;
+    const EMPTY_MESSAGE: &'static str = "no service mounts a named volume";
+    const SEARCH_FIELDS: &'static str = "name, driver, services, nodes";
     const COLUMNS: &'static [Column<VolumeRow>] = &[
         column(
             "NAME",
@@ -67,7 +68,7 @@ impl ListKind for VolumeKind {
             0,
             false,
             |r, _| Cell::name(&*r.volume.name, Slot::Text),
-            |_, _| Key::Place,
+            |_, _| Key::Position,
         ),
         column(
             "DRIVER",
@@ -82,7 +83,7 @@ impl ListKind for VolumeKind {
             (16, 40),
             0,
             false,
-            |r, _| some(r.services.join(" ")),
+            |r, _| name_list_cell(r.services.join(" ")),
             |r, _| Key::Number(-(r.services.len() as i64)),
         ),
         column(
@@ -92,7 +93,7 @@ impl ListKind for VolumeKind {
             false,
             |r, _| match r.nodes.len() {
                 0 => Cell::dim("no known node"),
-                _ => some(r.nodes.join(" ")),
+                _ => name_list_cell(r.nodes.join(" ")),
             },
             |r, _| Key::Number(-(r.nodes.len() as i64)),
         ),
@@ -101,8 +102,8 @@ impl ListKind for VolumeKind {
             (21, 22),
             2,
             false,
-            |r, _| Cell::dim(place(&r.volume)),
-            |r, _| Key::text(place(&r.volume)),
+            |r, _| Cell::dim(storage_label(&r.volume)),
+            |r, _| Key::text(storage_label(&r.volume)),
         ),
     ];
 
@@ -115,7 +116,7 @@ impl ListKind for VolumeKind {
             .iter()
             .map(|volume| VolumeRow {
                 nodes: store
-                    .nodes_with(volume)
+                    .nodes_with_volume(volume)
                     .into_iter()
                     .map(|id| store.hostname(id).to_owned())
                     .collect(),
@@ -123,7 +124,7 @@ impl ListKind for VolumeKind {
                 volume: volume.clone(),
             })
             .collect();
-        rows.sort_by(|a, b| natural(&a.volume.name, &b.volume.name));
+        rows.sort_by(|a, b| natural_cmp(&a.volume.name, &b.volume.name));
         rows
     }
 
@@ -135,7 +136,7 @@ impl ListKind for VolumeKind {
         Subject::Volume(row.volume.name.clone())
     }
 
-    fn texts<'r>(row: &'r VolumeRow, _: &'r Model) -> Vec<Cow<'r, str>> {
+    fn search_texts<'r>(row: &'r VolumeRow, _: &'r Model) -> Vec<Cow<'r, str>> {
         let mut texts: Vec<Cow<'_, str>> =
             vec![(&*row.volume.name).into(), (&*row.volume.driver).into()];
         texts.extend(row.services.iter().map(|name| Cow::from(&**name)));

@@ -20,12 +20,12 @@ pub struct Cell<'a> {
     /// shortened by removing the parts that they have in common.
     pub name: bool,
     /// Produces shorter text for a given width when `text` doesn't fit.
-    pub brief: Option<Box<dyn Fn(usize) -> String + 'a>>,
+    pub shorten: Option<Box<dyn Fn(usize) -> String + 'a>>,
 }
 
 impl<'a> Cell<'a> {
     pub fn new(text: impl Into<Cow<'a, str>>, slot: Slot) -> Self {
-        Self { text: text.into(), slot, name: false, brief: None }
+        Self { text: text.into(), slot, name: false, shorten: None }
     }
 
     /// Creates a cell that holds the name of the row's object.
@@ -34,17 +34,17 @@ impl<'a> Cell<'a> {
     }
 
     /// Sets a function that produces shorter text when the full text doesn't fit the column.
-    pub fn or(self, brief: impl Fn(usize) -> String + 'a) -> Self {
-        Self { brief: Some(Box::new(brief)), ..self }
+    pub fn with_short_form(self, shorten: impl Fn(usize) -> String + 'a) -> Self {
+        Self { shorten: Some(Box::new(shorten)), ..self }
     }
 
     /// Returns the text to display in a column of the given width.
-    fn shown(&self, width: usize) -> Cow<'_, str> {
-        match &self.brief {
-            Some(brief) if text::width(&self.text) > width => {
-                Cow::Owned(text::cut(&text::clean(&brief(width)), width).into_owned())
+    fn fit(&self, width: usize) -> Cow<'_, str> {
+        match &self.shorten {
+            Some(shorten) if text::width(&self.text) > width => {
+                Cow::Owned(text::truncate(&text::clean(&shorten(width)), width).into_owned())
             }
-            _ => text::cut(&self.text, width),
+            _ => text::truncate(&self.text, width),
         }
     }
 
@@ -67,7 +67,7 @@ pub enum Key<'a> {
     /// Sorts in natural order, so that `node2` comes before `node10`.
     Text(Cow<'a, str>),
     /// Keeps the existing order, which is by name.
-    Place,
+    Position,
 }
 
 impl<'a> Key<'a> {
@@ -91,9 +91,9 @@ pub struct Column<R> {
     /// The maximum width. The content determines the width between `min` and `max`.
     pub max: usize,
     /// When space runs out, columns with higher values are dropped first. Zero means never drop.
-    pub shed: u8,
+    pub drop_priority: u8,
     /// Whether the column is right-aligned.
-    pub right: bool,
+    pub align_right: bool,
     /// Builds this column's cell for a row.
     pub cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
     /// Returns this column's sort key for a row.
@@ -120,11 +120,11 @@ pub struct TableView<'t, R> {
     pub stale: bool,
 }
 
-const GAP: usize = 2;
+const COLUMN_GAP: usize = 2;
 /// Columns with at least this maximum width hold long text that may be truncated.
-const LONG: usize = 24;
+const LONG_TEXT_WIDTH: usize = 24;
 /// The width at which truncated names are usually still distinguishable.
-const NAME: usize = 20;
+const READABLE_NAME_WIDTH: usize = 20;
 
 impl<R> TableView<'_, R> {
     /// Draws the header and the rows.
@@ -146,31 +146,31 @@ impl<R> TableView<'_, R> {
             .collect();
         let widths = self.widths(&cells, area.width as usize);
         for (i, width) in widths.iter().enumerate() {
-            let named = cells.iter().any(|row| row[i].name);
-            let Some(width) = width.filter(|_| named) else { continue };
-            let all: Vec<&str> = cells.iter().map(|row| &*row[i].text).collect();
-            let shown = text::names(&all, width);
-            for (row, name) in cells.iter_mut().zip(shown) {
+            let has_names = cells.iter().any(|row| row[i].name);
+            let Some(width) = width.filter(|_| has_names) else { continue };
+            let names: Vec<&str> = cells.iter().map(|row| &*row[i].text).collect();
+            let shortened = text::shorten_names(&names, width);
+            for (row, name) in cells.iter_mut().zip(shortened) {
                 if row[i].name {
                     row[i].text = Cow::Owned(name);
                 }
             }
         }
-        self.head(&widths, area, buf, theme);
+        self.draw_header(&widths, area, buf, theme);
         for (i, row) in cells.iter().enumerate() {
             let y = area.y + 1 + i as u16;
             if y >= area.bottom() {
                 break;
             }
-            self.row(i, row, &widths, Rect { y, height: 1, ..area }, buf, theme);
+            self.draw_row(i, row, &widths, Rect { y, height: 1, ..area }, buf, theme);
         }
     }
 
-    fn head(&self, widths: &[Option<usize>], area: Rect, buf: &mut Buffer, theme: &Theme) {
+    fn draw_header(&self, widths: &[Option<usize>], area: Rect, buf: &mut Buffer, theme: &Theme) {
         let mut x = area.x + 1;
         for (i, column) in self.columns.iter().enumerate() {
             let Some(width) = widths[i] else { continue };
-            let mark = match self.sort {
+            let arrow = match self.sort {
                 Some((sorted, reverse)) if sorted == i => {
                     if reverse {
                         "▾"
@@ -182,14 +182,23 @@ impl<R> TableView<'_, R> {
             };
             // The status glyph column is one cell wide, so its sort arrow takes the place of a
             // title.
-            let title = format!("{}{mark}", column.title);
-            let title = text::cut(&title, width);
-            put(buf, x, area.y, &title, width, column.right, theme.style(Slot::Dim), area.right());
-            x += (width + GAP) as u16;
+            let title = format!("{}{arrow}", column.title);
+            let title = text::truncate(&title, width);
+            draw_cell(
+                buf,
+                x,
+                area.y,
+                &title,
+                width,
+                column.align_right,
+                theme.style(Slot::Dim),
+                area.right(),
+            );
+            x += (width + COLUMN_GAP) as u16;
         }
     }
 
-    fn row(
+    fn draw_row(
         &self,
         index: usize,
         cells: &[Cell<'_>],
@@ -217,23 +226,23 @@ impl<R> TableView<'_, R> {
                 (_, true) if cell.slot == Slot::Text => Slot::Marked,
                 _ => cell.slot,
             };
-            put(
+            draw_cell(
                 buf,
                 x,
                 line.y,
-                &cell.shown(width),
+                &cell.fit(width),
                 width,
-                column.right,
+                column.align_right,
                 theme.style(slot),
                 line.right(),
             );
-            x += (width + GAP) as u16;
+            x += (width + COLUMN_GAP) as u16;
         }
     }
 
     /// Returns the width of each column, or `None` for a column that doesn't fit.
-    fn widths(&self, cells: &[Vec<Cell<'_>>], room: usize) -> Vec<Option<usize>> {
-        let room = room.saturating_sub(1);
+    fn widths(&self, cells: &[Vec<Cell<'_>>], available: usize) -> Vec<Option<usize>> {
+        let available = available.saturating_sub(1);
         let content: Vec<usize> = (0..self.columns.len())
             .map(|i| cells.iter().map(|row| text::width(&row[i].text)).max().unwrap_or(0))
             .collect();
@@ -243,54 +252,56 @@ impl<R> TableView<'_, R> {
             .enumerate()
             .map(|(i, c)| {
                 let sorted = self.sort.is_some_and(|s| s.0 == i);
-                let head = text::width(c.title) + usize::from(sorted);
+                let title_width = text::width(c.title) + usize::from(sorted);
                 // Long text columns shrink to their content. Short columns keep a stable minimum
                 // width.
-                let least = if c.max >= LONG { 0 } else { c.min };
-                content[i].max(head).clamp(least, c.max)
+                let min_width = if c.max >= LONG_TEXT_WIDTH { 0 } else { c.min };
+                content[i].max(title_width).clamp(min_width, c.max)
             })
             .collect();
-        let mut shown = vec![true; self.columns.len()];
-        let total = |shown: &[bool], widths: &[usize]| -> usize {
+        let mut visible = vec![true; self.columns.len()];
+        let total = |visible: &[bool], widths: &[usize]| -> usize {
             let used: usize =
-                widths.iter().zip(shown).filter(|(_, s)| **s).map(|(w, _)| w + GAP).sum();
-            used.saturating_sub(GAP)
+                widths.iter().zip(visible).filter(|(_, s)| **s).map(|(w, _)| w + COLUMN_GAP).sum();
+            used.saturating_sub(COLUMN_GAP)
         };
-        let named: Vec<bool> = (0..self.columns.len())
-            .map(|i| cells.iter().any(|row| row[i].name) && self.columns[i].max >= LONG)
+        let has_names: Vec<bool> = (0..self.columns.len())
+            .map(|i| cells.iter().any(|row| row[i].name) && self.columns[i].max >= LONG_TEXT_WIDTH)
             .collect();
         // Only long text may be truncated, because half of a short word is useless.
-        let least = |name: usize, others: usize| -> Vec<usize> {
-            let other = |i: usize| (self.columns[i].min / others).max(1);
-            let long = |i: usize| if named[i] { name } else { other(i) };
-            let of = |(i, n): (usize, &usize)| {
-                if self.columns[i].max >= LONG { long(i).min(*n) } else { *n }
+        let min_width = |name: usize, divisor: usize| -> Vec<usize> {
+            let other = |i: usize| (self.columns[i].min / divisor).max(1);
+            let long = |i: usize| if has_names[i] { name } else { other(i) };
+            let column_min = |(i, n): (usize, &usize)| {
+                if self.columns[i].max >= LONG_TEXT_WIDTH { long(i).min(*n) } else { *n }
             };
-            natural.iter().enumerate().map(of).collect()
+            natural.iter().enumerate().map(column_min).collect()
         };
         // Drop the least important columns first, but never the sort column. The second pass
         // handles short columns whose content is wider than their declared minimum.
         let is_sorted = |i: usize| self.sort.is_some_and(|sorted| sorted.0 == i);
-        let reckoned: Vec<usize> =
+        let declared_mins: Vec<usize> =
             self.columns.iter().map(|c| c.min.max(text::width(c.title))).collect();
-        for mins in [reckoned, least(0, 1)] {
-            while total(&shown, &mins) > room {
-                let worst = (0..shown.len())
-                    .filter(|i| shown[*i] && self.columns[*i].shed > 0 && !is_sorted(*i))
-                    .max_by_key(|i| self.columns[*i].shed);
-                match worst {
-                    Some(i) => shown[i] = false,
+        for mins in [declared_mins, min_width(0, 1)] {
+            while total(&visible, &mins) > available {
+                let least_important = (0..visible.len())
+                    .filter(|i| visible[*i] && self.columns[*i].drop_priority > 0 && !is_sorted(*i))
+                    .max_by_key(|i| self.columns[*i].drop_priority);
+                match least_important {
+                    Some(i) => visible[i] = false,
                     None => break,
                 }
             }
         }
         let mut widths = natural.clone();
         // Shrink in stages that favor distinguishable names over other long text.
-        for (name, others) in [(usize::MAX, 1), (NAME, 1), (NAME, 2), (4, 2)] {
-            let mins = least(name, others);
-            while total(&shown, &widths) > room {
-                let widest = (0..shown.len())
-                    .filter(|i| shown[*i] && widths[*i] > mins[*i])
+        for (name, divisor) in
+            [(usize::MAX, 1), (READABLE_NAME_WIDTH, 1), (READABLE_NAME_WIDTH, 2), (4, 2)]
+        {
+            let mins = min_width(name, divisor);
+            while total(&visible, &widths) > available {
+                let widest = (0..visible.len())
+                    .filter(|i| visible[*i] && widths[*i] > mins[*i])
                     .max_by_key(|i| widths[*i] - mins[*i]);
                 match widest {
                     Some(i) => widths[i] -= 1,
@@ -299,25 +310,25 @@ impl<R> TableView<'_, R> {
             }
         }
         // Give any leftover space to truncated columns, starting with names.
-        let mut left = room.saturating_sub(total(&shown, &widths));
-        let mut in_order: Vec<usize> = (0..shown.len()).filter(|i| shown[*i]).collect();
-        in_order.sort_by_key(|i| !named[*i]);
+        let mut remaining = available.saturating_sub(total(&visible, &widths));
+        let mut in_order: Vec<usize> = (0..visible.len()).filter(|i| visible[*i]).collect();
+        in_order.sort_by_key(|i| !has_names[*i]);
         for i in in_order {
-            let more = content[i].saturating_sub(widths[i]).min(left);
-            (widths[i], left) = (widths[i] + more, left - more);
+            let extra = content[i].saturating_sub(widths[i]).min(remaining);
+            (widths[i], remaining) = (widths[i] + extra, remaining - extra);
         }
-        widths.into_iter().zip(shown).map(|(w, s)| s.then_some(w)).collect()
+        widths.into_iter().zip(visible).map(|(w, s)| s.then_some(w)).collect()
     }
 }
 
 #[allow(clippy::too_many_arguments, reason = "called once per cell with simple values")]
-fn put(
+fn draw_cell(
     buf: &mut Buffer,
     x: u16,
     y: u16,
     content: &str,
     width: usize,
-    right: bool,
+    align_right: bool,
     style: Style,
     end: u16,
 ) {
@@ -325,7 +336,7 @@ fn put(
         return;
     }
     let width = width.min((end - x) as usize);
-    let shown = text::cut(content, width);
-    let pad = if right { width.saturating_sub(text::width(&shown)) } else { 0 };
-    buf.set_stringn(x + pad as u16, y, shown, width - pad.min(width), style);
+    let truncated = text::truncate(content, width);
+    let pad = if align_right { width.saturating_sub(text::width(&truncated)) } else { 0 };
+    buf.set_stringn(x + pad as u16, y, truncated, width - pad.min(width), style);
 }

@@ -3,7 +3,7 @@
 use regex::{Regex, RegexBuilder};
 
 /// The minimum length at which plain text is also matched as an ID prefix.
-pub const LEAST_OF_ID: usize = 4;
+pub const MIN_ID_PREFIX_LEN: usize = 4;
 
 /// A parsed table filter.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +23,7 @@ enum Pattern {
     Fuzzy(Needle),
     Regex(Box<Regex>),
     /// An invalid or incomplete regex, with its error message. Matches everything.
-    Wrong(String),
+    Invalid(String),
 }
 
 impl Filter {
@@ -38,13 +38,17 @@ impl Filter {
             Pattern::All
         } else if let Some(pattern) = rest.strip_prefix('/') {
             let pattern = pattern.strip_suffix('/').unwrap_or(pattern);
-            let smart = !pattern.chars().any(char::is_uppercase);
-            match RegexBuilder::new(pattern).case_insensitive(smart).size_limit(1 << 20).build() {
+            let ignore_case = !pattern.chars().any(char::is_uppercase);
+            match RegexBuilder::new(pattern)
+                .case_insensitive(ignore_case)
+                .size_limit(1 << 20)
+                .build()
+            {
                 Ok(regex) => Pattern::Regex(Box::new(regex)),
                 Err(error) => {
-                    let why = error.to_string();
-                    let last = why.lines().last().unwrap_or_default();
-                    Pattern::Wrong(last.trim_start_matches("error: ").to_owned())
+                    let message = error.to_string();
+                    let last = message.lines().last().unwrap_or_default();
+                    Pattern::Invalid(last.trim_start_matches("error: ").to_owned())
                 }
             }
         } else if let Some(fuzzy) = rest.strip_prefix('~') {
@@ -57,20 +61,20 @@ impl Filter {
 
     /// Returns true if the filter is empty or invalid, in which case it hides nothing.
     pub fn is_empty(&self) -> bool {
-        matches!(self.kind, Pattern::All | Pattern::Wrong(_))
+        matches!(self.kind, Pattern::All | Pattern::Invalid(_))
     }
 
     /// Returns the error message if the filter is an invalid regex.
     pub fn error(&self) -> Option<&str> {
         match &self.kind {
-            Pattern::Wrong(why) => Some(why),
+            Pattern::Invalid(message) => Some(message),
             _ => None,
         }
     }
 
     /// Returns true if a row with the given fields passes the filter.
     pub fn passes<T: AsRef<str>>(&self, mut texts: impl Iterator<Item = T>) -> bool {
-        self.is_empty() || texts.any(|text| self.hits(text.as_ref())) != self.invert
+        self.is_empty() || texts.any(|text| self.matches(text.as_ref())) != self.invert
     }
 
     /// Returns true if an object with the given ID and fields passes the filter.
@@ -83,17 +87,17 @@ impl Filter {
         if self.is_empty() {
             return true;
         }
-        let hits = ids.iter().any(|id| self.hits_id(id))
-            || texts().iter().any(|text| self.hits(text.as_ref()));
-        hits != self.invert
+        let is_match = ids.iter().any(|id| self.matches_id(id))
+            || texts().iter().any(|text| self.matches(text.as_ref()));
+        is_match != self.invert
     }
 
     /// Returns true if the pattern matches `text`, ignoring inversion.
-    pub fn hits(&self, text: &str) -> bool {
+    pub fn matches(&self, text: &str) -> bool {
         match &self.kind {
-            Pattern::All | Pattern::Wrong(_) => true,
-            Pattern::Text(wanted) => wanted.is_in(text),
-            Pattern::Fuzzy(wanted) => wanted.is_spread_over(text),
+            Pattern::All | Pattern::Invalid(_) => true,
+            Pattern::Text(needle) => needle.is_in(text),
+            Pattern::Fuzzy(needle) => needle.is_subsequence_of(text),
             Pattern::Regex(regex) => regex.is_match(text),
         }
     }
@@ -102,13 +106,13 @@ impl Filter {
     ///
     /// IDs are random, so short text would match some of them by chance. Plain text therefore
     /// matches only as a prefix, as in the Docker CLI.
-    pub fn hits_id(&self, id: &str) -> bool {
+    pub fn matches_id(&self, id: &str) -> bool {
         match &self.kind {
-            Pattern::Text(wanted) => {
-                wanted.text.len() >= LEAST_OF_ID && id.starts_with(wanted.text.as_str())
+            Pattern::Text(needle) => {
+                needle.text.len() >= MIN_ID_PREFIX_LEN && id.starts_with(needle.text.as_str())
             }
             Pattern::Fuzzy(_) => false,
-            Pattern::All | Pattern::Wrong(_) | Pattern::Regex(_) => self.hits(id),
+            Pattern::All | Pattern::Invalid(_) | Pattern::Regex(_) => self.matches(id),
         }
     }
 
@@ -120,49 +124,50 @@ impl Filter {
     /// Returns true if this filter is guaranteed to match a subset of what `other` matches, because
     /// both are plain text and this one extends `other`.
     pub fn narrows(&self, other: &Self) -> bool {
-        let (Some(new), Some(old)) = (self.plain(), other.plain()) else { return false };
+        let (Some(new), Some(old)) = (self.plain_text(), other.plain_text()) else { return false };
         // Reaching the minimum ID prefix length can add matches.
-        let ids_alike = new.len() < LEAST_OF_ID || old.len() >= LEAST_OF_ID;
+        let same_id_matching = new.len() < MIN_ID_PREFIX_LEN || old.len() >= MIN_ID_PREFIX_LEN;
         // So can starting to look like an IP address.
-        let alike = ids_alike && self.address().is_some() == other.address().is_some();
-        !self.invert && !other.invert && alike && new.starts_with(old)
+        let same_fields =
+            same_id_matching && self.address_prefix().is_some() == other.address_prefix().is_some();
+        !self.invert && !other.invert && same_fields && new.starts_with(old)
     }
 
     /// Returns the filter text if it looks like the start of an IP address.
-    pub fn address(&self) -> Option<&str> {
-        self.plain().filter(|text| {
-            let is_of_one = |b: u8| b.is_ascii_hexdigit() || b == b'.' || b == b':';
-            text.contains(['.', ':']) && text.bytes().all(is_of_one)
+    pub fn address_prefix(&self) -> Option<&str> {
+        self.plain_text().filter(|text| {
+            let is_address_byte = |b: u8| b.is_ascii_hexdigit() || b == b'.' || b == b':';
+            text.contains(['.', ':']) && text.bytes().all(is_address_byte)
         })
     }
 
     /// Returns the search text if this is a plain text filter.
-    pub fn plain(&self) -> Option<&str> {
+    pub fn plain_text(&self) -> Option<&str> {
         match &self.kind {
-            Pattern::Text(wanted) => Some(&wanted.text),
+            Pattern::Text(needle) => Some(&needle.text),
             _ => None,
         }
     }
 
     /// Returns the byte ranges of the matches in `text`. Fuzzy and inverted filters have none.
-    pub fn ranges(&self, text: &str) -> Vec<std::ops::Range<usize>> {
+    pub fn match_ranges(&self, text: &str) -> Vec<std::ops::Range<usize>> {
         if self.invert {
             return Vec::new();
         }
         match &self.kind {
-            Pattern::All | Pattern::Wrong(_) | Pattern::Fuzzy(_) => Vec::new(),
+            Pattern::All | Pattern::Invalid(_) | Pattern::Fuzzy(_) => Vec::new(),
             Pattern::Regex(regex) => {
                 regex.find_iter(text).map(|m| m.range()).filter(|r| !r.is_empty()).collect()
             }
-            Pattern::Text(wanted) => {
+            Pattern::Text(needle) => {
                 // Only fold case for ASCII text, where lowercasing preserves byte offsets.
-                let exact = wanted.is_exact || !text.is_ascii();
-                let found = |text: &str| {
-                    text.match_indices(wanted.text.as_str())
+                let case_sensitive = needle.is_case_sensitive || !text.is_ascii();
+                let find_all = |text: &str| {
+                    text.match_indices(needle.text.as_str())
                         .map(|(at, m)| at..at + m.len())
                         .collect()
                 };
-                if exact { found(text) } else { found(&text.to_ascii_lowercase()) }
+                if case_sensitive { find_all(text) } else { find_all(&text.to_ascii_lowercase()) }
             }
         }
     }
@@ -173,14 +178,14 @@ impl Filter {
 pub struct Needle {
     text: String,
     /// Whether the text contains an uppercase letter, which makes matching case-sensitive.
-    is_exact: bool,
+    is_case_sensitive: bool,
     is_ascii: bool,
 }
 
 impl Needle {
     pub fn new(text: &str) -> Self {
-        let is_exact = text.chars().any(char::is_uppercase);
-        Self { text: text.to_owned(), is_exact, is_ascii: text.is_ascii() }
+        let is_case_sensitive = text.chars().any(char::is_uppercase);
+        Self { text: text.to_owned(), is_case_sensitive, is_ascii: text.is_ascii() }
     }
 
     pub fn text(&self) -> &str {
@@ -189,7 +194,7 @@ impl Needle {
 
     /// Returns true if `text` contains the needle.
     pub fn is_in(&self, text: &str) -> bool {
-        if self.is_exact {
+        if self.is_case_sensitive {
             return text.contains(self.text.as_str());
         }
         let (Some(first), true) = (self.text.bytes().next(), self.is_ascii && text.is_ascii())
@@ -197,18 +202,19 @@ impl Needle {
             return text.to_lowercase().contains(&self.text);
         };
         // Compare only at the positions where the first byte matches.
-        let (text, wanted) = (text.as_bytes(), self.text.as_bytes());
-        text.len() >= wanted.len()
+        let (text, needle) = (text.as_bytes(), self.text.as_bytes());
+        text.len() >= needle.len()
             && memchr::memchr2_iter(first, first.to_ascii_uppercase(), text).any(|at| {
-                let part = text.get(at..at + wanted.len());
-                part.is_some_and(|part| part.eq_ignore_ascii_case(wanted))
+                let part = text.get(at..at + needle.len());
+                part.is_some_and(|part| part.eq_ignore_ascii_case(needle))
             })
     }
 
     /// Returns true if the needle is a subsequence of `text`.
-    fn is_spread_over(&self, text: &str) -> bool {
-        let exact = self.is_exact;
-        let mut text = text.chars().map(|c| if exact { c } else { c.to_ascii_lowercase() });
+    fn is_subsequence_of(&self, text: &str) -> bool {
+        let case_sensitive = self.is_case_sensitive;
+        let mut text =
+            text.chars().map(|c| if case_sensitive { c } else { c.to_ascii_lowercase() });
         self.text.chars().all(|w| text.any(|c| c == w))
     }
 }
@@ -219,7 +225,7 @@ mod tests {
 
     #[test]
     fn plain_text_matches_id_by_prefix() {
-        let hits = |filter: &str| Filter::new(filter).hits_id("webz6k1m0a9x");
+        let hits = |filter: &str| Filter::new(filter).matches_id("webz6k1m0a9x");
         assert!(hits("webz") && hits("webz6k1m0a9x") && hits("/6k1m/") && hits(""));
         assert!(
             !hits("web") && !hits("6k1m") && !hits("~wz6k"),
@@ -246,7 +252,7 @@ mod tests {
         assert!(Filter::new("/[/").error().is_some());
         assert!(passes("é", "CAFÉ"));
         assert!(passes("~spi", "shop_API") && !passes("~ips", "shop_api"));
-        assert_eq!(Filter::new("api").ranges("an API, api"), [3..6, 8..11]);
-        assert_eq!(Filter::new("/a.i").ranges("api a-i"), [0..3, 4..7]);
+        assert_eq!(Filter::new("api").match_ranges("an API, api"), [3..6, 8..11]);
+        assert_eq!(Filter::new("/a.i").match_ranges("api a-i"), [0..3, 4..7]);
     }
 }

@@ -6,39 +6,39 @@ use crate::ui::{
 };
 
 /// The minimum number of columns reserved for the filter text in the message.
-const FILTER: usize = 30;
+const MIN_FILTER_WIDTH: usize = 30;
 
 /// The filters that hide a table's rows, the number of rows hidden, and the fields searched.
 #[derive(Debug)]
-pub(in crate::ui) struct Hidden {
-    by: Vec<String>,
-    all: usize,
-    what: String,
-    searched: Option<&'static str>,
+pub(in crate::ui) struct HiddenRows {
+    filters: Vec<String>,
+    total: usize,
+    noun: String,
+    searched_fields: Option<&'static str>,
 }
 
-impl Hidden {
+impl HiddenRows {
     /// Returns true if any filter is active.
-    pub fn is_so(&self) -> bool {
-        !self.by.is_empty()
+    pub fn has_filters(&self) -> bool {
+        !self.filters.is_empty()
     }
 
     /// Adds the description of another active filter.
-    pub fn also(&mut self, by: &str) {
-        self.by.push(text::clean(by).into_owned());
+    pub fn add_filter(&mut self, filter: &str) {
+        self.filters.push(text::clean(filter).into_owned());
     }
 
-    /// Formats the message, shortening the filter text to suit a pane that is `room` columns wide.
-    pub fn said(&self, room: usize) -> String {
-        let by = self.by.join(", ");
-        let by = text::cut(&by, room.saturating_sub(40).max(FILTER));
-        let hides = if self.by.len() > 1 { "hide" } else { "hides" };
-        let said = match self.all {
-            1 => format!("{by} {hides} all {} (1). Press Esc to show it.", self.what),
-            all => format!("{by} {hides} all {all} {}. Press Esc to show them.", self.what),
+    /// Formats the message, shortening the filter text to suit a pane that is `width` columns wide.
+    pub fn message(&self, width: usize) -> String {
+        let filters = self.filters.join(", ");
+        let filters = text::truncate(&filters, width.saturating_sub(40).max(MIN_FILTER_WIDTH));
+        let verb = if self.filters.len() > 1 { "hide" } else { "hides" };
+        let said = match self.total {
+            1 => format!("{filters} {verb} all {} (1). Press Esc to show it.", self.noun),
+            total => format!("{filters} {verb} all {total} {}. Press Esc to show them.", self.noun),
         };
-        match self.searched {
-            Some(searched) => format!("{said}\nSearched: {searched}"),
+        match self.searched_fields {
+            Some(searched_fields) => format!("{said}\nSearched: {searched_fields}"),
             None => said,
         }
     }
@@ -47,15 +47,19 @@ impl Hidden {
 impl<R: Row> Table<R> {
     /// Describes the filter that hides this table's rows. Returns `None` if the table has no rows
     /// even without a filter.
-    pub(in crate::ui) fn hidden(&self, what: &str, searched: &'static str) -> Option<Hidden> {
+    pub(in crate::ui) fn hidden_rows(
+        &self,
+        noun: &str,
+        searched_fields: &'static str,
+    ) -> Option<HiddenRows> {
         let is_filtered = !self.filter.is_empty();
-        let by = is_filtered.then(|| format!("/{}", text::clean(&self.filter.text)));
-        let searched = is_filtered.then_some(searched);
-        (self.all > 0).then(|| Hidden {
-            by: by.into_iter().collect(),
-            all: self.all,
-            what: what.to_owned(),
-            searched,
+        let filters = is_filtered.then(|| format!("/{}", text::clean(&self.filter.text)));
+        let searched_fields = is_filtered.then_some(searched_fields);
+        (self.total > 0).then(|| HiddenRows {
+            filters: filters.into_iter().collect(),
+            total: self.total,
+            noun: noun.to_owned(),
+            searched_fields,
         })
     }
 }

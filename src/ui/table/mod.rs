@@ -63,7 +63,7 @@ pub struct Table<R: Row> {
     /// The rows that the user has marked for an action.
     pub marked: HashSet<R::Id>,
     /// The number of rows before filtering.
-    pub all: usize,
+    pub total: usize,
     sorting: Sorting,
     pub can_be_marked: bool,
     /// Whether new rows are appended. If so, moving the cursor to the last row starts following.
@@ -73,24 +73,24 @@ pub struct Table<R: Row> {
     /// The row that was last when following stopped.
     stopped_at: Option<R::Id>,
     /// Whether the user has moved the cursor. Until then it stays on the top row, the most severe.
-    touched: bool,
+    cursor_moved: bool,
     /// Whether a rebuild sorts and filters all rows instead of merging presorted groups.
-    pub dear: bool,
+    pub needs_full_rebuild: bool,
     /// Whether the filter has changed since the cursor was last moved to a matching name.
-    aims: bool,
+    needs_jump_to_match: bool,
     /// The version of the data that the rows were built from, or `None` if they must be rebuilt.
-    built: Option<u64>,
+    built_version: Option<u64>,
     built_at: Option<Timestamp>,
 }
 
 /// The minimum time between rebuilds caused by new data, in nanoseconds per row. Sorting a long
 /// table is expensive and must not delay input. Changes made by the user always rebuild
 /// immediately.
-const PER_ROW: i64 = 10_000;
-/// Like `PER_ROW`, for rows that are merged from presorted groups.
-const PER_ROW_IN_ORDER: i64 = 1_000;
+const REBUILD_NANOS_PER_ROW: i64 = 10_000;
+/// Like `REBUILD_NANOS_PER_ROW`, for rows that are merged from presorted groups.
+const PRESORTED_REBUILD_NANOS_PER_ROW: i64 = 1_000;
 /// Rebuilds are not throttled for tables with at most this many rows.
-const SHORT: usize = 1_000;
+const MAX_UNTHROTTLED_ROWS: usize = 1_000;
 
 impl<R: Row> Default for Table<R> {
     fn default() -> Self {
@@ -105,16 +105,16 @@ impl<R: Row> Default for Table<R> {
             reverse: false,
             filter: Filter::default(),
             marked: HashSet::new(),
-            all: 0,
+            total: 0,
             sorting: Sorting::Fixed("sorted by time"),
             can_be_marked: false,
             newest_last: false,
             follow: false,
             stopped_at: None,
-            touched: false,
-            dear: true,
-            aims: false,
-            built: None,
+            cursor_moved: false,
+            needs_full_rebuild: true,
+            needs_jump_to_match: false,
+            built_version: None,
             built_at: None,
         }
     }
@@ -122,7 +122,7 @@ impl<R: Row> Default for Table<R> {
 
 impl<R: Row> Table<R> {
     /// Creates an empty table with the given sorting.
-    pub fn ordered(sorting: Sorting) -> Self {
+    pub fn with_sorting(sorting: Sorting) -> Self {
         Self { sorting, ..Self::default() }
     }
 
@@ -146,43 +146,50 @@ impl<R: Row> Table<R> {
         self.index
     }
 
-    /// Returns true if the rows were built from data version `stamp` or if rebuilding is throttled.
-    pub fn is_fresh(&self, stamp: u64, now: Timestamp) -> bool {
-        self.built.is_some_and(|built| built == stamp || self.rests(now))
+    /// Returns true if the rows were built from data version `version` or if rebuilding is throttled.
+    pub fn is_fresh(&self, version: u64, now: Timestamp) -> bool {
+        self.built_version
+            .is_some_and(|built_version| built_version == version || self.is_throttled(now))
     }
 
     /// Returns true if the last rebuild was too recent to rebuild a table of this size again.
-    pub fn rests(&self, now: Timestamp) -> bool {
-        let per_row = if self.dear { PER_ROW } else { PER_ROW_IN_ORDER };
-        let rest = per_row * i64::try_from(self.all).unwrap_or(i64::MAX / PER_ROW);
-        self.all > SHORT && self.built_at.is_some_and(|at| at.until(now) < rest)
+    pub fn is_throttled(&self, now: Timestamp) -> bool {
+        let per_row = if self.needs_full_rebuild {
+            REBUILD_NANOS_PER_ROW
+        } else {
+            PRESORTED_REBUILD_NANOS_PER_ROW
+        };
+        let min_interval =
+            per_row * i64::try_from(self.total).unwrap_or(i64::MAX / REBUILD_NANOS_PER_ROW);
+        self.total > MAX_UNTHROTTLED_ROWS
+            && self.built_at.is_some_and(|at| at.nanos_until(now) < min_interval)
     }
 
     /// Returns true if the rows have been built and not invalidated since.
-    pub fn is_made(&self) -> bool {
-        self.built.is_some()
+    pub fn is_built(&self) -> bool {
+        self.built_version.is_some()
     }
 
     /// Marks the rows as needing a rebuild.
-    pub fn stale(&mut self) {
-        self.built = None;
+    pub fn invalidate(&mut self) {
+        self.built_version = None;
     }
 
     /// Replaces the rows. The cursor stays on the same object, or at the same index if the object
     /// is gone.
-    pub fn set(&mut self, rows: Vec<R>, all: usize, stamp: u64, now: Timestamp) {
+    pub fn set_rows(&mut self, rows: Vec<R>, total: usize, version: u64, now: Timestamp) {
         self.built_at = Some(now);
         self.rows = rows;
-        self.all = all;
-        self.built = Some(stamp);
+        self.total = total;
+        self.built_version = Some(version);
         if self.follow {
             self.index = self.rows.len().saturating_sub(1);
-        } else if !self.touched {
+        } else if !self.cursor_moved {
             self.index = 0;
         } else if let Some(id) = &self.selected {
             // Usually the selected row hasn't moved, so avoid the search.
-            let stays = self.rows.get(self.index).is_some_and(|r| r.id() == *id);
-            if !stays && let Some(at) = self.rows.iter().position(|r| r.id() == *id) {
+            let is_unmoved = self.rows.get(self.index).is_some_and(|r| r.id() == *id);
+            if !is_unmoved && let Some(at) = self.rows.iter().position(|r| r.id() == *id) {
                 self.index = at;
             }
         }
@@ -193,27 +200,30 @@ impl<R: Row> Table<R> {
     /// Replaces the filter.
     pub fn filter_by(&mut self, text: &str) {
         self.filter = Filter::new(text);
-        self.aims = true;
-        self.stale();
+        self.needs_jump_to_match = true;
+        self.invalidate();
     }
 
     /// After the filter changes, moves the cursor to the first row whose name matches, unless the
     /// current row's name does. Other rows may have matched only on a field that no column shows.
-    pub fn aim<'m>(&mut self, name: impl Fn(&R) -> Option<&'m str>) {
-        if !std::mem::take(&mut self.aims) || self.filter.is_empty() || self.filter.is_inverted() {
+    pub fn jump_to_match<'m>(&mut self, name: impl Fn(&R) -> Option<&'m str>) {
+        if !std::mem::take(&mut self.needs_jump_to_match)
+            || self.filter.is_empty()
+            || self.filter.is_inverted()
+        {
             return;
         }
-        let is_meant = |row: &R| name(row).is_some_and(|name| self.filter.hits(name));
-        if !self.current().is_some_and(is_meant)
-            && let Some(at) = self.rows.iter().position(is_meant)
+        let name_matches = |row: &R| name(row).is_some_and(|name| self.filter.matches(name));
+        if !self.current().is_some_and(name_matches)
+            && let Some(at) = self.rows.iter().position(name_matches)
         {
-            self.to(at);
+            self.move_to(at);
         }
     }
 
     /// Moves the cursor to `index`, clamped to the last row.
-    pub fn to(&mut self, index: usize) {
-        self.touched = true;
+    pub fn move_to(&mut self, index: usize) {
+        self.cursor_moved = true;
         self.index = index.min(self.rows.len().saturating_sub(1));
         self.selected = self.current().map(Row::id);
         self.set_follow(self.newest_last && self.index + 1 >= self.rows.len());
@@ -228,7 +238,7 @@ impl<R: Row> Table<R> {
 
     /// Returns the number of rows added since following stopped. Returns `None` while following, or
     /// if the table doesn't append new rows.
-    pub fn missed(&self) -> Option<u64> {
+    pub fn rows_since_pause(&self) -> Option<u64> {
         if self.follow || !self.newest_last {
             return None;
         }
@@ -238,20 +248,20 @@ impl<R: Row> Table<R> {
 
     /// Moves the cursor to the row with the given ID. The row may first appear in the next rebuild.
     pub fn select(&mut self, id: R::Id) {
-        self.touched = true;
+        self.cursor_moved = true;
         self.set_follow(false);
         if let Some(at) = self.rows.iter().position(|row| row.id() == id) {
             self.index = at;
         }
         self.selected = Some(id);
-        self.built = None;
+        self.built_version = None;
     }
 
     /// Returns the cursor to the top row, where it stays until the user moves it again.
     pub fn reset(&mut self) {
-        self.touched = false;
+        self.cursor_moved = false;
         self.index = 0;
-        self.built = None;
+        self.built_version = None;
     }
 
     /// Toggles the mark on the current row and moves the cursor down.
@@ -260,29 +270,29 @@ impl<R: Row> Table<R> {
             if !self.marked.remove(&id) {
                 self.marked.insert(id);
             }
-            self.to(self.index + 1);
+            self.move_to(self.index + 1);
         }
     }
 
     /// Returns the rows that an action applies to: the marked rows in display order, or the current
     /// row if none are marked. Marks on hidden rows are ignored.
-    pub fn chosen(&self) -> Vec<R::Id> {
+    pub fn action_targets(&self) -> Vec<R::Id> {
         let marked: Vec<R::Id> =
             self.rows.iter().map(Row::id).filter(|id| self.marked.contains(id)).collect();
         if marked.is_empty() { self.current().map(Row::id).into_iter().collect() } else { marked }
     }
 
     /// Returns the sort column and whether the order is reversed, or `None` if the order is fixed.
-    pub fn sorted(&self) -> Option<(usize, bool)> {
+    pub fn sort_column(&self) -> Option<(usize, bool)> {
         matches!(self.sorting, Sorting::By(_)).then_some((self.sort, self.reverse))
     }
 
     /// Reverses the order if `reverse` is true, or sorts by the next column otherwise. Returns a
     /// description of the resulting order.
-    pub fn sort_anew(&mut self, reverse: bool) -> String {
+    pub fn cycle_sort(&mut self, reverse: bool) -> String {
         let titles = match self.sorting {
             Sorting::By(titles) => titles(),
-            Sorting::Fixed(said) => return said.to_owned(),
+            Sorting::Fixed(description) => return description.to_owned(),
         };
         if reverse {
             self.reverse = !self.reverse;
@@ -290,13 +300,13 @@ impl<R: Row> Table<R> {
             self.sort = (self.sort + 1) % titles.len().max(1);
             self.reverse = false;
         }
-        self.built = None;
-        let way = if self.reverse { ", reversed" } else { "" };
-        let by = match titles.get(self.sort) {
+        self.built_version = None;
+        let suffix = if self.reverse { ", reversed" } else { "" };
+        let column = match titles.get(self.sort) {
             Some(title) if !title.is_empty() => title.to_lowercase(),
             _ => "health".to_owned(),
         };
-        format!("sorted by {by}{way}")
+        format!("sorted by {column}{suffix}")
     }
 
     /// Returns the viewport height in rows at the last draw.
@@ -305,21 +315,21 @@ impl<R: Row> Table<R> {
     }
 
     /// Records the screen line of the first visible row, for mapping mouse clicks to rows.
-    pub fn drawn_from(&self, line: u16) {
+    pub fn set_first_line(&self, line: u16) {
         self.line.set(line);
     }
 
     /// Returns the index of the row drawn at the given screen line.
-    pub fn row_in(&self, line: u16) -> Option<usize> {
+    pub fn row_at_line(&self, line: u16) -> Option<usize> {
         let row = usize::from(line).checked_sub(usize::from(self.line.get()))?;
         let at = row + self.offset.get();
         (row < self.page.get() && at < self.rows.len()).then_some(at)
     }
 
     /// Returns the rows that were visible at the last draw.
-    pub fn in_window(&self) -> &[R] {
-        let begin = self.offset.get().min(self.rows.len());
-        &self.rows[begin..(begin + self.page.get()).min(self.rows.len())]
+    pub fn visible_rows(&self) -> &[R] {
+        let start = self.offset.get().min(self.rows.len());
+        &self.rows[start..(start + self.page.get()).min(self.rows.len())]
     }
 
     /// Scrolls a viewport of `height` rows to include the cursor. Returns the visible rows and the

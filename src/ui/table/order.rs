@@ -15,7 +15,7 @@ use crate::{
 /// A cached ordering of services and nodes by name.
 #[derive(Debug, Default)]
 pub struct NameOrder {
-    roll: Option<u64>,
+    names_version: Option<u64>,
     /// Services sorted by name.
     pub services: Vec<ServiceId>,
     /// Nodes sorted by hostname.
@@ -31,31 +31,36 @@ pub struct NameOrder {
 impl NameOrder {
     /// Rebuilds the ordering if the store's service or node names have changed.
     pub fn refresh(&mut self, store: &Store) {
-        if self.roll == Some(store.roll()) {
+        if self.names_version == Some(store.names_revision()) {
             return;
         }
-        self.roll = Some(store.roll());
+        self.names_version = Some(store.names_revision());
         let mut services: Vec<_> = store.services().collect();
-        services.sort_unstable_by(|a, b| natural(&a.name, &b.name).then_with(|| a.id.cmp(&b.id)));
-        let jobs = services.iter().filter(|s| s.mode.counts_from_0());
+        services
+            .sort_unstable_by(|a, b| natural_cmp(&a.name, &b.name).then_with(|| a.id.cmp(&b.id)));
+        let jobs = services.iter().filter(|s| s.mode.has_zero_based_slots());
         self.jobs = jobs.map(|s| s.id.clone()).collect();
         self.services = services.into_iter().map(|s| s.id.clone()).collect();
         let mut nodes: Vec<_> = store.nodes().collect();
         nodes.sort_unstable_by(|a, b| {
-            natural(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id))
+            natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id))
         });
         self.nodes = nodes.into_iter().map(|n| n.id.clone()).collect();
-        let ranked = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-        self.service_ranks =
-            self.services.iter().enumerate().map(|(at, id)| (id.clone(), ranked(at))).collect();
+        let to_rank = |index: usize| u32::try_from(index).unwrap_or(u32::MAX);
+        self.service_ranks = self
+            .services
+            .iter()
+            .enumerate()
+            .map(|(index, id)| (id.clone(), to_rank(index)))
+            .collect();
         self.node_ranks =
-            self.nodes.iter().enumerate().map(|(at, id)| (id.clone(), ranked(at))).collect();
+            self.nodes.iter().enumerate().map(|(index, id)| (id.clone(), to_rank(index))).collect();
     }
 
     /// Returns a version number that changes whenever a service or node is added, removed, or
     /// renamed.
-    pub fn roll(&self) -> Option<u64> {
-        self.roll
+    pub fn names_version(&self) -> Option<u64> {
+        self.names_version
     }
 }
 
@@ -67,20 +72,20 @@ pub fn sort<'a, R: Clone>(
     key: impl Fn(&'a R) -> Key<'a>,
 ) -> Vec<R> {
     let mut keys = Vec::with_capacity(rows.len());
-    let mut texts = Texts::default();
+    let mut interner = TextInterner::default();
     let mut last = 0;
-    for (at, row) in rows.iter().enumerate() {
+    for (index, row) in rows.iter().enumerate() {
         if !nested(row) {
             last = match key(row) {
-                Key::Place => at as u64,
+                Key::Position => index as u64,
                 // Flip the sign bit so that negative numbers sort first.
                 Key::Number(n) => (n as u64) ^ (1 << 63),
-                Key::Text(text) => texts.number(text),
+                Key::Text(text) => interner.intern(text),
             };
         }
-        keys.push((last, at as u32));
+        keys.push((last, index as u32));
     }
-    let ranks = texts.ranks();
+    let ranks = interner.ranks();
     for (key, _) in &mut keys {
         if !ranks.is_empty() {
             *key = u64::from(ranks[*key as usize]);
@@ -92,47 +97,47 @@ pub fn sort<'a, R: Clone>(
     if !keys.is_sorted() {
         keys.sort_unstable();
     }
-    keys.into_iter().map(|(_, at)| rows[at as usize].clone()).collect()
+    keys.into_iter().map(|(_, index)| rows[index as usize].clone()).collect()
 }
 
 /// Interns sort keys so that each distinct string is ranked only once.
 #[derive(Default)]
-struct Texts<'a> {
-    numbers: HashMap<Cow<'a, str>, u32>,
-    seen: HashMap<(*const u8, usize), u32>,
+struct TextInterner<'a> {
+    ids: HashMap<Cow<'a, str>, u32>,
+    ids_by_address: HashMap<(*const u8, usize), u32>,
 }
 
-impl<'a> Texts<'a> {
-    fn number(&mut self, text: Cow<'a, str>) -> u64 {
-        let place = match &text {
+impl<'a> TextInterner<'a> {
+    fn intern(&mut self, text: Cow<'a, str>) -> u64 {
+        let address = match &text {
             Cow::Borrowed(text) => Some((text.as_ptr(), text.len())),
             Cow::Owned(_) => None,
         };
-        if let Some(number) = place.and_then(|p| self.seen.get(&p)) {
-            return u64::from(*number);
+        if let Some(id) = address.and_then(|p| self.ids_by_address.get(&p)) {
+            return u64::from(*id);
         }
-        let next = self.numbers.len() as u32;
-        let number = *self.numbers.entry(text).or_insert(next);
-        if let Some(place) = place {
-            self.seen.insert(place, number);
+        let next = self.ids.len() as u32;
+        let id = *self.ids.entry(text).or_insert(next);
+        if let Some(address) = address {
+            self.ids_by_address.insert(address, id);
         }
-        u64::from(number)
+        u64::from(id)
     }
 
     /// Returns the sort rank of each interned string, indexed by its ID.
     fn ranks(self) -> Vec<u32> {
-        let mut sorted: Vec<_> = self.numbers.into_iter().collect();
-        sorted.sort_unstable_by(|a, b| natural(&a.0, &b.0).then_with(|| a.0.cmp(&b.0)));
+        let mut sorted: Vec<_> = self.ids.into_iter().collect();
+        sorted.sort_unstable_by(|a, b| natural_cmp(&a.0, &b.0).then_with(|| a.0.cmp(&b.0)));
         let mut ranks = vec![0; sorted.len()];
-        for (rank, (_, number)) in sorted.into_iter().enumerate() {
-            ranks[number as usize] = rank as u32;
+        for (rank, (_, id)) in sorted.into_iter().enumerate() {
+            ranks[id as usize] = rank as u32;
         }
         ranks
     }
 }
 
 /// Compares names in natural order, so that `node2` sorts before `node10`.
-pub fn natural(a: &str, b: &str) -> Ordering {
+pub fn natural_cmp(a: &str, b: &str) -> Ordering {
     let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
     let digits = |text: &[u8]| text.iter().take_while(|c| c.is_ascii_digit()).count();
     loop {
@@ -162,7 +167,7 @@ mod tests {
     #[test]
     fn names_sort_in_natural_order() {
         let mut names = ["node10", "node2", "web", "node2b", "a-10-2", "a-9-11", "node02", "a"];
-        names.sort_by(|a, b| natural(a, b));
+        names.sort_by(|a, b| natural_cmp(a, b));
         assert_eq!(names, ["a", "a-9-11", "a-10-2", "node2", "node02", "node2b", "node10", "web"]);
     }
 
@@ -179,6 +184,6 @@ mod tests {
         assert_eq!(order(true), [1, 4, 2, 3, 5]);
         let numbers: &'static [i64] = &[3, -1, 2];
         assert_eq!(sort(numbers, false, |_| false, |n| Key::Number(*n)), [-1, 2, 3]);
-        assert_eq!(sort(numbers, true, |_| false, |_| Key::Place), [2, -1, 3]);
+        assert_eq!(sort(numbers, true, |_| false, |_| Key::Position), [2, -1, 3]);
     }
 }

@@ -1,14 +1,14 @@
 //! Behavior shared by all lists: navigation, filtering, sorting, and marking.
 
 use crate::ui::{
-    input::actions::Act,
+    input::actions::ActionKind,
     table::{Row, Table},
 };
 
 /// A view that responds to the navigation keys.
-pub(in crate::ui) trait Moving {
-    /// Moves down by `by` lines, or up if `by` is negative.
-    fn step(&mut self, by: isize);
+pub(in crate::ui) trait Navigable {
+    /// Moves down by `delta` lines, or up if `delta` is negative.
+    fn step(&mut self, delta: isize);
 
     /// Moves to the first or the last line.
     fn jump(&mut self, to_top: bool);
@@ -16,19 +16,19 @@ pub(in crate::ui) trait Moving {
     /// Returns the number of lines that fit in the view at the last draw.
     fn page_size(&self) -> usize;
 
-    /// Applies a navigation action. Returns false if `act` is any other action.
-    fn moves(&mut self, act: Act) -> bool {
+    /// Applies a navigation action. Returns false if `action` is any other action.
+    fn navigate(&mut self, action: ActionKind) -> bool {
         let page = self.page_size().max(1) as isize;
         let half = (page / 2).max(1);
-        match act {
-            Act::Down => self.step(1),
-            Act::Up => self.step(-1),
-            Act::HalfDown => self.step(half),
-            Act::HalfUp => self.step(-half),
-            Act::PageDown => self.step(page),
-            Act::PageUp => self.step(-page),
-            Act::Top => self.jump(true),
-            Act::Bottom => self.jump(false),
+        match action {
+            ActionKind::Down => self.step(1),
+            ActionKind::Up => self.step(-1),
+            ActionKind::HalfDown => self.step(half),
+            ActionKind::HalfUp => self.step(-half),
+            ActionKind::PageDown => self.step(page),
+            ActionKind::PageUp => self.step(-page),
+            ActionKind::Top => self.jump(true),
+            ActionKind::Bottom => self.jump(false),
             _ => return false,
         }
         true
@@ -36,7 +36,7 @@ pub(in crate::ui) trait Moving {
 }
 
 /// A list that can be filtered, sorted, and marked.
-pub(in crate::ui) trait Rows: Moving {
+pub(in crate::ui) trait Rows: Navigable {
     /// Returns the filter as the user typed it.
     fn filter_text(&self) -> &str;
 
@@ -60,7 +60,7 @@ pub(in crate::ui) trait Rows: Moving {
     fn has_marks(&self) -> bool;
 
     /// Returns the numbers of marked rows that are shown and hidden, in that order.
-    fn marks(&self) -> (usize, usize);
+    fn mark_counts(&self) -> (usize, usize);
 
     /// Unmarks all rows.
     fn clear_marks(&mut self);
@@ -69,13 +69,13 @@ pub(in crate::ui) trait Rows: Moving {
     fn click(&mut self, line: u16) -> bool;
 }
 
-impl<R: Row> Moving for Table<R> {
-    fn step(&mut self, by: isize) {
-        self.to(self.index().saturating_add_signed(by));
+impl<R: Row> Navigable for Table<R> {
+    fn step(&mut self, delta: isize) {
+        self.move_to(self.index().saturating_add_signed(delta));
     }
 
     fn jump(&mut self, to_top: bool) {
-        self.to(if to_top { 0 } else { usize::MAX });
+        self.move_to(if to_top { 0 } else { usize::MAX });
     }
 
     fn page_size(&self) -> usize {
@@ -93,11 +93,11 @@ impl<R: Row> Rows for Table<R> {
     }
 
     fn sort(&mut self, reverse: bool) -> String {
-        self.sort_anew(reverse)
+        self.cycle_sort(reverse)
     }
 
     fn can_be_sorted(&self) -> bool {
-        self.sorted().is_some()
+        self.sort_column().is_some()
     }
 
     fn can_be_marked(&self) -> bool {
@@ -112,9 +112,9 @@ impl<R: Row> Rows for Table<R> {
         !self.marked.is_empty()
     }
 
-    fn marks(&self) -> (usize, usize) {
-        let seen = self.rows().iter().filter(|row| self.marked.contains(&row.id())).count();
-        (seen, self.marked.len().saturating_sub(seen))
+    fn mark_counts(&self) -> (usize, usize) {
+        let shown = self.rows().iter().filter(|row| self.marked.contains(&row.id())).count();
+        (shown, self.marked.len().saturating_sub(shown))
     }
 
     fn clear_marks(&mut self) {
@@ -122,9 +122,9 @@ impl<R: Row> Rows for Table<R> {
     }
 
     fn click(&mut self, line: u16) -> bool {
-        match self.row_in(line) {
-            Some(at) => {
-                self.to(at);
+        match self.row_at_line(line) {
+            Some(index) => {
+                self.move_to(index);
                 true
             }
             None => false,

@@ -18,31 +18,31 @@ use rustix::{
 use signal_hook::low_level::pipe::register;
 
 /// How long to wait for an unresponsive terminal to be restored.
-const PATIENCE: Duration = Duration::from_secs(1);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Arranges for `give_back` to run when the process aborts.
-pub(in crate::ui) fn before_abort(give_back: fn()) -> io::Result<()> {
+/// Arranges for `restore` to run when the process aborts.
+pub(in crate::ui) fn before_abort(restore: fn()) -> io::Result<()> {
     let abort = Signal::ABORT.as_raw();
     // Handlers run in registration order. The first wakes the abort thread, and the second blocks
     // by writing to a full pipe.
-    let (heard, tell) = pipe()?;
-    register(abort, tell)?;
-    let (full, mut hold) = pipe()?;
-    let end = hold.try_clone()?;
-    fcntl_setfl(&end, fcntl_getfl(&end)? | OFlags::NONBLOCK)?;
-    while hold.write(&[0; 1 << 12]).is_ok_and(|written| written > 0) {}
-    register(abort, hold)?;
+    let (abort_rx, notify_tx) = pipe()?;
+    register(abort, notify_tx)?;
+    let (full_pipe, mut blocking_writer) = pipe()?;
+    let writer_clone = blocking_writer.try_clone()?;
+    fcntl_setfl(&writer_clone, fcntl_getfl(&writer_clone)? | OFlags::NONBLOCK)?;
+    while blocking_writer.write(&[0; 1 << 12]).is_ok_and(|written| written > 0) {}
+    register(abort, blocking_writer)?;
     // The write end must be blocking again for the handler to wait on it.
-    fcntl_setfl(&end, fcntl_getfl(&end)? - OFlags::NONBLOCK)?;
-    let (ask, asked) = channel();
-    let (tell, given_back) = channel();
+    fcntl_setfl(&writer_clone, fcntl_getfl(&writer_clone)? - OFlags::NONBLOCK)?;
+    let (request_tx, request_rx) = channel();
+    let (notify_tx, restored_rx) = channel();
     thread::Builder::new()
         .name("abort".into())
-        .spawn(move || let_go(heard, full, &ask, &given_back))?;
+        .spawn(move || handle_aborts(abort_rx, full_pipe, &request_tx, &restored_rx))?;
     thread::Builder::new().name("restore".into()).spawn(move || {
-        while asked.recv().is_ok() {
-            give_back();
-            let _ = tell.send(());
+        while request_rx.recv().is_ok() {
+            restore();
+            let _ = notify_tx.send(());
         }
     })?;
     Ok(())
@@ -50,16 +50,16 @@ pub(in crate::ui) fn before_abort(give_back: fn()) -> io::Result<()> {
 
 /// Waits for SIGABRT, then unblocks the handler once the terminal is restored or the attempt has
 /// timed out.
-fn let_go(
-    mut heard: PipeReader,
-    mut full: PipeReader,
-    ask: &Sender<()>,
-    given_back: &Receiver<()>,
+fn handle_aborts(
+    mut abort_rx: PipeReader,
+    mut full_pipe: PipeReader,
+    request_tx: &Sender<()>,
+    restored_rx: &Receiver<()>,
 ) {
     let mut byte = [0];
-    while heard.read_exact(&mut byte).is_ok() {
-        let _ = ask.send(());
-        let _ = given_back.recv_timeout(PATIENCE);
-        let _ = full.read(&mut [0; 1 << 12]);
+    while abort_rx.read_exact(&mut byte).is_ok() {
+        let _ = request_tx.send(());
+        let _ = restored_rx.recv_timeout(RESTORE_TIMEOUT);
+        let _ = full_pipe.read(&mut [0; 1 << 12]);
     }
 }

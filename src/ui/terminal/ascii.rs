@@ -4,27 +4,27 @@ use ratatui::buffer::Buffer;
 
 /// Returns true unless the locale environment variables name a character set other than UTF-8.
 pub fn is_utf8(env: impl Fn(&str) -> Option<String>) -> bool {
-    let named = ["LC_ALL", "LC_CTYPE", "LANG"].iter().filter_map(|name| env(name));
+    let values = ["LC_ALL", "LC_CTYPE", "LANG"].iter().filter_map(|name| env(name));
     // The first nonempty variable wins. ssh and containers default to "C" or its alias "POSIX",
     // which says nothing about the terminal, so only an explicit character set disables UTF-8.
-    named.into_iter().find(|value| !value.is_empty()).is_none_or(|value| {
-        let set = value.split_once('.').map_or("", |(_, set)| set).to_ascii_lowercase();
-        let set = set.split('@').next().unwrap_or_default().replace('-', "");
-        set == "utf8" || set.is_empty()
+    values.into_iter().find(|value| !value.is_empty()).is_none_or(|value| {
+        let charset = value.split_once('.').map_or("", |(_, charset)| charset).to_ascii_lowercase();
+        let charset = charset.split('@').next().unwrap_or_default().replace('-', "");
+        charset == "utf8" || charset.is_empty()
     })
 }
 
 /// Replaces the symbol of every non-ASCII cell with an ASCII approximation.
-pub(in crate::ui) fn flatten(buffer: &mut Buffer) {
+pub(in crate::ui) fn convert_to_ascii(buffer: &mut Buffer) {
     for cell in &mut buffer.content {
         if !cell.symbol().is_ascii() {
-            let plain = plain(cell.symbol());
-            cell.set_symbol(plain);
+            let ascii = ascii_symbol(cell.symbol());
+            cell.set_symbol(ascii);
         }
     }
 }
 
-fn plain(symbol: &str) -> &'static str {
+fn ascii_symbol(symbol: &str) -> &'static str {
     match symbol.chars().next().unwrap_or(' ') {
         '─' | '━' | '–' | '—' | '╌' | '┄' => "-",
         '│' | '┃' | '▏' | '▎' | '▌' | '┊' => "|",
@@ -59,17 +59,21 @@ mod tests {
 
     #[test]
     fn utf8_is_assumed_unless_locale_names_another_charset() {
-        let with = |pairs: &'static [(&str, &str)]| {
+        let is_utf8_with = |pairs: &'static [(&str, &str)]| {
             is_utf8(|name| pairs.iter().find(|(n, _)| *n == name).map(|(_, v)| (*v).to_owned()))
         };
-        assert!(with(&[("LANG", "en_GB.UTF-8")]));
-        assert!(with(&[("LC_ALL", "C.utf8"), ("LANG", "de_DE.ISO-8859-1")]));
-        assert!(with(&[]) && with(&[("LANG", "C")]) && with(&[("LC_ALL", ""), ("LANG", "en_US")]));
-        assert!(!with(&[("LANG", "de_DE.ISO-8859-15@euro")]));
+        assert!(is_utf8_with(&[("LANG", "en_GB.UTF-8")]));
+        assert!(is_utf8_with(&[("LC_ALL", "C.utf8"), ("LANG", "de_DE.ISO-8859-1")]));
         assert!(
-            with(&[("LC_ALL", "C")]) && with(&[("LC_ALL", "POSIX")]),
+            is_utf8_with(&[])
+                && is_utf8_with(&[("LANG", "C")])
+                && is_utf8_with(&[("LC_ALL", ""), ("LANG", "en_US")])
+        );
+        assert!(!is_utf8_with(&[("LANG", "de_DE.ISO-8859-15@euro")]));
+        assert!(
+            is_utf8_with(&[("LC_ALL", "C")]) && is_utf8_with(&[("LC_ALL", "POSIX")]),
             "C and POSIX are the same locale"
         );
-        assert!(!with(&[("LC_ALL", "C.ISO-8859-1"), ("LANG", "en_GB.UTF-8")]));
+        assert!(!is_utf8_with(&[("LC_ALL", "C.ISO-8859-1"), ("LANG", "en_GB.UTF-8")]));
     }
 }

@@ -16,16 +16,16 @@ use ratatui::layout::Rect;
 
 use crate::{
     cluster::Timestamp,
-    session::{Command, Sessions, ShellMeans},
+    session::{Command, Sessions, ShellIo},
     ui::{
         app::{App, Effect, Msg},
         draw,
         terminal::{
             hook,
             keyboard::Keyboard,
-            performance::{Performance, resident},
-            shell::{hand_over::Handed, terminal_size},
-            signals::{Ends, JobControl, JobSignal, can_go_on},
+            performance::{Performance, resident_memory},
+            shell::{handover::TerminalHandover, terminal_size},
+            signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
             ssh_backlog::SshBacklog,
             tty::RawTerminal,
             user_files::UserFiles,
@@ -34,37 +34,37 @@ use crate::{
 };
 
 /// The minimum interval between frames triggered by new data.
-const FRAME: Duration = Duration::from_millis(33);
+const MIN_FRAME_INTERVAL: Duration = Duration::from_millis(33);
 /// The time budget for applying one batch of session events.
-const HEARING: Duration = Duration::from_millis(2);
+const EVENT_BATCH_BUDGET: Duration = Duration::from_millis(2);
 /// How often ages and clocks are refreshed.
-const TICK: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Loop iterations that take longer than this are logged.
-const SLOW: Duration = Duration::from_millis(50);
+const SLOW_ITERATION: Duration = Duration::from_millis(50);
 
 /// The output limit in bytes per second for frames triggered by new data. Frames triggered by input
 /// are exempt.
-const RATE: f64 = 128.0 * 1024.0;
+const MAX_BYTES_PER_SEC: f64 = 128.0 * 1024.0;
 /// The output limit with `--low-bandwidth`.
-const LOW_RATE: f64 = 6.0 * 1024.0;
+const LOW_BANDWIDTH_BYTES_PER_SEC: f64 = 6.0 * 1024.0;
 /// The minimum frame interval with `--low-bandwidth`.
-const LOW_FRAME: Duration = Duration::from_millis(500);
+const LOW_BANDWIDTH_FRAME_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The maximum frame interval, however slow the connection is.
-const LONGEST: Duration = Duration::from_secs(2);
+const MAX_FRAME_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest that a frame waits for a congested connection. Other traffic may keep it congested
 /// indefinitely, and the screen must not freeze.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MAX_CONGESTION_DELAY: Duration = Duration::from_secs(5);
 /// How often a congested connection is checked again.
-const CATCH_UP: Duration = Duration::from_millis(50);
+const CONGESTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The reason that the event loop exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum ExitReason {
     /// The user quit.
     Quit,
     /// The user quit, but a file could not be written. Holds the error message.
-    Unwritten(String),
+    WriteFailed(String),
     /// A termination signal arrived or the terminal was closed.
     Signal,
 }
@@ -72,7 +72,7 @@ pub enum Ended {
 /// A clock that starts at the wall-clock time and then advances monotonically. It includes time
 /// spent suspended, because stale data would otherwise look fresh after the machine wakes.
 struct Clock {
-    began: Duration,
+    start_uptime: Duration,
     wall: Timestamp,
 }
 
@@ -88,69 +88,73 @@ fn uptime() -> Duration {
 
 impl Clock {
     fn new() -> Self {
-        Self { began: uptime(), wall: jiff::Timestamp::now().into() }
+        Self { start_uptime: uptime(), wall: jiff::Timestamp::now().into() }
     }
 
     fn now(&self) -> Timestamp {
-        let passed = uptime().saturating_sub(self.began);
-        self.wall.shifted(i64::try_from(passed.as_nanos()).unwrap_or(0))
+        let elapsed = uptime().saturating_sub(self.start_uptime);
+        self.wall.add_nanos(i64::try_from(elapsed.as_nanos()).unwrap_or(0))
     }
 }
 
 /// A rate limiter for frames triggered by new data.
-struct Frames {
-    least: Duration,
+struct FramePacer {
+    min_interval: Duration,
     rate: f64,
     /// The earliest time for the next frame, given current or recent congestion.
-    again: Instant,
-    behind: bool,
+    not_before: Instant,
+    congested: bool,
     /// When the last frame was drawn.
-    drawn: Instant,
+    last_drawn_at: Instant,
     /// The size of the last frame.
     bytes: u64,
 }
 
-impl Frames {
+impl FramePacer {
     fn new(low_bandwidth: bool) -> Self {
-        let (least, rate) = if low_bandwidth { (LOW_FRAME, LOW_RATE) } else { (FRAME, RATE) };
+        let (min_interval, rate) = if low_bandwidth {
+            (LOW_BANDWIDTH_FRAME_INTERVAL, LOW_BANDWIDTH_BYTES_PER_SEC)
+        } else {
+            (MIN_FRAME_INTERVAL, MAX_BYTES_PER_SEC)
+        };
         let now = Instant::now();
-        Self { least, rate, again: now, behind: false, drawn: now, bytes: 0 }
+        Self { min_interval, rate, not_before: now, congested: false, last_drawn_at: now, bytes: 0 }
     }
 
-    /// Returns when the next frame is due, given that the last one needed `took` to be written.
-    fn due(&self, took: Duration) -> Instant {
-        (self.drawn + self.between(took)).max(self.again)
+    /// Returns when the next frame is due, given that the last one needed `write_time` to be written.
+    fn due(&self, write_time: Duration) -> Instant {
+        (self.last_drawn_at + self.interval(write_time)).max(self.not_before)
     }
 
     /// Returns true if the connection can accept a frame now.
     ///
     /// After congestion clears, frames pause for twice as long as it lasted. This leaves about half
     /// of the bandwidth for responding to input.
-    fn may_go(&mut self, behind: bool, now: Instant) -> bool {
-        if now - self.drawn >= PATIENCE {
+    fn may_draw(&mut self, congested: bool, now: Instant) -> bool {
+        if now - self.last_drawn_at >= MAX_CONGESTION_DELAY {
             return true;
         }
-        if behind {
-            self.again = now + CATCH_UP;
-        } else if self.behind {
-            self.again = now + (2 * (now - self.drawn)).min(LONGEST);
+        if congested {
+            self.not_before = now + CONGESTION_POLL_INTERVAL;
+        } else if self.congested {
+            self.not_before = now + (2 * (now - self.last_drawn_at)).min(MAX_FRAME_INTERVAL);
         }
-        let rests = behind || self.behind;
-        self.behind = behind;
-        !rests
+        let must_wait = congested || self.congested;
+        self.congested = congested;
+        !must_wait
     }
 
     /// Returns the interval before the next frame, which grows if the last frame was large or slow
     /// to write.
-    fn between(&self, took: Duration) -> Duration {
-        let link = Duration::from_secs_f64(self.bytes as f64 / self.rate);
-        self.least.max(took * 3).max(link).min(LONGEST)
+    fn interval(&self, write_time: Duration) -> Duration {
+        let transfer_time = Duration::from_secs_f64(self.bytes as f64 / self.rate);
+        self.min_interval.max(write_time * 3).max(transfer_time).min(MAX_FRAME_INTERVAL)
     }
 }
 
 /// Options that control how the event loop uses the terminal.
 #[derive(Clone, Debug, Default)]
-pub struct Means {
+pub struct TerminalOptions {
     /// The value of `SSH_CONNECTION`, if skep is running in an SSH session.
     pub ssh: Option<String>,
     /// Whether to minimize output for a very slow connection.
@@ -165,87 +169,88 @@ pub struct Means {
 /// # Errors
 /// Fails on a terminal I/O error.
 pub async fn run(
-    make: impl FnOnce(Timestamp) -> App,
+    create_app: impl FnOnce(Timestamp) -> App,
     sessions: &mut Sessions,
-    Means { ssh, low_bandwidth, mouse }: Means,
-    ends: &mut Ends,
-) -> io::Result<Ended> {
+    TerminalOptions { ssh, low_bandwidth, mouse }: TerminalOptions,
+    exit_signals: &mut ExitSignals,
+) -> io::Result<ExitReason> {
     let clock = Clock::new();
-    let mut app = make(clock.now());
-    for told in std::mem::take(&mut sessions.backlog) {
-        app.hear(told, clock.now());
+    let mut app = create_app(clock.now());
+    for event in std::mem::take(&mut sessions.backlog) {
+        app.handle_session_event(event, clock.now());
     }
     for effect in app.catch_up(clock.now()) {
-        if let Effect::Session(no, command) = effect {
-            sessions.send(no, command);
+        if let Effect::Session(cluster_index, command) = effect {
+            sessions.send(cluster_index, command);
         }
     }
     let mut job_control = JobControl::new()?;
-    let mut screen = RawTerminal::take(mouse)?;
+    let mut screen = RawTerminal::acquire(mouse)?;
     let mut keys = Keyboard::new()?;
     let mut files = UserFiles::new();
-    let mut tick = tokio::time::interval(TICK);
+    let mut tick = tokio::time::interval(TICK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-    let mut frames = Frames::new(low_bandwidth);
-    let mut lag = SshBacklog::of(ssh.as_deref());
+    let mut pacer = FramePacer::new(low_bandwidth);
+    let mut ssh_backlog = SshBacklog::new(ssh.as_deref());
     let mut performance = Performance::default();
     let mut dirty = true;
     let mut urgent = true;
-    let mut held = false;
-    let mut turn = Instant::now();
+    let mut is_delayed = false;
+    let mut iteration_start = Instant::now();
     loop {
-        let idle = screen.gauge.is_idle();
-        let is_due = dirty && idle && Instant::now() >= frames.due(screen.gauge.took());
+        let idle = screen.monitor.is_idle();
+        let is_due = dirty && idle && Instant::now() >= pacer.due(screen.monitor.last_write_time());
         // Draw once after a burst of keys instead of after every key.
-        urgent &= !keys.has_more() || frames.drawn.elapsed() >= FRAME;
-        let waits = is_due && !urgent && !frames.may_go(lag.is_behind(), Instant::now());
-        if dirty && idle && (urgent || is_due && !waits) {
-            let begun = Instant::now();
-            let before = screen.gauge.bytes();
+        urgent &= !keys.has_pending_events() || pacer.last_drawn_at.elapsed() >= MIN_FRAME_INTERVAL;
+        let is_throttled =
+            is_due && !urgent && !pacer.may_draw(ssh_backlog.is_congested(), Instant::now());
+        if dirty && idle && (urgent || is_due && !is_throttled) {
+            let draw_start = Instant::now();
+            let bytes_before = screen.monitor.bytes();
             // Record the earliest time at which the frame could be visible.
             let now = clock.now();
             screen.draw(|frame| draw(&app, frame))?;
-            app.drawn(now);
-            frames.drawn = Instant::now();
-            frames.bytes = screen.gauge.bytes() - before;
+            app.mark_drawn(now);
+            pacer.last_drawn_at = Instant::now();
+            pacer.bytes = screen.monitor.bytes() - bytes_before;
             performance.frames += 1;
-            performance.bytes += frames.bytes;
-            performance.drawing.push(begun.elapsed());
+            performance.bytes += pacer.bytes;
+            performance.draw_times.push(draw_start.elapsed());
             (dirty, urgent) = (false, false);
-            held = false;
-        } else if dirty && (!idle || waits) && !std::mem::replace(&mut held, true) {
-            performance.held += 1;
+            is_delayed = false;
+        } else if dirty && (!idle || is_throttled) && !std::mem::replace(&mut is_delayed, true) {
+            performance.delayed_frames += 1;
         }
-        if screen.gauge.failed() {
-            return Ok(Ended::Signal);
+        if screen.monitor.has_failed() {
+            return Ok(ExitReason::Signal);
         }
-        let frame_due = frames.due(screen.gauge.took());
-        performance.turns.push(turn.elapsed());
-        if turn.elapsed() > SLOW {
-            tracing::warn!(ms = turn.elapsed().as_millis(), "slow event loop iteration");
+        let frame_due = pacer.due(screen.monitor.last_write_time());
+        performance.iteration_times.push(iteration_start.elapsed());
+        if iteration_start.elapsed() > SLOW_ITERATION {
+            tracing::warn!(ms = iteration_start.elapsed().as_millis(), "slow event loop iteration");
         }
-        let mut suspends = false;
+        let mut should_suspend = false;
         let effects = tokio::select! {
             biased;
-            _ = ends.next() => return Ok(Ended::Signal),
+            _ = exit_signals.next() => return Ok(ExitReason::Signal),
             job = job_control.next() => {
-                turn = Instant::now();
+                iteration_start = Instant::now();
                 match job {
-                    JobSignal::Stop => suspends = true,
-                    JobSignal::GoOn => screen.take_again()?,
+                    JobSignal::Stop => should_suspend = true,
+                    JobSignal::Resume => screen.reacquire()?,
                 }
                 (dirty, urgent) = (true, true);
                 Vec::new()
             }
             key = keys.next() => {
-                turn = Instant::now();
+                iteration_start = Instant::now();
                 urgent = true;
                 match key? {
                     // The terminal was closed.
-                    None => return Ok(Ended::Signal),
+                    None => return Ok(ExitReason::Signal),
                     Some(TermEvent::Key(key)) if key.kind != KeyEventKind::Release => {
                         if key.code == KeyCode::Char('z') && key.modifiers.contains(KeyModifiers::CONTROL) {
-                            (suspends, dirty) = (true, true);
+                            (should_suspend, dirty) = (true, true);
                             Vec::new()
                         } else {
                             app.update(Msg::Key(key), clock.now())
@@ -263,92 +268,96 @@ pub async fn run(
                     }
                 }
             }
-            () = screen.gauge.done(), if dirty && !screen.gauge.is_idle() => {
-                turn = Instant::now();
+            () = screen.monitor.done(), if dirty && !screen.monitor.is_idle() => {
+                iteration_start = Instant::now();
                 continue;
             }
-            () = tokio::time::sleep_until(frame_due.into()), if dirty && screen.gauge.is_idle() => {
-                turn = Instant::now();
+            () = tokio::time::sleep_until(frame_due.into()), if dirty && screen.monitor.is_idle() => {
+                iteration_start = Instant::now();
                 continue;
             }
-            Some(news) = files.next() => {
-                turn = Instant::now();
-                app.update(Msg::File(news), clock.now())
+            Some(update) = files.next() => {
+                iteration_start = Instant::now();
+                app.update(Msg::File(update), clock.now())
             }
-            Some(news) = sessions.shell_news.recv() => {
-                turn = Instant::now();
-                app.update(Msg::ShellNews(news), clock.now())
+            Some(update) = sessions.shell_warnings.recv() => {
+                iteration_start = Instant::now();
+                app.update(Msg::ShellEvent(update), clock.now())
             }
-            told = sessions.told.recv() => {
-                turn = Instant::now();
-                let mut next = told;
+            event = sessions.events.recv() => {
+                iteration_start = Instant::now();
+                let mut next = event;
                 let loading = app.is_loading();
                 // Apply queued events until the time budget runs out, then let input through.
-                while let Some(told) = next {
-                    app.hear(told, clock.now());
-                    performance.told += 1;
-                    next = if turn.elapsed() < HEARING { sessions.told.try_recv().ok() } else { None };
+                while let Some(event) = next {
+                    app.handle_session_event(event, clock.now());
+                    performance.events_applied += 1;
+                    next = if iteration_start.elapsed() < EVENT_BATCH_BUDGET { sessions.events.try_recv().ok() } else { None };
                 }
-                performance.applying.push(turn.elapsed());
+                performance.apply_times.push(iteration_start.elapsed());
                 // Draw immediately when the initial load completes.
                 urgent |= loading && !app.is_loading();
                 app.catch_up(clock.now())
             }
             () = std::future::ready(()), if app.has_work(!dirty) => {
-                turn = Instant::now();
-                app.work(clock.now())
+                iteration_start = Instant::now();
+                app.run_deferred_work(clock.now())
             }
             _ = tick.tick() => {
-                turn = Instant::now();
+                iteration_start = Instant::now();
                 if app.wants_performance() {
-                    performance.memory = resident();
-                    performance.between = frames.between(screen.gauge.took());
+                    performance.memory = resident_memory();
+                    performance.frame_interval = pacer.interval(screen.monitor.last_write_time());
                     app.set_performance(performance.clone());
                 }
                 app.update(Msg::Tick, clock.now())
             }
         };
-        if suspends {
+        if should_suspend {
             tokio::select! {
-                _ = ends.next() => return Ok(Ended::Signal),
-                back = suspend(&mut screen, &mut keys, &mut job_control) => back?,
+                _ = exit_signals.next() => return Ok(ExitReason::Signal),
+                resumed = suspend(&mut screen, &mut keys, &mut job_control) => resumed?,
             }
-            turn = Instant::now();
+            iteration_start = Instant::now();
         }
         dirty |= app.take_dirty();
         let mut effects = VecDeque::from(effects);
         while let Some(effect) = effects.pop_front() {
-            let Some(effect) = outside(effect, &mut app, sessions, &mut files) else { continue };
+            let Some(effect) = apply_background_effect(effect, &mut app, sessions, &mut files)
+            else {
+                continue;
+            };
             match effect {
                 Effect::Quit => {
                     // Leave any further input for the parent shell.
-                    keys.let_go();
+                    keys.release();
                     drop(screen);
                     return Ok(files
                         .finish()
                         .await
-                        .map_or_else(Ended::Unwritten, |()| Ended::Quit));
+                        .map_or_else(ExitReason::WriteFailed, |()| ExitReason::Quit));
                 }
                 Effect::Copy(text) => screen.copy(&text)?,
-                Effect::Bell => screen.ring()?,
+                Effect::Bell => screen.ring_bell()?,
                 Effect::Redraw => {
-                    screen.wipe()?;
+                    screen.clear()?;
                     (dirty, urgent) = (true, true);
                 }
-                Effect::HandOver(no, link) => {
-                    let meanwhile = listen(&mut app, sessions, &mut files, &clock);
-                    let handed = Handed {
+                Effect::HandOver(cluster_index, connection) => {
+                    let background =
+                        process_events_in_background(&mut app, sessions, &mut files, &clock);
+                    let handover = TerminalHandover {
                         screen: &mut screen,
                         keys: &mut keys,
-                        ends,
+                        exit_signals,
                         job_control: &mut job_control,
                     };
-                    let Some(told) = handed.over_to(*link, meanwhile).await? else {
-                        return Ok(Ended::Signal);
+                    let Some(event) = handover.run_shell(*connection, background).await? else {
+                        return Ok(ExitReason::Signal);
                     };
-                    effects.extend(app.update(Msg::ShellOver(no, told), clock.now()));
+                    effects.extend(app.update(Msg::ShellExit(cluster_index, event), clock.now()));
                     (dirty, urgent) = (true, true);
-                    turn = Instant::now();
+                    iteration_start = Instant::now();
                 }
                 _ => {}
             }
@@ -357,7 +366,7 @@ pub async fn run(
 }
 
 /// Applies `effect` if it doesn't need the terminal. Otherwise, returns it to the caller.
-fn outside(
+fn apply_background_effect(
     effect: Effect,
     app: &mut App,
     sessions: &mut Sessions,
@@ -365,17 +374,17 @@ fn outside(
 ) -> Option<Effect> {
     match effect {
         Effect::Run { command, env } => hook::run(&command, env),
-        Effect::Write { path, text, fresh, done } => {
-            if let Err(failed) = files.write(path, text, fresh, done) {
-                app.not_written(&failed);
+        Effect::Write { path, text, create_new: create, success_message } => {
+            if let Err(failed) = files.write(path, text, create, success_message) {
+                app.handle_write_failure(&failed);
             }
         }
-        Effect::Session(no, command) => sessions.send(no, command),
-        Effect::Open(no) => sessions.open(no),
-        Effect::Greet(no) => sessions.greet(no),
-        Effect::Shell(no, token, approved) => {
-            let means = ShellMeans { size: Some(terminal_size()), stdin: true };
-            sessions.send(no, Command::Shell(token, approved, means));
+        Effect::Session(cluster_index, command) => sessions.send(cluster_index, command),
+        Effect::Open(cluster_index) => sessions.open(cluster_index),
+        Effect::Probe(cluster_index) => sessions.probe(cluster_index),
+        Effect::Shell(cluster_index, token, approved) => {
+            let options = ShellIo { size: Some(terminal_size()), stdin: true };
+            sessions.send(cluster_index, Command::Shell(token, approved, options));
         }
         effect => return Some(effect),
     }
@@ -383,24 +392,29 @@ fn outside(
 }
 
 /// Keeps processing session events while a shell has the terminal.
-async fn listen(app: &mut App, sessions: &mut Sessions, files: &mut UserFiles, clock: &Clock) {
-    let mut tick = tokio::time::interval(TICK);
+async fn process_events_in_background(
+    app: &mut App,
+    sessions: &mut Sessions,
+    files: &mut UserFiles,
+    clock: &Clock,
+) {
+    let mut tick = tokio::time::interval(TICK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         let effects = tokio::select! {
-            told = sessions.told.recv() => {
-                if let Some(told) = told {
-                    app.hear(told, clock.now());
+            event = sessions.events.recv() => {
+                if let Some(event) = event {
+                    app.handle_session_event(event, clock.now());
                 }
                 app.catch_up(clock.now())
             }
             _ = tick.tick() => app.update(Msg::Tick, clock.now()),
             // Yield between steps so that the shell's input and output keep flowing.
-            () = tokio::task::yield_now(), if app.has_work(false) => app.work(clock.now()),
+            () = tokio::task::yield_now(), if app.has_work(false) => app.run_deferred_work(clock.now()),
         };
         // Drop effects that need the terminal, such as the bell or a second shell.
         for effect in effects {
-            drop(outside(effect, app, sessions, files));
+            drop(apply_background_effect(effect, app, sessions, files));
         }
     }
 }
@@ -411,11 +425,11 @@ async fn suspend(
     keys: &mut Keyboard,
     job_control: &mut JobControl,
 ) -> io::Result<()> {
-    if can_go_on() {
-        keys.let_go();
-        screen.give_back()?;
+    if can_be_resumed() {
+        keys.release();
+        screen.restore()?;
         job_control.stop().await?;
-        screen.take_again()?;
+        screen.reacquire()?;
     }
     Ok(())
 }
@@ -427,38 +441,38 @@ mod tests {
     #[test]
     fn frame_rate_adapts_to_connection_speed() {
         let quick = Duration::from_millis(1);
-        let mut frames = Frames::new(false);
-        assert_eq!(frames.between(quick), FRAME);
-        frames.bytes = 64 << 10;
+        let mut pacer = FramePacer::new(false);
+        assert_eq!(pacer.interval(quick), MIN_FRAME_INTERVAL);
+        pacer.bytes = 64 << 10;
         assert_eq!(
-            frames.between(quick),
+            pacer.interval(quick),
             Duration::from_millis(500),
             "a large frame should delay the next"
         );
-        frames.bytes = 100;
+        pacer.bytes = 100;
         let slow = Duration::from_millis(200);
         assert_eq!(
-            frames.between(slow),
+            pacer.interval(slow),
             slow * 3,
             "a slow terminal should be idle most of the time"
         );
         assert!(
-            frames.between(Duration::from_secs(60)) <= Duration::from_secs(2),
+            pacer.interval(Duration::from_secs(60)) <= Duration::from_secs(2),
             "the interval should be capped"
         );
         let now = Instant::now();
-        frames.drawn = now - slow;
-        assert!(frames.may_go(false, now), "should draw when not congested");
-        assert!(!frames.may_go(true, now) && frames.due(quick) == now + CATCH_UP);
-        assert!(!frames.may_go(false, now), "should pause after congestion");
-        assert!(frames.due(quick) == now + 2 * slow && frames.may_go(false, now + 2 * slow));
+        pacer.last_drawn_at = now - slow;
+        assert!(pacer.may_draw(false, now), "should draw when not congested");
+        assert!(!pacer.may_draw(true, now) && pacer.due(quick) == now + CONGESTION_POLL_INTERVAL);
+        assert!(!pacer.may_draw(false, now), "should pause after congestion");
+        assert!(pacer.due(quick) == now + 2 * slow && pacer.may_draw(false, now + 2 * slow));
         assert!(
-            !frames.may_go(true, now) && frames.may_go(true, now + PATIENCE),
+            !pacer.may_draw(true, now) && pacer.may_draw(true, now + MAX_CONGESTION_DELAY),
             "should draw eventually despite congestion"
         );
-        let mut low = Frames::new(true);
-        assert_eq!(low.between(quick), LOW_FRAME);
+        let mut low = FramePacer::new(true);
+        assert_eq!(low.interval(quick), LOW_BANDWIDTH_FRAME_INTERVAL);
         low.bytes = 6 << 10;
-        assert_eq!(low.between(quick), Duration::from_secs(1));
+        assert_eq!(low.interval(quick), Duration::from_secs(1));
     }
 }

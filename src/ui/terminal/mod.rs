@@ -10,7 +10,7 @@ pub(in crate::ui) mod performance;
 pub mod shell;
 pub mod signals;
 pub(in crate::ui) mod ssh_backlog;
+mod stdin_reader;
 pub(in crate::ui) mod tty;
-mod typing;
 pub mod user_files;
 pub(in crate::ui) mod writer;

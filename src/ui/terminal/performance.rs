@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 /// The number of recent samples stored per metric.
-const REMEMBERED: usize = 512;
+const MAX_SAMPLES: usize = 512;
 
 /// Metrics that the event loop collects and `:stats` displays.
 #[derive(Clone, Debug, Default)]
@@ -13,17 +13,17 @@ pub struct Performance {
     /// The total number of bytes that frames have sent to the terminal.
     pub bytes: u64,
     /// The number of frames delayed because the terminal was still busy with the previous frame.
-    pub held: u64,
+    pub delayed_frames: u64,
     /// The current minimum interval between frames triggered by new data.
-    pub between: Duration,
+    pub frame_interval: Duration,
     /// The time taken to draw each recent frame.
-    pub drawing: Durations,
+    pub draw_times: Durations,
     /// The time taken to apply each recent batch of events.
-    pub applying: Durations,
+    pub apply_times: Durations,
     /// The duration of each recent loop iteration. A key press waits for at most one iteration.
-    pub turns: Durations,
+    pub iteration_times: Durations,
     /// The number of session events applied.
-    pub told: u64,
+    pub events_applied: u64,
     /// The resident set size in bytes.
     pub memory: u64,
 }
@@ -35,23 +35,25 @@ pub struct Durations(VecDeque<Duration>);
 impl Durations {
     /// Adds a sample, discarding the oldest if the window is full.
     pub fn push(&mut self, time: Duration) {
-        if self.0.len() == REMEMBERED {
+        if self.0.len() == MAX_SAMPLES {
             self.0.pop_front();
         }
         self.0.push_back(time);
     }
 
     /// Returns the median, the 99th percentile, and the maximum.
-    pub fn figures(&self) -> [Duration; 3] {
+    pub fn percentiles(&self) -> [Duration; 3] {
         let mut sorted: Vec<_> = self.0.iter().copied().collect();
         sorted.sort_unstable();
-        let at = |part: usize| sorted.get((sorted.len() * part / 100).min(sorted.len().max(1) - 1));
-        [50, 99, 100].map(|part| at(part).copied().unwrap_or_default())
+        let percentile = |percent: usize| {
+            sorted.get((sorted.len() * percent / 100).min(sorted.len().max(1) - 1))
+        };
+        [50, 99, 100].map(|percent| percentile(percent).copied().unwrap_or_default())
     }
 }
 
 /// Returns the resident set size of this process in bytes, or 0 if it is unavailable.
-pub fn resident() -> u64 {
+pub fn resident_memory() -> u64 {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages = statm.split_whitespace().nth(1).and_then(|n| n.parse::<u64>().ok()).unwrap_or(0);
     pages * rustix::param::page_size() as u64

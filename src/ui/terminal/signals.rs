@@ -6,16 +6,16 @@ use rustix::process::{self, Pid};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// A listener for the signals that terminate a process by default, including those that dump core.
-pub struct Ends {
+pub struct ExitSignals {
     signals: Vec<(Signal, process::Signal)>,
     last: Option<process::Signal>,
 }
 
 /// The signals that request a graceful shutdown.
-const ORDERLY: [process::Signal; 3] =
+const GRACEFUL_SIGNALS: [process::Signal; 3] =
     [process::Signal::TERM, process::Signal::HUP, process::Signal::INT];
 
-impl Ends {
+impl ExitSignals {
     /// Installs the signal handlers. From then on, these signals no longer terminate skep directly.
     ///
     /// # Errors
@@ -32,8 +32,10 @@ impl Ends {
             process::Signal::VTALARM,
             process::Signal::XCPU,
         ];
-        let listen = |of: process::Signal| Ok((signal(SignalKind::from_raw(of.as_raw()))?, of));
-        let signals = ORDERLY.into_iter().chain(others).map(listen).collect::<io::Result<_>>()?;
+        let listen =
+            |number: process::Signal| Ok((signal(SignalKind::from_raw(number.as_raw()))?, number));
+        let signals =
+            GRACEFUL_SIGNALS.into_iter().chain(others).map(listen).collect::<io::Result<_>>()?;
         Ok(Self { signals, last: None })
     }
 
@@ -45,16 +47,16 @@ impl Ends {
                 *which
             })
         });
-        let came = futures_util::future::select_all(signals).await.0;
-        self.last = Some(came);
-        exit_code(came)
+        let received = futures_util::future::select_all(signals).await.0;
+        self.last = Some(received);
+        exit_code(received)
     }
 
     /// Returns the exit code for the last signal received, unless it requested a graceful shutdown.
     ///
     /// A nonzero exit code lets a supervisor restart a wall display.
-    pub fn failure(&self) -> Option<u8> {
-        self.last.filter(|signal| !ORDERLY.contains(signal)).map(exit_code)
+    pub fn failure_exit_code(&self) -> Option<u8> {
+        self.last.filter(|signal| !GRACEFUL_SIGNALS.contains(signal)).map(exit_code)
     }
 }
 
@@ -66,7 +68,7 @@ fn exit_code(signal: process::Signal) -> u8 {
 /// A listener for the job control signals SIGTSTP and SIGCONT.
 pub(in crate::ui) struct JobControl {
     stop: Signal,
-    go_on: Signal,
+    resume: Signal,
 }
 
 /// A job control signal.
@@ -75,15 +77,15 @@ pub(in crate::ui) enum JobSignal {
     /// SIGTSTP: skep should restore the terminal and suspend itself.
     Stop,
     /// SIGCONT: skep was resumed, and the terminal may be in any state.
-    GoOn,
+    Resume,
 }
 
 impl JobControl {
     /// Installs the handlers for SIGTSTP and SIGCONT.
     pub fn new() -> io::Result<Self> {
-        let kind = |of: process::Signal| SignalKind::from_raw(of.as_raw());
-        let (stop, go_on) = (kind(process::Signal::TSTP), kind(process::Signal::CONT));
-        Ok(Self { stop: signal(stop)?, go_on: signal(go_on)? })
+        let kind = |number: process::Signal| SignalKind::from_raw(number.as_raw());
+        let (stop, resume) = (kind(process::Signal::TSTP), kind(process::Signal::CONT));
+        Ok(Self { stop: signal(stop)?, resume: signal(resume)? })
     }
 
     /// Waits for the next job control signal.
@@ -91,7 +93,7 @@ impl JobControl {
         tokio::select! {
             biased;
             _ = self.stop.recv() => JobSignal::Stop,
-            _ = self.go_on.recv() => JobSignal::GoOn,
+            _ = self.resume.recv() => JobSignal::Resume,
         }
     }
 
@@ -99,7 +101,7 @@ impl JobControl {
     pub async fn stop(&mut self) -> io::Result<()> {
         // Use SIGSTOP because our handler has replaced the default action of SIGTSTP.
         process::kill_current_process_group(process::Signal::STOP)?;
-        self.go_on.recv().await;
+        self.resume.recv().await;
         foreground().await
     }
 }
@@ -124,7 +126,7 @@ pub async fn foreground() -> io::Result<()> {
 
 /// Returns true if another process group is in the terminal's foreground.
 pub(super) fn is_in_background() -> bool {
-    ProcessIds::of(process::getpid())
+    ProcessIds::for_pid(process::getpid())
         .is_some_and(|own| own.foreground > 0 && own.foreground != own.group)
 }
 
@@ -132,18 +134,18 @@ pub(super) fn is_in_background() -> bool {
 ///
 /// This requires an ancestor in the same session but in a different process group. The kernel
 /// applies the same rule to Ctrl-Z, but not to SIGSTOP.
-pub(in crate::ui) fn can_go_on() -> bool {
-    let Some(own) = ProcessIds::of(process::getpid()) else { return false };
+pub(in crate::ui) fn can_be_resumed() -> bool {
+    let Some(own) = ProcessIds::for_pid(process::getpid()) else { return false };
     let mut parent = own.parent;
     // Skip ancestors in our own group, such as sudo, because they are suspended with us.
-    while let Some(found) = parent.and_then(ProcessIds::of) {
-        if found.session != own.session {
+    while let Some(ancestor) = parent.and_then(ProcessIds::for_pid) {
+        if ancestor.session != own.session {
             return false;
         }
-        if found.group != own.group {
+        if ancestor.group != own.group {
             return true;
         }
-        parent = found.parent;
+        parent = ancestor.parent;
     }
     false
 }
@@ -164,16 +166,16 @@ struct ProcessIds {
 impl ProcessIds {
     /// Reads the IDs from procfs, because the rustix wrappers panic on an ID of 0.
     #[cfg(target_os = "linux")]
-    fn of(pid: Pid) -> Option<Self> {
+    fn for_pid(pid: Pid) -> Option<Self> {
         Self::parse(&std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?)
     }
 
     /// Queries the IDs with system calls, which is safe without PID namespaces. The parent is only
     /// available for the current process.
     #[cfg(not(target_os = "linux"))]
-    fn of(pid: Pid) -> Option<Self> {
+    fn for_pid(pid: Pid) -> Option<Self> {
         let parent = if pid == process::getpid() { process::getppid() } else { None };
-        let number = |of: Pid| of.as_raw_nonzero().get();
+        let number = |id: Pid| id.as_raw_nonzero().get();
         let group = number(process::getpgid(Some(pid)).ok()?);
         let foreground = rustix::termios::tcgetpgrp(io::stdin()).map_or(0, number);
         Some(Self { parent, group, session: number(process::getsid(Some(pid)).ok()?), foreground })
@@ -202,9 +204,9 @@ mod tests {
 
     #[test]
     fn parses_stat_with_parentheses_in_name_and_zero_ids() {
-        let read = ProcessIds::parse("73 (a) S 9 (b) S 12 0 0 34817 74 1077960704");
+        let ids = ProcessIds::parse("73 (a) S 9 (b) S 12 0 0 34817 74 1077960704");
         assert_eq!(
-            read,
+            ids,
             Some(ProcessIds { parent: Pid::from_raw(12), group: 0, session: 0, foreground: 74 })
         );
         assert_eq!(
@@ -213,7 +215,7 @@ mod tests {
             "init has no parent"
         );
         assert_eq!(ProcessIds::parse("1 (init) S 0"), None);
-        let own = ProcessIds::of(process::getpid()).unwrap();
+        let own = ProcessIds::for_pid(process::getpid()).unwrap();
         assert_eq!(own.parent, process::getppid());
     }
 }

@@ -23,7 +23,7 @@ use ratatui::{
 use crate::ui::terminal::{
     abort::before_abort,
     signals::is_in_background,
-    writer::{Gauge, Writer, close},
+    writer::{WriteMonitor, Writer, set_closed},
 };
 
 /// A terminal that sends each frame in one write. Unbuffered, a single scroll was measured at
@@ -32,10 +32,10 @@ pub(in crate::ui) type Tty = Terminal<CrosstermBackend<Writer>>;
 
 /// The maximum columns and rows to draw. A terminal can report any size, and each cell costs
 /// memory.
-const LARGEST: (u16, u16) = (1_000, 500);
+const MAX_SIZE: (u16, u16) = (1_000, 500);
 
 /// How long to wait for an unresponsive terminal to accept the remaining output.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns true if both stdin and stdout are terminals.
 pub fn is_terminal() -> bool {
@@ -44,13 +44,13 @@ pub fn is_terminal() -> bool {
 
 /// The timeout for the background color query. Every terminal known to support the query responds
 /// within one round trip.
-const ANSWER: Duration = Duration::from_millis(300);
+const COLOR_QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Returns whether the terminal's background is dark, or `None` if the terminal doesn't respond.
 pub fn is_dark() -> Option<bool> {
     use terminal_colorsaurus::{QueryOptions, ThemeMode, theme_mode};
     let mut options = QueryOptions::default();
-    options.timeout = ANSWER;
+    options.timeout = COLOR_QUERY_TIMEOUT;
     Some(theme_mode(options).ok()? == ThemeMode::Dark)
 }
 
@@ -58,7 +58,7 @@ pub fn is_dark() -> Option<bool> {
 pub(in crate::ui) struct RawTerminal {
     pub tty: Tty,
     /// Tracks how much output the terminal has accepted.
-    pub gauge: Gauge,
+    pub monitor: WriteMonitor,
     mouse: bool,
 }
 
@@ -74,42 +74,42 @@ impl crossterm::Command for EnableMouse {
 
 impl RawTerminal {
     /// Enters raw mode and the alternate screen, and installs the panic and abort handlers.
-    pub fn take(mouse: bool) -> io::Result<Self> {
-        let before = std::panic::take_hook();
+    pub fn acquire(mouse: bool) -> io::Result<Self> {
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             // Only a panic on the UI thread ends the program. Log other panics so that they don't
             // corrupt the screen.
             if std::thread::current().name() == Some("main") {
-                give_back();
-                before(info);
+                restore();
+                previous_hook(info);
             } else {
                 tracing::error!(%info, "a task panicked");
             }
         }));
-        before_abort(give_back)?;
+        before_abort(restore)?;
         enter(mouse)?;
-        let (tty, gauge) = terminal()?;
-        Ok(Self { tty, gauge, mouse })
+        let (tty, monitor) = terminal()?;
+        Ok(Self { tty, monitor, mouse })
     }
 
-    /// Restores the terminal until [`Self::take_again`] is called.
-    pub fn give_back(&mut self) -> io::Result<()> {
+    /// Restores the terminal until [`Self::reacquire`] is called.
+    pub fn restore(&mut self) -> io::Result<()> {
         // Avoid `Terminal::flush`, which would draw the buffer that is now blank.
         Write::flush(self.tty.backend_mut())?;
-        self.gauge.wait(PATIENCE);
-        give_back();
+        self.monitor.wait(FLUSH_TIMEOUT);
+        restore();
         Ok(())
     }
 
     /// Sets up the terminal again, whatever state it is in. The next frame is a full redraw.
-    pub fn take_again(&mut self) -> io::Result<()> {
+    pub fn reacquire(&mut self) -> io::Result<()> {
         // Avoid `Terminal::clear`, which queries the cursor position and fails if the response is
         // slow. A new `Terminal` already assumes a blank screen.
-        let (tty, gauge) = terminal()?;
+        let (tty, monitor) = terminal()?;
         // Discard the old `Terminal`'s remaining output so that it doesn't reach the new screen.
-        close(true);
+        set_closed(true);
         drop(std::mem::replace(&mut self.tty, tty));
-        std::mem::replace(&mut self.gauge, gauge).wait(PATIENCE);
+        std::mem::replace(&mut self.monitor, monitor).wait(FLUSH_TIMEOUT);
         // Disable raw mode first so that the original settings are still the ones restored at exit.
         disable_raw_mode()?;
         enter(self.mouse)
@@ -125,14 +125,14 @@ impl RawTerminal {
     }
 
     /// Rings the terminal's bell.
-    pub fn ring(&mut self) -> io::Result<()> {
+    pub fn ring_bell(&mut self) -> io::Result<()> {
         self.tty.backend_mut().write_all(b"\x07")?;
         Write::flush(self.tty.backend_mut())
     }
 
-    /// Clears the screen and makes the next frame a full redraw. See [`Self::take_again`] for why
+    /// Clears the screen and makes the next frame a full redraw. See [`Self::reacquire`] for why
     /// this avoids `Terminal::clear`.
-    pub fn wipe(&mut self) -> io::Result<()> {
+    pub fn clear(&mut self) -> io::Result<()> {
         queue!(self.tty.backend_mut(), Clear(ClearType::All))?;
         // Swapping makes the next frame diff against a blank buffer.
         self.tty.swap_buffers();
@@ -148,34 +148,34 @@ impl RawTerminal {
 impl Drop for RawTerminal {
     fn drop(&mut self) {
         if is_in_background() {
-            return close(true);
+            return set_closed(true);
         }
         let _ = Write::flush(self.tty.backend_mut());
-        self.gauge.wait(PATIENCE);
+        self.monitor.wait(FLUSH_TIMEOUT);
         // Restore on another thread so that a hung terminal can't prevent the process from exiting.
-        let (told, given_back) = mpsc::channel();
+        let (done_tx, done_rx) = mpsc::channel();
         std::thread::spawn(move || {
-            give_back();
-            let _ = told.send(());
+            restore();
+            let _ = done_tx.send(());
         });
-        let _ = given_back.recv_timeout(PATIENCE);
+        let _ = done_rx.recv_timeout(FLUSH_TIMEOUT);
     }
 }
 
-fn terminal() -> io::Result<(Tty, Gauge)> {
-    let (writer, gauge) = Writer::new(io::stdout());
+fn terminal() -> io::Result<(Tty, WriteMonitor)> {
+    let (writer, monitor) = Writer::new(io::stdout());
     let options = TerminalOptions { viewport: Viewport::Fixed(area()?) };
-    Ok((Terminal::with_options(CrosstermBackend::new(writer), options)?, gauge))
+    Ok((Terminal::with_options(CrosstermBackend::new(writer), options)?, monitor))
 }
 
 /// Returns the drawable area, which is the terminal size capped at `LARGEST`.
 fn area() -> io::Result<Rect> {
     let (columns, rows) = crossterm::terminal::size()?;
-    Ok(Rect::new(0, 0, columns.min(LARGEST.0), rows.min(LARGEST.1)))
+    Ok(Rect::new(0, 0, columns.min(MAX_SIZE.0), rows.min(MAX_SIZE.1)))
 }
 
 fn enter(mouse: bool) -> io::Result<()> {
-    close(false);
+    set_closed(false);
     enable_raw_mode()?;
     let mut out = io::stdout();
     execute!(out, EnterAlternateScreen, Clear(ClearType::All), EnableBracketedPaste, Hide)?;
@@ -184,8 +184,8 @@ fn enter(mouse: bool) -> io::Result<()> {
 
 /// Restores the terminal. Errors are ignored because there is nowhere to report them and the
 /// remaining steps must still run.
-fn give_back() {
-    close(true);
+fn restore() {
+    set_closed(true);
     let _ = execute!(
         io::stdout(),
         DisableMouseCapture,

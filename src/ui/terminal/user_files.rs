@@ -18,63 +18,63 @@ use std::{
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// Appending to a file fails once more than this many bytes are queued for it.
-const MOST_WAITING: usize = 16 << 20;
+const MAX_PENDING_BYTES: usize = 16 << 20;
 
 /// How long to wait for pending writes at exit.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long writing a new file may take before the user is warned.
-const LATE: Duration = Duration::from_secs(3);
+const OVERDUE_AFTER: Duration = Duration::from_secs(3);
 
 /// A request to write text to a file.
 struct FileWrite {
     text: String,
-    fresh: bool,
-    done: String,
+    create: bool,
+    success_message: String,
 }
 
 /// A write failure. Nothing more is appended to the file after one.
 #[derive(Debug)]
 pub struct Failed {
     pub path: PathBuf,
-    pub why: String,
+    pub reason: String,
 }
 
 /// A status update for a file that the user requested.
 #[derive(Debug)]
-pub enum FileNews {
+pub enum FileEvent {
     /// A new file was written. Holds the message to show, which may be empty.
     Written(String),
     /// The file could not be written.
     Failed(Failed),
     /// The write is still pending because the disk is not responding.
-    Late(PathBuf),
+    Overdue(PathBuf),
 }
 
 /// A handle to the thread that writes one file.
 struct FileQueue {
     jobs: mpsc::Sender<FileWrite>,
     /// The number of bytes queued but not yet written.
-    waiting: Arc<AtomicUsize>,
+    pending_bytes: Arc<AtomicUsize>,
 }
 
 /// The write queues of all files that the user has requested since startup.
 pub(in crate::ui) struct UserFiles {
     queues: BTreeMap<PathBuf, FileQueue>,
-    tell: UnboundedSender<(PathBuf, FileNews)>,
-    news: UnboundedReceiver<(PathBuf, FileNews)>,
+    event_tx: UnboundedSender<(PathBuf, FileEvent)>,
+    event_rx: UnboundedReceiver<(PathBuf, FileEvent)>,
     /// New files that are still pending, oldest first, each with the time at which it is overdue.
-    asked: VecDeque<(PathBuf, Instant)>,
+    pending_creates: VecDeque<(PathBuf, Instant)>,
 }
 
 impl UserFiles {
     pub fn new() -> Self {
-        let (tell, news) = unbounded_channel();
-        Self { queues: BTreeMap::new(), tell, news, asked: VecDeque::new() }
+        let (event_tx, event_rx) = unbounded_channel();
+        Self { queues: BTreeMap::new(), event_tx, event_rx, pending_creates: VecDeque::new() }
     }
 
     /// Queues `text` to be written to `path`.
     ///
-    /// If `fresh` is true, creates the file, which must not exist yet, and reports `done` on
+    /// If `create` is true, creates the file, which must not exist yet, and reports `success_message` on
     /// success. Otherwise, appends to the file.
     ///
     /// # Errors
@@ -83,37 +83,37 @@ impl UserFiles {
         &mut self,
         path: PathBuf,
         text: String,
-        fresh: bool,
-        done: String,
+        create: bool,
+        success_message: String,
     ) -> Result<(), Failed> {
-        let start = || FileQueue::start(path.clone(), self.tell.clone());
+        let start = || FileQueue::start(path.clone(), self.event_tx.clone());
         let queue = self.queues.entry(path.clone()).or_insert_with(start);
-        if !fresh && queue.waiting.load(Ordering::Relaxed) > MOST_WAITING {
-            let why = "the disk is too slow; stopped writing to this file".into();
-            return Err(Failed { path, why });
+        if !create && queue.pending_bytes.load(Ordering::Relaxed) > MAX_PENDING_BYTES {
+            let reason = "the disk is too slow; stopped writing to this file".into();
+            return Err(Failed { path, reason });
         }
-        queue.waiting.fetch_add(text.len(), Ordering::Relaxed);
-        if fresh {
-            self.asked.push_back((path, Instant::now() + LATE));
+        queue.pending_bytes.fetch_add(text.len(), Ordering::Relaxed);
+        if create {
+            self.pending_creates.push_back((path, Instant::now() + OVERDUE_AFTER));
         }
         // Sending can't fail because the thread outlives the sender.
-        let _ = queue.jobs.send(FileWrite { text, fresh, done });
+        let _ = queue.jobs.send(FileWrite { text, create, success_message });
         Ok(())
     }
 
     /// Waits for the next status update. This method is cancel safe.
-    pub async fn next(&mut self) -> Option<FileNews> {
-        let late = self.asked.front().map(|(_, late)| *late);
-        let until_late = tokio::time::sleep_until(late.unwrap_or_else(Instant::now).into());
+    pub async fn next(&mut self) -> Option<FileEvent> {
+        let deadline = self.pending_creates.front().map(|(_, deadline)| *deadline);
+        let overdue = tokio::time::sleep_until(deadline.unwrap_or_else(Instant::now).into());
         tokio::select! {
             biased;
-            news = self.news.recv() => {
-                let (of, news) = news?;
-                self.asked.retain(|(path, _)| *path != of);
-                Some(news)
+            event = self.event_rx.recv() => {
+                let (event_path, event) = event?;
+                self.pending_creates.retain(|(path, _)| *path != event_path);
+                Some(event)
             }
-            () = until_late, if late.is_some() => {
-                self.asked.pop_front().map(|(path, _)| FileNews::Late(path))
+            () = overdue, if deadline.is_some() => {
+                self.pending_creates.pop_front().map(|(path, _)| FileEvent::Overdue(path))
             }
         }
     }
@@ -123,69 +123,74 @@ impl UserFiles {
     /// # Errors
     /// Returns a message that lists each incomplete file and the reason.
     pub async fn finish(self) -> Result<(), String> {
-        let Self { queues, tell, mut news, .. } = self;
-        drop(tell);
-        let files: Vec<_> = queues.into_iter().map(|(path, queue)| (path, queue.waiting)).collect();
-        let mut faults = Vec::new();
-        let all = async {
-            while let Some((path, news)) = news.recv().await {
-                if let FileNews::Failed(Failed { why, .. }) = news {
-                    faults.push(format!("{}: {why}", path.display()));
+        let Self { queues, event_tx, event_rx: mut event, .. } = self;
+        drop(event_tx);
+        let files: Vec<_> =
+            queues.into_iter().map(|(path, queue)| (path, queue.pending_bytes)).collect();
+        let mut errors = Vec::new();
+        let collect_errors = async {
+            while let Some((path, event)) = event.recv().await {
+                if let FileEvent::Failed(Failed { reason, .. }) = event {
+                    errors.push(format!("{}: {reason}", path.display()));
                 }
             }
         };
-        let _ = tokio::time::timeout(PATIENCE, all).await;
-        for (path, _) in files.iter().filter(|(_, waiting)| waiting.load(Ordering::Relaxed) > 0) {
-            faults.push(format!(
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, collect_errors).await;
+        for (path, _) in
+            files.iter().filter(|(_, pending_bytes)| pending_bytes.load(Ordering::Relaxed) > 0)
+        {
+            errors.push(format!(
                 "{}: file is incomplete: the disk is not responding",
                 path.display()
             ));
         }
-        if faults.is_empty() { Ok(()) } else { Err(faults.join("; ")) }
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
     }
 }
 
 impl FileQueue {
-    fn start(path: PathBuf, tell: UnboundedSender<(PathBuf, FileNews)>) -> Self {
+    fn start(path: PathBuf, event_tx: UnboundedSender<(PathBuf, FileEvent)>) -> Self {
         let (jobs, queue) = mpsc::channel();
-        let waiting = Arc::<AtomicUsize>::default();
-        let unwritten = Arc::clone(&waiting);
+        let pending_bytes = Arc::<AtomicUsize>::default();
+        let unwritten = Arc::clone(&pending_bytes);
         // Use a plain thread. A runtime thread would block exit for as long as the disk hangs.
         std::thread::spawn(move || {
             // Never append after a failure. In particular, if creating the file failed because it
             // already exists, appending would modify an unrelated file.
             let mut has_failed = false;
-            for FileWrite { text, fresh, done } in queue {
-                if fresh || !has_failed {
-                    let written = write(&path, &text, fresh);
-                    has_failed = written.is_err();
-                    if fresh || has_failed {
-                        let news = written
-                            .map_or_else(|e| failed(&path, &e), |()| FileNews::Written(done));
-                        let _ = tell.send((path.clone(), news));
+            for FileWrite { text, create, success_message } in queue {
+                if create || !has_failed {
+                    let result = write(&path, &text, create);
+                    has_failed = result.is_err();
+                    if create || has_failed {
+                        let event = result.map_or_else(
+                            |e| failed(&path, &e),
+                            |()| FileEvent::Written(success_message),
+                        );
+                        let _ = event_tx.send((path.clone(), event));
                     }
                 }
                 unwritten.fetch_sub(text.len(), Ordering::Relaxed);
             }
         });
-        Self { jobs, waiting }
+        Self { jobs, pending_bytes }
     }
 }
 
-fn failed(path: &Path, error: &io::Error) -> FileNews {
-    let why = match error.kind() {
+fn failed(path: &Path, error: &io::Error) -> FileEvent {
+    let reason = match error.kind() {
         io::ErrorKind::AlreadyExists => "file already exists; choose another name".into(),
         _ => error.to_string(),
     };
-    FileNews::Failed(Failed { path: path.to_owned(), why })
+    FileEvent::Failed(Failed { path: path.to_owned(), reason })
 }
 
-/// Creates the file with mode 0600 if `fresh` is true, or appends to it otherwise. Never overwrites
+/// Creates the file with mode 0600 if `create` is true, or appends to it otherwise. Never overwrites
 /// an existing file.
-fn write(path: &Path, text: &str, fresh: bool) -> io::Result<()> {
+fn write(path: &Path, text: &str, create: bool) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.mode(0o600);
-    if fresh {
+    if create {
         options.write(true).create_new(true);
     } else {
         options.append(true);
@@ -206,8 +211,8 @@ mod tests {
         let mut files = UserFiles::new();
         let line = "x".repeat(1 << 20);
         let mut write = || files.write(pipe.clone(), line.clone(), false, String::new());
-        let given_up = (0..100).find(|_| write().is_err());
-        assert_eq!(given_up, Some(17));
+        let first_rejected = (0..100).find(|_| write().is_err());
+        assert_eq!(first_rejected, Some(17));
         let error = files.finish().await.unwrap_err();
         assert!(error.contains("pipe: file is incomplete"), "{error}");
     }
@@ -221,14 +226,14 @@ mod tests {
         // The writer thread blocks until the FIFO has a reader.
         files.write(pipe.clone(), "held up".into(), false, String::new()).unwrap();
         files.write(pipe.clone(), "behind it".into(), true, String::new()).unwrap();
-        let news = files.next().await;
-        assert!(matches!(&news, Some(FileNews::Late(late)) if *late == pipe), "{news:?}");
+        let event = files.next().await;
+        assert!(matches!(&event, Some(FileEvent::Overdue(late)) if *late == pipe), "{event:?}");
         let path = dir.path().join("lines");
         files.write(path.clone(), "1\n".into(), true, "1 line".into()).unwrap();
-        let news = files.news.recv().await;
+        let event = files.event_rx.recv().await;
         assert!(
-            matches!(&news, Some((_, FileNews::Written(done))) if done == "1 line"),
-            "{news:?}"
+            matches!(&event, Some((_, FileEvent::Written(success_message))) if success_message == "1 line"),
+            "{event:?}"
         );
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "1\n");
     }
@@ -241,10 +246,10 @@ mod tests {
         let mut files = UserFiles::new();
         files.write(path.clone(), "new\n".into(), true, String::new()).unwrap();
         files.write(path.clone(), "more\n".into(), false, String::new()).unwrap();
-        let Some(FileNews::Failed(failed)) = files.next().await else {
+        let Some(FileEvent::Failed(failed)) = files.next().await else {
             panic!("expected the write to fail")
         };
-        assert!(failed.path == path && failed.why.contains("exists"), "{failed:?}");
+        assert!(failed.path == path && failed.reason.contains("exists"), "{failed:?}");
         files.finish().await.unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "old\n");
     }
@@ -255,12 +260,12 @@ mod tests {
         let path = dir.path().join("lines");
         let mut files = UserFiles::new();
         files.write(path.clone(), "0\n".into(), true, String::new()).unwrap();
-        for at in 1..1000 {
-            files.write(path.clone(), format!("{at}\n"), false, String::new()).unwrap();
+        for index in 1..1000 {
+            files.write(path.clone(), format!("{index}\n"), false, String::new()).unwrap();
         }
         files.finish().await.unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
-        assert!(text.lines().enumerate().all(|(at, line)| line == at.to_string()));
+        assert!(text.lines().enumerate().all(|(index, line)| line == index.to_string()));
         assert_eq!(text.lines().count(), 1000);
     }
 }

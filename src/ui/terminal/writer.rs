@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 static CLOSED: AtomicBool = AtomicBool::new(false);
 
 /// Sets whether frames are discarded instead of written to the terminal.
-pub(in crate::ui) fn close(closed: bool) {
+pub(in crate::ui) fn set_closed(closed: bool) {
     CLOSED.store(closed, Ordering::SeqCst);
 }
 
@@ -24,10 +24,10 @@ pub(in crate::ui) fn close(closed: bool) {
 #[derive(Debug, Default)]
 struct WriteProgress {
     /// The total number of bytes submitted to the thread.
-    given: AtomicU64,
+    submitted: AtomicU64,
     written: AtomicU64,
     /// The duration of the last write in microseconds.
-    took: AtomicU64,
+    last_write_micros: AtomicU64,
     failed: AtomicBool,
     done: Notify,
 }
@@ -42,18 +42,18 @@ pub(in crate::ui) struct Writer {
 
 /// A handle for observing the progress of the writer thread.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct Gauge(Arc<WriteProgress>);
+pub(in crate::ui) struct WriteMonitor(Arc<WriteProgress>);
 
 impl Writer {
-    /// Starts a thread that writes frames to `to`.
-    pub fn new(to: impl Write + Send + 'static) -> (Self, Gauge) {
+    /// Starts a thread that writes frames to `output`.
+    pub fn new(output: impl Write + Send + 'static) -> (Self, WriteMonitor) {
         let (thread, frames) = channel();
         let progress = Arc::new(WriteProgress::default());
         let shared = Arc::clone(&progress);
         // The thread exits when the `Writer` is dropped.
-        std::thread::spawn(move || write_all(to, &frames, &shared));
-        let gauge = Gauge(Arc::clone(&progress));
-        (Self { frame: Vec::new(), thread, progress }, gauge)
+        std::thread::spawn(move || write_all(output, &frames, &shared));
+        let monitor = WriteMonitor(Arc::clone(&progress));
+        (Self { frame: Vec::new(), thread, progress }, monitor)
     }
 }
 
@@ -68,26 +68,27 @@ impl Write for Writer {
             return Ok(());
         }
         let frame = std::mem::take(&mut self.frame);
-        self.progress.given.fetch_add(frame.len() as u64, Ordering::SeqCst);
+        self.progress.submitted.fetch_add(frame.len() as u64, Ordering::SeqCst);
         self.thread.send(frame).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }
 
-fn write_all(mut to: impl Write, frames: &Receiver<Vec<u8>>, progress: &WriteProgress) {
+fn write_all(mut output: impl Write, frames: &Receiver<Vec<u8>>, progress: &WriteProgress) {
     while let Ok(frame) = frames.recv() {
-        let begun = Instant::now();
-        if !CLOSED.load(Ordering::SeqCst) && to.write_all(&frame).and_then(|()| to.flush()).is_err()
+        let started_at = Instant::now();
+        if !CLOSED.load(Ordering::SeqCst)
+            && output.write_all(&frame).and_then(|()| output.flush()).is_err()
         {
             progress.failed.store(true, Ordering::SeqCst);
         }
-        let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
-        progress.took.store(took, Ordering::Relaxed);
+        let micros = u64::try_from(started_at.elapsed().as_micros()).unwrap_or(u64::MAX);
+        progress.last_write_micros.store(micros, Ordering::Relaxed);
         progress.written.fetch_add(frame.len() as u64, Ordering::SeqCst);
         progress.done.notify_one();
     }
 }
 
-impl Gauge {
+impl WriteMonitor {
     /// Returns true if all submitted frames have been written.
     pub fn is_idle(&self) -> bool {
         self.bytes() == self.0.written.load(Ordering::SeqCst)
@@ -98,11 +99,11 @@ impl Gauge {
         self.0.done.notified().await;
     }
 
-    /// Blocks until all frames are written. Returns false if `limit` elapses first.
-    pub fn wait(&self, limit: Duration) -> bool {
-        let end = Instant::now() + limit;
+    /// Blocks until all frames are written. Returns false if `timeout` elapses first.
+    pub fn wait(&self, timeout: Duration) -> bool {
+        let deadline = Instant::now() + timeout;
         while !self.is_idle() {
-            if Instant::now() > end {
+            if Instant::now() > deadline {
                 return false;
             }
             std::thread::sleep(Duration::from_millis(2));
@@ -111,17 +112,17 @@ impl Gauge {
     }
 
     /// Returns the duration of the last write.
-    pub fn took(&self) -> Duration {
-        Duration::from_micros(self.0.took.load(Ordering::Relaxed))
+    pub fn last_write_time(&self) -> Duration {
+        Duration::from_micros(self.0.last_write_micros.load(Ordering::Relaxed))
     }
 
     /// Returns the total number of bytes submitted.
     pub fn bytes(&self) -> u64 {
-        self.0.given.load(Ordering::SeqCst)
+        self.0.submitted.load(Ordering::SeqCst)
     }
 
     /// Returns true if a write has failed, which means that the terminal was closed.
-    pub fn failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.0.failed.load(Ordering::SeqCst)
     }
 }
@@ -131,9 +132,9 @@ mod tests {
     use super::*;
 
     /// A fake terminal that blocks each write until the test releases it.
-    struct Slow(Receiver<()>, Arc<AtomicU64>);
+    struct SlowTerminal(Receiver<()>, Arc<AtomicU64>);
 
-    impl Write for Slow {
+    impl Write for SlowTerminal {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.recv().map_err(io::Error::other)?;
             self.1.fetch_add(bytes.len() as u64, Ordering::SeqCst);
@@ -147,19 +148,19 @@ mod tests {
 
     #[test]
     fn slow_terminal_does_not_block_flush() {
-        let (go, wait) = channel();
-        let taken = Arc::new(AtomicU64::new(0));
-        let (mut writer, gauge) = Writer::new(Slow(wait, Arc::clone(&taken)));
-        assert!(gauge.is_idle());
+        let (release, wait) = channel();
+        let written = Arc::new(AtomicU64::new(0));
+        let (mut writer, monitor) = Writer::new(SlowTerminal(wait, Arc::clone(&written)));
+        assert!(monitor.is_idle());
         writer.write_all(b"a frame").unwrap();
         writer.flush().unwrap();
-        assert!(!gauge.is_idle() && !gauge.wait(Duration::from_millis(5)));
-        go.send(()).unwrap();
-        assert!(gauge.wait(Duration::from_secs(5)));
-        assert_eq!((taken.load(Ordering::SeqCst), gauge.bytes()), (7, 7));
-        drop(go);
+        assert!(!monitor.is_idle() && !monitor.wait(Duration::from_millis(5)));
+        release.send(()).unwrap();
+        assert!(monitor.wait(Duration::from_secs(5)));
+        assert_eq!((written.load(Ordering::SeqCst), monitor.bytes()), (7, 7));
+        drop(release);
         writer.write_all(b"more").unwrap();
         writer.flush().unwrap();
-        assert!(gauge.wait(Duration::from_secs(5)) && gauge.failed());
+        assert!(monitor.wait(Duration::from_secs(5)) && monitor.has_failed());
     }
 }

@@ -4,19 +4,19 @@
 ///
 /// The fill is rounded to the nearest cell, but the last cell is filled only at 100%. A small
 /// value can look like zero, so callers show a number next to the bar.
-pub fn bar(part: u64, whole: u64, cells: usize) -> String {
-    let filled = filled(part, whole, cells);
+pub fn bar(part: u64, total: u64, cells: usize) -> String {
+    let filled = filled(part, total, cells);
     (0..cells).map(|i| if i < filled { '▰' } else { '▱' }).collect()
 }
 
-fn filled(part: u64, whole: u64, cells: usize) -> usize {
-    if whole == 0 || part >= whole {
+fn filled(part: u64, total: u64, cells: usize) -> usize {
+    if total == 0 || part >= total {
         return if part > 0 { cells } else { 0 };
     }
     if part == 0 || cells == 0 {
         return 0;
     }
-    let exact = part as f64 / whole as f64 * cells as f64;
+    let exact = part as f64 / total as f64 * cells as f64;
     (exact.round() as usize).min(cells - 1)
 }
 

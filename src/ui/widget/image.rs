@@ -14,10 +14,12 @@ pub fn shorten(image: &str, max: usize) -> String {
         return format!("…{suffix}");
     }
     let last = image.rsplit_once('/').map_or(image, |(_, last)| last);
-    let Some((name, tag)) = last.split_once(':') else { return text::cut(last, max).into_owned() };
+    let Some((name, tag)) = last.split_once(':') else {
+        return text::truncate(last, max).into_owned();
+    };
     // A long tag, such as a commit hash, must leave room to recognize the name.
-    let name = text::cut(name, max.saturating_sub(text::width(tag) + 1).max(max / 2));
-    text::cut(&format!("{name}:{tag}"), max).into_owned()
+    let name = text::truncate(name, max.saturating_sub(text::width(tag) + 1).max(max / 2));
+    text::truncate(&format!("{name}:{tag}"), max).into_owned()
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Widgets and text helpers shared by the screens.
 
 pub mod bar;
-pub mod big;
+pub mod big_text;
 pub mod diff;
 pub mod image;
-pub mod spark;
+pub mod sparkline;
 pub mod text;

@@ -5,28 +5,28 @@ use std::{borrow::Cow, collections::HashMap};
 use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
 
-pub use crate::text::{age, bytes, bytes_of, cpus};
+pub use crate::text::{format_age, format_bytes, format_bytes_ratio, format_cpus};
 
 /// Maximum number of bytes of a string to render. A label or error can be as large as an entire
 /// engine response, and the cost of a frame should depend only on what is visible.
-pub const MOST: usize = 16 << 10;
+pub const MAX_TEXT_BYTES: usize = 16 << 10;
 
 /// Sanitizes `text` with [`crate::text::clean`]. Very long text is truncated, with a note of how
 /// much was omitted.
 pub fn clean(text: &str) -> Cow<'_, str> {
-    if text.len() <= MOST {
+    if text.len() <= MAX_TEXT_BYTES {
         return crate::text::clean(text);
     }
-    let begin = begin(text, MOST);
-    let left_out = bytes((text.len() - begin.len()) as u64);
-    Cow::Owned(format!("{}… and {left_out} more", crate::text::clean(begin)))
+    let begin = prefix(text, MAX_TEXT_BYTES);
+    let omitted = format_bytes((text.len() - begin.len()) as u64);
+    Cow::Owned(format!("{}… and {omitted} more", crate::text::clean(begin)))
 }
 
-/// Returns the longest prefix of at most `most` bytes that ends on a character boundary.
-pub fn begin(text: &str, most: usize) -> &str {
-    let most = most.min(text.len());
-    let whole = (0..=most).rev().find(|at| text.is_char_boundary(*at));
-    &text[..whole.unwrap_or(0)]
+/// Returns the longest prefix of at most `max_bytes` bytes that ends on a character boundary.
+pub fn prefix(text: &str, max_bytes: usize) -> &str {
+    let max_bytes = max_bytes.min(text.len());
+    let boundary = (0..=max_bytes).rev().find(|at| text.is_char_boundary(*at));
+    &text[..boundary.unwrap_or(0)]
 }
 
 /// Returns the display width of sanitized text, in columns.
@@ -36,23 +36,23 @@ pub fn width(text: &str) -> usize {
 
 /// Truncates `text` to `max` columns, ending with `…` if anything was removed. Never separates a
 /// character from its combining marks.
-pub fn cut(text: &str, max: usize) -> Cow<'_, str> {
+pub fn truncate(text: &str, max: usize) -> Cow<'_, str> {
     // No character has more columns than bytes, so the byte length is an upper bound.
     if text.len() <= max {
         return Cow::Borrowed(text);
     }
-    let fits = fitting(text, max);
+    let fits = fitting_prefix(text, max);
     if fits.len() == text.len() || max == 0 {
         return Cow::Borrowed(fits);
     }
-    Cow::Owned(format!("{}…", fitting(fits, max - 1)))
+    Cow::Owned(format!("{}…", fitting_prefix(fits, max - 1)))
 }
 
 /// Returns the longest prefix that fits in `max` columns, without scanning the rest.
-pub fn fitting(text: &str, max: usize) -> &str {
+pub fn fitting_prefix(text: &str, max: usize) -> &str {
     let mut used = 0;
-    for (at, cluster) in text.grapheme_indices(true) {
-        used += width(cluster);
+    for (at, grapheme) in text.grapheme_indices(true) {
+        used += width(grapheme);
         if used > max {
             return &text[..at];
         }
@@ -62,20 +62,20 @@ pub fn fitting(text: &str, max: usize) -> &str {
 
 /// Truncates `text` to its last `max` columns, starting with `…` if anything was removed.
 pub fn end(text: &str, max: usize) -> Cow<'_, str> {
-    let fits = fitting_end(text, max);
+    let fits = fitting_suffix(text, max);
     if fits.len() == text.len() || max == 0 {
         return Cow::Borrowed(fits);
     }
-    Cow::Owned(format!("…{}", fitting_end(fits, max - 1)))
+    Cow::Owned(format!("…{}", fitting_suffix(fits, max - 1)))
 }
 
 /// Returns the longest suffix that fits in `max` columns, without scanning the rest.
-fn fitting_end(text: &str, max: usize) -> &str {
+fn fitting_suffix(text: &str, max: usize) -> &str {
     let mut used = 0;
-    for (at, cluster) in text.grapheme_indices(true).rev() {
-        used += width(cluster);
+    for (at, grapheme) in text.grapheme_indices(true).rev() {
+        used += width(grapheme);
         if used > max {
-            return &text[at + cluster.len()..];
+            return &text[at + grapheme.len()..];
         }
     }
     text
@@ -85,90 +85,98 @@ fn fitting_end(text: &str, max: usize) -> &str {
 /// of the name. More of the end is preserved, because that is where names usually differ.
 pub fn name(text: &str, max: usize) -> Cow<'_, str> {
     if width(text) <= max || max < 6 {
-        return cut(text, max);
+        return truncate(text, max);
     }
-    let Some((stack, own)) = text.split_once('_').filter(|(_, own)| !own.is_empty()) else {
-        return Cow::Owned(middle(text, max));
+    let Some((stack, base_name)) =
+        text.split_once('_').filter(|(_, base_name)| !base_name.is_empty())
+    else {
+        return Cow::Owned(elide_middle(text, max));
     };
-    let room = max.saturating_sub(width(own) + 1);
-    Cow::Owned(match room {
+    let stack_width = max.saturating_sub(width(base_name) + 1);
+    Cow::Owned(match stack_width {
         // A stack prefix of fewer than two letters is not recognizable.
-        0..=2 => format!("…{}", middle(own, max - 1)),
-        _ => format!("{}_{own}", cut(stack, room)),
+        0..=2 => format!("…{}", elide_middle(base_name, max - 1)),
+        _ => format!("{}_{base_name}", truncate(stack, stack_width)),
     })
 }
 
 /// Shortens a hostname to `max` columns, dropping the domain first.
 pub fn host(text: &str, max: usize) -> Cow<'_, str> {
-    let own = text.split('.').next().filter(|own| own.contains(char::is_alphabetic));
-    if width(text) <= max { Cow::Borrowed(text) } else { name(own.unwrap_or(text), max) }
+    let base_name =
+        text.split('.').next().filter(|base_name| base_name.contains(char::is_alphabetic));
+    if width(text) <= max { Cow::Borrowed(text) } else { name(base_name.unwrap_or(text), max) }
 }
 
 /// Returns as many words as fit, followed by a count of the rest, such as `attachable +1`.
-pub fn some_words(words: &str, max: usize) -> String {
-    let all = words.split(' ').count();
-    let begun = words.match_indices(' ').enumerate();
-    let begun = begun.map(|(n, (at, _))| (&words[..at], format!(" +{}", all - n - 1)));
-    let fit = begun.take_while(|(some, more)| width(some) + more.len() <= max).last();
-    fit.map_or_else(|| words.to_owned(), |(some, more)| format!("{some}{more}"))
+pub fn fit_words(words: &str, max: usize) -> String {
+    let word_count = words.split(' ').count();
+    let candidates = words.match_indices(' ').enumerate();
+    let candidates =
+        candidates.map(|(n, (at, _))| (&words[..at], format!(" +{}", word_count - n - 1)));
+    let fit = candidates.take_while(|(visible, more)| width(visible) + more.len() <= max).last();
+    fit.map_or_else(|| words.to_owned(), |(visible, more)| format!("{visible}{more}"))
 }
 
 /// Shortens `text` to `max` columns by replacing the middle with `…`.
-fn middle(text: &str, max: usize) -> String {
+fn elide_middle(text: &str, max: usize) -> String {
     if width(text) <= max {
         return text.to_owned();
     }
     let front = max.saturating_sub(1) / 3;
     let back = max.saturating_sub(1 + front);
-    format!("{}{}", cut(text, front + 1), fitting_end(text, back))
+    format!("{}{}", truncate(text, front + 1), fitting_suffix(text, back))
 }
 
 /// Shortens each name to `max` columns. Names that would become identical are instead shown from
 /// the point where they differ.
-pub fn names(all: &[&str], max: usize) -> Vec<String> {
-    let mut shown: Vec<String> = all.iter().map(|text| name(text, max).into_owned()).collect();
-    let mut alike: HashMap<&str, Vec<usize>> = HashMap::new();
+pub fn shorten_names(full_names: &[&str], max: usize) -> Vec<String> {
+    let mut shown: Vec<String> =
+        full_names.iter().map(|text| name(text, max).into_owned()).collect();
+    let mut duplicates: HashMap<&str, Vec<usize>> = HashMap::new();
     for (at, text) in shown.iter().enumerate() {
-        alike.entry(text).or_default().push(at);
+        duplicates.entry(text).or_default().push(at);
     }
-    let alike: Vec<Vec<usize>> = alike.into_values().filter(|same| same.len() > 1).collect();
-    for same in alike {
-        let first = all[same[0]];
-        let others = same.iter().map(|at| all[*at]).filter(|other| *other != first);
-        let Some(common) = others.map(|other| common(first, other)).min() else { continue };
-        for at in same {
-            let rest: String = all[at].chars().skip(common.saturating_sub(2)).collect();
-            shown[at] = cut(&format!("…{rest}"), max).into_owned();
+    let duplicates: Vec<Vec<usize>> =
+        duplicates.into_values().filter(|group| group.len() > 1).collect();
+    for group in duplicates {
+        let first = full_names[group[0]];
+        let others = group.iter().map(|at| full_names[*at]).filter(|other| *other != first);
+        let Some(common) = others.map(|other| common_prefix_len(first, other)).min() else {
+            continue;
+        };
+        for at in group {
+            let rest: String = full_names[at].chars().skip(common.saturating_sub(2)).collect();
+            shown[at] = truncate(&format!("…{rest}"), max).into_owned();
         }
     }
     shown
 }
 
 /// Returns the length of the common prefix of `a` and `b`, in characters.
-fn common(a: &str, b: &str) -> usize {
+fn common_prefix_len(a: &str, b: &str) -> usize {
     a.chars().zip(b.chars()).take_while(|(x, y)| x == y).count()
 }
 
 /// Returns `text` without its first `skip` columns.
 pub fn skip(text: &str, skip: usize) -> &str {
     let mut used = 0;
-    for (at, cluster) in text.grapheme_indices(true) {
+    for (at, grapheme) in text.grapheme_indices(true) {
         if used >= skip {
             return &text[at..];
         }
-        used += width(cluster);
+        used += width(grapheme);
     }
     ""
 }
 
 /// Wraps `text` to `columns`, breaking between words where possible. The iterator is lazy, so
 /// taking only the first few lines is cheap.
-pub fn wrapped(text: &str, columns: usize) -> impl Iterator<Item = &str> {
+pub fn wrap_words(text: &str, columns: usize) -> impl Iterator<Item = &str> {
     lines(text, columns, |line| line.rfind(' ').map_or(line.len(), |at| at + 1))
 }
 
 /// Wraps `text` at exactly `columns`, ignoring word boundaries.
-pub fn broken(text: &str, columns: usize) -> impl Iterator<Item = &str> {
+pub fn hard_wrap(text: &str, columns: usize) -> impl Iterator<Item = &str> {
     lines(text, columns, str::len)
 }
 
@@ -177,7 +185,7 @@ fn lines(text: &str, columns: usize, end: fn(&str) -> usize) -> impl Iterator<It
     let mut rest = Some(text);
     std::iter::from_fn(move || {
         let text = rest?;
-        let fits = fitting(text, columns);
+        let fits = fitting_prefix(text, columns);
         let at = match end(fits) {
             _ if fits.len() == text.len() => text.len(),
             // A character that is too wide to fit gets its own line.
@@ -197,27 +205,28 @@ mod tests {
     #[test]
     fn word_lists_and_hostnames_drop_least_useful_parts() {
         let words = "attachable internal encrypted";
-        for (max, said) in [(25, "attachable internal +1"), (14, "attachable +2"), (12, words)] {
-            assert_eq!(some_words(words, max), said);
+        for (max, expected) in [(25, "attachable internal +1"), (14, "attachable +2"), (12, words)]
+        {
+            assert_eq!(fit_words(words, max), expected);
         }
-        for (name, max, said) in [
+        for (name, max, expected) in [
             ("swarm-worker-03", 10, "swa…ker-03"),
             ("node3.dc1.example.com", 10, "node3"),
             ("node3.dc1", 10, "node3.dc1"),
             ("10.0.12.131", 10, "10.…12.131"),
         ] {
-            assert_eq!(host(name, max), said);
+            assert_eq!(host(name, max), expected);
         }
     }
 
     #[test]
     fn truncation_respects_display_width() {
-        assert_eq!(cut("shop_api", 8), "shop_api");
-        assert_eq!(cut("shop_api_long", 8), "shop_ap…");
-        assert_eq!(cut("名前名前", 5), "名前…");
-        assert_eq!(cut("名前名前", 4), "名…");
-        assert_eq!(cut("e\u{301}e\u{301}e\u{301}", 2), "e\u{301}…");
-        assert_eq!(cut("abc", 0), "");
+        assert_eq!(truncate("shop_api", 8), "shop_api");
+        assert_eq!(truncate("shop_api_long", 8), "shop_ap…");
+        assert_eq!(truncate("名前名前", 5), "名前…");
+        assert_eq!(truncate("名前名前", 4), "名…");
+        assert_eq!(truncate("e\u{301}e\u{301}e\u{301}", 2), "e\u{301}…");
+        assert_eq!(truncate("abc", 0), "");
         assert_eq!(skip("名前ab", 3), "ab");
         assert_eq!(
             [end("shop_api", 8), end("shop_api", 4), end("名前ab", 4)],
@@ -227,22 +236,22 @@ mod tests {
 
     #[test]
     fn wrapping_respects_width_and_preserves_text() {
-        let all = |text, columns| wrapped(text, columns).collect::<Vec<_>>();
+        let all = |text, columns| wrap_words(text, columns).collect::<Vec<_>>();
         assert_eq!(all("one two three", 8), ["one two ", "three"]);
         assert_eq!(all("onetwothree", 4), ["onet", "woth", "ree"]);
         assert_eq!(all("", 4), [""]);
         assert_eq!(all("名前名前", 5), ["名前", "名前"]);
         assert_eq!(all("名前", 1), ["名", "前"]);
-        assert_eq!(broken("one two", 5).collect::<Vec<_>>(), ["one t", "wo"]);
+        assert_eq!(hard_wrap("one two", 5).collect::<Vec<_>>(), ["one t", "wo"]);
     }
 
     #[test]
     fn huge_text_is_processed_only_up_to_the_visible_part() {
         for huge in ["x".repeat(3 << 20), "a b ".repeat(3 << 18), "前".repeat(1 << 20)] {
             let shown = clean(&huge);
-            assert!(shown.len() <= MOST + 20, "{}", shown.len());
+            assert!(shown.len() <= MAX_TEXT_BYTES + 20, "{}", shown.len());
             assert!(shown.ends_with("… and 3 MiB more"));
-            let seen: usize = wrapped(&huge, 20).take(4).map(str::len).sum();
+            let seen: usize = wrap_words(&huge, 20).take(4).map(str::len).sum();
             assert!(seen <= 4 * 20 * 3);
         }
         assert_eq!(clean("short\n"), "short␊");
@@ -266,9 +275,10 @@ mod tests {
         );
         assert_eq!(name("a-name-without-a-stack", 12), "a-n…-a-stack");
         assert_eq!(name("shop_", 8), "shop_");
-        let alike = ["shop_frontend-eu-west-1-a.1", "shop_frontend-us-west-1-a.1", "shop_db.1"];
-        let shown = names(&alike, 14);
+        let duplicates =
+            ["shop_frontend-eu-west-1-a.1", "shop_frontend-us-west-1-a.1", "shop_db.1"];
+        let shown = shorten_names(&duplicates, 14);
         assert_eq!(shown, ["…d-eu-west-1-…", "…d-us-west-1-…", "shop_db.1"]);
-        assert_eq!(names(&["long-name-of-it"; 2], 8), ["lo…of-it", "lo…of-it"]);
+        assert_eq!(shorten_names(&["long-name-of-it"; 2], 8), ["lo…of-it", "lo…of-it"]);
     }
 }

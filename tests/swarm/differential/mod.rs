@@ -45,7 +45,7 @@ pub fn plans_match_the_engine(main_lab: &Lab) {
     let seed = setting("SKEP_SEED").unwrap_or(DEFAULT_SEED);
     let count = setting("SKEP_CASES").unwrap_or(if crate::is_full() { 300 } else { 30 });
     // A separate Swarm has no leftovers from other scenarios, and global services need fewer tasks.
-    let lab = main_lab.beside([1, 2]);
+    let lab = main_lab.start_separate_lab([1, 2]);
     let capacity = prepare(&lab);
     let cases: Vec<Case> = (0..count).map(|index| Case::generate(seed, index, capacity)).collect();
 

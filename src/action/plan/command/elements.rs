@@ -43,15 +43,15 @@ pub(super) fn mount(v: &Value) -> String {
         ("/VolumeOptions/Labels", "volume-label"),
         ("/VolumeOptions/DriverConfig/Options", "volume-opt"),
     ] {
-        let all = v.pointer(path).and_then(Value::as_object).into_iter().flatten();
-        fields.extend(all.map(|(key, value)| format!("{name}={key}={}", text(value))));
+        let entries = v.pointer(path).and_then(Value::as_object).into_iter().flatten();
+        fields.extend(entries.map(|(key, value)| format!("{name}={key}={}", text(value))));
     }
     // The CLI parses the value as a CSV record, so some fields need quoting.
-    let field = |field: String| {
-        let is_plain = !field.contains([',', '"', '\n']);
-        if is_plain { field } else { format!("\"{}\"", field.replace('"', "\"\"")) }
+    let quote_csv = |quote_csv: String| {
+        let is_plain = !quote_csv.contains([',', '"', '\n']);
+        if is_plain { quote_csv } else { format!("\"{}\"", quote_csv.replace('"', "\"\"")) }
     };
-    fields.into_iter().map(field).collect::<Vec<_>>().join(",")
+    fields.into_iter().map(quote_csv).collect::<Vec<_>>().join(",")
 }
 
 pub(super) fn mount_target(v: &Value) -> String {

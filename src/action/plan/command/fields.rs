@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{elements, text};
 
 /// Fields whose value is passed to a flag verbatim, as (path, flag, engine default).
-pub(super) const PLAIN: &[(&str, &str, &str)] = &[
+pub(super) const SCALARS: &[(&str, &str, &str)] = &[
     ("/TaskTemplate/ContainerSpec/Image", "image", ""),
     ("/TaskTemplate/ContainerSpec/Hostname", "hostname", ""),
     ("/TaskTemplate/ContainerSpec/Dir", "workdir", ""),
@@ -69,132 +69,132 @@ pub(super) struct ListField {
     pub path: &'static str,
     pub flags: (&'static str, &'static str),
     /// Formats an element for the add flag.
-    pub add: fn(&Value) -> String,
+    pub format_element: fn(&Value) -> String,
     /// Formats an element's key for the remove flag.
-    pub key: fn(&Value) -> String,
+    pub format_key: fn(&Value) -> String,
     /// Whether the add flag replaces an element with the same key, so that no removal is needed.
-    pub replaces: bool,
+    pub add_replaces: bool,
 }
 
-const fn field(
+const fn list_field(
     path: &'static str,
     flags: (&'static str, &'static str),
-    add: fn(&Value) -> String,
-    key: fn(&Value) -> String,
-    replaces: bool,
+    format_element: fn(&Value) -> String,
+    format_key: fn(&Value) -> String,
+    add_replaces: bool,
 ) -> ListField {
-    ListField { path, flags, add, key, replaces }
+    ListField { path, flags, format_element, format_key, add_replaces }
 }
 
 pub(super) const LISTS: &[ListField] = &[
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/Env",
         ("env-add", "env-rm"),
         elements::env_line,
         elements::env_name,
         true,
     ),
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/Mounts",
         ("mount-add", "mount-rm"),
         elements::mount,
         elements::mount_target,
         true,
     ),
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/Ulimits",
         ("ulimit-add", "ulimit-rm"),
         elements::ulimit,
         elements::ulimit_name,
         true,
     ),
-    field(
+    list_field(
         "/TaskTemplate/Resources/Reservations/GenericResources",
         ("generic-resource-add", "generic-resource-rm"),
         elements::resource,
         elements::resource_kind,
         true,
     ),
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/Secrets",
         ("secret-add", "secret-rm"),
         elements::secret,
         elements::secret_name,
         false,
     ),
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/Configs",
         ("config-add", "config-rm"),
         elements::config,
         elements::config_name,
         false,
     ),
-    field(
+    list_field(
         "/TaskTemplate/Networks",
         ("network-add", "network-rm"),
         elements::network,
         elements::network_id,
         false,
     ),
-    field(
+    list_field(
         "/EndpointSpec/Ports",
         ("publish-add", "publish-rm"),
         elements::port,
         elements::port_target,
         false,
     ),
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/Hosts",
         ("host-add", "host-rm"),
         elements::host,
         elements::host,
         false,
     ),
-    field("/TaskTemplate/ContainerSpec/Groups", ("group-add", "group-rm"), text, text, false),
+    list_field("/TaskTemplate/ContainerSpec/Groups", ("group-add", "group-rm"), text, text, false),
     // `--cap-drop` undoes `--cap-add`, and vice versa.
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/CapabilityAdd",
         ("cap-add", "cap-drop"),
         elements::capability,
         elements::capability,
         false,
     ),
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/CapabilityDrop",
         ("cap-drop", "cap-add"),
         elements::capability,
         elements::capability,
         false,
     ),
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/DNSConfig/Nameservers",
         ("dns-add", "dns-rm"),
         text,
         text,
         false,
     ),
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/DNSConfig/Search",
         ("dns-search-add", "dns-search-rm"),
         text,
         text,
         false,
     ),
-    field(
+    list_field(
         "/TaskTemplate/ContainerSpec/DNSConfig/Options",
         ("dns-option-add", "dns-option-rm"),
         text,
         text,
         false,
     ),
-    field(
+    list_field(
         "/TaskTemplate/Placement/Constraints",
         ("constraint-add", "constraint-rm"),
         text,
         text,
         false,
     ),
-    field(
+    list_field(
         "/TaskTemplate/Placement/Preferences",
         ("placement-pref-add", "placement-pref-rm"),
         elements::preference,

@@ -9,10 +9,10 @@ use similar::{ChangeTag, TextDiff};
 
 use super::{
     Step,
-    mask::{mask_document, mask_known_in, secrets_of},
+    mask::{collect_secrets, mask_document, mask_known_in_document},
     yaml::to_yaml,
 };
-use crate::cluster::HIDDEN;
+use crate::cluster::SECRET_PLACEHOLDER;
 
 /// Lines shown around a change in a text.
 const CONTEXT: usize = 2;
@@ -68,10 +68,10 @@ impl Step {
 /// Two specs with their secrets masked; a changed one says so.
 pub(super) fn masked(before: &Value, after: &Value) -> (Value, Value) {
     let (mut hidden_before, mut hidden_after) = (before.clone(), after.clone());
-    let secrets = secrets_of(before, after);
+    let secrets = collect_secrets(before, after);
     for hidden in [&mut hidden_before, &mut hidden_after] {
         mask_document(hidden);
-        mask_known_in(hidden, &secrets);
+        mask_known_in_document(hidden, &secrets);
     }
     mark_changed_secrets(before, after, &hidden_before, &mut hidden_after);
     (hidden_before, hidden_after)
@@ -133,13 +133,13 @@ fn mark_changed_secrets(old: &Value, new: &Value, old_shown: &Value, new_shown: 
                     continue;
                 };
                 // A secret that only moved in the list, or that is new, has not changed.
-                if text.contains(HIDDEN) && os.contains(shown) && !o.contains(n) {
+                if text.contains(SECRET_PLACEHOLDER) && os.contains(shown) && !o.contains(n) {
                     *shown = format!("{text} (changed)").into();
                 }
             }
         }
         (Value::String(o), Value::String(n), Value::String(os), Value::String(shown))
-            if o != n && os == shown && shown.contains(HIDDEN) =>
+            if o != n && os == shown && shown.contains(SECRET_PLACEHOLDER) =>
         {
             *shown += " (changed)";
         }

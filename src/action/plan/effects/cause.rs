@@ -1,7 +1,7 @@
 //! The reasons why tasks are replaced or moved.
 
 use super::SpecUpdate;
-use crate::cluster::Leaving;
+use crate::cluster::EvictionImpact;
 
 /// The reason why a service's tasks are replaced or moved.
 #[derive(Clone, Copy)]
@@ -9,5 +9,5 @@ pub(super) enum Cause<'a> {
     /// The service gets a new spec.
     Update(SpecUpdate<'a>),
     /// The Swarm stops the service's tasks on one node.
-    Eviction(&'a Leaving),
+    Eviction(&'a EvictionImpact),
 }

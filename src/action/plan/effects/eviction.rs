@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use super::Prediction;
 use crate::{
     action::plan::{Impact, Risk},
-    cluster::{Leaving, Service},
+    cluster::{EvictionImpact, Service},
 };
 
-pub(super) fn predict(service: &Service, leaving: &Leaving) -> Prediction {
+pub(super) fn predict(service: &Service, leaving: &EvictionImpact) -> Prediction {
     let name = || service.name.to_string();
     let not_restarted =
         leaving.no_restart.map(|reason| Risk::NotRestarted { service: name(), reason });
@@ -22,19 +22,19 @@ pub(super) fn predict(service: &Service, leaving: &Leaving) -> Prediction {
 
 /// Classifies the loss of capacity. Returns `None` if there is none, or if another risk (a restart
 /// policy or a failing spec) describes it better.
-fn impact(leaving: &Leaving) -> Option<Impact> {
-    let Leaving { running, elsewhere, .. } = *leaving;
+fn impact(leaving: &EvictionImpact) -> Option<Impact> {
+    let EvictionImpact { running, running_elsewhere: elsewhere, .. } = *leaving;
     if leaving.global {
         return (running > 0 && elsewhere == 0).then_some(Impact::LastGlobalTask);
     }
-    if leaving.is_bound {
+    if leaving.has_unschedulable {
         return Some(match running {
             0 => Impact::CannotStart,
-            _ if elsewhere + leaving.starts() == 0 => Impact::Outage,
+            _ if elsewhere + leaving.rescheduled() == 0 => Impact::Outage,
             _ => Impact::ReplicasUnplaced,
         });
     }
-    if running == 0 || leaving.moves() == 0 {
+    if running == 0 || leaving.successful_moves() == 0 {
         return None;
     }
     Some(match elsewhere {

@@ -1,14 +1,14 @@
 //! Predicts failures from a service's recent tasks.
 
-use super::{cause::Cause, reruns::of_paused_update};
+use super::{cause::Cause, reruns::count_outdated_in_paused_update};
 use crate::{
     action::plan::Risk,
-    cluster::{Service, Store, Task, spec_fails},
+    cluster::{Service, Store, Task, current_spec_failure},
 };
 
 /// Returns the task's error, or its state if the engine gave no error.
 pub(super) fn error_of(task: &Task) -> String {
-    if task.err.is_empty() { task.state.word() } else { &task.err }.to_owned()
+    if task.err.is_empty() { task.state.as_str() } else { &task.err }.to_owned()
 }
 
 /// Returns the error of the service's last task with `image`, if that task failed. Passing a
@@ -26,17 +26,22 @@ pub(super) fn last_failure(
 }
 
 /// Returns a warning if the change starts tasks from a spec that is already failing.
-pub(super) fn new_tasks_fail(service: &Service, cause: Cause<'_>, store: &Store) -> Option<Risk> {
+pub(super) fn new_task_failure_risk(
+    service: &Service,
+    cause: Cause<'_>,
+    store: &Store,
+) -> Option<Risk> {
     let starts_current_spec = match cause {
-        Cause::Eviction(leaving) => leaving.running > 0 && leaving.starts() > 0,
+        Cause::Eviction(leaving) => leaving.running > 0 && leaving.rescheduled() > 0,
         Cause::Update(update) => {
             let (from, to) = update.replicas();
-            let starts_tasks =
-                to > from || update.replaces_tasks() || of_paused_update(service, store).is_some();
+            let starts_tasks = to > from
+                || update.replaces_tasks()
+                || count_outdated_in_paused_update(service, store).is_some();
             starts_tasks && to != Some(0) && update.keeps_template_except("ForceUpdate")
         }
     };
-    let failed = spec_fails(service, store).filter(|_| starts_current_spec)?;
+    let failed = current_spec_failure(service, store).filter(|_| starts_current_spec)?;
     let has_recovered = |next: &Task| next.created > failed.created && store.is_running(next);
     Some(Risk::NewTasksFail {
         service: service.name.to_string(),

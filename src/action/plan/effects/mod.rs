@@ -6,7 +6,7 @@
 mod cause;
 mod eviction;
 mod failures;
-mod interrupted;
+mod interrupted_updates;
 mod node;
 pub(super) mod placement;
 mod prediction;
@@ -22,7 +22,7 @@ use serde_json::Value;
 use self::cause::Cause;
 pub(super) use self::{
     prediction::Prediction,
-    update::{SpecUpdate, replaces},
+    update::{SpecUpdate, replaces_tasks},
 };
 use super::{Change, Document, Risk};
 use crate::cluster::{Service, Store};
@@ -33,8 +33,8 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
         Cause::Update(update) => update.predict(service, store),
         Cause::Eviction(leaving) => eviction::predict(service, leaving),
     };
-    prediction.risks.extend(volumes::may_move(service, cause, store));
-    if let Some(risk) = failures::new_tasks_fail(service, cause, store) {
+    prediction.risks.extend(volumes::volume_move_risk(service, cause, store));
+    if let Some(risk) = failures::new_task_failure_risk(service, cause, store) {
         // An eviction gives up running tasks for the failing ones, and no rollback restores them.
         prediction.is_destructive |= matches!(cause, Cause::Eviction(..));
         prediction.risks.push(risk);
@@ -43,13 +43,13 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
 }
 
 /// Predicts the effect of `change`, which gives the object in `document` the spec `after`.
-pub(super) fn describe(
+pub(super) fn predict_change(
     document: &Document,
     after: &Value,
     change: &Change,
     store: &Store,
 ) -> Prediction {
-    let update = SpecUpdate { document, after, change: change.parts().0 };
+    let update = SpecUpdate { document, after, change: change.split_canary().0 };
     let service = document.target.service().and_then(|id| store.service(id));
     let mut prediction = match (change, service) {
         (Change::Node(change), _) => return change.predict(document, store),
@@ -64,6 +64,6 @@ pub(super) fn describe(
             ..Prediction::default()
         },
     };
-    prediction.risks.extend(spec_risks::collect(update, change.parts().1, service, store));
+    prediction.risks.extend(spec_risks::collect(update, change.split_canary().1, service, store));
     prediction
 }

@@ -1,13 +1,16 @@
 //! Predicts the effect of a node change on the node's tasks and on the Swarm's quorum.
 
-use super::{Prediction, cause::Cause, eviction::merge_impacts, interrupted::interrupted, predict};
+use super::{
+    Prediction, cause::Cause, eviction::merge_impacts,
+    interrupted_updates::interrupted_update_risks, predict,
+};
 use crate::{
     action::plan::{Document, NodeChange, Risk, node::node},
     cluster::{
-        Availability, Leaving, Mode, Node, NodeState, Role, Service, Store, Task, TaskState,
-        breaks_constraints, eligible, leaving, needed,
+        Availability, EvictionImpact, Mode, Node, NodeState, Role, Service, Store, Task, TaskState,
+        is_eligible, needed, simulate_eviction, violates_constraints,
     },
-    text::count,
+    text::pluralize,
 };
 
 impl NodeChange {
@@ -21,30 +24,34 @@ impl NodeChange {
         if *self == Self::Remove {
             prediction = predict_removal(node, store);
         } else {
-            prediction.leaving = leaving(store, node, self.stopped(node, store));
+            prediction.leaving = simulate_eviction(store, node, self.stop_predicate(node, store));
             prediction.summary = self.summary(node, &prediction.leaving, store);
             self.add_node_risks(node, store, &mut prediction);
             add_service_risks(store, &mut prediction);
         }
-        prediction.risks.extend(interrupted(node, store, self.stopped(node, store)));
+        prediction.risks.extend(interrupted_update_risks(
+            node,
+            store,
+            self.stop_predicate(node, store),
+        ));
         prediction
     }
 
     fn add_node_risks(&self, node: &Node, store: &Store, prediction: &mut Prediction) {
-        let Prediction { risks, quorum_risk, leaving, .. } = prediction;
+        let Prediction { risks, quorum_risk, leaving: evictions, .. } = prediction;
         let quorum = || store.quorum();
         match self {
             Self::Availability(Availability::Drain) => {
-                let has_other_node = store.nodes().any(|n| n.id != node.id && is_open(n));
-                if tasks_on(node, store) > 0 && !has_other_node {
+                let has_other_node = store.nodes().any(|n| n.id != node.id && is_schedulable(n));
+                if count_live_tasks(node, store) > 0 && !has_other_node {
                     risks.push(Risk::NoOtherNode);
                 }
                 // A node is usually drained in order to shut it down.
-                let after = quorum().losing(&node.id);
-                if quorum().keeps(&node.id) && after.spare().is_none() {
+                let after = quorum().with_node_down(&node.id);
+                if quorum().has_active_vote(&node.id) && after.fault_tolerance().is_none() {
                     risks.push(Risk::ManagerNeededForQuorum {
                         node: node.hostname.to_string(),
-                        left: after.kept(),
+                        remaining: after.reachable(),
                         total: after.total(),
                         needed: after.needed(),
                     });
@@ -58,26 +65,26 @@ impl NodeChange {
             }
             Self::Role(_) => {
                 let after = quorum().without(&node.id);
-                let (left, total) = (after.kept(), after.total());
-                *quorum_risk =
-                    (after.spare() == Some(0)).then_some(Risk::NoFaultTolerance { left, total });
+                let (left, total) = (after.reachable(), after.total());
+                *quorum_risk = (after.fault_tolerance() == Some(0))
+                    .then_some(Risk::NoFaultTolerance { remaining: left, total });
                 risks.extend(node.is_leader().then_some(Risk::LeaderElection));
             }
             Self::Availability(_) | Self::Labels(_) | Self::Remove => {}
         }
-        let evicted = leaving.iter().filter_map(|tasks| store.service(&tasks.service));
+        let evicted = evictions.iter().filter_map(|tasks| store.service(&tasks.service));
         let mut services: Vec<String> = evicted.map(|service| service.name.to_string()).collect();
         services.sort_unstable();
         risks.extend((!services.is_empty()).then_some(Risk::ConstraintsViolated { services }));
     }
 
-    fn summary(&self, node: &Node, leaving: &[Leaving], store: &Store) -> String {
-        let tasks = || self.task_summary(node, leaving, store);
+    fn summary(&self, node: &Node, evictions: &[EvictionImpact], store: &Store) -> String {
+        let tasks = || self.task_summary(node, evictions, store);
         let quorum = || store.quorum();
         let managers = quorum().total();
         match self {
             Self::Availability(Availability::Drain) => {
-                eviction_summary(leaving, "no tasks are running on this node")
+                eviction_summary(evictions, "no tasks are running on this node")
             }
             Self::Availability(Availability::Pause) => {
                 "no tasks are affected; new tasks go to other nodes".into()
@@ -88,13 +95,23 @@ impl NodeChange {
                 tasks()
             ),
             Self::Role(Role::Manager) => {
-                let spare = (quorum().kept() + 1).checked_sub(needed(managers + 1));
-                format!("{}; managers {managers} → {}: {}", tasks(), managers + 1, tolerance(spare))
+                let spare = (quorum().reachable() + 1).checked_sub(needed(managers + 1));
+                format!(
+                    "{}; managers {managers} → {}: {}",
+                    tasks(),
+                    managers + 1,
+                    describe_fault_tolerance(spare)
+                )
             }
             Self::Role(_) => {
                 let after = quorum().without(&node.id);
-                let (total, spare) = (after.total(), after.spare());
-                format!("{}; managers {} → {total}: {}", tasks(), total + 1, tolerance(spare))
+                let (total, spare) = (after.total(), after.fault_tolerance());
+                format!(
+                    "{}; managers {} → {total}: {}",
+                    tasks(),
+                    total + 1,
+                    describe_fault_tolerance(spare)
+                )
             }
             Self::Labels(_) | Self::Remove => tasks(),
         }
@@ -103,35 +120,37 @@ impl NodeChange {
     /// Returns a predicate for the tasks that the Swarm stops on the node. A drain stops all of
     /// them, and other changes stop those whose constraints no longer hold. A removal also orphans
     /// tasks that have already been replaced.
-    fn stopped(&self, node: &Node, store: &Store) -> impl Fn(&Task) -> bool {
-        let (after, removes) = (self.changed(node), *self == Self::Remove);
+    fn stop_predicate(&self, node: &Node, store: &Store) -> impl Fn(&Task) -> bool {
+        let (after, removes) = (self.applied_to(node), *self == Self::Remove);
         let drains = *self == Self::Availability(Availability::Drain);
-        let breaks = |node: &Node, task: &Task| breaks_constraints(store, node, task);
+        let breaks = |node: &Node, task: &Task| violates_constraints(store, node, task);
         move |task| {
             removes || task.is_wanted() && (drains || breaks(&after, task) && !breaks(node, task))
         }
     }
 
     /// Summarizes the tasks that stop or start because the node meets different constraints.
-    fn task_summary(&self, node: &Node, leaving: &[Leaving], store: &Store) -> String {
-        let (global, waiting) = starting(node, &self.changed(node), store);
+    fn task_summary(&self, node: &Node, evictions: &[EvictionImpact], store: &Store) -> String {
+        let (global, pending) = count_starting_tasks(node, &self.applied_to(node), store);
         let mut parts = Vec::new();
-        if !leaving.is_empty() || global + waiting == 0 {
-            parts.push(eviction_summary(leaving, "no tasks are affected"));
+        if !evictions.is_empty() || global + pending == 0 {
+            parts.push(eviction_summary(evictions, "no tasks are affected"));
         }
         if global > 0 {
-            let (one, many) = ("task of a global service starts", "tasks of global services start");
-            parts.push(count(global, one, many));
+            let (singular, plural) =
+                ("task of a global service starts", "tasks of global services start");
+            parts.push(pluralize(global, singular, plural));
         }
-        if waiting > 0 {
-            let (one, many) = ("pending task may start here", "pending tasks may start here");
-            parts.push(count(waiting, one, many));
+        if pending > 0 {
+            let (singular, plural) =
+                ("pending task may start here", "pending tasks may start here");
+            parts.push(pluralize(pending, singular, plural));
         }
         parts.join("; ")
     }
 }
 
-fn is_open(node: &Node) -> bool {
+fn is_schedulable(node: &Node) -> bool {
     node.state == NodeState::Ready && node.availability == Availability::Active
 }
 
@@ -142,7 +161,7 @@ fn predict_removal(node: &Node, store: &Store) -> Prediction {
     }
     let summary = match store.tasks_on(&node.id).filter(|t| !t.state.is_terminal()).count() {
         0 => "the node is removed; any containers on it are left as they are".into(),
-        n => format!("the node is removed and {} orphaned", count(n, "task is", "tasks are")),
+        n => format!("the node is removed and {} orphaned", pluralize(n, "task is", "tasks are")),
     };
     Prediction {
         summary,
@@ -152,7 +171,7 @@ fn predict_removal(node: &Node, store: &Store) -> Prediction {
             .into_iter()
             .collect(),
         is_destructive: true,
-        stops: tasks_on(node, store) as u64,
+        stops: count_live_tasks(node, store) as u64,
         ..Prediction::default()
     }
 }
@@ -160,9 +179,9 @@ fn predict_removal(node: &Node, store: &Store) -> Prediction {
 /// Adds the prediction for each service that has tasks evicted.
 fn add_service_risks(store: &Store, node: &mut Prediction) {
     let mut risks = Vec::new();
-    for leaving in &node.leaving {
-        let Some(service) = store.service(&leaving.service) else { continue };
-        let prediction = predict(service, Cause::Eviction(leaving), store);
+    for evictions in &node.leaving {
+        let Some(service) = store.service(&evictions.service) else { continue };
+        let prediction = predict(service, Cause::Eviction(evictions), store);
         node.stops += prediction.stops;
         node.is_destructive |= prediction.is_destructive;
         risks.extend(prediction.risks);
@@ -171,20 +190,24 @@ fn add_service_risks(store: &Store, node: &mut Prediction) {
 }
 
 /// Summarizes where evicted tasks go, or returns `if_none` if no task stops.
-fn eviction_summary(leaving: &[Leaving], if_none: &str) -> String {
-    let part = |tasks: fn(&Leaving) -> u64, singular, plural| {
-        let total: u64 = leaving.iter().map(tasks).sum();
-        (total > 0).then(|| count(total, singular, plural))
+fn eviction_summary(evictions: &[EvictionImpact], if_none: &str) -> String {
+    let part = |tasks: fn(&EvictionImpact) -> u64, singular, plural| {
+        let total: u64 = evictions.iter().map(tasks).sum();
+        (total > 0).then(|| pluralize(total, singular, plural))
     };
     let stops = [
-        part(Leaving::moves, "task moves to another node", "tasks move to other nodes"),
         part(
-            |l| l.starts() - l.moves(),
+            EvictionImpact::successful_moves,
+            "task moves to another node",
+            "tasks move to other nodes",
+        ),
+        part(
+            |l| l.rescheduled() - l.successful_moves(),
             "task stops and its replacement fails",
             "tasks stop and their replacements fail",
         ),
         part(
-            |l| l.homeless,
+            |l| l.unschedulable,
             "task stops and fits on no other node",
             "tasks stop and fit on no other node",
         ),
@@ -209,27 +232,28 @@ fn eviction_summary(leaving: &[Leaving], if_none: &str) -> String {
 
 /// Counts the tasks that can start on `node` only once it has changed to `after`. Returns the
 /// number of new global tasks and the number of pending tasks.
-fn starting(node: &Node, after: &Node, store: &Store) -> (usize, usize) {
-    let is_new = |service: &&Service| eligible(service, after) && !eligible(service, node);
-    let waits = |t: &&Task| t.is_wanted() && t.state == TaskState::Pending && t.node.is_none();
-    let (mut global, mut waiting) = (0, 0);
-    for service in store.services().filter(is_new) {
+fn count_starting_tasks(node: &Node, after: &Node, store: &Store) -> (usize, usize) {
+    let becomes_eligible =
+        |service: &&Service| is_eligible(service, after) && !is_eligible(service, node);
+    let is_pending = |t: &&Task| t.is_wanted() && t.state == TaskState::Pending && t.node.is_none();
+    let (mut global, mut pending) = (0, 0);
+    for service in store.services().filter(becomes_eligible) {
         if service.mode == Mode::Global {
-            let has_one = |t: &Task| t.service == service.id && t.is_wanted();
-            global += usize::from(!store.tasks_on(&node.id).any(has_one));
+            let is_service_task = |t: &Task| t.service == service.id && t.is_wanted();
+            global += usize::from(!store.tasks_on(&node.id).any(is_service_task));
         } else {
-            waiting += store.tasks_of(&service.id).filter(waits).count();
+            pending += store.tasks_of(&service.id).filter(is_pending).count();
         }
     }
-    (global, waiting)
+    (global, pending)
 }
 
-fn tasks_on(node: &Node, store: &Store) -> usize {
+fn count_live_tasks(node: &Node, store: &Store) -> usize {
     store.tasks_on(&node.id).filter(|t| t.is_live() && t.is_wanted()).count()
 }
 
 /// Describes how many more managers can fail without losing quorum.
-fn tolerance(spare: Option<usize>) -> String {
+fn describe_fault_tolerance(spare: Option<usize>) -> String {
     match spare {
         None | Some(0) => "the Swarm will tolerate no failures".into(),
         Some(1) => "the Swarm will tolerate one failure".into(),

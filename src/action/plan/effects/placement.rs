@@ -2,14 +2,14 @@
 
 use serde_json::Value;
 
-use super::{SpecUpdate, reruns::of_unfinished_update, scaling::running};
+use super::{SpecUpdate, reruns::count_outdated_in_unfinished_update, scaling::running};
 use crate::{
     action::plan::{Risk, change::replicas, shortage::shortages},
     cluster::{
-        Mode, NoRoom, OldTasks, Platform, Port, PublishMode, Resources, Room, Service, ServiceId,
-        Store, no_room_beside, room,
+        Mode, OldTasks, PlacementCapacity, Platform, Port, PublishMode, Resources, Service,
+        ServiceId, StartFirstConflict, Store, placement_capacity, start_first_conflict,
     },
-    text::count,
+    text::pluralize,
 };
 
 /// How placement affects a rollout.
@@ -28,7 +28,7 @@ pub(super) struct PlacementOutcome {
 
 /// How placement affects a service that will be created.
 pub(in crate::action::plan) struct NewPlacement {
-    pub room: Room,
+    pub room: PlacementCapacity,
     /// The number of tasks for which the scheduler finds no node.
     pub unplaced: u64,
     pub risks: Vec<Risk>,
@@ -40,14 +40,14 @@ pub(super) fn predict(
     store: &Store,
 ) -> PlacementOutcome {
     let updated = with_placement_of(service, update.after);
-    let space = room_after(update, service, store);
+    let space = capacity_after(update, service, store);
     let mut outcome =
         PlacementOutcome { unplaced: unplaced(&space, &updated), ..PlacementOutcome::default() };
     outcome.risks.extend(cannot_finish(update, service, &space, store));
     outcome.may_not_finish = !outcome.risks.is_empty();
     outcome.risks.extend(shortages(&space, &updated).map(Risk::Unschedulable));
 
-    let surviving = update.surviving(service, store);
+    let surviving = update.surviving_tasks(service, store);
     if !update.replaces_tasks() || service.mode.is_job() {
         return outcome;
     }
@@ -59,21 +59,21 @@ pub(super) fn predict(
         }
         return outcome;
     }
-    let outdated = update.outdated(service, store);
+    let outdated = update.outdated_tasks(service, store);
     let policy = update.policy();
     if policy["Order"] == "start-first" {
-        let beside = room(&updated, OldTasks::StopLast, &[], store);
+        let beside = placement_capacity(&updated, OldTasks::StartFirst, &[], store);
         if let Some(reason) = start_first_blocker(&updated, service, store).filter(|_| outdated > 0)
         {
             let stop_first_works = !outcome.may_not_finish;
             outcome.risks.insert(0, Risk::StartFirstBlocked { reason, stop_first_works });
         } else if space.tasks > 0 && beside.tasks == 0 && outdated > 0 {
-            outcome.risks.extend(shortages(&beside, &updated).map(Risk::NoRoomBesideOldTasks));
+            outcome.risks.extend(shortages(&beside, &updated).map(Risk::NoCapacityForStartFirst));
         } else if space.tasks > 0 {
             return outcome;
         }
         outcome.stalled_after = Some(0);
-        outcome.unplaced = (outcome.unplaced + outdated).min(space.wanted);
+        outcome.unplaced = (outcome.unplaced + outdated).min(space.desired);
         outcome.summary = Some(format!("no task can be replaced; {}", keep_running(surviving)));
     } else if space.tasks == 0 && outdated > 0 {
         let first_batch = match policy["Parallelism"].as_u64() {
@@ -95,36 +95,36 @@ pub(super) fn predict(
 }
 
 /// Counts the tasks of `service` that do not fit into `room`.
-fn unplaced(room: &Room, service: &Service) -> u64 {
+fn unplaced(room: &PlacementCapacity, service: &Service) -> u64 {
     match service.mode {
         // A global service creates tasks only for eligible nodes.
         Mode::Global | Mode::GlobalJob if room.nodes == 0 => 0,
         // The tasks of a job can take turns, so room for one is enough for all.
         Mode::ReplicatedJob { total, .. } if room.tasks == 0 => total,
-        _ => room.wanted.saturating_sub(room.tasks),
+        _ => room.desired.saturating_sub(room.tasks),
     }
 }
 
 fn stop_without_replacement(tasks: u64) -> String {
-    let stops = count(tasks, "running task stops", "running tasks stop");
+    let stops = pluralize(tasks, "running task stops", "running tasks stop");
     format!("{stops} and no replacement can start")
 }
 
 fn keep_running(tasks: u64) -> String {
-    count(tasks, "task keeps running", "tasks keep running")
+    pluralize(tasks, "task keeps running", "tasks keep running")
 }
 
 /// Predicts the placement of a service that will be created.
 ///
 /// A service that is recreated passes the `id` of the old one. The services in `removed` free their
 /// resources first.
-pub(in crate::action::plan) fn of_new(
+pub(in crate::action::plan) fn predict_new_service(
     spec: &Value,
     id: &str,
     removed: &[ServiceId],
     store: &Store,
 ) -> NewPlacement {
-    let mut new = Service::unread(id.into(), "".into(), None);
+    let mut new = Service::unreadable(id.into(), "".into(), None);
     let mode = &spec["Mode"];
     new.mode = if mode.get("Global").is_some() {
         Mode::Global
@@ -136,19 +136,23 @@ pub(in crate::action::plan) fn of_new(
         Mode::Replicated(1)
     };
     let new = with_placement_of(&new, spec);
-    let room = room(&new, OldTasks::StopFirst, removed, store);
+    let room = placement_capacity(&new, OldTasks::StopFirst, removed, store);
     let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
     NewPlacement { unplaced: unplaced(&room, &new), room, risks }
 }
 
 /// Returns the room for the service's tasks under the new spec.
-pub(super) fn room_after(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Room {
+pub(super) fn capacity_after(
+    update: SpecUpdate<'_>,
+    service: &Service,
+    store: &Store,
+) -> PlacementCapacity {
     // After a change of placement alone, the tasks on eligible nodes keep running.
-    let keeps_tasks =
-        update.changes_only_placement() && of_unfinished_update(service, store).is_none();
+    let keeps_tasks = update.changes_only_placement()
+        && count_outdated_in_unfinished_update(service, store).is_none();
     let is_replaced = update.replaces_tasks() && !keeps_tasks || service.mode.is_job();
-    let old = if is_replaced { OldTasks::StopFirst } else { OldTasks::Stay };
-    room(&with_placement_of(service, update.after), old, &[], store)
+    let old = if is_replaced { OldTasks::StopFirst } else { OldTasks::KeepRunning };
+    placement_capacity(&with_placement_of(service, update.after), old, &[], store)
 }
 
 /// Returns `service` with the replica count and placement settings of the spec `after`.
@@ -200,7 +204,11 @@ fn reserved(spec: &Value) -> Resources {
 }
 
 /// Returns the reason why a start-first update could never replace a task.
-fn start_first_blocker(updated: &Service, service: &Service, store: &Store) -> Option<NoRoom> {
+fn start_first_blocker(
+    updated: &Service,
+    service: &Service,
+    store: &Store,
+) -> Option<StartFirstConflict> {
     let mut updated = updated.clone();
     updated.update_config.order = "start-first".into();
     // Only ports that the old tasks hold can conflict.
@@ -209,7 +217,7 @@ fn start_first_blocker(updated: &Service, service: &Service, store: &Store) -> O
         held.any(|held| held.published == port.published)
     };
     updated.ports.retain(is_held);
-    no_room_beside(&updated, store)
+    start_first_conflict(&updated, store)
 }
 
 /// Returns a warning if the rollout has room for only some of its tasks.
@@ -219,30 +227,30 @@ fn start_first_blocker(updated: &Service, service: &Service, store: &Store) -> O
 fn cannot_finish(
     update: SpecUpdate<'_>,
     service: &Service,
-    space: &Room,
+    space: &PlacementCapacity,
     store: &Store,
 ) -> Option<Risk> {
-    let is_short = space.tasks > 0 && space.tasks < space.wanted;
+    let is_short = space.tasks > 0 && space.tasks < space.desired;
     let is_replaced = update.replaces_tasks()
-        && (running(service, store) < space.wanted || update.outdated(service, store) > 0);
-    let rolls_out = is_replaced || of_unfinished_update(service, store).is_some();
+        && (running(service, store) < space.desired || update.outdated_tasks(service, store) > 0);
+    let rolls_out = is_replaced || count_outdated_in_unfinished_update(service, store).is_some();
     (is_short && rolls_out && !service.mode.is_job()).then(|| Risk::UpdateCannotFinish {
         is_rollback: update.is_rollback(),
         // The engine does not wait for replicas that the same write adds, but they compete for room.
         is_certain: update.replicas().0.is_none_or(|before| before > space.tasks),
-        room: space.tasks,
-        desired: space.wanted,
+        capacity: space.tasks,
+        desired: space.desired,
         can_scale: service.mode.can_scale(),
     })
 }
 
 /// Explains why some of the service's tasks can't be placed, and suggests a fix.
-pub(in crate::action) fn shortage(service: &Service, store: &Store) -> Option<String> {
-    let old = if service.is_updating() { OldTasks::StopFirst } else { OldTasks::Stay };
-    let room = room(service, old, &[], store);
+pub(in crate::action) fn explain_shortage(service: &Service, store: &Store) -> Option<String> {
+    let old = if service.is_updating() { OldTasks::StopFirst } else { OldTasks::KeepRunning };
+    let room = placement_capacity(service, old, &[], store);
     let mut parts: Vec<String> = shortages(&room, service).map(|s| s.to_string()).collect();
     if room.tasks > 0 && service.mode.can_scale() {
         parts.push(format!("scale to {} or add capacity", room.tasks));
     }
-    (room.tasks < room.wanted).then(|| parts.join("; "))
+    (room.tasks < room.desired).then(|| parts.join("; "))
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     action::plan::{Risk, Severity},
-    cluster::Leaving,
+    cluster::EvictionImpact,
 };
 
 /// The predicted effect of a change on one object.
@@ -24,7 +24,7 @@ pub(in crate::action::plan) struct Prediction {
     /// Running tasks that stop and get no replacement on the same node or in the same slot.
     pub stops: u64,
     /// For a node, the tasks that are evicted from it.
-    pub leaving: Vec<Leaving>,
+    pub leaving: Vec<EvictionImpact>,
 }
 
 impl Prediction {

@@ -4,7 +4,7 @@ use super::{Prediction, scaling::running};
 use crate::{
     action::plan::{Document, Risk, StackObject},
     cluster::{Service, Store},
-    text::{count, quote},
+    text::{pluralize, shell_quote},
 };
 
 pub(super) fn predict(document: &Document, store: &Store) -> Prediction {
@@ -13,18 +13,18 @@ pub(super) fn predict(document: &Document, store: &Store) -> Prediction {
     }
     let kind = document.target.kind();
     let mut risks = Vec::new();
-    if store.relations().is_named_before(document.target.id()) {
+    if store.relations().is_used_by_previous_spec(document.target.id()) {
         risks.push(Risk::RollbackNeedsObject { kind });
     }
     // A secret can't be read back from the Swarm, and a config's source file may no longer exist.
-    if kind != StackObject::Network.word() {
+    if kind != StackObject::Network.as_str() {
         risks.push(Risk::ContentLost { kind });
     }
     Prediction { summary: "no tasks are affected".into(), risks, ..Prediction::default() }
 }
 
 fn predict_for_service(service: &Service, store: &Store) -> Prediction {
-    let tasks = store.missing(service).running;
+    let tasks = store.service_progress(service).running;
     let mut risks = Vec::new();
     if tasks > 0 && !service.mode.is_job() {
         risks.push(Risk::ServiceRemoved);
@@ -42,7 +42,7 @@ fn predict_for_service(service: &Service, store: &Store) -> Prediction {
     Prediction {
         summary: match tasks {
             0 => "no tasks are running".into(),
-            n => count(n, "running task stops", "running tasks stop"),
+            n => pluralize(n, "running task stops", "running tasks stop"),
         },
         risks,
         is_destructive: true,
@@ -53,5 +53,5 @@ fn predict_for_service(service: &Service, store: &Store) -> Prediction {
 
 /// Returns the equivalent `docker` command.
 pub(in crate::action::plan) fn command(document: &Document, name: &str) -> String {
-    format!("docker {} rm {}", document.target.kind(), quote(name))
+    format!("docker {} rm {}", document.target.kind(), shell_quote(name))
 }

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use crate::{
     action::plan::{OnFailure, Risk},
-    cluster::{Idle, Mode, Service, Store, UpdateConfig, UpdateState},
-    text::count,
+    cluster::{IdleState, Mode, Service, Store, UpdateConfig, UpdateState},
+    text::pluralize,
 };
 
 /// Tasks that start without replacing a running task.
@@ -22,22 +22,26 @@ pub(super) struct Reruns {
 ///
 /// Every write starts a new iteration, whatever it changes (measured on 20.10 to 28.5; swarmkit
 /// `controlapi/service.go` increments `JobIteration` on each update).
-pub(super) fn of_job(service: &Service, completions: Option<u64>, store: &Store) -> Option<Reruns> {
+pub(super) fn predict_job_rerun(
+    service: &Service,
+    completions: Option<u64>,
+    store: &Store,
+) -> Option<Reruns> {
     if completions == Some(0) && service.mode.is_job() {
         return Some(Reruns { summary: Some("the job runs no tasks".into()), risks: Vec::new() });
     }
     let stops = match store.tally(&service.id).running {
         0 => String::new(),
-        n => count(n, "running task is stopped; ", "running tasks are stopped; "),
+        n => pluralize(n, "running task is stopped; ", "running tasks are stopped; "),
     };
     let starts = match service.mode {
         Mode::ReplicatedJob { total, .. } => {
-            count(completions.unwrap_or(total), "task starts", "tasks start")
+            pluralize(completions.unwrap_or(total), "task starts", "tasks start")
         }
         Mode::GlobalJob => "a task starts on each eligible node".into(),
         _ => return None,
     };
-    let (completed, _) = store.missing(service).job.unwrap_or_default();
+    let (completed, _) = store.service_progress(service).job.unwrap_or_default();
     Some(Reruns {
         summary: Some(format!("{stops}the job runs again: {starts}")),
         risks: (completed > 0).then_some(Risk::JobRerun { completed }).into_iter().collect(),
@@ -46,52 +50,61 @@ pub(super) fn of_job(service: &Service, completions: Option<u64>, store: &Store)
 
 /// Predicts the tasks that a new template starts in idle slots, including slots whose work is done
 /// or scheduled for later. `empty` is the number of such slots that a replicated service keeps.
-pub(super) fn of_idle_slots(service: &Service, empty: Option<u64>, store: &Store) -> Reruns {
+pub(super) fn predict_idle_slot_starts(
+    service: &Service,
+    empty: Option<u64>,
+    store: &Store,
+) -> Reruns {
     let idle = service.idle_slots(store.tasks_of(&service.id));
     let starts = empty.unwrap_or(idle.len() as u64);
     let slots =
-        |is: fn(&Idle) -> bool| (idle.values().filter(|i| is(i)).count() as u64).min(starts);
-    let done = slots(|idle| matches!(idle, Idle::Done));
-    let waiting = slots(|idle| matches!(idle, Idle::NextRun(_)));
+        |is: fn(&IdleState) -> bool| (idle.values().filter(|i| is(i)).count() as u64).min(starts);
+    let done = slots(|idle| matches!(idle, IdleState::Done));
+    let waiting = slots(|idle| matches!(idle, IdleState::NextRun(_)));
     let risks = [
         (done > 0).then_some(Risk::OneShotRerun { tasks: done }),
         (waiting > 0).then_some(Risk::ScheduledRunStartsEarly { tasks: waiting }),
     ];
     Reruns {
-        summary: (starts > 0).then(|| count(starts, "task starts", "tasks start")),
+        summary: (starts > 0).then(|| pluralize(starts, "task starts", "tasks start")),
         risks: risks.into_iter().flatten().collect(),
     }
 }
 
 /// Predicts the finished tasks that a rollback reruns. The engine ignores finished tasks during a
 /// rollback and refills their slots, even if only a label differs (measured on 20.10 to 28.5).
-pub(super) fn of_rollback(service: &Service, empty: Option<u64>, store: &Store) -> Reruns {
+pub(super) fn predict_rollback_reruns(
+    service: &Service,
+    empty: Option<u64>,
+    store: &Store,
+) -> Reruns {
     let idle = service.idle_slots(store.tasks_of(&service.id));
-    let finished = idle.values().filter(|idle| !matches!(idle, Idle::NextRun(_))).count() as u64;
+    let finished =
+        idle.values().filter(|idle| !matches!(idle, IdleState::NextRun(_))).count() as u64;
     match finished.min(empty.unwrap_or(finished)) {
         0 => Reruns::default(),
         tasks => Reruns {
-            summary: Some(count(tasks, "task starts", "tasks start")),
+            summary: Some(pluralize(tasks, "task starts", "tasks start")),
             risks: vec![Risk::OneShotRerun { tasks }],
         },
     }
 }
 
 /// Returns the time for which an update policy monitors each new task.
-pub(super) fn monitor(policy: &Value) -> Duration {
+pub(super) fn monitor_period(policy: &Value) -> Duration {
     let monitor = policy["Monitor"].as_u64().filter(|m| *m > 0).map(Duration::from_nanos);
     monitor.unwrap_or(UpdateConfig::default().monitor)
 }
 
 /// Returns a warning if the service's tasks exit by design and `policy` reacts to that. The engine
 /// counts any exit during the monitor period as a failure (measured on 20.10 to 28.5).
-pub(super) fn early_exit(policy: &Value, service: &Service, store: &Store) -> Option<Risk> {
+pub(super) fn early_exit_risk(policy: &Value, service: &Service, store: &Store) -> Option<Risk> {
     let idle = service.idle_slots(store.tasks_of(&service.id));
-    let exits = idle.values().any(|idle| matches!(idle, Idle::Done | Idle::NextRun(_)));
+    let exits = idle.values().any(|idle| matches!(idle, IdleState::Done | IdleState::NextRun(_)));
     if !exits || policy["MaxFailureRatio"].as_f64().is_some_and(|ratio| ratio >= 1.0) {
         return None;
     }
-    let desired = store.missing(service).desired;
+    let desired = store.service_progress(service).desired;
     let then = match policy["FailureAction"].as_str() {
         Some("rollback") => OnFailure::RollBack,
         Some("continue") => return None,
@@ -100,12 +113,12 @@ pub(super) fn early_exit(policy: &Value, service: &Service, store: &Store) -> Op
         }
         _ => return None,
     };
-    Some(Risk::EarlyExitFailsUpdate { monitor: monitor(policy), then })
+    Some(Risk::EarlyExitFailsUpdate { monitor: monitor_period(policy), on_failure: then })
 }
 
 /// Counts the running tasks that a paused update has not replaced. Any write clears the update
 /// status and restarts the updater, which then replaces them (measured).
-pub(super) fn of_paused_update(service: &Service, store: &Store) -> Option<u64> {
+pub(super) fn count_outdated_in_paused_update(service: &Service, store: &Store) -> Option<u64> {
     let update = service.update.as_ref()?;
     if !matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused) {
         return None;
@@ -114,11 +127,11 @@ pub(super) fn of_paused_update(service: &Service, store: &Store) -> Option<u64> 
 }
 
 /// Counts the running tasks that a paused or running update has not replaced.
-pub(in crate::action::plan) fn of_unfinished_update(
+pub(in crate::action::plan) fn count_outdated_in_unfinished_update(
     service: &Service,
     store: &Store,
 ) -> Option<u64> {
-    service.update.as_ref().filter(|update| update.is_half_way())?;
+    service.update.as_ref().filter(|update| update.is_unfinished())?;
     outdated_tasks(service, store)
 }
 

@@ -5,13 +5,13 @@ use serde_json::Value;
 use super::placement::with_placement_of;
 use crate::{
     action::plan::{Document, change::replicas},
-    cluster::{Mode, Service, Store, Task, stopped_by_scaling, unmet},
-    text::count,
+    cluster::{Mode, Service, Store, Task, stopped_by_scaling, unmet_constraint},
+    text::pluralize,
 };
 
 /// Counts the running tasks that stop without a replacement, because the service scales down or
 /// because a global service no longer matches their nodes.
-pub(super) fn stopped(after: &Value, service: &Service, store: &Store) -> u64 {
+pub(super) fn count_stopped_tasks(after: &Value, service: &Service, store: &Store) -> u64 {
     if let Some(desired) = replicas(after) {
         return stopped_by_scaling(store, &service.id, desired);
     }
@@ -25,38 +25,40 @@ pub(super) fn stopped(after: &Value, service: &Service, store: &Store) -> u64 {
 pub(super) fn is_excluded(task: &Task, updated: &Service, store: &Store) -> bool {
     let node = task.node.as_ref().and_then(|node| store.node(node));
     updated.mode == Mode::Global
-        && node.is_some_and(|node| unmet(&updated.constraints, node).is_some())
+        && node.is_some_and(|node| unmet_constraint(&updated.constraints, node).is_some())
 }
 
 /// Counts the slots of a replicated service that remain and have no running task.
-pub(super) fn empty_slots(
+pub(super) fn count_empty_slots(
     document: &Document,
     after: &Value,
     service: &Service,
     store: &Store,
 ) -> Option<u64> {
     let kept = replicas(&document.spec)?.min(replicas(after)?);
-    Some(kept.saturating_sub(running(service, store) - stopped(after, service, store)))
+    Some(kept.saturating_sub(running(service, store) - count_stopped_tasks(after, service, store)))
 }
 
-/// Summarizes a scale-down that stops `stopped` running tasks.
-pub(super) fn fewer(from: u64, to: u64, stopped: u64) -> String {
-    let removed = count(from - to, "replica is removed", "replicas are removed");
-    match (from - to, stopped) {
+/// Summarizes a scale-down that stops `stopped_tasks` running tasks.
+pub(super) fn scale_down_summary(from: u64, to: u64, stopped_tasks: u64) -> String {
+    let removed = pluralize(from - to, "replica is removed", "replicas are removed");
+    match (from - to, stopped_tasks) {
         (_, 0) => format!("{removed}: no running task stops"),
         (1, _) => format!("1 of {from} replicas stops"),
         (all, n) if n >= all => format!("{all} of {from} replicas stop"),
-        (_, n) => format!("{removed}: {}", count(n, "running task stops", "running tasks stop")),
+        (_, n) => {
+            format!("{removed}: {}", pluralize(n, "running task stops", "running tasks stop"))
+        }
     }
 }
 
 /// Summarizes a scale-up when the nodes have `room` for a total number of tasks.
-pub(in crate::action::plan) fn more(from: u64, to: u64, room: u64) -> String {
+pub(in crate::action::plan) fn scale_up_summary(from: u64, to: u64, room: u64) -> String {
     let starting = room.min(to).saturating_sub(from);
-    let starts = count(starting, "replica starts", "replicas start");
+    let starts = pluralize(starting, "replica starts", "replicas start");
     match (starting, to - from - starting) {
         (_, 0) => starts,
-        (0, all) => count(all, "replica stays pending", "replicas stay pending"),
+        (0, all) => pluralize(all, "replica stays pending", "replicas stay pending"),
         (_, 1) => format!("{starts}, 1 stays pending"),
         (_, rest) => format!("{starts}, {rest} stay pending"),
     }

@@ -11,9 +11,9 @@ use crate::{
     action::plan::{
         Change, Risk,
         document::image_of,
-        rollout::policy::{canary_risks, is_careful},
+        rollout::policy::{canary_risks, is_canary},
     },
-    cluster::{Service, Store, UpdateState, older_than_previous},
+    cluster::{Service, Store, UpdateState, task_predating_previous_spec},
 };
 
 /// The length of `sha256:` plus the 12 digits that Docker shows of a digest.
@@ -50,7 +50,7 @@ pub(super) fn collect(
 }
 
 fn changes_policy(update: SpecUpdate<'_>) -> bool {
-    matches!(update.change, Change::Policy(_) | Change::GoOn(_))
+    matches!(update.change, Change::Policy(_) | Change::PromoteCanary(_))
 }
 
 fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Risk> {
@@ -59,11 +59,11 @@ fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -
     match state {
         UpdateState::Paused | UpdateState::RollbackPaused => Some(Risk::UpdatePaused {
             state,
-            message: store.with_names(&status.message).to_string(),
+            message: store.replace_task_ids(&status.message).to_string(),
         }),
         // A policy change is meant to be applied during a rollout.
         _ if !status.is_running() || changes_policy(update) => None,
-        _ if is_careful(&service.update_config) && !update.replaces_tasks() => {
+        _ if is_canary(&service.update_config) && !update.replaces_tasks() => {
             Some(Risk::CanaryAdvances)
         }
         _ => Some(Risk::UpdateInProgress(state)),
@@ -111,7 +111,7 @@ fn rollback_target(update: SpecUpdate<'_>, service: &Service, store: &Store) -> 
     {
         risks.push(Risk::RollbackKeepsFailingImage { image: image.into(), error });
     }
-    if let Some(task) = older_than_previous(service, store) {
+    if let Some(task) = task_predating_previous_spec(service, store) {
         risks.push(Risk::RollbackTargetNeverRan {
             running: task.image_tag().into(),
             target: image.split_once('@').map_or(image, |(tag, _)| tag).into(),

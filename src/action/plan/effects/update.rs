@@ -7,13 +7,18 @@ use serde_json::Value;
 use super::{
     Prediction,
     placement::{self, with_placement_of},
-    reruns::{self, of_paused_update, of_unfinished_update},
-    scaling::{empty_slots, fewer, is_excluded, more, running, stopped},
+    reruns::{self, count_outdated_in_paused_update, count_outdated_in_unfinished_update},
+    scaling::{
+        count_empty_slots, count_stopped_tasks, is_excluded, running, scale_down_summary,
+        scale_up_summary,
+    },
 };
 use crate::{
     action::plan::{Change, Document, Risk, change::replicas},
-    cluster::{Service, Store, Task, endpoint_of, may_run, template_of, unmet},
-    text::{count, exact},
+    cluster::{
+        Service, Store, Task, endpoint_fingerprint, may_run, template_fingerprint, unmet_constraint,
+    },
+    text::{format_duration_exact, pluralize},
 };
 
 /// The number of nodes that a summary names.
@@ -31,7 +36,7 @@ pub(in crate::action::plan) struct SpecUpdate<'a> {
 
 impl<'a> SpecUpdate<'a> {
     pub(super) fn replaces_tasks(self) -> bool {
-        replaces(self.document, self.after)
+        replaces_tasks(self.document, self.after)
     }
 
     pub(super) fn is_rollback(self) -> bool {
@@ -60,40 +65,43 @@ impl<'a> SpecUpdate<'a> {
     }
 
     /// Counts the running tasks that keep their slots.
-    pub(super) fn surviving(self, service: &Service, store: &Store) -> u64 {
-        running(service, store).saturating_sub(stopped(self.after, service, store))
+    pub(super) fn surviving_tasks(self, service: &Service, store: &Store) -> u64 {
+        running(service, store).saturating_sub(count_stopped_tasks(self.after, service, store))
     }
 
     /// Counts the running tasks that the rollout would replace if every new task could be placed.
     /// Any write also resumes an unfinished update.
-    pub(super) fn outdated(self, service: &Service, store: &Store) -> u64 {
+    pub(super) fn outdated_tasks(self, service: &Service, store: &Store) -> u64 {
         let outdated = if self.replaces_tasks() {
             self.differing_tasks(service, store)
         } else {
-            of_unfinished_update(service, store).unwrap_or(0)
+            count_outdated_in_unfinished_update(service, store).unwrap_or(0)
         };
-        outdated.min(self.surviving(service, store))
+        outdated.min(self.surviving_tasks(service, store))
     }
 
     /// Counts the running tasks that differ from the new spec. After a paused update, some tasks
     /// may already match it.
     fn differing_tasks(self, service: &Service, store: &Store) -> u64 {
-        let template = template_of(self.after);
+        let template = template_fingerprint(self.after);
         let updated = with_placement_of(service, self.after);
         let constraints = &updated.constraints;
         // The template's fingerprint excludes placement, so check the task's node instead.
         let is_well_placed = |task: &Task| {
             let node = task.node.as_ref().and_then(|node| store.node(node));
             task.spec.constraints == *constraints
-                || node.is_some_and(|node| unmet(constraints, node).is_none())
+                || node.is_some_and(|node| unmet_constraint(constraints, node).is_none())
         };
         // A task keeps the ports that it was created with.
-        let endpoint = endpoint_of(&self.after.to_string());
+        let endpoint = endpoint_fingerprint(&self.after.to_string());
         let same_endpoint = self.document.spec["EndpointSpec"] == self.after["EndpointSpec"];
         let only_placement = self.changes_only_placement();
         let has_new_ports = |task: &Task| {
             only_placement
-                || store.memory().endpoint_of(task).map_or(same_endpoint, |own| own == endpoint)
+                || store
+                    .observations()
+                    .endpoint_of(task)
+                    .map_or(same_endpoint, |own| own == endpoint)
         };
         let is_current = |task: &Task| {
             Some(task.spec.template) == template && is_well_placed(task) && has_new_ports(task)
@@ -124,10 +132,13 @@ impl<'a> SpecUpdate<'a> {
 
     pub(super) fn predict(self, service: &Service, store: &Store) -> Prediction {
         let placement = placement::predict(self, service, store);
-        let stops = stopped(self.after, service, store);
-        let replaced = placement.stalled_after.unwrap_or_else(|| self.outdated(service, store));
+        let stops = count_stopped_tasks(self.after, service, store);
+        let replaced =
+            placement.stalled_after.unwrap_or_else(|| self.outdated_tasks(service, store));
         let mut risks: Vec<Risk> = self.scale_to_zero_risk(service, store).into_iter().collect();
-        if let Some(tasks) = of_paused_update(service, store).filter(|_| !self.replaces_tasks()) {
+        if let Some(tasks) =
+            count_outdated_in_paused_update(service, store).filter(|_| !self.replaces_tasks())
+        {
             risks.push(Risk::ResumesPausedUpdate { tasks });
         }
         risks.extend(self.rerun_risks(service, store));
@@ -150,8 +161,8 @@ impl<'a> SpecUpdate<'a> {
 
     fn scale_to_zero_risk(self, service: &Service, store: &Store) -> Option<Risk> {
         let (Some(1..), Some(0)) = self.replicas() else { return None };
-        let missing = store.missing(service);
-        let idle = (running(service, store) == 0 && missing.none()).then_some(missing.rests);
+        let missing = store.service_progress(service);
+        let idle = (running(service, store) == 0 && missing.is_satisfied()).then_some(missing.idle);
         match idle {
             Some(idle) if idle.waiting > 0 => Some(Risk::NextRunCanceled),
             Some(idle) if idle.done > 0 => None,
@@ -162,19 +173,19 @@ impl<'a> SpecUpdate<'a> {
 
     fn rerun_risks(self, service: &Service, store: &Store) -> Vec<Risk> {
         let desired = replicas(self.after);
-        let empty = empty_slots(self.document, self.after, service, store);
+        let empty = count_empty_slots(self.document, self.after, service, store);
         if desired == Some(0) {
             Vec::new()
-        } else if let Some(job) = reruns::of_job(service, desired, store) {
+        } else if let Some(job) = reruns::predict_job_rerun(service, desired, store) {
             job.risks
         } else if self.replaces_tasks() {
-            let mut risks = reruns::of_idle_slots(service, empty, store).risks;
+            let mut risks = reruns::predict_idle_slot_starts(service, empty, store).risks;
             if !self.is_rollback() {
-                risks.extend(reruns::early_exit(self.policy(), service, store));
+                risks.extend(reruns::early_exit_risk(self.policy(), service, store));
             }
             risks
         } else if self.is_rollback() {
-            reruns::of_rollback(service, empty, store).risks
+            reruns::predict_rollback_reruns(service, empty, store).risks
         } else {
             Vec::new()
         }
@@ -182,22 +193,24 @@ impl<'a> SpecUpdate<'a> {
 
     fn summary(self, service: &Service, may_not_finish: bool, store: &Store) -> String {
         let (from, to) = self.replicas();
-        if let Some(summary) = reruns::of_job(service, to, store).and_then(|job| job.summary) {
+        if let Some(summary) =
+            reruns::predict_job_rerun(service, to, store).and_then(|job| job.summary)
+        {
             return summary;
         }
         let up_to = if may_not_finish { "up to " } else { "" };
-        let surviving = self.surviving(service, store);
-        let room = placement::room_after(self, service, store).tasks;
-        let empty = empty_slots(self.document, self.after, service, store)
+        let surviving = self.surviving_tasks(service, store);
+        let room = placement::capacity_after(self, service, store).tasks;
+        let empty = count_empty_slots(self.document, self.after, service, store)
             .map(|empty| empty.min(room.saturating_sub(surviving)));
-        let stops = stopped(self.after, service, store);
+        let stops = count_stopped_tasks(self.after, service, store);
         let mut parts = Vec::new();
         if service.mode.is_global() && stops > 0 {
-            let tasks = count(stops, "running task stops", "running tasks stop");
+            let tasks = pluralize(stops, "running task stops", "running tasks stop");
             parts.push(format!("{tasks} because of the new constraints"));
         }
-        if self.replaces_tasks() || of_unfinished_update(service, store).is_some() {
-            match self.outdated(service, store) {
+        if self.replaces_tasks() || count_outdated_in_unfinished_update(service, store).is_some() {
+            match self.outdated_tasks(service, store) {
                 0 if parts.is_empty() => parts.push("no running task is replaced".to_owned()),
                 0 => {}
                 replaced => {
@@ -206,16 +219,16 @@ impl<'a> SpecUpdate<'a> {
             }
         }
         if self.replaces_tasks() {
-            let starts = reruns::of_idle_slots(service, empty, store).summary;
+            let starts = reruns::predict_idle_slot_starts(service, empty, store).summary;
             parts.extend(starts.map(|starts| format!("{up_to}{starts}")));
         } else if self.is_rollback() {
-            parts.extend(reruns::of_rollback(service, empty, store).summary);
+            parts.extend(reruns::predict_rollback_reruns(service, empty, store).summary);
         }
         match from.zip(to) {
             Some((from, to)) if to < from => {
-                parts.push(fewer(from, to, stops));
+                parts.push(scale_down_summary(from, to, stops));
             }
-            Some((from, to)) if to > from => parts.push(more(from, to, room)),
+            Some((from, to)) if to > from => parts.push(scale_up_summary(from, to, room)),
             _ => {}
         }
         if parts.is_empty() {
@@ -236,13 +249,17 @@ fn rollout(policy: &Value, replaced: u64, running: u64) -> String {
         n => format!("{n} at a time"),
     };
     let delay = Duration::from_nanos(policy["Delay"].as_u64().unwrap_or(0));
-    let delay = if delay.is_zero() { String::new() } else { format!(", {} apart", exact(delay)) };
+    let delay = if delay.is_zero() {
+        String::new()
+    } else {
+        format!(", {} apart", format_duration_exact(delay))
+    };
     let order = setting("Order", "stop-first");
     let stops_all = replaced == running && (parallelism == 0 || parallelism >= replaced);
     let downtime = if order == "stop-first" && stops_all { " (brief downtime)" } else { "" };
     format!(
         "{}, {batch}{delay}, {order}{downtime}; on failure: {}",
-        count(replaced, "running task is replaced", "running tasks are replaced"),
+        pluralize(replaced, "running task is replaced", "running tasks are replaced"),
         setting("FailureAction", "pause"),
     )
 }
@@ -267,6 +284,6 @@ fn current_nodes(service: &Service, store: &Store) -> Option<String> {
 
 /// Returns true if the new spec makes the orchestrator replace tasks. Only the task template and the
 /// endpoint spec do (swarmkit `orchestrator/task.go`).
-pub(in crate::action::plan) fn replaces(document: &Document, after: &Value) -> bool {
+pub(in crate::action::plan) fn replaces_tasks(document: &Document, after: &Value) -> bool {
     ["TaskTemplate", "EndpointSpec"].iter().any(|part| document.spec[part] != after[part])
 }

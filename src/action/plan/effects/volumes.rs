@@ -5,22 +5,22 @@ use std::collections::BTreeSet;
 use super::{
     SpecUpdate,
     cause::Cause,
-    placement::{room_after, with_placement_of},
+    placement::{capacity_after, with_placement_of},
     scaling::running,
 };
 use crate::{
     action::plan::Risk,
-    cluster::{Constraint, Mount, Node, NodeId, Service, Store, Task, may_run, supports},
+    cluster::{Constraint, Mount, Node, NodeId, Service, Store, Task, may_run, supports_platform},
 };
 
 /// Returns a warning if a new task of `service` may find an empty volume where its data used to be.
-pub(super) fn may_move(service: &Service, cause: Cause<'_>, store: &Store) -> Option<Risk> {
+pub(super) fn volume_move_risk(service: &Service, cause: Cause<'_>, store: &Store) -> Option<Risk> {
     if service.mode.is_global() || service.mode.is_job() {
         return None;
     }
     let mut volumes = service.mounts.iter().filter(|m| m.is_local_volume() && !m.read_only);
     let (volume, pin) = match cause {
-        Cause::Eviction(leaving) => (volumes.next().filter(|_| leaving.starts() > 0)?, None),
+        Cause::Eviction(leaving) => (volumes.next().filter(|_| leaving.rescheduled() > 0)?, None),
         Cause::Update(update) => {
             let volume = volumes.find(|volume| stays_mounted(volume, update))?;
             if !replaces_or_revives(update, service, store) {
@@ -29,7 +29,9 @@ pub(super) fn may_move(service: &Service, cause: Cause<'_>, store: &Store) -> Op
             let updated = with_placement_of(service, update.after);
             let candidates: Vec<&Node> = store
                 .nodes()
-                .filter(|node| may_run(&updated, node) && supports(&updated.platforms, node))
+                .filter(|node| {
+                    may_run(&updated, node) && supports_platform(&updated.platforms, node)
+                })
                 .collect();
             let homes = nodes_with_data(service, store);
             // With a template in its name, such as `data{{.Task.Slot}}`, each task has its own volume.
@@ -57,8 +59,8 @@ fn replaces_or_revives(update: SpecUpdate<'_>, service: &Service, store: &Store)
     let (from, to) = update.replicas();
     let revives = running(service, store) == 0 && (update.replaces_tasks() || from == Some(0));
     to != Some(0)
-        && (revives || update.outdated(service, store) > 0)
-        && room_after(update, service, store).tasks > 0
+        && (revives || update.outdated_tasks(service, store) > 0)
+        && capacity_after(update, service, store).tasks > 0
 }
 
 /// Returns the nodes of the running tasks or, if there are none, of the last task that ran.
@@ -69,7 +71,7 @@ fn nodes_with_data<'s>(service: &Service, store: &'s Store) -> BTreeSet<&'s Node
     if !nodes.is_empty() {
         return nodes;
     }
-    let all = store.tasks_of(&service.id).chain(store.memory().removed_tasks(&service.id));
+    let all = store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
     let ran = all.filter(|task| task.container.is_some() && task.state.is_terminal());
     ran.max_by_key(|task| task.created).and_then(node_of).into_iter().collect()
 }

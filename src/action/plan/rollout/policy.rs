@@ -10,47 +10,48 @@ use crate::{
 };
 
 /// The spec field that holds the update policy.
-const POLICY: &str = "UpdateConfig";
+const UPDATE_CONFIG: &str = "UpdateConfig";
 
 /// Returns the update policy of a spec, or null if it has none.
 pub fn update_policy(spec: &Value) -> &Value {
-    &spec[POLICY]
+    &spec[UPDATE_CONFIG]
 }
 
 /// Returns true if a policy replaces one task at a time, monitors each, and rolls back on failure.
-pub fn is_careful(policy: &UpdateConfig) -> bool {
+pub fn is_canary(policy: &UpdateConfig) -> bool {
     policy.parallelism == 1
         && !policy.delay.is_zero()
         && policy.delay == policy.monitor
         && policy.on_failure == FailureAction::Rollback
 }
 
-/// Returns true if a canary policy has replaced the original policy `own`, which may itself be a
+/// Returns true if a canary policy has replaced the original policy `original`, which may itself be a
 /// canary policy with a different delay.
-pub fn replaces_own(now: &UpdateConfig, own: &Value) -> bool {
-    is_careful(now) && own["Delay"].as_u64().map(Duration::from_nanos) != Some(now.delay)
+pub fn overrides_original(current: &UpdateConfig, original: &Value) -> bool {
+    is_canary(current)
+        && original["Delay"].as_u64().map(Duration::from_nanos) != Some(current.delay)
 }
 
-/// Returns true if the update policy of a spec is a canary policy. See [`is_careful`].
-pub fn has_careful_policy(spec: &Value) -> bool {
+/// Returns true if the update policy of a spec is a canary policy. See [`is_canary`].
+pub fn has_canary_policy(spec: &Value) -> bool {
     let policy = update_policy(spec);
     let delay = policy["Delay"].as_u64().map(Duration::from_nanos).filter(|delay| !delay.is_zero());
-    delay.is_some_and(|delay| careful(policy, delay) == *policy)
+    delay.is_some_and(|delay| canary_policy(policy, delay) == *policy)
 }
 
 /// Sets the update policy of a spec, or removes it if `policy` is null.
 pub fn set_policy(spec: &mut Value, policy: &Value) {
     let Some(spec) = spec.as_object_mut() else { return };
     if policy.is_null() {
-        spec.remove(POLICY);
+        spec.remove(UPDATE_CONFIG);
     } else {
-        spec.insert(POLICY.into(), policy.clone());
+        spec.insert(UPDATE_CONFIG.into(), policy.clone());
     }
 }
 
 /// Builds the canary policy, keeping the update order of the original policy.
-pub fn careful(own: &Value, watch: Duration) -> Value {
-    let mut policy = own.as_object().cloned().unwrap_or_default();
+pub fn canary_policy(original: &Value, watch: Duration) -> Value {
+    let mut policy = original.as_object().cloned().unwrap_or_default();
     let watch = u64::try_from(watch.as_nanos()).unwrap_or(u64::MAX);
     for (field, value) in [
         ("Parallelism", json!(1)),
@@ -67,7 +68,7 @@ pub fn careful(own: &Value, watch: Duration) -> Value {
 
 /// Returns the duration of a canary rollout. The engine monitors the last task for one extra period
 /// (measured).
-pub fn lasts(tasks: u64, watch: Duration) -> Duration {
+pub fn canary_duration(tasks: u64, watch: Duration) -> Duration {
     watch.saturating_mul(u32::try_from(tasks.saturating_add(1)).unwrap_or(u32::MAX))
 }
 
@@ -75,8 +76,10 @@ pub fn lasts(tasks: u64, watch: Duration) -> Duration {
 pub fn canary_risks(tasks: u64, watch: Duration) -> Vec<Risk> {
     let schedule = match tasks {
         0 => return Vec::new(),
-        1 => Risk::CanaryHasOneTask { watch },
-        tasks => Risk::CanarySchedule { tasks, watch, total: lasts(tasks, watch) },
+        1 => Risk::CanaryHasOneTask { monitor: watch },
+        tasks => {
+            Risk::CanarySchedule { tasks, monitor: watch, total: canary_duration(tasks, watch) }
+        }
     };
     vec![schedule, Risk::CanaryPolicyStays]
 }

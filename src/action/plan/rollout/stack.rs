@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::policy::lasts;
+use super::policy::canary_duration;
 use crate::{
     action::plan::{StackAction, StackChange, StackObject, StackPlan, StackWarning, WriteTarget},
     cluster::ServiceId,
@@ -13,7 +13,7 @@ use crate::{
 
 /// The update policy to restore on a service after a canary rollout.
 #[derive(Clone, Debug, PartialEq)]
-pub struct OwnPolicy {
+pub struct OriginalPolicy {
     pub service: ServiceId,
     /// The policy, or null for the engine's default.
     pub policy: Value,
@@ -21,27 +21,31 @@ pub struct OwnPolicy {
 
 impl StackPlan {
     /// Returns true if any service in the plan can have a canary rollout.
-    pub fn has_ways(&self) -> bool {
-        self.changes.iter().any(|change| change.own_policy.is_some())
+    pub fn supports_canary(&self) -> bool {
+        self.changes.iter().any(|change| change.original_policy.is_some())
     }
 
     /// Returns the update policies from the Compose files, if a canary rollout overrides them.
-    pub fn own_policies(&self) -> Vec<OwnPolicy> {
-        let careful = self.changes.iter().filter(|_| self.watch().is_some());
-        let own = careful.filter_map(|change| {
+    pub fn original_policies(&self) -> Vec<OriginalPolicy> {
+        let canaries = self.changes.iter().filter(|_| self.monitor().is_some());
+        let policies = canaries.filter_map(|change| {
             let WriteTarget::Existing { id, .. } = &change.write.target else { return None };
-            Some(OwnPolicy { service: id.as_str().into(), policy: change.own_policy.clone()? })
+            Some(OriginalPolicy {
+                service: id.as_str().into(),
+                policy: change.original_policy.clone()?,
+            })
         });
-        own.collect()
+        policies.collect()
     }
 
     /// Returns the notes that explain how the canary rollout of the stack behaves.
-    pub(in crate::action::plan) fn rollout_remarks(&self, watch: Duration) -> Vec<StackWarning> {
-        if !self.has_ways() {
+    pub(in crate::action::plan) fn canary_notes(&self, watch: Duration) -> Vec<StackWarning> {
+        if !self.supports_canary() {
             return vec![StackWarning::NoCanary];
         }
-        let tasks = self.changes.iter().filter(|c| c.own_policy.is_some()).map(|c| c.tasks);
-        let total = lasts(tasks.max().unwrap_or_default(), watch);
+        let tasks =
+            self.changes.iter().filter(|c| c.original_policy.is_some()).map(|c| c.desired_tasks);
+        let total = canary_duration(tasks.max().unwrap_or_default(), watch);
         let mut warnings = vec![
             StackWarning::CanaryContinues { watch, total },
             StackWarning::CanaryRollsBackAlone,

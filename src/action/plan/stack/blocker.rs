@@ -33,15 +33,17 @@ impl fmt::Display for Blocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Vanished { kind } => {
-                write!(f, "a {} was removed during planning. Plan again", kind.word())
+                write!(f, "a {} was removed during planning. Plan again", kind.as_str())
             }
             Self::ConfigChanged { name } => write!(f, "config {name} has changed"),
-            Self::Rejected { kind, name, reason } => write!(f, "{} {name}: {reason}", kind.word()),
+            Self::Rejected { kind, name, reason } => {
+                write!(f, "{} {name}: {reason}", kind.as_str())
+            }
             Self::MissingReference { service, reference } => {
                 write!(f, "service {service}: {reference}")
             }
             Self::NameTaken { kind, name, stack } => {
-                write!(f, "{} {name} already exists ", kind.word())?;
+                write!(f, "{} {name} already exists ", kind.as_str())?;
                 match stack {
                     Some(stack) => write!(f, "in stack {stack}")?,
                     None => write!(f, "outside any stack")?,
@@ -116,7 +118,7 @@ pub(super) fn names_taken(
         .map(|service| taken(StackObject::Service, &service.name, service.stack.as_deref()));
     let networks = recording.foreign_networks.iter();
     let networks = networks.filter(|network| new.contains(&(StackObject::Network, &network.name)));
-    let networks = networks.map(|network| match network.is_of_swarm {
+    let networks = networks.map(|network| match network.is_swarm_scoped {
         true => taken(StackObject::Network, &network.name, network.stack.as_deref()),
         false => Blocker::LocalNetworkExists { name: network.name.clone() },
     });

@@ -13,12 +13,14 @@ use super::{
     Credentials, Recording, StackAction, StackObject, StackPlan, StackWarning, WriteTarget,
 };
 use crate::{
-    action::plan::{Document, effects::reruns::of_unfinished_update},
-    cluster::{Idle, RestartCondition, Service, Store, meaning_of, rests, same_spec},
+    action::plan::{Document, effects::reruns::count_outdated_in_unfinished_update},
+    cluster::{
+        IdleState, RestartCondition, Service, Store, classify_idle_slots, normalize_spec, same_spec,
+    },
 };
 
 /// The number of PBKDF2 rounds, which make it expensive to guess a password from a fingerprint.
-const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("the round count is nonzero");
+const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("the round count is nonzero");
 
 impl Credentials {
     /// Returns true if the user is not logged in. The CLI then sends a header without a secret.
@@ -52,14 +54,14 @@ impl CredentialHasher {
         let key = self.keys.entry(credentials.to_owned()).or_insert_with(|| {
             let (salt, mut key) = (self.salt.as_bytes(), [0; 32]);
             let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
-            pbkdf2::derive(algorithm, ROUNDS, salt, credentials.as_bytes(), &mut key);
+            pbkdf2::derive(algorithm, PBKDF2_ROUNDS, salt, credentials.as_bytes(), &mut key);
             hmac::Key::new(hmac::HMAC_SHA256, &key)
         });
         let (spec, previous) = (&service.spec, service.previous.as_ref().unwrap_or(&Value::Null));
         // The version also changes while an update progresses, so use it only if the specs can't
         // reveal another write.
         let version = if same_spec(spec, previous) { service.version } else { 0 };
-        let state = format!("{version} {} {}", meaning_of(spec), meaning_of(previous));
+        let state = format!("{version} {} {}", normalize_spec(spec), normalize_spec(previous));
         URL_SAFE_NO_PAD.encode(hmac::sign(key, state.as_bytes()))
     }
 }
@@ -67,12 +69,13 @@ impl CredentialHasher {
 impl Recording {
     /// Marks the services whose credentials need no refresh, because their stored fingerprint still
     /// matches. `sent` maps service IDs to fingerprints.
-    pub fn note_sent_credentials(&mut self, swarm: &str, sent: &BTreeMap<String, String>) {
+    pub fn mark_current_credentials(&mut self, swarm: &str, sent: &BTreeMap<String, String>) {
         let mut hasher = CredentialHasher::new(swarm);
         let current = self.writes.iter().filter_map(|write| {
             let WriteTarget::Existing { id, .. } = &write.target else { return None };
             let (credentials, sent) = (write.credentials.as_ref()?, sent.get(id)?);
-            let service = Document::read(self.read.by_id(StackObject::Service, id)?).ok()?;
+            let service =
+                Document::from_service(self.known_objects.by_id(StackObject::Service, id)?).ok()?;
             (hasher.fingerprint(&credentials.0, &service) == *sent).then(|| id.clone())
         });
         self.current_credentials = current.collect();
@@ -84,16 +87,18 @@ pub(super) fn plan_refresh(plan: &mut StackPlan, recording: &Recording, store: &
     let (mut refreshed, mut skipped) = (Vec::new(), Vec::new());
     for change in &mut plan.changes {
         let WriteTarget::Existing { id, .. } = &change.write.target else { continue };
-        let is_due = change.kind == StackObject::Service
+        let needs_refresh = change.kind == StackObject::Service
             && change.action == StackAction::Unchanged
             && change.write.credentials.as_ref().is_some_and(|sent| !sent.is_anonymous())
             && !recording.current_credentials.contains(id);
-        let Some(service) = store.service(&id.as_str().into()).filter(|_| is_due) else { continue };
+        let Some(service) = store.service(&id.as_str().into()).filter(|_| needs_refresh) else {
+            continue;
+        };
         if would_run_again(service, store) {
             skipped.push(change.name.clone());
             continue;
         }
-        if let Some(tasks) = of_unfinished_update(service, store) {
+        if let Some(tasks) = count_outdated_in_unfinished_update(service, store) {
             change.restarts = Some(tasks);
             change.warnings.push(StackWarning::RefreshResumesUpdate { tasks });
         }
@@ -113,6 +118,8 @@ pub(super) fn plan_refresh(plan: &mut StackPlan, recording: &Recording, store: &
 /// A server that ran out of restart attempts does not count. Expired credentials may be the cause.
 fn would_run_again(service: &Service, store: &Store) -> bool {
     let runs_once = service.restart.condition == RestartCondition::None;
-    let is_finished = |idle: &Idle| runs_once || matches!(idle, Idle::Done | Idle::NextRun(_));
-    service.mode.is_job() || rests(store.tasks_of(&service.id)).values().any(is_finished)
+    let is_finished =
+        |idle: &IdleState| runs_once || matches!(idle, IdleState::Done | IdleState::NextRun(_));
+    service.mode.is_job()
+        || classify_idle_slots(store.tasks_of(&service.id)).values().any(is_finished)
 }

@@ -3,40 +3,41 @@
 use serde_json::Value;
 
 /// Describes each difference between the definition of a network and the existing network.
-pub(super) fn differences(wanted: &Value, there: &Value) -> Vec<String> {
-    let mut said = Vec::new();
-    for (field, word) in
+pub(super) fn differences(definition: &Value, existing: &Value) -> Vec<String> {
+    let mut changes = Vec::new();
+    for (field, label) in
         [("Attachable", "attachable"), ("Internal", "internal"), ("EnableIPv6", "IPv6")]
     {
-        let (want, has) = (wanted[field].as_bool(), there[field].as_bool().unwrap_or_default());
-        if want.unwrap_or_default() != has {
-            let yes = |is: bool| if is { "yes" } else { "no" };
-            said.push(format!("{word} {} → {}", yes(has), yes(!has)));
+        let (desired, actual) =
+            (definition[field].as_bool(), existing[field].as_bool().unwrap_or_default());
+        if desired.unwrap_or_default() != actual {
+            let yes_no = |enabled: bool| if enabled { "yes" } else { "no" };
+            changes.push(format!("{label} {} → {}", yes_no(actual), yes_no(!actual)));
         }
     }
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let (want, has) = (text(&wanted["Driver"]), text(&there["Driver"]));
-    if !want.is_empty() && want != has {
-        said.push(format!("driver {has} → {want}"));
+    let (desired, actual) = (text(&definition["Driver"]), text(&existing["Driver"]));
+    if !desired.is_empty() && desired != actual {
+        changes.push(format!("driver {actual} → {desired}"));
     }
-    for (field, word) in [("Options", "option"), ("Labels", "label")] {
-        for (key, value) in wanted[field].as_object().into_iter().flatten() {
-            let has = &there[field][key];
-            if has != value {
-                let has = has.as_str().unwrap_or("none");
-                said.push(format!("{word} {key} {has} → {}", text(value)));
+    for (field, label) in [("Options", "option"), ("Labels", "label")] {
+        for (key, value) in definition[field].as_object().into_iter().flatten() {
+            let actual = &existing[field][key];
+            if actual != value {
+                let actual = actual.as_str().unwrap_or("none");
+                changes.push(format!("{label} {key} {actual} → {}", text(value)));
             }
         }
     }
     let subnets = |network: &Value| -> Vec<String> {
         let config = network["IPAM"]["Config"].as_array().into_iter().flatten();
-        config.map(|one| text(&one["Subnet"])).filter(|subnet| !subnet.is_empty()).collect()
+        config.map(|pool| text(&pool["Subnet"])).filter(|subnet| !subnet.is_empty()).collect()
     };
-    let (want, has) = (subnets(wanted), subnets(there));
-    if !want.is_empty() && want != has {
-        said.push(format!("subnet {} → {}", has.join(", "), want.join(", ")));
+    let (desired, actual) = (subnets(definition), subnets(existing));
+    if !desired.is_empty() && desired != actual {
+        changes.push(format!("subnet {} → {}", actual.join(", "), desired.join(", ")));
     }
-    said
+    changes
 }
 
 #[cfg(test)]
@@ -48,9 +49,9 @@ mod tests {
     #[test]
     fn options_and_subnets_are_compared_only_if_defined() {
         let network = |mtu, subnet| json!({ "Options": { "mtu": mtu }, "IPAM": { "Config": [{ "Subnet": subnet }] } });
-        let there = network("1500", "10.0.1.0/24");
-        let said = differences(&network("1400", "10.0.2.0/24"), &there);
-        assert_eq!(said, ["option mtu 1500 → 1400", "subnet 10.0.1.0/24 → 10.0.2.0/24"]);
-        assert!(differences(&json!({}), &there).is_empty());
+        let existing = network("1500", "10.0.1.0/24");
+        let changes = differences(&network("1400", "10.0.2.0/24"), &existing);
+        assert_eq!(changes, ["option mtu 1500 → 1400", "subnet 10.0.1.0/24 → 10.0.2.0/24"]);
+        assert!(differences(&json!({}), &existing).is_empty());
     }
 }

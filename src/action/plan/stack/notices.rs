@@ -11,16 +11,16 @@ impl StackPlan {
     pub fn notices(&self) -> Vec<(Severity, String)> {
         let (unchanged, changed): (Vec<&StackChange>, Vec<&StackChange>) =
             self.changes.iter().partition(|change| change.action == StackAction::Unchanged);
-        let mut notices = grouped(&changed);
+        let mut notices = group_warnings(&changed);
         notices.extend(self.warnings.iter().map(|w| (w.severity(), w.to_string())));
-        notices.extend(grouped(&unchanged));
+        notices.extend(group_warnings(&unchanged));
         notices.extend(self.images.iter().map(|text| (Severity::Note, text.clone())));
         notices.sort_by_key(|(severity, _)| Reverse(*severity));
         notices
     }
 }
 
-fn grouped(changes: &[&StackChange]) -> Vec<(Severity, String)> {
+fn group_warnings(changes: &[&StackChange]) -> Vec<(Severity, String)> {
     let mut groups: Vec<(&StackWarning, Vec<&str>)> = Vec::new();
     for change in changes {
         for warning in &change.warnings {

@@ -11,13 +11,13 @@ pub enum StackObject {
 
 impl StackObject {
     /// All kinds, in the order in which they are written.
-    pub const ALL: [Self; 4] = [Self::Network, Self::Secret, Self::Config, Self::Service];
+    pub const CREATE_ORDER: [Self; 4] = [Self::Network, Self::Secret, Self::Config, Self::Service];
 
     /// All kinds, in the order in which they are removed.
-    pub const REMOVED: [Self; 4] = [Self::Service, Self::Secret, Self::Config, Self::Network];
+    pub const REMOVE_ORDER: [Self; 4] = [Self::Service, Self::Secret, Self::Config, Self::Network];
 
     /// Returns the singular name of the kind, such as `network`.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Network => "network",
             Self::Secret => "secret",
@@ -36,8 +36,8 @@ impl StackObject {
         }
     }
 
-    /// Returns the kind whose API paths start with the segment `part`.
-    pub fn of_path(part: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.path() == part)
+    /// Returns the kind whose API paths start with the segment `segment`.
+    pub fn from_path(segment: &str) -> Option<Self> {
+        Self::CREATE_ORDER.into_iter().find(|kind| kind.path() == segment)
     }
 }

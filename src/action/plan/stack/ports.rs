@@ -15,27 +15,27 @@ use crate::{
 
 /// A port that a service publishes on the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Published {
+struct PublishedPort {
     number: u64,
     protocol: String,
     is_host: bool,
 }
 
-impl Published {
+impl PublishedPort {
     /// Returns true if two services can't publish both ports. Two host-mode ports don't conflict,
     /// because the scheduler places their tasks on different nodes.
-    fn excludes(&self, other: &Self) -> bool {
+    fn conflicts_with(&self, other: &Self) -> bool {
         self.number == other.number
             && self.protocol == other.protocol
             && !(self.is_host && other.is_host)
     }
 }
 
-fn published(spec: &Value) -> Vec<Published> {
+fn published_ports(spec: &Value) -> Vec<PublishedPort> {
     let ports = spec["EndpointSpec"]["Ports"].as_array().into_iter().flatten();
     let ports = ports.filter_map(|port| {
         let protocol = port["Protocol"].as_str().filter(|word| !word.is_empty()).unwrap_or("tcp");
-        Some(Published {
+        Some(PublishedPort {
             number: port["PublishedPort"].as_u64().filter(|number| *number > 0)?,
             protocol: protocol.to_owned(),
             is_host: port["PublishMode"] == "host",
@@ -45,79 +45,87 @@ fn published(spec: &Value) -> Vec<Published> {
 }
 
 /// Returns the ports that `after` publishes and `before` does not.
-fn wanted(before: &Value, after: &Value) -> Vec<Published> {
-    let before = published(before);
-    published(after).into_iter().filter(|port| !before.contains(port)).collect()
+fn added_ports(before: &Value, after: &Value) -> Vec<PublishedPort> {
+    let before = published_ports(before);
+    published_ports(after).into_iter().filter(|port| !before.contains(port)).collect()
 }
 
 /// Returns true if `change` releases a port that conflicts with `port`.
-fn frees(change: &StackChange, port: &Published) -> bool {
-    let has = |spec: &Value| published(spec).iter().any(|one| one.excludes(port));
-    has(&change.before) && !has(&change.after)
+fn releases_port(change: &StackChange, port: &PublishedPort) -> bool {
+    let holds_port =
+        |spec: &Value| published_ports(spec).iter().any(|existing| existing.conflicts_with(port));
+    holds_port(&change.before) && !holds_port(&change.after)
 }
 
 /// Moves each service that releases a port ahead of the service that takes the port over. All other
 /// changes keep their order.
 pub(super) fn ordered(changes: Vec<StackChange>) -> Vec<StackChange> {
-    let mut left: Vec<Option<StackChange>> = changes.into_iter().map(Some).collect();
-    let mut ordered = Vec::with_capacity(left.len());
-    for at in 0..left.len() {
-        place(at, &mut left, &mut ordered);
+    let mut remaining: Vec<Option<StackChange>> = changes.into_iter().map(Some).collect();
+    let mut ordered = Vec::with_capacity(remaining.len());
+    for index in 0..remaining.len() {
+        push_in_order(index, &mut remaining, &mut ordered);
     }
     ordered
 }
 
-fn place(at: usize, left: &mut [Option<StackChange>], ordered: &mut Vec<StackChange>) {
-    let Some(change) = left[at].take() else { return };
+fn push_in_order(
+    index: usize,
+    remaining: &mut [Option<StackChange>],
+    ordered: &mut Vec<StackChange>,
+) {
+    let Some(change) = remaining[index].take() else { return };
     let ports = if change.kind == StackObject::Service {
-        wanted(&change.before, &change.after)
+        added_ports(&change.before, &change.after)
     } else {
         Vec::new()
     };
     for port in ports {
-        for giver in 0..left.len() {
-            let Some(other) = left[giver].as_mut().filter(|other| frees(other, &port)) else {
+        for holder_index in 0..remaining.len() {
+            let Some(other) =
+                remaining[holder_index].as_mut().filter(|other| releases_port(other, &port))
+            else {
                 continue;
             };
             if other.action == StackAction::Remove {
                 let (successor, port) = (change.name.clone(), port.number);
                 other.warnings.push(StackWarning::RemovedForPort { successor, port });
             }
-            place(giver, left, ordered);
+            push_in_order(holder_index, remaining, ordered);
         }
     }
     ordered.push(change);
 }
 
 /// The published ports of each service, by service name.
-type HeldPorts<'s> = BTreeMap<&'s str, Vec<Published>>;
+type HeldPorts<'s> = BTreeMap<&'s str, Vec<PublishedPort>>;
 
 fn held(store: &Store) -> HeldPorts<'_> {
     let ports = |service: &Service| {
-        let ports = service.ports.iter().filter(|port| port.published > 0).map(|port| Published {
-            number: port.published.into(),
-            protocol: port.protocol.to_string(),
-            is_host: port.mode == PublishMode::Host,
-        });
+        let ports =
+            service.ports.iter().filter(|port| port.published > 0).map(|port| PublishedPort {
+                number: port.published.into(),
+                protocol: port.protocol.to_string(),
+                is_host: port.mode == PublishMode::Host,
+            });
         ports.collect()
     };
     store.services().map(|service| (&*service.name, ports(service))).collect()
 }
 
 /// Returns the requested ports that other services publish, each with the name of that service.
-fn conflicts(name: &str, wanted: &[Published], held: &HeldPorts<'_>) -> Vec<(u64, String)> {
-    let conflict = |port: &Published| {
-        let is_holder = |(other, ports): &(&&str, &Vec<Published>)| {
-            **other != name && ports.iter().any(|one| one.excludes(port))
+fn conflicts(name: &str, requested: &[PublishedPort], held: &HeldPorts<'_>) -> Vec<(u64, String)> {
+    let conflict = |port: &PublishedPort| {
+        let is_holder = |(other, ports): &(&&str, &Vec<PublishedPort>)| {
+            **other != name && ports.iter().any(|existing| existing.conflicts_with(port))
         };
         let (holder, _) = held.iter().find(is_holder)?;
         Some((port.number, (*holder).to_owned()))
     };
-    wanted.iter().filter_map(conflict).collect()
+    requested.iter().filter_map(conflict).collect()
 }
 
 /// Returns a blocker for each port that is still in use when the service that needs it is written.
-pub(super) fn taken(changes: &[StackChange], store: &Store) -> Vec<Blocker> {
+pub(super) fn conflict_blockers(changes: &[StackChange], store: &Store) -> Vec<Blocker> {
     let mut held = held(store);
     let mut blockers = Vec::new();
     let written = changes.iter().filter(|change| {
@@ -125,13 +133,13 @@ pub(super) fn taken(changes: &[StackChange], store: &Store) -> Vec<Blocker> {
     });
     for change in written {
         let name = &change.name;
-        let conflicts = conflicts(name, &wanted(&change.before, &change.after), &held);
+        let conflicts = conflicts(name, &added_ports(&change.before, &change.after), &held);
         blockers.extend(conflicts.into_iter().map(|(port, holder)| Blocker::PortTaken {
             service: name.clone(),
             port,
             holder,
         }));
-        held.insert(name, published(&change.after));
+        held.insert(name, published_ports(&change.after));
     }
     blockers
 }
@@ -144,19 +152,19 @@ pub(super) fn taken(changes: &[StackChange], store: &Store) -> Vec<Blocker> {
 ///
 /// # Errors
 /// Returns a message that lists the ports that other services publish.
-pub(in crate::action::plan) fn ports_are_free(
+pub(in crate::action::plan) fn check_ports_available(
     document: &Document,
     together: &[Document],
     after: &Value,
     store: &Store,
 ) -> Result<(), String> {
-    let wanted = wanted(&document.spec, after);
-    if wanted.is_empty() {
+    let requested = added_ports(&document.spec, after);
+    if requested.is_empty() {
         return Ok(());
     }
     let mut held = held(store);
     held.retain(|name, _| together.iter().all(|other| other.name != *name));
-    let conflicts = conflicts(&document.name, &wanted, &held).into_iter();
+    let conflicts = conflicts(&document.name, &requested, &held).into_iter();
     let conflicts: Vec<String> = conflicts
         .map(|(port, holder)| format!("port {port} is already published by {holder}"))
         .collect();

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{StackObject, StackWarning};
 use crate::{
     cluster::{NodeId, STACK_LABEL, ServiceId},
-    text::quote,
+    text::shell_quote,
 };
 
 /// Registry credentials as the CLI sends them to the engine. They are never displayed.
@@ -57,23 +57,26 @@ pub struct KnownObjects {
 
 impl KnownObjects {
     /// Adds an object, replacing any earlier copy with the same ID.
-    pub fn note(&mut self, kind: StackObject, object: Value) {
+    pub fn insert(&mut self, kind: StackObject, object: Value) {
         let id = id_of(&object).to_owned();
-        self.objects.retain(|(of, old)| *of != kind || id_of(old) != id);
+        self.objects.retain(|(other_kind, old)| *other_kind != kind || id_of(old) != id);
         self.objects.push((kind, object));
     }
 
     /// Returns all objects of the given kind.
-    pub fn of(&self, kind: StackObject) -> impl Iterator<Item = &Value> {
-        self.objects.iter().filter(move |(of, _)| *of == kind).map(|(_, object)| object)
+    pub fn of_kind(&self, kind: StackObject) -> impl Iterator<Item = &Value> {
+        self.objects
+            .iter()
+            .filter(move |(other_kind, _)| *other_kind == kind)
+            .map(|(_, object)| object)
     }
 
     pub fn by_id(&self, kind: StackObject, id: &str) -> Option<&Value> {
-        self.of(kind).find(|object| id_of(object) == id)
+        self.of_kind(kind).find(|object| id_of(object) == id)
     }
 
     pub fn by_name(&self, kind: StackObject, name: &str) -> Option<&Value> {
-        self.of(kind).find(|object| name_of(object) == name)
+        self.of_kind(kind).find(|object| name_of(object) == name)
     }
 }
 
@@ -92,7 +95,7 @@ pub fn name_of(object: &Value) -> &str {
 pub struct NodeImages {
     pub node: NodeId,
     /// The tags and digests of the images, such as `api:2` and `sha256:…`.
-    pub marks: HashSet<String>,
+    pub references: HashSet<String>,
 }
 
 /// A network outside the stack that has the same name as a network that the deploy creates.
@@ -102,7 +105,7 @@ pub struct ForeignNetwork {
     /// The stack that owns the network, if any.
     pub stack: Option<String>,
     /// Whether the network has Swarm scope, as opposed to being local to the manager.
-    pub is_of_swarm: bool,
+    pub is_swarm_scoped: bool,
 }
 
 /// Everything that was recorded for one deploy.
@@ -115,7 +118,7 @@ pub struct Recording {
     /// because it sends no request for an existing network.
     pub writes: Vec<RecordedWrite>,
     /// The objects that the CLI read.
-    pub read: KnownObjects,
+    pub known_objects: KnownObjects,
     /// Networks outside the stack whose names conflict with new networks.
     pub foreign_networks: Vec<ForeignNetwork>,
     /// The images whose digest could not be resolved, each with the reason.
@@ -129,7 +132,7 @@ pub struct Recording {
     pub command: String,
     /// Whether this restores earlier specs. Those came from the engine, so they are written
     /// unmodified. Services that are not included are left alone without a warning.
-    pub is_way_back: bool,
+    pub is_rollback: bool,
     /// The services that the deploy being undone wrote, each with its version before that deploy.
     ///
     /// This is `None` if no deploy is undone, or if services are recreated. A recreated service has
@@ -144,12 +147,12 @@ pub struct Recording {
 impl Recording {
     /// Returns the IDs of the stack's networks if the stack has no services. The networks of a
     /// removed stack remain until its last task has stopped.
-    pub fn networks_alone(&self) -> Vec<String> {
+    pub fn leftover_networks(&self) -> Vec<String> {
         let is_own = |object: &&Value| object["Labels"][STACK_LABEL].as_str() == Some(&self.stack);
-        match self.read.of(StackObject::Service).next() {
+        match self.known_objects.of_kind(StackObject::Service).next() {
             Some(_) => Vec::new(),
             None => {
-                let own = self.read.of(StackObject::Network).filter(is_own);
+                let own = self.known_objects.of_kind(StackObject::Network).filter(is_own);
                 own.map(|network| id_of(network).to_owned()).collect()
             }
         }
@@ -157,18 +160,18 @@ impl Recording {
 
     /// Returns the names of the networks that the deploy creates.
     pub fn new_networks(&self) -> Vec<String> {
-        let made = self.writes.iter().filter(|write| {
+        let created = self.writes.iter().filter(|write| {
             write.kind == StackObject::Network && matches!(write.target, WriteTarget::New(_))
         });
-        let names = made.map(|write| name_of(&write.body));
-        let is_new = |name: &&str| self.read.by_name(StackObject::Network, name).is_none();
+        let names = created.map(|write| name_of(&write.body));
+        let is_new = |name: &&str| self.known_objects.by_name(StackObject::Network, name).is_none();
         names.filter(is_new).map(str::to_owned).collect()
     }
 
     /// Builds the writes that `docker stack rm` would send for a stack with these objects.
-    pub fn removal(stack: &str, read: KnownObjects) -> Self {
-        let all = StackObject::REMOVED.into_iter().flat_map(|kind| {
-            let ids = read.of(kind).map(|object| id_of(object).to_owned());
+    pub fn removal(stack: &str, known_objects: KnownObjects) -> Self {
+        let all = StackObject::REMOVE_ORDER.into_iter().flat_map(|kind| {
+            let ids = known_objects.of_kind(kind).map(|object| id_of(object).to_owned());
             ids.map(move |id| RecordedWrite {
                 kind,
                 target: WriteTarget::Removed(id),
@@ -178,17 +181,24 @@ impl Recording {
             .collect::<Vec<_>>()
         });
         let writes = all.collect();
-        let command = format!("docker stack rm {}", quote(stack));
-        let volumes = volumes(&read);
+        let command = format!("docker stack rm {}", shell_quote(stack));
+        let volumes = volumes(&known_objects);
         let warning = (!volumes.is_empty()).then_some(StackWarning::VolumesRemain(volumes));
         let warnings = Vec::from_iter(warning);
-        Self { stack: stack.to_owned(), writes, read, warnings, command, ..Self::default() }
+        Self {
+            stack: stack.to_owned(),
+            writes,
+            known_objects,
+            warnings,
+            command,
+            ..Self::default()
+        }
     }
 }
 
 /// Returns the sorted names of the volumes that the services mount.
-fn volumes(read: &KnownObjects) -> Vec<String> {
-    let mounts = read.of(StackObject::Service).filter_map(|service| {
+fn volumes(objects: &KnownObjects) -> Vec<String> {
+    let mounts = objects.of_kind(StackObject::Service).filter_map(|service| {
         service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array()
     });
     let volumes = mounts.flatten().filter(|mount| mount["Type"] == "volume");

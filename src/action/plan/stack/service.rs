@@ -4,27 +4,27 @@ use serde_json::{Value, json};
 
 use super::{
     RecordedWrite, Recording, StackAction, StackChange, StackObject, StackWarning, WriteTarget,
-    id_of, made, name_of,
+    id_of, name_of, new_service,
 };
 use crate::{
     action::plan::{
         Change, Document, Risk,
-        document::set,
+        document::set_field,
         effects::{
             self, SpecUpdate,
-            placement::{NewPlacement, of_new},
-            reruns::of_unfinished_update,
-            scaling::more,
+            placement::{NewPlacement, predict_new_service},
+            reruns::count_outdated_in_unfinished_update,
+            scaling::scale_up_summary,
         },
-        rollout::{deployed_carefully, policy::update_policy},
+        rollout::{policy::update_policy, with_canary_policy},
     },
     cluster::{IMAGE_LABEL, Store, changes, differences},
-    text::count,
+    text::pluralize,
 };
 
 /// Plans the change to a service. Returns `None` if an existing service is missing from the
 /// recording or can't be decoded.
-pub(super) fn of_service(
+pub(super) fn plan_service(
     write: &RecordedWrite,
     recording: &Recording,
     store: &Store,
@@ -33,50 +33,50 @@ pub(super) fn of_service(
     let (id, version) = match &write.target {
         WriteTarget::New(_) => {
             let mut body = write.body.clone();
-            with_ids(&mut body, recording);
+            resolve_network_ids(&mut body, recording);
             let mut change = StackChange::new(write, name_of(&write.body), Value::Null, body);
-            change.touches = predict_start(&mut change, "", recording, store);
+            change.task_summary = predict_start(&mut change, "", recording, store);
             change.restarts = Some(0);
-            change.words = made::words(&write.body);
+            change.descriptions = new_service::describe(&write.body);
             return Some(change);
         }
         WriteTarget::Existing { id, version } => (id, *version),
         WriteTarget::Removed(id) => {
-            removed = recording.read.by_id(write.kind, id)?;
+            removed = recording.known_objects.by_id(write.kind, id)?;
             let before = removed["Spec"].clone();
             let mut change = StackChange::new(write, name_of(removed), before, Value::Null);
             let running = store.tally(&id.as_str().into()).running;
             change.restarts = Some(running);
-            change.touches = stops(running);
+            change.task_summary = describe_stopped_tasks(running);
             change.is_dangerous = true;
             return Some(change);
         }
     };
-    let there = recording.read.by_id(write.kind, id)?;
-    let before = there["Spec"].clone();
-    let mut sent = write.body.clone();
-    with_ids(&mut sent, recording);
-    let kept = keep_digest(&mut sent, &before, recording);
-    if !recording.is_way_back {
-        keep_platforms(&mut sent, &before);
+    let existing = recording.known_objects.by_id(write.kind, id)?;
+    let before = existing["Spec"].clone();
+    let mut submitted = write.body.clone();
+    resolve_network_ids(&mut submitted, recording);
+    let digest_warning = keep_digest(&mut submitted, &before, recording);
+    if !recording.is_rollback {
+        keep_platforms(&mut submitted, &before);
     }
-    let document = Document { version, ..Document::read(there).ok()? };
-    let mut after = recording.noted(&sent, &before);
-    let has_other_mode = mode_of(&before) != mode_of(&after);
-    let own_policy = update_policy(&after).clone();
-    let careful = deployed_carefully(&document, &after, recording.watch.unwrap_or_default());
-    let can_be_careful = careful.is_ok() && !has_other_mode;
-    let mut words = None;
-    if let (Ok(careful), Some(_), false) = (&careful, recording.watch, has_other_mode) {
+    let document = Document { version, ..Document::from_service(existing).ok()? };
+    let mut after = recording.normalize_spec(&submitted, &before);
+    let changes_mode = mode_of(&before) != mode_of(&after);
+    let original_policy = update_policy(&after).clone();
+    let canary_spec = with_canary_policy(&document, &after, recording.watch.unwrap_or_default());
+    let supports_canary = canary_spec.is_ok() && !changes_mode;
+    let mut descriptions = None;
+    if let (Ok(canary_spec), Some(_), false) = (&canary_spec, recording.watch, changes_mode) {
         // Leave the canary policy out of the differences. It is the same for every service, and the
         // task summary already describes it.
-        words = Some(differences(&before, &after));
-        after = careful.clone();
+        descriptions = Some(differences(&before, &after));
+        after = canary_spec.clone();
     }
-    let mut change = StackChange::new(write, name_of(there), before, after);
-    change.words = words.unwrap_or(change.words);
-    change.own_policy = can_be_careful.then_some(own_policy);
-    change.warnings.extend(kept);
+    let mut change = StackChange::new(write, name_of(existing), before, after);
+    change.descriptions = descriptions.unwrap_or(change.descriptions);
+    change.original_policy = supports_canary.then_some(original_policy);
+    change.warnings.extend(digest_warning);
     if change.action == StackAction::Unchanged {
         if mode_of(&change.after).ends_with("-job") {
             change.warnings.push(StackWarning::UnchangedJob);
@@ -85,8 +85,8 @@ pub(super) fn of_service(
             && !store.is_converged(service)
         {
             change.is_unconverged = true;
-            let missing = store.missing(service);
-            change.warnings.push(match missing.none() {
+            let missing = store.service_progress(service);
+            change.warnings.push(match missing.is_satisfied() {
                 true => StackWarning::UpdateInProgress,
                 false => StackWarning::TasksMissing {
                     running: missing.running,
@@ -96,55 +96,62 @@ pub(super) fn of_service(
         }
         return Some(change);
     }
-    if has_other_mode {
+    if changes_mode {
         change.action = StackAction::Replace;
         change.is_dangerous = true;
         let running = store.tally(&id.as_str().into()).running;
         change.restarts = Some(running);
         let starts = predict_start(&mut change, id, recording, store);
-        change.touches = format!("{}, and {starts}", stops(running));
+        change.task_summary = format!("{}, and {starts}", describe_stopped_tasks(running));
         let (from, to) = (mode_of(&change.before), mode_of(&change.after));
         change.warnings.push(StackWarning::ModeChange { from, to });
         return Some(change);
     }
-    let purpose = match recording.restores_policies {
-        true => Change::GoOn(Box::default()),
+    let change_kind = match recording.restores_policies {
+        true => Change::PromoteCanary(Box::default()),
         false => Change::Deploy(None),
     };
-    let prediction = effects::describe(&document, &change.after, &purpose, store);
+    let prediction = effects::predict_change(&document, &change.after, &change_kind, store);
     change.is_dangerous |= prediction.is_dangerous();
-    change.touches = prediction.summary;
+    change.task_summary = prediction.summary;
     change.warnings.extend(prediction.risks.into_iter().map(StackWarning::from));
-    let rest = store.service(&id.as_str().into()).filter(|_| recording.restores_policies);
-    let rest = rest.and_then(|service| of_unfinished_update(service, store));
-    let restarts = rest.unwrap_or(prediction.restarts);
+    let pending_restarts =
+        store.service(&id.as_str().into()).filter(|_| recording.restores_policies);
+    let pending_restarts =
+        pending_restarts.and_then(|service| count_outdated_in_unfinished_update(service, store));
+    let restarts = pending_restarts.unwrap_or(prediction.restarts);
     change.restarts = Some(restarts);
     change.restarts_is_upper_bound = prediction.restarts_is_upper_bound;
     change.unplaced = Some(prediction.unplaced);
-    change.tasks = SpecUpdate { document: &document, after: &change.after, change: &purpose }
-        .desired_tasks(store);
-    if let Some(watch) = recording.watch.filter(|_| effects::replaces(&document, &change.after)) {
-        let of_one =
-            (can_be_careful && change.tasks == 1).then(|| Risk::CanaryHasOneTask { watch }.into());
-        change.warnings.extend(careful.err().map(StackWarning::CanarySkipped).or(of_one));
+    change.desired_tasks =
+        SpecUpdate { document: &document, after: &change.after, change: &change_kind }
+            .desired_tasks(store);
+    if let Some(monitor) =
+        recording.watch.filter(|_| effects::replaces_tasks(&document, &change.after))
+    {
+        let single_task_warning = (supports_canary && change.desired_tasks == 1)
+            .then(|| Risk::CanaryHasOneTask { monitor }.into());
+        change
+            .warnings
+            .extend(canary_spec.err().map(StackWarning::CanarySkipped).or(single_task_warning));
     }
     if restarts > 0 {
-        let part = |spec: &Value| {
+        let task_fields = |spec: &Value| {
             json!({ "TaskTemplate": spec["TaskTemplate"], "EndpointSpec": spec["EndpointSpec"] })
                 .to_string()
         };
-        change.because = changes(&part(&change.before), &part(&change.after));
+        change.restart_reasons = changes(&task_fields(&change.before), &task_fields(&change.after));
     }
     Some(change)
 }
 
 /// Replaces the names of existing networks with their IDs, as the engine does.
-fn with_ids(spec: &mut Value, recording: &Recording) {
+fn resolve_network_ids(spec: &mut Value, recording: &Recording) {
     let networks = spec.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut);
-    for one in networks.into_iter().flatten() {
-        let Some(target) = one.get_mut("Target") else { continue };
+    for attachment in networks.into_iter().flatten() {
+        let Some(target) = attachment.get_mut("Target") else { continue };
         let name = target.as_str().unwrap_or_default();
-        if let Some(network) = recording.read.by_name(StackObject::Network, name) {
+        if let Some(network) = recording.known_objects.by_name(StackObject::Network, name) {
             *target = id_of(network).into();
         }
     }
@@ -152,41 +159,49 @@ fn with_ids(spec: &mut Value, recording: &Recording) {
 
 /// Keeps the current digest of an unchanged image that the registry could not resolve. Otherwise, a
 /// registry outage would restart every task.
-fn keep_digest(sent: &mut Value, before: &Value, recording: &Recording) -> Option<StackWarning> {
+fn keep_digest(
+    submitted: &mut Value,
+    before: &Value,
+    recording: &Recording,
+) -> Option<StackWarning> {
     let image =
         |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().map(str::to_owned);
-    let (asked, has) = (image(sent)?, image(before)?);
-    let (tag, digest) = has.split_once('@')?;
+    let (requested, current) = (image(submitted)?, image(before)?);
+    let (tag, digest) = current.split_once('@')?;
     let label = |spec: &Value| spec["Labels"][IMAGE_LABEL].clone();
-    if tag != asked || label(sent) != label(before) {
+    if tag != requested || label(submitted) != label(before) {
         return None;
     }
-    let (_, why) = recording.unresolved.iter().find(|(name, _)| *name == asked)?;
-    set(sent, &["TaskTemplate", "ContainerSpec", "Image"], has.as_str()).ok()?;
-    Some(StackWarning::DigestKept { image: asked, digest: digest.to_owned(), cause: why.clone() })
+    let (_, reason) = recording.unresolved.iter().find(|(name, _)| *name == requested)?;
+    set_field(submitted, &["TaskTemplate", "ContainerSpec", "Image"], current.as_str()).ok()?;
+    Some(StackWarning::DigestKept {
+        image: requested,
+        digest: digest.to_owned(),
+        cause: reason.clone(),
+    })
 }
 
 /// Keeps the platforms of an unchanged image. They come from the registry along with the digest.
-fn keep_platforms(sent: &mut Value, before: &Value) {
+fn keep_platforms(submitted: &mut Value, before: &Value) {
     let image = |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].clone();
     let platforms = &before["TaskTemplate"]["Placement"]["Platforms"];
     let path = ["TaskTemplate", "Placement", "Platforms"];
-    let has_none = path.iter().fold(&*sent, |part, field| &part[field]).is_null();
-    if has_none && !platforms.is_null() && image(sent) == image(before) {
+    let lacks_platforms = path.iter().fold(&*submitted, |parent, field| &parent[field]).is_null();
+    if lacks_platforms && !platforms.is_null() && image(submitted) == image(before) {
         // If this fails, the placement is malformed and the engine rejects it anyway.
-        let _ = set(sent, &path, platforms.clone());
+        let _ = set_field(submitted, &path, platforms.clone());
     }
 }
 
 /// Returns the service's mode as it is spelled in a Compose file.
 fn mode_of(spec: &Value) -> &'static str {
     let mode = &spec["Mode"];
-    let has = |name: &str| mode.get(name).is_some();
-    if has("Global") {
+    let has_mode = |name: &str| mode.get(name).is_some();
+    if has_mode("Global") {
         "global"
-    } else if has("ReplicatedJob") {
+    } else if has_mode("ReplicatedJob") {
         "replicated-job"
-    } else if has("GlobalJob") {
+    } else if has_mode("GlobalJob") {
         "global-job"
     } else {
         "replicated"
@@ -194,10 +209,10 @@ fn mode_of(spec: &Value) -> &'static str {
 }
 
 /// Describes the running tasks that stop when their service is removed.
-fn stops(running: u64) -> String {
+fn describe_stopped_tasks(running: u64) -> String {
     match running {
         0 => "no tasks are running".into(),
-        n => count(n, "running task stops", "running tasks stop"),
+        n => pluralize(n, "running task stops", "running tasks stop"),
     }
 }
 
@@ -209,22 +224,26 @@ fn predict_start(
     recording: &Recording,
     store: &Store,
 ) -> String {
-    let gone = recording.writes.iter().filter(|write| write.kind == StackObject::Service);
-    let gone = gone.filter_map(|write| match &write.target {
+    let removed_services =
+        recording.writes.iter().filter(|write| write.kind == StackObject::Service);
+    let removed_services = removed_services.filter_map(|write| match &write.target {
         WriteTarget::Removed(id) => Some(id.as_str().into()),
         _ => None,
     });
     let spec = &change.after;
-    let NewPlacement { room, unplaced, risks } = of_new(spec, id, &gone.collect::<Vec<_>>(), store);
+    let NewPlacement { room, unplaced, risks } =
+        predict_new_service(spec, id, &removed_services.collect::<Vec<_>>(), store);
     change.unplaced = Some(unplaced);
     change.warnings.extend(risks.into_iter().map(StackWarning::from));
     let mode = &spec["Mode"];
     match mode_of(spec) {
-        "replicated" => more(0, mode["Replicated"]["Replicas"].as_u64().unwrap_or(1), room.tasks),
+        "replicated" => {
+            scale_up_summary(0, mode["Replicated"]["Replicas"].as_u64().unwrap_or(1), room.tasks)
+        }
         _ if room.tasks == 0 => "no task starts".into(),
         "replicated-job" => {
             let total = mode["ReplicatedJob"]["TotalCompletions"].as_u64().unwrap_or(1);
-            count(total, "task starts", "tasks start")
+            pluralize(total, "task starts", "tasks start")
         }
         _ => "a task starts on each eligible node".into(),
     }

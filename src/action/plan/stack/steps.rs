@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::{StackAction, StackChange, StackObject, StackPlan, WriteTarget};
 use crate::{
-    action::plan::{Change, Confirm, Confirmation, NotApproved, Step, Target},
-    cluster::{SpecInForce, StackDeploy, same_spec},
+    action::plan::{ApprovalError, Change, ConfirmMode, Confirmation, Step, Target},
+    cluster::{CurrentSpec, StackDeploy, same_spec},
     grant::WriteGrant,
 };
 
@@ -20,20 +20,20 @@ pub struct ApprovedStack {
 
 impl StackPlan {
     /// Requires the user to confirm by typing the stack name, as dangerous plans always do.
-    pub fn ask_typing(&mut self) {
-        self.confirm = Confirm::Type(self.stack.clone());
+    pub fn require_typed_confirmation(&mut self) {
+        self.confirm = ConfirmMode::Type(self.stack.clone());
     }
 
     /// Approves the plan so that an executor can apply it.
     ///
     /// # Errors
-    /// Fails if the grant is for another cluster or `answer` is not the required confirmation.
+    /// Fails if the grant is for another cluster or `confirmation` is not the required confirmation.
     pub fn approve(
         self,
         grant: &WriteGrant,
-        answer: &Confirmation,
-    ) -> Result<ApprovedStack, NotApproved> {
-        self.confirm.check(self.cluster, grant, answer)?;
+        confirmation: &Confirmation,
+    ) -> Result<ApprovedStack, ApprovalError> {
+        self.confirm.check(self.cluster, grant, confirmation)?;
         Ok(ApprovedStack { plan: self })
     }
 
@@ -49,9 +49,10 @@ impl StackPlan {
             return Vec::new();
         }
         // Check secrets first, so that nothing is written if the engine rejects a changed secret.
-        let mut steps: Vec<Step> = self.changes.iter().filter_map(|c| self.check(c)).collect();
+        let mut steps: Vec<Step> =
+            self.changes.iter().filter_map(|c| self.secret_check(c)).collect();
         for change in self.changes.iter().filter(|change| change.is_written()) {
-            if !is_checked(change) {
+            if !needs_secret_check(change) {
                 steps.extend(self.writes(change));
             }
         }
@@ -65,15 +66,15 @@ impl StackPlan {
 
     /// Returns true if the plan counts as a new deploy. Undoing a deploy does not, because it
     /// reinstates the previous deploy.
-    pub(in crate::action) fn leaves_deployed(&self) -> bool {
+    pub(in crate::action) fn is_new_deploy(&self) -> bool {
         self.is_deploy && self.undone.is_none()
     }
 
     /// Returns the specs of the services that the deploy leaves unchanged, marked as part of
     /// `deploy`.
-    pub fn unchanged_services(&self, deploy: &StackDeploy) -> Vec<SpecInForce> {
+    pub fn unchanged_services(&self, deploy: &StackDeploy) -> Vec<CurrentSpec> {
         let unchanged = self.changes.iter().filter(|change| {
-            self.leaves_deployed()
+            self.is_new_deploy()
                 && change.kind == StackObject::Service
                 && change.action == StackAction::Unchanged
         });
@@ -82,8 +83,8 @@ impl StackPlan {
                 let WriteTarget::Existing { id, version } = &change.write.target else {
                     return None;
                 };
-                let seen = SpecInForce::new(id.as_str().into(), *version, &change.before);
-                Some(SpecInForce { deployed: Some(deploy.clone()), ..seen })
+                let spec = CurrentSpec::new(id.as_str().into(), *version, &change.before);
+                Some(CurrentSpec { deployed: Some(deploy.clone()), ..spec })
             })
             .collect()
     }
@@ -91,15 +92,15 @@ impl StackPlan {
     /// Returns a step for each unchanged service that has not converged. These steps are never
     /// written, but the deploy waits for their services too.
     pub fn unconverged(&self) -> Vec<Step> {
-        let waits =
+        let pending =
             self.changes.iter().filter(|change| change.is_unconverged && !change.is_written());
-        waits
+        pending
             .filter_map(|change| {
                 let WriteTarget::Existing { id, version } = &change.write.target else {
                     return None;
                 };
                 let specs = (change.before.clone(), change.after.clone());
-                let target = existing(change.kind, id);
+                let target = existing_target(change.kind, id);
                 Some(self.step(change, target, *version, Change::Deploy(None), specs))
             })
             .collect()
@@ -107,9 +108,9 @@ impl StackPlan {
 
     /// Returns the write that checks whether a secret matches its file. The engine accepts
     /// identical content without affecting any task, and rejects different content.
-    fn check(&self, change: &StackChange) -> Option<Step> {
+    fn secret_check(&self, change: &StackChange) -> Option<Step> {
         let WriteTarget::Existing { id, version } = &change.write.target else { return None };
-        is_checked(change).then(|| {
+        needs_secret_check(change).then(|| {
             let target = Target::Object(change.kind, id.clone());
             let body = change.write.body.clone();
             self.step(change, target, *version, Change::Deploy(None), (change.before.clone(), body))
@@ -119,8 +120,8 @@ impl StackPlan {
     fn writes(&self, change: &StackChange) -> Vec<Step> {
         let new = Target::New(change.kind, change.name.clone());
         let deploy = Change::Deploy(change.write.credentials.clone());
-        let deploy = match self.watch.filter(|_| change.own_policy.is_some()) {
-            Some(watch) => Change::Careful(Box::new(deploy), watch),
+        let deploy = match self.monitor.filter(|_| change.original_policy.is_some()) {
+            Some(watch) => Change::Canary(Box::new(deploy), watch),
             None => deploy,
         };
         let (before, after) = (change.before.clone(), change.after.clone());
@@ -129,18 +130,18 @@ impl StackPlan {
                 vec![self.step(change, new, 0, deploy, (Value::Null, after))]
             }
             (WriteTarget::Removed(id), _) => {
-                let target = existing(change.kind, id);
+                let target = existing_target(change.kind, id);
                 vec![self.step(change, target, 0, Change::Remove, (before, Value::Null))]
             }
             (WriteTarget::Existing { id, .. }, StackAction::Replace) => {
-                let target = existing(change.kind, id);
+                let target = existing_target(change.kind, id);
                 vec![
                     self.step(change, target, 0, Change::Remove, (before, Value::Null)),
                     self.step(change, new, 0, deploy, (Value::Null, after)),
                 ]
             }
             (WriteTarget::Existing { id, version }, _) => {
-                let target = existing(change.kind, id);
+                let target = existing_target(change.kind, id);
                 vec![self.step(change, target, *version, deploy, (before, after))]
             }
         }
@@ -157,27 +158,27 @@ impl StackPlan {
         Step {
             target,
             name: change.name.clone(),
-            typed: change.name.clone(),
+            confirm_name: change.name.clone(),
             version,
             change: write,
             before,
             after,
-            diff: change.lines.clone(),
-            touches: change.touches.clone(),
+            diff: change.diff_lines.clone(),
+            task_summary: change.task_summary.clone(),
             command: self.command.clone(),
-            leaving: Vec::new(),
+            evictions: Vec::new(),
         }
     }
 }
 
 /// Returns true if `change` is an existing secret whose content only the engine can compare.
-fn is_checked(change: &StackChange) -> bool {
+fn needs_secret_check(change: &StackChange) -> bool {
     change.kind == StackObject::Secret
         && matches!(change.write.target, WriteTarget::Existing { .. })
         && !change.write.body["Data"].is_null()
 }
 
-fn existing(kind: StackObject, id: &str) -> Target {
+fn existing_target(kind: StackObject, id: &str) -> Target {
     match kind {
         StackObject::Service => Target::Service(id.into()),
         kind => Target::Object(kind, id.to_owned()),
@@ -190,7 +191,7 @@ impl ApprovedStack {
     }
 
     /// Returns the placeholder ID that the CLI was given for an object that the plan creates.
-    pub fn recorded_id(&self, kind: StackObject, name: &str) -> Option<&str> {
+    pub fn placeholder_id(&self, kind: StackObject, name: &str) -> Option<&str> {
         let mut changes = self.plan.changes.iter();
         let change = changes.find(|change| change.kind == kind && change.name == name)?;
         match &change.write.target {
@@ -203,49 +204,51 @@ impl ApprovedStack {
 /// The real IDs of the objects that a deploy has created. The key is the placeholder ID that the
 /// CLI was given, or the name in the case of a network.
 #[derive(Debug, Default)]
-pub struct MadeIds(BTreeMap<String, String>);
+pub struct CreatedIds(BTreeMap<String, String>);
 
-impl MadeIds {
-    /// Maps the placeholder `recorded` to the real `id`.
-    pub fn note(&mut self, recorded: &str, id: &str) {
-        self.0.insert(recorded.to_owned(), id.to_owned());
+impl CreatedIds {
+    /// Maps the placeholder `placeholder` to the real `id`.
+    pub fn insert(&mut self, placeholder: &str, id: &str) {
+        self.0.insert(placeholder.to_owned(), id.to_owned());
     }
 
     /// Replaces the placeholders in a service spec with real IDs.
-    pub fn put_into(&self, spec: &mut Value) {
+    pub fn resolve_in(&self, spec: &mut Value) {
         for (list, key) in REFERENCES {
             let list = spec.pointer_mut(list).and_then(Value::as_array_mut);
-            let ids = list.into_iter().flatten().filter_map(|one| one.get_mut(key));
-            ids.for_each(|id| self.put(id));
+            let ids = list.into_iter().flatten().filter_map(|reference| reference.get_mut(key));
+            ids.for_each(|id| self.resolve(id));
         }
         if let Some(config) = spec.pointer_mut(CREDENTIAL_CONFIG) {
-            self.put(config);
+            self.resolve(config);
         }
     }
 
     /// Replaces the placeholders in `spec` with the IDs from the current spec of the service.
     /// References are matched by position, because the engine preserves the order of each list.
-    fn take_from(now: &Value, spec: &mut Value) {
+    fn copy_ids_from(current: &Value, spec: &mut Value) {
         for (list, key) in REFERENCES {
-            let there = now.pointer(list).and_then(Value::as_array);
-            let asked = spec.pointer_mut(list).and_then(Value::as_array_mut);
-            for (one, there) in asked.into_iter().flatten().zip(there.into_iter().flatten()) {
-                if let Some(id) = one.get_mut(key).filter(|id| !is_id(id)) {
-                    *id = there[key].clone();
+            let actual = current.pointer(list).and_then(Value::as_array);
+            let requested = spec.pointer_mut(list).and_then(Value::as_array_mut);
+            for (reference, actual) in
+                requested.into_iter().flatten().zip(actual.into_iter().flatten())
+            {
+                if let Some(id) = reference.get_mut(key).filter(|id| !is_id(id)) {
+                    *id = actual[key].clone();
                 }
             }
         }
-        if let (Some(config), Some(there)) =
-            (spec.pointer_mut(CREDENTIAL_CONFIG), now.pointer(CREDENTIAL_CONFIG))
+        if let (Some(config), Some(actual)) =
+            (spec.pointer_mut(CREDENTIAL_CONFIG), current.pointer(CREDENTIAL_CONFIG))
             && !is_id(config)
         {
-            *config = there.clone();
+            *config = actual.clone();
         }
     }
 
-    fn put(&self, id: &mut Value) {
-        if let Some(made) = id.as_str().and_then(|id| self.0.get(id)) {
-            *id = made.as_str().into();
+    fn resolve(&self, id: &mut Value) {
+        if let Some(real_id) = id.as_str().and_then(|id| self.0.get(id)) {
+            *id = real_id.as_str().into();
         }
     }
 }
@@ -265,29 +268,30 @@ fn is_id(reference: &Value) -> bool {
 }
 
 /// Returns true if an object that was read back matches what `step` wrote.
-pub fn is_as_written(step: &Step, now: &Value) -> bool {
+pub fn matches_write(step: &Step, current: &Value) -> bool {
     match &step.target {
         // Compare the labels, because someone else may have created a network with this name. The
         // driver and subnets are listed only after the network has been allocated.
         Target::New(StackObject::Network, name) => {
             let mut labels = step.after["Labels"].as_object().into_iter().flatten();
-            now["Name"] == name.as_str() && labels.all(|(key, value)| now["Labels"][key] == *value)
+            current["Name"] == name.as_str()
+                && labels.all(|(key, value)| current["Labels"][key] == *value)
         }
         Target::New(StackObject::Secret, _) | Target::Object(StackObject::Secret, _) => {
-            let mut asked = step.after.clone();
-            if let Some(spec) = asked.as_object_mut() {
+            let mut requested = step.after.clone();
+            if let Some(spec) = requested.as_object_mut() {
                 spec.remove("Data");
             }
-            same_spec(&asked, now)
+            same_spec(&requested, current)
         }
-        _ => same_spec(&written_as(step, now), now),
+        _ => same_spec(&written_spec(step, current), current),
     }
 }
 
 /// Returns the spec that `step` wrote, with the real IDs of the objects that were created for it.
-pub(in crate::action) fn written_as(step: &Step, now: &Value) -> Value {
+pub(in crate::action) fn written_spec(step: &Step, current: &Value) -> Value {
     // Predefined networks such as `host` are sent by name, and their IDs differ in each Swarm.
-    let mut asked = step.after.clone();
-    MadeIds::take_from(now, &mut asked);
-    asked
+    let mut requested = step.after.clone();
+    CreatedIds::copy_ids_from(current, &mut requested);
+    requested
 }

@@ -1,11 +1,11 @@
 //! The one-line summary of a stack plan and the symbols for its actions.
 
 use super::{StackAction, StackPlan};
-use crate::text::count;
+use crate::text::pluralize;
 
 impl StackAction {
     /// Returns the symbol that is shown before an object: `+`, `~`, `±`, `-` or `=`.
-    pub fn sign(self) -> &'static str {
+    pub fn symbol(self) -> &'static str {
         match self {
             Self::Create => "+",
             Self::Update => "~",
@@ -32,14 +32,14 @@ impl StackPlan {
             (StackAction::Remove, "to remove"),
             (StackAction::Unchanged, "unchanged"),
         ];
-        let counts = parts.into_iter().map(|(action, words)| (self.count(action), words));
+        let counts = parts.into_iter().map(|(action, label)| (self.count(action), label));
         let counts: Vec<String> =
-            counts.filter(|(n, _)| *n > 0).map(|(n, words)| format!("{n} {words}")).collect();
+            counts.filter(|(n, _)| *n > 0).map(|(n, label)| format!("{n} {label}")).collect();
         let restarts: u64 = self.changes.iter().filter_map(|change| change.restarts).sum();
         let only_removes = self.count(StackAction::Update) + self.count(StackAction::Replace) == 0;
         let tasks = match restarts {
             0 => "no running task restarts".to_owned(),
-            n if only_removes => count(n, "running task stops", "running tasks stop"),
+            n if only_removes => pluralize(n, "running task stops", "running tasks stop"),
             1 => "1 running task restarts or stops".into(),
             n => format!("{n} running tasks restart or stop"),
         };

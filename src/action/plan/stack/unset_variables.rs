@@ -2,7 +2,7 @@
 
 use std::{fmt, path::PathBuf};
 
-use crate::text::quote;
+use crate::text::shell_quote;
 
 /// The unset variables of a deploy. Holds names only, never values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl fmt::Display for UnsetVariables {
             names => Some(format!("{} are not set and become empty strings.", names.join(", "))),
         };
         let hint = self.dot_env.as_ref().map(|DotEnv { path, names }| {
-            let path = quote(&path.to_string_lossy());
+            let path = shell_quote(&path.to_string_lossy());
             let names = match names.len() {
                 _ if *names != self.empty => names.join(", "),
                 1 => "it".into(),

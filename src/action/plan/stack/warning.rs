@@ -12,7 +12,7 @@ use super::{StackObject, UnsetVariables};
 use crate::{
     action::plan::{Risk, Severity, Warning, WarningKey},
     cluster::{NetworkInUse, UnfinishedDeploy},
-    text::{count, exact},
+    text::{format_duration_exact, pluralize},
 };
 
 /// A risk or remark about a whole deploy, or about one of its objects.
@@ -235,7 +235,7 @@ impl fmt::Display for StackWarning {
             ),
             Self::ConfigChanged => f.write_str("Configs are immutable."),
             Self::Rotated { kind, name, new_name } => {
-                write!(f, "{new_name} replaces {} {name}, which is not removed.", kind.word())
+                write!(f, "{new_name} replaces {} {name}, which is not removed.", kind.as_str())
             }
             Self::RemovedForPort { successor, port } => {
                 write!(f, "Port {port} is down until {successor} takes it over.")
@@ -259,7 +259,7 @@ impl fmt::Display for StackWarning {
                 write!(f, "Not converged: {running} of {desired} tasks are running.")
             }
             Self::UpdateInProgress => f.write_str("Not converged: the last update is unfinished."),
-            Self::UnfinishedDeploy(deploy) => f.write_str(&deploy.said()),
+            Self::UnfinishedDeploy(deploy) => f.write_str(&deploy.describe()),
             Self::NoDigest { images, cause } => {
                 write!(f, "No digest for {}, so nodes may run different images", list(images))?;
                 match cause {
@@ -286,7 +286,7 @@ impl fmt::Display for StackWarning {
             Self::RefreshResumesUpdate { tasks } => write!(
                 f,
                 "Refreshing the credentials resumes the unfinished update, which replaces {}.",
-                count(*tasks, "task", "tasks")
+                pluralize(*tasks, "task", "tasks")
             ),
             Self::CredentialsLost { service } => write!(
                 f,
@@ -297,8 +297,8 @@ impl fmt::Display for StackWarning {
                 f,
                 "The rollout continues {} after each task ({} in total), or sooner after a leader \
                  change or another write to the service.",
-                exact(*watch),
-                exact(*total)
+                format_duration_exact(*watch),
+                format_duration_exact(*total)
             ),
             Self::CanaryRollsBackAlone => f.write_str(
                 "A failing service rolls back while the others continue. You can undo the whole deploy.",
@@ -310,7 +310,7 @@ impl fmt::Display for StackWarning {
                 write!(f, "New services start all tasks at once: {}", list(names))
             }
             Self::Skipped { kind, name, reason } => {
-                write!(f, "Skips {} {name}, because {reason}.", kind.word())
+                write!(f, "Skips {} {name}, because {reason}.", kind.as_str())
             }
             Self::ReferencesRenewed { service, objects } => write!(
                 f,

@@ -19,7 +19,7 @@ pub use self::{
 };
 pub(super) use self::{service::check_service, stored::adjust};
 use super::StackObject;
-use crate::cluster::{Part, Store};
+use crate::cluster::{StatePart, Store};
 
 const SECRET_LIMIT: usize = 500 * 1024;
 const CONFIG_LIMIT: usize = 1000 * 1024;
@@ -76,7 +76,7 @@ fn unknown_network(spec: &Value, current: &Value, store: &Store) -> Option<Rejec
             || store.networks().any(|n| *n.name == *target || n.id.as_str().starts_with(target))
     };
     let unknown = network_targets(spec).find(|target| !is_known(target))?;
-    store.lists(Part::Networks).then(|| Rejection::UnknownNetwork(unknown.to_owned()))
+    store.has_list(StatePart::Networks).then(|| Rejection::UnknownNetwork(unknown.to_owned()))
 }
 
 /// Returns the names or IDs of the networks that a service joins.

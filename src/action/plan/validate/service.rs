@@ -71,7 +71,7 @@ fn violations(spec: &Value, store: &Store) -> Vec<Rejection> {
     let mut found = Vec::new();
     let container = &spec["TaskTemplate"]["ContainerSpec"];
     if container.is_object() {
-        let checked = image::check(image_of(spec).unwrap_or_default());
+        let checked = image::validate(image_of(spec).unwrap_or_default());
         found.extend(checked.err().map(Rejection::InvalidImage));
     }
     let constraints = select(spec, "TaskTemplate.Placement.Constraints.*").into_iter();

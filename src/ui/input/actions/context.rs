@@ -36,15 +36,15 @@ impl KeyContext {
 
     /// Returns the context's name in the config file, such as `log` in `[keys.log]`.
     pub fn id(self) -> &'static str {
-        self.words().0
+        self.labels().0
     }
 
     /// Returns a phrase such as "in a log" for use in messages.
-    pub fn place(self) -> &'static str {
-        self.words().1
+    pub fn location_phrase(self) -> &'static str {
+        self.labels().1
     }
 
-    fn words(self) -> (&'static str, &'static str) {
+    fn labels(self) -> (&'static str, &'static str) {
         match self {
             Self::Table => ("table", "in a table"),
             Self::Events => ("events", "in Events"),
@@ -60,14 +60,14 @@ impl KeyContext {
     }
 
     /// Returns true if printable keys enter text in this context.
-    pub fn is_typed(self) -> bool {
+    pub fn is_text_input(self) -> bool {
         matches!(self, Self::Editor | Self::Prompt)
     }
 }
 
 /// What must be selected for an action to be available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Needs {
+pub enum Requirement {
     Nothing,
     /// A table or an open log.
     Rows,
@@ -79,7 +79,7 @@ pub enum Needs {
     /// An object that can be removed from the Swarm.
     Removable,
     /// A node, or a task that is assigned to one.
-    Placed,
+    NodeOrTask,
     Task,
     Problem,
 }

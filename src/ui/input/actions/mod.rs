@@ -9,59 +9,61 @@ pub(in crate::ui) mod row;
 use std::sync::LazyLock;
 
 pub use crate::ui::input::actions::{
-    act::Act,
-    context::{KeyContext, Needs},
-    row::{Action, today},
+    act::ActionKind,
+    context::{KeyContext, Requirement},
+    row::{Action, canonical_id},
 };
 use crate::ui::{
-    input::actions::row::{fixed, newer, open, row, shown, with, writing},
+    input::actions::row::{
+        fixed, in_footer, mutating, open_view, overridable, row, with_context_keys,
+    },
     screen::kinds::View,
 };
 
 use KeyContext::{Clusters, Editor, Events, Log, Page, Plan, Problems, Prompt, Table, Wall};
-use Needs::{Node, Nothing, Object, Placed, Problem, Removable, Rows, Service, Task};
+use Requirement::{Node, NodeOrTask, Nothing, Object, Problem, Removable, Rows, Service, Task};
 
 /// The contexts of all single-cluster views.
 pub const VIEWS: &[KeyContext] = &[Table, Events, Problems, Log];
 /// All single-cluster views except the log, which is read-only and uses pager keys.
-pub const ROWS: &[KeyContext] = &[Table, Events, Problems];
-const SERVICES: &[KeyContext] = &[Table, Events, Problems, Page];
-const LINES: &[KeyContext] = &[Events, Log];
+pub const LIST_VIEWS: &[KeyContext] = &[Table, Events, Problems];
+const SERVICE_CONTEXTS: &[KeyContext] = &[Table, Events, Problems, Page];
+const LOG_AND_EVENTS: &[KeyContext] = &[Events, Log];
 const SCREENS: &[KeyContext] = &[Table, Events, Problems, Log, Clusters];
 const SCREENS_AND_PAGES: &[KeyContext] = &[Table, Events, Problems, Log, Clusters, Page];
 const SCREENS_AND_WALL: &[KeyContext] = &[Table, Events, Problems, Log, Clusters, Wall];
-const MOVES: &[KeyContext] = &[Table, Events, Problems, Log, Clusters, Page, Plan];
-const STEPS: &[KeyContext] = &[Table, Events, Problems, Log, Clusters, Wall, Page, Plan];
+const JUMP_CONTEXTS: &[KeyContext] = &[Table, Events, Problems, Log, Clusters, Page, Plan];
+const SCROLL_CONTEXTS: &[KeyContext] = &[Table, Events, Problems, Log, Clusters, Wall, Page, Plan];
 
 /// All actions, in the order that the help lists them.
 pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
     let mut all = Vec::from([
-        writing(shown(
+        mutating(in_footer(
             row(
-                Act::Scale,
+                ActionKind::Scale,
                 "scale",
                 &["s"],
                 "scale the selected service (5, +2, -1)",
-                SERVICES,
+                SERVICE_CONTEXTS,
                 Service,
             ),
             "scale",
         )),
-        writing(shown(
+        mutating(in_footer(
             row(
-                Act::Update,
+                ActionKind::Update,
                 "update",
                 &["u"],
                 "update image (Ctrl-e: edit spec) or deploy stack",
-                SERVICES,
+                SERVICE_CONTEXTS,
                 Service,
             ),
             "update",
         )),
-        writing(newer(with(
-            shown(
+        mutating(overridable(with_context_keys(
+            in_footer(
                 row(
-                    Act::Edit,
+                    ActionKind::Edit,
                     "edit",
                     &["e"],
                     "edit the spec as YAML",
@@ -72,62 +74,104 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             &[(Prompt, &["Ctrl-e"])],
         ))),
-        writing(shown(
+        mutating(in_footer(
             row(
-                Act::Rollback,
+                ActionKind::Rollback,
                 "rollback",
                 &["r"],
                 "roll back a service or stack",
-                SERVICES,
+                SERVICE_CONTEXTS,
                 Service,
             ),
             "rollback",
         )),
-        writing(shown(
-            row(Act::Force, "force", &["f"], "force update: replace all tasks", SERVICES, Service),
+        mutating(in_footer(
+            row(
+                ActionKind::Force,
+                "force",
+                &["f"],
+                "force update: replace all tasks",
+                SERVICE_CONTEXTS,
+                Service,
+            ),
             "force",
         )),
-        writing(newer(shown(
+        mutating(overridable(in_footer(
             row(
-                Act::Shell,
+                ActionKind::Shell,
                 "shell",
                 &["!"],
                 "open a shell in the task's container, on any node",
-                SERVICES,
+                SERVICE_CONTEXTS,
                 Task,
             ),
             "shell",
         ))),
-        writing(shown(
-            row(Act::Drain, "drain", &["D"], "drain the node and reschedule its tasks", ROWS, Node),
+        mutating(in_footer(
+            row(
+                ActionKind::Drain,
+                "drain",
+                &["D"],
+                "drain the node and reschedule its tasks",
+                LIST_VIEWS,
+                Node,
+            ),
             "drain",
         )),
-        writing(shown(
-            row(Act::Activate, "activate", &["A"], "activate the node for scheduling", ROWS, Node),
+        mutating(in_footer(
+            row(
+                ActionKind::Activate,
+                "activate",
+                &["A"],
+                "activate the node for scheduling",
+                LIST_VIEWS,
+                Node,
+            ),
             "activate",
         )),
-        writing(row(
-            Act::PauseNode,
+        mutating(row(
+            ActionKind::PauseNode,
             "pause-node",
             &["P"],
             "pause the node (existing tasks keep running)",
-            ROWS,
+            LIST_VIEWS,
             Node,
         )),
-        writing(row(Act::Promote, "promote", &["+"], "promote the node to manager", ROWS, Node)),
-        writing(row(Act::Demote, "demote", &["-"], "demote the node to worker", ROWS, Node)),
-        writing(newer(row(Act::Labels, "labels", &["t"], "edit the node's labels", ROWS, Node))),
-        writing(row(
-            Act::Remove,
+        mutating(row(
+            ActionKind::Promote,
+            "promote",
+            &["+"],
+            "promote the node to manager",
+            LIST_VIEWS,
+            Node,
+        )),
+        mutating(row(
+            ActionKind::Demote,
+            "demote",
+            &["-"],
+            "demote the node to worker",
+            LIST_VIEWS,
+            Node,
+        )),
+        mutating(overridable(row(
+            ActionKind::Labels,
+            "labels",
+            &["t"],
+            "edit the node's labels",
+            LIST_VIEWS,
+            Node,
+        ))),
+        mutating(row(
+            ActionKind::Remove,
             "remove",
             &["Delete"],
             "remove from the Swarm (nodes must be down)",
-            ROWS,
+            LIST_VIEWS,
             Removable,
         )),
-        shown(
+        in_footer(
             row(
-                Act::OpenLogs,
+                ActionKind::OpenLogs,
                 "logs-of",
                 &["l"],
                 "view logs",
@@ -137,31 +181,38 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             "logs",
         ),
         row(
-            Act::OpenMoreLogs,
+            ActionKind::OpenMoreLogs,
             "logs-more",
             &["L"],
             "view stack logs (Problems: all affected services)",
             VIEWS,
             Object,
         ),
-        shown(
-            row(Act::Describe, "describe", &["d"], "describe the selected object", ROWS, Object),
+        in_footer(
+            row(
+                ActionKind::Describe,
+                "describe",
+                &["d"],
+                "describe the selected object",
+                LIST_VIEWS,
+                Object,
+            ),
             "describe",
         ),
-        shown(
-            newer(row(
-                Act::Containers,
+        in_footer(
+            overridable(row(
+                ActionKind::Containers,
                 "containers-of",
                 &["i"],
                 "list all containers on the node, including non-Swarm",
-                ROWS,
-                Placed,
+                LIST_VIEWS,
+                NodeOrTask,
             )),
             "containers",
         ),
-        shown(
+        in_footer(
             row(
-                Act::Acknowledge,
+                ActionKind::Acknowledge,
                 "acknowledge",
                 &["a"],
                 "acknowledge a problem until it changes (toggle)",
@@ -170,9 +221,9 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             "acknowledge",
         ),
-        shown(
+        in_footer(
             row(
-                Act::Mute,
+                ActionKind::Mute,
                 "mute",
                 &["m"],
                 "mute a problem (cycle: 1h, 8h, off)",
@@ -181,10 +232,17 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             "mute",
         ),
-        row(Act::Yaml, "yaml", &["y"], "view YAML", &[Table, Events, Problems, Log, Page], Object),
-        shown(
-            newer(row(
-                Act::Compare,
+        row(
+            ActionKind::Yaml,
+            "yaml",
+            &["y"],
+            "view YAML",
+            &[Table, Events, Problems, Log, Page],
+            Object,
+        ),
+        in_footer(
+            overridable(row(
+                ActionKind::Compare,
                 "compare",
                 &["="],
                 "diff a config with its predecessor, or two marked configs",
@@ -194,19 +252,26 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             "compare",
         ),
         row(
-            Act::Mark,
+            ActionKind::Mark,
             "mark",
             &["Space"],
             "mark for bulk actions (logs: select a range)",
             &[Table, Events, Problems, Log, Wall],
             Rows,
         ),
-        row(Act::Copy, "copy", &["c"], "copy the ID or name", VIEWS, Object),
-        row(Act::Enter, "open", &["Enter"], "drill down (logs: expand the line)", SCREENS, Object),
+        row(ActionKind::Copy, "copy", &["c"], "copy the ID or name", VIEWS, Object),
+        row(
+            ActionKind::Enter,
+            "open",
+            &["Enter"],
+            "drill down (logs: expand the line)",
+            SCREENS,
+            Object,
+        ),
         fixed(
-            with(
+            with_context_keys(
                 row(
-                    Act::Back,
+                    ActionKind::Back,
                     "back",
                     &["Esc"],
                     "back",
@@ -217,88 +282,109 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             &[Plan, Editor, Prompt],
         ),
-        shown(
-            row(Act::Filter, "filter", &["/"], "filter (! inverts, /regex/, ~fuzzy)", VIEWS, Rows),
+        in_footer(
+            row(
+                ActionKind::Filter,
+                "filter",
+                &["/"],
+                "filter (! inverts, /regex/, ~fuzzy)",
+                VIEWS,
+                Rows,
+            ),
             "filter",
         ),
-        row(Act::Sort, "sort", &["o"], "next sort column", ROWS, Rows),
-        row(Act::Reverse, "reverse", &["O"], "reverse sort order", ROWS, Rows),
-        row(Act::History, "history", &["h"], "toggle task history", ROWS, Rows),
-        row(Act::Highlight, "highlight", &["&"], "highlight text", &[Log], Rows),
-        row(Act::NextHit, "next-hit", &["n"], "next match", &[Log], Rows),
-        row(Act::PreviousHit, "previous-hit", &["N"], "previous match", &[Log], Rows),
-        row(Act::NextError, "next-error", &["e"], "next error", &[Log], Rows),
-        row(Act::PreviousError, "previous-error", &["E"], "previous error", &[Log], Rows),
+        row(ActionKind::Sort, "sort", &["o"], "next sort column", LIST_VIEWS, Rows),
+        row(ActionKind::Reverse, "reverse", &["O"], "reverse sort order", LIST_VIEWS, Rows),
+        row(ActionKind::History, "history", &["h"], "toggle task history", LIST_VIEWS, Rows),
+        row(ActionKind::Highlight, "highlight", &["&"], "highlight text", &[Log], Rows),
+        row(ActionKind::NextMatch, "next-hit", &["n"], "next match", &[Log], Rows),
+        row(ActionKind::PreviousMatch, "previous-hit", &["N"], "previous match", &[Log], Rows),
+        row(ActionKind::NextError, "next-error", &["e"], "next error", &[Log], Rows),
+        row(ActionKind::PreviousError, "previous-error", &["E"], "previous error", &[Log], Rows),
         row(
-            Act::OnlyTask,
+            ActionKind::OnlyTask,
             "only-task",
             &["T"],
             "toggle filter by this task (events: this object)",
-            LINES,
+            LOG_AND_EVENTS,
             Rows,
         ),
-        row(Act::OnlyNode, "only-node", &["H"], "toggle filter by this node", &[Log], Rows),
+        row(ActionKind::OnlyNode, "only-node", &["H"], "toggle filter by this node", &[Log], Rows),
         row(
-            Act::OnlyStream,
+            ActionKind::OnlyStream,
             "only-stream",
             &["S"],
             "cycle stdout, stderr, both (events: filter by kind)",
-            LINES,
+            LOG_AND_EVENTS,
             Rows,
         ),
-        shown(
+        in_footer(
             row(
-                Act::OnlySeverity,
+                ActionKind::OnlySeverity,
                 "only-severity",
                 &["V"],
                 "cycle warnings and errors, errors, all (events: changes, failures, all)",
-                LINES,
+                LOG_AND_EVENTS,
                 Rows,
             ),
             "severity",
         ),
-        row(Act::Longer, "longer", &["<"], "widen the time range", &[Events], Rows),
-        row(Act::Shorter, "shorter", &[">"], "narrow the time range", &[Events], Rows),
-        row(Act::Wrap, "wrap", &["W"], "toggle line wrap (← → to scroll)", &[Log], Rows),
-        row(Act::Times, "times", &["t"], "cycle timestamps: UTC, local, age, off", &[Log], Rows),
-        row(Act::Down, "down", &["j", "Down"], "move down", STEPS, Rows),
-        row(Act::Up, "up", &["k", "Up"], "move up", STEPS, Rows),
-        row(Act::Top, "top", &["g", "Home"], "go to top", MOVES, Rows),
-        with(
-            row(Act::Bottom, "bottom", &["G", "End"], "go to bottom", MOVES, Rows),
+        row(ActionKind::WidenRange, "longer", &["<"], "widen the time range", &[Events], Rows),
+        row(ActionKind::NarrowRange, "shorter", &[">"], "narrow the time range", &[Events], Rows),
+        row(ActionKind::Wrap, "wrap", &["W"], "toggle line wrap (← → to scroll)", &[Log], Rows),
+        row(
+            ActionKind::CycleTimestamps,
+            "times",
+            &["t"],
+            "cycle timestamps: UTC, local, age, off",
+            &[Log],
+            Rows,
+        ),
+        row(ActionKind::Down, "down", &["j", "Down"], "move down", SCROLL_CONTEXTS, Rows),
+        row(ActionKind::Up, "up", &["k", "Up"], "move up", SCROLL_CONTEXTS, Rows),
+        row(ActionKind::Top, "top", &["g", "Home"], "go to top", JUMP_CONTEXTS, Rows),
+        with_context_keys(
+            row(ActionKind::Bottom, "bottom", &["G", "End"], "go to bottom", JUMP_CONTEXTS, Rows),
             &[(Log, &["G", "End", "F"])],
         ),
-        with(
-            row(Act::HalfDown, "half-down", &["Ctrl-d"], "half page down", MOVES, Rows),
+        with_context_keys(
+            row(
+                ActionKind::HalfDown,
+                "half-down",
+                &["Ctrl-d"],
+                "half page down",
+                JUMP_CONTEXTS,
+                Rows,
+            ),
             &[(Log, &["Ctrl-d", "d"])],
         ),
-        with(
-            row(Act::HalfUp, "half-up", &["Ctrl-u"], "half page up", MOVES, Rows),
+        with_context_keys(
+            row(ActionKind::HalfUp, "half-up", &["Ctrl-u"], "half page up", JUMP_CONTEXTS, Rows),
             &[(Log, &["Ctrl-u", "u"])],
         ),
-        with(
-            row(Act::PageDown, "page-down", &["PgDn"], "page down", STEPS, Rows),
+        with_context_keys(
+            row(ActionKind::PageDown, "page-down", &["PgDn"], "page down", SCROLL_CONTEXTS, Rows),
             &[(Log, &["PgDn", "f"])],
         ),
-        with(
-            row(Act::PageUp, "page-up", &["PgUp"], "page up", STEPS, Rows),
+        with_context_keys(
+            row(ActionKind::PageUp, "page-up", &["PgUp"], "page up", SCROLL_CONTEXTS, Rows),
             &[(Log, &["PgUp", "b"])],
         ),
-        row(Act::NextPane, "next-pane", &["Tab"], "next pane", SCREENS_AND_WALL, Nothing),
+        row(ActionKind::NextPane, "next-pane", &["Tab"], "next pane", SCREENS_AND_WALL, Nothing),
         row(
-            Act::PreviousPane,
+            ActionKind::PreviousPane,
             "previous-pane",
             &["Shift-Tab"],
             "previous pane",
             SCREENS_AND_WALL,
             Nothing,
         ),
-        row(Act::Zoom, "zoom", &["z"], "zoom the pane", VIEWS, Nothing),
+        row(ActionKind::Zoom, "zoom", &["z"], "zoom the pane", VIEWS, Nothing),
     ]);
-    all.extend(View::ALL.iter().map(|view| open(*view)));
+    all.extend(View::ALL.iter().map(|view| open_view(*view)));
     all.extend([
         row(
-            Act::Clusters,
+            ActionKind::Clusters,
             "clusters",
             &["8"],
             "Clusters: open clusters and their managers",
@@ -306,64 +392,92 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Nothing,
         ),
         row(
-            Act::PreviousCluster,
+            ActionKind::PreviousCluster,
             "previous-cluster",
             &["["],
             "previous cluster",
             SCREENS_AND_WALL,
             Nothing,
         ),
-        row(Act::NextCluster, "next-cluster", &["]"], "next cluster", SCREENS_AND_WALL, Nothing),
-        row(Act::Pause, "pause", &["p"], "pause or resume the display", SCREENS_AND_WALL, Nothing),
         row(
-            Act::FailedLog,
+            ActionKind::NextCluster,
+            "next-cluster",
+            &["]"],
+            "next cluster",
+            SCREENS_AND_WALL,
+            Nothing,
+        ),
+        row(
+            ActionKind::Pause,
+            "pause",
+            &["p"],
+            "pause or resume the display",
+            SCREENS_AND_WALL,
+            Nothing,
+        ),
+        row(
+            ActionKind::FailedLog,
             "failed-log",
             &["Ctrl-x"],
             "view logs of an action's failed task or canary task",
             VIEWS,
             Nothing,
         ),
-        writing(row(
-            Act::FailedRollback,
+        mutating(row(
+            ActionKind::FailedRollback,
             "failed-rollback",
             &["Ctrl-r"],
             "roll back a failed action or canary rollout",
-            ROWS,
+            LIST_VIEWS,
             Nothing,
         )),
-        writing(newer(row(
-            Act::RestorePolicy,
+        mutating(overridable(row(
+            ActionKind::RestorePolicy,
             "restore-policy",
             &["Ctrl-g"],
             "finish a canary rollout with the normal update policy",
-            ROWS,
+            LIST_VIEWS,
             Nothing,
         ))),
-        row(Act::Dismiss, "dismiss", &["x"], "dismiss finished actions", SCREENS, Nothing),
-        newer(row(
-            Act::Actions,
+        row(ActionKind::Dismiss, "dismiss", &["x"], "dismiss finished actions", SCREENS, Nothing),
+        overridable(row(
+            ActionKind::Actions,
             "actions",
             &["X"],
             "show details of running and finished actions",
             VIEWS,
             Nothing,
         )),
-        shown(
-            row(Act::Blast, "blast", &["b"], "show the impact of losing this node", ROWS, Placed),
+        in_footer(
+            row(
+                ActionKind::BlastRadius,
+                "blast",
+                &["b"],
+                "show the impact of losing this node",
+                LIST_VIEWS,
+                NodeOrTask,
+            ),
             "blast radius",
         ),
         row(
-            Act::Report,
+            ActionKind::Report,
             "report",
             &["R"],
             "save a Markdown incident report for the last hour",
             SCREENS,
             Nothing,
         ),
-        newer(row(Act::Versions, "versions", &["V"], "compare node versions", &[Table], Nothing)),
-        row(Act::Retry, "reconnect", &["C"], "reconnect now", SCREENS, Nothing),
+        overridable(row(
+            ActionKind::Versions,
+            "versions",
+            &["V"],
+            "compare node versions",
+            &[Table],
+            Nothing,
+        )),
+        row(ActionKind::Reconnect, "reconnect", &["C"], "reconnect now", SCREENS, Nothing),
         row(
-            Act::Wall,
+            ActionKind::Wall,
             "wall",
             &["w"],
             "toggle the wall (auto-rotating dashboard)",
@@ -371,18 +485,21 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Nothing,
         ),
         row(
-            Act::Contexts,
+            ActionKind::Contexts,
             "contexts",
             &[],
             "list available contexts and their status",
             SCREENS,
             Nothing,
         ),
-        row(Act::Stats, "stats", &[], "show skep's API and network usage", VIEWS, Nothing),
-        shown(row(Act::Palette, "palette", &[":"], "command palette", SCREENS, Nothing), "command"),
-        shown(
+        row(ActionKind::Stats, "stats", &[], "show skep's API and network usage", VIEWS, Nothing),
+        in_footer(
+            row(ActionKind::Palette, "palette", &[":"], "command palette", SCREENS, Nothing),
+            "command",
+        ),
+        in_footer(
             row(
-                Act::Help,
+                ActionKind::Help,
                 "help",
                 &["?"],
                 "help for this screen",
@@ -391,8 +508,8 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             "help",
         ),
-        newer(row(
-            Act::Redraw,
+        overridable(row(
+            ActionKind::Redraw,
             "redraw",
             &["Ctrl-l"],
             "redraw the screen",
@@ -400,15 +517,15 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Nothing,
         )),
         row(
-            Act::Quit,
+            ActionKind::Quit,
             "quit",
             &["q", "Ctrl-c"],
             "quit (confirms if an action is running or a deploy failed)",
             SCREENS_AND_WALL,
             Nothing,
         ),
-        newer(row(
-            Act::Reveal,
+        overridable(row(
+            ActionKind::Reveal,
             "reveal",
             &["x"],
             "show or hide sensitive values",
@@ -421,8 +538,8 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
 });
 
 /// Returns the action table entry for `act`.
-pub fn action(act: Act) -> &'static Action {
-    ACTIONS.iter().find(|a| a.act == act).unwrap_or(&ACTIONS[0])
+pub fn action(act: ActionKind) -> &'static Action {
+    ACTIONS.iter().find(|a| a.kind == act).unwrap_or(&ACTIONS[0])
 }
 
 #[cfg(test)]

@@ -1,23 +1,23 @@
 //! The entry type of the action table and helpers for building entries.
 
 use crate::ui::{
-    input::actions::{Act, KeyContext, Needs, SCREENS, SCREENS_AND_PAGES, VIEWS},
+    input::actions::{ActionKind, KeyContext, Requirement, SCREENS, SCREENS_AND_PAGES, VIEWS},
     screen::kinds::View,
 };
 
 /// An entry in the action table.
 pub struct Action {
-    pub act: Act,
+    pub kind: ActionKind,
     /// The name used in the palette and the config file.
     pub id: &'static str,
     /// The label shown in the footer.
-    pub short: &'static str,
+    pub label: &'static str,
     /// The description shown in the help.
-    pub words: &'static str,
+    pub description: &'static str,
     /// The contexts in which the action can be bound to keys.
     pub contexts: &'static [KeyContext],
     /// What must be selected for the action to be available.
-    pub needs: Needs,
+    pub requires: Requirement,
     /// Whether the action can modify the cluster.
     pub writes: bool,
     /// The default keys.
@@ -25,7 +25,7 @@ pub struct Action {
     /// Per-context overrides of the default keys.
     pub keys_in: &'static [(KeyContext, &'static [&'static str])],
     /// True if the default keys were added after 0.1.0. Conflicting user bindings override them.
-    pub newer: bool,
+    pub overridable: bool,
     /// The contexts in which the keys cannot be rebound.
     pub fixed: &'static [KeyContext],
     /// Whether the action appears in the footer.
@@ -35,53 +35,53 @@ pub struct Action {
 impl Action {
     /// Returns the action's default keys in `context`.
     pub fn keys_in(&self, context: KeyContext) -> &'static [&'static str] {
-        let own = self.keys_in.iter().find(|(c, _)| *c == context).map(|(_, keys)| *keys);
-        own.unwrap_or(self.keys)
+        let overrides = self.keys_in.iter().find(|(c, _)| *c == context).map(|(_, keys)| *keys);
+        overrides.unwrap_or(self.keys)
     }
 
     /// Returns true if the action can be run by name from the palette.
-    pub fn has_name(&self) -> bool {
+    pub fn is_in_palette(&self) -> bool {
         self.contexts.iter().any(|c| VIEWS.contains(c))
     }
 }
 
 pub(in crate::ui) const fn row(
-    act: Act,
+    kind: ActionKind,
     id: &'static str,
     keys: &'static [&'static str],
-    words: &'static str,
+    description: &'static str,
     contexts: &'static [KeyContext],
-    needs: Needs,
+    requires: Requirement,
 ) -> Action {
     Action {
-        act,
+        kind,
         id,
-        short: id,
-        words,
+        label: id,
+        description,
         contexts,
-        needs,
+        requires,
         writes: false,
         keys,
         keys_in: &[],
-        newer: false,
+        overridable: false,
         fixed: &[],
         footer: false,
     }
 }
 
-pub(in crate::ui) const fn shown(mut action: Action, short: &'static str) -> Action {
-    action.short = short;
+pub(in crate::ui) const fn in_footer(mut action: Action, label: &'static str) -> Action {
+    action.label = label;
     action.footer = true;
     action
 }
 
-pub(in crate::ui) const fn writing(mut action: Action) -> Action {
+pub(in crate::ui) const fn mutating(mut action: Action) -> Action {
     action.writes = true;
     action
 }
 
-pub(in crate::ui) const fn newer(mut action: Action) -> Action {
-    action.newer = true;
+pub(in crate::ui) const fn overridable(mut action: Action) -> Action {
+    action.overridable = true;
     action
 }
 
@@ -91,7 +91,7 @@ pub(in crate::ui) const fn fixed(mut action: Action, contexts: &'static [KeyCont
 }
 
 /// Overrides an action's default keys in specific contexts.
-pub(in crate::ui) const fn with(
+pub(in crate::ui) const fn with_context_keys(
     mut action: Action,
     keys: &'static [(KeyContext, &'static [&'static str])],
 ) -> Action {
@@ -100,17 +100,17 @@ pub(in crate::ui) const fn with(
 }
 
 /// Returns the action that opens `view`.
-pub(in crate::ui) fn open(view: View) -> Action {
+pub(in crate::ui) fn open_view(view: View) -> Action {
     let kind = view.kind();
     // The problem strip stays visible above pages, so its key must work there too.
     let contexts = if view == View::Problems { SCREENS_AND_PAGES } else { SCREENS };
     Action {
         keys: kind.keys,
-        ..row(Act::Go(view), kind.id, &[], kind.name, contexts, Needs::Nothing)
+        ..row(ActionKind::GoTo(view), kind.id, &[], kind.name, contexts, Requirement::Nothing)
     }
 }
 
 /// Maps an action ID from an earlier version to the current ID.
-pub fn today(id: &str) -> &str {
+pub fn canonical_id(id: &str) -> &str {
     if id == "remove-node" { "remove" } else { id }
 }

@@ -11,8 +11,17 @@ fn keys_are_unique_within_each_context() {
         for action in ACTIONS.iter().filter(|a| a.contexts.contains(&context)) {
             for key in action.keys_in(context) {
                 let other = seen.insert(*key, action.id);
-                assert_eq!(other, None, "{key} {} is also bound to {}", context.place(), action.id);
-                assert!(!context.is_typed() || key.len() > 1, "{key} conflicts with text input");
+                assert_eq!(
+                    other,
+                    None,
+                    "{key} {} is also bound to {}",
+                    context.location_phrase(),
+                    action.id
+                );
+                assert!(
+                    !context.is_text_input() || key.len() > 1,
+                    "{key} conflicts with text input"
+                );
             }
         }
         assert!(!seen.is_empty(), "{} has no key bindings", context.id());
@@ -26,7 +35,12 @@ fn keys_are_unique_within_each_context() {
 fn log_wall_and_clusters_have_no_write_actions() {
     for action in ACTIONS.iter().filter(|a| a.writes) {
         for context in [KeyContext::Log, KeyContext::Wall, KeyContext::Clusters] {
-            assert!(!action.contexts.contains(&context), "{} {}", action.id, context.place());
+            assert!(
+                !action.contexts.contains(&context),
+                "{} {}",
+                action.id,
+                context.location_phrase()
+            );
         }
     }
 }
@@ -35,7 +49,12 @@ fn log_wall_and_clusters_have_no_write_actions() {
 fn key_overrides_refer_to_contexts_of_the_action() {
     for action in ACTIONS.iter() {
         for context in action.keys_in.iter().map(|(c, _)| c).chain(action.fixed) {
-            assert!(action.contexts.contains(context), "{} {}", action.id, context.place());
+            assert!(
+                action.contexts.contains(context),
+                "{} {}",
+                action.id,
+                context.location_phrase()
+            );
         }
     }
 }

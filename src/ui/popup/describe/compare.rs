@@ -8,26 +8,26 @@ use serde_json::Value;
 
 use crate::{
     action::plan::{DiffLine, Mark, text_diff},
-    cluster::{Config, ConfigId, Store, family},
+    cluster::{Config, ConfigId, Store, rotation_base_name},
     config::Slot,
     session::Token,
-    text::{bytes, clean, count},
+    text::{clean, format_bytes, pluralize},
     ui::{
         app::cluster::Cluster,
         popup::page::DocumentResult,
-        table::order::natural,
+        table::order::natural_cmp,
         widget::{diff, text},
     },
 };
 
 /// Time limit for finding a minimal diff. After that, a larger diff is accepted.
-const PATIENCE: Duration = Duration::from_millis(100);
+const DIFF_TIMEOUT: Duration = Duration::from_millis(100);
 /// Maximum number of diff lines to show.
-const LINES: usize = 2_000;
+const MAX_DIFF_LINES: usize = 2_000;
 /// Maximum consecutive added or removed lines to show, so that one side cannot hide the other.
-const RUN: usize = 200;
+const MAX_RUN_LINES: usize = 200;
 /// Maximum line width. Lines are scanned on every frame, so longer ones are truncated.
-const LONG: usize = 4_000;
+const MAX_LINE_WIDTH: usize = 4_000;
 
 /// One of the two configs being compared.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ struct Side {
     id: ConfigId,
     /// Identifies the request for the config's content.
     token: Token,
-    read: Option<DocumentResult>,
+    fetched: Option<DocumentResult>,
 }
 
 /// The result of comparing the contents of two configs.
@@ -46,8 +46,8 @@ enum Difference {
     Binary,
     /// The numbers of removed and added lines, and the abbreviated diff.
     Lines {
-        gone: usize,
-        come: usize,
+        removed: usize,
+        added: usize,
         lines: Vec<DiffLine>,
     },
 }
@@ -63,17 +63,17 @@ pub struct Comparison {
 impl Comparison {
     /// Creates a comparison that waits for the responses to the given requests.
     pub fn new(sides: [(ConfigId, Token); 2]) -> Self {
-        let sides = sides.map(|(id, token)| Side { id, token, read: None });
+        let sides = sides.map(|(id, token)| Side { id, token, fetched: None });
         Self { sides, difference: None }
     }
 
     /// Stores a fetched config. Returns it to the caller if `token` belongs to another request.
-    pub fn take(&mut self, token: Token, read: DocumentResult) -> Option<DocumentResult> {
+    pub fn accept(&mut self, token: Token, fetched: DocumentResult) -> Option<DocumentResult> {
         let Some(side) = self.sides.iter_mut().find(|side| side.token == token) else {
-            return Some(read);
+            return Some(fetched);
         };
-        side.read = Some(read);
-        if let [Some(Ok(old)), Some(Ok(new))] = self.sides.each_ref().map(|side| &side.read) {
+        side.fetched = Some(fetched);
+        if let [Some(Ok(old)), Some(Ok(new))] = self.sides.each_ref().map(|side| &side.fetched) {
             self.difference = Some(difference(old, new));
         }
         None
@@ -90,12 +90,12 @@ fn difference(old: &Value, new: &Value) -> Difference {
     }
     match [old, new].map(|data| String::from_utf8(data.ok()?).ok()) {
         [Some(old), Some(new)] => {
-            let all = text_diff(&old, &new, PATIENCE);
-            let number = |mark| all.iter().filter(|line| line.mark == mark).count();
+            let full_diff = text_diff(&old, &new, DIFF_TIMEOUT);
+            let count_marked = |mark| full_diff.iter().filter(|line| line.mark == mark).count();
             Difference::Lines {
-                gone: number(Mark::Old),
-                come: number(Mark::New),
-                lines: shortened(&all),
+                removed: count_marked(Mark::Old),
+                added: count_marked(Mark::New),
+                lines: abbreviate(&full_diff),
             }
         }
         _ => Difference::Binary,
@@ -103,25 +103,25 @@ fn difference(old: &Value, new: &Value) -> Difference {
 }
 
 /// Orders configs by creation time, then by name.
-fn order(a: &Config, b: &Config) -> Ordering {
-    a.created.cmp(&b.created).then_with(|| natural(&a.name, &b.name))
+fn compare_by_age(a: &Config, b: &Config) -> Ordering {
+    a.created.cmp(&b.created).then_with(|| natural_cmp(&a.name, &b.name))
 }
 
 /// Abbreviates a diff by truncating long runs of lines and long lines.
-fn shortened(all: &[DiffLine]) -> Vec<DiffLine> {
+fn abbreviate(full_diff: &[DiffLine]) -> Vec<DiffLine> {
     let mut lines = Vec::new();
-    for run in all.chunk_by(|a, b| a.mark == b.mark) {
-        lines.extend(run.iter().take(RUN).map(|line| DiffLine {
+    for run in full_diff.chunk_by(|a, b| a.mark == b.mark) {
+        lines.extend(run.iter().take(MAX_RUN_LINES).map(|line| DiffLine {
             mark: line.mark,
-            text: text::cut(&line.text, LONG).into_owned(),
+            text: text::truncate(&line.text, MAX_LINE_WIDTH).into_owned(),
         }));
-        if let Some(more) = run.len().checked_sub(RUN).filter(|more| *more > 0) {
-            let said = match run[0].mark {
+        if let Some(more) = run.len().checked_sub(MAX_RUN_LINES).filter(|more| *more > 0) {
+            let message = match run[0].mark {
                 Mark::Old => "removed",
                 Mark::New => "added",
                 Mark::Same | Mark::Gap => "not shown",
             };
-            let text = format!("{} {said}", count(more, "more line", "more lines"));
+            let text = format!("{} {message}", pluralize(more, "more line", "more lines"));
             lines.push(DiffLine { mark: Mark::Gap, text });
         }
     }
@@ -129,21 +129,23 @@ fn shortened(all: &[DiffLine]) -> Vec<DiffLine> {
 }
 
 /// Sorts two configs oldest first, so that added lines come from the newer one.
-pub(in crate::ui) fn by_age(store: &Store, mut both: [ConfigId; 2]) -> [ConfigId; 2] {
-    if let [Some(first), Some(second)] = both.each_ref().map(|id| store.config(id.as_str()))
-        && order(first, second).is_gt()
+pub(in crate::ui) fn sort_by_age(store: &Store, mut pair: [ConfigId; 2]) -> [ConfigId; 2] {
+    if let [Some(first), Some(second)] = pair.each_ref().map(|id| store.config(id.as_str()))
+        && compare_by_age(first, second).is_gt()
     {
-        both.reverse();
+        pair.reverse();
     }
-    both
+    pair
 }
 
 /// Returns the previous version of a rotated config.
-pub(in crate::ui) fn predecessor<'s>(store: &'s Store, of: &Config) -> Option<&'s Config> {
-    let earlier = store.configs().filter(|one| {
-        one.id != of.id && family(&one.name) == family(&of.name) && order(one, of).is_lt()
+pub(in crate::ui) fn predecessor<'s>(store: &'s Store, config: &Config) -> Option<&'s Config> {
+    let earlier = store.configs().filter(|candidate| {
+        candidate.id != config.id
+            && rotation_base_name(&candidate.name) == rotation_base_name(&config.name)
+            && compare_by_age(candidate, config).is_lt()
     });
-    earlier.max_by(|a, b| order(a, b))
+    earlier.max_by(|a, b| compare_by_age(a, b))
 }
 
 /// Builds the comparison page. Contents may include passwords, so they require `reveal`.
@@ -155,8 +157,8 @@ pub(in crate::ui) fn lines(
 ) -> Vec<Line<'static>> {
     let store = &cluster.model.store;
     let mut lines = Vec::new();
-    let mut say = |said: &str, slot: Slot| {
-        for line in text::wrapped(&clean(said), width.max(20)) {
+    let mut push_line = |message: &str, slot: Slot| {
+        for line in text::wrap_words(&clean(message), width.max(20)) {
             lines.push(Line::styled(line.to_owned(), cluster.style(slot)));
         }
     };
@@ -164,34 +166,39 @@ pub(in crate::ui) fn lines(
         [(&comparison.sides[0], "-", Slot::Removed), (&comparison.sides[1], "+", Slot::Added)]
     {
         match store.config(side.id.as_str()) {
-            Some(config) => say(&format!("{sign} {}", facts(cluster, config)), slot),
-            None => say(&format!("{sign} {}: this config no longer exists", side.id), slot),
+            Some(config) => push_line(&format!("{sign} {}", summary(cluster, config)), slot),
+            None => push_line(&format!("{sign} {}: this config no longer exists", side.id), slot),
         }
-        match &side.read {
-            None => say("  loading…", Slot::Dim),
-            Some(Err(why)) => say(&format!("  cannot load config: {why}"), Slot::Critical),
+        match &side.fetched {
+            None => push_line("  loading…", Slot::Dim),
+            Some(Err(error)) => {
+                push_line(&format!("  cannot load config: {error}"), Slot::Critical)
+            }
             Some(Ok(_)) => {}
         }
     }
     lines.push(Line::default());
-    let mut say = |said: &str| {
-        lines.push(Line::styled(text::cut(said, width).into_owned(), cluster.style(Slot::Dim)));
+    let mut push_line = |message: &str| {
+        lines.push(Line::styled(
+            text::truncate(message, width).into_owned(),
+            cluster.style(Slot::Dim),
+        ));
     };
     match &comparison.difference {
         None => {}
-        Some(Difference::None) => say("The contents are identical."),
-        Some(Difference::Binary) => say("Binary contents differ."),
-        Some(Difference::Lines { gone, come, lines: all }) => {
-            say(&format!("{} removed, {come} added", count(*gone, "line", "lines")));
+        Some(Difference::None) => push_line("The contents are identical."),
+        Some(Difference::Binary) => push_line("Binary contents differ."),
+        Some(Difference::Lines { removed, added, lines: full_diff }) => {
+            push_line(&format!("{} removed, {added} added", pluralize(*removed, "line", "lines")));
             if reveal {
-                let shown = &all[..all.len().min(LINES)];
+                let shown = &full_diff[..full_diff.len().min(MAX_DIFF_LINES)];
                 lines.extend(diff::lines(|slot| cluster.style(slot), shown, width));
-                if all.len() > LINES {
-                    let more = format!("and {} more lines", all.len() - LINES);
+                if full_diff.len() > MAX_DIFF_LINES {
+                    let more = format!("and {} more lines", full_diff.len() - MAX_DIFF_LINES);
                     lines.push(Line::styled(more, cluster.style(Slot::Dim)));
                 }
             } else {
-                say("The diff is hidden because it may contain passwords.");
+                push_line("The diff is hidden because it may contain passwords.");
             }
         }
     }
@@ -199,7 +206,7 @@ pub(in crate::ui) fn lines(
 }
 
 /// Summarizes a config's name, size, age and users in one line.
-fn facts(cluster: &Cluster, config: &Config) -> String {
+fn summary(cluster: &Cluster, config: &Config) -> String {
     let store = &cluster.model.store;
     let age = cluster.model.age(config.created);
     let users = store.relations().with_config(&config.id);
@@ -209,7 +216,7 @@ fn facts(cluster: &Cluster, config: &Config) -> String {
         [] => "usage unknown".into(),
         users => format!("used by {}", users.join(", ")),
     };
-    format!("{}  {}, created {age} ago, {used}", config.name, bytes(config.size))
+    format!("{}  {}, created {age} ago, {used}", config.name, format_bytes(config.size))
 }
 
 #[cfg(test)]
@@ -224,15 +231,15 @@ mod tests {
 
     #[test]
     fn compares_text_binary_and_large_contents() {
-        let of = |a: &[u8], b: &[u8]| difference(&document(a), &document(b));
-        assert_eq!(of(b"a\nb\n", b"a\nb\n"), Difference::None);
-        assert_eq!(of(b"\xff\xfe", b"a"), Difference::Binary);
+        let compare = |a: &[u8], b: &[u8]| difference(&document(a), &document(b));
+        assert_eq!(compare(b"a\nb\n", b"a\nb\n"), Difference::None);
+        assert_eq!(compare(b"\xff\xfe", b"a"), Difference::Binary);
         assert_eq!(
-            of(b"\xff\xfe", b"\xff\xfe"),
+            compare(b"\xff\xfe", b"\xff\xfe"),
             Difference::None,
             "identical binary data has no diff"
         );
-        let Difference::Lines { lines, .. } = of(b"a\nb\nc\n", b"a\nB\nc\n") else {
+        let Difference::Lines { lines, .. } = compare(b"a\nb\nc\n", b"a\nB\nc\n") else {
             panic!("expected a line diff")
         };
         let marks: Vec<(Mark, &str)> = lines.iter().map(|l| (l.mark, &*l.text)).collect();
@@ -242,7 +249,8 @@ mod tests {
         );
         // A change far from the start gets a line number, and an unterminated last line counts.
         let long = |last: &str| format!("{}{last}", "x\n".repeat(9));
-        let Difference::Lines { lines, .. } = of(long("y").as_bytes(), long("z").as_bytes()) else {
+        let Difference::Lines { lines, .. } = compare(long("y").as_bytes(), long("z").as_bytes())
+        else {
             panic!("expected a line diff")
         };
         assert_eq!((lines[0].mark, &*lines[0].text), (Mark::Gap, "line 8"));
@@ -251,33 +259,33 @@ mod tests {
             Some((Mark::New, "z (no newline at the end)"))
         );
         // Line ending changes are visible, and a long diff shows both sides.
-        let Difference::Lines { lines, .. } = of(b"a\nb", b"a\nb\n") else {
+        let Difference::Lines { lines, .. } = compare(b"a\nb", b"a\nb\n") else {
             panic!("expected a line diff")
         };
         assert_eq!(&*lines[1].text, "b (no newline at the end)");
-        let Difference::Lines { lines, .. } = of(b"a\r\n", b"a\n") else {
+        let Difference::Lines { lines, .. } = compare(b"a\r\n", b"a\n") else {
             panic!("expected a line diff")
         };
         assert_eq!([&*lines[0].text, &*lines[1].text], ["a\r", "a"]);
         let many = |word: &str| (0..5_000).map(|n| format!("{word}{n}\n")).collect::<String>();
-        let Difference::Lines { gone, come, lines } =
-            of(many("x").as_bytes(), many("y").as_bytes())
+        let Difference::Lines { removed, added, lines } =
+            compare(many("x").as_bytes(), many("y").as_bytes())
         else {
             panic!("expected a line diff")
         };
-        assert_eq!((gone, come), (5_000, 5_000));
-        assert_eq!(lines.len(), 2 * RUN + 2);
+        assert_eq!((removed, added), (5_000, 5_000));
+        assert_eq!(lines.len(), 2 * MAX_RUN_LINES + 2);
         assert_eq!(lines.last().map(|l| &*l.text), Some("4800 more lines added"));
     }
 
     #[test]
     fn response_with_unknown_token_is_returned() {
         let id = |name: &str| ConfigId::from(name);
-        let mut both = Comparison::new([(id("a"), Token(1)), (id("b"), Token(2))]);
-        assert!(both.take(Token(3), Err("x".into())).is_some());
-        assert!(both.take(Token(2), Ok(Box::new(document(b"b")))).is_none());
-        assert_eq!(both.difference, None, "one config is still loading");
-        assert!(both.take(Token(1), Ok(Box::new(document(b"a")))).is_none());
-        assert!(matches!(both.difference, Some(Difference::Lines { .. })));
+        let mut pair = Comparison::new([(id("a"), Token(1)), (id("b"), Token(2))]);
+        assert!(pair.accept(Token(3), Err("x".into())).is_some());
+        assert!(pair.accept(Token(2), Ok(Box::new(document(b"b")))).is_none());
+        assert_eq!(pair.difference, None, "one config is still loading");
+        assert!(pair.accept(Token(1), Ok(Box::new(document(b"a")))).is_none());
+        assert!(matches!(pair.difference, Some(Difference::Lines { .. })));
     }
 }

@@ -3,52 +3,52 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    cluster::{Node, NodeId, Part, Resource, Subject, Task},
+    cluster::{Node, NodeId, Resource, StatePart, Subject, Task},
     config::Slot,
     ui::{
-        chrome::unknown,
-        popup::describe::{Sheet, text_of},
+        chrome::unavailable_message,
+        popup::describe::{PageBuilder, json_str},
         widget::{bar::bar, text},
     },
 };
 
-impl Sheet<'_> {
-    pub(in crate::ui) fn node(&mut self, id: &NodeId, n: &Node) {
+impl PageBuilder<'_> {
+    pub(in crate::ui) fn node(&mut self, id: &NodeId, node: &Node) {
         let store = &self.cluster.model.store;
-        self.field("hostname", &n.hostname);
+        self.field("hostname", &node.hostname);
         self.field("id", id.as_str());
-        let role = if n.is_leader() { "manager (leader)" } else { n.role.word() };
+        let role = if node.is_leader() { "manager (leader)" } else { node.role.as_str() };
         self.field("role", role);
-        let slot = if n.is_up() { Slot::Ok } else { Slot::Critical };
-        self.styled("status", format!("{} {}", n.state, n.message), slot);
-        self.field("availability", n.availability.word());
+        let slot = if node.is_up() { Slot::Ok } else { Slot::Critical };
+        self.styled_field("status", format!("{} {}", node.state, node.message), slot);
+        self.field("availability", node.availability.as_str());
         self.problems(&Subject::Node(id.clone()));
-        if let Some(manager) = &n.manager {
-            self.field("reachability", manager.reachability.word());
+        if let Some(manager) = &node.manager {
+            self.field("reachability", manager.reachability.as_str());
             self.field("manager addr", &manager.addr);
         }
-        self.field("address", &n.addr);
-        self.engine_version(n);
-        self.field("joined", self.when(n.created));
-        self.field("changed", self.when(n.updated));
-        self.machine(n);
+        self.field("address", &node.addr);
+        self.engine_version(node);
+        self.field("joined", self.format_time(node.created));
+        self.field("changed", self.format_time(node.updated));
+        self.machine(node);
         let t = store.node_tally(id);
-        self.head("Capacity");
-        let unknown = unknown(self.cluster, Part::Tasks);
-        let reserved = |said: String, all: String| match &unknown {
-            Some(unknown) => format!("{all}, reservations {unknown}"),
-            None => said,
+        self.heading("Capacity");
+        let unknown = unavailable_message(self.cluster, StatePart::Tasks);
+        let reserved = |summary: String, total: String| match &unknown {
+            Some(unknown) => format!("{total}, reservations {unknown}"),
+            None => summary,
         };
         self.field(
             "cpu",
             reserved(
                 format!(
                     "{} {} of {} reserved",
-                    bar(t.nano_cpus, n.nano_cpus, 10),
-                    text::cpus(t.nano_cpus),
-                    text::cpus(n.nano_cpus)
+                    bar(t.nano_cpus, node.nano_cpus, 10),
+                    text::format_cpus(t.nano_cpus),
+                    text::format_cpus(node.nano_cpus)
                 ),
-                text::cpus(n.nano_cpus),
+                text::format_cpus(node.nano_cpus),
             ),
         );
         self.field(
@@ -56,43 +56,43 @@ impl Sheet<'_> {
             reserved(
                 format!(
                     "{} {} of {} reserved",
-                    bar(t.memory, n.memory, 10),
-                    text::bytes(t.memory),
-                    text::bytes(n.memory)
+                    bar(t.memory, node.memory, 10),
+                    text::format_bytes(t.memory),
+                    text::format_bytes(node.memory)
                 ),
-                text::bytes(n.memory),
+                text::format_bytes(node.memory),
             ),
         );
-        let held = store.reserved_on(n);
-        for (kind, all) in &n.generic {
-            let used = held.of(&Resource::Generic(kind.clone()));
-            self.field(kind, format!("{} {used} of {all} reserved", bar(used, *all, 10)));
+        let reservations = store.reserved_on(node);
+        for (kind, total) in &node.generic {
+            let used = reservations.get(&Resource::Generic(kind.clone()));
+            self.field(kind, format!("{} {used} of {total} reserved", bar(used, *total, 10)));
         }
-        for (name, labels) in [("Labels", &n.labels), ("Engine labels", &n.engine_labels)] {
+        for (name, labels) in [("Labels", &node.labels), ("Engine labels", &node.engine_labels)] {
             if !labels.is_empty() {
-                self.head(name);
+                self.heading(name);
                 for (key, value) in labels {
-                    let pair = self.pair(key, value);
+                    let pair = self.format_pair(key, value);
                     self.field("", pair);
                 }
             }
         }
-        self.engine();
+        self.engine_details();
         if let Some(unknown) = unknown {
-            self.head("Tasks");
-            self.say(&unknown);
+            self.heading("Tasks");
+            self.note(&unknown);
             return self.history(&Subject::Node(id.clone()));
         }
         // If the node is already down, its findings describe the impact.
-        if n.is_up() {
-            self.head("If this node fails");
-            for said in crate::triage::blast(store, n).sentences() {
-                self.field("", said);
+        if node.is_up() {
+            self.heading("If this node fails");
+            for summary in crate::triage::blast_radius(store, node).describe() {
+                self.field("", summary);
             }
         }
         let mut live: Vec<&Task> = store.tasks_on(id).filter(|t| t.is_live()).collect();
         live.sort_by_key(|t| store.task_name(t));
-        self.head(&format!("Tasks ({})", live.len()));
+        self.heading(&format!("Tasks ({})", live.len()));
         for task in live.iter().take(100) {
             self.task_line(task);
         }
@@ -100,17 +100,17 @@ impl Sheet<'_> {
     }
 
     /// Adds the engine's plugins and the issuer of the node's certificate.
-    fn engine(&mut self) {
+    fn engine_details(&mut self) {
         let description = &self.document["Description"];
         let mut plugins: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for plugin in description["Engine"]["Plugins"].as_array().into_iter().flatten() {
-            plugins.entry(text_of(&plugin["Type"])).or_default().push(text_of(&plugin["Name"]));
+            plugins.entry(json_str(&plugin["Type"])).or_default().push(json_str(&plugin["Name"]));
         }
-        let issuer = issuer(text_of(&description["TLSInfo"]["CertIssuerSubject"]));
+        let issuer = issuer(json_str(&description["TLSInfo"]["CertIssuerSubject"]));
         if plugins.is_empty() && issuer.is_none() {
             return;
         }
-        self.head("Engine");
+        self.heading("Engine");
         for (kind, names) in plugins {
             self.field(&format!("{} plugins", kind.to_lowercase()), names.join(", "));
         }
@@ -125,9 +125,9 @@ fn issuer(subject: &str) -> Option<String> {
     use base64::Engine as _;
     let der = base64::engine::general_purpose::STANDARD.decode(subject).ok()?;
     // Find OID 2.5.4.3 (commonName). It is followed by a string tag, a length and the value.
-    let at = der.windows(5).position(|w| w == [0x06, 0x03, 0x55, 0x04, 0x03])? + 5;
-    let length = usize::from(*der.get(at + 1)?);
-    let name = der.get(at + 2..at + 2 + length)?;
+    let offset = der.windows(5).position(|w| w == [0x06, 0x03, 0x55, 0x04, 0x03])? + 5;
+    let length = usize::from(*der.get(offset + 1)?);
+    let name = der.get(offset + 2..offset + 2 + length)?;
     Some(String::from_utf8_lossy(name).into_owned())
 }
 

@@ -6,39 +6,39 @@ use base64::Engine as _;
 
 use crate::{
     cluster::{
-        Config, EndpointMode, Network, Part, Secret, Service, ServiceId, Stack, Subject, Timestamp,
-        Volume, eligible, family,
+        Config, EndpointMode, Network, Secret, Service, ServiceId, Stack, StatePart, Subject,
+        Timestamp, Volume, is_eligible, rotation_base_name,
     },
     config::Slot,
-    text::{bytes, count},
+    text::{format_bytes, pluralize},
     ui::{
-        chrome::unknown,
-        popup::describe::{Sheet, text_of},
+        chrome::unavailable_message,
+        popup::describe::{PageBuilder, json_str},
         screen::{
             networks::{addresses, flags},
             services,
-            volumes::place,
+            volumes::storage_label,
         },
         widget::text,
     },
 };
 
 /// Maximum number of task addresses to list per service.
-const TASKS: usize = 12;
+const MAX_TASKS: usize = 12;
 /// Maximum number of lines of config content to show.
-const LINES: usize = 500;
+const MAX_CONTENT_LINES: usize = 500;
 
-impl Sheet<'_> {
+impl PageBuilder<'_> {
     /// Explains why an object is missing: it is unavailable, still loading, or deleted.
-    pub(in crate::ui) fn gone(&mut self, part: Part, kind: &str) {
-        let why = unknown(self.cluster, part);
-        let reading = !self.cluster.model.store.lists(part);
-        let said = match why {
-            Some(why) => why,
-            None if reading => format!("loading {kind}…"),
+    pub(in crate::ui) fn missing_object(&mut self, part: StatePart, kind: &str) {
+        let reason = unavailable_message(self.cluster, part);
+        let is_loading = !self.cluster.model.store.has_list(part);
+        let message = match reason {
+            Some(reason) => reason,
+            None if is_loading => format!("loading {kind}…"),
             None => format!("This {kind} no longer exists."),
         };
-        self.say(&said);
+        self.note(&message);
     }
 
     pub(in crate::ui) fn network(&mut self, network: &Network) {
@@ -50,82 +50,87 @@ impl Sheet<'_> {
         self.field("driver", &network.driver);
         self.field("scope", &network.scope);
         self.field("properties", flags(network));
-        let of = store.address_use(network);
+        let address_use = store.address_usage(network);
         let parts = format!(
             "at least {} in use: {} by tasks, {} by services, {} by nodes (standalone containers are not counted)",
-            addresses(&of),
-            of.tasks,
-            of.vips,
-            of.nodes
+            addresses(&address_use),
+            address_use.tasks,
+            address_use.vips,
+            address_use.nodes
         );
         self.field("addresses", parts);
         self.problems(&subject);
-        self.field("created", self.when(network.created));
+        self.field("created", self.format_time(network.created));
         if !network.subnets.is_empty() {
-            self.head("Subnets");
+            self.heading("Subnets");
         }
         for subnet in &network.subnets {
-            let mut said = subnet.subnet.to_string();
+            let mut message = subnet.subnet.to_string();
             if !subnet.gateway.is_empty() {
-                said += &format!(", gateway {}", subnet.gateway);
+                message += &format!(", gateway {}", subnet.gateway);
             }
             if !subnet.range.is_empty() {
-                said += &format!(", IP range {}", subnet.range);
+                message += &format!(", IP range {}", subnet.range);
             }
-            self.field("", said);
+            self.field("", message);
         }
         self.pairs("Options", &network.options);
         self.labels(&network.labels);
         let services = store.relations().on_network(&network.id).to_vec();
-        self.head(if network.ingress { "Services that publish ports" } else { "Services" });
+        self.heading(if network.ingress { "Services that publish ports" } else { "Services" });
         match (services.is_empty(), network.attachable) {
             (false, _) => {}
-            (true, false) => self.say("none (unused)"),
+            (true, false) => self.note("none (unused)"),
             (true, true) => {
-                self.say(
+                self.note(
                     "None. Standalone containers may be attached, but managers do not report them.",
                 );
             }
         }
         for service in services.iter().filter_map(|id| store.service(id)) {
-            self.on_network(network, service);
+            self.network_member(network, service);
         }
     }
 
     /// Adds a service's virtual IP, DNS names and task addresses on `network`.
-    fn on_network(&mut self, network: &Network, service: &Service) {
+    fn network_member(&mut self, network: &Network, service: &Service) {
         let store = &self.cluster.model.store;
-        let vips = service.vips.iter().filter(|(of, _)| *of == network.id);
+        let vips = service.vips.iter().filter(|(network_id, _)| *network_id == network.id);
         let vips: Vec<&str> = vips.map(|(_, address)| &**address).collect();
-        let aliases = service.aliases.iter().filter(|(of, _)| *of == network.id);
+        let aliases = service.aliases.iter().filter(|(network_id, _)| *network_id == network.id);
         let mut names = vec![service.name.to_string(), format!("tasks.{}", service.name)];
         names.extend(aliases.map(|(_, alias)| alias.to_string()));
-        let own = match (vips.is_empty(), &service.endpoint_mode) {
+        let address_label = match (vips.is_empty(), &service.endpoint_mode) {
             (false, _) => format!("virtual IP {}", vips.join(", ")),
             (true, EndpointMode::RoundRobin) => "no virtual IP (DNS round robin)".into(),
             (true, _) => "no address yet".into(),
         };
-        let slot = services::health(service, &self.cluster.model).look().1;
-        self.styled(&service.name, own, if slot == Slot::Dim { Slot::Text } else { slot });
+        let slot = services::health(service, &self.cluster.model).glyph_and_color().1;
+        self.styled_field(
+            &service.name,
+            address_label,
+            if slot == Slot::Dim { Slot::Text } else { slot },
+        );
         if !network.ingress {
-            self.styled("", format!("DNS {}", names.join(", ")), Slot::Dim);
+            self.styled_field("", format!("DNS {}", names.join(", ")), Slot::Dim);
         }
         let tasks = store.tasks_of(&service.id).filter(|task| task.is_live());
-        let mut placed: Vec<(String, String)> = tasks
+        let mut task_addresses: Vec<(String, String)> = tasks
             .flat_map(|task| {
-                let here = task.attachments.iter().filter(|a| a.network == network.id);
+                let local = task.attachments.iter().filter(|a| a.network == network.id);
                 let node = task.node.as_ref().map_or("", |id| store.hostname(id));
-                here.map(|a| (store.task_name(task), format!("{} on {node}", a.address)))
+                local
+                    .map(|a| (store.task_name(task), format!("{} on {node}", a.address)))
                     .collect::<Vec<_>>()
             })
             .collect();
-        placed.sort_by(|a, b| crate::ui::table::order::natural(&a.0, &b.0));
-        let more = placed.len().saturating_sub(TASKS);
-        for (name, at) in placed.into_iter().take(TASKS) {
-            self.styled("", format!("{name}  {at}"), Slot::Dim);
+        task_addresses.sort_by(|a, b| crate::ui::table::order::natural_cmp(&a.0, &b.0));
+        let more = task_addresses.len().saturating_sub(MAX_TASKS);
+        for (name, at) in task_addresses.into_iter().take(MAX_TASKS) {
+            self.styled_field("", format!("{name}  {at}"), Slot::Dim);
         }
         if more > 0 {
-            self.styled("", format!("and {more} more tasks"), Slot::Dim);
+            self.styled_field("", format!("and {more} more tasks"), Slot::Dim);
         }
     }
 
@@ -136,11 +141,11 @@ impl Sheet<'_> {
         self.field("id", secret.id.as_str());
         self.field("stack", secret.stack().map_or("", |s| s));
         self.field("stored in", secret.driver.as_deref().unwrap_or("Swarm"));
-        self.styled("content", "unavailable (Docker never returns secret data)", Slot::Dim);
+        self.styled_field("content", "unavailable (Docker never returns secret data)", Slot::Dim);
         self.problems(&subject);
-        self.times(secret.created, secret.updated);
+        self.timestamps(secret.created, secret.updated);
         let others = store.secrets().filter(|s| s.id != secret.id);
-        self.relatives(&secret.name, others.map(|s| &s.name));
+        self.other_versions(&secret.name, others.map(|s| &s.name));
         self.labels(&secret.labels);
         let users = store.relations().with_secret(&secret.id).to_vec();
         self.users("Used by", &users);
@@ -152,11 +157,11 @@ impl Sheet<'_> {
         self.field("name", &config.name);
         self.field("id", config.id.as_str());
         self.field("stack", config.stack().map_or("", |s| s));
-        self.field("size", bytes(config.size));
+        self.field("size", format_bytes(config.size));
         self.problems(&subject);
-        self.times(config.created, config.updated);
+        self.timestamps(config.created, config.updated);
         let others = store.configs().filter(|c| c.id != config.id);
-        self.relatives(&config.name, others.map(|c| &c.name));
+        self.other_versions(&config.name, others.map(|c| &c.name));
         self.labels(&config.labels);
         let users = store.relations().with_config(&config.id).to_vec();
         self.users("Used by", &users);
@@ -168,25 +173,28 @@ impl Sheet<'_> {
         if self.document.is_null() {
             return;
         }
-        self.head("Content");
+        self.heading("Content");
         if !self.reveal {
-            return self.say("Hidden because it may contain passwords.");
+            return self.note("Hidden because it may contain passwords.");
         }
-        let data = text_of(&self.document["Spec"]["Data"]);
+        let data = json_str(&self.document["Spec"]["Data"]);
         let Ok(data) = base64::engine::general_purpose::STANDARD.decode(data) else {
-            return self.say("Cannot decode the content.");
+            return self.note("Cannot decode the content.");
         };
         let Ok(content) = String::from_utf8(data) else {
-            return self.say("Binary content is not shown.");
+            return self.note("Binary content is not shown.");
         };
         let lines = content.lines().count();
-        for line in content.lines().take(LINES) {
+        for line in content.lines().take(MAX_CONTENT_LINES) {
             let line = text::clean(line).into_owned();
             let style = self.cluster.style(Slot::Text);
             self.lines.push(ratatui::text::Line::styled(format!("  {line}"), style));
         }
-        if lines > LINES {
-            self.say(&format!("and {} more lines (press y to view all)", lines - LINES));
+        if lines > MAX_CONTENT_LINES {
+            self.note(&format!(
+                "and {} more lines (press y to view all)",
+                lines - MAX_CONTENT_LINES
+            ));
         }
     }
 
@@ -194,33 +202,33 @@ impl Sheet<'_> {
         let store = &self.cluster.model.store;
         self.field("name", &volume.name);
         self.field("driver", &volume.driver);
-        self.field("data", place(volume));
+        self.field("data", storage_label(volume));
         self.problems(&Subject::Volume(volume.name.clone()));
-        let nodes = store.nodes_with(volume);
-        self.head("Nodes with data");
+        let nodes = store.nodes_with_volume(volume);
+        self.heading("Nodes with data");
         if nodes.is_empty() {
-            self.say("None known. No task that mounts this volume has created a container yet.");
+            self.note("None known. No task that mounts this volume has created a container yet.");
         }
         for node in nodes {
             let tasks = volume.services.iter().flat_map(|id| store.tasks_of(id));
-            let here = tasks.filter(|t| t.node.as_ref() == Some(node) && store.is_running(t));
-            let here: Vec<&crate::cluster::Task> = here.collect();
+            let local = tasks.filter(|t| t.node.as_ref() == Some(node) && store.is_running(t));
+            let local: Vec<&crate::cluster::Task> = local.collect();
             // Tasks of a global service are never rescheduled onto another node.
-            let elsewhere = |service: &Service| {
+            let can_move = |service: &Service| {
                 let mut others = store.nodes().filter(|other| other.id != *node);
-                !service.mode.is_global() && others.any(|other| eligible(service, other))
+                !service.mode.is_global() && others.any(|other| is_eligible(service, other))
             };
-            let moves = here.iter().any(|t| store.service(&t.service).is_some_and(elsewhere));
+            let moves = local.iter().any(|t| store.service(&t.service).is_some_and(can_move));
             let up = store.node(node).is_some_and(crate::cluster::Node::is_up);
-            let mut said = match here.len() {
+            let mut message = match local.len() {
                 0 => "No running tasks.".to_owned(),
-                n => format!("{} running.", count(n, "task", "tasks")),
+                n => format!("{} running.", pluralize(n, "task", "tasks")),
             };
             if !up {
-                said += " The node is not ready.";
+                message += " The node is not ready.";
             }
             if volume.is_local() {
-                said += match (here.is_empty(), moves) {
+                message += match (local.is_empty(), moves) {
                     (true, _) => " The data remains on the node unless it was removed.",
                     (false, true) => {
                         " Draining leaves the data behind, and replacement tasks start with an empty volume."
@@ -230,9 +238,11 @@ impl Sheet<'_> {
                     }
                 };
             }
-            self.field(store.hostname(node), said);
+            self.field(store.hostname(node), message);
         }
-        self.say("Managers do not list volumes, so this is inferred from mounts and task history.");
+        self.note(
+            "Managers do not list volumes, so this is inferred from mounts and task history.",
+        );
         let users = volume.services.clone();
         self.users("Mounted by", &users);
     }
@@ -242,8 +252,8 @@ impl Sheet<'_> {
         let progress = store.progress(stack);
         self.field("name", if stack.name.is_empty() { "(no stack)" } else { &stack.name });
         let services = format!("{} of {} converged", progress.converged, progress.services);
-        let short = progress.converged < progress.services;
-        self.styled("services", services, if short { Slot::Busy } else { Slot::Ok });
+        let is_converging = progress.converged < progress.services;
+        self.styled_field("services", services, if is_converging { Slot::Busy } else { Slot::Ok });
         let done =
             if progress.done > 0 { format!(", {} done", progress.done) } else { String::new() };
         let tasks = format!("{} of {} running{done}", progress.running, progress.desired);
@@ -252,27 +262,30 @@ impl Sheet<'_> {
             self.problems(&Subject::Service(id.clone()));
         }
         match self.last_change(stack) {
-            Some((at, said)) => self.field("last change", format!("{}: {said}", self.when(at))),
+            Some((at, message)) => {
+                self.field("last change", format!("{}: {message}", self.format_time(at)))
+            }
             None => self.last_update(stack),
         }
         self.drift(stack);
         self.users("Services", &stack.services);
-        self.head("Images");
+        self.heading("Images");
         for image in &stack.images {
             let names: Vec<String> =
                 image.services.iter().map(|id| self.cluster.service_name(id)).collect();
             let version = text::clean(&image.version).into_owned();
             self.field(&version, format!("{}  {}", image.repository, names.join(", ")));
         }
-        let names = |all: Vec<Subject>| {
-            let names: Vec<String> = all.iter().map(|one| store.name_of(one)).collect();
+        let names = |subjects: Vec<Subject>| {
+            let names: Vec<String> =
+                subjects.iter().map(|subject| store.name_of(subject)).collect();
             names.join(", ")
         };
         let networks = names(stack.networks.iter().cloned().map(Subject::Network).collect());
         let secrets = names(stack.secrets.iter().cloned().map(Subject::Secret).collect());
         let configs = names(stack.configs.iter().cloned().map(Subject::Config).collect());
         let volumes = names(stack.volumes.iter().cloned().map(Subject::Volume).collect());
-        self.head("Uses");
+        self.heading("Uses");
         self.field("networks", networks);
         self.field("secrets", secrets);
         self.field("configs", configs);
@@ -282,23 +295,27 @@ impl Sheet<'_> {
     /// Adds the changes made since the stack's last deploy and who made them.
     fn drift(&mut self, stack: &Stack) {
         let Some(drift) = self.cluster.model.store.drift(&stack.name).cloned() else { return };
-        self.head("Drift since last deploy");
+        self.heading("Drift since last deploy");
         if let Some(deploy) = &drift.deploy {
             let by = deploy.who.as_deref().unwrap_or("an unknown user");
-            self.field("deployed", format!("{} by {by}", self.when(Some(deploy.at))));
+            self.field("deployed", format!("{} by {by}", self.format_time(Some(deploy.at))));
         }
-        if let Some(one) = &drift.unfinished {
-            let who = one.deploy.who.as_deref().unwrap_or("an unknown user");
-            let at = self.when(Some(one.deploy.at));
-            self.field("last deploy", format!("{at} by {who}, {}", one.brief()));
+        if let Some(unfinished) = &drift.unfinished {
+            let user = unfinished.deploy.who.as_deref().unwrap_or("an unknown user");
+            let at = self.format_time(Some(unfinished.deploy.at));
+            self.field("last deploy", format!("{at} by {user}, {}", unfinished.summary()));
         }
         for service in &drift.services {
-            let by = match service.by.as_slice() {
+            let by = match service.causes.as_slice() {
                 [] => "by an unknown user".to_owned(),
                 by => by.join(", "),
             };
-            let said = format!("{}; {by}, {}", service.words.join("; "), self.when(service.since));
-            self.field(&service.name, said);
+            let message = format!(
+                "{}; {by}, {}",
+                service.differences.join("; "),
+                self.format_time(service.since)
+            );
+            self.field(&service.name, message);
         }
     }
 
@@ -306,37 +323,39 @@ impl Sheet<'_> {
     fn last_update(&mut self, stack: &Stack) {
         let services = stack.services.iter().filter_map(|id| self.cluster.model.store.service(id));
         let Some(last) = services.max_by_key(|service| service.updated) else { return };
-        let said = format!(
+        let message = format!(
             "{}: {} (Docker does not record what changed or who changed it)",
-            self.when(last.updated),
+            self.format_time(last.updated),
             last.name
         );
-        self.field("last change", said);
+        self.field("last change", message);
     }
 
     /// Returns the time and description of the latest spec change that skep has observed.
     fn last_change(&self, stack: &Stack) -> Option<(Timestamp, String)> {
         let store = &self.cluster.model.store;
         let changes = store.journal().iter().rev();
-        let mut mine = changes.filter(|e| {
-            e.meaning == crate::cluster::Meaning::Change
+        let mut stack_changes = changes.filter(|e| {
+            e.meaning == crate::cluster::EntryCategory::Change
                 && e.subject.service().is_some_and(|id| stack.services.contains(id))
         });
-        mine.next().map(|e| (e.at, format!("{} {}", e.name, e.said())))
+        stack_changes.next().map(|e| (e.at, format!("{} {}", e.name, e.description())))
     }
 
-    fn times(&mut self, created: Option<Timestamp>, updated: Option<Timestamp>) {
-        self.field("created", self.when(created));
+    fn timestamps(&mut self, created: Option<Timestamp>, updated: Option<Timestamp>) {
+        self.field("created", self.format_time(created));
         if updated > created {
-            self.field("labels changed", self.when(updated));
+            self.field("labels changed", self.format_time(updated));
         }
     }
 
     /// Adds the other versions of a secret or config. Rotation gives each version a new name.
-    fn relatives<'n>(&mut self, name: &str, others: impl Iterator<Item = &'n Arc<str>>) {
-        let mut names: Vec<&str> =
-            others.map(|other| &**other).filter(|other| family(other) == family(name)).collect();
-        names.sort_by(|a, b| crate::ui::table::order::natural(a, b));
+    fn other_versions<'n>(&mut self, name: &str, others: impl Iterator<Item = &'n Arc<str>>) {
+        let mut names: Vec<&str> = others
+            .map(|other| &**other)
+            .filter(|other| rotation_base_name(other) == rotation_base_name(name))
+            .collect();
+        names.sort_by(|a, b| crate::ui::table::order::natural_cmp(a, b));
         self.field("other versions", names.join(", "));
     }
 
@@ -344,33 +363,37 @@ impl Sheet<'_> {
         self.pairs("Labels", labels);
     }
 
-    fn pairs(&mut self, head: &str, pairs: &[(Arc<str>, Arc<str>)]) {
+    fn pairs(&mut self, heading: &str, pairs: &[(Arc<str>, Arc<str>)]) {
         if !pairs.is_empty() {
-            self.head(head);
+            self.heading(heading);
         }
         for (key, value) in pairs {
-            let pair = self.pair(key, value);
+            let pair = self.format_pair(key, value);
             self.field("", pair);
         }
     }
 
     /// Adds a section that lists the given services and their health.
-    fn users(&mut self, head: &str, users: &[ServiceId]) {
+    fn users(&mut self, heading: &str, users: &[ServiceId]) {
         let store = &self.cluster.model.store;
-        self.head(head);
+        self.heading(heading);
         if !store.services_known() {
-            self.say("This list may be incomplete because some services are unavailable.");
+            self.note("This list may be incomplete because some services are unavailable.");
         } else if users.is_empty() {
-            self.say("none (unused)");
+            self.note("none (unused)");
         }
         for service in users.iter().filter_map(|id| store.service(id)) {
-            let missing = store.missing(service);
-            let slot = services::health(service, &self.cluster.model).look().1;
-            let (part, whole) = services::well(&missing);
-            let meaning = services::meaning(&missing, self.cluster.model.now);
-            let meaning = meaning.map_or(String::new(), |said| format!(" {said}"));
-            let said = format!("{part}/{whole}{meaning}  {}", service.image);
-            self.styled(&service.name, said, if slot == Slot::Dim { Slot::Text } else { slot });
+            let missing = store.service_progress(service);
+            let slot = services::health(service, &self.cluster.model).glyph_and_color().1;
+            let (part, total) = services::healthy_counts(&missing);
+            let status = services::meaning(&missing, self.cluster.model.now);
+            let status = status.map_or(String::new(), |message| format!(" {message}"));
+            let message = format!("{part}/{total}{status}  {}", service.image);
+            self.styled_field(
+                &service.name,
+                message,
+                if slot == Slot::Dim { Slot::Text } else { slot },
+            );
         }
     }
 }

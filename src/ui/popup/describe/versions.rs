@@ -4,45 +4,46 @@ use ratatui::text::{Line, Span};
 use serde_json::Value;
 
 use crate::{
-    cluster::{Part, SHORT_VERSIONS, VERSION_HEAD, version_matrix},
+    cluster::{COMPACT_VERSION_WIDTHS, StatePart, VERSION_HEADINGS, version_matrix},
     config::Slot,
-    text::count,
+    text::pluralize,
     ui::{
-        app::cluster::Cluster, chrome::unknown, popup::describe::Sheet, table::order::natural,
-        widget::text,
+        app::cluster::Cluster, chrome::unavailable_message, popup::describe::PageBuilder,
+        table::order::natural_cmp, widget::text,
     },
 };
 
 /// The page width from which versions are shown in full.
-const WIDE: usize = 120;
+const FULL_VERSION_WIDTH: usize = 120;
 /// Indentation of the node names under each row.
 const INDENT: usize = 3;
 
 /// Builds the version comparison page.
 pub(in crate::ui) fn lines(cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
     let document = &Value::Null;
-    let mut page = Sheet { cluster, document, reveal: false, lines: Vec::new(), width };
+    let mut page = PageBuilder { cluster, document, reveal: false, lines: Vec::new(), width };
     page.versions();
     page.lines
 }
 
-impl Sheet<'_> {
+impl PageBuilder<'_> {
     fn versions(&mut self) {
         let model = &self.cluster.model;
         if !model.store.nodes_known() {
-            let why = unknown(self.cluster, Part::Nodes);
-            return self.say(&why.unwrap_or_else(|| "loading nodes…".into()));
+            let reason = unavailable_message(self.cluster, StatePart::Nodes);
+            return self.note(&reason.unwrap_or_else(|| "loading nodes…".into()));
         }
         let mut nodes: Vec<_> = model.store.nodes().collect();
-        nodes.sort_by(|a, b| natural(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
+        nodes.sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
         let rows = version_matrix(nodes.iter().map(|n| (&*n.hostname, model.versions(n))));
-        let longest = if self.width < WIDE { SHORT_VERSIONS } else { [usize::MAX; 5] };
-        let table: Vec<_> = rows.iter().map(|row| row.said(longest)).collect();
-        let wide = |at: usize| {
-            let cells = table.iter().map(|cells| text::width(&cells[at].0));
-            cells.chain([VERSION_HEAD[at].len()]).max().unwrap_or(0)
+        let max_lengths =
+            if self.width < FULL_VERSION_WIDTH { COMPACT_VERSION_WIDTHS } else { [usize::MAX; 5] };
+        let table: Vec<_> = rows.iter().map(|row| row.format_cells(max_lengths)).collect();
+        let column_width = |column: usize| {
+            let cells = table.iter().map(|cells| text::width(&cells[column].0));
+            cells.chain([VERSION_HEADINGS[column].len()]).max().unwrap_or(0)
         };
-        let widths = [0, 1, 2, 3, 4, 5].map(wide);
+        let widths = [0, 1, 2, 3, 4, 5].map(column_width);
         let line = |cells: [(&str, Slot); 6]| {
             let mut spans = vec![Span::raw(" ")];
             for ((cell, slot), width) in cells.into_iter().zip(widths) {
@@ -51,33 +52,33 @@ impl Sheet<'_> {
             }
             Line::from(spans)
         };
-        let mut lines = vec![line(VERSION_HEAD.map(|title| (title, Slot::Dim)))];
+        let mut lines = vec![line(VERSION_HEADINGS.map(|title| (title, Slot::Dim)))];
         for (row, cells) in rows.iter().zip(&table) {
-            let cell = |at: usize| {
-                let (said, is_odd) = &cells[at];
-                let slot = match said.as_str() {
-                    _ if *is_odd => Slot::Warn,
+            let cell = |column: usize| {
+                let (content, is_outlier) = &cells[column];
+                let slot = match content.as_str() {
+                    _ if *is_outlier => Slot::Warn,
                     "?" => Slot::Dim,
                     _ => Slot::Text,
                 };
-                (said.as_str(), slot)
+                (content.as_str(), slot)
             };
             lines.push(line([0, 1, 2, 3, 4, 5].map(cell)));
             let names = text::clean(&row.nodes.join(" ")).into_owned();
-            for names in text::wrapped(&names, self.width.saturating_sub(INDENT).max(20)) {
-                let said = format!("{}{names}", " ".repeat(INDENT));
-                lines.push(Line::styled(said, self.cluster.style(Slot::Dim)));
+            for names in text::wrap_words(&names, self.width.saturating_sub(INDENT).max(20)) {
+                let content = format!("{}{names}", " ".repeat(INDENT));
+                lines.push(Line::styled(content, self.cluster.style(Slot::Dim)));
             }
         }
-        if rows.iter().any(|row| row.cells.iter().any(|cell| cell.is_odd)) {
-            let said = " ! differs from most nodes";
-            lines.extend([Line::default(), Line::styled(said, self.cluster.style(Slot::Warn))]);
+        if rows.iter().any(|row| row.cells.iter().any(|cell| cell.is_outlier)) {
+            let content = " ! differs from most nodes";
+            lines.extend([Line::default(), Line::styled(content, self.cluster.style(Slot::Warn))]);
         }
         self.lines.append(&mut lines);
-        let unread = nodes.iter().filter(|node| model.versions(node)[1].is_none()).count();
-        if unread > 0 {
+        let unknown_count = nodes.iter().filter(|node| model.versions(node)[1].is_none()).count();
+        if unknown_count > 0 {
             self.lines.push(Line::default());
-            let told = match self.cluster.settings.logs_in_to_nodes {
+            let hint = match self.cluster.settings.has_node_access {
                 true => {
                     "skep is querying up to 50 reachable nodes. Press d on a node to see why it is unreachable."
                 }
@@ -86,9 +87,9 @@ impl Sheet<'_> {
                      all nodes. See 'skep help nodes'."
                 }
             };
-            self.say(&format!(
-                "Versions marked ? are unknown for {}. Swarm reports only the engine version, and the rest requires node access. {told}",
-                count(unread, "node", "nodes")
+            self.note(&format!(
+                "Versions marked ? are unknown for {}. Swarm reports only the engine version, and the rest requires node access. {hint}",
+                pluralize(unknown_count, "node", "nodes")
             ));
         }
     }

@@ -1,8 +1,8 @@
 //! The plan popup: the diff, its impact, warnings, the equivalent Docker command and the prompt.
 
-mod asked;
-mod checked;
-mod reply;
+mod dialog;
+mod prompt;
+mod recheck;
 mod sheet;
 mod versions;
 
@@ -10,146 +10,157 @@ use crossterm::event::KeyEvent;
 use ratatui::{Frame, layout::Rect, text::Line};
 
 pub(in crate::ui) use self::{
-    asked::AskedBox,
-    checked::Checked,
-    reply::{Reply, Slip},
+    dialog::ConfirmDialog,
+    prompt::{ConfirmError, ConfirmPrompt},
+    recheck::RecheckTimer,
     sheet::{PlanSheet, PlanText},
-    versions::VersionsBox,
+    versions::VersionsPopup,
 };
 use crate::{
-    action::plan::{NotApproved, Plan},
-    cluster::Kind,
+    action::plan::{ApprovalError, Plan},
+    cluster::DataKind,
     config::Slot,
     grant::WriteGrant,
-    text::exact,
+    text::format_duration_exact,
     ui::{
         app::cluster::Cluster,
-        input::actions::{Act, KeyContext},
+        input::actions::{ActionKind, KeyContext},
         popup::{
-            behaviour::{Behaviour, Reaction, redraw},
+            behavior::{PopupBehavior, Reaction, redraw},
             scroll::Scroll,
         },
-        screen::below::Below,
+        screen::screen_state::ScreenState,
         widget::{diff, text},
     },
 };
 
 /// The notice for a plan that has become riskier since it was shown.
-pub(in crate::ui) const OUTDATED: &str =
+pub(in crate::ui) const OUTDATED_NOTICE: &str =
     "The Swarm has changed since this was planned. Nothing was sent. New plan:";
 
 /// The notice for a plan that can no longer be applied.
-const IMPOSSIBLE: &str = "The Swarm has changed and this plan no longer applies. Nothing was sent.";
+const IMPOSSIBLE_NOTICE: &str =
+    "The Swarm has changed and this plan no longer applies. Nothing was sent.";
 
 /// A popup that shows a plan and asks for confirmation.
 #[derive(Debug)]
-pub struct PlanBox {
+pub struct PlanPopup {
     pub plan: Plan,
     /// The state of the confirmation prompt.
-    pub answer: Reply,
+    pub prompt: ConfirmPrompt,
     pub scroll: Scroll,
     /// Explains why the plan appeared without being requested, such as after a conflict.
     pub notice: Option<String>,
-    checked: Checked,
+    recheck: RecheckTimer,
 }
 
-impl PlanBox {
+impl PlanPopup {
     pub fn new(plan: Plan, notice: Option<String>) -> Self {
-        let answer = Reply::new(plan.confirm.clone());
-        let (scroll, checked) = (Scroll::default(), Checked::default());
-        Self { plan, answer, scroll, notice, checked }
+        let prompt = ConfirmPrompt::new(plan.confirm.clone());
+        let (scroll, recheck) = (Scroll::default(), RecheckTimer::default());
+        Self { plan, prompt, scroll, notice, recheck }
     }
 
     /// Replaces the plan if changes in the cluster have made it riskier. The new plan must be
     /// confirmed from scratch.
-    pub fn keep_up(&mut self, cluster: &Cluster) {
-        if !self.checked.is_due(cluster, &[Kind::Nodes, Kind::Services]) {
+    pub fn refresh(&mut self, cluster: &Cluster) {
+        if !self.recheck.is_due(cluster, &[DataKind::Nodes, DataKind::Services]) {
             return;
         }
-        let Some(mut plan) = cluster.plan_by_now(&self.plan) else { return };
-        let mut notice = OUTDATED;
+        let Some(mut plan) = cluster.replan_if_riskier(&self.plan) else { return };
+        let mut notice = OUTDATED_NOTICE;
         if plan.is_empty() {
-            notice = IMPOSSIBLE;
+            notice = IMPOSSIBLE_NOTICE;
             // Keep the prompt type so that a name being typed is not interpreted as shortcuts.
             plan.confirm = self.plan.confirm.clone();
-        } else if cluster.settings.grant.as_ref().is_some_and(WriteGrant::wants_typing) {
-            plan.ask_typing();
+        } else if cluster
+            .settings
+            .grant
+            .as_ref()
+            .is_some_and(WriteGrant::requires_typed_confirmation)
+        {
+            plan.require_typed_confirmation();
         }
-        *self = Self { checked: self.checked, ..Self::new(plan, Some(notice.to_owned())) };
+        *self = Self { recheck: self.recheck, ..Self::new(plan, Some(notice.to_owned())) };
     }
 }
 
-impl Behaviour for PlanBox {
-    fn key(&mut self, key: &KeyEvent, below: Below<'_>) -> Reaction {
+impl PopupBehavior for PlanPopup {
+    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         let cluster = below.cluster;
-        let act = self.answer.act_of(key, cluster);
+        let act = self.prompt.action_for(key, cluster);
         match act {
-            Some(Act::Back) => return Reaction::GivenUp,
-            Some(Act::Redraw) => return redraw(),
-            Some(Act::PinToNode) => {
+            Some(ActionKind::Back) => return Reaction::Cancel,
+            Some(ActionKind::Redraw) => return redraw(),
+            Some(ActionKind::PinToNode) => {
                 let (Some(change), Some((documents, _))) =
-                    (self.plan.pinned_change(), self.plan.parts())
+                    (self.plan.pinned_change(), self.plan.inputs())
                 else {
-                    return Reaction::Stays;
+                    return Reaction::Stay;
                 };
                 let plan = cluster.plan(documents, &change);
-                return Reaction::done_then(move |host| host.open_plan(plan, None));
+                return Reaction::close_and(move |host| host.open_plan(plan, None));
             }
-            Some(Act::TurnRollout) => {
-                match self.plan.turned(cluster.settings.watch, cluster.model.live()) {
+            Some(ActionKind::ToggleCanary) => {
+                match self
+                    .plan
+                    .toggle_canary(cluster.settings.canary_duration, cluster.model.live())
+                {
                     Ok(plan) => {
                         let notice = self.notice.take();
-                        return Reaction::done_then(move |host| host.open_plan(plan, notice));
+                        return Reaction::close_and(move |host| host.open_plan(plan, notice));
                     }
-                    Err(why) => self.notice = Some(why),
+                    Err(reason) => self.notice = Some(reason),
                 }
                 self.scroll = Scroll::default();
-                return Reaction::Stays;
+                return Reaction::Stay;
             }
             _ => {}
         }
-        let answer = self.answer.key(key, act, cluster, &mut self.scroll);
-        let Some(answer) = answer else { return Reaction::Stays };
-        let Some(grant) = &cluster.settings.grant else { return Reaction::Stays };
-        match self.plan.clone().approve(grant, &answer) {
-            Ok(approved) => match cluster.plan_by_now(&self.plan) {
+        let confirmation = self.prompt.key(key, act, cluster, &mut self.scroll);
+        let Some(confirmation) = confirmation else { return Reaction::Stay };
+        let Some(grant) = &cluster.settings.grant else { return Reaction::Stay };
+        match self.plan.clone().approve(grant, &confirmation) {
+            Ok(approved) => match cluster.replan_if_riskier(&self.plan) {
                 Some(plan) => {
-                    let notice = OUTDATED.to_owned();
-                    return Reaction::done_then(|host| host.open_plan(plan, Some(notice)));
+                    let notice = OUTDATED_NOTICE.to_owned();
+                    return Reaction::close_and(|host| host.open_plan(plan, Some(notice)));
                 }
-                None => return Reaction::done_then(|host| host.carry_out(approved)),
+                None => return Reaction::close_and(|host| host.apply_plan(approved)),
             },
-            Err(NotApproved::Answer) => self.answer.slip = Some(Slip::Wrong),
-            Err(why @ NotApproved::OtherCluster) => {
-                let said = format!("nothing was sent: {why}");
-                return Reaction::stays_then(move |host| host.cluster_mut().notice(said));
+            Err(ApprovalError::NotConfirmed) => self.prompt.error = Some(ConfirmError::Mismatch),
+            Err(reason @ ApprovalError::WrongCluster) => {
+                let message = format!("nothing was sent: {reason}");
+                return Reaction::stay_and(move |host| host.cluster_mut().show_warning(message));
             }
         }
-        Reaction::Stays
+        Reaction::Stay
     }
 
     fn paste(&mut self, text: &str) -> Reaction {
-        self.answer.typed.insert(text);
-        Reaction::Stays
+        self.prompt.input.insert(text);
+        Reaction::Stay
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
+    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
         let width = (area.width - 4).min(110);
         let plan = &self.plan;
-        let pin_key = plan.pin_constraint().and(cluster.key_of(Act::PinToNode, KeyContext::Plan));
+        let pin_key =
+            plan.pin_constraint().and(cluster.key_for(ActionKind::PinToNode, KeyContext::Plan));
         let pin_key = pin_key.map(|key| (key, "pin to its node".to_owned()));
-        let has_canary = !plan.is_empty() && plan.has_ways(cluster.settings.watch);
+        let has_canary =
+            !plan.is_empty() && plan.can_toggle_canary(cluster.settings.canary_duration);
         let canary_key = canary_key(cluster, plan.watch().is_some()).filter(|_| has_canary);
-        let asked = AskedBox {
+        let dialog = ConfirmDialog {
             title: format!("Plan: {}", self.plan.title),
             width,
             lines: lines(cluster, self, width as usize - 4),
             scroll: &self.scroll,
-            answer: (!self.plan.is_empty()).then_some(&self.answer),
+            prompt: (!self.plan.is_empty()).then_some(&self.prompt),
             keys: pin_key.into_iter().chain(canary_key).collect(),
         };
-        asked.draw(below, frame, area);
+        dialog.draw(below, frame, area);
     }
 }
 
@@ -158,34 +169,40 @@ impl Behaviour for PlanBox {
 pub(in crate::ui) fn canary_key(cluster: &Cluster, is_canary: bool) -> Option<(String, String)> {
     let label = match is_canary {
         true => "normal rollout".to_owned(),
-        false => format!("canary (1 task, {})", exact(cluster.settings.watch)),
+        false => {
+            format!("canary (1 task, {})", format_duration_exact(cluster.settings.canary_duration))
+        }
     };
-    Some((cluster.key_of(Act::TurnRollout, KeyContext::Plan)?, label))
+    Some((cluster.key_for(ActionKind::ToggleCanary, KeyContext::Plan)?, label))
 }
 
 /// Returns the scrolling part of the popup.
-fn lines(cluster: &Cluster, popup: &PlanBox, width: usize) -> Vec<Line<'static>> {
+fn lines(cluster: &Cluster, popup: &PlanPopup, width: usize) -> Vec<Line<'static>> {
     let plan = &popup.plan;
     let skipped = if plan.is_empty() { "" } else { "Skipped " };
     let content = PlanText {
         notice: popup.notice.as_deref(),
         summary: match plan.steps.as_slice() {
             [] => "Nothing can be applied.".to_owned(),
-            [step] => format!("→ {}", step.touches),
+            [step] => format!("→ {}", step.task_summary),
             steps @ [first, ..] => {
                 let names: Vec<&str> = steps.iter().map(|step| &*step.name).collect();
                 format!("{} {}s: {}", names.len(), first.target.kind(), names.join(", "))
             }
         },
-        blockers: plan.refused.iter().map(|reason| format!("{skipped}{reason}")).collect(),
-        warnings: plan.warnings.iter().map(|w| (w.severity(), w.to_string())).collect(),
+        blockers: plan.skipped.iter().map(|reason| format!("{skipped}{reason}")).collect(),
+        warnings: plan
+            .warnings
+            .iter()
+            .map(|word_width| (word_width.severity(), word_width.to_string()))
+            .collect(),
         commands: plan.steps.iter().map(|step| &*step.command).collect(),
     };
     PlanSheet::layout(cluster, width, &content, |sheet| {
         for step in &plan.steps {
             if plan.steps.len() > 1 {
                 sheet.paragraph(0, &step.title(), Slot::Title);
-                sheet.paragraph(0, &format!("→ {}", step.touches), Slot::Text);
+                sheet.paragraph(0, &format!("→ {}", step.task_summary), Slot::Text);
             }
             // The diff of a removal would be the object's whole spec.
             if !step.after.is_null() {
@@ -197,28 +214,28 @@ fn lines(cluster: &Cluster, popup: &PlanBox, width: usize) -> Vec<Line<'static>>
 
 /// Wraps text at spaces and indents continuation lines. A word longer than a line is split, and its
 /// remainder is not indented, which shows that it is the same word.
-pub(in crate::ui) fn wrap(said: &str, width: usize) -> Vec<String> {
+pub(in crate::ui) fn wrap(content: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     let mut used = 0;
-    for word in said.split(' ') {
-        let w = text::width(word);
-        if w + 2 > width.max(8) {
+    for word in content.split(' ') {
+        let word_width = text::width(word);
+        if word_width + 2 > width.max(8) {
             let indent = if used > 0 { "  " } else { "" };
-            let begin = text::fitting(word, width.max(8) - indent.len());
-            let first = format!("{indent}{begin}");
+            let prefix = text::fitting_prefix(word, width.max(8) - indent.len());
+            let first = format!("{indent}{prefix}");
             match lines.last_mut() {
                 Some(line) if used == 0 => *line = first,
                 _ => lines.push(first),
             }
-            let rest = &word[begin.len()..];
-            let rest = text::broken(rest, width.max(8)).filter(|line| !line.is_empty());
+            let rest = &word[prefix.len()..];
+            let rest = text::hard_wrap(rest, width.max(8)).filter(|line| !line.is_empty());
             lines.extend(rest.map(str::to_owned));
             used = lines.last().map_or(0, |line| text::width(line));
             continue;
         }
-        if used > 0 && used + 1 + w > width.max(1) {
+        if used > 0 && used + 1 + word_width > width.max(1) {
             lines.push(format!("  {word}"));
-            used = w + 2;
+            used = word_width + 2;
             continue;
         }
         if let Some(line) = lines.last_mut() {
@@ -227,7 +244,7 @@ pub(in crate::ui) fn wrap(said: &str, width: usize) -> Vec<String> {
                 used += 1;
             }
             line.push_str(word);
-            used += w;
+            used += word_width;
         }
     }
     lines

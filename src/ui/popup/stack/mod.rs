@@ -4,4 +4,4 @@ mod files;
 mod lines;
 mod plan;
 
-pub(in crate::ui) use self::{files::StackPrompt, plan::StackBox};
+pub(in crate::ui) use self::{files::StackPrompt, plan::StackPlanPopup};

@@ -5,83 +5,86 @@ use ratatui::{Frame, layout::Rect};
 
 use super::lines::lines;
 use crate::{
-    action::plan::{NotApproved, Recording, StackPlan},
-    cluster::Kind,
+    action::plan::{ApprovalError, Recording, StackPlan},
+    cluster::DataKind,
     grant::WriteGrant,
     session::StackRequest,
     ui::{
-        app::{cluster::Cluster, settings::StackWish},
-        input::actions::{Act, KeyContext},
+        app::{cluster::Cluster, settings::StackPlanOptions},
+        input::actions::{ActionKind, KeyContext},
         popup::{
-            behaviour::{Behaviour, Reaction, redraw},
-            plan::{AskedBox, Checked, OUTDATED, Reply, Slip, canary_key},
+            behavior::{PopupBehavior, Reaction, redraw},
+            plan::{
+                ConfirmDialog, ConfirmError, ConfirmPrompt, OUTDATED_NOTICE, RecheckTimer,
+                canary_key,
+            },
             scroll::Scroll,
         },
-        screen::below::Below,
-        table::rows::Moving,
+        screen::screen_state::ScreenState,
+        table::rows::Navigable,
     },
 };
 
 /// A popup that shows a stack plan and asks for confirmation.
 #[derive(Debug)]
-pub struct StackBox {
+pub struct StackPlanPopup {
     pub plan: StackPlan,
     /// The recording that the plan was built from, which is reused when the options change.
     recording: Recording,
     pub request: StackRequest,
     /// The confirmation prompt, or `None` if the plan is a preview or has nothing to apply.
-    pub answer: Option<Reply>,
+    pub prompt: Option<ConfirmPrompt>,
     pub scroll: Scroll,
     /// Explains why the plan appeared without being requested, such as after a conflict.
     pub notice: Option<String>,
     /// Whether the full diff is shown.
-    pub is_unfolded: bool,
+    pub is_expanded: bool,
     /// Whether the plan can be applied or is only a preview.
-    is_to_do: bool,
-    checked: Checked,
+    can_apply: bool,
+    recheck: RecheckTimer,
 }
 
-impl StackBox {
-    pub fn new(cluster: &Cluster, mut recording: Recording, wish: StackWish) -> Self {
-        recording.watch = wish.is_careful.then_some(cluster.settings.watch);
-        let plan = planned(cluster, &recording);
-        let StackWish { request, notice, is_to_do, .. } = wish;
+impl StackPlanPopup {
+    pub fn new(cluster: &Cluster, mut recording: Recording, options: StackPlanOptions) -> Self {
+        recording.watch = options.is_canary.then_some(cluster.settings.canary_duration);
+        let plan = build_plan(cluster, &recording);
+        let StackPlanOptions { request, notice, can_apply, .. } = options;
         Self {
-            answer: question(&plan, is_to_do),
+            prompt: prompt_for(&plan, can_apply),
             plan,
             recording,
             request,
             scroll: Scroll::default(),
             notice,
-            is_unfolded: false,
-            is_to_do,
-            checked: Checked::default(),
+            is_expanded: false,
+            can_apply,
+            recheck: RecheckTimer::default(),
         }
     }
 
     /// Returns true if the plan can switch between a canary and a normal rollout.
-    pub fn has_ways(&self) -> bool {
-        matches!(self.request, StackRequest::Deploy(..)) && self.plan.has_ways()
+    pub fn supports_canary(&self) -> bool {
+        matches!(self.request, StackRequest::Deploy(..)) && self.plan.supports_canary()
     }
 
     /// Switches between a canary rollout and the services' own update policies.
-    fn turn(&mut self, cluster: &Cluster) {
-        if !self.has_ways() {
-            let said = "A canary rollout requires a service update that replaces tasks.";
-            self.notice = Some(said.into());
+    fn toggle_canary(&mut self, cluster: &Cluster) {
+        if !self.supports_canary() {
+            let message = "A canary rollout requires a service update that replaces tasks.";
+            self.notice = Some(message.into());
             return;
         }
         self.recording.watch = match self.recording.watch {
             Some(_) => None,
-            None => Some(cluster.settings.watch),
+            None => Some(cluster.settings.canary_duration),
         };
-        self.plan_again(cluster);
+        self.replan(cluster);
     }
 
     /// Returns true if the plan has changed configs that could be rotated to new versions.
     pub fn can_rotate(&self) -> bool {
         matches!(&self.request, StackRequest::Deploy(_, rotation) if !rotation.configs)
-            && self.plan.changes_contents()
+            && self.plan.changes_config_content()
     }
 
     fn rotate(&mut self, cluster: &Cluster) {
@@ -92,138 +95,139 @@ impl StackBox {
             rotation.configs = true;
         }
         self.recording.rotate_configs(true);
-        self.plan_again(cluster);
+        self.replan(cluster);
     }
 
     /// Replaces the plan if changes in the cluster have made it riskier.
-    pub fn keep_up(&mut self, cluster: &Cluster) {
+    pub fn refresh(&mut self, cluster: &Cluster) {
         // Stack plans are slow to build, so only node changes trigger this. Other changes are
         // caught on confirmation.
-        if self.answer.is_some() && self.checked.is_due(cluster, &[Kind::Nodes]) {
-            self.is_outdated(cluster);
+        if self.prompt.is_some() && self.recheck.is_due(cluster, &[DataKind::Nodes]) {
+            self.replace_if_riskier(cluster);
         }
     }
 
     /// Rebuilds the plan from the current state. If the result is riskier, shows it and returns
     /// true.
-    fn is_outdated(&mut self, cluster: &Cluster) -> bool {
-        let mut now = planned(cluster, &self.recording);
-        let is_outdated = self.plan.is_outdated_by(&now);
+    fn replace_if_riskier(&mut self, cluster: &Cluster) -> bool {
+        let mut current = build_plan(cluster, &self.recording);
+        let is_outdated = self.plan.is_outdated_by(&current);
         if is_outdated {
-            now.succeed(&self.plan);
-            self.show(now);
-            self.notice = Some(OUTDATED.to_owned());
+            current.inherit_seen_warnings(&self.plan);
+            self.show(current);
+            self.notice = Some(OUTDATED_NOTICE.to_owned());
         }
         is_outdated
     }
 
-    fn plan_again(&mut self, cluster: &Cluster) {
-        self.show(planned(cluster, &self.recording));
+    fn replan(&mut self, cluster: &Cluster) {
+        self.show(build_plan(cluster, &self.recording));
     }
 
     /// Shows a new plan and resets the prompt, because the user has not reviewed it yet.
     fn show(&mut self, plan: StackPlan) {
         self.plan = plan;
-        self.answer = question(&self.plan, self.is_to_do);
+        self.prompt = prompt_for(&self.plan, self.can_apply);
         self.scroll = Scroll::default();
     }
 }
 
 /// Returns a confirmation prompt if the plan can be applied and has any steps.
-fn question(plan: &StackPlan, is_to_do: bool) -> Option<Reply> {
-    let is_asked = is_to_do && plan.impossible.is_empty() && !plan.steps().is_empty();
-    is_asked.then(|| Reply::new(plan.confirm.clone()))
+fn prompt_for(plan: &StackPlan, can_apply: bool) -> Option<ConfirmPrompt> {
+    let needs_confirmation = can_apply && plan.blockers.is_empty() && !plan.steps().is_empty();
+    needs_confirmation.then(|| ConfirmPrompt::new(plan.confirm.clone()))
 }
 
-fn planned(cluster: &Cluster, recording: &Recording) -> StackPlan {
+fn build_plan(cluster: &Cluster, recording: &Recording) -> StackPlan {
     let mut plan = StackPlan::new(cluster.no, recording, cluster.model.live());
-    if cluster.settings.grant.as_ref().is_some_and(WriteGrant::wants_typing) {
-        plan.ask_typing();
+    if cluster.settings.grant.as_ref().is_some_and(WriteGrant::requires_typed_confirmation) {
+        plan.require_typed_confirmation();
     }
     plan
 }
 
-impl Behaviour for StackBox {
-    fn key(&mut self, key: &KeyEvent, below: Below<'_>) -> Reaction {
+impl PopupBehavior for StackPlanPopup {
+    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         let cluster = below.cluster;
-        let act = match &self.answer {
-            Some(answer) => answer.act_of(key, cluster),
-            None => cluster.settings.keymap.of(KeyContext::Plan, key).map(|action| action.act),
+        let act = match &self.prompt {
+            Some(answer) => answer.action_for(key, cluster),
+            None => cluster.settings.keymap.lookup(KeyContext::Plan, key).map(|action| action.kind),
         };
         match act {
-            Some(Act::Back) => return Reaction::GivenUp,
-            Some(Act::Redraw) => return redraw(),
-            Some(Act::TurnRollout) => {
-                self.turn(cluster);
-                return Reaction::Stays;
+            Some(ActionKind::Back) => return Reaction::Cancel,
+            Some(ActionKind::Redraw) => return redraw(),
+            Some(ActionKind::ToggleCanary) => {
+                self.toggle_canary(cluster);
+                return Reaction::Stay;
             }
-            Some(Act::RotateConfigs) => {
+            Some(ActionKind::RotateConfigs) => {
                 self.rotate(cluster);
-                return Reaction::Stays;
+                return Reaction::Stay;
             }
-            Some(Act::Unfold) => {
-                self.is_unfolded = !self.is_unfolded;
-                return Reaction::Stays;
+            Some(ActionKind::ToggleDiff) => {
+                self.is_expanded = !self.is_expanded;
+                return Reaction::Stay;
             }
             _ => {}
         }
-        let Some(reply) = &mut self.answer else {
-            act.map(|act| self.scroll.moves(act));
-            return Reaction::Stays;
+        let Some(prompt) = &mut self.prompt else {
+            act.map(|act| self.scroll.navigate(act));
+            return Reaction::Stay;
         };
-        let answer = reply.key(key, act, cluster, &mut self.scroll);
+        let answer = prompt.key(key, act, cluster, &mut self.scroll);
         let (Some(answer), Some(grant)) = (answer, &cluster.settings.grant) else {
-            return Reaction::Stays;
+            return Reaction::Stay;
         };
         match self.plan.clone().approve(grant, &answer) {
-            Ok(_) if self.is_outdated(cluster) => Reaction::Stays,
+            Ok(_) if self.replace_if_riskier(cluster) => Reaction::Stay,
             Ok(approved) => {
                 let request = self.request.clone();
-                Reaction::done_then(move |host| host.carry_out_stack(approved, request))
+                Reaction::close_and(move |host| host.apply_stack_plan(approved, request))
             }
-            Err(NotApproved::Answer) => {
-                if let Some(reply) = &mut self.answer {
-                    reply.slip = Some(Slip::Wrong);
+            Err(ApprovalError::NotConfirmed) => {
+                if let Some(prompt) = &mut self.prompt {
+                    prompt.error = Some(ConfirmError::Mismatch);
                 }
-                Reaction::Stays
+                Reaction::Stay
             }
-            Err(why @ NotApproved::OtherCluster) => {
-                let said = format!("nothing was sent: {why}");
-                Reaction::stays_then(move |host| host.cluster_mut().notice(said))
+            Err(reason @ ApprovalError::WrongCluster) => {
+                let message = format!("nothing was sent: {reason}");
+                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
             }
         }
     }
 
     fn paste(&mut self, text: &str) -> Reaction {
-        if let Some(answer) = &mut self.answer {
-            answer.typed.insert(text);
+        if let Some(answer) = &mut self.prompt {
+            answer.input.insert(text);
         }
-        Reaction::Stays
+        Reaction::Stay
     }
 
-    fn draw(&self, below: Below<'_>, frame: &mut Frame<'_>, area: Rect) {
+    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
         let width = (area.width - 4).min(110);
         // Letter keys are text while a name is being typed.
-        let is_typed = self.answer.as_ref().is_some_and(Reply::is_typed);
-        let keys = cluster.settings.keymap.keys(Act::Unfold, KeyContext::Plan);
-        let has_more = self.plan.changes.iter().any(|change| !change.lines.is_empty());
-        let key = keys.split(' ').find(|key| has_more && (!is_typed || key.len() > 1));
-        let label = if self.is_unfolded { "collapse" } else { "full diff" };
+        let is_typed = self.prompt.as_ref().is_some_and(ConfirmPrompt::requires_typing);
+        let keys = cluster.settings.keymap.keys(ActionKind::ToggleDiff, KeyContext::Plan);
+        let has_diff = self.plan.changes.iter().any(|change| !change.diff_lines.is_empty());
+        let key = keys.split(' ').find(|key| has_diff && (!is_typed || key.len() > 1));
+        let label = if self.is_expanded { "collapse" } else { "full diff" };
         let diff_key = key.map(|key| (key.to_owned(), label.to_owned()));
-        let rotate_key =
-            cluster.key_of(Act::RotateConfigs, KeyContext::Plan).filter(|_| self.can_rotate());
+        let rotate_key = cluster
+            .key_for(ActionKind::RotateConfigs, KeyContext::Plan)
+            .filter(|_| self.can_rotate());
         let rotate_key = rotate_key.map(|key| (key, "create a new config version".to_owned()));
         let canary_key =
-            canary_key(cluster, self.plan.watch().is_some()).filter(|_| self.has_ways());
-        let asked = AskedBox {
-            title: format!("Plan: {}", self.request.title(self.plan.watch().is_some())),
+            canary_key(cluster, self.plan.monitor().is_some()).filter(|_| self.supports_canary());
+        let dialog = ConfirmDialog {
+            title: format!("Plan: {}", self.request.title(self.plan.monitor().is_some())),
             width,
             lines: lines(cluster, self, width as usize - 4),
             scroll: &self.scroll,
-            answer: self.answer.as_ref(),
+            prompt: self.prompt.as_ref(),
             keys: [rotate_key, diff_key, canary_key].into_iter().flatten().collect(),
         };
-        asked.draw(below, frame, area);
+        dialog.draw(below, frame, area);
     }
 }

@@ -7,18 +7,18 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::Gravity,
+    cluster::EntryLevel,
     config::Slot,
-    session::Way,
+    session::Transport,
     ui::{
-        app::{cluster::Cluster, link::ClusterHealth},
-        chrome::{frame_of, missed},
+        app::{cluster::Cluster, connection::ClusterHealth},
+        chrome::{draw_border, paused_badge},
         screen::{
             clusters::{
                 Clusters, ClustersPane,
                 rows::{ClusterEvent, ClusterProblem, ClusterRow, ManagerRow, age},
             },
-            problems::words,
+            problems::format,
         },
         table::{
             Row, Table,
@@ -31,7 +31,7 @@ fn health(health: ClusterHealth) -> (&'static str, &'static str, Slot) {
     match health {
         ClusterHealth::Lost => ("✗", "lost", Slot::Critical),
         ClusterHealth::Critical => ("✗", "critical", Slot::Critical),
-        ClusterHealth::Silent => ("◍", "silent", Slot::Warn),
+        ClusterHealth::Stale => ("◍", "silent", Slot::Warn),
         ClusterHealth::Unknown => ("?", "unknown", Slot::Warn),
         ClusterHealth::Connecting => ("◌", "connecting", Slot::Busy),
         ClusterHealth::Warning => ("!", "warning", Slot::Warn),
@@ -39,22 +39,25 @@ fn health(health: ClusterHealth) -> (&'static str, &'static str, Slot) {
     }
 }
 
-fn pair((part, all): (usize, usize)) -> Cell<'static> {
-    if all == 0 {
+fn ratio_cell((current, total): (usize, usize)) -> Cell<'static> {
+    if total == 0 {
         return Cell::dim("");
     }
-    Cell::new(format!("{part}/{all}"), if part < all { Slot::Critical } else { Slot::Text })
+    Cell::new(
+        format!("{current}/{total}"),
+        if current < total { Slot::Critical } else { Slot::Text },
+    )
 }
 
 const fn column<R>(
     title: &'static str,
     (min, max): (usize, usize),
-    shed: u8,
-    right: bool,
+    drop_priority: u8,
+    align_right: bool,
     cell: for<'a> fn(&'a R, &'a crate::ui::Model) -> Cell<'a>,
 ) -> Column<R> {
     // These tables can't be sorted, so the sort key is a constant.
-    Column { title, min, max, shed, right, cell, key: |_, _| Key::Number(0) }
+    Column { title, min, max, drop_priority, align_right, cell, key: |_, _| Key::Number(0) }
 }
 
 const CLUSTERS: &[Column<ClusterRow>] = &[
@@ -63,11 +66,13 @@ const CLUSTERS: &[Column<ClusterRow>] = &[
         Cell::name(&*r.name, if r.production { Slot::Banner } else { Slot::Title })
     }),
     column("HEALTH", (10, 12), 0, false, |r, _| {
-        let (glyph, word, slot) = health(r.health);
-        Cell::new(format!("{glyph} {word}"), slot)
+        let (glyph, label, slot) = health(r.health);
+        Cell::new(format!("{glyph} {label}"), slot)
     }),
-    column("NODES", (5, 9), 0, true, |r, _| r.nodes.map_or_else(|| Cell::dim("?"), pair)),
-    column("SERVICES", (8, 9), 0, true, |r, _| r.services.map_or_else(|| Cell::dim("?"), pair)),
+    column("NODES", (5, 9), 0, true, |r, _| r.nodes.map_or_else(|| Cell::dim("?"), ratio_cell)),
+    column("SERVICES", (8, 9), 0, true, |r, _| {
+        r.services.map_or_else(|| Cell::dim("?"), ratio_cell)
+    }),
     column("TASKS", (5, 7), 2, true, |r, _| match r.age {
         Some(_) => Cell::text(r.running.map_or("?".into(), |running| running.to_string())),
         None => Cell::dim(""),
@@ -80,7 +85,7 @@ const CLUSTERS: &[Column<ClusterRow>] = &[
         (c, w) => Cell::new(format!("✗{c} !{w}"), Slot::Critical),
     }),
     column("AGE", (3, 4), 0, true, |r, _| match r.health {
-        ClusterHealth::Lost | ClusterHealth::Silent => Cell::new(age(r.age), Slot::Critical),
+        ClusterHealth::Lost | ClusterHealth::Stale => Cell::new(age(r.age), Slot::Critical),
         _ => Cell::dim(age(r.age)),
     }),
     column("MODE", (4, 7), 3, false, |r, _| match (r.production, r.read_only) {
@@ -99,88 +104,90 @@ const MANAGERS: &[Column<ManagerRow>] = &[
     column("STATE", (6, 14), 0, false, |r, _| Cell::new(r.state, r.slot)),
     column("RTT", (3, 8), 2, true, |r, _| Cell::dim(&*r.round_trip)),
     column("TRANSPORT", (14, 40), 3, false, |r, _| {
-        let is_safe = r.way.is_none_or(Way::is_safe);
-        let said = r.way.map_or(String::new(), |way| way.to_string());
-        Cell::new(said, if is_safe { Slot::Dim } else { Slot::Warn })
+        let is_safe = r.transport.is_none_or(Transport::is_secure);
+        let label = r.transport.map_or(String::new(), |transport| transport.to_string());
+        Cell::new(label, if is_safe { Slot::Dim } else { Slot::Warn })
     }),
     column("REASON", (30, 300), 0, false, |r, _| Cell::new(&*r.note, r.slot)),
 ];
 
 const PROBLEMS: &[Column<ClusterProblem>] = &[
     column("", (1, 1), 0, false, |r, _| {
-        Cell::new(words::glyph(r.severity), words::slot(r.severity))
+        Cell::new(format::glyph(r.severity), format::slot(r.severity))
     }),
     column("CLUSTER", (6, 20), 0, false, |r, _| Cell::new(&*r.name, Slot::Title)),
     column("SINCE", (4, 8), 1, true, |r, _| Cell::dim(r.since.clone())),
     column("PROBLEM", (20, 300), 0, false, |r, _| {
-        Cell::text(&*r.message).or(|room| words::briefly(&r.object, &r.brief, &r.message, room))
+        Cell::text(&*r.message).with_short_form(|width| {
+            format::join_name_and_summary(&r.object, &r.brief, &r.message, width)
+        })
     }),
 ];
 
 const EVENTS: &[Column<ClusterEvent>] = &[
-    column("TIME", (8, 8), 0, false, |r, _| Cell::dim(r.at.clock())),
+    column("TIME", (8, 8), 0, false, |r, _| Cell::dim(r.at.format_time())),
     column("CLUSTER", (6, 20), 0, false, |r, _| Cell::new(&*r.name, Slot::Title)),
     column("NAME", (8, 28), 1, false, |r, _| Cell::text(&*r.object)),
     column("EVENT", (10, 300), 0, false, |r, _| {
         let slot = match r.gravity {
-            Gravity::Quiet => Slot::Dim,
-            Gravity::Note => Slot::Info,
-            Gravity::Good => Slot::Text,
-            Gravity::Bad => Slot::Critical,
+            EntryLevel::Quiet => Slot::Dim,
+            EntryLevel::Note => Slot::Info,
+            EntryLevel::Good => Slot::Text,
+            EntryLevel::Bad => Slot::Critical,
         };
         Cell::new(&*r.text, slot)
     }),
 ];
 
-pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let clusters = all.clusters.rows().len() as u16 + 3;
-    let managers = all.managers.rows().len() as u16 + 3;
+pub(in crate::ui) fn draw(screen: &Clusters, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    let clusters = screen.clusters.rows().len() as u16 + 3;
+    let managers = screen.managers.rows().len() as u16 + 3;
     let [top, middle, bottom] = Layout::vertical([
         Constraint::Length(clusters.min(area.height / 2).max(4)),
         Constraint::Length(managers.min(area.height / 3).max(4)),
         Constraint::Min(5),
     ])
     .areas(area);
-    let open = all.clusters.rows().len();
-    pane(
+    let cluster_count = screen.clusters.rows().len();
+    draw_pane(
         cluster,
         frame,
         top,
-        (&all.clusters, CLUSTERS),
-        (all.pane == ClustersPane::Clusters, true),
-        plain(cluster, "Clusters", open),
+        (&screen.clusters, CLUSTERS),
+        (screen.pane == ClustersPane::Clusters, true),
+        title_with_count(cluster, "Clusters", cluster_count),
         "",
     );
-    let of = all.clusters.current().map_or("", |r| &r.name);
-    let title = plain(
+    let selected_name = screen.clusters.current().map_or("", |r| &r.name);
+    let title = title_with_count(
         cluster,
-        &format!("Managers of {}", crate::ui::widget::text::clean(of)),
-        all.managers.rows().len(),
+        &format!("Managers of {}", crate::ui::widget::text::clean(selected_name)),
+        screen.managers.rows().len(),
     );
-    pane(
+    draw_pane(
         cluster,
         frame,
         middle,
-        (&all.managers, MANAGERS),
-        (all.pane == ClustersPane::Managers, false),
+        (&screen.managers, MANAGERS),
+        (screen.pane == ClustersPane::Managers, false),
         title,
         "no known managers yet",
     );
     // Show problems and events side by side if they fit. Otherwise, show the focused one.
-    let focus = all.pane;
-    let p_title = plain(cluster, "All problems", all.problems.rows().len());
-    let mut e_title = plain(cluster, "All events", all.events.rows().len());
-    e_title.extend(missed(cluster, all.events.missed()));
-    let are_well = all.clusters.rows().iter().all(|row| row.health == ClusterHealth::Ok);
+    let focus = screen.pane;
+    let problems_title = title_with_count(cluster, "All problems", screen.problems.rows().len());
+    let mut events_title = title_with_count(cluster, "All events", screen.events.rows().len());
+    events_title.extend(paused_badge(cluster, screen.events.rows_since_pause()));
+    let all_healthy = screen.clusters.rows().iter().all(|row| row.health == ClusterHealth::Ok);
     let draw_problems = |frame: &mut Frame<'_>, area, title| {
-        pane(
+        draw_pane(
             cluster,
             frame,
             area,
-            (&all.problems, PROBLEMS),
+            (&screen.problems, PROBLEMS),
             (focus == ClustersPane::Problems, false),
             title,
-            if are_well {
+            if all_healthy {
                 "· no problems in any cluster"
             } else {
                 "no problems in the available data"
@@ -188,11 +195,11 @@ pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'
         );
     };
     let draw_events = |frame: &mut Frame<'_>, area, title| {
-        pane(
+        draw_pane(
             cluster,
             frame,
             area,
-            (&all.events, EVENTS),
+            (&screen.events, EVENTS),
             (focus == ClustersPane::Events, false),
             title,
             "no events since skep started",
@@ -202,27 +209,27 @@ pub(in crate::ui) fn draw(all: &Clusters, cluster: &Cluster, frame: &mut Frame<'
         let [left, right] =
             Layout::horizontal([Constraint::Percentage(50), Constraint::Percentage(50)])
                 .areas(bottom);
-        draw_problems(frame, left, p_title);
-        draw_events(frame, right, e_title);
+        draw_problems(frame, left, problems_title);
+        draw_events(frame, right, events_title);
     } else if focus == ClustersPane::Events {
-        let mut title = e_title;
+        let mut title = events_title;
         title.push_span(Span::styled("│ Problems ", cluster.style(Slot::Dim)));
         draw_events(frame, bottom, title);
     } else {
-        let mut title = p_title;
+        let mut title = problems_title;
         title.push_span(Span::styled("│ Events ", cluster.style(Slot::Dim)));
         draw_problems(frame, bottom, title);
     }
 }
 
-fn plain(cluster: &Cluster, name: &str, count: usize) -> Line<'static> {
+fn title_with_count(cluster: &Cluster, name: &str, count: usize) -> Line<'static> {
     Line::from(vec![
         Span::styled(format!(" {name}"), cluster.style(Slot::Title)),
         Span::styled(format!(" {count} "), cluster.style(Slot::Dim)),
     ])
 }
 
-fn pane<R: Row>(
+fn draw_pane<R: Row>(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     area: Rect,
@@ -230,9 +237,9 @@ fn pane<R: Row>(
     // `keeps_cursor` shows the cursor even when the pane is not focused.
     (focused, keeps_cursor): (bool, bool),
     title: Line<'_>,
-    nothing: &'static str,
+    empty_message: &'static str,
 ) {
-    let inner = frame_of(cluster, frame, area, title, focused);
+    let inner = draw_border(cluster, frame, area, title, focused);
     if table.rows().is_empty() {
         let line = Rect {
             x: inner.x + 1,
@@ -240,7 +247,7 @@ fn pane<R: Row>(
             width: inner.width.saturating_sub(1),
             ..inner
         };
-        return frame.render_widget(Line::styled(nothing, cluster.style(Slot::Dim)), line);
+        return frame.render_widget(Line::styled(empty_message, cluster.style(Slot::Dim)), line);
     }
     let (window, selected) = table.window(inner.height.saturating_sub(1) as usize);
     let rows: Vec<&R> = window.iter().collect();

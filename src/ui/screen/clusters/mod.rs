@@ -15,24 +15,24 @@ use crate::{
     grant::ClusterNo,
     triage::Severity,
     ui::{
-        app::{Effect, cluster::Cluster, link::ClusterHealth},
-        input::actions::{Act, KeyContext},
-        screen::{Cx, Handled, Screen, Then},
+        app::{Effect, cluster::Cluster, connection::ClusterHealth},
+        input::actions::{ActionKind, KeyContext},
+        screen::{Cx, FollowUp, Handled, Screen},
         table::{Row, Table, rows::Rows},
     },
 };
 
 /// The refresh interval when there is no user input. With fifty clusters, updates never stop.
-const REFRESH: std::time::Duration = std::time::Duration::from_secs(1);
+const REFRESH_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// A problem list longer than this is throttled. Otherwise, it would shift on every refresh, which
 /// makes it hard to read and resends every row to the terminal.
-const MANY: usize = 20;
+const MAX_UNTHROTTLED_PROBLEMS: usize = 20;
 /// How long a throttled problem list stays frozen, unless its critical problems change.
-const STILL: std::time::Duration = std::time::Duration::from_secs(3);
+const FREEZE_DURATION: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// Up to this many clusters fit a small terminal and keep their order. More are sorted worst first.
-const FEW: usize = 6;
+const MAX_UNSORTED_CLUSTERS: usize = 6;
 
 /// A pane of the Clusters screen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,9 +56,9 @@ pub(in crate::ui) struct Clusters {
     pub managers: Table<ManagerRow>,
     pub problems: Table<ClusterProblem>,
     pub events: Table<ClusterEvent>,
-    pub refreshed: Option<Timestamp>,
+    pub refreshed_at: Option<Timestamp>,
     /// When the problem list was last updated.
-    listed: Option<Timestamp>,
+    problems_updated_at: Option<Timestamp>,
 }
 
 impl Default for Clusters {
@@ -69,36 +69,36 @@ impl Default for Clusters {
             managers: Table::default(),
             problems: Table::default(),
             events: Table::newest_last(),
-            refreshed: None,
-            listed: None,
+            refreshed_at: None,
+            problems_updated_at: None,
         }
     }
 }
 
 impl Clusters {
-    /// Moves the focus by `by` panes, wrapping around.
-    fn turn(&mut self, by: isize) {
-        let all = ClustersPane::ALL;
-        let at = all.iter().position(|p| *p == self.pane).unwrap_or(0);
-        self.pane = all[(at as isize + by).rem_euclid(all.len() as isize) as usize];
+    /// Moves the focus by `delta` panes, wrapping around.
+    fn cycle_focus(&mut self, delta: isize) {
+        let panes = ClustersPane::ALL;
+        let index = panes.iter().position(|p| *p == self.pane).unwrap_or(0);
+        self.pane = panes[(index as isize + delta).rem_euclid(panes.len() as isize) as usize];
     }
 
     /// Updates the problem list, sorted by urgency.
-    fn list(&mut self, mut problems: Vec<ClusterProblem>, now: Timestamp) {
+    fn set_problems(&mut self, mut problems: Vec<ClusterProblem>, now: Timestamp) {
         problems.sort_by(|a, b| {
-            let first = (b.severity, b.in_front).cmp(&(a.severity, a.in_front));
+            let first = (b.severity, b.is_prioritized).cmp(&(a.severity, a.is_prioritized));
             first.then_with(|| a.urgency().cmp(&b.urgency()))
         });
         let critical = |rows: &[ClusterProblem]| -> Vec<_> {
             rows.iter().filter(|row| row.severity == Severity::Critical).map(Row::id).collect()
         };
         let (shown, count) = (self.problems.rows(), problems.len());
-        let stands_still = count.min(shown.len()) > MANY
-            && self.listed.is_some_and(|at| at.age(now) < STILL)
+        let is_frozen = count.min(shown.len()) > MAX_UNTHROTTLED_PROBLEMS
+            && self.problems_updated_at.is_some_and(|at| at.age(now) < FREEZE_DURATION)
             && critical(shown) == critical(&problems);
-        if !stands_still {
-            self.listed = Some(now);
-            self.problems.set(problems, count, 0, now);
+        if !is_frozen {
+            self.problems_updated_at = Some(now);
+            self.problems.set_rows(problems, count, 0, now);
         }
     }
 
@@ -119,13 +119,13 @@ impl Clusters {
 }
 
 /// The key hints shown in the footer.
-const FOOTER: &[(Act, &str)] = &[
-    (Act::Enter, "open"),
-    (Act::NextPane, "next pane"),
-    (Act::Back, "back"),
-    (Act::Palette, "command"),
-    (Act::Help, "help"),
-    (Act::Quit, "quit"),
+const FOOTER: &[(ActionKind, &str)] = &[
+    (ActionKind::Enter, "open"),
+    (ActionKind::NextPane, "next pane"),
+    (ActionKind::Back, "back"),
+    (ActionKind::Palette, "command"),
+    (ActionKind::Help, "help"),
+    (ActionKind::Quit, "quit"),
 ];
 
 impl Screen for Clusters {
@@ -134,51 +134,51 @@ impl Screen for Clusters {
     }
 
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (clusters, now) = (cx.open(), cx.cluster.now);
+        let (clusters, now) = (cx.open_clusters(), cx.cluster.now);
         // A refresh visits every cluster, so limit background updates to one per second.
-        if self.refreshed.is_some_and(|at| at.age(now) < REFRESH) {
+        if self.refreshed_at.is_some_and(|at| at.age(now) < REFRESH_INTERVAL) {
             return;
         }
-        self.refreshed = Some(now);
+        self.refreshed_at = Some(now);
         let shown = cx.cluster.no;
         let mut rows: Vec<_> = clusters.clone().map(|b| cluster_row(b, b.no == shown)).collect();
         let count = rows.len();
-        if count > FEW {
+        if count > MAX_UNSORTED_CLUSTERS {
             // Warnings are often transient, so they don't affect the order.
             rows.sort_by_key(|row| row.health.min(ClusterHealth::Connecting));
         }
-        self.clusters.set(rows, count, 0, now);
-        let chosen = self.clusters.current().map(|row| row.no);
+        self.clusters.set_rows(rows, count, 0, now);
+        let selected = self.clusters.current().map(|row| row.no);
         let managers: Vec<_> =
-            clusters.clone().filter(|b| Some(b.no) == chosen).flat_map(manager_rows).collect();
+            clusters.clone().filter(|b| Some(b.no) == selected).flat_map(manager_rows).collect();
         let count = managers.len();
-        self.managers.set(managers, count, 0, now);
-        self.list(clusters.clone().flat_map(problem_rows).collect(), now);
+        self.managers.set_rows(managers, count, 0, now);
+        self.set_problems(clusters.clone().flat_map(problem_rows).collect(), now);
         let events = newest_events(clusters);
         let count = events.len();
-        self.events.set(events, count, 0, now);
+        self.events.set_rows(events, count, 0, now);
     }
 
     fn tick(&mut self, cx: Cx<'_>) -> Vec<Effect> {
-        self.refreshed = None;
+        self.refreshed_at = None;
         self.refresh(cx);
         Vec::new()
     }
 
-    fn stale(&mut self) {
-        (self.refreshed, self.listed) = (None, None);
+    fn invalidate(&mut self) {
+        (self.refreshed_at, self.problems_updated_at) = (None, None);
     }
 
-    fn draws_news(&self) -> bool {
+    fn redraws_on_update(&self) -> bool {
         false
     }
 
-    fn footer(&self) -> Option<&'static [(Act, &'static str)]> {
+    fn footer(&self) -> Option<&'static [(ActionKind, &'static str)]> {
         Some(FOOTER)
     }
 
-    fn follows(&self) -> bool {
-        self.pane != ClustersPane::Events || self.events.missed().is_none()
+    fn is_following(&self) -> bool {
+        self.pane != ClustersPane::Events || self.events.rows_since_pause().is_none()
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
@@ -196,7 +196,7 @@ impl Screen for Clusters {
 
     fn rows_mut(&mut self) -> Option<&mut dyn Rows> {
         // User input must take effect immediately.
-        self.stale();
+        self.invalidate();
         Some(match self.pane {
             ClustersPane::Clusters => &mut self.clusters,
             ClustersPane::Managers => &mut self.managers,
@@ -210,33 +210,34 @@ impl Screen for Clusters {
         None
     }
 
-    fn act(&mut self, act: Act, _: &mut Cluster) -> Handled {
+    fn handle_action(&mut self, act: ActionKind, _: &mut Cluster) -> Handled {
         match act {
-            Act::NextPane => self.turn(1),
-            Act::PreviousPane => self.turn(-1),
-            Act::Enter => {
+            ActionKind::NextPane => self.cycle_focus(1),
+            ActionKind::PreviousPane => self.cycle_focus(-1),
+            ActionKind::Enter => {
                 let Some((cluster, subject)) = self.target() else { return Handled::Yes };
-                return Handled::Then(Then::Open(cluster, subject));
+                return Handled::FollowUp(FollowUp::Open(cluster, subject));
             }
             _ => return Handled::No,
         }
         Handled::Yes
     }
 
-    fn offers(&self, act: Act, _: &Cluster) -> Option<bool> {
-        let elsewhere = [Act::NextCluster, Act::PreviousCluster, Act::Dismiss];
-        (!elsewhere.contains(&act)).then_some(true)
+    fn is_action_enabled(&self, act: ActionKind, _: &Cluster) -> Option<bool> {
+        let unsupported =
+            [ActionKind::NextCluster, ActionKind::PreviousCluster, ActionKind::Dismiss];
+        (!unsupported.contains(&act)).then_some(true)
     }
 
-    fn leave(&mut self) -> bool {
+    fn handle_escape(&mut self) -> bool {
         false
     }
 
-    fn can_leave(&self) -> bool {
+    fn handles_escape(&self) -> bool {
         false
     }
 
-    fn opened(&mut self, _: bool, _: &Cluster) {
-        self.stale();
+    fn on_open(&mut self, _: bool, _: &Cluster) {
+        self.invalidate();
     }
 }

@@ -1,25 +1,25 @@
 //! Builds the cluster, manager, problem, and event rows of the Clusters screen.
 
 use crate::{
-    cluster::{Entry, Gravity, NodeId, Subject, Timestamp},
+    cluster::{Entry, EntryLevel, NodeId, Subject, Timestamp},
     config::Slot,
     grant::ClusterNo,
-    session::{Reach, Way},
-    text::took,
+    session::{Reachability, Transport},
+    text::format_elapsed,
     triage::{Severity, Urgency},
     ui::{
         app::{
             cluster::Cluster,
-            link::{ClusterHealth, LinkState},
+            connection::{ClusterHealth, ConnectionState},
         },
-        screen::problems::words,
+        screen::problems::format,
         table::Row,
         widget::text,
     },
 };
 
 /// Maximum number of events shown across all clusters.
-const EVENTS: usize = 500;
+const MAX_EVENTS: usize = 500;
 
 #[derive(Clone, Debug)]
 pub struct ClusterRow {
@@ -48,7 +48,7 @@ pub struct ManagerRow {
     pub state: &'static str,
     pub slot: Slot,
     pub round_trip: String,
-    pub way: Option<Way>,
+    pub transport: Option<Transport>,
     pub note: String,
 }
 
@@ -65,7 +65,7 @@ pub struct ClusterProblem {
     pub brief: String,
     /// Whether the problem sorts first within its severity, because it is new or blocks all other
     /// data.
-    pub in_front: bool,
+    pub is_prioritized: bool,
     pub since: String,
     pub subject: Subject,
 }
@@ -86,7 +86,7 @@ pub struct ClusterEvent {
     pub at: Timestamp,
     pub object: String,
     pub text: String,
-    pub gravity: Gravity,
+    pub gravity: EntryLevel,
     pub subject: Subject,
 }
 
@@ -120,37 +120,39 @@ impl Row for ClusterEvent {
 
 pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
     let store = &cluster.model.store;
-    let count = |severity| cluster.loud().filter(|p| p.severity == severity).count();
+    let count = |severity| cluster.active_problems().filter(|p| p.severity == severity).count();
     let (critical, warnings) = (count(Severity::Critical), count(Severity::Warning));
     let health = cluster.health();
-    let lost = match (&cluster.link.state, health) {
-        (LinkState::Connecting { endpoint }, _) => Some(format!("connecting to {endpoint} …")),
-        (_, ClusterHealth::Silent | ClusterHealth::Unknown) if cluster.is_live() => {
-            cluster.model.live().unread().sentence()
+    let connection_status = match (&cluster.connection.state, health) {
+        (ConnectionState::Connecting { endpoint }, _) => {
+            Some(format!("connecting to {endpoint} …"))
+        }
+        (_, ClusterHealth::Stale | ClusterHealth::Unknown) if cluster.is_live() => {
+            cluster.model.live().unavailable().summary()
         }
         // Strip the endpoint. The column is narrow, and the Managers pane already shows it.
-        (LinkState::Lost { endpoint, .. }, _) => cluster
-            .why_lost()
-            .map(|why| why.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&why).to_owned()),
+        (ConnectionState::Lost { endpoint, .. }, _) => cluster.disconnect_reason().map(|reason| {
+            reason.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&reason).to_owned()
+        }),
         _ => None,
     };
-    let all = store.health();
-    let worst = || cluster.loud().next().map_or(String::new(), |p| p.message.clone());
+    let summary = store.health();
+    let worst = || cluster.active_problems().next().map_or(String::new(), |p| p.message.clone());
     ClusterRow {
         no: cluster.no,
         name: cluster.settings.name.clone(),
         health,
-        nodes: store.nodes_known().then(|| (all.ready, store.nodes().len())),
-        services: store.services_known().then(|| (all.converged, store.services().len())),
+        nodes: store.nodes_known().then(|| (summary.ready, store.nodes().len())),
+        services: store.services_known().then(|| (summary.converged, store.services().len())),
         running: store.running(),
         critical,
         warnings,
-        age: cluster.link.last_heard.map(|_| cluster.data_age()),
+        age: cluster.connection.last_update.map(|_| cluster.data_age()),
         manager: store.info().manager.to_string(),
         read_only: cluster.is_read_only(),
         production: cluster.settings.production,
         current,
-        worst: lost.unwrap_or_else(worst),
+        worst: connection_status.unwrap_or_else(worst),
     }
 }
 
@@ -158,20 +160,20 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
 pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
     let store = &cluster.model.store;
     let mut rows: Vec<ManagerRow> = cluster
-        .link
+        .connection
         .managers
         .iter()
-        .map(|line| {
-            let (state, slot, round_trip, note) = match &line.reach {
-                Reach::Untried => ("not tried yet", Slot::Dim, String::new(), String::new()),
-                Reach::InUse { round_trip } => {
-                    ("in use", Slot::Ok, took(*round_trip), String::new())
+        .map(|manager| {
+            let (state, slot, round_trip, note) = match &manager.reachability {
+                Reachability::Untried => ("not tried yet", Slot::Dim, String::new(), String::new()),
+                Reachability::InUse { round_trip } => {
+                    ("in use", Slot::Ok, format_elapsed(*round_trip), String::new())
                 }
-                Reach::Ready { round_trip } => {
-                    ("ready", Slot::Text, took(*round_trip), String::new())
+                Reachability::Ready { round_trip } => {
+                    ("ready", Slot::Text, format_elapsed(*round_trip), String::new())
                 }
-                Reach::Out { why } | Reach::Worker { why } => {
-                    ("unavailable", Slot::Critical, String::new(), why.clone())
+                Reachability::Unreachable { reason } | Reachability::Worker { reason } => {
+                    ("unavailable", Slot::Critical, String::new(), reason.clone())
                 }
             };
             let hostname = |id: &std::sync::Arc<str>| {
@@ -179,38 +181,39 @@ pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
                 store.node(&id).map_or_else(String::new, |n| n.hostname.to_string())
             };
             // The reason starts with the endpoint, which already has its own column.
-            let own = format!("{}: ", line.endpoint);
+            let endpoint_prefix = format!("{}: ", manager.endpoint);
             ManagerRow {
-                endpoint: line.endpoint.clone(),
-                node: line.node.as_ref().map(hostname).unwrap_or_default(),
+                endpoint: manager.endpoint.clone(),
+                node: manager.node.as_ref().map(hostname).unwrap_or_default(),
                 state,
                 slot,
                 round_trip,
-                way: Some(line.way),
-                note: note.strip_prefix(&own).map(str::to_owned).unwrap_or(note),
+                transport: Some(manager.transport),
+                note: note.strip_prefix(&endpoint_prefix).map(str::to_owned).unwrap_or(note),
             }
         })
         .collect();
-    let known =
-        |id: &NodeId| cluster.link.managers.iter().any(|m| m.node.as_deref() == Some(id.as_str()));
-    let unconfigured = store.nodes().filter(|n| n.manager.is_some() && !known(&n.id));
+    let is_configured = |id: &NodeId| {
+        cluster.connection.managers.iter().any(|m| m.node.as_deref() == Some(id.as_str()))
+    };
+    let unconfigured = store.nodes().filter(|n| n.manager.is_some() && !is_configured(&n.id));
     rows.extend(unconfigured.map(|node| {
         let host = node.manager.as_ref().map_or("", |m| &*m.addr);
         let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
         // An endpoint that has not responded yet may refer to this same manager.
-        let maybe = cluster
-            .link
+        let possible_match = cluster
+            .connection
             .managers
             .iter()
             .find(|m| m.node.is_none() && m.endpoint.contains(host) && !host.is_empty());
         ManagerRow {
             endpoint: host.to_owned(),
             node: node.hostname.to_string(),
-            state: if maybe.is_some() { "see above" } else { "not configured" },
+            state: if possible_match.is_some() { "see above" } else { "not configured" },
             slot: Slot::Dim,
             round_trip: String::new(),
-            way: None,
-            note: match maybe {
+            transport: None,
+            note: match possible_match {
                 Some(_) => String::new(),
                 None => "to use this manager, add it with -H or in the config file".into(),
             },
@@ -229,29 +232,33 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
         object: p.object.clone(),
         message: p.message.clone(),
         brief: p.brief.clone(),
-        in_front: p.is_new(cluster.model.now) || p.rule == "quorum-lost",
-        since: words::since(p, cluster.model.now),
+        is_prioritized: p.is_new(cluster.model.now) || p.rule == "quorum-lost",
+        since: format::since(p, cluster.model.now),
         subject: p.subject.clone(),
     };
     // Quorum loss is already listed as a problem, so don't add a row for the lost connection.
-    let told = cluster.leaderless().is_some() && cluster.loud().any(|p| p.rule == "quorum-lost");
-    let lost = match &cluster.link.state {
-        LinkState::Lost { why, .. } if !told => Some(ClusterProblem {
+    let has_quorum_problem = cluster.leaderless().is_some()
+        && cluster.active_problems().any(|p| p.rule == "quorum-lost");
+    let connection_row = match &cluster.connection.state {
+        ConnectionState::Lost { reason, .. } if !has_quorum_problem => Some(ClusterProblem {
             cluster: cluster.no,
             name: cluster.settings.name.clone(),
             severity: Severity::Critical,
-            urgency: Urgency::MOST,
+            urgency: Urgency::HIGHEST,
             rule: "link",
             object: String::new(),
-            message: format!("unreachable: {why}"),
+            message: format!("unreachable: {reason}"),
             brief: String::new(),
-            in_front: true,
-            since: cluster.link.last_heard.map_or(String::new(), |_| text::age(cluster.data_age())),
+            is_prioritized: true,
+            since: cluster
+                .connection
+                .last_update
+                .map_or(String::new(), |_| text::format_age(cluster.data_age())),
             subject: Subject::Other,
         }),
         _ => None,
     };
-    lost.into_iter().chain(cluster.loud().map(row)).collect()
+    connection_row.into_iter().chain(cluster.active_problems().map(row)).collect()
 }
 
 /// Returns rows for the most recent events across all clusters, oldest first.
@@ -259,20 +266,20 @@ pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> 
     let mut events: Vec<(Timestamp, &Cluster, &Entry)> = Vec::new();
     for cluster in clusters {
         let journal = cluster.model.store.journal().iter();
-        let skip = journal.len().saturating_sub(EVENTS);
+        let skip = journal.len().saturating_sub(MAX_EVENTS);
         // Convert to the local clock so that events from clusters with clock skew sort correctly.
-        let at = |e: &Entry| e.at.shifted(-cluster.link.skew);
+        let at = |e: &Entry| e.at.add_nanos(-cluster.connection.skew);
         events.extend(journal.skip(skip).map(|e| (at(e), cluster, e)));
     }
     events.sort_by_key(|(at, ..)| *at);
-    let newest = events.iter().skip(events.len().saturating_sub(EVENTS));
+    let newest = events.iter().skip(events.len().saturating_sub(MAX_EVENTS));
     let row = |(at, cluster, e): &(Timestamp, &Cluster, &Entry)| ClusterEvent {
         cluster: cluster.no,
         name: cluster.settings.name.clone(),
         seq: e.seq,
         at: *at,
         object: e.name.to_string(),
-        text: e.said().into_owned(),
+        text: e.description().into_owned(),
         gravity: e.gravity,
         subject: e.subject.clone(),
     };
@@ -281,5 +288,5 @@ pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> 
 
 /// Formats an age for a table cell. `None` becomes an empty string.
 pub(in crate::ui) fn age(age: Option<std::time::Duration>) -> String {
-    age.map_or(String::new(), text::age)
+    age.map_or(String::new(), text::format_age)
 }

@@ -3,19 +3,19 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::{
-    cluster::{Entry, Gravity, Subject, Timestamp},
-    text::age,
+    cluster::{Entry, EntryLevel, Subject, Timestamp},
+    text::format_age,
 };
 
 /// The minimum severity of the events to show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Least {
+pub enum MinSeverity {
     #[default]
     All,
     /// Changes to services, nodes, and other objects, excluding task state changes.
     Changes,
     /// Failures only.
-    Bad,
+    Failures,
 }
 
 /// The selectable time periods in seconds, shortest first. An index past the end means no limit.
@@ -27,20 +27,20 @@ pub struct EventFilter {
     pub object: Option<(Subject, Arc<str>)>,
     /// If set, only events of this kind are shown.
     pub kind: Option<Arc<str>>,
-    pub least: Least,
+    pub min_severity: MinSeverity,
     /// An index into `PERIODS`.
     period: usize,
 }
 
 impl Default for EventFilter {
     fn default() -> Self {
-        Self { object: None, kind: None, least: Least::All, period: PERIODS.len() }
+        Self { object: None, kind: None, min_severity: MinSeverity::All, period: PERIODS.len() }
     }
 }
 
 impl EventFilter {
     /// Returns true if the filter hides nothing.
-    pub fn is_open(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
@@ -50,25 +50,25 @@ impl EventFilter {
     }
 
     /// Formats the period for the pane title.
-    pub fn period_in_words(&self) -> String {
-        self.period().map_or("any time".to_owned(), |period| format!("last {}", age(period)))
+    pub fn period_label(&self) -> String {
+        self.period().map_or("any time".to_owned(), |period| format!("last {}", format_age(period)))
     }
 
     /// Returns true if the entry passes the filter.
     pub fn passes(&self, entry: &Entry, now: Timestamp) -> bool {
-        let about = |subject: &Subject| match (subject, &entry.subject) {
-            (Subject::Service(id), Subject::Task(_, of)) => id == of,
+        let is_about = |subject: &Subject| match (subject, &entry.subject) {
+            (Subject::Service(id), Subject::Task(_, service)) => id == service,
             (a, b) => a == b,
         };
-        let bad_enough = match self.least {
-            Least::All => true,
-            Least::Changes => {
-                entry.gravity != Gravity::Quiet && !matches!(entry.subject, Subject::Task(..))
+        let is_severe_enough = match self.min_severity {
+            MinSeverity::All => true,
+            MinSeverity::Changes => {
+                entry.gravity != EntryLevel::Quiet && !matches!(entry.subject, Subject::Task(..))
             }
-            Least::Bad => entry.gravity == Gravity::Bad,
+            MinSeverity::Failures => entry.gravity == EntryLevel::Bad,
         };
-        bad_enough
-            && self.object.as_ref().is_none_or(|(subject, _)| about(subject))
+        is_severe_enough
+            && self.object.as_ref().is_none_or(|(subject, _)| is_about(subject))
             && self.kind.as_ref().is_none_or(|kind| *kind == entry.kind)
             && self.is_in_period(entry, now)
     }
@@ -84,21 +84,21 @@ impl EventFilter {
     }
 
     /// Restricts the filter to `object`, or clears the restriction if one is already set.
-    pub fn turn_object(&mut self, object: Option<(Subject, Arc<str>)>) {
+    pub fn toggle_object(&mut self, object: Option<(Subject, Arc<str>)>) {
         self.object = object.filter(|_| self.object.is_none());
     }
 
     /// Restricts the filter to `kind`, or clears the restriction if one is already set.
-    pub fn turn_kind(&mut self, kind: Option<Arc<str>>) {
+    pub fn toggle_kind(&mut self, kind: Option<Arc<str>>) {
         self.kind = kind.filter(|_| self.kind.is_none());
     }
 
     /// Cycles through all events, changes only, and failures only.
-    pub fn turn_least(&mut self) {
-        self.least = match self.least {
-            Least::All => Least::Changes,
-            Least::Changes => Least::Bad,
-            Least::Bad => Least::All,
+    pub fn cycle_min_severity(&mut self) {
+        self.min_severity = match self.min_severity {
+            MinSeverity::All => MinSeverity::Changes,
+            MinSeverity::Changes => MinSeverity::Failures,
+            MinSeverity::Failures => MinSeverity::All,
         };
     }
 
@@ -110,18 +110,18 @@ impl EventFilter {
     }
 
     /// Describes the active filters for the pane title.
-    pub fn words(&self) -> String {
-        let mut words = Vec::new();
-        words.extend(self.object.as_ref().map(|(_, name)| format!("only {name}")));
-        words.extend(self.kind.as_ref().map(|kind| format!("only kind {kind}")));
-        match self.least {
-            Least::All => {}
-            Least::Changes => words.push("only changes".into()),
-            Least::Bad => words.push("only failures".into()),
+    pub fn describe(&self) -> String {
+        let mut labels = Vec::new();
+        labels.extend(self.object.as_ref().map(|(_, name)| format!("only {name}")));
+        labels.extend(self.kind.as_ref().map(|kind| format!("only kind {kind}")));
+        match self.min_severity {
+            MinSeverity::All => {}
+            MinSeverity::Changes => labels.push("only changes".into()),
+            MinSeverity::Failures => labels.push("only failures".into()),
         }
         if self.period().is_some() {
-            words.push(self.period_in_words());
+            labels.push(self.period_label());
         }
-        words.join(", ")
+        labels.join(", ")
     }
 }

@@ -11,36 +11,36 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{Consequence, Entry, Gravity, Subject, Timestamp, failures},
+    cluster::{Consequence, Entry, EntryLevel, Subject, Timestamp, failures},
     config::Slot,
     ui::{
         app::{cluster::Cluster, trend},
-        chrome::{empty, frame_of, missed, rows, title},
-        input::actions::{Act, KeyContext},
+        chrome::{draw_border, draw_empty, draw_rows, paused_badge, title},
+        input::actions::{ActionKind, KeyContext},
         screen::{
             Count, Cx, Handled, Screen,
-            events::filter::{EventFilter, Least},
+            events::filter::{EventFilter, MinSeverity},
         },
         table::{
             Row, Table,
             columns::{Cell, Column, Key},
             rows::Rows,
         },
-        widget::{spark, text},
+        widget::{sparkline, text},
     },
 };
 
 fn slot(entry: &Entry) -> Slot {
     match entry.gravity {
-        Gravity::Quiet => Slot::Dim,
-        Gravity::Note => Slot::Info,
-        Gravity::Good => Slot::Text,
-        Gravity::Bad => Slot::Critical,
+        EntryLevel::Quiet => Slot::Dim,
+        EntryLevel::Note => Slot::Info,
+        EntryLevel::Good => Slot::Text,
+        EntryLevel::Bad => Slot::Critical,
     }
 }
 
 /// Returns the strings that a filter is matched against.
-pub fn texts(entry: &Entry) -> [&str; 4] {
+pub fn search_texts(entry: &Entry) -> [&str; 4] {
     [&entry.kind, &entry.name, &entry.text, entry.who.as_deref().unwrap_or_default()]
 }
 
@@ -49,17 +49,17 @@ const COLUMNS: &[Column<Entry>] = &[
         title: "TIME",
         min: 8,
         max: 8,
-        shed: 0,
-        right: false,
-        cell: |e, _| Cell::dim(e.at.clock()),
+        drop_priority: 0,
+        align_right: false,
+        cell: |e, _| Cell::dim(e.at.format_time()),
         key: |e, _| Key::Number(e.at.nanos()),
     },
     Column {
         title: "KIND",
         min: 4,
         max: 8,
-        shed: 1,
-        right: false,
+        drop_priority: 1,
+        align_right: false,
         cell: |e, _| Cell::dim(&*e.kind),
         key: |e, _| Key::text(&*e.kind),
     },
@@ -67,8 +67,8 @@ const COLUMNS: &[Column<Entry>] = &[
         title: "NAME",
         min: 8,
         max: 32,
-        shed: 0,
-        right: false,
+        drop_priority: 0,
+        align_right: false,
         cell: |e, _| Cell::name(&*e.name, Slot::Text),
         key: |e, _| Key::text(&*e.name),
     },
@@ -76,13 +76,15 @@ const COLUMNS: &[Column<Entry>] = &[
         title: "EVENT",
         min: 10,
         max: 300,
-        shed: 0,
-        right: false,
+        drop_priority: 0,
+        align_right: false,
         cell: |e, c| match c.consequences.get(&e.seq) {
-            Some(effect) => {
-                Cell::new(format!("⇒ {} · {}", led_to(e, effect), e.said()), Slot::Warn)
-            }
-            None => Cell::new(e.said(), slot(e)).or(|_| exit_code_first(&e.said())),
+            Some(effect) => Cell::new(
+                format!("⇒ {} · {}", describe_consequence(e, effect), e.description()),
+                Slot::Warn,
+            ),
+            None => Cell::new(e.description(), slot(e))
+                .with_short_form(|_| exit_code_first(&e.description())),
         },
         key: |e, _| Key::text(&*e.text),
     },
@@ -101,8 +103,8 @@ fn exit_code_first(text: &str) -> String {
 
 /// Summarizes the failures that followed an event, such as `12 failures 8s later`. The summary is
 /// shown before the event text, which may be truncated.
-fn led_to(entry: &Entry, effect: &Consequence) -> String {
-    let after = text::age(entry.at.age(effect.first));
+fn describe_consequence(entry: &Entry, effect: &Consequence) -> String {
+    let after = text::format_age(entry.at.age(effect.first));
     match effect.failures {
         1 => format!("1 failure {after} later"),
         n => format!("{n} failures {after} later"),
@@ -149,63 +151,65 @@ impl Screen for Events {
         let (journal, text) = (model.store.journal(), &self.table.filter);
         // Rebuild when the oldest row ages out of the period, even if the journal is unchanged.
         let oldest = self.table.rows().first().and_then(|row| journal.get(row.0));
-        let is_over = oldest.is_some_and(|entry| !self.filter.is_in_period(entry, model.now));
-        if !is_over && self.table.is_fresh(model.journal_stamp(), now) {
+        let has_expired_rows =
+            oldest.is_some_and(|entry| !self.filter.is_in_period(entry, model.now));
+        if !has_expired_rows && self.table.is_fresh(model.journal_cache_key(), now) {
             return;
         }
         let rows = journal
             .iter()
             .filter(|e| self.filter.passes(e, model.now))
-            .filter(|e| text.passes(texts(e).into_iter()))
+            .filter(|e| text.passes(search_texts(e).into_iter()))
             .map(|e| EventRow(e.key()))
             .collect();
-        self.table.set(rows, journal.iter().len(), model.journal_stamp(), now);
+        self.table.set_rows(rows, journal.iter().len(), model.journal_cache_key(), now);
     }
 
-    fn stale(&mut self) {
-        self.table.stale();
+    fn invalidate(&mut self) {
+        self.table.invalidate();
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
-        let mut head = title(cluster, "Events", table.rows().len(), table.all, &table.filter);
-        if table.filter.is_empty() && !self.filter.is_open() {
-            let count = format!(" {}/{} ", table.rows().len(), table.all);
-            head.spans[1] = Span::styled(count, cluster.style(Slot::Dim));
+        let mut heading = title(cluster, "Events", table.rows().len(), table.total, &table.filter);
+        if table.filter.is_empty() && !self.filter.is_empty() {
+            let count = format!(" {}/{} ", table.rows().len(), table.total);
+            heading.spans[1] = Span::styled(count, cluster.style(Slot::Dim));
         }
-        head.extend(missed(cluster, table.missed()));
-        let filtered = self.filter.words();
-        if !filtered.is_empty() {
-            let said = format!("{} · Esc clear ", text::clean(&filtered));
-            head.push_span(Span::styled(said, cluster.style(Slot::Info)));
+        heading.extend(paused_badge(cluster, table.rows_since_pause()));
+        let filter_label = self.filter.describe();
+        if !filter_label.is_empty() {
+            let label = format!("{} · Esc clear ", text::clean(&filter_label));
+            heading.push_span(Span::styled(label, cluster.style(Slot::Info)));
         }
-        if cx.full && self.filter.period().is_none() {
-            let said = format!("{} ", self.filter.period_in_words());
-            head.push_span(Span::styled(said, cluster.style(Slot::Dim)));
+        if cx.is_full_size && self.filter.period().is_none() {
+            let label = format!("{} ", self.filter.period_label());
+            heading.push_span(Span::styled(label, cluster.style(Slot::Dim)));
         }
-        if !cx.full {
-            if let Some(behind) = cx.behind {
-                head.push_span(Span::styled(format!("│ {behind} "), cluster.style(Slot::Dim)));
+        if !cx.is_full_size {
+            if let Some(hidden_tab) = cx.hidden_tab {
+                heading
+                    .push_span(Span::styled(format!("│ {hidden_tab} "), cluster.style(Slot::Dim)));
             }
-            for span in trends(cluster, area.width) {
-                head.push_span(span);
+            for span in trend_spans(cluster, area.width) {
+                heading.push_span(span);
             }
         }
-        let mut inner = frame_of(cluster, frame, area, head, cx.focused);
-        if cx.full && inner.height >= 10 && cluster.link.last_heard.is_some() {
-            self.histogram(cluster, frame, Rect { height: 2, ..inner });
+        let mut inner = draw_border(cluster, frame, area, heading, cx.focused);
+        if cx.is_full_size && inner.height >= 10 && cluster.connection.last_update.is_some() {
+            self.draw_histogram(cluster, frame, Rect { height: 2, ..inner });
             inner = Rect { y: inner.y + 2, height: inner.height - 2, ..inner };
         }
         if table.rows().is_empty() {
-            let nothing = "no events since skep started";
-            let mut hidden = table.hidden("events", "kind, name, message, user");
-            if let Some(hidden) = hidden.as_mut().filter(|_| !filtered.is_empty()) {
-                hidden.also(&filtered);
+            let empty_message = "no events since skep started";
+            let mut hidden = table.hidden_rows("events", "kind, name, message, user");
+            if let Some(hidden) = hidden.as_mut().filter(|_| !filter_label.is_empty()) {
+                hidden.add_filter(&filter_label);
             }
-            return empty(cluster, frame, inner, hidden, nothing);
+            return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
         let journal = cluster.model.store.journal();
-        rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |row| journal.get(row.0));
+        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |row| journal.get(row.0));
     }
 
     fn rows(&self) -> Option<&dyn Rows> {
@@ -224,129 +228,143 @@ impl Screen for Events {
         self.entry(cluster).map(|entry| entry.subject.clone())
     }
 
-    fn act(&mut self, act: Act, cluster: &mut Cluster) -> Handled {
+    fn handle_action(&mut self, act: ActionKind, cluster: &mut Cluster) -> Handled {
         let entry = self.entry(cluster);
         match act {
-            Act::OnlyTask => {
-                let of = |subject: &_| match subject {
+            ActionKind::OnlyTask => {
+                let filter_target = |subject: &_| match subject {
                     // For a task, show the events of its whole service, which provide the context.
                     Subject::Task(_, service) => {
-                        let known = cluster.model.store.service(service).map(|s| s.name.clone());
-                        (Subject::Service(service.clone()), known)
+                        let service_name =
+                            cluster.model.store.service(service).map(|s| s.name.clone());
+                        (Subject::Service(service.clone()), service_name)
                     }
                     other => (other.clone(), None),
                 };
                 let object = entry.filter(|e| e.subject != Subject::Other).map(|e| {
-                    let (subject, name) = of(&e.subject);
+                    let (subject, name) = filter_target(&e.subject);
                     (subject, name.unwrap_or_else(|| e.name.clone()))
                 });
-                self.filter.turn_object(object);
+                self.filter.toggle_object(object);
             }
-            Act::OnlyStream => self.filter.turn_kind(entry.map(|e| e.kind.clone())),
-            Act::OnlySeverity => self.filter.turn_least(),
-            Act::Longer => self.filter.zoom(true),
-            Act::Shorter => self.filter.zoom(false),
+            ActionKind::OnlyStream => self.filter.toggle_kind(entry.map(|e| e.kind.clone())),
+            ActionKind::OnlySeverity => self.filter.cycle_min_severity(),
+            ActionKind::WidenRange => self.filter.zoom(true),
+            ActionKind::NarrowRange => self.filter.zoom(false),
             _ => return Handled::No,
         }
-        self.table.stale();
+        self.table.invalidate();
         Handled::Yes
     }
 
-    fn offers(&self, act: Act, cluster: &Cluster) -> Option<bool> {
+    fn is_action_enabled(&self, act: ActionKind, cluster: &Cluster) -> Option<bool> {
         match act {
-            Act::Longer | Act::Shorter => Some(self.filter.can_zoom(act == Act::Longer)),
-            Act::OnlyTask => {
-                let here = self.subject(cluster).is_some_and(|s| s != Subject::Other);
-                Some(self.filter.object.is_some() || here)
+            ActionKind::WidenRange | ActionKind::NarrowRange => {
+                Some(self.filter.can_zoom(act == ActionKind::WidenRange))
+            }
+            ActionKind::OnlyTask => {
+                let has_subject = self.subject(cluster).is_some_and(|s| s != Subject::Other);
+                Some(self.filter.object.is_some() || has_subject)
             }
             _ => None,
         }
     }
 
-    fn footer_label(&self, act: Act) -> Option<&'static str> {
-        (act == Act::OnlySeverity).then_some(match self.filter.least {
-            Least::All => "changes only",
-            Least::Changes => "failures only",
-            Least::Bad => "all events",
+    fn footer_label(&self, act: ActionKind) -> Option<&'static str> {
+        (act == ActionKind::OnlySeverity).then_some(match self.filter.min_severity {
+            MinSeverity::All => "changes only",
+            MinSeverity::Changes => "failures only",
+            MinSeverity::Failures => "all events",
         })
     }
 
-    fn follows(&self) -> bool {
-        self.table.missed().is_none()
+    fn is_following(&self) -> bool {
+        self.table.rows_since_pause().is_none()
     }
 
-    fn leave(&mut self) -> bool {
-        let filtered = self.can_leave();
+    fn handle_escape(&mut self) -> bool {
+        let was_filtered = self.handles_escape();
         if !self.table.filter.text.is_empty() {
             self.table.set_filter("");
-        } else if filtered {
+        } else if was_filtered {
             self.filter = EventFilter::default();
-            self.table.stale();
+            self.table.invalidate();
         }
-        filtered
+        was_filtered
     }
 
-    fn can_leave(&self) -> bool {
-        !self.table.filter.text.is_empty() || !self.filter.is_open()
+    fn handles_escape(&self) -> bool {
+        !self.table.filter.text.is_empty() || !self.filter.is_empty()
     }
 }
 
 /// Returns sparklines of recent failures and running tasks, if they fit in the title.
-fn trends(cluster: &Cluster, width: u16) -> Vec<Span<'static>> {
-    let failed = trend::failures(cluster.model.store.journal(), cluster.model.now, RECENT);
+fn trend_spans(cluster: &Cluster, width: u16) -> Vec<Span<'static>> {
+    let failed =
+        trend::failures(cluster.model.store.journal(), cluster.model.now, SPARKLINE_MINUTES);
     let running = cluster.trend.running();
-    let running = &running[running.len().saturating_sub(RECENT)..];
-    if width < 100 || cluster.link.last_heard.is_none() {
+    let running = &running[running.len().saturating_sub(SPARKLINE_MINUTES)..];
+    if width < 100 || cluster.connection.last_update.is_none() {
         return Vec::new();
     }
     let dim = cluster.style(Slot::Dim);
     let sum: u64 = failed.iter().sum();
     let slot = if sum > 0 { Slot::Warn } else { Slot::Dim };
     let mut spans = vec![Span::styled("│ 30m: failed ", dim)];
-    spans.extend(spark::spans(&failed, RECENT, cluster.style(slot), cluster.style(Slot::Border)));
+    spans.extend(sparkline::spans(
+        &failed,
+        SPARKLINE_MINUTES,
+        cluster.style(slot),
+        cluster.style(Slot::Border),
+    ));
     spans.push(Span::styled(format!(" {sum} "), cluster.style(slot)));
     if running.len() > 1 {
         spans.push(Span::styled("running ", dim));
-        spans.push(Span::styled(format!("{} ", spark::spark(running, RECENT)), dim));
+        spans.push(Span::styled(
+            format!("{} ", sparkline::sparkline(running, SPARKLINE_MINUTES)),
+            dim,
+        ));
     }
     spans
 }
 
 /// The number of minutes that the sparklines cover.
-const RECENT: usize = 30;
+const SPARKLINE_MINUTES: usize = 30;
 
 const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 /// The minimum period that the histogram covers when there is no time limit.
-const LEAST: Duration = Duration::from_secs(600);
+const MIN_HISTOGRAM_PERIOD: Duration = Duration::from_secs(600);
 
 impl Events {
     /// Draws a summary line and a histogram of failures over time.
-    fn histogram(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    fn draw_histogram(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let now = cluster.model.now;
         let journal = cluster.model.store.journal();
-        let all = journal.iter().next().map_or(Duration::ZERO, |oldest| oldest.at.age(now));
-        let period = self.filter.period().unwrap_or(all.max(LEAST));
+        let journal_span =
+            journal.iter().next().map_or(Duration::ZERO, |oldest| oldest.at.age(now));
+        let period = self.filter.period().unwrap_or(journal_span.max(MIN_HISTOGRAM_PERIOD));
         let nanos = i64::try_from(period.as_nanos()).unwrap_or(i64::MAX);
-        let words = text::age(period);
-        let parts = area.width.saturating_sub(2) as usize;
-        let counts = failures(journal, now.shifted(-nanos), now, parts);
+        let period_label = text::format_age(period);
+        let bar_count = area.width.saturating_sub(2) as usize;
+        let counts = failures(journal, now.add_nanos(-nanos), now, bar_count);
         let (total, peak) = (counts.iter().sum::<u32>(), counts.iter().copied().max().unwrap_or(0));
-        let said = if total == 0 {
-            format!(" no task failed in the last {words}")
+        let label = if total == 0 {
+            format!(" no task failed in the last {period_label}")
         } else {
             // Use buckets of at least a minute. Otherwise, one failure in a 5-second bar would be
             // reported as 12 per minute.
             let minutes = period.as_secs_f64() / 60.0;
-            let steps = (minutes as usize).clamp(1, parts.max(1));
-            let most = failures(journal, now.shifted(-nanos), now, steps).into_iter().max();
-            let rate = f64::from(most.unwrap_or(0)) * steps as f64 / minutes;
+            let bucket_count = (minutes as usize).clamp(1, bar_count.max(1));
+            let max_per_bucket =
+                failures(journal, now.add_nanos(-nanos), now, bucket_count).into_iter().max();
+            let rate = f64::from(max_per_bucket.unwrap_or(0)) * bucket_count as f64 / minutes;
             let rate = if rate >= 10.0 { format!("{rate:.0}") } else { format!("{rate:.1}") };
-            let failures = crate::text::count(total, "failure", "failures");
-            format!(" {failures} in the last {words}, peak {rate}/min")
+            let failures = crate::text::pluralize(total, "failure", "failures");
+            format!(" {failures} in the last {period_label}, peak {rate}/min")
         };
         let slot = if total == 0 { Slot::Dim } else { Slot::Warn };
         let line = Line::from(vec![
-            Span::styled(said, cluster.style(slot)),
+            Span::styled(label, cluster.style(slot)),
             Span::styled("   < longer  > shorter", cluster.style(Slot::Dim)),
         ]);
         frame.render_widget(line, Rect { height: 1, ..area });
@@ -357,8 +375,8 @@ impl Events {
                 Span::styled(BARS[height], cluster.style(Slot::Critical))
             }
         });
-        let place =
+        let rect =
             Rect { x: area.x + 1, y: area.y + 1, height: 1, width: area.width.saturating_sub(2) };
-        frame.render_widget(Line::from_iter(bars), place);
+        frame.render_widget(Line::from_iter(bars), rect);
     }
 }

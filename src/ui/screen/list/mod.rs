@@ -7,11 +7,11 @@ use std::{borrow::Cow, time::Duration};
 use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
-    cluster::{Kind, Part, Store, Subject, Timestamp},
+    cluster::{DataKind, StatePart, Store, Subject, Timestamp},
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
-        chrome::{empty, frame_of, rows, title, unknown},
+        chrome::{draw_border, draw_empty, draw_rows, title, unavailable_message},
         screen::{Count, Cx, Screen},
         table::{
             Row, Sorting, Table,
@@ -24,7 +24,7 @@ use crate::{
 
 /// Minimum interval between rebuilds caused by model changes. Some columns are sums over tasks,
 /// which change constantly.
-const REST: Duration = Duration::from_millis(500);
+const MIN_REBUILD_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Describes how to list one kind of object.
 pub(in crate::ui) trait ListKind {
@@ -35,16 +35,16 @@ pub(in crate::ui) trait ListKind {
     const TITLE: &'static str;
 
     /// The object kinds that the rows depend on.
-    const FROM: &'static [Kind];
+    const SOURCE_KINDS: &'static [DataKind];
 
     /// The part of the API that provides the objects.
-    const PART: Part;
+    const PART: StatePart;
 
     /// The message shown when there are no objects.
-    const NOTHING: &'static str;
+    const EMPTY_MESSAGE: &'static str;
 
     /// The searchable fields, as listed when a filter matches nothing.
-    const SEARCHED: &'static str;
+    const SEARCH_FIELDS: &'static str;
 
     const COLUMNS: &'static [Column<Self::Row>];
 
@@ -63,80 +63,80 @@ pub(in crate::ui) trait ListKind {
     fn subject(row: &Self::Row) -> Subject;
 
     /// Returns the strings that a filter is matched against, including those not displayed.
-    fn texts<'r>(row: &'r Self::Row, model: &'r Model) -> Vec<Cow<'r, str>>;
+    fn search_texts<'r>(row: &'r Self::Row, model: &'r Model) -> Vec<Cow<'r, str>>;
 }
 
 /// A screen that lists the objects described by `K`.
 pub(in crate::ui) struct List<K: ListKind> {
     pub table: Table<K::Row>,
     /// The model version and the time of the last rebuild.
-    made: Option<(u64, Timestamp)>,
+    last_build: Option<(u64, Timestamp)>,
 }
 
 impl<K: ListKind> Default for List<K> {
     fn default() -> Self {
-        let mut table = Table::ordered(Sorting::By(K::titles));
+        let mut table = Table::with_sorting(Sorting::By(K::titles));
         table.can_be_marked = true;
-        Self { table, made: None }
+        Self { table, last_build: None }
     }
 }
 
 impl<K: ListKind> Screen for List<K> {
     fn refresh(&mut self, cx: Cx<'_>) {
         let (model, now) = (&cx.cluster.model, cx.cluster.now);
-        let stamp = model.stamp(K::FROM);
-        if self.table.is_fresh(stamp, now) {
+        let version = model.cache_key(K::SOURCE_KINDS);
+        if self.table.is_fresh(version, now) {
             return;
         }
         // Throttle model changes only. User input invalidates the table and applies immediately.
-        if let Some((made, at)) = self.made
-            && self.table.is_made()
-            && made != stamp
-            && at.age(now) < REST
+        if let Some((built_version, built_at)) = self.last_build
+            && self.table.is_built()
+            && built_version != version
+            && built_at.age(now) < MIN_REBUILD_INTERVAL
         {
             return;
         }
-        let all = K::rows(cx.cluster);
+        let all_rows = K::rows(cx.cluster);
         let table = &mut self.table;
-        let passes = |row: &&K::Row| {
+        let is_match = |row: &&K::Row| {
             table.filter.is_empty()
-                || table.filter.passes(K::texts(row, model).iter().map(|text| &**text))
+                || table.filter.passes(K::search_texts(row, model).iter().map(|text| &**text))
         };
-        let found: Vec<&K::Row> = all.iter().filter(passes).collect();
+        let matching: Vec<&K::Row> = all_rows.iter().filter(is_match).collect();
         let key = K::COLUMNS[table.sort].key;
-        let sorted = sort(&found, table.reverse, |_| false, |row| key(row, model));
+        let sorted = sort(&matching, table.reverse, |_| false, |row| key(row, model));
         let rows = sorted.into_iter().cloned().collect();
-        table.set(rows, all.len(), stamp, now);
-        self.made = Some((stamp, now));
+        table.set_rows(rows, all_rows.len(), version, now);
+        self.last_build = Some((version, now));
     }
 
-    fn stale(&mut self) {
-        self.table.stale();
+    fn invalidate(&mut self) {
+        self.table.invalidate();
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
-        let mut head = title(cluster, K::TITLE, table.rows().len(), table.all, &table.filter);
-        let is_listed = cluster.model.store.lists(K::PART);
-        if !is_listed && table.all == 0 {
-            head = Line::styled(format!(" {} ? ", K::TITLE), cluster.style(Slot::Title));
+        let mut heading = title(cluster, K::TITLE, table.rows().len(), table.total, &table.filter);
+        let is_listed = cluster.model.store.has_list(K::PART);
+        if !is_listed && table.total == 0 {
+            heading = Line::styled(format!(" {} ? ", K::TITLE), cluster.style(Slot::Title));
         }
-        let inner = frame_of(cluster, frame, area, head, cx.focused);
+        let inner = draw_border(cluster, frame, area, heading, cx.focused);
         if table.rows().is_empty() {
-            let nothing = match unknown(cluster, K::PART) {
+            let empty_message = match unavailable_message(cluster, K::PART) {
                 Some(unknown) => unknown,
                 None if !is_listed => format!("loading {}…", K::TITLE.to_lowercase()),
-                None => K::NOTHING.to_owned(),
+                None => K::EMPTY_MESSAGE.to_owned(),
             };
-            return empty(
+            return draw_empty(
                 cluster,
                 frame,
                 inner,
-                table.hidden(&K::TITLE.to_lowercase(), K::SEARCHED),
-                &nothing,
+                table.hidden_rows(&K::TITLE.to_lowercase(), K::SEARCH_FIELDS),
+                &empty_message,
             );
         }
-        rows(cluster, frame, inner, (table, K::COLUMNS, cx.focused), Some);
+        draw_rows(cluster, frame, inner, (table, K::COLUMNS, cx.focused), Some);
     }
 
     fn rows(&self) -> Option<&dyn Rows> {
@@ -157,20 +157,20 @@ impl<K: ListKind> Screen for List<K> {
         }
     }
 
-    fn chosen(&self, _: &Cluster) -> Vec<Subject> {
-        let chosen = self.table.chosen();
+    fn action_targets(&self, _: &Cluster) -> Vec<Subject> {
+        let chosen = self.table.action_targets();
         let rows = self.table.rows().iter().filter(|row| chosen.contains(&row.id()));
         rows.map(K::subject).collect()
     }
 
     fn count(&self, cluster: &Cluster) -> Count {
         let store = &cluster.model.store;
-        Count::known(store.lists(K::PART), K::count(store))
+        Count::if_known(store.has_list(K::PART), K::count(store))
     }
 }
 
 /// Returns a cell with the number of services that use an object, highlighting unused objects.
-pub(in crate::ui) fn users(count: usize, store: &Store) -> Cell<'static> {
+pub(in crate::ui) fn usage_cell(count: usize, store: &Store) -> Cell<'static> {
     match count {
         0 if store.services_known() => Cell::new("unused", Slot::Warn),
         0 => Cell::dim("?"),
@@ -182,10 +182,10 @@ pub(in crate::ui) fn users(count: usize, store: &Store) -> Cell<'static> {
 pub(in crate::ui) const fn column<R>(
     title: &'static str,
     (min, max): (usize, usize),
-    shed: u8,
-    right: bool,
+    drop_priority: u8,
+    align_right: bool,
     cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
     key: for<'a> fn(&'a R, &'a Model) -> crate::ui::table::columns::Key<'a>,
 ) -> Column<R> {
-    Column { title, min, max, shed, right, cell, key }
+    Column { title, min, max, drop_priority, align_right, cell, key }
 }

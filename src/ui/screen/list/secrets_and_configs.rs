@@ -4,20 +4,20 @@
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
 use crate::{
-    cluster::{Config, Secret, Store, Subject, Timestamp, family},
+    cluster::{Config, Secret, Store, Subject, Timestamp, rotation_base_name},
     config::Slot,
     ui::{
         app::model::Model,
         screen::{
-            list::{column, users},
+            list::{column, usage_cell},
             networks::pairs,
         },
         table::{
             Row,
             columns::{Cell, Column, Key},
-            order::natural,
+            order::natural_cmp,
         },
-        widget::text::bytes,
+        widget::text::format_bytes,
     },
 };
 
@@ -36,7 +36,7 @@ pub(in crate::ui) struct SecretOrConfig {
     services: usize,
     /// The number of other versions of the object. For example, `name-1` and `name-2` are versions
     /// of `name`.
-    relatives: usize,
+    other_versions: usize,
 }
 
 impl Row for SecretOrConfig {
@@ -57,7 +57,7 @@ impl From<&Secret> for SecretOrConfig {
             created: secret.created,
             size: 0,
             services: 0,
-            relatives: 0,
+            other_versions: 0,
         }
     }
 }
@@ -73,23 +73,29 @@ impl From<&Config> for SecretOrConfig {
             created: config.created,
             size: config.size,
             services: 0,
-            relatives: 0,
+            other_versions: 0,
         }
     }
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-pub(in crate::ui) const SEARCHED: &str = "name, ID, labels, services, unused";
+pub(in crate::ui) const SEARCH_FIELDS: &str = "name, ID, labels, services, unused";
 
-pub(in crate::ui) const NAME: Column<SecretOrConfig> =
-    column("NAME", (32, 48), 0, false, |r, _| Cell::name(&*r.name, Slot::Text), |_, _| Key::Place);
+pub(in crate::ui) const NAME: Column<SecretOrConfig> = column(
+    "NAME",
+    (32, 48),
+    0,
+    false,
+    |r, _| Cell::name(&*r.name, Slot::Text),
+    |_, _| Key::Position,
+);
 
 pub(in crate::ui) const SERVICES: Column<SecretOrConfig> = column(
     "SERVICES",
     (8, 9),
     0,
     true,
-    |r, c| users(r.services, &c.store),
+    |r, c| usage_cell(r.services, &c.store),
     |r, _| Key::Number(-(r.services as i64)),
 );
 
@@ -98,7 +104,7 @@ pub(in crate::ui) const SIZE: Column<SecretOrConfig> = column(
     (4, 9),
     1,
     true,
-    |r, _| Cell::dim(bytes(r.size)),
+    |r, _| Cell::dim(format_bytes(r.size)),
     |r, _| Key::Number(-(r.size as i64)),
 );
 
@@ -116,11 +122,12 @@ pub(in crate::ui) const FAMILY: Column<SecretOrConfig> = column(
     (6, 24),
     3,
     false,
-    |r, _| match r.relatives {
+    |r, _| match r.other_versions {
         0 => Cell::dim(""),
-        n => Cell::dim(format!("{} +{n}", family(&r.name))).or(move |_| format!("+{n}")),
+        n => Cell::dim(format!("{} +{n}", rotation_base_name(&r.name)))
+            .with_short_form(move |_| format!("+{n}")),
     },
-    |r, _| Key::text(family(&r.name)),
+    |r, _| Key::text(rotation_base_name(&r.name)),
 );
 
 pub(in crate::ui) const STACK: Column<SecretOrConfig> = column(
@@ -137,36 +144,39 @@ pub(in crate::ui) const LABELS: Column<SecretOrConfig> = column(
     (16, 60),
     4,
     false,
-    |r, _| Cell::dim(own_labels(r)),
-    |r, _| Key::text(own_labels(r)),
+    |r, _| Cell::dim(user_labels(r)),
+    |r, _| Key::text(user_labels(r)),
 );
 
 /// Formats the labels as `key=value`, omitting those added by `docker stack deploy`.
-fn own_labels(row: &SecretOrConfig) -> String {
-    let own = row.labels.iter().filter(|(key, _)| !key.starts_with("com.docker.stack."));
-    own.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
+fn user_labels(row: &SecretOrConfig) -> String {
+    let labels = row.labels.iter().filter(|(key, _)| !key.starts_with("com.docker.stack."));
+    labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
 }
 
 /// Fills in the service and version counts, and returns the rows sorted by name.
 pub(in crate::ui) fn rows(
     store: &Store,
-    all: impl Iterator<Item = SecretOrConfig>,
+    objects: impl Iterator<Item = SecretOrConfig>,
 ) -> Vec<SecretOrConfig> {
-    let mut rows: Vec<SecretOrConfig> = all.collect();
+    let mut rows: Vec<SecretOrConfig> = objects.collect();
     let mut families = HashMap::<String, usize>::new();
     for row in &rows {
-        *families.entry(family(&row.name).to_owned()).or_default() += 1;
+        *families.entry(rotation_base_name(&row.name).to_owned()).or_default() += 1;
     }
     for row in &mut rows {
         row.services = store.users_of(&row.subject).len();
-        row.relatives = families.get(family(&row.name)).map_or(0, |n| n - 1);
+        row.other_versions = families.get(rotation_base_name(&row.name)).map_or(0, |n| n - 1);
     }
-    rows.sort_by(|a, b| natural(&a.name, &b.name));
+    rows.sort_by(|a, b| natural_cmp(&a.name, &b.name));
     rows
 }
 
 /// Returns the strings that a filter is matched against.
-pub(in crate::ui) fn texts<'r>(row: &'r SecretOrConfig, model: &'r Model) -> Vec<Cow<'r, str>> {
+pub(in crate::ui) fn search_texts<'r>(
+    row: &'r SecretOrConfig,
+    model: &'r Model,
+) -> Vec<Cow<'r, str>> {
     let mut texts: Vec<Cow<'_, str>> = vec![(&*row.name).into(), (&*row.id).into()];
     if row.services == 0 && model.store.services_known() {
         texts.push("unused".into());

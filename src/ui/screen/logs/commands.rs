@@ -7,7 +7,7 @@ use crate::{
         app::{Effect, workspace::Workspace},
         screen::{
             kinds::View,
-            logs::{LogSource, Times},
+            logs::{LogSource, TimestampFormat},
         },
         table::filter::Filter,
     },
@@ -22,28 +22,28 @@ impl Workspace<'_> {
     }
 
     /// Opens the logs of the whole stack that the object under the cursor belongs to.
-    pub(in crate::ui) fn open_more_logs(&mut self) {
-        if let Some(Subject::Stack(name)) = self.below().subject() {
-            let done = self.logs_of_stack(&name);
-            return self.say_if(done);
+    pub(in crate::ui) fn open_stack_logs_for_selection(&mut self) {
+        if let Some(Subject::Stack(name)) = self.view_state().subject() {
+            let result = self.open_stack_logs(&name);
+            return self.show_if_error(result);
         }
-        let service = match self.below().subject() {
+        let service = match self.view_state().subject() {
             Some(Subject::Service(id) | Subject::Task(_, id)) => {
                 self.cluster.model.store.service(&id)
             }
             _ => None,
         };
         match service.and_then(|s| s.stack.clone()) {
-            Some(stack) => drop(self.logs_of_stack(&stack)),
-            None => self.cluster.say("not part of a stack; press l to show its own logs"),
+            Some(stack) => drop(self.open_stack_logs(&stack)),
+            None => self.cluster.show_toast("not part of a stack; press l to show its own logs"),
         }
     }
 
-    pub(in crate::ui) fn logs_of_problems(&mut self) {
+    pub(in crate::ui) fn open_problem_logs(&mut self) {
         let mut ids: Vec<ServiceId> = self
             .cluster
-            .loud()
-            .flat_map(|p| std::iter::once(p).chain(p.folded.iter().map(|f| &**f)))
+            .active_problems()
+            .flat_map(|p| std::iter::once(p).chain(p.related.iter().map(|f| &**f)))
             .filter_map(|p| match &p.subject {
                 Subject::Service(id) | Subject::Task(_, id) => Some(id.clone()),
                 _ => None,
@@ -52,13 +52,13 @@ impl Workspace<'_> {
         ids.sort();
         ids.dedup();
         if ids.is_empty() {
-            return self.cluster.say("no service has a problem");
+            return self.cluster.show_toast("no service has a problem");
         }
         self.follow_log(LogSource::Services(ids), "services with problems".into());
         self.screens.go(View::Logs, self.cluster);
     }
 
-    pub(in crate::ui) fn logs_of_stack(&mut self, stack: &str) -> Result<(), String> {
+    pub(in crate::ui) fn open_stack_logs(&mut self, stack: &str) -> Result<(), String> {
         let services = self.cluster.model.store.services();
         let mut ids: Vec<ServiceId> =
             services.filter(|s| s.stack.as_deref() == Some(stack)).map(|s| s.id.clone()).collect();
@@ -80,10 +80,10 @@ impl Workspace<'_> {
     ) -> Option<Result<(), String>> {
         Some(match (verb, argument) {
             ("logs", Some("problems")) => {
-                self.logs_of_problems();
+                self.open_problem_logs();
                 Ok(())
             }
-            ("stack", Some(stack)) => self.logs_of_stack(stack),
+            ("stack", Some(stack)) => self.open_stack_logs(stack),
             ("keys", keys) => {
                 let keys: Vec<String> = keys
                     .unwrap_or_default()
@@ -93,11 +93,11 @@ impl Workspace<'_> {
                     .collect();
                 self.cluster.settings.log_keys.clone_from(&keys);
                 if let Some(log) = &mut self.screens.logs.log {
-                    log.keys = keys;
+                    log.json_keys = keys;
                 }
                 Ok(())
             }
-            ("goto", Some(when)) => self.go_to(when),
+            ("goto", Some(when)) => self.go_to_time(when),
             ("save", Some(file)) => self.save(file, false),
             ("tee", Some(file)) => self.save(file, true),
             ("tee", None) => {
@@ -113,44 +113,50 @@ impl Workspace<'_> {
         })
     }
 
-    fn go_to(&mut self, when: &str) -> Result<(), String> {
+    fn go_to_time(&mut self, when: &str) -> Result<(), String> {
         let now = self.cluster.model.now;
         let log = self.screens.logs.log.as_mut().ok_or("no log is open")?;
-        let local = log.times == Times::Local;
-        let at = moment(when, now, local)
+        let local = log.timestamp_format == TimestampFormat::Local;
+        let at = parse_time(when, now, local)
             .ok_or_else(|| format!("invalid time '{when}'; use 14:32, 14:32:05, or -15m"))?;
         log.follow();
         let oldest = log.buffer.lines().front().map(|l| l.at);
         log.seek_time(at);
-        let before = oldest.is_none_or(|oldest| oldest > at.nanos());
-        if before {
-            self.screens.logs.read_older(self.cluster);
+        let needs_older_lines = oldest.is_none_or(|oldest| oldest > at.nanos());
+        if needs_older_lines {
+            self.screens.logs.load_older(self.cluster);
         }
         self.screens.go(View::Logs, self.cluster);
         Ok(())
     }
 
-    fn save(&mut self, file: &str, go_on: bool) -> Result<(), String> {
-        let path = self.cluster.settings.folders().path(file);
+    fn save(&mut self, file: &str, keep_appending: bool) -> Result<(), String> {
+        let path = self.cluster.settings.base_dirs().resolve(file);
         let log = self.screens.logs.log.as_mut().ok_or("no log is open")?;
         let lines = log.buffer.lines();
-        let shown = (0..lines.len()).filter(|at| log.buffer.shows(*at));
-        let text: String = shown.map(|at| log.written(&lines[at])).collect();
+        let shown = (0..lines.len()).filter(|index| log.buffer.is_shown(*index));
+        let text: String = shown.map(|index| log.format_for_export(&lines[index])).collect();
         let count = text.lines().count();
-        if go_on {
+        if keep_appending {
             log.tee = Some(path.clone());
         }
-        let more = if go_on { "; appending until you run :tee or switch logs" } else { "" };
-        let done = format!("saved {count} lines to {file}{more}");
-        self.cluster.effects.push(Effect::Write { path, text, fresh: true, done });
+        let suffix =
+            if keep_appending { "; appending until you run :tee or switch logs" } else { "" };
+        let message = format!("saved {count} lines to {file}{suffix}");
+        self.cluster.effects.push(Effect::Write {
+            path,
+            text,
+            create_new: true,
+            success_message: message,
+        });
         Ok(())
     }
 }
 
 /// Parses a time of day (`14:32`, `14:32:05`) or a relative time (`-15m`, `-1h30m`, `90s`).
-fn moment(text: &str, now: Timestamp, local: bool) -> Option<Timestamp> {
+fn parse_time(text: &str, now: Timestamp, local: bool) -> Option<Timestamp> {
     if let Some(ago) = parse_ago(text) {
-        return Some(now.shifted(-i64::try_from(ago.as_nanos()).ok()?));
+        return Some(now.add_nanos(-i64::try_from(ago.as_nanos()).ok()?));
     }
     let mut parts = text.split(':').map(str::parse::<i8>);
     let (hour, minute) = (parts.next()?.ok()?, parts.next()?.ok()?);
@@ -158,7 +164,7 @@ fn moment(text: &str, now: Timestamp, local: bool) -> Option<Timestamp> {
     if parts.next().is_some() {
         return None;
     }
-    now.last_at(hour, minute, second, local)
+    now.previous_time_of_day(hour, minute, second, local)
 }
 
 #[cfg(test)]
@@ -168,7 +174,7 @@ mod tests {
     #[test]
     fn parses_clock_times_and_relative_times() {
         let now = Timestamp::parse("2026-11-21T14:03:12Z").unwrap();
-        let at = |text: &str| moment(text, now, false).map(|t| t.to_string());
+        let at = |text: &str| parse_time(text, now, false).map(|t| t.to_string());
         assert_eq!(at("13:32").as_deref(), Some("2026-11-21T13:32:00Z"));
         assert_eq!(
             at("14:32:05").as_deref(),
@@ -177,8 +183,8 @@ mod tests {
         );
         assert_eq!(at("-15m").as_deref(), Some("2026-11-21T13:48:12Z"));
         assert_eq!(at("-1h30m").as_deref(), Some("2026-11-21T12:33:12Z"));
-        for wrong in ["25:00", "14", "-5", "-xm", "1:2:3:4", "-999999d", ""] {
-            assert_eq!(at(wrong), None, "{wrong}");
+        for invalid in ["25:00", "14", "-5", "-xm", "1:2:3:4", "-999999d", ""] {
+            assert_eq!(at(invalid), None, "{invalid}");
         }
     }
 }

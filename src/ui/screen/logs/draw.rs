@@ -11,76 +11,77 @@ use ratatui::{
 
 use crate::{
     cluster::{Mode, Timestamp},
-    config::{Depth, Slot, nearest},
+    config::{ColorDepth, Slot, nearest_ansi256},
     logs::{
         Line, LineKind, LogLevel,
-        ansi::{self, Colour, TextStyle},
+        ansi::{self, AnsiColor, TextStyle},
         compact, expand,
     },
-    session::LogWriterId,
+    session::LogSourceId,
     text::clean,
-    triage::count,
+    triage::pluralize,
     ui::{
         app::cluster::Cluster,
-        chrome::{frame_of, missed},
+        chrome::{draw_border, paused_badge},
         screen::{
             Cx,
-            logs::{LogPane, LogSource, Times, pane::time_of},
+            logs::{LogPane, LogSource, TimestampFormat, pane::time_of},
         },
         widget::text,
     },
 };
 
-const LABELS: [Slot; 5] = [Slot::Info, Slot::Ok, Slot::Title, Slot::Busy, Slot::Marked];
+const LABEL_COLORS: [Slot; 5] = [Slot::Info, Slot::Ok, Slot::Title, Slot::Busy, Slot::Marked];
 /// Maximum width of a task label.
 const NAME: usize = 24;
 /// Maximum number of rows for an expanded or wrapped line.
-const OPEN_ROWS: usize = 200;
+const MAX_ROWS_PER_LINE: usize = 200;
 
 pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
     let (cluster, focused) = (cx.cluster, cx.focused);
     let Some(log) = log else {
-        let name = if cx.full { " Logs " } else { " Events │ Logs " };
+        let name = if cx.is_full_size { " Logs " } else { " Events │ Logs " };
         let head = Row::styled(name, cluster.style(Slot::Title));
-        let inner = frame_of(cluster, frame, area, head, focused);
-        let said = "select a service, task or node and press l, or L for a whole stack";
-        return say(cluster, frame, inner, said);
+        let inner = draw_border(cluster, frame, area, head, focused);
+        let message = "select a service, task or node and press l, or L for a whole stack";
+        return draw_message(cluster, frame, inner, message);
     };
-    let inner = frame_of(cluster, frame, area, head(cluster, log), focused);
-    let troubles = troubles(cluster, log);
-    let shown_troubles = troubles.len().min(3).min(inner.height as usize / 3);
-    let height = (inner.height as usize).saturating_sub(shown_troubles);
-    let time_width = match log.times {
-        Times::Local | Times::Utc => 9,
-        Times::Ago => 5,
-        Times::Off => 0,
+    let inner = draw_border(cluster, frame, area, title_line(cluster, log), focused);
+    let errors = read_errors(cluster, log);
+    let error_rows = errors.len().min(3).min(inner.height as usize / 3);
+    let height = (inner.height as usize).saturating_sub(error_rows);
+    let time_width = match log.timestamp_format {
+        TimestampFormat::Local | TimestampFormat::Utc => 9,
+        TimestampFormat::Relative => 5,
+        TimestampFormat::Off => 0,
     };
-    let names = log.writers.values().map(|w| text::width(&w.label)).max().unwrap_or(0).min(NAME);
+    let label_width =
+        log.writers.values().map(|w| text::width(&w.label)).max().unwrap_or(0).min(NAME);
     // A single task needs no label.
-    let names = if log.writers.len() > 1 { names + 1 } else { 0 };
-    let room = (inner.width as usize).saturating_sub(time_width + names + 1).max(10);
-    log.window.set((height, room));
-    let visible = log.visible(height, |line| rows_of(log, line, room));
+    let label_width = if log.writers.len() > 1 { label_width + 1 } else { 0 };
+    let width = (inner.width as usize).saturating_sub(time_width + label_width + 1).max(10);
+    log.window.set((height, width));
+    let visible = log.visible_lines(height, |line| line_height(log, line, width));
     if visible.is_empty() {
-        let said = match (log.buffer.lines().is_empty(), log.tasks.is_empty()) {
+        let message = match (log.buffer.lines().is_empty(), log.tasks.is_empty()) {
             (false, _) if log.buffer.is_filtering() => "searching…".into(),
             (false, _) => "nothing matches the filter; Esc clears it".into(),
-            (true, true) => never_ran(cluster, log),
-            (true, false) if log.tasks.iter().all(|task| discards_logs(cluster, &task.of)) => {
+            (true, true) => no_logs_message(cluster, log),
+            (true, false) if log.tasks.iter().all(|task| discards_logs(cluster, &task.source)) => {
                 "Logging is disabled. Choose another log driver to see logs.".into()
             }
             (true, false) => "no lines yet".into(),
         };
-        say(cluster, frame, inner, &said);
+        draw_message(cluster, frame, inner, &message);
     }
-    let here = log.here();
-    let range = log.anchor.map(|_| log.range()).unwrap_or_default();
+    let cursor = log.cursor_index();
+    let range = log.anchor.map(|_| log.selected_lines()).unwrap_or_default();
     let marked = range.first().copied().zip(range.last().copied());
     let mut y = inner.y;
     let bottom = inner.y + height as u16;
     for index in visible {
         let line = &log.buffer.lines()[index];
-        let on_cursor = !log.follows() && Some(index) == here;
+        let on_cursor = !log.is_following() && Some(index) == cursor;
         let marked = marked.is_some_and(|(first, last)| (first..=last).contains(&index));
         let style = match (on_cursor, marked) {
             (true, _) if focused => cluster.style(Slot::Selected),
@@ -88,30 +89,30 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
             (false, true) => cluster.style(Slot::Marked),
             (false, false) => Style::new(),
         };
-        for row in lines_of(cluster, log, line, (time_width, names, room), on_cursor) {
+        for row in render_line(cluster, log, line, (time_width, label_width, width), on_cursor) {
             if y >= bottom {
                 break;
             }
-            let place = Rect { y, height: 1, ..inner };
+            let rect = Rect { y, height: 1, ..inner };
             if style != Style::new() {
-                frame.buffer_mut().set_style(place, style);
+                frame.buffer_mut().set_style(rect, style);
             }
-            frame.render_widget(row, place);
+            frame.render_widget(row, rect);
             y += 1;
         }
     }
-    for (row, (task, why)) in troubles.iter().take(shown_troubles).enumerate() {
-        let y = inner.bottom() - shown_troubles as u16 + row as u16;
-        let more = troubles.len().saturating_sub(shown_troubles);
-        let more = if more > 0 && row + 1 == shown_troubles {
+    for (row, (task, reason)) in errors.iter().take(error_rows).enumerate() {
+        let y = inner.bottom() - error_rows as u16 + row as u16;
+        let more = errors.len().saturating_sub(error_rows);
+        let more = if more > 0 && row + 1 == error_rows {
             format!(" (+{more} more)")
         } else {
             String::new()
         };
-        let said = format!(" cannot read {task}: {}{more}", text::clean(why));
-        let place = Rect { y, height: 1, ..inner };
-        let said = text::cut(&said, inner.width as usize).into_owned();
-        frame.render_widget(Row::styled(said, cluster.style(Slot::Warn)), place);
+        let message = format!(" cannot read {task}: {}{more}", text::clean(reason));
+        let rect = Rect { y, height: 1, ..inner };
+        let message = text::truncate(&message, inner.width as usize).into_owned();
+        frame.render_widget(Row::styled(message, cluster.style(Slot::Warn)), rect);
     }
 }
 
@@ -119,184 +120,193 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
 ///
 /// Node state is checked explicitly because, in testing, streams from an unreachable node stayed
 /// open and silent instead of failing.
-fn troubles(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
+fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
     let store = &cluster.model.store;
-    let mut found: Vec<(String, String)> = Vec::new();
-    for task in log.tasks.iter().filter(|task| discards_logs(cluster, &task.of)) {
-        found.push((name(log, &task.of), "the log driver 'none' stores no logs".into()));
+    let mut errors: Vec<(String, String)> = Vec::new();
+    for task in log.tasks.iter().filter(|task| discards_logs(cluster, &task.source)) {
+        errors.push((name(log, &task.source), "the log driver 'none' stores no logs".into()));
     }
     for task in log.tasks.iter().filter(|t| t.alive) {
-        let node = log.writers.get(&task.of).and_then(|w| store.node(w.node.as_ref()?));
+        let node = log.writers.get(&task.source).and_then(|w| store.node(w.node.as_ref()?));
         if let Some(node) = node.filter(|n| !n.is_up()) {
-            let why = format!("{} is {}", node.hostname, node.state);
-            found.push((name(log, &task.of), why));
+            let reason = format!("{} is {}", node.hostname, node.state);
+            errors.push((name(log, &task.source), reason));
         }
     }
     // Stream errors are added last so that a cause reported by the Swarm takes precedence.
-    let troubles = log.buffer.troubles().filter(|(task, why)| {
+    let troubles = log.buffer.errors().filter(|(task, reason)| {
         // "Not found" is expected for a task that the Swarm has removed.
         let is_gone = task.task().is_some_and(|id| store.task(id).is_none());
-        !(is_gone && why.ends_with("not found"))
+        !(is_gone && reason.ends_with("not found"))
     });
-    found.extend(troubles.map(|(task, why)| (name(log, task), why.to_owned())));
-    found.sort_by(|a, b| a.0.cmp(&b.0));
-    found.dedup_by(|a, b| a.0 == b.0);
-    found
+    errors.extend(troubles.map(|(task, reason)| (name(log, task), reason.to_owned())));
+    errors.sort_by(|a, b| a.0.cmp(&b.0));
+    errors.dedup_by(|a, b| a.0 == b.0);
+    errors
 }
 
-fn discards_logs(cluster: &Cluster, writer: &LogWriterId) -> bool {
+fn discards_logs(cluster: &Cluster, writer: &LogSourceId) -> bool {
     let store = &cluster.model.store;
     let Some(task) = writer.task().and_then(|id| store.task(id)) else { return false };
     store.service(&task.service).is_some_and(|service| task.discards_logs(service))
 }
 
-fn say(cluster: &Cluster, frame: &mut Frame<'_>, inner: Rect, said: &str) {
+fn draw_message(cluster: &Cluster, frame: &mut Frame<'_>, inner: Rect, message: &str) {
     if inner.height > 1 && inner.width > 2 {
-        let place = Rect { x: inner.x + 1, y: inner.y, width: inner.width - 1, height: 1 };
-        frame.render_widget(Row::styled(said.to_owned(), cluster.style(Slot::Dim)), place);
+        let rect = Rect { x: inner.x + 1, y: inner.y, width: inner.width - 1, height: 1 };
+        frame.render_widget(Row::styled(message.to_owned(), cluster.style(Slot::Dim)), rect);
     }
 }
 
 /// Builds the pane title, such as ` Logs of shop_api 3 tasks  PAUSED +12  /error 17 `.
-fn head<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
-    let mut head = vec![
+fn title_line<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
+    let mut spans = vec![
         Span::styled(format!(" Logs of {}", text::clean(&log.title)), cluster.style(Slot::Title)),
-        Span::styled(format!(" {} ", followed(cluster, log)), cluster.style(Slot::Dim)),
+        Span::styled(format!(" {} ", source_summary(cluster, log)), cluster.style(Slot::Dim)),
     ];
-    head.extend(missed(cluster, log.missed()));
-    let mut say = |said: String, slot| head.push(Span::styled(said, cluster.style(slot)));
+    spans.extend(paused_badge(cluster, log.lines_since_pause()));
+    let mut push = |message: String, slot| spans.push(Span::styled(message, cluster.style(slot)));
     let filter = &log.filter.text;
     if !filter.text.is_empty() {
-        say(format!(" /{}", text::clean(&filter.text)), Slot::Info);
+        push(format!(" /{}", text::clean(&filter.text)), Slot::Info);
     }
-    for word in log.filter.words() {
-        say(format!(" {word}"), Slot::Info);
+    for label in log.filter.labels() {
+        push(format!(" {label}"), Slot::Info);
     }
-    if !log.filter.is_open() {
+    if !log.filter.is_empty() {
         let more = if log.buffer.is_filtering() { "…" } else { "" };
-        say(format!(" {}/{}{more} ", log.buffer.passing(), log.buffer.lines().len()), Slot::Dim);
+        push(format!(" {}/{}{more} ", log.buffer.passing(), log.buffer.lines().len()), Slot::Dim);
     }
     if !log.highlight.text.is_empty() {
-        say(format!(" &{} ", text::clean(&log.highlight.text)), Slot::Info);
+        push(format!(" &{} ", text::clean(&log.highlight.text)), Slot::Info);
     }
     for error in [filter.error(), log.highlight.error()].into_iter().flatten() {
-        say(format!(" {error} "), Slot::Warn);
+        push(format!(" {error} "), Slot::Warn);
     }
-    if log.times == Times::Local {
-        say(" local time ".into(), Slot::Dim);
+    if log.timestamp_format == TimestampFormat::Local {
+        push(" local time ".into(), Slot::Dim);
     }
-    if log.is_reading_older() {
-        say(" loading older lines… ".into(), Slot::Busy);
+    if log.is_loading_older() {
+        push(" loading older lines… ".into(), Slot::Busy);
     }
     if log.buffer.dropped() > 0 {
-        say(format!(" {} old lines dropped ", log.buffer.dropped()), Slot::Warn);
+        push(format!(" {} old lines dropped ", log.buffer.dropped()), Slot::Warn);
     }
-    if log.left_out > 0 {
-        say(format!(" {} not followed ", count(log.left_out, "task", "tasks")), Slot::Warn);
+    if log.unfollowed_count > 0 {
+        push(
+            format!(" {} not followed ", pluralize(log.unfollowed_count, "task", "tasks")),
+            Slot::Warn,
+        );
     }
     if log.tee.is_some() {
-        say(" writing to a file ".into(), Slot::Info);
+        push(" writing to a file ".into(), Slot::Info);
     }
-    Row::from(head)
+    Row::from(spans)
 }
 
 /// Describes what is being followed: the number of tasks, or the container's node.
-fn followed(cluster: &Cluster, log: &LogPane) -> String {
+fn source_summary(cluster: &Cluster, log: &LogPane) -> String {
     match &log.source {
         LogSource::Container(container) => {
             let host = text::clean(cluster.model.store.hostname(&container.node)).into_owned();
             format!("container on {host}")
         }
-        _ => count(log.tasks.len(), "task", "tasks"),
+        _ => pluralize(log.tasks.len(), "task", "tasks"),
     }
 }
 
-/// Returns the number of rows that a line needs at a width of `room` columns.
-fn rows_of(log: &LogPane, line: &Line<LogWriterId>, room: usize) -> usize {
-    if log.open.contains(&line.seq) && line.kind != LineKind::Ruler {
-        return body_rows(line, room).len().min(OPEN_ROWS);
+/// Returns the number of rows that a line needs at a width of `width` columns.
+fn line_height(log: &LogPane, line: &Line<LogSourceId>, width: usize) -> usize {
+    if log.expanded.contains(&line.seq) && line.kind != LineKind::Ruler {
+        return expanded_rows(line, width).len().min(MAX_ROWS_PER_LINE);
     }
-    if !log.wrap || line.kind == LineKind::Ruler || line.text.len() <= room {
+    if !log.wrap || line.kind == LineKind::Ruler || line.text.len() <= width {
         return 1;
     }
-    let shown = shown(line, &log.keys, room * OPEN_ROWS);
-    text::broken(&clean(&shown), room).take(OPEN_ROWS).count()
+    let collapsed = collapsed_text(line, &log.json_keys, width * MAX_ROWS_PER_LINE);
+    text::hard_wrap(&clean(&collapsed), width).take(MAX_ROWS_PER_LINE).count()
 }
 
 /// Truncates `text` to about what fits in `columns`, so that huge lines stay cheap to draw.
 fn clip(text: &str, columns: usize) -> &str {
     // Allow extra bytes for combining marks and color escapes, which have no width.
-    let most = columns.saturating_mul(16).saturating_add(1_024);
-    text::begin(text, most)
+    let max_bytes = columns.saturating_mul(16).saturating_add(1_024);
+    text::prefix(text, max_bytes)
 }
 
 /// Returns the text to show for a line that is not expanded.
-fn shown<'l>(line: &'l Line<LogWriterId>, keys: &[String], columns: usize) -> Cow<'l, str> {
+fn collapsed_text<'l>(
+    line: &'l Line<LogSourceId>,
+    keys: &[String],
+    columns: usize,
+) -> Cow<'l, str> {
     // JSON is parsed again on every frame, so only compact lines of a moderate size.
     let json = line.text.starts_with('{') && line.text.len() < 16 << 10;
     match json.then(|| compact(&line.text, keys)).flatten() {
         Some(short) => short.into(),
-        None => ansi::plain(clip(&line.text, columns)),
+        None => ansi::strip_escapes(clip(&line.text, columns)),
     }
 }
 
 /// Returns the rows of an expanded line: one field per row for JSON, and wrapped text otherwise.
-fn body_rows(line: &Line<LogWriterId>, room: usize) -> Vec<String> {
-    let full = expand(&line.text)
-        .unwrap_or_else(|| vec![ansi::plain(clip(&line.text, room * OPEN_ROWS)).into_owned()]);
+fn expanded_rows(line: &Line<LogSourceId>, width: usize) -> Vec<String> {
+    let full = expand(&line.text).unwrap_or_else(|| {
+        vec![ansi::strip_escapes(clip(&line.text, width * MAX_ROWS_PER_LINE)).into_owned()]
+    });
     let mut rows = Vec::new();
     for field in full {
-        let field = clean(clip(&field, room * OPEN_ROWS)).into_owned();
-        let left = OPEN_ROWS - rows.len();
-        rows.extend(text::broken(&field, room).take(left).map(str::to_owned));
+        let field = clean(clip(&field, width * MAX_ROWS_PER_LINE)).into_owned();
+        let remaining = MAX_ROWS_PER_LINE - rows.len();
+        rows.extend(text::hard_wrap(&field, width).take(remaining).map(str::to_owned));
     }
     rows
 }
 
-fn time(cluster: &Cluster, log: &LogPane, at: Option<Timestamp>) -> String {
-    let Some(at) = at else { return String::new() };
-    match log.times {
-        Times::Utc => at.clock(),
-        Times::Local => at.local_clock(),
-        Times::Ago => text::age(at.age(cluster.model.now)),
-        Times::Off => String::new(),
+fn time(cluster: &Cluster, log: &LogPane, timestamp: Option<Timestamp>) -> String {
+    let Some(timestamp) = timestamp else { return String::new() };
+    match log.timestamp_format {
+        TimestampFormat::Utc => timestamp.format_time(),
+        TimestampFormat::Local => timestamp.format_local_time(),
+        TimestampFormat::Relative => text::format_age(timestamp.age(cluster.model.now)),
+        TimestampFormat::Off => String::new(),
     }
 }
 
-fn lines_of<'a>(
+fn render_line<'a>(
     cluster: &Cluster,
     log: &LogPane,
-    line: &Line<LogWriterId>,
-    (times, names, room): (usize, usize, usize),
+    line: &Line<LogSourceId>,
+    (time_width, label_width, width): (usize, usize, usize),
     on_cursor: bool,
 ) -> Vec<Row<'a>> {
     let dim = cluster.style(Slot::Dim);
     let writer = log.writers.get(&line.source);
-    let label_style = cluster.style(LABELS[writer.map_or(0, |w| w.colour) % LABELS.len()]);
+    let label_style =
+        cluster.style(LABEL_COLORS[writer.map_or(0, |w| w.color) % LABEL_COLORS.len()]);
     if line.kind == LineKind::Ruler {
-        let lead = if on_cursor { "›─" } else { "──" };
-        let said = format!("{lead} {} ", text::clean(&line.text));
-        let wide = times + names + room;
-        let said = text::cut(&said, wide).into_owned();
-        let rest = "─".repeat(wide.saturating_sub(text::width(&said)));
+        let prefix = if on_cursor { "›─" } else { "──" };
+        let message = format!("{prefix} {} ", text::clean(&line.text));
+        let total_width = time_width + label_width + width;
+        let message = text::truncate(&message, total_width).into_owned();
+        let rest = "─".repeat(total_width.saturating_sub(text::width(&message)));
         let slot = if line.severity == LogLevel::Error { Slot::Critical } else { Slot::Dim };
         return vec![Row::from(vec![
-            Span::styled(said, cluster.style(slot)),
+            Span::styled(message, cluster.style(slot)),
             Span::styled(rest, dim),
         ])];
     }
-    let mut lead = Vec::new();
-    if times > 0 {
+    let mut prefix = Vec::new();
+    if time_width > 0 {
         let clock = time(cluster, log, time_of(line));
-        let pad = times.saturating_sub(text::width(&clock));
-        lead.push(Span::styled(format!("{clock}{}", " ".repeat(pad)), dim));
+        let pad = time_width.saturating_sub(text::width(&clock));
+        prefix.push(Span::styled(format!("{clock}{}", " ".repeat(pad)), dim));
     }
-    if names > 0 {
+    if label_width > 0 {
         let label = writer.map_or(line.source.short(), |w| w.label.as_str());
-        let name = text::name(&text::clean(label), names - 1).into_owned();
-        let pad = names.saturating_sub(text::width(&name));
-        lead.push(Span::styled(name, label_style));
-        lead.push(Span::raw(" ".repeat(pad)));
+        let name = text::name(&text::clean(label), label_width - 1).into_owned();
+        let pad = label_width.saturating_sub(text::width(&name));
+        prefix.push(Span::styled(name, label_style));
+        prefix.push(Span::raw(" ".repeat(pad)));
     }
     let base = match (line.severity, line.kind) {
         (LogLevel::Error, _) => cluster.style(Slot::Critical),
@@ -309,32 +319,36 @@ fn lines_of<'a>(
         (LineKind::Stderr, _) => Span::styled("▏", cluster.style(Slot::Warn)),
         _ => Span::raw(" "),
     };
-    lead.push(bar);
-    let opened = log.open.contains(&line.seq);
-    let texts: Vec<Vec<Span<'a>>> = if opened {
-        body_rows(line, room)
+    prefix.push(bar);
+    let is_expanded = log.expanded.contains(&line.seq);
+    let texts: Vec<Vec<Span<'a>>> = if is_expanded {
+        expanded_rows(line, width)
             .into_iter()
             .map(|row| spans(cluster, log, &[(TextStyle::default(), row.as_str())], base))
             .collect()
     } else {
-        let coloured = line.text.contains('\u{1b}');
-        let columns = if log.wrap { room * OPEN_ROWS } else { log.pan + room };
-        let plain = shown(line, &log.keys, columns);
-        let pieces = if coloured {
-            ansi::pieces(clip(&line.text, columns))
+        let has_ansi = line.text.contains('\u{1b}');
+        let columns = if log.wrap { width * MAX_ROWS_PER_LINE } else { log.scroll_x + width };
+        let plain = collapsed_text(line, &log.json_keys, columns);
+        let segments = if has_ansi {
+            ansi::styled_spans(clip(&line.text, columns))
         } else {
             vec![(TextStyle::default(), &*plain)]
         };
-        let whole = spans(cluster, log, &pieces, base);
-        if log.wrap { broken(&whole, room) } else { vec![slice(&whole, log.pan, room)] }
+        let line_spans = spans(cluster, log, &segments, base);
+        if log.wrap {
+            wrap_spans(&line_spans, width)
+        } else {
+            vec![slice(&line_spans, log.scroll_x, width)]
+        }
     };
-    let indent: usize = lead.iter().map(Span::width).sum();
+    let indent: usize = prefix.iter().map(Span::width).sum();
     texts
         .into_iter()
         .enumerate()
         .map(|(row, body)| {
             let mut spans = if row == 0 {
-                std::mem::take(&mut lead)
+                std::mem::take(&mut prefix)
             } else {
                 vec![Span::raw(" ".repeat(indent))]
             };
@@ -344,46 +358,46 @@ fn lines_of<'a>(
         .collect()
 }
 
-/// Returns the part of `spans` that starts at column `skip` and is `room` columns wide.
-fn slice<'a>(spans: &[Span<'a>], skip: usize, room: usize) -> Vec<Span<'a>> {
-    let mut at = 0;
+/// Returns the part of `spans` that starts at column `skip` and is `width` columns wide.
+fn slice<'a>(spans: &[Span<'a>], skip: usize, width: usize) -> Vec<Span<'a>> {
+    let mut offset = 0;
     let mut out = Vec::new();
-    let mut left = room;
+    let mut remaining = width;
     for span in spans {
-        let wide = span.width();
-        if at + wide > skip && left > 0 {
-            let rest = text::skip(&span.content, skip.saturating_sub(at));
-            let row = text::fitting(rest, left).to_owned();
-            left -= text::width(&row).min(left);
+        let span_width = span.width();
+        if offset + span_width > skip && remaining > 0 {
+            let rest = text::skip(&span.content, skip.saturating_sub(offset));
+            let row = text::fitting_prefix(rest, remaining).to_owned();
+            remaining -= text::width(&row).min(remaining);
             out.push(Span::styled(row, span.style));
         }
-        at += wide;
+        offset += span_width;
     }
     out
 }
 
-/// Wraps `spans` into rows of `room` columns.
-fn broken<'a>(spans: &[Span<'a>], room: usize) -> Vec<Vec<Span<'a>>> {
-    let (mut rows, mut row, mut left) = (Vec::new(), Vec::new(), room);
+/// Wraps `spans` into rows of `width` columns.
+fn wrap_spans<'a>(spans: &[Span<'a>], width: usize) -> Vec<Vec<Span<'a>>> {
+    let (mut rows, mut row, mut remaining) = (Vec::new(), Vec::new(), width);
     for span in spans {
         let mut rest = &*span.content;
-        while !rest.is_empty() && rows.len() < OPEN_ROWS {
-            let fits = text::fitting(rest, left);
+        while !rest.is_empty() && rows.len() < MAX_ROWS_PER_LINE {
+            let fits = text::fitting_prefix(rest, remaining);
             // Always make progress, even if a character is wider than the window.
-            let fits = if fits.is_empty() && left == room { rest } else { fits };
-            left -= text::width(fits).min(left);
+            let fits = if fits.is_empty() && remaining == width { rest } else { fits };
+            remaining -= text::width(fits).min(remaining);
             row.push(Span::styled(fits.to_owned(), span.style));
             rest = &rest[fits.len()..];
             if !rest.is_empty() {
                 rows.push(std::mem::take(&mut row));
-                left = room;
+                remaining = width;
             }
         }
     }
     if rows.is_empty() || !row.is_empty() {
         rows.push(row);
     }
-    rows.truncate(OPEN_ROWS);
+    rows.truncate(MAX_ROWS_PER_LINE);
     rows
 }
 
@@ -391,70 +405,70 @@ fn broken<'a>(spans: &[Span<'a>], room: usize) -> Vec<Vec<Span<'a>>> {
 fn spans<'a>(
     cluster: &Cluster,
     log: &LogPane,
-    pieces: &[(TextStyle, &str)],
+    segments: &[(TextStyle, &str)],
     base: Style,
 ) -> Vec<Span<'a>> {
     let mut out = Vec::new();
-    for (look, piece) in pieces {
-        let clean = clean(piece).into_owned();
-        let style = if *look == TextStyle::default() {
+    for (text_style, segment) in segments {
+        let clean = clean(segment).into_owned();
+        let style = if *text_style == TextStyle::default() {
             base
         } else {
-            painted(*look, base, cluster.settings.appearance.theme.depth())
+            convert_style(*text_style, base, cluster.settings.appearance.theme.depth())
         };
-        let hits: Vec<Range<usize>> = [&log.highlight, &log.filter.text]
+        let match_ranges: Vec<Range<usize>> = [&log.highlight, &log.filter.text]
             .into_iter()
             .find(|f| !f.is_empty())
-            .map(|f| f.ranges(&clean))
+            .map(|f| f.match_ranges(&clean))
             .unwrap_or_default();
-        let mut at = 0;
-        for hit in hits {
-            if hit.start > at {
-                out.push(Span::styled(clean[at..hit.start].to_owned(), style));
+        let mut offset = 0;
+        for range in match_ranges {
+            if range.start > offset {
+                out.push(Span::styled(clean[offset..range.start].to_owned(), style));
             }
-            let lit = style.add_modifier(Modifier::REVERSED);
-            out.push(Span::styled(clean[hit.clone()].to_owned(), lit));
-            at = hit.end;
+            let highlighted = style.add_modifier(Modifier::REVERSED);
+            out.push(Span::styled(clean[range.clone()].to_owned(), highlighted));
+            offset = range.end;
         }
-        if at < clean.len() {
-            out.push(Span::styled(clean[at..].to_owned(), style));
+        if offset < clean.len() {
+            out.push(Span::styled(clean[offset..].to_owned(), style));
         }
     }
     out
 }
 
 /// Converts an ANSI style, limiting its colors to those that the terminal supports.
-fn painted(look: TextStyle, base: Style, depth: Depth) -> Style {
-    let colour = |c: Option<Colour>| match (c?, depth) {
-        (_, Depth::Mono) => None,
-        (Colour::Basic(n), _) => Some(Color::Indexed(n)),
-        (_, Depth::Ansi16) => None,
-        (Colour::Indexed(n), _) => Some(Color::Indexed(n)),
-        (Colour::Rgb(r, g, b), Depth::True) => Some(Color::Rgb(r, g, b)),
-        (Colour::Rgb(r, g, b), _) => Some(Color::Indexed(nearest(r, g, b))),
+fn convert_style(text_style: TextStyle, base: Style, depth: ColorDepth) -> Style {
+    let convert_color = |c: Option<AnsiColor>| match (c?, depth) {
+        (_, ColorDepth::Mono) => None,
+        (AnsiColor::Basic(n), _) => Some(Color::Indexed(n)),
+        (_, ColorDepth::Ansi16) => None,
+        (AnsiColor::Indexed(n), _) => Some(Color::Indexed(n)),
+        (AnsiColor::Rgb(r, g, b), ColorDepth::True) => Some(Color::Rgb(r, g, b)),
+        (AnsiColor::Rgb(r, g, b), _) => Some(Color::Indexed(nearest_ansi256(r, g, b))),
     };
     let mut style = base;
-    if let Some(fg) = colour(look.fg) {
+    if let Some(fg) = convert_color(text_style.fg) {
         style = style.fg(fg);
     }
-    if let Some(bg) = colour(look.bg) {
+    if let Some(bg) = convert_color(text_style.bg) {
         style = style.bg(bg);
     }
     let mut modifier = Modifier::empty();
-    modifier.set(Modifier::BOLD, look.bold);
-    modifier.set(Modifier::DIM, look.dim);
-    modifier.set(Modifier::ITALIC, look.italic);
-    modifier.set(Modifier::UNDERLINED, look.underlined);
-    modifier.set(Modifier::REVERSED, look.reversed);
+    modifier.set(Modifier::BOLD, text_style.bold);
+    modifier.set(Modifier::DIM, text_style.dim);
+    modifier.set(Modifier::ITALIC, text_style.italic);
+    modifier.set(Modifier::UNDERLINED, text_style.underlined);
+    modifier.set(Modifier::REVERSED, text_style.reversed);
     style.add_modifier(modifier)
 }
 
 /// Explains why there is no log. For example, a rejected task has an error but no output.
-fn never_ran(cluster: &Cluster, log: &LogPane) -> String {
+fn no_logs_message(cluster: &Cluster, log: &LogPane) -> String {
     let store = &cluster.model.store;
     let task = match &log.source {
         LogSource::Tasks(ids) => ids.first().and_then(|id| store.task(id)),
-        LogSource::Place(place) => place.tasks(store).max_by_key(|task| task.created),
+        LogSource::Slot(slot) => slot.tasks(store).max_by_key(|task| task.created),
         _ => None,
     };
     if let Some(task) = task
@@ -467,20 +481,20 @@ fn never_ran(cluster: &Cluster, log: &LogPane) -> String {
     if let LogSource::Services(ids) = &log.source
         && let [id] = ids.as_slice()
         && let Some(service) = store.service(id)
-        && store.missing(service).desired == 0
+        && store.service_progress(service).desired == 0
         && !service.mode.is_job()
     {
-        let why = match service.mode {
+        let reason = match service.mode {
             Mode::Replicated(_) => "is scaled to 0",
             _ => "has no node to run on",
         };
-        return text::clean(&format!("no logs: {} {why}", service.name)).into_owned();
+        return text::clean(&format!("no logs: {} {reason}", service.name)).into_owned();
     }
     "no task has a container yet".into()
 }
 
 /// Returns a task's name, even if the manager has removed the task.
-fn name(log: &LogPane, task: &LogWriterId) -> String {
+fn name(log: &LogPane, task: &LogSourceId) -> String {
     let name = log.writers.get(task).map_or(task.short(), |w| w.name.as_str());
     text::clean(name).into_owned()
 }

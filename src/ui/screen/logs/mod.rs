@@ -14,14 +14,14 @@ use crate::{
     text::clean,
     ui::{
         app::{Effect, cluster::Cluster},
-        input::actions::{Act, KeyContext},
-        screen::{Cx, Handled, Screen, Then},
+        input::actions::{ActionKind, KeyContext},
+        screen::{Cx, FollowUp, Handled, Screen},
         table::rows::Rows,
     },
 };
 
 pub(in crate::ui) use pane::{
-    LogFilter, LogPane, LogPlace, LogSource, LoggedContainer, Seek, Times,
+    LogFilter, LogPane, LogSlot, LogSource, LoggedContainer, Seek, TimestampFormat,
 };
 
 /// The state of the Logs screen.
@@ -33,49 +33,49 @@ pub struct Logs {
 
 impl Logs {
     /// Returns the open log. If there is none, shows a hint on how to open one.
-    fn here(&mut self, cluster: &mut Cluster) -> Option<&mut LogPane> {
+    fn require_log(&mut self, cluster: &mut Cluster) -> Option<&mut LogPane> {
         if self.log.is_none() {
-            cluster.say("no log is open: select a service, task or node and press l");
+            cluster.show_toast("no log is open: select a service, task or node and press l");
         }
         self.log.as_mut()
     }
 
     /// Requests the lines that precede the oldest buffered line.
-    pub(in crate::ui) fn read_older(&mut self, cluster: &mut Cluster) {
+    pub(in crate::ui) fn load_older(&mut self, cluster: &mut Cluster) {
         let Some(log) = self.log.as_mut() else { return };
-        let ask = log.older();
-        if !ask.is_empty() {
-            cluster.command(Command::OlderLogs(log.token, ask));
+        let request = log.begin_loading_older();
+        if !request.is_empty() {
+            cluster.send_command(Command::OlderLogs(log.token, request));
         }
     }
 
     /// Requests older lines if the user has tried to scroll past the oldest one.
-    pub(in crate::ui) fn read_wanted(&mut self, cluster: &mut Cluster) {
-        if self.log.as_mut().is_some_and(LogPane::take_wants_older) {
-            self.read_older(cluster);
+    pub(in crate::ui) fn load_older_if_requested(&mut self, cluster: &mut Cluster) {
+        if self.log.as_mut().is_some_and(LogPane::take_older_request) {
+            self.load_older(cluster);
         }
     }
 
-    /// Scrolls horizontally by `by` columns.
-    pub(in crate::ui) fn pan(&mut self, by: isize) {
+    /// Scrolls horizontally by `delta` columns.
+    pub(in crate::ui) fn scroll_horizontally(&mut self, delta: isize) {
         if let Some(log) = &mut self.log {
-            log.pan = log.pan.saturating_add_signed(by);
+            log.scroll_x = log.scroll_x.saturating_add_signed(delta);
         }
     }
 }
 
 /// The key hints shown in the footer.
-const FOOTER: &[(Act, &str)] = &[
-    (Act::Filter, "filter"),
-    (Act::Highlight, "highlight"),
-    (Act::NextError, "next error"),
-    (Act::PreviousError, "previous"),
-    (Act::OnlyTask, "task"),
-    (Act::OnlySeverity, "severity"),
-    (Act::Wrap, "wrap"),
-    (Act::Copy, "copy"),
-    (Act::Enter, "expand"),
-    (Act::Help, "help"),
+const FOOTER: &[(ActionKind, &str)] = &[
+    (ActionKind::Filter, "filter"),
+    (ActionKind::Highlight, "highlight"),
+    (ActionKind::NextError, "next error"),
+    (ActionKind::PreviousError, "previous"),
+    (ActionKind::OnlyTask, "task"),
+    (ActionKind::OnlySeverity, "severity"),
+    (ActionKind::Wrap, "wrap"),
+    (ActionKind::Copy, "copy"),
+    (ActionKind::Enter, "expand"),
+    (ActionKind::Help, "help"),
 ];
 
 impl Screen for Logs {
@@ -106,119 +106,124 @@ impl Screen for Logs {
         match &self.log.as_ref()?.source {
             LogSource::Services(ids) => ids.first().cloned().map(Subject::Service),
             LogSource::Tasks(ids) => ids.first().and_then(task),
-            LogSource::Place(place) => {
-                let newest = place.tasks(store).max_by_key(|task| task.created);
+            LogSource::Slot(slot) => {
+                let newest = slot.tasks(store).max_by_key(|task| task.created);
                 newest.map(|task| Subject::Task(task.id.clone(), task.service.clone()))
             }
             LogSource::Node(id) => Some(Subject::Node(id.clone())),
-            LogSource::Container(of) => Some(Subject::Container(of.node.clone(), of.id.clone())),
+            LogSource::Container(container) => {
+                Some(Subject::Container(container.node.clone(), container.id.clone()))
+            }
         }
     }
 
-    fn interest(&self, _: Cx<'_>, wanted: &mut Vec<ServiceId>) {
+    fn collect_watched_services(&self, _: Cx<'_>, services: &mut Vec<ServiceId>) {
         match self.log.as_ref().map(|log| &log.source) {
-            Some(LogSource::Services(ids)) => wanted.extend(ids.iter().cloned()),
-            Some(LogSource::Place(place)) => wanted.push(place.service.clone()),
+            Some(LogSource::Services(ids)) => services.extend(ids.iter().cloned()),
+            Some(LogSource::Slot(slot)) => services.push(slot.service.clone()),
             _ => {}
         }
     }
 
-    fn act(&mut self, act: Act, cluster: &mut Cluster) -> Handled {
+    fn handle_action(&mut self, act: ActionKind, cluster: &mut Cluster) -> Handled {
         match act {
-            Act::Filter if self.log.is_none() => {
-                cluster.say("no log is open: select a service, task or node and press l");
+            ActionKind::Filter if self.log.is_none() => {
+                cluster.show_toast("no log is open: select a service, task or node and press l");
             }
-            Act::Enter => self.open_line(cluster),
-            Act::Mark => self.mark_line(cluster),
-            Act::Copy => self.copy_lines(cluster),
-            Act::NextHit => self.find(true, cluster),
-            Act::PreviousHit => self.find(false, cluster),
-            Act::NextError => self.find_error(true, cluster),
-            Act::PreviousError => self.find_error(false, cluster),
-            Act::Highlight => {
-                let Some(log) = self.here(cluster) else { return Handled::Yes };
-                return Handled::Then(Then::AskHighlight(log.highlight.text.clone()));
+            ActionKind::Enter => self.toggle_expanded(cluster),
+            ActionKind::Mark => self.toggle_selection(cluster),
+            ActionKind::Copy => self.copy_lines(cluster),
+            ActionKind::NextMatch => self.find(true, cluster),
+            ActionKind::PreviousMatch => self.find(false, cluster),
+            ActionKind::NextError => self.find_error(true, cluster),
+            ActionKind::PreviousError => self.find_error(false, cluster),
+            ActionKind::Highlight => {
+                let Some(log) = self.require_log(cluster) else { return Handled::Yes };
+                return Handled::FollowUp(FollowUp::PromptHighlight(log.highlight.text.clone()));
             }
-            Act::OnlyTask | Act::OnlyNode | Act::OnlyStream | Act::OnlySeverity => {
-                if let Some(log) = self.here(cluster) {
-                    only(log, act);
+            ActionKind::OnlyTask
+            | ActionKind::OnlyNode
+            | ActionKind::OnlyStream
+            | ActionKind::OnlySeverity => {
+                if let Some(log) = self.require_log(cluster) {
+                    toggle_filter(log, act);
                 }
             }
-            Act::Wrap => {
-                let Some(log) = self.here(cluster) else { return Handled::Yes };
+            ActionKind::Wrap => {
+                let Some(log) = self.require_log(cluster) else { return Handled::Yes };
                 log.wrap = !log.wrap;
-                log.pan = 0;
-                cluster.say(if log.wrap {
+                log.scroll_x = 0;
+                cluster.show_toast(if log.wrap {
                     "long lines are wrapped"
                 } else {
                     "long lines are truncated; scroll with ← →"
                 });
             }
-            Act::Times => {
-                let Some(log) = self.here(cluster) else { return Handled::Yes };
-                log.times = log.times.next();
-                cluster.say(format!("timestamps: {}", log.times.word()));
+            ActionKind::CycleTimestamps => {
+                let Some(log) = self.require_log(cluster) else { return Handled::Yes };
+                log.timestamp_format = log.timestamp_format.next();
+                cluster.show_toast(format!("timestamps: {}", log.timestamp_format.label()));
             }
             _ => return Handled::No,
         }
         Handled::Yes
     }
 
-    fn offers(&self, act: Act, _: &Cluster) -> Option<bool> {
+    fn is_action_enabled(&self, act: ActionKind, _: &Cluster) -> Option<bool> {
         match act {
-            Act::Mark => Some(self.log.is_some()),
-            Act::NextHit | Act::PreviousHit => {
+            ActionKind::Mark => Some(self.log.is_some()),
+            ActionKind::NextMatch | ActionKind::PreviousMatch => {
                 Some(self.log.as_ref().is_some_and(|log| !log.highlight.is_empty()))
             }
             _ => None,
         }
     }
 
-    fn footer(&self) -> Option<&'static [(Act, &'static str)]> {
+    fn footer(&self) -> Option<&'static [(ActionKind, &'static str)]> {
         self.log.is_some().then_some(FOOTER)
     }
 
-    fn follows(&self) -> bool {
-        self.log.as_ref().is_none_or(LogPane::follows)
+    fn is_following(&self) -> bool {
+        self.log.as_ref().is_none_or(LogPane::is_following)
     }
 
-    fn leave(&mut self) -> bool {
-        let filtered = self.can_leave();
-        if let Some(log) = self.log.as_mut().filter(|_| filtered) {
+    fn handle_escape(&mut self) -> bool {
+        let was_filtered = self.handles_escape();
+        if let Some(log) = self.log.as_mut().filter(|_| was_filtered) {
             // Clear the task, node, stream, and severity filters along with the text filter.
-            log.change_filter(|filter| *filter = LogFilter::default());
+            log.update_filter(|filter| *filter = LogFilter::default());
         }
-        filtered
+        was_filtered
     }
 
-    fn can_leave(&self) -> bool {
-        self.log.as_ref().is_some_and(|log| !log.filter.is_open())
+    fn handles_escape(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| !log.filter.is_empty())
     }
 }
 
 /// Toggles or cycles the task, node, stream, or severity filter, depending on `act`.
-fn only(log: &mut LogPane, act: Act) {
-    let here = log.here().map(|at| log.buffer.lines()[at].source.clone());
+fn toggle_filter(log: &mut LogPane, act: ActionKind) {
+    let current_source = log.cursor_index().map(|index| log.buffer.lines()[index].source.clone());
     match act {
-        Act::OnlyTask => {
-            let only = if log.filter.task.is_some() { None } else { here };
-            log.change_filter(|filter| filter.task = only);
+        ActionKind::OnlyTask => {
+            let restriction = if log.filter.task.is_some() { None } else { current_source };
+            log.update_filter(|filter| filter.task = restriction);
         }
-        Act::OnlyNode => {
-            let node = here.and_then(|task| log.writers.get(&task)?.node.clone());
-            let only = node.filter(|_| log.filter.host.is_none()).map(|node| {
-                let there = log.writers.iter().filter(|(_, w)| w.node.as_ref() == Some(&node));
-                (node.clone(), there.map(|(task, _)| task.clone()).collect())
+        ActionKind::OnlyNode => {
+            let node = current_source.and_then(|task| log.writers.get(&task)?.node.clone());
+            let restriction = node.filter(|_| log.filter.host.is_none()).map(|node| {
+                let on_node = log.writers.iter().filter(|(_, w)| w.node.as_ref() == Some(&node));
+                (node.clone(), on_node.map(|(task, _)| task.clone()).collect())
             });
-            log.change_filter(|filter| filter.host = only);
+            log.update_filter(|filter| filter.host = restriction);
         }
-        Act::OnlyStream => {
+        ActionKind::OnlyStream => {
             let next = match log.filter.stream {
                 None => Some(LineKind::Stdout),
                 Some(LineKind::Stdout) => Some(LineKind::Stderr),
                 _ => None,
             };
-            log.change_filter(|filter| filter.stream = next);
+            log.update_filter(|filter| filter.stream = next);
         }
         _ => {
             let next = match log.filter.severity {
@@ -226,85 +231,87 @@ fn only(log: &mut LogPane, act: Act) {
                 LogLevel::Warning => LogLevel::Error,
                 _ => LogLevel::None,
             };
-            log.change_filter(|filter| filter.severity = next);
+            log.update_filter(|filter| filter.severity = next);
         }
     }
 }
 
 impl Logs {
     fn find_error(&mut self, forward: bool, cluster: &mut Cluster) {
-        let Some(log) = self.here(cluster) else { return };
+        let Some(log) = self.require_log(cluster) else { return };
         let is_error =
             |l: &crate::logs::Line<_>| l.severity == LogLevel::Error && l.kind != LineKind::Ruler;
         if !log.find(forward, is_error) {
-            let way = if forward { "after" } else { "before" };
-            cluster.say(format!("no error {way} this line"));
+            let direction = if forward { "after" } else { "before" };
+            cluster.show_toast(format!("no error {direction} this line"));
         }
     }
 
     /// Moves to the next or previous match of the highlight, or of the filter if nothing is
     /// highlighted.
     fn find(&mut self, forward: bool, cluster: &mut Cluster) {
-        let Some(log) = self.here(cluster) else { return };
-        let wanted =
+        let Some(log) = self.require_log(cluster) else { return };
+        let pattern =
             [&log.highlight, &log.filter.text].into_iter().find(|f| !f.is_empty()).cloned();
-        let Some(wanted) = wanted else {
-            return cluster.say("nothing to search for; press & to highlight or / to filter");
+        let Some(pattern) = pattern else {
+            return cluster
+                .show_toast("nothing to search for; press & to highlight or / to filter");
         };
-        let hit = |line: &crate::logs::Line<_>| {
-            line.kind != LineKind::Ruler && wanted.passes([&*ansi::plain(&line.text)].into_iter())
+        let is_match = |line: &crate::logs::Line<_>| {
+            line.kind != LineKind::Ruler
+                && pattern.passes([&*ansi::strip_escapes(&line.text)].into_iter())
         };
-        if !log.find(forward, hit) {
-            let way = if forward { "after" } else { "before" };
-            cluster.say(format!("no match {way} this line"));
+        if !log.find(forward, is_match) {
+            let direction = if forward { "after" } else { "before" };
+            cluster.show_toast(format!("no match {direction} this line"));
         }
     }
 
     /// Expands or collapses the line under the cursor.
-    fn open_line(&mut self, cluster: &mut Cluster) {
-        let Some(log) = self.here(cluster) else { return };
-        let Some(at) = log.here() else { return };
-        let seq = log.buffer.lines()[at].seq;
-        if !log.open.remove(&seq) {
-            log.open.insert(seq);
+    fn toggle_expanded(&mut self, cluster: &mut Cluster) {
+        let Some(log) = self.require_log(cluster) else { return };
+        let Some(index) = log.cursor_index() else { return };
+        let seq = log.buffer.lines()[index].seq;
+        if !log.expanded.remove(&seq) {
+            log.expanded.insert(seq);
         }
-        if log.follows() {
-            log.toggle_hold();
+        if log.is_following() {
+            log.toggle_follow();
         }
     }
 
     /// Starts a selection at the line under the cursor, or cancels the current selection.
-    fn mark_line(&mut self, cluster: &mut Cluster) {
-        let Some(log) = self.here(cluster) else { return };
+    fn toggle_selection(&mut self, cluster: &mut Cluster) {
+        let Some(log) = self.require_log(cluster) else { return };
         if log.anchor.take().is_some() {
             return;
         }
-        if log.follows() {
-            log.toggle_hold();
+        if log.is_following() {
+            log.toggle_follow();
         }
         log.anchor = log.cursor;
-        cluster.say("selection started; move the cursor, then press c to copy");
+        cluster.show_toast("selection started; move the cursor, then press c to copy");
     }
 
     fn copy_lines(&mut self, cluster: &mut Cluster) {
-        let Some(log) = self.here(cluster) else { return };
-        let range = log.range();
-        let lines = range.iter().map(|at| &log.buffer.lines()[*at]);
+        let Some(log) = self.require_log(cluster) else { return };
+        let range = log.selected_lines();
+        let lines = range.iter().map(|index| &log.buffer.lines()[*index]);
         // Pasting a newline into a shell runs the text, so keep newlines only between lines.
         let text: String = match (log.anchor.is_some(), range.as_slice()) {
-            (false, [one]) => {
-                let line = ansi::plain(&log.buffer.lines()[*one].text);
+            (false, [index]) => {
+                let line = ansi::strip_escapes(&log.buffer.lines()[*index].text);
                 clean(line.trim_end_matches(['\r', '\n'])).into_owned()
             }
-            _ => lines.map(|line| log.written(line)).collect(),
+            _ => lines.map(|line| log.format_for_export(line)).collect(),
         };
         let text = text.trim_end_matches('\n').to_owned();
         log.anchor = None;
         match range.len() {
-            0 => cluster.say("no line to copy"),
+            0 => cluster.show_toast("no line to copy"),
             n => {
                 cluster.effects.push(Effect::Copy(text));
-                cluster.say(match n {
+                cluster.show_toast(match n {
                     1 => "copied 1 line".to_owned(),
                     n => format!("copied {n} lines; pasting them into a shell may run them"),
                 });

@@ -8,9 +8,9 @@ use std::{
 
 use crate::{
     cluster::{ContainerId, NodeId, ServiceId, Store, Task, TaskId, Timestamp},
-    logs::{Buffer, Incoming, Line, LineKind, LogLevel, ansi},
-    session::{FollowedLog, LogFrame, LogWriterId, Output, Token},
-    text::{clean, clean_lines},
+    logs::{Buffer, Line, LineKind, LogLevel, RawLine, ansi},
+    session::{FollowedLog, LogFrame, LogSourceId, Output, Token},
+    text::{clean, sanitize_multiline},
     ui::table::filter::Filter,
 };
 
@@ -22,7 +22,7 @@ pub enum LogSource {
     /// A fixed set of tasks.
     Tasks(Vec<TaskId>),
     /// All past, current, and future tasks in one slot.
-    Place(LogPlace),
+    Slot(LogSlot),
     /// All live tasks on a node.
     Node(NodeId),
     /// A single container, which need not belong to a task.
@@ -41,71 +41,71 @@ pub struct LoggedContainer {
 
 /// A slot of a service. Tasks without a slot number are identified by their node instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogPlace {
+pub struct LogSlot {
     pub service: ServiceId,
     slot: u64,
     node: Option<NodeId>,
 }
 
-impl LogPlace {
+impl LogSlot {
     /// Returns the slot that a task occupies.
-    pub fn of(task: &Task) -> Self {
+    pub fn from_task(task: &Task) -> Self {
         let node = task.node.clone().filter(|_| task.slot == 0);
         Self { service: task.service.clone(), slot: task.slot, node }
     }
 
     /// Returns the slot's tasks in arbitrary order.
     pub fn tasks<'s>(&self, store: &'s Store) -> impl Iterator<Item = &'s Task> {
-        store.tasks_of(&self.service).filter(move |task| Self::of(task) == *self)
+        store.tasks_of(&self.service).filter(move |task| Self::from_task(task) == *self)
     }
 }
 
 impl LogSource {
     /// Returns true if all lines are known to come from a single service.
-    fn is_of_one_service(&self) -> bool {
+    fn is_single_service(&self) -> bool {
         match self {
             Self::Services(ids) => ids.len() == 1,
             Self::Tasks(ids) => ids.len() == 1,
-            Self::Place(_) => true,
+            Self::Slot(_) => true,
             Self::Node(_) | Self::Container(_) => false,
         }
     }
 }
 
 /// Maximum number of concurrent log streams, to limit the load on the manager.
-pub const STREAMS: usize = 64;
+pub const MAX_STREAMS: usize = 64;
 /// The number of tracked tasks above which those without buffered lines are dropped.
-const WRITERS: usize = 1_024;
+const MAX_IDLE_WRITERS: usize = 1_024;
 /// The number of lines to filter per iteration of the event loop.
-const TURN: usize = 100_000;
+const FILTER_BATCH_SIZE: usize = 100_000;
 
 /// The display format of timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Times {
+pub enum TimestampFormat {
     #[default]
     Utc,
     Local,
-    Ago,
+    Relative,
     Off,
 }
 
-impl Times {
+impl TimestampFormat {
     /// Returns the next format in the cycle.
     pub fn next(self) -> Self {
         match self {
             Self::Utc => Self::Local,
-            Self::Local => Self::Ago,
-            Self::Ago => Self::Off,
+            Self::Local => Self::Relative,
+            Self::Relative => Self::Off,
             Self::Off => Self::Utc,
         }
     }
 
     /// Returns the display name of the format.
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Utc => "UTC",
             Self::Local => "local time",
-            Self::Ago => "relative",
+            Self::Relative => "relative",
             Self::Off => "off",
         }
     }
@@ -116,9 +116,9 @@ impl Times {
 pub struct LogFilter {
     pub text: Filter,
     /// If set, only lines from this task are shown.
-    pub task: Option<LogWriterId>,
+    pub task: Option<LogSourceId>,
     /// If set, only lines from the tasks on this node are shown.
-    pub host: Option<(NodeId, HashSet<LogWriterId>)>,
+    pub host: Option<(NodeId, HashSet<LogSourceId>)>,
     /// If set, only lines from this stream (stdout or stderr) are shown.
     pub stream: Option<LineKind>,
     /// The minimum log level.
@@ -126,7 +126,7 @@ pub struct LogFilter {
 }
 
 impl LogFilter {
-    fn passes(&self, line: &Line<LogWriterId>) -> bool {
+    fn passes(&self, line: &Line<LogSourceId>) -> bool {
         if self.task.as_ref().is_some_and(|t| *t != line.source)
             || self.host.as_ref().is_some_and(|(_, tasks)| !tasks.contains(&line.source))
         {
@@ -137,16 +137,17 @@ impl LogFilter {
         }
         self.stream.is_none_or(|s| s == line.kind)
             && line.severity >= self.severity
-            && (self.text.is_empty() || self.text.passes([&*ansi::plain(&line.text)].into_iter()))
+            && (self.text.is_empty()
+                || self.text.passes([&*ansi::strip_escapes(&line.text)].into_iter()))
     }
 
     /// Returns true if the filter hides nothing.
-    pub fn is_open(&self) -> bool {
-        self.text.is_empty() && self.words().is_empty()
+    pub fn is_empty(&self) -> bool {
+        self.text.is_empty() && self.labels().is_empty()
     }
 
     /// Returns a label for each active filter other than the text filter.
-    pub fn words(&self) -> Vec<String> {
+    pub fn labels(&self) -> Vec<String> {
         let mut words = Vec::new();
         if self.task.is_some() {
             words.push("one task".to_owned());
@@ -160,7 +161,7 @@ impl LogFilter {
             _ => {}
         }
         if self.severity > LogLevel::None {
-            words.push(format!("≥ {}", self.severity.word()));
+            words.push(format!("≥ {}", self.severity.as_str()));
         }
         words
     }
@@ -176,7 +177,7 @@ pub struct LogWriter {
     /// The node that runs or ran the task.
     pub node: Option<NodeId>,
     /// An index into the label colors.
-    pub colour: usize,
+    pub color: usize,
     /// Whether the end-of-task marker has been added to the buffer.
     ended: bool,
 }
@@ -185,7 +186,7 @@ pub struct LogWriter {
 #[derive(Clone, Debug)]
 pub(in crate::ui) enum Seek {
     Time(Timestamp),
-    End(LogWriterId),
+    End(LogSourceId),
 }
 
 /// A log being followed.
@@ -196,31 +197,31 @@ pub struct LogPane {
     pub source: LogSource,
     /// The title shown in the pane's border.
     pub title: String,
-    pub buffer: Buffer<LogWriterId>,
+    pub buffer: Buffer<LogSourceId>,
     pub filter: LogFilter,
     /// The text to highlight.
     pub highlight: Filter,
     /// The tasks or container that wrote the buffered lines.
-    pub writers: HashMap<LogWriterId, LogWriter>,
+    pub writers: HashMap<LogSourceId, LogWriter>,
     /// The tasks or container currently being followed.
     pub tasks: Vec<FollowedLog>,
-    /// The number of tasks that are not followed because of the [`STREAMS`] limit.
-    pub left_out: usize,
+    /// The number of tasks that are not followed because of the [`MAX_STREAMS`] limit.
+    pub unfollowed_count: usize,
     /// The sequence number of the line under the cursor, or `None` when following.
     pub cursor: Option<u64>,
     /// The sequence number of the last visible line when not following.
     pub(in crate::ui) bottom: Cell<Option<u64>>,
     /// The total line count at the time the pane stopped following.
-    pub(in crate::ui) stopped_at: u64,
+    pub(in crate::ui) total_at_pause: u64,
     /// Whether long lines are wrapped.
     pub wrap: bool,
-    pub times: Times,
+    pub timestamp_format: TimestampFormat,
     /// The horizontal scroll offset, in columns.
-    pub pan: usize,
+    pub scroll_x: usize,
     /// The keys to show for JSON lines. If empty, all keys are shown.
-    pub keys: Vec<String>,
+    pub json_keys: Vec<String>,
     /// The sequence numbers of the expanded lines.
-    pub open: HashSet<u64>,
+    pub expanded: HashSet<u64>,
     /// The sequence number of the line where the selection starts.
     pub anchor: Option<u64>,
     /// The height and text width of the window when it was last drawn.
@@ -228,14 +229,14 @@ pub struct LogPane {
     /// A file to which new lines are appended if they pass the filter.
     pub tee: Option<PathBuf>,
     /// The tasks whose older lines are loading.
-    pub(in crate::ui) reading_older: HashSet<LogWriterId>,
+    pub(in crate::ui) loading_older: HashSet<LogSourceId>,
     /// Whether the engine has no older lines.
     pub(in crate::ui) exhausted: bool,
     /// Whether the user has tried to scroll past the oldest line.
-    pub(in crate::ui) wants_older: bool,
+    pub(in crate::ui) older_requested: bool,
     pub(in crate::ui) seek: Option<Seek>,
     /// The store revision that `tasks` was computed from.
-    looked_at: Option<u64>,
+    store_revision: Option<u64>,
 }
 
 impl LogPane {
@@ -249,23 +250,23 @@ impl LogPane {
             highlight: Filter::default(),
             writers: HashMap::new(),
             tasks: Vec::new(),
-            left_out: 0,
+            unfollowed_count: 0,
             cursor: None,
             bottom: Cell::new(None),
-            stopped_at: 0,
+            total_at_pause: 0,
             wrap: false,
-            times: Times::default(),
-            pan: 0,
-            keys: Vec::new(),
-            open: HashSet::new(),
+            timestamp_format: TimestampFormat::default(),
+            scroll_x: 0,
+            json_keys: Vec::new(),
+            expanded: HashSet::new(),
             anchor: None,
             window: Cell::new((10, 80)),
             tee: None,
-            reading_older: HashSet::new(),
+            loading_older: HashSet::new(),
             exhausted: false,
-            wants_older: false,
+            older_requested: false,
             seek: None,
-            looked_at: None,
+            store_revision: None,
         }
     }
 
@@ -275,34 +276,34 @@ impl LogPane {
     /// explain why they exited.
     pub fn update_tasks(&mut self, store: &Store) -> bool {
         // Return early because this runs on every event, and most events are log lines.
-        if self.looked_at.replace(store.revision()) == Some(store.revision()) {
+        if self.store_revision.replace(store.revision()) == Some(store.revision()) {
             return false;
         }
         if let LogSource::Container(container) = &self.source {
             return self.follow_container(container.clone());
         }
-        self.forget_writers();
-        let mut found: Vec<&Task> = match &self.source {
+        self.prune_writers();
+        let mut candidates: Vec<&Task> = match &self.source {
             LogSource::Services(ids) => ids.iter().flat_map(|id| store.tasks_of(id)).collect(),
             LogSource::Node(id) => store.tasks_on(id).filter(|t| t.is_live()).collect(),
             LogSource::Tasks(ids) => ids.iter().filter_map(|id| store.task(id)).collect(),
-            LogSource::Place(place) => place.tasks(store).collect(),
+            LogSource::Slot(slot) => slot.tasks(store).collect(),
             LogSource::Container(_) => Vec::new(),
         };
         // A task that never had a container has no log, so only its error is shown.
-        for task in found.iter().filter(|t| t.container.is_none() && !t.err.is_empty()) {
-            self.note_writer(task, store);
+        for task in candidates.iter().filter(|t| t.container.is_none() && !t.err.is_empty()) {
+            self.register_writer(task, store);
         }
-        found.retain(|t| t.container.is_some());
-        found.sort_by_key(|t| (!t.is_live(), std::cmp::Reverse(t.created), t.id.clone()));
-        self.left_out = found.len().saturating_sub(STREAMS);
-        found.truncate(STREAMS);
-        for task in &found {
-            self.note_writer(task, store);
+        candidates.retain(|t| t.container.is_some());
+        candidates.sort_by_key(|t| (!t.is_live(), std::cmp::Reverse(t.created), t.id.clone()));
+        self.unfollowed_count = candidates.len().saturating_sub(MAX_STREAMS);
+        candidates.truncate(MAX_STREAMS);
+        for task in &candidates {
+            self.register_writer(task, store);
         }
-        let mut tasks: Vec<FollowedLog> = found
+        let mut tasks: Vec<FollowedLog> = candidates
             .iter()
-            .map(|t| FollowedLog { of: t.id.clone().into(), alive: !t.state.is_terminal() })
+            .map(|t| FollowedLog { source: t.id.clone().into(), alive: !t.state.is_terminal() })
             .collect();
         tasks.sort();
         if tasks == self.tasks {
@@ -315,135 +316,139 @@ impl LogPane {
     /// Starts following a container's log. Returns false if it was already being followed.
     fn follow_container(&mut self, container: LoggedContainer) -> bool {
         let LoggedContainer { node, id, name, alive } = container;
-        let of = LogWriterId::Container(node.clone(), id);
-        if self.writers.contains_key(&of) {
+        let writer_id = LogSourceId::Container(node.clone(), id);
+        if self.writers.contains_key(&writer_id) {
             return false;
         }
         let label = name.clone();
-        let writer = LogWriter { name, label, node: Some(node), colour: 0, ended: false };
-        self.writers.insert(of.clone(), writer);
-        self.tasks = vec![FollowedLog { of, alive }];
+        let writer = LogWriter { name, label, node: Some(node), color: 0, ended: false };
+        self.writers.insert(writer_id.clone(), writer);
+        self.tasks = vec![FollowedLog { source: writer_id, alive }];
         true
     }
 
     /// Drops tasks that have no buffered lines. Weeks of crash looping would accumulate many.
-    fn forget_writers(&mut self) {
-        if self.writers.len() <= WRITERS {
+    fn prune_writers(&mut self) {
+        if self.writers.len() <= MAX_IDLE_WRITERS {
             return;
         }
-        let mut wanted: HashSet<&LogWriterId> = self.tasks.iter().map(|t| &t.of).collect();
-        wanted.extend(self.buffer.lines().iter().map(|line| &line.source));
-        self.writers.retain(|task, _| wanted.contains(task));
+        let mut in_use: HashSet<&LogSourceId> = self.tasks.iter().map(|t| &t.source).collect();
+        in_use.extend(self.buffer.lines().iter().map(|line| &line.source));
+        self.writers.retain(|task, _| in_use.contains(task));
     }
 
     /// Registers a task as a writer, and adds an end marker to the buffer if the task has finished.
-    fn note_writer(&mut self, task: &Task, store: &Store) {
-        let id = LogWriterId::from(task.id.clone());
-        let known = self.writers.get(&id);
-        if known.is_some_and(|w| w.ended || !task.state.is_terminal()) {
+    fn register_writer(&mut self, task: &Task, store: &Store) {
+        let id = LogSourceId::from(task.id.clone());
+        let existing = self.writers.get(&id);
+        if existing.is_some_and(|w| w.ended || !task.state.is_terminal()) {
             return;
         }
         // All tasks in a slot share a color.
         let name = store.task_name(task);
-        let same = self.writers.values().find(|w| w.name == name).map(|w| w.colour);
-        let next = self.writers.values().map(|w| w.colour + 1).max().unwrap_or(0);
-        let colour = same.unwrap_or(next);
-        let service = store.service(&task.service).filter(|_| self.source.is_of_one_service());
+        let slot_color = self.writers.values().find(|w| w.name == name).map(|w| w.color);
+        let next = self.writers.values().map(|w| w.color + 1).max().unwrap_or(0);
+        let color = slot_color.unwrap_or(next);
+        let service = store.service(&task.service).filter(|_| self.source.is_single_service());
         let short = service.and_then(|service| name.strip_prefix(&*service.name));
-        let place = task.node.as_ref().filter(|_| task.slot > 0).map(|node| store.hostname(node));
-        let label = match (short, place) {
+        let location =
+            task.node.as_ref().filter(|_| task.slot > 0).map(|node| store.hostname(node));
+        let label = match (short, location) {
             (Some(short), Some(node)) => format!("{short} {node}"),
             (Some(short), None) => short.to_owned(),
             (None, _) => name.clone(),
         };
-        let said_of = short.unwrap_or(&name).to_owned();
+        let display_name = short.unwrap_or(&name).to_owned();
         let writer = self.writers.entry(id.clone()).or_insert_with(|| LogWriter {
             name,
             label,
             node: task.node.clone(),
-            colour,
+            color,
             ended: false,
         });
         if task.state.is_terminal() && !writer.ended {
             writer.ended = true;
-            let place =
+            let location =
                 task.node.as_ref().map_or(String::new(), |n| format!(" on {}", store.hostname(n)));
             let exit = task.exit_code.map_or(String::new(), |code| format!(", exit {code}"));
             let err = if task.err.is_empty() { String::new() } else { format!(": {}", task.err) };
-            let never = if task.container.is_none() { ", never had a container" } else { "" };
-            let said = format!("{said_of} {}{place}{exit}{never}{err}", task.state);
+            let no_container_note =
+                if task.container.is_none() { ", never had a container" } else { "" };
+            let message =
+                format!("{display_name} {}{location}{exit}{no_container_note}{err}", task.state);
             let severity = if task.state.is_failure() { LogLevel::Error } else { LogLevel::None };
             let filter = &self.filter;
             let at = task.since.map_or(0, Timestamp::nanos);
-            self.buffer.rule(&id, at, severity, &said, |line| filter.passes(line));
+            self.buffer.insert_ruler(&id, at, severity, &message, |line| filter.passes(line));
         }
     }
 
     /// Adds new lines to the buffer. Returns the text to append to the `:tee` file, if any.
-    pub fn take(&mut self, task: &LogWriterId, frames: Vec<LogFrame>) -> Option<String> {
-        let before = self.buffer.total();
+    pub fn push_frames(&mut self, task: &LogSourceId, frames: Vec<LogFrame>) -> Option<String> {
+        let previous_total = self.buffer.total();
         let incoming = frames.into_iter().map(incoming);
         self.buffer.extend(task, incoming, |line| self.filter.passes(line));
         self.tee.as_ref()?;
-        let came = usize::try_from(self.buffer.total() - before).unwrap_or(usize::MAX);
-        let lines = self.buffer.lines().iter().rev().filter(|l| l.seq > before).take(came);
-        let mut fresh: Vec<_> = lines.filter(|l| l.passes).collect();
-        fresh.sort_by_key(|l| l.seq);
-        let text: String = fresh.into_iter().map(|l| self.written(l)).collect();
+        let added = usize::try_from(self.buffer.total() - previous_total).unwrap_or(usize::MAX);
+        let lines = self.buffer.lines().iter().rev().filter(|l| l.seq > previous_total).take(added);
+        let mut new_lines: Vec<_> = lines.filter(|l| l.passes).collect();
+        new_lines.sort_by_key(|l| l.seq);
+        let text: String = new_lines.into_iter().map(|l| self.format_for_export(l)).collect();
         (!text.is_empty()).then_some(text)
     }
 
     /// Adds older lines to the buffer.
-    pub fn take_older(&mut self, task: &LogWriterId, frames: Vec<LogFrame>) {
-        self.reading_older.remove(task);
+    pub fn push_older_frames(&mut self, task: &LogSourceId, frames: Vec<LogFrame>) {
+        self.loading_older.remove(task);
         self.exhausted &= frames.is_empty();
         let incoming = frames.into_iter().map(incoming).collect();
-        let before = self.buffer.total();
+        let previous_total = self.buffer.total();
         self.buffer.extend_older(task, incoming, |line| self.filter.passes(line));
         // Older lines don't count as having arrived since the pane stopped following.
-        self.stopped_at += self.buffer.total().saturating_sub(before);
+        self.total_at_pause += self.buffer.total().saturating_sub(previous_total);
     }
 
     /// Adds a marker for a range of lines that can't be recovered.
-    pub fn gap(&mut self, task: &LogWriterId, from: Timestamp, to: Timestamp) {
+    pub fn push_gap(&mut self, task: &LogSourceId, from: Timestamp, to: Timestamp) {
         let name = self.writers.get(task).map_or("", |w| w.name.as_str());
-        let secs = from.until(to) as f64 / 1e9;
-        let said = format!("{name}: {secs:.1}s gap (the engine no longer has these lines)");
+        let secs = from.nanos_until(to) as f64 / 1e9;
+        let message = format!("{name}: {secs:.1}s gap (the engine no longer has these lines)");
         let (at, filter) = (from.nanos().saturating_add(1), &self.filter);
-        self.buffer.rule(task, at, LogLevel::Error, &said, |line| filter.passes(line));
+        self.buffer.insert_ruler(task, at, LogLevel::Error, &message, |line| filter.passes(line));
     }
 
     /// Formats a line for a file or the clipboard.
-    pub fn written(&self, line: &Line<LogWriterId>) -> String {
+    pub fn format_for_export(&self, line: &Line<LogSourceId>) -> String {
         let name = clean(self.writers.get(&line.source).map_or("", |w| w.name.as_str()));
         let at = time_of(line).map_or(String::new(), |at| format!("{at} "));
-        format!("{at}{name} {}\n", clean_lines(&ansi::plain(&line.text)))
+        format!("{at}{name} {}\n", sanitize_multiline(&ansi::strip_escapes(&line.text)))
     }
 
     /// Continues any incremental filtering and pending seek. Returns true if there is more to
     /// filter.
-    pub fn work(&mut self) -> bool {
+    pub fn run_pending_work(&mut self) -> bool {
         if self.buffer.is_filtering() {
-            self.buffer.go_on(TURN, |line| self.filter.passes(line));
+            self.buffer.filter_batch(FILTER_BATCH_SIZE, |line| self.filter.passes(line));
         }
-        let found = match &self.seek {
+        let target = match &self.seek {
             None => None,
             Some(Seek::Time(at)) => {
                 // Wait for an earlier line, which proves that this is the first line after `at`.
                 let lines = self.buffer.lines();
-                let place = self.buffer.first_from(at.nanos());
-                (place < lines.len() && (place > 0 || self.exhausted)).then(|| lines[place].seq)
+                let index = self.buffer.first_index_since(at.nanos());
+                (index < lines.len() && (index > 0 || self.exhausted)).then(|| lines[index].seq)
             }
             Some(Seek::End(task)) => {
                 let lines = self.buffer.lines().iter();
                 let end = lines.rev().find(|l| l.source == *task && l.kind == LineKind::Ruler);
-                let followed = self.tasks.iter().any(|t| t.of == *task);
-                let spoke = |l: &Line<LogWriterId>| l.source == *task && l.kind != LineKind::Ruler;
-                let ready = !followed || self.buffer.lines().iter().any(spoke);
+                let followed = self.tasks.iter().any(|t| t.source == *task);
+                let is_task_output =
+                    |l: &Line<LogSourceId>| l.source == *task && l.kind != LineKind::Ruler;
+                let ready = !followed || self.buffer.lines().iter().any(is_task_output);
                 end.filter(|_| ready).map(|l| l.seq)
             }
         };
-        if let Some(seq) = found {
+        if let Some(seq) = target {
             self.seek = None;
             self.stop_at(seq);
         }
@@ -451,19 +456,19 @@ impl LogPane {
     }
 
     /// Modifies the filter and reapplies it to the buffer.
-    pub fn change_filter(&mut self, change: impl FnOnce(&mut LogFilter)) {
+    pub fn update_filter(&mut self, change: impl FnOnce(&mut LogFilter)) {
         change(&mut self.filter);
         self.buffer.refilter();
-        self.work();
+        self.run_pending_work();
     }
 }
 
 /// Returns the timestamp of a line, or `None` if the engine didn't provide one.
-pub(super) fn time_of(line: &Line<LogWriterId>) -> Option<Timestamp> {
+pub(super) fn time_of(line: &Line<LogSourceId>) -> Option<Timestamp> {
     (line.at != 0).then(|| Timestamp::from_nanos(line.at))
 }
 
-fn incoming(frame: LogFrame) -> Incoming {
+fn incoming(frame: LogFrame) -> RawLine {
     let kind = if frame.output == Output::Stderr { LineKind::Stderr } else { LineKind::Stdout };
-    Incoming { at: frame.at.map_or(0, Timestamp::nanos), kind, text: frame.text }
+    RawLine { at: frame.at.map_or(0, Timestamp::nanos), kind, text: frame.text }
 }

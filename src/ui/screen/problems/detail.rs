@@ -5,13 +5,13 @@ use crate::{
     config::Slot,
     logs::{LogLevel, ansi},
     session::LogFrame,
-    text::within,
-    triage::{Began, Evidence, Family, Problem, Quiet, Remedy, Severity, unknown_beginning},
+    text::truncate_middle,
+    triage::{Evidence, Family, Onset, Problem, Quiet, Remedy, Severity, describe_inexact_onset},
     ui::{
         app::cluster::Cluster,
-        input::actions::{Act, KeyContext, action},
+        input::actions::{ActionKind, KeyContext, action},
         popup::scroll::Scroll,
-        screen::{kinds::View, problems::words},
+        screen::{kinds::View, problems::format},
         widget::text,
     },
 };
@@ -30,58 +30,59 @@ pub(in crate::ui) struct Detail {
     /// The last log lines of the task cited as evidence, once they have loaded.
     pub last_lines: Option<LastLines>,
     /// The task whose last log lines were requested.
-    pub asked: Option<TaskId>,
+    pub requested_task: Option<TaskId>,
     pub focused: bool,
     pub zoomed: bool,
     pub scroll: Scroll,
     /// The key of the problem being shown.
-    of: Option<String>,
+    problem_key: Option<String>,
 }
 
 impl Detail {
     /// Returns true if the navigation keys scroll the detail pane instead of the list.
-    pub(in crate::ui) fn is_read(&self) -> bool {
+    pub(in crate::ui) fn has_focus(&self) -> bool {
         self.focused || self.zoomed
     }
 
     /// Moves the focus between the detail pane and the list.
-    pub(in crate::ui) fn turn(&mut self) {
-        self.focused = !self.is_read();
+    pub(in crate::ui) fn toggle_focus(&mut self) {
+        self.focused = !self.has_focus();
         self.zoomed = false;
     }
 
     /// Toggles whether the detail pane fills the screen.
-    pub(in crate::ui) fn zoom(&mut self) {
+    pub(in crate::ui) fn toggle_zoom(&mut self) {
         self.zoomed = !self.zoomed;
         self.focused = self.zoomed;
     }
 
     /// Returns the focus to the list. Returns false if the list already had it.
-    pub(in crate::ui) fn leave(&mut self) -> bool {
-        let was = self.is_read();
+    pub(in crate::ui) fn unfocus(&mut self) -> bool {
+        let had_focus = self.has_focus();
         (self.focused, self.zoomed) = (false, false);
-        was
+        had_focus
     }
 
     /// Switches to the problem with the given key, scrolling to the top if the problem changed.
     pub(in crate::ui) fn show(&mut self, key: Option<&str>) {
-        if self.of.as_deref() != key {
-            self.of = key.map(str::to_owned);
+        if self.problem_key.as_deref() != key {
+            self.problem_key = key.map(str::to_owned);
             self.scroll = Scroll::default();
             if key.is_none() {
-                self.leave();
+                self.unfocus();
             }
         }
     }
 }
 
 /// Returns a hint with the number of hidden lines and the keys that reveal them.
-pub(in crate::ui) fn more(cluster: &Cluster, hidden: usize) -> String {
-    let key = |act| cluster.settings.keymap.first(act, KeyContext::Problems);
+pub(in crate::ui) fn overflow_hint(cluster: &Cluster, hidden: usize) -> String {
+    let key =
+        |wanted_action| cluster.settings.keymap.first_key(wanted_action, KeyContext::Problems);
     let lines = if hidden == 1 { "line" } else { "lines" };
-    match (key(Act::NextPane), key(Act::Zoom)) {
-        (Some(turn), Some(zoom)) => {
-            format!(" … {hidden} more {lines}: {turn} to scroll here, {zoom} to enlarge")
+    match (key(ActionKind::NextPane), key(ActionKind::Zoom)) {
+        (Some(focus_key), Some(zoom_key)) => {
+            format!(" … {hidden} more {lines}: {focus_key} to scroll here, {zoom_key} to enlarge")
         }
         (Some(key), None) => format!(" … {hidden} more {lines}: {key} to scroll here"),
         (None, Some(key)) => format!(" … {hidden} more {lines}: {key} to enlarge"),
@@ -90,149 +91,176 @@ pub(in crate::ui) fn more(cluster: &Cluster, hidden: usize) -> String {
 }
 
 /// The width of the label column.
-const NAMES: usize = 7;
+const LABEL_WIDTH: usize = 7;
 
-struct Details<'b> {
+struct DetailBuilder<'b> {
     cluster: &'b Cluster,
     last_lines: Option<&'b LastLines>,
     width: usize,
     lines: Vec<Line<'static>>,
 }
 
-impl Details<'_> {
-    fn tell(&mut self, name: &str, said: &str, slot: Slot) {
-        let clean = text::clean(said).into_owned();
-        let mut label = format!(" {name:>NAMES$}  ");
-        for part in text::wrapped(&clean, self.width.saturating_sub(NAMES + 4).max(20)) {
+impl DetailBuilder<'_> {
+    fn push_field(&mut self, name: &str, content: &str, slot: Slot) {
+        let clean = text::clean(content).into_owned();
+        let mut label = format!(" {name:>LABEL_WIDTH$}  ");
+        for part in text::wrap_words(&clean, self.width.saturating_sub(LABEL_WIDTH + 4).max(20)) {
             self.lines.push(Line::from(vec![
                 Span::styled(label, self.cluster.style(Slot::Dim)),
                 Span::styled(part.trim_end().to_owned(), self.cluster.style(slot)),
             ]));
-            label = " ".repeat(NAMES + 3);
+            label = " ".repeat(LABEL_WIDTH + 3);
         }
     }
 
     fn ago(&self, at: Timestamp) -> String {
-        format!("{} ago", text::age(at.age(self.cluster.model.now)))
+        format!("{} ago", text::format_age(at.age(self.cluster.model.now)))
     }
 }
 
 /// Builds the lines of the detail pane for a problem.
-pub(in crate::ui) fn details(
+pub(in crate::ui) fn detail_lines(
     cluster: &Cluster,
-    p: &Problem,
+    problem: &Problem,
     last_lines: Option<&LastLines>,
     width: usize,
 ) -> Vec<Line<'static>> {
-    let mut d = Details { cluster, last_lines, width, lines: Vec::new() };
+    let mut builder = DetailBuilder { cluster, last_lines, width, lines: Vec::new() };
     // With a log line to show, that line gets the accent. The list above already has the message.
     let has_log = matches!(last_lines, Some((_, Ok(lines))) if !lines.is_empty());
-    let accent = if p.is_loud() { words::slot(p.severity) } else { Slot::Text };
-    d.tell("problem", &p.message, if has_log { Slot::Text } else { accent });
-    log_lines(&mut d, accent);
-    let since = match (p.since, p.times) {
-        (Began::At(at), 1) => format!("{}, {}", at.clock(), d.ago(at)),
-        (Began::At(at), n) => format!("{}, {}; occurred {n} times", at.clock(), d.ago(at)),
-        _ if p.severity == Severity::Advice => String::new(),
-        _ => unknown_beginning(&cluster.model.store, p, cluster.model.now),
+    let accent =
+        if problem.needs_attention() { format::slot(problem.severity) } else { Slot::Text };
+    builder.push_field("problem", &problem.message, if has_log { Slot::Text } else { accent });
+    push_log_lines(&mut builder, accent);
+    let since = match (problem.since, problem.occurrences) {
+        (Onset::At(at), 1) => format!("{}, {}", at.format_time(), builder.ago(at)),
+        (Onset::At(at), n) => {
+            format!("{}, {}; occurred {n} times", at.format_time(), builder.ago(at))
+        }
+        _ if problem.severity == Severity::Advice => String::new(),
+        _ => describe_inexact_onset(&cluster.model.store, problem, cluster.model.now),
     };
-    if let Some(over) = p.resolved {
-        d.tell("ended", &format!("{}, {}", over.clock(), d.ago(over)), Slot::Text);
+    if let Some(resolved_at) = problem.resolved_at {
+        builder.push_field(
+            "ended",
+            &format!("{}, {}", resolved_at.format_time(), builder.ago(resolved_at)),
+            Slot::Text,
+        );
     } else if !since.is_empty() {
-        d.tell("since", &since, Slot::Text);
+        builder.push_field("since", &since, Slot::Text);
     }
-    if let Some(Quiet::Muted(until)) = p.quiet {
-        d.tell("muted", &format!("until {}", until.clock()), Slot::Text);
+    if let Some(Quiet::Muted(until)) = problem.suppression {
+        builder.push_field("muted", &format!("until {}", until.format_time()), Slot::Text);
     }
-    if !p.why.is_empty() {
-        let cause = p.cause.map_or(String::new(), |c| format!(" ({c})"));
-        d.tell("cause", &format!("{}{cause}", p.why), Slot::Text);
+    if !problem.explanation.is_empty() {
+        let cause = problem.cause.map_or(String::new(), |c| format!(" ({c})"));
+        builder.push_field("cause", &format!("{}{cause}", problem.explanation), Slot::Text);
     }
-    if let Some(before) = &p.before {
+    if let Some(change) = &problem.preceding_change {
         let second = std::time::Duration::from_secs(1);
-        let gap = p.since.exactly().map(|since| before.at.age(since));
+        let gap = problem.since.exact().map(|since| change.at.age(since));
         let gap = gap.filter(|gap| *gap >= second).map_or(String::new(), |gap| {
-            format!(", {} before the problem started", text::age(gap))
+            format!(", {} before the problem started", text::format_age(gap))
         });
-        d.tell("changed", &format!("{}: {}{gap}", d.ago(before.at), before.text), Slot::Info);
+        builder.push_field(
+            "changed",
+            &format!("{}: {}{gap}", builder.ago(change.at), change.text),
+            Slot::Info,
+        );
     }
-    remedies(&mut d, p);
-    for (i, alike) in alike(&p.evidence).into_iter().enumerate() {
-        let times = || alike.iter().filter_map(|one| one.at);
-        let said = match (alike, times().min(), times().max()) {
-            ([one], Some(at), _) => format!("{}  {}", d.ago(at), one.text),
-            ([one, ..], Some(first), Some(last)) => {
-                format!("{}×, {} to {}  {}", alike.len(), d.ago(first), d.ago(last), one.text)
+    push_remedies(&mut builder, problem);
+    for (i, group) in group_evidence(&problem.evidence).into_iter().enumerate() {
+        let times = || group.iter().filter_map(|item| item.at);
+        let content = match (group, times().min(), times().max()) {
+            ([item], Some(at), _) => format!("{}  {}", builder.ago(at), item.text),
+            ([item, ..], Some(first), Some(last)) => {
+                format!(
+                    "{}×, {} to {}  {}",
+                    group.len(),
+                    builder.ago(first),
+                    builder.ago(last),
+                    item.text
+                )
             }
-            ([one, ..], ..) => one.text.clone(),
+            ([item, ..], ..) => item.text.clone(),
             ([], ..) => String::new(),
         };
-        d.tell(if i == 0 { "seen" } else { "" }, &said, Slot::Text);
+        builder.push_field(if i == 0 { "seen" } else { "" }, &content, Slot::Text);
     }
     // Skip the subject's own replica shortage, because the message already includes the counts.
-    let own = |f: &&Problem| f.subject == p.subject && f.family() == Some(Family::Shortage);
-    let folded: Vec<&Problem> = p.folded.iter().map(|f| &**f).filter(|f| !own(f)).collect();
+    let is_own_shortage =
+        |f: &&Problem| f.subject == problem.subject && f.family() == Some(Family::Shortage);
+    let folded: Vec<&Problem> =
+        problem.related.iter().map(|f| &**f).filter(|f| !is_own_shortage(f)).collect();
     for (i, folded) in folded.iter().enumerate().take(30) {
-        let said = format!("{} {}", words::glyph(folded.severity), folded.message);
-        d.tell(if i == 0 { "related" } else { "" }, &said, words::slot(folded.severity));
+        let content = format!("{} {}", format::glyph(folded.severity), folded.message);
+        builder.push_field(
+            if i == 0 { "related" } else { "" },
+            &content,
+            format::slot(folded.severity),
+        );
     }
     if folded.len() > 30 {
-        d.tell("", &format!("and {} more", folded.len() - 30), Slot::Dim);
+        builder.push_field("", &format!("and {} more", folded.len() - 30), Slot::Dim);
     }
-    d.lines
+    builder.lines
 }
 
 /// Groups consecutive timestamped pieces of evidence that have the same text.
-fn alike(evidence: &[Evidence]) -> Vec<&[Evidence]> {
+fn group_evidence(evidence: &[Evidence]) -> Vec<&[Evidence]> {
     evidence.chunk_by(|a, b| a.text == b.text && a.at.is_some() && b.at.is_some()).collect()
 }
 
-fn remedies(d: &mut Details<'_>, p: &Problem) {
-    let read_only = d.cluster.is_read_only();
+fn push_remedies(builder: &mut DetailBuilder<'_>, problem: &Problem) {
+    let read_only = builder.cluster.is_read_only();
     let mut first = true;
-    for (remedy, words) in &p.remedies {
-        let act = act(*remedy);
-        if read_only && action(act).writes {
+    for (remedy, description) in &problem.remedies {
+        let remedy_action = action_for(*remedy);
+        if read_only && action(remedy_action).writes {
             continue;
         }
         let label = if first { "actions" } else { "" };
         // The text may contain node names, which are untrusted.
-        let said = text::clean(&format!("{}: {words}", action(act).short)).into_owned();
-        let Some(key) = d.cluster.settings.keymap.first(act, KeyContext::Problems) else {
+        let content =
+            text::clean(&format!("{}: {description}", action(remedy_action).label)).into_owned();
+        let Some(key) =
+            builder.cluster.settings.keymap.first_key(remedy_action, KeyContext::Problems)
+        else {
             continue;
         };
-        let taken = NAMES + 4 + text::width(&key);
-        let mut lead = vec![
-            Span::styled(format!(" {label:>NAMES$}  "), d.cluster.style(Slot::Dim)),
-            Span::styled(key, d.cluster.style(Slot::Key)),
-            Span::styled(" ", d.cluster.style(Slot::Text)),
+        let indent = LABEL_WIDTH + 4 + text::width(&key);
+        let mut spans = vec![
+            Span::styled(format!(" {label:>LABEL_WIDTH$}  "), builder.cluster.style(Slot::Dim)),
+            Span::styled(key, builder.cluster.style(Slot::Key)),
+            Span::styled(" ", builder.cluster.style(Slot::Text)),
         ];
-        for part in text::wrapped(&said, d.width.saturating_sub(taken + 1).max(20)) {
-            let said = Span::styled(part.trim_end().to_owned(), d.cluster.style(Slot::Text));
-            lead.push(said);
-            d.lines.push(Line::from(std::mem::take(&mut lead)));
-            lead.push(Span::raw(" ".repeat(taken)));
+        for part in text::wrap_words(&content, builder.width.saturating_sub(indent + 1).max(20)) {
+            let content =
+                Span::styled(part.trim_end().to_owned(), builder.cluster.style(Slot::Text));
+            spans.push(content);
+            builder.lines.push(Line::from(std::mem::take(&mut spans)));
+            spans.push(Span::raw(" ".repeat(indent)));
         }
         first = false;
     }
 }
 
 /// Returns the action that applies a remedy from the Problems screen.
-fn act(remedy: Remedy) -> Act {
+fn action_for(remedy: Remedy) -> ActionKind {
     match remedy {
-        Remedy::Logs => Act::OpenLogs,
-        Remedy::Rollback => Act::Rollback,
-        Remedy::Scale => Act::Scale,
-        Remedy::Update => Act::Update,
-        Remedy::Force => Act::Force,
-        Remedy::Drain => Act::Drain,
-        Remedy::Activate => Act::Activate,
-        Remedy::Demote => Act::Demote,
-        Remedy::Delete => Act::Remove,
-        Remedy::Describe => Act::Describe,
-        Remedy::Tasks => Act::Enter,
-        Remedy::Node => Act::Go(View::Nodes),
-        Remedy::Events => Act::Go(View::Events),
+        Remedy::Logs => ActionKind::OpenLogs,
+        Remedy::Rollback => ActionKind::Rollback,
+        Remedy::Scale => ActionKind::Scale,
+        Remedy::Update => ActionKind::Update,
+        Remedy::Force => ActionKind::Force,
+        Remedy::Drain => ActionKind::Drain,
+        Remedy::Activate => ActionKind::Activate,
+        Remedy::Demote => ActionKind::Demote,
+        Remedy::Delete => ActionKind::Remove,
+        Remedy::Describe => ActionKind::Describe,
+        Remedy::Tasks => ActionKind::Enter,
+        Remedy::Node => ActionKind::GoTo(View::Nodes),
+        Remedy::Events => ActionKind::GoTo(View::Events),
     }
 }
 
@@ -242,37 +270,41 @@ const LOG_LINES: usize = 3;
 const CAUSE_ROWS: usize = 3;
 
 /// Adds the failed task's last log lines, highlighting the most likely cause of the failure.
-fn log_lines(d: &mut Details<'_>, accent: Slot) {
-    let frames = match d.last_lines {
+fn push_log_lines(builder: &mut DetailBuilder<'_>, accent: Slot) {
+    let frames = match builder.last_lines {
         None => return,
         // Truncate long engine errors to leave room for the other details.
-        Some((_, Err(why))) => {
-            return d.tell("log", &format!("unavailable: {}", within(why, 160)), Slot::Dim);
+        Some((_, Err(reason))) => {
+            return builder.push_field(
+                "log",
+                &format!("unavailable: {}", truncate_middle(reason, 160)),
+                Slot::Dim,
+            );
         }
         Some((_, Ok(frames))) => frames,
     };
     let lines = frames.iter().map(|frame| (frame.at, ansi::plain_text(&frame.text)));
     let lines: Vec<_> = lines.filter(|(_, line)| !line.is_empty()).collect();
     let Some(last) = lines.len().checked_sub(1) else {
-        return d.tell("log", "no output", Slot::Dim);
+        return builder.push_field("log", "no output", Slot::Dim);
     };
     // A stack trace or a shutdown message often follows the error itself.
-    let is_error = |(_, line): &(_, String)| LogLevel::of(line) == LogLevel::Error;
+    let is_error = |(_, line): &(_, String)| LogLevel::detect(line) == LogLevel::Error;
     let cause = lines.iter().rposition(is_error).unwrap_or(last);
     let first = cause.min(lines.len().saturating_sub(LOG_LINES));
-    let width = d.width.saturating_sub(NAMES + 4);
+    let width = builder.width.saturating_sub(LABEL_WIDTH + 4);
     for (index, (at, line)) in lines.iter().enumerate().skip(first).take(LOG_LINES) {
         let label = if index == first { "log" } else { "" };
-        let line = format!("{}  {line}", at.map_or(String::new(), Timestamp::clock));
+        let line = format!("{}  {line}", at.map_or(String::new(), Timestamp::format_time));
         let line = text::clean(&line);
         if index == cause {
-            let start = d.lines.len();
-            d.tell(label, &text::cut(&line, width * CAUSE_ROWS), accent);
-            for span in d.lines[start..].iter_mut().filter_map(|row| row.spans.last_mut()) {
+            let start = builder.lines.len();
+            builder.push_field(label, &text::truncate(&line, width * CAUSE_ROWS), accent);
+            for span in builder.lines[start..].iter_mut().filter_map(|row| row.spans.last_mut()) {
                 span.style = span.style.add_modifier(Modifier::BOLD);
             }
         } else {
-            d.tell(label, &text::cut(&line, width), Slot::Dim);
+            builder.push_field(label, &text::truncate(&line, width), Slot::Dim);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The Problems screen, which lists problems worst first above a detail pane for the selected one.
 
 pub(in crate::ui) mod detail;
-pub(in crate::ui) mod words;
+pub(in crate::ui) mod format;
 
 use ratatui::{
     Frame,
@@ -13,16 +13,16 @@ use crate::{
     cluster::{Subject, TaskId, Timestamp},
     config::Slot,
     session::Command,
-    triage::{Began, Problem, Quiet, Severity, incident::witness},
+    triage::{Onset, Problem, Quiet, Severity, incident::evidence_task},
     ui::{
         app::cluster::Cluster,
-        chrome::{empty, frame_of, rows, title},
-        input::actions::{Act, KeyContext},
-        screen::{Count, Cx, Handled, Screen, Then, kinds::View, problems::detail::Detail},
+        chrome::{draw_border, draw_empty, draw_rows, title},
+        input::actions::{ActionKind, KeyContext},
+        screen::{Count, Cx, FollowUp, Handled, Screen, kinds::View, problems::detail::Detail},
         table::{
             Row, Sorting, Table,
             columns::{Cell, Column, Key},
-            rows::{Moving, Rows},
+            rows::{Navigable, Rows},
         },
         widget::text,
     },
@@ -32,16 +32,16 @@ const HOUR: i64 = 3_600 * 1_000_000_000;
 
 /// Returns a cell with a problem's severity, or its status if it is resolved, acknowledged, or
 /// muted.
-fn state(p: &Problem) -> Cell<'static> {
-    if p.resolved.is_some() {
+fn state_cell(p: &Problem) -> Cell<'static> {
+    if p.resolved_at.is_some() {
         return Cell::new("✓ resolved", Slot::Ok);
     }
-    match p.quiet {
+    match p.suppression {
         Some(Quiet::Acknowledged) => Cell::dim("– acked"),
         Some(Quiet::Muted(_)) => Cell::dim("– muted"),
         None => Cell::new(
-            format!("{} {}", words::glyph(p.severity), p.severity.word()),
-            words::slot(p.severity),
+            format!("{} {}", format::glyph(p.severity), p.severity.as_str()),
+            format::slot(p.severity),
         ),
     }
 }
@@ -51,21 +51,23 @@ const COLUMNS: &[Column<Problem>] = &[
         title: "STATE",
         min: 3,
         max: 10,
-        shed: 0,
-        right: false,
-        cell: |p, _| state(p),
+        drop_priority: 0,
+        align_right: false,
+        cell: |p, _| state_cell(p),
         key: |p, _| Key::Number(-(p.severity as i64)),
     },
     Column {
         title: "SINCE",
         min: 4,
         max: 8,
-        shed: 1,
-        right: true,
+        drop_priority: 1,
+        align_right: true,
         cell: |p, c| match p.is_new(c.now) {
-            true => Cell::new(words::since(p, c.now), Slot::Info),
-            false if p.resolved.is_some() => Cell::dim(Began::from(p.resolved).short(c.now)),
-            false => Cell::dim(p.since.short(c.now)),
+            true => Cell::new(format::since(p, c.now), Slot::Info),
+            false if p.resolved_at.is_some() => {
+                Cell::dim(Onset::from(p.resolved_at).format_age(c.now))
+            }
+            false => Cell::dim(p.since.format_age(c.now)),
         },
         key: |p, _| Key::newest_first(p.since.at_latest()),
     },
@@ -73,14 +75,17 @@ const COLUMNS: &[Column<Problem>] = &[
         title: "PROBLEM",
         min: 20,
         max: 300,
-        shed: 0,
-        right: false,
+        drop_priority: 0,
+        align_right: false,
         cell: |p, _| {
-            let times = if p.times > 1 { format!("({}×) ", p.times) } else { String::new() };
-            let quiet = p.resolved.is_some() || p.quiet.is_some() || p.severity == Severity::Advice;
-            let said = format!("{times}{}", p.message);
-            let cell = if quiet { Cell::dim(said) } else { Cell::text(said) };
-            cell.or(|room| words::in_short(p, room))
+            let times =
+                if p.occurrences > 1 { format!("({}×) ", p.occurrences) } else { String::new() };
+            let quiet = p.resolved_at.is_some()
+                || p.suppression.is_some()
+                || p.severity == Severity::Advice;
+            let message = format!("{times}{}", p.message);
+            let cell = if quiet { Cell::dim(message) } else { Cell::text(message) };
+            cell.with_short_form(|available| format::short_message(p, available))
         },
         key: |p, _| Key::text(&*p.message),
     },
@@ -102,13 +107,13 @@ pub struct Problems {
     table: Table<ProblemRow>,
     pub(in crate::ui) detail: Detail,
     /// The key of the last unresolved problem under the cursor.
-    open: Option<String>,
+    last_unresolved: Option<String>,
 }
 
 impl Default for Problems {
     fn default() -> Self {
-        let table = Table::ordered(Sorting::Fixed("sorted by impact"));
-        Self { table, detail: Detail::default(), open: None }
+        let table = Table::with_sorting(Sorting::Fixed("sorted by impact"));
+        Self { table, detail: Detail::default(), last_unresolved: None }
     }
 }
 
@@ -118,59 +123,59 @@ impl Problems {
         cluster.problems().get(self.table.current()?.0).map(|p| &**p)
     }
 
-    fn list_problems(&mut self, cluster: &Cluster) {
-        let (found, filter) = (cluster.problems(), &self.table.filter);
-        let rows: Vec<ProblemRow> = found
+    fn rebuild_rows(&mut self, cluster: &Cluster) {
+        let (problems, filter) = (cluster.problems(), &self.table.filter);
+        let rows: Vec<ProblemRow> = problems
             .iter()
             .enumerate()
-            .filter(|(_, p)| filter.passes(words::texts(p, cluster.model.now).into_iter()))
+            .filter(|(_, p)| filter.passes(format::search_texts(p, cluster.model.now).into_iter()))
             .map(|(i, p)| ProblemRow(i, p.key()))
             .collect();
-        self.table.set(rows, found.len(), 0, cluster.now);
-        self.leave_resolved(cluster);
+        self.table.set_rows(rows, problems.len(), 0, cluster.now);
+        self.deselect_if_resolved(cluster);
         // The next key must act on the problem being read, even if a worse one arrives above it.
-        if self.problem(cluster).is_some_and(|problem| problem.resolved.is_none()) {
-            self.hold();
+        if self.problem(cluster).is_some_and(|problem| problem.resolved_at.is_none()) {
+            self.pin_cursor();
         }
         self.detail.show(self.table.current().map(|row| row.1.as_str()));
     }
 
     /// Moves the cursor back to the top if the selected problem has resolved and another one needs
     /// attention. Otherwise, the cursor would follow the resolved problem to the end of the list.
-    fn leave_resolved(&mut self, cluster: &Cluster) {
+    fn deselect_if_resolved(&mut self, cluster: &Cluster) {
         let Some(problem) = self.problem(cluster) else { return };
         let key = problem.key();
-        if problem.resolved.is_none() {
-            self.open = Some(key);
-        } else if self.open == Some(key) && cluster.loud().next().is_some() {
-            self.begin();
+        if problem.resolved_at.is_none() {
+            self.last_unresolved = Some(key);
+        } else if self.last_unresolved == Some(key) && cluster.active_problems().next().is_some() {
+            self.select_first();
         }
     }
 
     /// Moves the cursor to the worst problem.
-    fn begin(&mut self) {
-        if !self.is_at_beginning() {
+    fn select_first(&mut self) {
+        if !self.is_at_top() {
             self.detail = Detail::default();
         }
         self.table.reset();
     }
 
-    fn is_at_beginning(&self) -> bool {
-        self.table.index() == 0 && !self.detail.is_read()
+    fn is_at_top(&self) -> bool {
+        self.table.index() == 0 && !self.detail.has_focus()
     }
 
     /// Pins the cursor to the selected problem, even if other problems are inserted above it.
-    fn hold(&mut self) {
-        self.table.to(self.table.index());
+    fn pin_cursor(&mut self) {
+        self.table.move_to(self.table.index());
     }
 
     /// Returns the task whose last log lines are the evidence for the selected problem.
-    pub(in crate::ui) fn witness(&self, cluster: &Cluster) -> Option<TaskId> {
-        witness(&cluster.model.store, self.problem(cluster)?).cloned()
+    pub(in crate::ui) fn evidence_task(&self, cluster: &Cluster) -> Option<TaskId> {
+        evidence_task(&cluster.model.store, self.problem(cluster)?).cloned()
     }
 
     fn acknowledge(&mut self, cluster: &mut Cluster) {
-        self.quiet(cluster, |problem, _| match problem.quiet {
+        self.update_suppression(cluster, |problem, _| match problem.suppression {
             None => (Some(Quiet::Acknowledged), "acknowledged until it changes".into()),
             Some(_) => (None, "no longer acknowledged or muted".into()),
         });
@@ -178,36 +183,36 @@ impl Problems {
 
     /// Cycles the selected problem through muted for 1 hour, muted for 8 hours, and unmuted.
     fn mute(&mut self, cluster: &mut Cluster) {
-        self.quiet(cluster, |problem, now| match problem.quiet {
-            Some(Quiet::Muted(until)) if until > now.shifted(HOUR) => {
+        self.update_suppression(cluster, |problem, now| match problem.suppression {
+            Some(Quiet::Muted(until)) if until > now.add_nanos(HOUR) => {
                 (None, "no longer muted".into())
             }
             Some(Quiet::Muted(_)) => {
-                (Some(Quiet::Muted(now.shifted(8 * HOUR))), "muted for 8 hours".into())
+                (Some(Quiet::Muted(now.add_nanos(8 * HOUR))), "muted for 8 hours".into())
             }
             _ => (
-                Some(Quiet::Muted(now.shifted(HOUR))),
+                Some(Quiet::Muted(now.add_nanos(HOUR))),
                 "muted for 1 hour; press m again for 8 hours".into(),
             ),
         });
     }
 
-    fn quiet(
+    fn update_suppression(
         &mut self,
         cluster: &mut Cluster,
-        how: impl Fn(&Problem, Timestamp) -> (Option<Quiet>, String),
+        next_state: impl Fn(&Problem, Timestamp) -> (Option<Quiet>, String),
     ) {
         let Some(problem) = self.problem(cluster).cloned() else {
-            return cluster.say("no problem is selected; press 7 to list problems");
+            return cluster.show_toast("no problem is selected; press 7 to list problems");
         };
-        if problem.resolved.is_some() {
-            return cluster.say("this problem is already resolved");
+        if problem.resolved_at.is_some() {
+            return cluster.show_toast("this problem is already resolved");
         }
         let now = cluster.model.now;
-        let (quiet, said) = how(&problem, now);
-        cluster.triage.quiet(&problem, quiet, now);
-        cluster.command(Command::Quieted(cluster.triage.quieted()));
-        cluster.say(format!("{}: {said}", problem.object));
+        let (suppression, message) = next_state(&problem, now);
+        cluster.triage.suppress(&problem, suppression, now);
+        cluster.send_command(Command::StoreMuted(cluster.triage.suppressed()));
+        cluster.show_toast(format!("{}: {message}", problem.object));
     }
 }
 
@@ -217,11 +222,11 @@ impl Screen for Problems {
     }
 
     fn refresh(&mut self, cx: Cx<'_>) {
-        self.list_problems(cx.cluster);
+        self.rebuild_rows(cx.cluster);
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        self.draw_both(cx.cluster, frame, area);
+        self.draw_list_and_detail(cx.cluster, frame, area);
     }
 
     fn rows(&self) -> Option<&dyn Rows> {
@@ -232,8 +237,8 @@ impl Screen for Problems {
         Some(&mut self.table)
     }
 
-    fn moved(&mut self) -> Option<&mut dyn Moving> {
-        if self.detail.is_read() { Some(&mut self.detail.scroll) } else { Some(&mut self.table) }
+    fn navigable_mut(&mut self) -> Option<&mut dyn Navigable> {
+        if self.detail.has_focus() { Some(&mut self.detail.scroll) } else { Some(&mut self.table) }
     }
 
     fn count(&self, cluster: &Cluster) -> Count {
@@ -244,52 +249,54 @@ impl Screen for Problems {
         self.problem(cluster).map(|problem| problem.subject.clone())
     }
 
-    fn act(&mut self, act: Act, cluster: &mut Cluster) -> Handled {
+    fn handle_action(&mut self, act: ActionKind, cluster: &mut Cluster) -> Handled {
         match act {
-            Act::Acknowledge => self.acknowledge(cluster),
-            Act::Mute => self.mute(cluster),
-            Act::NextPane | Act::PreviousPane => {
-                self.hold();
-                self.detail.turn();
+            ActionKind::Acknowledge => self.acknowledge(cluster),
+            ActionKind::Mute => self.mute(cluster),
+            ActionKind::NextPane | ActionKind::PreviousPane => {
+                self.pin_cursor();
+                self.detail.toggle_focus();
             }
-            Act::Zoom => {
-                self.hold();
-                self.detail.zoom();
+            ActionKind::Zoom => {
+                self.pin_cursor();
+                self.detail.toggle_zoom();
             }
-            Act::OpenMoreLogs => return Handled::Then(Then::LogsOfProblems),
-            Act::Scale => {
-                let other = self.problem(cluster).and_then(|problem| problem.to_scale.clone());
-                return other.map_or(Handled::No, |id| Handled::Then(Then::Scale(id)));
+            ActionKind::OpenMoreLogs => return Handled::FollowUp(FollowUp::OpenProblemLogs),
+            ActionKind::Scale => {
+                let other = self.problem(cluster).and_then(|problem| problem.scale_target.clone());
+                return other.map_or(Handled::No, |id| Handled::FollowUp(FollowUp::Scale(id)));
             }
             _ => return Handled::No,
         }
         Handled::Yes
     }
 
-    fn offers(&self, act: Act, cluster: &Cluster) -> Option<bool> {
+    fn is_action_enabled(&self, act: ActionKind, cluster: &Cluster) -> Option<bool> {
         match act {
-            Act::OpenMoreLogs => Some(self.problem(cluster).is_some()),
-            Act::Zoom => Some(true),
-            Act::Go(View::Problems) => Some(!self.is_at_beginning()),
+            ActionKind::OpenMoreLogs => Some(self.problem(cluster).is_some()),
+            ActionKind::Zoom => Some(true),
+            ActionKind::GoTo(View::Problems) => Some(!self.is_at_top()),
             _ => None,
         }
     }
 
-    fn leave(&mut self) -> bool {
+    fn handle_escape(&mut self) -> bool {
         if self.table.filter.text.is_empty() {
-            return self.detail.leave();
+            return self.detail.unfocus();
         }
         self.table.set_filter("");
         true
     }
 
-    fn opened(&mut self, again: bool, cluster: &Cluster) {
-        if again {
-            self.list_problems(cluster);
+    fn on_open(&mut self, is_returning: bool, cluster: &Cluster) {
+        if is_returning {
+            self.rebuild_rows(cluster);
         }
         // When returning with Esc, keep the selection unless that problem has been resolved.
-        if !again || self.problem(cluster).is_none_or(|problem| problem.resolved.is_some()) {
-            self.begin();
+        if !is_returning
+            || self.problem(cluster).is_none_or(|problem| problem.resolved_at.is_some())
+        {
+            self.select_first();
         }
     }
 
@@ -301,13 +308,14 @@ impl Screen for Problems {
 }
 
 impl Problems {
-    fn draw_both(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    fn draw_list_and_detail(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let (table, detail) = (&self.table, &self.detail);
-        let Some(problem) = self.problem(cluster).filter(|_| area.height >= 14 || detail.is_read())
+        let Some(problem) =
+            self.problem(cluster).filter(|_| area.height >= 14 || detail.has_focus())
         else {
             return self.draw_list(cluster, frame, area);
         };
-        let lines = detail::details(
+        let lines = detail::detail_lines(
             cluster,
             problem,
             self.detail.last_lines.as_ref(),
@@ -315,9 +323,10 @@ impl Problems {
         );
         // The list gets the rows that the detail pane leaves free, or a third of the height if that
         // is more, but never more rows than it needs.
-        let wanted = table.rows().len() as u16 + 3;
-        let least = area.height / 3;
-        let top = wanted.min((area.height - (lines.len() as u16 + 2).min(area.height)).max(least));
+        let desired_height = table.rows().len() as u16 + 3;
+        let min_height = area.height / 3;
+        let top = desired_height
+            .min((area.height - (lines.len() as u16 + 2).min(area.height)).max(min_height));
         let [above, below] =
             Layout::vertical([Constraint::Length(top.max(5)), Constraint::Min(6)]).areas(area);
         let below = if detail.zoomed || area.height < 14 {
@@ -327,69 +336,79 @@ impl Problems {
             below
         };
         let name = text::clean(&problem.object).into_owned();
-        let mut head = Line::from(vec![
+        let mut heading = Line::from(vec![
             Span::styled(format!(" {name} "), cluster.style(Slot::Title)),
             Span::styled(format!("{} ", problem.rule), cluster.style(Slot::Dim)),
         ]);
         // If the text overflows, the last row shows a hint instead.
-        let room = below.height.saturating_sub(2) as usize;
-        let all = lines.len();
-        let from = detail.scroll.fit(all, room);
-        if from > 0 || (detail.is_read() && all > room) {
-            let said = format!("lines {}–{} of {all} ", from + 1, (from + room).min(all));
-            head.push_span(Span::styled(said, cluster.style(Slot::Dim)));
+        let available = below.height.saturating_sub(2) as usize;
+        let line_count = lines.len();
+        let first_line = detail.scroll.clamp(line_count, available);
+        if first_line > 0 || (detail.has_focus() && line_count > available) {
+            let message = format!(
+                "lines {}–{} of {line_count} ",
+                first_line + 1,
+                (first_line + available).min(line_count)
+            );
+            heading.push_span(Span::styled(message, cluster.style(Slot::Dim)));
         }
-        let inner = frame_of(cluster, frame, below, head, detail.is_read());
-        let hidden = all.saturating_sub(from + room);
-        for (row, line) in lines.into_iter().skip(from).take(room).enumerate() {
-            let place = Rect { y: inner.y + row as u16, height: 1, ..inner };
-            if hidden > 0 && row + 1 == room && !detail.is_read() {
+        let inner = draw_border(cluster, frame, below, heading, detail.has_focus());
+        let hidden = line_count.saturating_sub(first_line + available);
+        for (row, line) in lines.into_iter().skip(first_line).take(available).enumerate() {
+            let rect = Rect { y: inner.y + row as u16, height: 1, ..inner };
+            if hidden > 0 && row + 1 == available && !detail.has_focus() {
                 frame.render_widget(
-                    Line::styled(detail::more(cluster, hidden + 1), cluster.style(Slot::Dim)),
-                    place,
+                    Line::styled(
+                        detail::overflow_hint(cluster, hidden + 1),
+                        cluster.style(Slot::Dim),
+                    ),
+                    rect,
                 );
             } else {
-                frame.render_widget(line, place);
+                frame.render_widget(line, rect);
             }
         }
     }
 
     fn draw_list(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let table = &self.table;
-        let mut head = title(cluster, "Problems", table.rows().len(), table.all, &table.filter);
-        let count = |is_so: fn(&Problem) -> bool| {
-            cluster.problems().iter().map(|p| &**p).filter(|p| is_so(p)).count()
+        let mut heading =
+            title(cluster, "Problems", table.rows().len(), table.total, &table.filter);
+        let count = |predicate: fn(&Problem) -> bool| {
+            cluster.problems().iter().map(|p| &**p).filter(|p| predicate(p)).count()
         };
         // The counts don't overlap, except that new problems are also counted as active.
-        let resolved = count(|p| p.resolved.is_some());
-        let known = count(|p| p.resolved.is_none() && !p.is_loud() && p.quiet.is_some());
-        let loud = cluster.loud().count();
-        let advice = cluster.problems().len() - resolved - known - loud;
-        let new = cluster.loud().filter(|p| p.is_new(cluster.model.now)).count();
-        let others = [(new, "new"), (known, "acked"), (advice, "advice"), (resolved, "resolved")];
+        let resolved = count(|p| p.resolved_at.is_some());
+        let acknowledged =
+            count(|p| p.resolved_at.is_none() && !p.needs_attention() && p.suppression.is_some());
+        let active = cluster.active_problems().count();
+        let advice = cluster.problems().len() - resolved - acknowledged - active;
+        let new = cluster.active_problems().filter(|p| p.is_new(cluster.model.now)).count();
+        let others =
+            [(new, "new"), (acknowledged, "acked"), (advice, "advice"), (resolved, "resolved")];
         let others = others.iter().filter(|(n, _)| *n > 0);
-        let others: String = others.map(|(n, word)| format!(", {n} {word}")).collect();
+        let others: String = others.map(|(n, label)| format!(", {n} {label}")).collect();
         if table.filter.is_empty() && !others.is_empty() {
-            head.push_span(Span::styled(
-                format!("({loud} active{others}) "),
+            heading.push_span(Span::styled(
+                format!("({active} active{others}) "),
                 cluster.style(Slot::Dim),
             ));
         }
-        if let Some(parts) = cluster.model.store.unread().unjudged() {
-            head.push_span(Span::styled(format!("{parts} unknown "), cluster.style(Slot::Warn)));
+        if let Some(parts) = cluster.model.store.unavailable().essential_names() {
+            heading.push_span(Span::styled(format!("{parts} unknown "), cluster.style(Slot::Warn)));
         }
-        let inner = frame_of(cluster, frame, area, head, !self.detail.is_read());
+        let inner = draw_border(cluster, frame, area, heading, !self.detail.has_focus());
         if table.rows().is_empty() {
-            let nothing = match cluster.model.store.unread().unjudged() {
+            let empty_message = match cluster.model.store.unavailable().essential_names() {
                 None => {
                     "· no problems: all services are running and all nodes are ready".to_owned()
                 }
                 Some(parts) => format!("· no problems in the available data; {parts} unknown"),
             };
-            let hidden = table.hidden("problems", words::SEARCHED);
-            return empty(cluster, frame, inner, hidden, &nothing);
+            let hidden = table.hidden_rows("problems", format::SEARCH_FIELDS);
+            return draw_empty(cluster, frame, inner, hidden, &empty_message);
         }
-        rows(cluster, frame, inner, (table, COLUMNS, !self.detail.is_read()), |row| {
+        draw_rows(cluster, frame, inner, (table, COLUMNS, !self.detail.has_focus()), |row| {
             cluster.problems().get(row.0).map(|p| &**p)
         });
     }

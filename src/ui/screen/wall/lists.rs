@@ -11,191 +11,205 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{Node, Part, Service, ServiceId},
+    cluster::{Node, Service, ServiceId, StatePart},
     config::Slot,
     ui::{
-        app::{cluster::Cluster, link::LinkState},
-        chrome::{nodes_ready, services_converged, tasks_running, unknown},
+        app::{cluster::Cluster, connection::ConnectionState},
+        chrome::{nodes_ready, services_converged, tasks_running, unavailable_message},
         screen::{
             nodes,
-            problems::words,
+            problems::format,
             services,
             wall::{
-                draw::{pad, rows},
-                figures::{self, Tile},
+                draw::{draw_lines, pad},
+                metrics::{self, Tile},
             },
         },
-        widget::{bar::bar, big, text},
+        widget::{bar::bar, big_text, text},
     },
 };
 
 /// Maximum number of large tiles on a page.
-const MOST: usize = 40;
+const MAX_TILES: usize = 40;
 /// Maximum width of the name below a tile's number.
-const TILE: usize = 22;
+const MAX_TILE_NAME_WIDTH: usize = 22;
 
 /// Draws `cells` in as many columns as fit. On overflow, the last cell shows how many are omitted.
-fn grid(
+fn draw_grid(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     area: Rect,
     width: u16,
     cells: Vec<Line<'static>>,
-    rest: &str,
+    overflow_suffix: &str,
 ) {
     let columns = (area.width / width).max(1);
     // Double-space short lists.
     let step = if cells.len() * 2 <= area.height as usize { 2 } else { 1 };
-    let room = (columns * area.height / step) as usize;
-    let all = cells.len();
-    let shown = if all > room { room.saturating_sub(1) } else { all };
-    let more = (shown < all)
-        .then(|| Line::styled(format!("and {} more{rest}", all - shown), cluster.style(Slot::Dim)));
-    for (at, line) in cells.into_iter().take(shown).chain(more).enumerate() {
-        let (column, row) = (at as u16 / area.height, at as u16 % area.height * step);
+    let capacity = (columns * area.height / step) as usize;
+    let total = cells.len();
+    let shown = if total > capacity { capacity.saturating_sub(1) } else { total };
+    let overflow = (shown < total).then(|| {
+        Line::styled(
+            format!("and {} more{overflow_suffix}", total - shown),
+            cluster.style(Slot::Dim),
+        )
+    });
+    for (index, line) in cells.into_iter().take(shown).chain(overflow).enumerate() {
+        let (column, row) = (index as u16 / area.height, index as u16 % area.height * step);
         let cell = area.width / columns;
-        let place = Rect {
+        let rect = Rect {
             x: area.x + column * cell,
             y: area.y + row,
             width: cell.saturating_sub(2),
             height: 1,
         };
-        frame.render_widget(line, place);
+        frame.render_widget(line, rect);
     }
 }
 
-/// Draws all tiles if they fit, and otherwise as many of the first `sick` tiles as fit.
+/// Draws all tiles if they fit, and otherwise as many of the first `unhealthy` tiles as fit.
 ///
 /// Returns the number of tiles drawn and the area that remains for plain lines.
-fn large(
+fn draw_large_tiles(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     area: Rect,
     tiles: &[Tile],
-    (sick, all): (usize, usize),
+    (unhealthy, total): (usize, usize),
 ) -> (usize, Rect) {
-    if tiles.len() == all && figures::fit(tiles, area) {
-        figures::tiles(cluster, frame, area, tiles);
+    if tiles.len() == total && metrics::tiles_fit(tiles, area) {
+        metrics::tiles(cluster, frame, area, tiles);
         return (tiles.len(), Rect { height: 0, ..area });
     }
     // When space is short, only unhealthy items get a tile.
     let upper = Rect { height: area.height / 2, ..area };
-    let large = (1..=sick.min(tiles.len())).rev().find(|n| figures::fit(&tiles[..*n], upper));
-    let Some(large) = large else { return (0, area) };
-    figures::tiles(cluster, frame, upper, &tiles[..large]);
-    (large, Rect { y: upper.bottom() + 1, height: area.height - upper.height - 1, ..area })
+    let tile_count =
+        (1..=unhealthy.min(tiles.len())).rev().find(|n| metrics::tiles_fit(&tiles[..*n], upper));
+    let Some(tile_count) = tile_count else { return (0, area) };
+    metrics::tiles(cluster, frame, upper, &tiles[..tile_count]);
+    (tile_count, Rect { y: upper.bottom() + 1, height: area.height - upper.height - 1, ..area })
 }
 
 /// Draws a centered message that explains why the page is empty.
-fn nothing(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, why: String) {
-    let line = Line::styled(why, cluster.style(Slot::Warn)).centered();
-    let place = Rect { y: area.y + area.height / 2, height: area.height.min(1), ..area };
-    frame.render_widget(line, place);
+fn draw_empty(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, reason: String) {
+    let line = Line::styled(reason, cluster.style(Slot::Warn)).centered();
+    let rect = Rect { y: area.y + area.height / 2, height: area.height.min(1), ..area };
+    frame.render_widget(line, rect);
 }
 
 /// Draws the services page, worst first.
-pub(in crate::ui) fn services(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+pub(in crate::ui) fn draw_services(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let model = &cluster.model;
-    let unknown = unknown(cluster, Part::Services).filter(|_| model.store.services().len() == 0);
+    let unknown = unavailable_message(cluster, StatePart::Services)
+        .filter(|_| model.store.services().len() == 0);
     if let Some(unknown) = unknown {
-        return nothing(cluster, frame, area, unknown);
+        return draw_empty(cluster, frame, area, unknown);
     }
-    let mut all: Vec<(services::Health, &Service)> =
+    let mut sorted: Vec<(services::Health, &Service)> =
         model.store.services().map(|s| (services::health(s, model), s)).collect();
-    all.sort_by(|a, b| {
-        a.0.cmp(&b.0).then_with(|| crate::ui::table::order::natural(&a.1.name, &b.1.name))
+    sorted.sort_by(|a, b| {
+        a.0.cmp(&b.0).then_with(|| crate::ui::table::order::natural_cmp(&a.1.name, &b.1.name))
     });
     let counts = |service: &Service| {
-        let missing = model.store.missing(service);
-        let (part, whole) = services::well(&missing);
-        (part, whole, services::meaning(&missing, model.now))
+        let missing = model.store.service_progress(service);
+        let (current, total) = services::healthy_counts(&missing);
+        (current, total, services::meaning(&missing, model.now))
     };
     // Shorten long names by removing the parts that they have in common.
-    let named = |room: usize| -> HashMap<ServiceId, String> {
-        let ids = all.iter().map(|(_, service)| service.id.clone());
-        let clean: Vec<_> = all.iter().map(|(_, service)| text::clean(&service.name)).collect();
+    let shortened_names = |name_width: usize| -> HashMap<ServiceId, String> {
+        let ids = sorted.iter().map(|(_, service)| service.id.clone());
+        let clean: Vec<_> = sorted.iter().map(|(_, service)| text::clean(&service.name)).collect();
         let clean: Vec<&str> = clean.iter().map(|name| &**name).collect();
-        ids.zip(text::names(&clean, room)).collect()
+        ids.zip(text::shorten_names(&clean, name_width)).collect()
     };
-    let names = named(TILE - 2);
+    let names = shortened_names(MAX_TILE_NAME_WIDTH - 2);
     let tile = |(health, service): &(services::Health, &Service)| {
-        let (part, whole, meaning) = counts(service);
-        let (glyph, slot) = health.look();
+        let (current, total, idle_label) = counts(service);
+        let (glyph, slot) = health.glyph_and_color();
         let name = &names[&service.id];
         let mut lines = vec![Line::styled(format!("{glyph} {name}"), cluster.style(health.slot()))];
-        if *health != services::Health::Well {
+        if *health != services::Health::Healthy {
             let update = services::update(service);
             lines.push(Line::styled(update.text.into_owned(), cluster.style(update.slot)));
-        } else if let Some(meaning) = meaning {
-            lines.push(Line::styled(meaning, cluster.style(Slot::Dim)));
+        } else if let Some(idle_label) = idle_label {
+            lines.push(Line::styled(idle_label, cluster.style(Slot::Dim)));
         }
-        Tile { figure: format!("{part}/{whole}"), slot, lines }
+        Tile { value: format!("{current}/{total}"), slot, lines }
     };
-    let sick = all.iter().filter(|(health, _)| *health != services::Health::Well).count();
-    let tiles: Vec<Tile> = all.iter().take(MOST).map(tile).collect();
-    let (large, area) = large(cluster, frame, area, &tiles, (sick, all.len()));
-    let most = large + (area.width / 40).max(1) as usize * area.height as usize + 1;
-    let well = all.iter().skip(most).all(|(health, _)| *health == services::Health::Well);
-    let rest = if all.len() > most && well { ", all healthy" } else { "" };
-    let room = name_room(area, all.len() - large);
-    let names = named(room);
-    let cells = all.into_iter().skip(large).map(|(health, service)| {
-        let (part, whole, meaning) = counts(service);
-        let (glyph, slot) = health.look();
+    let unhealthy =
+        sorted.iter().filter(|(health, _)| *health != services::Health::Healthy).count();
+    let tiles: Vec<Tile> = sorted.iter().take(MAX_TILES).map(tile).collect();
+    let (tile_count, area) =
+        draw_large_tiles(cluster, frame, area, &tiles, (unhealthy, sorted.len()));
+    let max_visible = tile_count + (area.width / 40).max(1) as usize * area.height as usize + 1;
+    let rest_are_healthy =
+        sorted.iter().skip(max_visible).all(|(health, _)| *health == services::Health::Healthy);
+    let overflow_suffix =
+        if sorted.len() > max_visible && rest_are_healthy { ", all healthy" } else { "" };
+    let name_width = available_name_width(area, sorted.len() - tile_count);
+    let names = shortened_names(name_width);
+    let cells = sorted.into_iter().skip(tile_count).map(|(health, service)| {
+        let (current, total, idle_label) = counts(service);
+        let (glyph, slot) = health.glyph_and_color();
         let mut spans = vec![
             Span::styled(format!("{glyph} "), cluster.style(slot)),
-            Span::styled(pad(&names[&service.id], room), cluster.style(health.slot())),
+            Span::styled(pad(&names[&service.id], name_width), cluster.style(health.slot())),
         ];
-        match meaning.filter(|_| health == services::Health::Well) {
-            Some(meaning) => {
-                spans.push(Span::styled(format!("     {meaning}"), cluster.style(slot)))
+        match idle_label.filter(|_| health == services::Health::Healthy) {
+            Some(idle_label) => {
+                spans.push(Span::styled(format!("     {idle_label}"), cluster.style(slot)))
             }
             None => spans.extend([
-                Span::styled(format!(" {part:>3}/{whole:<3} "), cluster.style(slot)),
-                Span::styled(bar(part, whole, 4), cluster.style(slot)),
+                Span::styled(format!(" {current:>3}/{total:<3} "), cluster.style(slot)),
+                Span::styled(bar(current, total, 4), cluster.style(slot)),
             ]),
         }
         Line::from(spans)
     });
-    grid(cluster, frame, area, room as u16 + 16, cells.collect(), rest);
+    draw_grid(cluster, frame, area, name_width as u16 + 16, cells.collect(), overflow_suffix);
 }
 
 /// Returns the width available for each name when `count` services are drawn as lines.
-fn name_room(area: Rect, count: usize) -> usize {
+fn available_name_width(area: Rect, count: usize) -> usize {
     let columns = count.div_ceil(area.height.max(1).into()).max(1);
-    let each = area.width as usize / columns.min((area.width / 40).max(1).into());
-    each.saturating_sub(16).clamp(24, 64)
+    let column_width = area.width as usize / columns.min((area.width / 40).max(1).into());
+    column_width.saturating_sub(16).clamp(24, 64)
 }
 
 /// Draws the nodes page, unhealthy nodes first.
-pub(in crate::ui) fn nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+pub(in crate::ui) fn draw_nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let store = &cluster.model.store;
-    if let Some(unknown) = unknown(cluster, Part::Nodes) {
-        return nothing(cluster, frame, area, unknown);
+    if let Some(unknown) = unavailable_message(cluster, StatePart::Nodes) {
+        return draw_empty(cluster, frame, area, unknown);
     }
-    let is_well = |n: &Node| nodes::state(n) == Slot::Text;
-    let mut all: Vec<_> = store.nodes().collect();
-    all.sort_by(|a, b| {
-        let by_name = || crate::ui::table::order::natural(&a.hostname, &b.hostname);
-        is_well(a).cmp(&is_well(b)).then_with(by_name)
+    let is_healthy = |n: &Node| nodes::state_color(n) == Slot::Text;
+    let mut sorted: Vec<_> = store.nodes().collect();
+    sorted.sort_by(|a, b| {
+        let by_name = || crate::ui::table::order::natural_cmp(&a.hostname, &b.hostname);
+        is_healthy(a).cmp(&is_healthy(b)).then_with(by_name)
     });
     let state = |node: &Node| {
         let is_ready = node.state == crate::cluster::NodeState::Ready;
-        if is_ready { node.availability.word().to_owned() } else { node.state.word().to_owned() }
+        if is_ready {
+            node.availability.as_str().to_owned()
+        } else {
+            node.state.as_str().to_owned()
+        }
     };
     let gauges = |node: &Node| {
         let tally = store.node_tally(&node.id);
-        let gauge = |part, whole| {
-            Span::styled(bar(part, whole, 4), cluster.style(nodes::load(part, whole)))
+        let gauge = |current, total| {
+            Span::styled(bar(current, total, 4), cluster.style(nodes::usage_color(current, total)))
         };
         [gauge(tally.nano_cpus, node.nano_cpus), gauge(tally.memory, node.memory)]
     };
-    let running = |node: &Node| match store.tasks_refused() || !store.tasks_known() {
+    let running = |node: &Node| match store.tasks_unavailable() || !store.tasks_known() {
         true => "?".to_owned(),
         false => store.node_tally(&node.id).running.to_string(),
     };
     let tile = |node: &&Node| {
-        let slot = nodes::state(node);
+        let slot = nodes::state_color(node);
         let glyph = nodes::glyph(node);
         let name = text::clean(&node.hostname).into_owned();
         let [cpu, memory] = gauges(node);
@@ -203,63 +217,72 @@ pub(in crate::ui) fn nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect)
         let lines = vec![
             Line::from(vec![
                 Span::styled(format!("{} ", glyph.text), cluster.style(glyph.slot)),
-                Span::styled(text::cut(&name, TILE).into_owned(), cluster.style(slot)),
+                Span::styled(
+                    text::truncate(&name, MAX_TILE_NAME_WIDTH).into_owned(),
+                    cluster.style(slot),
+                ),
                 Span::styled(format!(" {}", state(node)), cluster.style(slot)),
             ]),
             Line::from(vec![Span::styled("cpu ", dim), cpu, Span::styled(" memory ", dim), memory]),
         ];
         let slot = if slot == Slot::Text { Slot::Dim } else { slot };
-        Tile { figure: running(node), slot, lines }
+        Tile { value: running(node), slot, lines }
     };
-    let sick = all.iter().filter(|n| !is_well(n)).count();
-    let tiles: Vec<Tile> = all.iter().take(MOST).map(tile).collect();
-    let (large, area) = large(cluster, frame, area, &tiles, (sick, all.len()));
-    let cells = all.into_iter().skip(large).map(|node| {
+    let unhealthy = sorted.iter().filter(|n| !is_healthy(n)).count();
+    let tiles: Vec<Tile> = sorted.iter().take(MAX_TILES).map(tile).collect();
+    let (tile_count, area) =
+        draw_large_tiles(cluster, frame, area, &tiles, (unhealthy, sorted.len()));
+    let cells = sorted.into_iter().skip(tile_count).map(|node| {
         let glyph = nodes::glyph(node);
         let name = text::clean(&node.hostname).into_owned();
         let [cpu, memory] = gauges(node);
         let running = running(node);
         Line::from(vec![
             Span::styled(format!("{} ", glyph.text), cluster.style(glyph.slot)),
-            Span::styled(pad(&name, 18), cluster.style(nodes::state(node))),
-            Span::styled(format!(" {}", pad(&state(node), 8)), cluster.style(nodes::state(node))),
+            Span::styled(pad(&name, 18), cluster.style(nodes::state_color(node))),
+            Span::styled(
+                format!(" {}", pad(&state(node), 8)),
+                cluster.style(nodes::state_color(node)),
+            ),
             Span::styled(format!(" {running:>4} tasks "), cluster.style(Slot::Dim)),
             cpu,
             Span::raw(" "),
             memory,
         ])
     });
-    grid(cluster, frame, area, 54, cells.collect(), "");
+    draw_grid(cluster, frame, area, 54, cells.collect(), "");
 }
 
 /// Draws one block per cluster, worst first.
-pub(in crate::ui) fn clusters(mut open: Vec<&Cluster>, frame: &mut Frame<'_>, area: Rect) {
+pub(in crate::ui) fn draw_clusters(mut open: Vec<&Cluster>, frame: &mut Frame<'_>, area: Rect) {
     open.sort_by_cached_key(|cluster| cluster.health());
     let height = (area.height / open.len().max(1) as u16).clamp(1, 9);
-    for (at, cluster) in open.iter().enumerate() {
-        let y = area.y + at as u16 * height;
-        let place = Rect { y, height, ..area }.intersection(area);
-        if y + 1 >= area.bottom() && at + 1 < open.len() {
-            let more = format!("and {} more", open.len() - at);
-            return frame.render_widget(Line::styled(more, cluster.style(Slot::Dim)), place);
+    for (index, cluster) in open.iter().enumerate() {
+        let y = area.y + index as u16 * height;
+        let rect = Rect { y, height, ..area }.intersection(area);
+        if y + 1 >= area.bottom() && index + 1 < open.len() {
+            let overflow = format!("and {} more", open.len() - index);
+            return frame.render_widget(Line::styled(overflow, cluster.style(Slot::Dim)), rect);
         }
-        block(cluster, frame, place);
+        draw_cluster(cluster, frame, rect);
     }
 }
 
-fn block(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+fn draw_cluster(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let store = &cluster.model.store;
-    let worst = cluster.loud().next();
-    let (glyph, slot, said) = match (&cluster.link.state, worst) {
-        (LinkState::Lost { .. }, _) => {
-            ("✗", Slot::Banner, format!("lost: {}", cluster.why_lost().unwrap_or_default()))
-        }
-        (LinkState::Connecting { .. }, _) => ("◌", Slot::Busy, "connecting".to_owned()),
+    let worst = cluster.active_problems().next();
+    let (glyph, slot, status) = match (&cluster.connection.state, worst) {
+        (ConnectionState::Lost { .. }, _) => (
+            "✗",
+            Slot::Banner,
+            format!("lost: {}", cluster.disconnect_reason().unwrap_or_default()),
+        ),
+        (ConnectionState::Connecting { .. }, _) => ("◌", Slot::Busy, "connecting".to_owned()),
         _ if !cluster.is_live() => {
-            ("◍", Slot::Warn, format!("silent for {}", text::age(cluster.data_age())))
+            ("◍", Slot::Warn, format!("silent for {}", text::format_age(cluster.data_age())))
         }
-        (_, Some(p)) => (words::glyph(p.severity), words::slot(p.severity), p.message.clone()),
-        _ => match store.unread().missing() {
+        (_, Some(p)) => (format::glyph(p.severity), format::slot(p.severity), p.message.clone()),
+        _ => match store.unavailable().essential_summary() {
             Some(unknown) => ("?", Slot::Warn, unknown),
             None => ("●", Slot::Ok, "healthy".to_owned()),
         },
@@ -272,19 +295,26 @@ fn block(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         tasks_running(store),
     );
     let bold = cluster.style(slot).add_modifier(Modifier::BOLD);
-    let said = text::clean(&said).into_owned();
+    let status = text::clean(&status).into_owned();
     let ascii = cluster.settings.appearance.ascii;
-    let below = if area.height > big::NAME + 2 && !ascii && big::is_name(&name) {
-        let wide = big::is_wide(&name, area.width);
-        big::name(&name, wide, Rect { height: big::NAME, ..area }, frame.buffer_mut(), bold);
-        big::NAME
-    } else {
-        0
-    };
-    let named = if below > 0 { String::new() } else { pad(&name, 26) };
-    let beside = if area.height == 1 && slot != Slot::Ok {
-        let room = (area.width as usize).saturating_sub(text::width(&named) + 2);
-        Span::styled(text::cut(&said, room).into_owned(), cluster.style(slot))
+    let banner_height =
+        if area.height > big_text::NAME_HEIGHT + 2 && !ascii && big_text::can_render_name(&name) {
+            let wide = big_text::fits_at_full_width(&name, area.width);
+            big_text::name(
+                &name,
+                wide,
+                Rect { height: big_text::NAME_HEIGHT, ..area },
+                frame.buffer_mut(),
+                bold,
+            );
+            big_text::NAME_HEIGHT
+        } else {
+            0
+        };
+    let padded_name = if banner_height > 0 { String::new() } else { pad(&name, 26) };
+    let summary = if area.height == 1 && slot != Slot::Ok {
+        let name_width = (area.width as usize).saturating_sub(text::width(&padded_name) + 2);
+        Span::styled(text::truncate(&status, name_width).into_owned(), cluster.style(slot))
     } else if cluster.is_live() {
         Span::styled(counts, cluster.style(Slot::Text))
     } else {
@@ -293,14 +323,14 @@ fn block(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let lines = vec![
         Line::from(vec![
             Span::styled(format!("{glyph} "), cluster.style(slot)),
-            Span::styled(named, bold),
-            beside,
+            Span::styled(padded_name, bold),
+            summary,
         ]),
         Line::styled(
-            format!("  {}", text::cut(&said, (area.width as usize).saturating_sub(2))),
+            format!("  {}", text::truncate(&status, (area.width as usize).saturating_sub(2))),
             cluster.style(slot),
         ),
     ];
-    let area = Rect { y: area.y + below, height: area.height - below, ..area };
-    rows(frame, area, lines);
+    let area = Rect { y: area.y + banner_height, height: area.height - banner_height, ..area };
+    draw_lines(frame, area, lines);
 }

@@ -3,9 +3,9 @@
 mod alarm;
 pub(in crate::ui) mod draw;
 pub(in crate::ui) mod failures;
-pub(in crate::ui) mod figures;
 pub(in crate::ui) mod findings;
 pub(in crate::ui) mod lists;
+pub(in crate::ui) mod metrics;
 pub(in crate::ui) mod settings;
 
 pub use settings::WallSettings;
@@ -16,17 +16,17 @@ use crate::{
     cluster::{Subject, Timestamp},
     grant::ClusterNo,
     ui::{
-        app::{Effect, cluster::Cluster, link::LinkState},
-        input::actions::{Act, KeyContext},
+        app::{Effect, cluster::Cluster, connection::ConnectionState},
+        input::actions::{ActionKind, KeyContext},
         screen::{Cx, Handled, Screen, wall::alarm::Alarms},
         table::rows::Rows,
     },
 };
 
 /// The number of page intervals for which a new critical finding stays on screen.
-const STAYS: i32 = 3;
+const CRITICAL_PAGE_INTERVALS: i32 = 3;
 /// The number of seconds between the small position shifts that prevent screen burn-in.
-const SHIFT: u64 = 120;
+const SHIFT_INTERVAL_SECS: u64 = 120;
 
 /// A page of the wall.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,9 +34,9 @@ pub(in crate::ui) enum WallPage {
     /// A summary of every cluster.
     Clusters,
     /// The connection error of a disconnected cluster.
-    Lost(ClusterNo),
+    Disconnected(ClusterNo),
     /// Node, service, task, and problem counts.
-    Figures(ClusterNo),
+    Metrics(ClusterNo),
     Problems(ClusterNo),
     Services(ClusterNo),
     Nodes(ClusterNo),
@@ -52,13 +52,13 @@ pub(in crate::ui) struct Wall {
     /// The available pages as of the last refresh.
     pages: Vec<WallPage>,
     /// Whether the user has paused the page rotation.
-    pub held: bool,
+    pub is_paused: bool,
     /// Whether the wall has just been opened, in which case existing findings don't trigger alerts.
     is_opening: bool,
-    turned: Option<Timestamp>,
+    page_shown_at: Option<Timestamp>,
     /// The heartbeat indicator. It toggles when data arrives, so it stops when the data does.
-    pub beat: bool,
-    heard: Option<Timestamp>,
+    pub heartbeat: bool,
+    last_seen: Option<Timestamp>,
     alarms: Alarms,
 }
 
@@ -68,11 +68,11 @@ impl Default for Wall {
             settings: WallSettings::default(),
             page: WallPage::Clusters,
             pages: Vec::new(),
-            held: false,
+            is_paused: false,
             is_opening: false,
-            turned: None,
-            beat: false,
-            heard: None,
+            page_shown_at: None,
+            heartbeat: false,
+            last_seen: None,
             alarms: Alarms::default(),
         }
     }
@@ -80,8 +80,8 @@ impl Default for Wall {
 
 impl Wall {
     /// Returns the current burn-in offset as columns and rows from the top left corner.
-    pub fn shift(&self, now: Timestamp) -> (u16, u16) {
-        let step = (now.nanos().max(0) as u64 / 1_000_000_000 / SHIFT) % 6;
+    pub fn burn_in_offset(&self, now: Timestamp) -> (u16, u16) {
+        let step = (now.nanos().max(0) as u64 / 1_000_000_000 / SHIFT_INTERVAL_SECS) % 6;
         [(0, 0), (1, 0), (2, 0), (2, 1), (1, 1), (0, 1)][step as usize]
     }
 
@@ -93,38 +93,40 @@ impl Wall {
         }
         for cluster in clusters {
             let no = cluster.no;
-            if matches!(cluster.link.state, LinkState::Lost { .. })
-                || cluster.link.last_heard.is_none()
+            if matches!(cluster.connection.state, ConnectionState::Lost { .. })
+                || cluster.connection.last_update.is_none()
             {
-                pages.push(WallPage::Lost(no));
+                pages.push(WallPage::Disconnected(no));
                 continue;
             }
-            pages.extend([WallPage::Figures(no), WallPage::Problems(no), WallPage::Services(no)]);
+            pages.extend([WallPage::Metrics(no), WallPage::Problems(no), WallPage::Services(no)]);
             pages.extend([WallPage::Nodes(no), WallPage::Failures(no)]);
         }
         pages
     }
 
-    fn to(&mut self, page: Option<WallPage>, now: Timestamp) {
+    fn show_page(&mut self, page: Option<WallPage>, now: Timestamp) {
         if let Some(page) = page {
             self.page = page;
-            self.turned = Some(now);
+            self.page_shown_at = Some(now);
         }
     }
 
-    /// Moves forward or backward by `by` pages, wrapping around.
-    fn step(&mut self, by: isize, now: Timestamp) {
-        let at = self.pages.iter().position(|page| *page == self.page).unwrap_or(0);
-        let next = (at as isize + by).rem_euclid(self.pages.len().max(1) as isize) as usize;
-        self.to(self.pages.get(next).copied(), now);
+    /// Moves forward or backward by `delta` pages, wrapping around.
+    fn step(&mut self, delta: isize, now: Timestamp) {
+        let index = self.pages.iter().position(|page| *page == self.page).unwrap_or(0);
+        let next = (index as isize + delta).rem_euclid(self.pages.len().max(1) as isize) as usize;
+        self.show_page(self.pages.get(next).copied(), now);
     }
 
     /// Switches to the page of a new critical finding, unless the rotation is paused.
-    fn look<'b>(&mut self, clusters: impl Iterator<Item = &'b Cluster>, now: Timestamp) {
-        let fresh = self.alarms.look(clusters, now);
-        if let Some(page) = fresh.filter(|_| !self.held) {
-            let stays = i64::try_from((self.settings.turn * (STAYS as u32 - 1)).as_nanos());
-            self.to(Some(page), now.shifted(stays.unwrap_or(0)));
+    fn check_alarms<'b>(&mut self, clusters: impl Iterator<Item = &'b Cluster>, now: Timestamp) {
+        let alert_page = self.alarms.update(clusters, now);
+        if let Some(page) = alert_page.filter(|_| !self.is_paused) {
+            let extra_nanos = i64::try_from(
+                (self.settings.page_interval * (CRITICAL_PAGE_INTERVALS as u32 - 1)).as_nanos(),
+            );
+            self.show_page(Some(page), now.add_nanos(extra_nanos.unwrap_or(0)));
         }
     }
 }
@@ -135,39 +137,39 @@ impl Screen for Wall {
     }
 
     fn refresh(&mut self, cx: Cx<'_>) {
-        self.pages = Self::pages(cx.open());
+        self.pages = Self::pages(cx.open_clusters());
         if std::mem::take(&mut self.is_opening) {
             // Findings that already exist must not ring the bell or run the hook.
-            self.look(cx.open(), cx.cluster.now);
+            self.check_alarms(cx.open_clusters(), cx.cluster.now);
             self.alarms.dismiss();
         }
     }
 
     fn tick(&mut self, cx: Cx<'_>) -> Vec<Effect> {
         let now = cx.cluster.now;
-        let heard = cx.open().filter_map(|b| b.link.last_heard).max();
-        if heard != self.heard {
-            self.heard = heard;
-            self.beat = !self.beat;
+        let last_seen = cx.open_clusters().filter_map(|b| b.connection.last_update).max();
+        if last_seen != self.last_seen {
+            self.last_seen = last_seen;
+            self.heartbeat = !self.heartbeat;
         }
-        self.look(cx.open(), now);
-        let at = self.pages.iter().position(|page| *page == self.page);
-        let turn = i64::try_from(self.settings.turn.as_nanos()).unwrap_or(i64::MAX);
-        let shown = self.turned.get_or_insert(now).until(now);
-        match at {
+        self.check_alarms(cx.open_clusters(), now);
+        let index = self.pages.iter().position(|page| *page == self.page);
+        let interval = i64::try_from(self.settings.page_interval.as_nanos()).unwrap_or(i64::MAX);
+        let elapsed = self.page_shown_at.get_or_insert(now).nanos_until(now);
+        match index {
             // The current page no longer exists, for example because its cluster disconnected.
-            None => self.to(self.pages.first().copied(), now),
-            Some(_) if !self.held && shown >= turn => self.step(1, now),
+            None => self.show_page(self.pages.first().copied(), now),
+            Some(_) if !self.is_paused && elapsed >= interval => self.step(1, now),
             Some(_) => {}
         }
-        self.alarms.tell(&self.settings, now)
+        self.alarms.fire_alerts(&self.settings, now)
     }
 
-    fn is_whole(&self) -> bool {
+    fn is_fullscreen(&self) -> bool {
         true
     }
 
-    fn draws_news(&self) -> bool {
+    fn redraws_on_update(&self) -> bool {
         false
     }
 
@@ -188,13 +190,17 @@ impl Screen for Wall {
     }
 
     /// Handles paging and pausing. No key on the wall modifies the cluster.
-    fn act(&mut self, act: Act, cluster: &mut Cluster) -> Handled {
+    fn handle_action(&mut self, act: ActionKind, cluster: &mut Cluster) -> Handled {
         match act {
-            Act::Pause | Act::Mark => self.held = !self.held,
-            Act::NextPane | Act::Down | Act::PageDown | Act::NextCluster => {
-                self.step(1, cluster.now)
-            }
-            Act::PreviousPane | Act::Up | Act::PageUp | Act::PreviousCluster => {
+            ActionKind::Pause | ActionKind::Mark => self.is_paused = !self.is_paused,
+            ActionKind::NextPane
+            | ActionKind::Down
+            | ActionKind::PageDown
+            | ActionKind::NextCluster => self.step(1, cluster.now),
+            ActionKind::PreviousPane
+            | ActionKind::Up
+            | ActionKind::PageUp
+            | ActionKind::PreviousCluster => {
                 self.step(-1, cluster.now);
             }
             _ => return Handled::No,
@@ -202,7 +208,7 @@ impl Screen for Wall {
         Handled::Yes
     }
 
-    fn opened(&mut self, _: bool, _: &Cluster) {
+    fn on_open(&mut self, _: bool, _: &Cluster) {
         self.is_opening = true;
     }
 }

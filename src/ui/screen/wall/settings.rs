@@ -5,9 +5,9 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WallSettings {
     /// Whether to show the wall at startup.
-    pub open: bool,
+    pub open_at_startup: bool,
     /// How long each page is shown.
-    pub turn: Duration,
+    pub page_interval: Duration,
     /// Whether to ring the terminal bell for a new critical finding.
     pub bell: bool,
     /// The command and arguments to run for a new critical finding.
@@ -16,6 +16,11 @@ pub struct WallSettings {
 
 impl Default for WallSettings {
     fn default() -> Self {
-        Self { open: false, turn: Duration::from_secs(10), bell: false, on_critical: Vec::new() }
+        Self {
+            open_at_startup: false,
+            page_interval: Duration::from_secs(10),
+            bell: false,
+            on_critical: Vec::new(),
+        }
     }
 }

@@ -1,26 +1,26 @@
 //! Detects the ssh-style escape sequence that disconnects from a shell: Enter, then `~.`.
 
 /// A chunk of more than this many bytes is treated as a paste and never triggers the escape.
-const TYPED: usize = 32;
+const MAX_TYPED_BYTES: usize = 32;
 
 /// The final bytes of terminal responses to queries. Some shells query the cursor position before
 /// each prompt, and the response must not count as typed input.
-const ANSWERS: &[u8] = b"Rcnty";
+const RESPONSE_FINAL_BYTES: &[u8] = b"Rcnty";
 
 /// A scanner that detects `~.` at the start of a line. Typing `~~` there sends a single `~`.
 #[derive(Debug, Default)]
 pub(super) struct Escape {
-    at: TypedAt,
+    position: LinePosition,
     sequence: Sequence,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum TypedAt {
+enum LinePosition {
     #[default]
     LineStart,
     /// After a `~` at the start of a line. The `~` has not been forwarded yet.
     Tilde,
-    Inside,
+    MidLine,
 }
 
 /// The parser state within a multi-byte key or terminal response.
@@ -29,42 +29,44 @@ enum Sequence {
     #[default]
     None,
     /// After `ESC`. Holds the line position from before the sequence.
-    Escape(TypedAt),
+    Escape(LinePosition),
     /// After `ESC [`, reading parameters.
-    Numbers(TypedAt),
+    Parameters(LinePosition),
 }
 
 impl Escape {
     /// Returns the bytes to forward to the shell, or `None` if the user typed the escape sequence.
-    pub fn take(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let is_typed = bytes.len() <= TYPED;
+    pub fn filter_input(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let is_typed = bytes.len() <= MAX_TYPED_BYTES;
         let mut out = Vec::with_capacity(bytes.len() + 1);
         for &byte in bytes {
-            match (self.at, byte) {
-                (TypedAt::LineStart, b'~') if is_typed && self.sequence == Sequence::None => {
-                    self.at = TypedAt::Tilde;
+            match (self.position, byte) {
+                (LinePosition::LineStart, b'~') if is_typed && self.sequence == Sequence::None => {
+                    self.position = LinePosition::Tilde;
                     continue;
                 }
-                (TypedAt::Tilde, b'.') if is_typed => return None,
-                (TypedAt::Tilde, b'~') => self.at = TypedAt::Inside,
-                (TypedAt::Tilde, _) => {
+                (LinePosition::Tilde, b'.') if is_typed => return None,
+                (LinePosition::Tilde, b'~') => self.position = LinePosition::MidLine,
+                (LinePosition::Tilde, _) => {
                     out.push(b'~');
-                    self.at = TypedAt::Inside;
+                    self.position = LinePosition::MidLine;
                 }
                 _ => {}
             }
             out.push(byte);
-            (self.sequence, self.at) = match (self.sequence, byte) {
-                (Sequence::None, 0x1b) => (Sequence::Escape(self.at), TypedAt::Inside),
-                (Sequence::Escape(before), b'[') => (Sequence::Numbers(before), TypedAt::Inside),
-                (Sequence::Numbers(before), b'0'..=b'?' | b'$') => {
-                    (Sequence::Numbers(before), TypedAt::Inside)
+            (self.sequence, self.position) = match (self.sequence, byte) {
+                (Sequence::None, 0x1b) => (Sequence::Escape(self.position), LinePosition::MidLine),
+                (Sequence::Escape(before), b'[') => {
+                    (Sequence::Parameters(before), LinePosition::MidLine)
                 }
-                (Sequence::Numbers(before), end) if ANSWERS.contains(&end) => {
+                (Sequence::Parameters(before), b'0'..=b'?' | b'$') => {
+                    (Sequence::Parameters(before), LinePosition::MidLine)
+                }
+                (Sequence::Parameters(before), end) if RESPONSE_FINAL_BYTES.contains(&end) => {
                     (Sequence::None, before)
                 }
-                (_, b'\r' | b'\n') => (Sequence::None, TypedAt::LineStart),
-                _ => (Sequence::None, TypedAt::Inside),
+                (_, b'\r' | b'\n') => (Sequence::None, LinePosition::LineStart),
+                _ => (Sequence::None, LinePosition::MidLine),
             };
         }
         Some(out)
@@ -76,11 +78,11 @@ mod tests {
     use super::*;
 
     /// Feeds in the chunks in order and returns the forwarded text, or `None` on a disconnect.
-    fn goes_out(pieces: &[&str]) -> Option<String> {
+    fn forwarded(chunks: &[&str]) -> Option<String> {
         let mut escape = Escape::default();
         let mut out = String::new();
-        for piece in pieces {
-            out += &String::from_utf8(escape.take(piece.as_bytes())?).unwrap();
+        for chunk in chunks {
+            out += &String::from_utf8(escape.filter_input(chunk.as_bytes())?).unwrap();
         }
         Some(out)
     }
@@ -88,7 +90,7 @@ mod tests {
     #[test]
     fn only_tilde_dot_at_line_start_disconnects() {
         for out in [&["~."][..], &["~", "."], &["ls\r", "~", "."], &["ls\r~."], &["~x\r", "~."]] {
-            assert_eq!(goes_out(out), None, "{out:?}");
+            assert_eq!(forwarded(out), None, "{out:?}");
         }
         for (typed, sent) in [
             (&["ls ~."][..], "ls ~."),
@@ -97,17 +99,21 @@ mod tests {
             (&["~~", "."], "~."),
             (&["x", "~", "."], "x~."),
         ] {
-            assert_eq!(goes_out(typed).as_deref(), Some(sent), "{typed:?}");
+            assert_eq!(forwarded(typed).as_deref(), Some(sent), "{typed:?}");
         }
         let pasted = format!("{}\n~.\n", "x".repeat(40));
-        let answered = ["ls\r", "\x1b[24;5R", "~", "."];
-        assert_eq!(goes_out(&answered), None, "a terminal response should not count as input");
+        let with_response = ["ls\r", "\x1b[24;5R", "~", "."];
+        assert_eq!(
+            forwarded(&with_response),
+            None,
+            "a terminal response should not count as input"
+        );
         let history = ["\x1b[A", "~", "."];
         assert_eq!(
-            goes_out(&history).as_deref(),
+            forwarded(&history).as_deref(),
             Some("\x1b[A~."),
             "an arrow key should count as input"
         );
-        assert_eq!(goes_out(&[&pasted]), Some(pasted.clone()), "a paste should not disconnect");
+        assert_eq!(forwarded(&[&pasted]), Some(pasted.clone()), "a paste should not disconnect");
     }
 }

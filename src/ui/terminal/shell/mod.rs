@@ -1,31 +1,31 @@
 //! Connects the terminal, or piped stdin and stdout, to a command running in a container.
 
 mod escape;
-pub(in crate::ui) mod hand_over;
-mod raw_keys;
-mod unsent;
-mod writing;
+pub(in crate::ui) mod handover;
+mod input_buffer;
+mod output_writer;
+mod raw_mode;
 
 use std::io::{self, IsTerminal};
 
 use tokio::signal::unix::{SignalKind, signal};
 
-pub use self::raw_keys::RawKeys;
-use self::{escape::Escape, unsent::Unsent, writing::Writing};
-use super::typing::Typing;
+pub use self::raw_mode::RawModeGuard;
+use self::{escape::Escape, input_buffer::InputBuffer, output_writer::OutputWriter};
+use super::stdin_reader::StdinReader;
 use crate::{
-    session::{ShellEnd, ShellInput, ShellLink, ShellMeans, ShellOutput, TerminalSize},
+    session::{ShellHandle, ShellInput, ShellIo, ShellOutcome, ShellOutput, TerminalSize},
     ui::terminal::signals::JobSignal,
 };
 
 /// The warning inserted into the command's output when the input buffer overflows.
-const FULL: &str = "\r\nskep: the program is not reading its input, so input beyond 8 MiB is discarded. To disconnect, press Enter and type ~.\r\n";
+const INPUT_FULL_WARNING: &str = "\r\nskep: the program is not reading its input, so input beyond 8 MiB is discarded. To disconnect, press Enter and type ~.\r\n";
 
 /// Returns the I/O options for a command. A TTY is requested if stdin and stdout are both
 /// terminals.
-pub fn shell_means() -> ShellMeans {
+pub fn shell_io_options() -> ShellIo {
     let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
-    ShellMeans { size: is_terminal.then(terminal_size), stdin: true }
+    ShellIo { size: is_terminal.then(terminal_size), stdin: true }
 }
 
 /// Returns the size of the terminal, or 80x24 if it is unknown.
@@ -42,79 +42,81 @@ pub(in crate::ui) fn terminal_size() -> TerminalSize {
 ///
 /// # Errors
 /// Fails if the terminal can't be read.
-pub async fn carry(
-    link: &mut ShellLink,
-    mut terminal: Option<&mut RawKeys>,
-) -> io::Result<(ShellEnd, Option<io::Error>)> {
-    let mut typing = Typing::new()?;
-    let writing = Writing::new()?;
+pub async fn relay_io(
+    connection: &mut ShellHandle,
+    mut terminal: Option<&mut RawModeGuard>,
+) -> io::Result<(ShellOutcome, Option<io::Error>)> {
+    let mut stdin = StdinReader::new()?;
+    let writer = OutputWriter::new()?;
     let mut resized = signal(SignalKind::window_change())?;
     // Always read from a terminal so that the escape sequence works. A pipe gets backpressure
     // instead.
     let mut escape = terminal.as_ref().map(|_| Escape::default());
-    let mut unsent = Unsent::default();
-    let mut unwritten = None;
-    let mut is_typing = true;
+    let mut pending_input = InputBuffer::default();
+    let mut pending_output = None;
+    let mut is_stdin_open = true;
     let end = loop {
         tokio::select! {
-            said = link.output.recv(), if unwritten.is_none() => match said {
-                Some(ShellOutput::Said(output, bytes)) => unwritten = Some((output, bytes)),
+            message = connection.output.recv(), if pending_output.is_none() => match message {
+                Some(ShellOutput::Data(output, bytes)) => pending_output = Some((output, bytes)),
                 Some(ShellOutput::Ended(end)) => break end,
-                None => break ShellEnd::Lost("the connection was closed".into()),
+                None => break ShellOutcome::Lost("the connection was closed".into()),
             },
-            room = writing.room(), if unwritten.is_some() => {
+            permit = writer.reserve(), if pending_output.is_some() => {
                 // The writer thread exits when the output is closed.
-                let (Some(room), Some(piece)) = (room, unwritten.take()) else {
-                    break ShellEnd::Left;
+                let (Some(permit), Some(chunk)) = (permit, pending_output.take()) else {
+                    break ShellOutcome::Terminated;
                 };
-                room.send(piece);
+                permit.send(chunk);
             }
             _ = resized.recv(), if terminal.is_some() => {
-                link.size.send_replace(Some(terminal_size()));
+                connection.size.send_replace(Some(terminal_size()));
             }
-            (job, raw) = job_of(&mut terminal) => {
-                raw.obey(job).await?;
+            (job, raw) = next_job_signal(&mut terminal) => {
+                raw.handle_job_signal(job).await?;
                 // Resize signals are not delivered while skep is suspended.
-                link.size.send_replace(Some(terminal_size()));
+                connection.size.send_replace(Some(terminal_size()));
             }
-            room = link.input.reserve(), if !unsent.is_empty() => {
-                let (Ok(room), Some(input)) = (room, unsent.pop()) else { continue };
-                room.send(input);
+            permit = connection.input.reserve(), if !pending_input.is_empty() => {
+                let (Ok(permit), Some(input)) = (permit, pending_input.pop()) else { continue };
+                permit.send(input);
             }
-            typed = typing.next(), if is_typing && (escape.is_some() || unsent.is_empty()) => {
+            typed = stdin.next(), if is_stdin_open && (escape.is_some() || pending_input.is_empty()) => {
                 let Some(typed) = typed else {
-                    is_typing = false;
-                    unsent.end();
+                    is_stdin_open = false;
+                    pending_input.push_eof();
                     // End of input on a terminal means that it was closed.
                     if escape.is_some() {
-                        break ShellEnd::Left;
+                        break ShellOutcome::Terminated;
                     }
                     continue;
                 };
                 let bytes = match &mut escape {
                     None => typed,
-                    Some(escape) => match escape.take(&typed) {
+                    Some(escape) => match escape.filter_input(&typed) {
                         Some(bytes) => bytes,
-                        None => break ShellEnd::Left,
+                        None => break ShellOutcome::Terminated,
                     },
                 };
-                if unsent.push(bytes) {
-                    writing.say(FULL);
+                if pending_input.push(bytes) {
+                    writer.print_notice(INPUT_FULL_WARNING);
                 }
             }
         }
     };
-    if end == ShellEnd::Left {
-        let _ = link.input.try_send(ShellInput::Leave);
+    if end == ShellOutcome::Terminated {
+        let _ = connection.input.try_send(ShellInput::Terminate);
     }
-    typing.stop();
-    Ok((end, writing.finish(unwritten).await))
+    stdin.stop();
+    Ok((end, writer.finish(pending_output).await))
 }
 
 /// Waits for the next job control signal. Never completes if there is no terminal.
-async fn job_of<'a>(terminal: &'a mut Option<&mut RawKeys>) -> (JobSignal, &'a mut RawKeys) {
+async fn next_job_signal<'a>(
+    terminal: &'a mut Option<&mut RawModeGuard>,
+) -> (JobSignal, &'a mut RawModeGuard) {
     match terminal {
-        Some(raw) => (raw.job().await, raw),
+        Some(raw) => (raw.next_job_signal().await, raw),
         None => std::future::pending().await,
     }
 }

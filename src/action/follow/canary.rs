@@ -1,0 +1,212 @@
+//! Tracks a canary rollout: how the new tasks compare with the old ones, and when the Swarm will
+//! replace the next task.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::ActionTracker;
+use crate::{
+    action::plan::{Change, Step, has_canary_policy, is_canary, overrides_original, update_policy},
+    cluster::{Service, Store, Task, TaskId, Timestamp, UpdateState},
+};
+
+/// A rollout step counts as due this long before its expected time.
+const DUE_MARGIN: Duration = Duration::from_secs(2);
+
+/// The state of a canary rollout in progress.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CanaryStatus {
+    /// The newest task of the new spec, if there is one.
+    pub newest: Option<TaskId>,
+    pub next: NextStep,
+    /// Number of tasks that failed since the rollout started, as `(new spec, old spec)`.
+    pub failed: (usize, usize),
+    /// Number of running tasks of the old spec.
+    pub old: usize,
+}
+
+/// The next step of a canary rollout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NextStep {
+    /// A task is being replaced.
+    Replacing,
+    /// The next task will be replaced at this time.
+    At(Timestamp),
+    /// The leader has changed or is missing. A new leader won't wait out the full delay.
+    Soon,
+    /// All tasks are updated, and the last one is monitored until this time.
+    MonitoringUntil(Timestamp),
+}
+
+/// The data needed to undo or promote a canary rollout. It is retained while the rollout is shown.
+#[derive(Clone, Debug)]
+pub(super) struct CanaryUndo {
+    /// The spec that the rollout wrote.
+    written: Value,
+    /// The spec before the rollout.
+    before: Value,
+    /// The service's original update policy, or null if it had none.
+    policy: Value,
+}
+
+impl CanaryUndo {
+    /// Returns the undo data for `step`, if it starts a canary rollout of a single service.
+    pub fn from_step(step: &Step) -> Option<Self> {
+        let Change::Canary(change, _) = &step.change else { return None };
+        // If the change also edits the update policy, the edited policy is the one to restore.
+        let policy_source = match &**change {
+            Change::Spec(spec) | Change::Restore(spec) => spec,
+            // A deploy is undone as a whole, not service by service.
+            Change::Deploy(_) => return None,
+            _ => &step.before,
+        };
+        let (written, before) = (step.after.clone(), step.before.clone());
+        Some(Self { written, before, policy: update_policy(policy_source).clone() })
+    }
+}
+
+impl CanaryStatus {
+    /// Returns true if the next step is imminent or overdue.
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        match self.next {
+            NextStep::At(at) | NextStep::MonitoringUntil(at) => {
+                at <= now.saturating_add(DUE_MARGIN)
+            }
+            NextStep::Replacing | NextStep::Soon => false,
+        }
+    }
+
+    /// Returns the state of the service's canary rollout, if one is in progress.
+    pub fn from_service(service: &Service, store: &Store) -> Option<Self> {
+        let update = service.update.as_ref()?;
+        if update.state != UpdateState::Updating || !is_canary(&service.update_config) {
+            return None;
+        }
+        let is_new = |task: &&Task| store.is_up_to_date(task, service);
+        let is_running = |task: &&Task| task.is_wanted() && store.is_running(task);
+        let tasks = || store.tasks_of(&service.id);
+        let failed = |task: &&Task| task.state.is_failure() && task.since >= update.started;
+        let old = tasks().filter(|t| !is_new(t) && is_running(t)).count();
+        let newest = tasks().filter(|t| is_new(t) && t.is_wanted()).max_by_key(|t| t.created);
+        // The delay starts when the leader records that the task is running.
+        let running_since = newest.filter(is_running).and_then(|t| t.updated.or(t.since));
+        let delay = service.update_config.delay;
+        let next = match running_since {
+            None => NextStep::Replacing,
+            // After the last task, the engine waits out the delay and then monitors for the same
+            // time again (measured).
+            Some(at) if old == 0 => {
+                NextStep::MonitoringUntil(at.saturating_add(delay).saturating_add(delay))
+            }
+            Some(_) if store.leaderless().is_some() => NextStep::Soon,
+            Some(at)
+                if store
+                    .observations()
+                    .leader_changes()
+                    .back()
+                    .is_some_and(|elected_at| *elected_at > at) =>
+            {
+                NextStep::Soon
+            }
+            Some(at) => NextStep::At(at.saturating_add(delay)),
+        };
+        let failed = (
+            tasks().filter(is_new).filter(failed).count(),
+            tasks().filter(|t| !is_new(t)).filter(failed).count(),
+        );
+        Some(Self { newest: newest.map(|t| t.id.clone()), next, failed, old })
+    }
+}
+
+impl ActionTracker {
+    /// Starts tracking a canary rollout that this process did not start. Such a rollout is
+    /// recognized by its update policy and the previous spec.
+    pub fn adopt_canary(service: &Service) -> Option<Self> {
+        let update = service.update.as_ref()?;
+        if update.state != UpdateState::Updating || !is_canary(&service.update_config) {
+            return None;
+        }
+        let parse = |spec: &str| serde_json::from_str::<Value>(spec).ok();
+        let (before, after) = (parse(service.previous.as_ref()?)?, parse(&service.spec)?);
+        // If the previous spec had the same kind of policy, this is a normal update for the service.
+        if has_canary_policy(&before) {
+            return None;
+        }
+        let mut target_spec = after.clone();
+        target_spec.as_object_mut()?.insert("UpdateConfig".into(), update_policy(&before).clone());
+        let name = service.name.to_string();
+        let step = Step {
+            target: service.id.clone().into(),
+            confirm_name: name.clone(),
+            name,
+            version: service.version,
+            change: Change::Canary(
+                Box::new(Change::Spec(target_spec.into())),
+                service.update_config.delay,
+            ),
+            before,
+            after,
+            diff: Vec::new(),
+            task_summary: String::new(),
+            command: String::new(),
+            evictions: Vec::new(),
+        };
+        let mut tracker = Self::new(&step, update.started?);
+        tracker.is_adopted = true;
+        tracker.mark_applied(service.version);
+        Some(tracker)
+    }
+
+    /// Returns true if this tracks a rollout started elsewhere, whose spec has since been replaced.
+    pub fn is_obsolete(&self) -> bool {
+        self.is_adopted && self.is_outdated
+    }
+
+    /// Inherits the canary undo data of an earlier action on the same object.
+    pub fn continue_from(&mut self, earlier: &Self) {
+        if let (Change::PromoteCanary(_), Change::Canary(rollout, _)) =
+            (&self.change, &earlier.change)
+        {
+            self.title = format!("promote canary: {} {}", rollout.verb(), self.name);
+        }
+        let Some(undo) = &earlier.canary_undo else { return };
+        match &self.change {
+            Change::Restore(_) | Change::Undo(..) | Change::Rollback => {}
+            // A restored spec brings its own update policy.
+            Change::Canary(change, _)
+                if matches!(**change, Change::Restore(_) | Change::Undo(..)) => {}
+            Change::Canary(..) | Change::Image(_) | Change::Force | Change::Spec(_) => {
+                if !has_canary_policy(&self.step.before) {
+                    return;
+                }
+                let (written, before) = (self.step.after.clone(), self.step.before.clone());
+                self.canary_undo =
+                    Some(CanaryUndo { written, before, policy: undo.policy.clone() });
+            }
+            _ => self.canary_undo = Some(undo.clone()),
+        }
+    }
+
+    /// Returns the change that undoes a canary rollout while preserving unrelated later changes.
+    pub fn undo_change(&self) -> Option<Change> {
+        let CanaryUndo { written, before, .. } = self.canary_undo.as_ref()?;
+        Some(Change::Undo(Box::new(written.clone()), Box::new(before.clone())))
+    }
+
+    /// Returns the change that restores the service's original update policy, if the canary policy
+    /// is still set. The rest of the rollout then uses the original policy.
+    pub fn restore_policy_change(&self, store: &Store) -> Option<Change> {
+        let original = &self.canary_undo.as_ref()?.policy;
+        let service = store.service(self.target.service()?)?;
+        let change = if self.is_finished() { Change::Policy } else { Change::PromoteCanary };
+        overrides_original(&service.update_config, original)
+            .then(|| change(Box::new(original.clone())))
+    }
+
+    /// Returns the task with the most relevant logs: a failed task, or else the newest canary task.
+    pub fn task_for_logs(&self) -> Option<&TaskId> {
+        let newest = self.canary.as_ref().and_then(|canary| canary.newest.as_ref());
+        self.failing.as_ref().map(|(task, _)| task).or(newest)
+    }
+}

@@ -1,0 +1,228 @@
+//! The spec history of a service and the rollback targets that it offers.
+
+mod deploys;
+mod drift;
+mod stack;
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use self::deploys::DEPLOY_WINDOW;
+pub use self::{
+    drift::detect_drift,
+    stack::{PastDeploy, PastService, past_deploys},
+};
+use super::{
+    Change, Document,
+    document::{image_of, missing_references},
+    rollout::policy::{has_canary_policy, set_policy, update_policy},
+};
+use crate::cluster::{
+    STACK_LABEL, ServiceId, SpecStart, SpecVersion, StackDeploy, Store, Timestamp,
+    UnfinishedDeploy, differences, without_scale,
+};
+
+/// A freshly read service and its spec history.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ServiceHistory {
+    /// The current state of the service.
+    pub document: Document,
+    /// The stored specs, newest first. The first was current when skep last saw the service.
+    pub versions: Vec<SpecVersion>,
+    /// The reason why the history is empty or incomplete.
+    pub incomplete_reason: Option<String>,
+}
+
+/// A spec that a service can be rolled back to.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RollbackTarget {
+    /// The change to apply: either the engine's built-in rollback or an update to the spec.
+    pub change: Change,
+    /// The history entry, or `None` if only the engine knows the spec.
+    pub version: Option<SpecVersion>,
+    pub image: String,
+    /// Descriptions of the differences from the current spec, with secrets masked.
+    pub changes: Vec<String>,
+    /// The objects that the spec refers to but that no longer exist. These prevent the rollback.
+    pub missing_references: Vec<String>,
+    /// How long the spec was active, if it has been replaced and both times are known exactly.
+    pub active_duration: Option<Duration>,
+    /// When the next spec took effect.
+    pub next: Option<SpecStart>,
+    /// Whether the next change restored the preceding spec.
+    pub is_undone: bool,
+    /// Whether the spec differs from the current spec only in its update policy.
+    pub is_policy_only: bool,
+}
+
+impl RollbackTarget {
+    /// Returns true if the engine rolled the spec back because its tasks failed.
+    pub fn has_failed(&self) -> bool {
+        self.next.is_some_and(|next| next.is_auto_rollback)
+    }
+
+    /// Returns how long the spec was active, if that was too short for its tasks to start.
+    pub fn brief_duration(&self) -> Option<Duration> {
+        self.active_duration.filter(|lasted| *lasted < MIN_RUN_TIME && !self.has_failed())
+    }
+}
+
+/// Provides the stored spec history of services.
+pub trait SpecHistorySource {
+    /// Returns the specs of a service, oldest first.
+    fn versions_of(&mut self, service: &ServiceId) -> Vec<SpecVersion>;
+
+    /// Returns the specs of each removed service that had a spec written since the given time.
+    fn removed_services(&mut self, since: Timestamp) -> Vec<Vec<SpecVersion>>;
+
+    /// Returns the last skep deploy of a stack, if it has not finished.
+    fn unfinished(&mut self, stack: &str) -> Option<UnfinishedDeploy>;
+}
+
+/// Returns the removed services that were part of `deploy`, each with its name and deployed spec.
+fn removed_since<'v>(
+    deploy: &StackDeploy,
+    stack: &str,
+    histories: &'v [Vec<SpecVersion>],
+) -> Vec<(&'v str, &'v Value)> {
+    let services = histories.iter().filter_map(|versions| {
+        let deployed = &versions.iter().rfind(|entry| produced_spec(deploy, entry))?.spec;
+        let last = &versions.last()?.spec;
+        (last["Labels"][STACK_LABEL] == *stack).then_some((last["Name"].as_str()?, deployed))
+    });
+    let mut services: Vec<(&str, &Value)> = services.collect();
+    services.sort_by_key(|(name, _)| *name);
+    services
+}
+
+/// Returns true if `deploy` produced `version`. An external deploy is matched by time, because it
+/// writes all of its services at once, including the unchanged ones.
+fn produced_spec(deploy: &StackDeploy, version: &SpecVersion) -> bool {
+    if deploy.who.is_some() {
+        return version.deploys.contains(deploy);
+    }
+    let is_near_deploy = |at: Timestamp| at.age(deploy.at).max(deploy.at.age(at)) <= DEPLOY_WINDOW;
+    let external_deploys = version.deploys.iter().filter(|entry| entry.who.is_none());
+    let is_written = version.exactly && version.who.is_none() && !version.is_rollback();
+    is_written && is_near_deploy(version.at)
+        || external_deploys.map(|entry| entry.at).any(is_near_deploy)
+}
+
+/// Returns true if two specs are equal apart from their update policies.
+fn is_same_except_policy(spec: &Value, other: &Value) -> bool {
+    let mut spec = spec.clone();
+    set_policy(&mut spec, update_policy(other));
+    differences(&spec, other).is_empty()
+}
+
+/// Returns the spec to write when rolling a service back to `deployed`.
+///
+/// The canary policy is temporary. It is never restored, and removing it does not count as a change
+/// by itself.
+fn rollback_spec(current: &Value, deployed: &Value) -> Value {
+    let mut spec = with_force_update_of(current, deployed);
+    let is_left_over = has_canary_policy(current) && is_same_except_policy(&spec, current);
+    if is_left_over || has_canary_policy(&spec) {
+        set_policy(&mut spec, update_policy(current));
+    }
+    spec
+}
+
+/// A spec that was replaced within this time may never have run.
+const MIN_RUN_TIME: Duration = Duration::from_secs(10);
+
+impl ServiceHistory {
+    /// Returns the specs that differ from the current spec, newest first. The engine's own rollback
+    /// target comes first if it differs.
+    pub fn rollback_targets(&self, store: &Store) -> Vec<RollbackTarget> {
+        let current = &self.document.spec;
+        let reverted = reverted_versions(self.versions.iter().rev());
+        let target = |change: Change, spec: &Value, version: Option<&SpecVersion>| RollbackTarget {
+            image: image_of(spec).unwrap_or_default().to_owned(),
+            changes: differences(current, spec),
+            missing_references: missing_references(spec, store),
+            active_duration: version.and_then(|version| self.active_duration(version)),
+            next: version.and_then(|version| Some(self.newer(version)?.start())),
+            is_undone: version.is_some_and(|version| reverted.contains(&version.version)),
+            is_policy_only: is_same_except_policy(spec, current),
+            version: version.cloned(),
+            change,
+        };
+        let mut listed = vec![with_force_update_of(current, current)];
+        let mut targets = Vec::new();
+        let previous =
+            self.document.previous.as_ref().map(|spec| (with_force_update_of(current, spec), spec));
+        if let Some((normalized, previous)) =
+            previous.filter(|(_, spec)| !differences(current, spec).is_empty())
+            && !differences(current, &normalized).is_empty()
+        {
+            let is_previous = |entry: &&SpecVersion| differences(&entry.spec, previous).is_empty();
+            targets.push(target(
+                Change::Rollback,
+                previous,
+                self.versions.iter().find(is_previous),
+            ));
+            listed.push(normalized);
+        }
+        for version in &self.versions {
+            let spec = with_force_update_of(current, &version.spec);
+            if listed.iter().all(|known| !differences(known, &spec).is_empty()) {
+                targets.push(target(Change::Restore(Box::new(spec.clone())), &spec, Some(version)));
+                listed.push(spec);
+            }
+        }
+        targets
+    }
+
+    /// Returns the version that followed `version`.
+    fn newer(&self, version: &SpecVersion) -> Option<&SpecVersion> {
+        self.versions.iter().rfind(|entry| entry.version > version.version)
+    }
+
+    /// Returns how long a spec was active, if both its start and its end are known exactly.
+    fn active_duration(&self, version: &SpecVersion) -> Option<Duration> {
+        let newer = self.newer(version)?;
+        (version.exactly && newer.exactly).then(|| version.at.age(newer.at))
+    }
+}
+
+/// Returns the versions of the specs that were reverted every time they were applied, meaning that
+/// the next change restored the preceding spec. `versions` must be sorted oldest first.
+fn reverted_versions<'v>(versions: impl Iterator<Item = &'v SpecVersion>) -> Vec<u64> {
+    let versions: Vec<(u64, Value)> = versions
+        .map(|entry| {
+            let mut normalized = without_scale(&entry.spec);
+            set_policy(&mut normalized, &Value::Null);
+            (entry.version, normalized)
+        })
+        .collect();
+    // Identify each spec by the index of its first occurrence.
+    let first_of =
+        |spec: &Value| versions.iter().position(|(_, entry)| entry == spec).unwrap_or_default();
+    let first: Vec<usize> = versions.iter().map(|(_, spec)| first_of(spec)).collect();
+    let is_undone = |index: usize| {
+        index > 0
+            && first.get(index + 1) == Some(&first[index - 1])
+            && first[index - 1] < first[index]
+    };
+    let is_always_undone =
+        |index: usize| (0..versions.len()).filter(|n| first[*n] == first[index]).all(is_undone);
+    (0..versions.len())
+        .filter(|index| is_always_undone(*index))
+        .map(|index| versions[index].0)
+        .collect()
+}
+
+/// Returns `spec` with the current `ForceUpdate` counter. Restoring the old counter would replace
+/// tasks needlessly.
+pub(in crate::action::plan) fn with_force_update_of(current: &Value, spec: &Value) -> Value {
+    let mut spec = spec.clone();
+    if let Some(template) = spec.get_mut("TaskTemplate").and_then(Value::as_object_mut) {
+        match current["TaskTemplate"].get("ForceUpdate") {
+            Some(force) => drop(template.insert("ForceUpdate".into(), force.clone())),
+            None => drop(template.shift_remove("ForceUpdate")),
+        }
+    }
+    spec
+}

@@ -1,0 +1,97 @@
+//! Finds Compose keys that Docker ignores without a warning (measured with CLI 20.10 and 28).
+
+use serde_norway::Value;
+
+use super::StackWarning;
+
+/// The service keys that Docker ignores, each with the consequence.
+const IGNORED_SERVICE_KEYS: [(&str, &str); 2] =
+    [("depends_on", "Services start in any order."), ("tmpfs", "Nothing is mounted.")];
+/// The keys that Docker ignores in the network settings of a service.
+const IGNORED_NETWORK_KEYS: [&str; 2] = ["ipv4_address", "ipv6_address"];
+
+/// Returns a warning for each ignored key in a Compose file.
+///
+/// Invalid YAML produces no warnings, because Docker reports that error itself.
+pub fn ignored_key_warnings(file: &str) -> Vec<StackWarning> {
+    let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return Vec::new() };
+    let _ = file.apply_merge();
+    let mut warnings = Vec::new();
+    for (key, effect) in IGNORED_SERVICE_KEYS {
+        let services = entries(&file["services"]).filter(|(_, service)| has_key(service, key));
+        let services: Vec<String> = services.map(|(name, _)| name.to_owned()).collect();
+        if !services.is_empty() {
+            warnings.push(StackWarning::IgnoredKey { key, services, effect });
+        }
+    }
+    for key in IGNORED_NETWORK_KEYS {
+        let services = entries(&file["services"]).filter(|(_, service)| {
+            entries(&service["networks"]).any(|(_, network)| has_key(network, key))
+        });
+        let services: Vec<String> = services.map(|(name, _)| name.to_owned()).collect();
+        if !services.is_empty() {
+            let effect = "Swarm assigns the addresses.";
+            warnings.push(StackWarning::IgnoredKey { key, services, effect });
+        }
+    }
+    warnings
+}
+
+/// Returns the networks that the files define but no service joins. Docker does not create them.
+pub fn unused_networks<'f>(files: impl Iterator<Item = &'f str>) -> Vec<String> {
+    let (mut defined, mut joined) = (Vec::new(), Vec::new());
+    for file in files {
+        let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return Vec::new() };
+        let _ = file.apply_merge();
+        defined.extend(entries(&file["networks"]).map(|(name, _)| name.to_owned()));
+        for (_, service) in entries(&file["services"]) {
+            let networks = &service["networks"];
+            joined.extend(entries(networks).map(|(name, _)| name.to_owned()));
+            let listed = networks.as_sequence().into_iter().flatten();
+            joined.extend(listed.filter_map(Value::as_str).map(str::to_owned));
+            if !has_key(service, "networks") {
+                joined.push("default".into());
+            }
+        }
+    }
+    defined.retain(|name| !joined.contains(name));
+    defined.sort();
+    defined.dedup();
+    defined
+}
+
+fn entries(map: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    let map = map.as_mapping().into_iter().flatten();
+    map.filter_map(|(key, value)| Some((key.as_str()?, value)))
+}
+
+fn has_key(map: &Value, key: &str) -> bool {
+    map.get(key).is_some_and(|value| !value.is_null())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ignored_keys_and_unused_networks_are_reported() {
+        let file = "
+x-base: &base
+  depends_on: [db]
+services:
+  web:
+    <<: *base
+    tmpfs: /run
+    networks: { front: { ipv4_address: 10.0.0.5 }, back: null }
+  db: { image: 'db:${TAG:-1}' }
+networks: { front: {}, back: {}, spare: {} }
+";
+        let keys = ignored_key_warnings(file).into_iter().map(|warning| match warning {
+            StackWarning::IgnoredKey { key, services, .. } if services == ["web"] => key,
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(keys.collect::<Vec<_>>(), ["depends_on", "tmpfs", "ipv4_address"]);
+        assert_eq!(unused_networks([file].into_iter()), ["spare"]);
+        assert_eq!(ignored_key_warnings("services: [}"), []);
+    }
+}

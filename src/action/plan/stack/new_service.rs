@@ -1,0 +1,68 @@
+//! Describes a new service, so that the user can review it before it is created.
+
+use serde_json::Value;
+
+use crate::text::format_bytes_exact;
+
+/// Describes the image, ports, mounts, networks, secrets, configs, placement and resources of a
+/// service. Environment variables are listed by name only.
+pub(super) fn describe(spec: &Value) -> Vec<String> {
+    let template = &spec["TaskTemplate"];
+    let container = &template["ContainerSpec"];
+    let image = container["Image"].as_str().unwrap_or_default();
+    let mut lines = vec![format!("image {}", image.split_once('@').map_or(image, |(tag, _)| tag))];
+    lines.extend(items(&spec["EndpointSpec"]["Ports"]).map(port));
+    lines.extend(items(&container["Mounts"]).map(mount));
+    lines.extend(names("network", &template["Networks"], "Target"));
+    lines.extend(names("secret", &container["Secrets"], "SecretName"));
+    lines.extend(names("config", &container["Configs"], "ConfigName"));
+    let constraints = items(&template["Placement"]["Constraints"]).filter_map(Value::as_str);
+    lines.extend(constraints.map(|constraint| format!("constraint {constraint}")));
+    for (part, label) in [("Reservations", "reserves"), ("Limits", "is limited to")] {
+        let resources = &template["Resources"][part];
+        let amount = |field: &str| resources[field].as_u64().filter(|amount| *amount > 0);
+        let cpus = amount("NanoCPUs").map(|nano| format!("{} CPU", nano as f64 / 1e9));
+        let memory = amount("MemoryBytes").map(format_bytes_exact);
+        let amounts: Vec<String> = cpus.into_iter().chain(memory).collect();
+        if !amounts.is_empty() {
+            lines.push(format!("{label} {} per task", amounts.join(" and ")));
+        }
+    }
+    let variables = items(&container["Env"]).filter_map(Value::as_str);
+    let variables: Vec<&str> =
+        variables.map(|line| line.split_once('=').map_or(line, |(name, _)| name)).collect();
+    if !variables.is_empty() {
+        lines.push(format!("env {}", variables.join(", ")));
+    }
+    lines
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn names(label: &str, list: &Value, field: &str) -> Option<String> {
+    let names: Vec<&str> = items(list).filter_map(|item| item[field].as_str()).collect();
+    (!names.is_empty()).then(|| format!("{label} {}", names.join(", ")))
+}
+
+/// Describes a port, as in `port 8080 → 80` or `port 53 → 53/udp (host mode)`.
+fn port(port: &Value) -> String {
+    let published = match port["PublishedPort"].as_u64().filter(|number| *number > 0) {
+        Some(number) => number.to_string(),
+        None => "auto-assigned".into(),
+    };
+    let protocol = port["Protocol"].as_str().filter(|word| !word.is_empty() && *word != "tcp");
+    let protocol = protocol.map_or_else(String::new, |word| format!("/{word}"));
+    let host = if port["PublishMode"] == "host" { " (host mode)" } else { "" };
+    format!("port {published} → {}{protocol}{host}", port["TargetPort"])
+}
+
+/// Describes a mount, as in `volume data at /data` or `bind /etc/hosts at /hosts, read-only`.
+fn mount(mount: &Value) -> String {
+    let kind = mount["Type"].as_str().unwrap_or("bind");
+    let source = mount["Source"].as_str().filter(|source| !source.is_empty());
+    let source = source.map_or_else(String::new, |source| format!(" {source}"));
+    let read_only = if mount["ReadOnly"] == true { ", read-only" } else { "" };
+    format!("{kind}{source} at {}{read_only}", mount["Target"].as_str().unwrap_or_default())
+}

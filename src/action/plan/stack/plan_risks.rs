@@ -1,0 +1,115 @@
+//! Finds the risks of a deploy as a whole, including effects that Docker does not report.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{Recording, StackAction, StackChange, StackObject, StackPlan, StackWarning, name_of};
+use crate::{
+    action::plan::{Risk, VolumeChange},
+    cluster::{Drift, FieldDiff, ServiceDrift, Store, field_label},
+};
+
+/// Sets the warnings that apply to the whole plan.
+pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, store: &Store) {
+    plan.warnings = recording.warnings.clone();
+    if !recording.restores_policies {
+        plan.warnings.extend(no_digest_warnings(plan, recording));
+        plan.warnings.extend(missing_image_warning(plan, recording, store));
+    }
+    if let Some(watch) = recording.watch {
+        let remarks = plan.canary_notes(watch);
+        plan.warnings.extend(remarks);
+    }
+    let is_planned = |name: &str| {
+        plan.changes.iter().any(|change| change.kind == StackObject::Service && change.name == name)
+    };
+    let is_in_stack = |service: &&Value| {
+        service["Spec"]["Labels"]["com.docker.stack.namespace"] == recording.stack.as_str()
+    };
+    let drift = store.drift(&recording.stack);
+    let unfinished = drift.and_then(|drift| drift.unfinished.clone());
+    plan.warnings.extend(unfinished.map(StackWarning::UnfinishedDeploy));
+    if recording.is_rollback {
+        return;
+    }
+    let services = recording.known_objects.of_kind(StackObject::Service).filter(is_in_stack);
+    let orphans: Vec<String> = services
+        .map(|service| name_of(service).to_owned())
+        .filter(|name| !is_planned(name))
+        .collect();
+    plan.warnings.extend(orphans.into_iter().map(|service| StackWarning::NotInFiles { service }));
+}
+
+/// Warns about volumes whose mount options differ from those that the stack already uses.
+pub(super) fn volume_options(change: &StackChange, recording: &Recording) -> Vec<StackWarning> {
+    if change.kind != StackObject::Service || change.action == StackAction::Unchanged {
+        return Vec::new();
+    }
+    let others =
+        recording.known_objects.of_kind(StackObject::Service).map(|service| &service["Spec"]);
+    let current: Vec<&Value> = [&change.before].into_iter().chain(others).collect();
+    let changes = VolumeChange::find(&change.after, &current);
+    changes.into_iter().map(|change| Risk::VolumeOptionsIgnored(change).into()).collect()
+}
+
+/// Warns if `change` reverts changes that were made to the service since the last deploy.
+pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<StackWarning> {
+    let is_same_service = |service: &&ServiceDrift| {
+        *service.name == *change.name && !service.is_new && !service.is_removed
+    };
+    let drift = drift
+        .services
+        .iter()
+        .find(is_same_service)
+        .filter(|_| change.action != StackAction::Unchanged)?;
+    let is_written =
+        |field: &&FieldDiff| change.fields.iter().any(|written| written.path == field.path);
+    let lost: Vec<&FieldDiff> = drift.fields.iter().filter(is_written).collect();
+    let changes = match lost.len() {
+        0 => return None,
+        n if n == drift.fields.len() => drift.differences.clone(),
+        _ => lost.iter().map(|field| field_label(&field.path)).collect(),
+    };
+    Some(StackWarning::RevertsDrift { changes, by: drift.causes.clone() })
+}
+
+/// Returns the images that the plan writes without a digest.
+fn images_without_digest(plan: &StackPlan) -> impl Iterator<Item = &str> {
+    let written = plan.changes.iter().filter(|c| c.action != StackAction::Unchanged);
+    let services = written.filter(|change| change.kind == StackObject::Service);
+    let images = services
+        .filter_map(|change| change.after["TaskTemplate"]["ContainerSpec"]["Image"].as_str());
+    images.filter(|image| !image.contains('@'))
+}
+
+/// Warns about images that may not exist: the registry did not resolve them, no task runs them, and
+/// no reachable node has them.
+fn missing_image_warning(
+    plan: &StackPlan,
+    recording: &Recording,
+    store: &Store,
+) -> Option<StackWarning> {
+    let is_unresolved = |image: &&str| recording.unresolved.iter().any(|(name, _)| name == image);
+    let mut images: BTreeSet<&str> = images_without_digest(plan).filter(is_unresolved).collect();
+    for task in store.tasks().filter(|task| store.is_running(task)) {
+        images.remove(task.image_tag());
+    }
+    images.retain(|image| !recording.images.iter().any(|node| node.contains(image)));
+    let images: Vec<&str> = images.into_iter().collect();
+    (!images.is_empty()).then(|| Risk::ImageNotRunning { image: images.join(", ") }.into())
+}
+
+/// Warns about images that are written without a digest, with one warning per cause.
+fn no_digest_warnings(plan: &StackPlan, recording: &Recording) -> Vec<StackWarning> {
+    let mut images: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for image in images_without_digest(plan) {
+        let reason = recording.unresolved.iter().find(|(name, _)| name == image);
+        images.entry(reason.map_or("", |(_, reason)| reason)).or_default().insert(image);
+    }
+    let warnings = images.into_iter().map(|(cause, images)| StackWarning::NoDigest {
+        images: images.into_iter().map(str::to_owned).collect(),
+        cause: (!cause.is_empty()).then(|| cause.to_owned()),
+    });
+    warnings.collect()
+}

@@ -1,0 +1,104 @@
+//! Detects values that look like secrets, so that they can be masked before display.
+
+/// The placeholder that is shown instead of a secret value.
+pub const SECRET_PLACEHOLDER: &str = "<hidden>";
+
+/// Substrings of a variable or label name that mark its value as secret.
+const NAME_KEYWORDS: [&str; 17] = [
+    "PASSWORD",
+    "PASSWD",
+    "PASSPHRASE",
+    "PASS",
+    "PWD",
+    "SECRET",
+    "TOKEN",
+    "APIKEY",
+    "API_KEY",
+    "ACCESS_KEY",
+    "PRIVATE",
+    "CREDENTIAL",
+    "CREDS",
+    "AUTH",
+    "DSN",
+    "SALT",
+    "SIGNING",
+];
+
+/// Markers that precede a secret in connection strings, JSON and command-line options.
+const VALUE_MARKERS: [&str; 10] = [
+    "password=",
+    "passwd=",
+    "pwd=",
+    "secret=",
+    "token=",
+    "accountkey=",
+    "authorization:",
+    "bearer ",
+    "\"password\":",
+    "\"secret\":",
+];
+/// Prefixes of well-known API keys and of PEM blocks such as private keys.
+const KEY_PREFIXES: [&str; 9] =
+    ["sk_live_", "rk_live_", "ghp_", "gho_", "glpat-", "xoxb-", "xoxp-", "AKIA", "-----BEGIN"];
+
+/// Returns true if `value` appears to contain a secret, regardless of its name.
+fn has_secret(value: &str) -> bool {
+    let lower = value.to_ascii_lowercase();
+    let is_jwt = value.starts_with("eyJ") && value.matches('.').count() == 2;
+    is_jwt
+        || KEY_PREFIXES.iter().any(|key| value.starts_with(key))
+        || VALUE_MARKERS
+            .iter()
+            .any(|word| lower.split_once(word).is_some_and(|(_, rest)| !rest.trim().is_empty()))
+}
+
+/// Returns true if a value should be masked because of its name or its content, such as a URL with
+/// a password.
+pub fn looks_secret(name: &str, value: &str) -> bool {
+    let name = name.to_ascii_uppercase().replace(['-', '.'], "_");
+    // By convention, a `_FILE` variable holds the path to a secret, which is safe to show.
+    if name.ends_with("_FILE") && value.starts_with('/') {
+        return false;
+    }
+    if has_secret(value) {
+        return true;
+    }
+    // Match these only as whole words, so that `PATH` is not masked.
+    let is_short_keyword = |word: &&str| matches!(*word, "PAT" | "PIN" | "OTP");
+    let is_key = name.ends_with("_KEY") || name == "KEY";
+    if NAME_KEYWORDS.iter().any(|word| name.contains(word))
+        || is_key
+        || name.split('_').any(|w| is_short_keyword(&w))
+    {
+        return !value.is_empty();
+    }
+    value
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split('/').next())
+        .and_then(|authority| authority.rsplit_once('@'))
+        .is_some_and(|(user, _)| user.contains(':'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn authorization_headers_look_secret() {
+        for value in ["Authorization: Bearer s3cr3t", "Authorization: Basic dTpw", "Bearer s3cr3t"]
+        {
+            assert!(looks_secret("HDR", value), "{value}");
+        }
+        assert!(!looks_secret("HDR", "Accept: text/html") && !looks_secret("HDR", "bearer"));
+    }
+
+    #[test]
+    fn short_keywords_match_only_whole_words() {
+        for name in ["GH_PAT", "github.pat", "PAT_OF_CI", "CARD-PIN"] {
+            assert!(looks_secret(name, "x"), "{name}");
+        }
+        for name in ["PATH", "PATTERN", "PINNED", "SPIN"] {
+            assert!(!looks_secret(name, "x"), "{name}");
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! A point-in-time snapshot of a Swarm and its problems.
+
+use std::{sync::Arc, time::Duration};
+
+use crate::{
+    cluster::{Since, StatePart, Store, Timestamp},
+    connect::Endpoint,
+    triage::{
+        Problem, Thresholds,
+        incident::{Incident, LogTails},
+        rank,
+    },
+};
+
+/// The state of a Swarm at one point in time.
+pub struct ClusterSnapshot {
+    /// The cluster's objects.
+    pub store: Store,
+    /// When the snapshot was taken, according to the manager's clock.
+    pub at: Timestamp,
+    /// The manager's clock minus the local clock, in nanoseconds.
+    pub skew: i64,
+    /// The cluster's configured name.
+    pub name: String,
+    /// The report title: the cluster's name, or its endpoint if it has no name.
+    pub title: String,
+    /// The endpoint that the snapshot was read from, for display.
+    pub endpoint: String,
+    /// How long reading took, which is also the age of the oldest data.
+    pub age: Duration,
+    /// The problems found by triage.
+    pub problems: Vec<Arc<Problem>>,
+    /// A manager that can be used for further requests, if any responded.
+    pub manager: Option<Endpoint>,
+    /// The last log lines of the tasks whose logs were fetched.
+    pub logs: LogTails,
+}
+
+impl ClusterSnapshot {
+    /// Creates a snapshot from a loaded store and runs triage on it.
+    pub fn new(
+        store: Store,
+        at: Timestamp,
+        name: String,
+        endpoint: String,
+        age: Duration,
+        thresholds: &Thresholds,
+    ) -> Self {
+        let problems = crate::triage::problems(&store, at, thresholds);
+        let logs = LogTails::new();
+        let title = name.clone();
+        Self { store, at, skew: 0, name, title, endpoint, age, problems, manager: None, logs }
+    }
+}
+
+impl ClusterSnapshot {
+    /// Sets the report title to `name`, or to the endpoint if there is no name.
+    pub fn set_title(&mut self, name: Option<&str>) {
+        name.unwrap_or(&self.endpoint).clone_into(&mut self.title);
+    }
+
+    /// If the Swarm has no leader, returns a message explaining why nothing could be listed.
+    pub fn leaderless_reason(&self) -> Option<String> {
+        self.store.leaderless()?;
+        let quorum_lost = self.problems.iter().find(|p| p.rule == "quorum-lost");
+        Some(quorum_lost.map_or("the Swarm has no leader".into(), |p| p.message.clone()))
+    }
+
+    /// If any list is missing or only partly readable, returns a message explaining why.
+    pub fn incomplete_reason(&self) -> Option<String> {
+        let unavailable = self.store.unavailable();
+        let is_list = |part| !matches!(part, StatePart::Info | StatePart::Events);
+        let has_missing_list = unavailable.iter().any(|(part, _)| is_list(part));
+        let message = || Some(format!("{}: {}", self.name, unavailable.summary()?));
+        self.leaderless_reason().or_else(|| has_missing_list.then(message).flatten())
+    }
+
+    /// Keeps only the problems found by `rules`, including those grouped under another problem.
+    pub fn retain_rules(&mut self, rules: &[String]) {
+        let is_selected =
+            |p: &Arc<Problem>| rules.iter().any(|r| r == p.rule || Some(r.as_str()) == p.cause);
+        let all = std::mem::take(&mut self.problems);
+        self.problems = all
+            .into_iter()
+            .flat_map(|p| if is_selected(&p) { vec![p] } else { p.related.clone() })
+            .filter(is_selected)
+            .collect();
+        rank(&mut self.problems);
+    }
+
+    /// Returns the data for an incident report. A relative `since` uses the manager's clock.
+    pub fn incident(&self, since: Since) -> Incident<'_> {
+        Incident {
+            name: &self.title,
+            endpoint: &self.endpoint,
+            store: &self.store,
+            problems: &self.problems,
+            now: self.at,
+            skew: self.skew,
+            since: since.resolve(self.at),
+            connection_status: None,
+            logs: &self.logs,
+        }
+    }
+}

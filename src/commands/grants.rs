@@ -1,0 +1,19 @@
+//! Creates grants. No other module may do so.
+
+use crate::grant::{ClusterNo, Grant, ShellGrant, WriteGrant};
+
+/// Returns the write grant for a cluster, or `None` if it is read-only. A grant for a production
+/// cluster requires typed confirmation for every plan.
+pub fn write_grant(cluster: ClusterNo, read_only: bool, production: bool) -> Option<WriteGrant> {
+    mint_grant(cluster, read_only, production)
+}
+
+/// Like [`write_grant`], but returns the grant for opening shells in the cluster's containers.
+pub fn shell_grant(cluster: ClusterNo, read_only: bool, production: bool) -> Option<ShellGrant> {
+    mint_grant(cluster, read_only, production)
+}
+
+fn mint_grant<K>(cluster: ClusterNo, read_only: bool, production: bool) -> Option<Grant<K>> {
+    let grant = (!read_only).then(|| Grant::mint(cluster));
+    if production { grant.map(Grant::typed_confirmation) } else { grant }
+}

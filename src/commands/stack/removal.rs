@@ -1,0 +1,48 @@
+//! Waits for the tasks of a removed stack to stop.
+
+use std::time::Duration;
+
+use crate::{
+    commands::{
+        error::{CommandError, FAILED, error_with_code},
+        output::{print, print_notices},
+        read_swarms::first_manager,
+    },
+    connect::ClusterTarget,
+    text::pluralize,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Waits until all tasks of `stack` have stopped. Tasks on nodes that are down are reported
+/// instead, because their state is unknown.
+pub(super) async fn wait_for_tasks(
+    cluster: &ClusterTarget,
+    stack: &str,
+) -> Result<(), CommandError> {
+    let mut last_printed = 0;
+    loop {
+        let (engine, _) = first_manager(cluster).await.map_err(error_with_code(FAILED))?;
+        let (stopping, unreachable) = engine
+            .count_remaining_tasks(stack)
+            .await
+            .map_err(|e| error_with_code(FAILED)(e.to_string()))?;
+        if stopping == 0 {
+            if unreachable > 0 {
+                let tasks = pluralize(unreachable, "task is", "tasks are");
+                print_notices(&[format!(
+                    "{tasks} on nodes that are down and may still be running"
+                )]);
+            }
+            return Ok(());
+        }
+        if stopping != last_printed {
+            print(&format!(
+                "  {}\n",
+                pluralize(stopping, "task is stopping", "tasks are stopping")
+            ))?;
+            last_printed = stopping;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,175 @@
+//! Rolls back a failed deploy as a whole, using a separate plan, and verifies the result.
+
+use std::{
+    io::IsTerminal,
+    time::{Duration, Instant},
+};
+
+use super::{deploy::Deployer, progress::DeployOutcome};
+use crate::{
+    action::{
+        execute::find,
+        plan::{ReadBack, Recording, StackPlan, WrittenObjects},
+    },
+    commands::{
+        error::{CommandError, FAILED, error_with_code},
+        output::print_notices,
+        read_swarms::{first_manager, load_cluster},
+    },
+    connect::ClusterTarget,
+    engine::Engine,
+    grant::ClusterNo,
+    text::{clean, shell_quote},
+};
+
+/// How long the rollback has to converge, regardless of the deploy's `--timeout`.
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+/// How long a manager may keep listing a network after its removal.
+const STALE_LISTING_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to retry planning. A Swarm that has lost its leader needs time to elect a new one.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Rolls back a failed deploy if `--rollback-on-failure` is set, or offers to if the session is
+/// interactive. Returns the exit code, which reports a failure even if the rollback succeeds.
+pub(super) async fn offer_rollback(
+    deployer: Deployer<'_>,
+    stack: &str,
+) -> Result<u8, CommandError> {
+    let flags = deployer.flags;
+    if !flags.rollback_on_failure && (flags.yes || !std::io::stdin().is_terminal()) {
+        return Ok(FAILED);
+    }
+    let (cluster, written) = (deployer.cluster, deployer.progress.written_objects().clone());
+    let healthy = deployer.progress.healthy_new_services();
+    match rollback_heading(written.is_all_new() && !flags.rollback_on_failure, &healthy, stack) {
+        Ok(message) => print_notices(&[message]),
+        Err(skip_message) => {
+            print_notices(&[skip_message]);
+            return Ok(FAILED);
+        }
+    }
+    let mut rollback = deployer.into_rollback(CONVERGE_TIMEOUT);
+    let outcome = rollback.apply(async || plan(cluster, stack, &written).await).await;
+    let rolled_back = rollback.progress.written_objects();
+    let has_converged = match outcome {
+        Ok(DeployOutcome::Interrupted(code)) => return Ok(code),
+        // The rollback was declined or is impossible, so the result printed earlier still holds.
+        Err(error) if rolled_back.is_empty() => return Err(error),
+        Err(error) => {
+            print_notices(&error.lines);
+            false
+        }
+        Ok(outcome) => matches!(outcome, DeployOutcome::Converged | DeployOutcome::NoChanges),
+    };
+    print_notices(&[match unrestored(cluster, written.clone(), rolled_back).await {
+        Err(reason) => format!("cannot verify the rollback: {reason}"),
+        Ok(left) if !left.is_empty() => {
+            format!("the rollback is incomplete: {}", left.join("; "))
+        }
+        Ok(_) if has_converged => "the rollback is complete".into(),
+        Ok(_) => {
+            "all specs were restored, but some services did not converge. See the output above."
+                .into()
+        }
+    }]);
+    Ok(FAILED)
+}
+
+/// Returns the heading of the rollback plan, which names any healthy services that it removes.
+///
+/// # Errors
+/// Returns a message to print instead of rolling back if the deploy only created objects and some
+/// of its services are healthy. One failing service is no reason to remove the others.
+fn rollback_heading(is_all_new: bool, healthy: &[&str], stack: &str) -> Result<String, String> {
+    let names = clean(&healthy.join(", ")).into_owned();
+    if healthy.is_empty() {
+        Ok("rollback plan:".into())
+    } else if is_all_new {
+        Err(format!(
+            "not rolling back, because that would remove healthy services ({names}). To remove the \
+             whole stack, run: skep stack rm {}",
+            shell_quote(stack)
+        ))
+    } else {
+        Ok(format!("rollback plan (removes healthy new services: {names}):"))
+    }
+}
+
+/// Plans the rollback of the objects in `written`, retrying on errors for up to `PATIENCE`.
+async fn plan(
+    cluster: &ClusterTarget,
+    stack: &str,
+    written: &WrittenObjects,
+) -> Result<StackPlan, CommandError> {
+    let started_at = Instant::now();
+    loop {
+        match try_plan(cluster, stack, written).await {
+            Err(_) if started_at.elapsed() < PLAN_TIMEOUT => {
+                tokio::time::sleep(RETRY_INTERVAL).await
+            }
+            result => return result.map_err(error_with_code(FAILED)),
+        }
+    }
+}
+
+async fn try_plan(
+    cluster: &ClusterTarget,
+    stack: &str,
+    written: &WrittenObjects,
+) -> Result<StackPlan, String> {
+    let (loaded, objects) =
+        load_cluster(cluster, async |engine| read_objects(engine, written).await).await?;
+    if let Some(ReadBack::Unreadable(reason)) =
+        objects.iter().find(|object| matches!(object, ReadBack::Unreadable(_)))
+    {
+        return Err(reason.clone());
+    }
+    let recording = Recording::rollback(stack, written, &objects);
+    Ok(StackPlan::new(ClusterNo(0), &recording, &loaded.store))
+}
+
+/// Returns a description of each object that the rollback did not restore.
+async fn unrestored(
+    cluster: &ClusterTarget,
+    mut written: WrittenObjects,
+    rolled_back: &WrittenObjects,
+) -> Result<Vec<String>, String> {
+    written.clear_unknown_outcomes(rolled_back);
+    let (engine, _) = first_manager(cluster).await?;
+    let started_at = Instant::now();
+    loop {
+        let left = written.unrestored(&read_objects(&engine, &written).await);
+        if left.is_empty() || started_at.elapsed() >= STALE_LISTING_TIMEOUT {
+            return Ok(left);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Reads the current state of each object in `written`.
+async fn read_objects(engine: &Engine, written: &WrittenObjects) -> Vec<ReadBack> {
+    let mut objects = Vec::new();
+    for target in written.targets() {
+        objects.push(find(engine, &target).await);
+    }
+    objects
+}
+
+#[cfg(test)]
+mod tests {
+    use super::rollback_heading;
+
+    #[test]
+    fn rollback_of_new_stack_is_skipped_if_it_would_remove_healthy_services() {
+        let healthy = ["shop_api", "shop_web"];
+        let message = rollback_heading(true, &healthy, "shop").unwrap_err();
+        assert!(
+            message.contains("(shop_api, shop_web)") && message.ends_with("skep stack rm shop"),
+            "{message}"
+        );
+        let message = rollback_heading(false, &healthy, "shop").unwrap();
+        assert!(message.contains("removes healthy new services: shop_api, shop_web"), "{message}");
+        assert_eq!(rollback_heading(true, &[], "shop").unwrap(), "rollback plan:");
+    }
+}

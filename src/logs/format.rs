@@ -1,0 +1,122 @@
+//! Detects continuation lines and formats JSON log lines.
+
+use serde_json::Value;
+
+/// Returns true if `line` continues the previous line, as a stack trace frame does.
+pub fn is_continuation(line: &str) -> bool {
+    let trimmed = line.trim_start();
+    if trimmed.is_empty() {
+        return false;
+    }
+    let indented = line.starts_with('\t') || line.starts_with("  ");
+    indented
+        || trimmed.starts_with("Caused by: ")
+        || trimmed.starts_with("... ") && trimmed.ends_with(" more")
+        || trimmed.starts_with("at ") && trimmed.ends_with(')')
+        || line == "}"
+        || line == ")"
+}
+
+/// The keys for the level, message, and error, which are shown first and in that order.
+const LEADING_KEYS: [&[&str]; 3] = [
+    &["level", "severity", "lvl", "levelname", "loglevel"],
+    &["msg", "message", "@message", "event", "text"],
+    &["error", "err", "exception", "error.message"],
+];
+/// Keys that are hidden by default because the log view already shows the time and source.
+const HIDDEN_KEYS: [&str; 8] =
+    ["time", "ts", "timestamp", "@timestamp", "t", "pid", "hostname", "v"];
+
+/// Formats a JSON object on one line: level, message, error, and then other fields as `key=value`.
+///
+/// If `keys` is not empty, only those fields follow the message. Returns `None` if `line` is not a
+/// JSON object.
+pub fn compact(line: &str, keys: &[String]) -> Option<String> {
+    let trimmed = line.trim();
+    if !(trimmed.starts_with('{') && trimmed.ends_with('}')) {
+        return None;
+    }
+    let Value::Object(fields) = serde_json::from_str(trimmed).ok()? else { return None };
+    let mut out = String::new();
+    let mut used = Vec::new();
+    let mut add = |text: &str| {
+        if !out.is_empty() {
+            out.push(' ');
+        }
+        out.push_str(text);
+    };
+    for (index, names) in LEADING_KEYS.iter().enumerate() {
+        let Some((name, value)) = names.iter().find_map(|n| fields.get_key_value(*n)) else {
+            continue;
+        };
+        used.push(name.as_str());
+        let text = value_to_string(value);
+        match index {
+            0 => add(&text.to_uppercase()),
+            1 => add(&text),
+            _ if keys.is_empty() || keys.contains(name) => add(&format!("{name}={text}")),
+            _ => {}
+        }
+    }
+    for (name, value) in &fields {
+        let is_shown = match keys {
+            [] => !HIDDEN_KEYS.contains(&name.as_str()),
+            keys => keys.contains(name),
+        };
+        if is_shown && !used.contains(&name.as_str()) {
+            add(&format!("{name}={}", value_to_string(value)));
+        }
+    }
+    Some(out)
+}
+
+fn value_to_string(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// Pretty-prints a JSON object or array with one field per line. Returns `None` for anything else.
+pub fn expand(line: &str) -> Option<Vec<String>> {
+    let value: Value = serde_json::from_str(line.trim()).ok()?;
+    if !value.is_object() && !value.is_array() {
+        return None;
+    }
+    let text = serde_json::to_string_pretty(&value).ok()?;
+    Some(text.lines().map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stack_trace_lines_are_continuations() {
+        for line in [
+            "\tat com.example.Foo.bar(Foo.java:12)",
+            "  File \"x.py\", line 1",
+            "Caused by: x",
+            "... 12 more",
+            "at a (b.js:1)",
+        ] {
+            assert!(is_continuation(line), "{line}");
+        }
+        for line in ["at last", " one space", "", "plain", "2026 INFO x"] {
+            assert!(!is_continuation(line), "{line}");
+        }
+    }
+
+    #[test]
+    fn json_lines_are_compacted_and_expanded() {
+        let line = r#"{"ts":1,"caller":"a.go:1","level":"error","msg":"no such user","err":"EOF","user":{"id":7},"n":3}"#;
+        assert_eq!(
+            compact(line, &[]).unwrap(),
+            r#"ERROR no such user err=EOF caller=a.go:1 user={"id":7} n=3"#
+        );
+        assert_eq!(compact(line, &["n".into()]).unwrap(), "ERROR no such user n=3");
+        assert_eq!(compact("{broken}", &[]), None);
+        assert_eq!(compact("plain", &[]), None);
+        assert_eq!(expand(r#"{"a":1}"#).unwrap(), ["{", "  \"a\": 1", "}"]);
+    }
+}

@@ -1,7 +1,0 @@
-//! Manages the connection to a Swarm: manager selection, failover and reconnection backoff.
-
-pub(in crate::session) mod backoff;
-pub(in crate::session) mod leaderless;
-pub(in crate::session) mod managers;
-pub(in crate::session) mod race;
-pub(in crate::session) mod rescue;

@@ -1,0 +1,170 @@
+//! Rules for missing task dependencies: mounts, secrets, configs, networks, addresses and ports.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    cluster::{Subject, Task, TaskState},
+    text::pluralize,
+    triage::{
+        Remedy, ServiceContext,
+        error_class::{ErrorClass, ReferenceKind},
+        rule::Finding,
+    },
+};
+
+/// Explains `invalid mount config for type "bind": bind source path does not exist: PATH`.
+pub fn bind_missing(s: &ServiceContext<'_>) -> Option<Finding> {
+    let path = s.task_errors.iter().find_map(|(_, class)| match class {
+        ErrorClass::BindMissing(path) => Some(path.clone()),
+        _ => None,
+    })?;
+    let tasks = s.tasks_with_error(|class| matches!(class, ErrorClass::BindMissing(_)));
+    Some(
+        Finding::cause(format!("bind mount source {path} does not exist on {}", s.hosts(&tasks)))
+            .explanation("The source path must exist on every node that can run the task. The engine does not create it.")
+            .remedy(Remedy::Update, "use a volume, or constrain the service to nodes that have the path (Ctrl-e)")
+            .remedy(Remedy::Describe, "or create the path on those nodes")
+            .tasks(s.cx, tasks),
+    )
+}
+
+fn missing_reference(
+    s: &ServiceContext<'_>,
+    kind: ReferenceKind,
+    kind_name: &str,
+) -> Option<Finding> {
+    let tasks = s.tasks_with_error(|class| *class == ErrorClass::Missing(kind));
+    let newest = tasks.first()?;
+    Some(
+        Finding::cause(format!("{kind_name} missing: {}", newest.err))
+            .explanation(format!("The {kind_name} was removed or was not delivered to the node."))
+            .remedy(Remedy::Describe, "check the service's references")
+            .remedy(Remedy::Update, "fix the reference (Ctrl-e)")
+            .tasks(s.cx, tasks),
+    )
+}
+
+/// Explains `secret … not found`.
+pub fn secret_missing(s: &ServiceContext<'_>) -> Option<Finding> {
+    missing_reference(s, ReferenceKind::Secret, "secret")
+}
+
+/// Explains `config … not found`.
+pub fn config_missing(s: &ServiceContext<'_>) -> Option<Finding> {
+    missing_reference(s, ReferenceKind::Config, "config")
+}
+
+/// Explains `network … not found`.
+pub fn network_missing(s: &ServiceContext<'_>) -> Option<Finding> {
+    missing_reference(s, ReferenceKind::Network, "network")
+}
+
+/// Explains a volume that is missing or cannot be mounted (`error while mounting volume …`).
+pub fn volume_failed(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = s.tasks_with_error(|class| *class == ErrorClass::Missing(ReferenceKind::Volume));
+    let newest = tasks.first()?;
+    let detail = newest.err.trim_start_matches("starting container failed: ");
+    Some(
+        Finding::cause(format!("volume mount failed on {}: {detail}", s.hosts(&tasks)))
+        .explanation("The volume is missing, its plugin is not responding, or its server or path rejected the mount.")
+        .remedy(Remedy::Describe, "check the mounts and their drivers")
+        .remedy(Remedy::Update, "fix the mount (Ctrl-e: Mounts)")
+            .tasks(s.cx, tasks),
+    )
+}
+
+/// Explains errors such as `failed to allocate gateway (10.255.0.1): Address already in use`. These
+/// come from IPAM (libnetwork `ipamapi`) and refer to an address or subnet, not to a port.
+pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = s.tasks_with_error(|class| *class == ErrorClass::AddressConflict);
+    let newest = tasks.first()?;
+    let detail = newest.err.trim_start_matches("starting container failed: ");
+    Some(
+        Finding::cause(format!("network setup failed on {}: {detail}", s.hosts(&tasks)))
+        .explanation("The engine has already assigned this address or subnet. Either two networks overlap, or the node still holds a removed network.")
+        .remedy(Remedy::Describe, "check the networks, then run docker network ls on that node or restart its engine")
+        .remedy(Remedy::Update, "or use another network (Ctrl-e: Networks)")
+            .tasks(s.cx, tasks),
+    )
+}
+
+/// Explains `ip addresses may be exhausted`, as well as tasks that stay `new` on a nearly full
+/// network, for which the manager reports no error. In testing, a /29 provided 5 addresses, one of
+/// which went to the service's VIP.
+pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Finding> {
+    let reported = s.tasks_with_error(|class| *class == ErrorClass::NoAddress);
+    let stuck: Vec<&Task> =
+        s.waiting.iter().copied().filter(|t| t.state == TaskState::New).collect();
+    let stuck_long =
+        stuck.first().is_some_and(|t| s.cx.has_elapsed(t.created, s.cx.thresholds.grace));
+    if reported.is_empty() && !stuck_long {
+        return None;
+    }
+    let store = s.cx.store;
+    // Assume that every node uses one address, because the API does not list those.
+    let network_ids = reported.iter().chain(&stuck).flat_map(|task| &task.spec.networks);
+    let full = network_ids.collect::<BTreeSet<_>>().into_iter().find_map(|id| {
+        let network = store.network(id.as_str())?;
+        let addresses = network.address_capacity()?;
+        let joined = store.services().filter(|other| other.networks.contains(id));
+        let used: u64 = joined
+            .map(|other| {
+                let has_address = |t: &&Task| !t.state.is_terminal() && t.state != TaskState::New;
+                1 + store.tasks_of(&other.id).filter(has_address).count() as u64
+            })
+            .sum();
+        let nodes = store.nodes().len() as u64;
+        (used + nodes >= addresses).then_some((network, addresses))
+    });
+    let caused_by = full.map(|(network, _)| Subject::Network(network.id.clone()));
+    let (detail, network) = match full {
+        Some((network, n)) => {
+            let subnets = network.format_subnets();
+            (format!("network {} is out of addresses ({subnets} has {n})", network.name), true)
+        }
+        None => ("one of its networks is out of addresses".to_owned(), false),
+    };
+    if reported.is_empty() && !network {
+        return None;
+    }
+    let waiting_suffix = if stuck.is_empty() {
+        String::new()
+    } else {
+        format!(", {} waiting", pluralize(stuck.len(), "task", "tasks"))
+    };
+    let mut finding = Finding::cause(format!("{detail}{waiting_suffix}"))
+        .explanation("Every task, service VIP and node on the network uses one address. A subnet can't be resized.")
+        .remedy(Remedy::Scale, "run fewer tasks on this network")
+        .remedy(Remedy::Update, "or use a network with a larger subnet (Ctrl-e: Networks)")
+        .tasks(s.cx, reported.into_iter().chain(stuck));
+    finding.caused_by = caused_by;
+    Some(finding)
+}
+
+/// Explains `no space left on device`. Blames the node if all failures are on the same one.
+pub fn disk_full(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = s.tasks_with_error(|class| *class == ErrorClass::DiskFull);
+    let node = tasks.first()?.node.clone();
+    let is_single_node = tasks.iter().all(|task| task.node == node);
+    let mut finding = Finding::cause(format!("no disk space left on {}", s.hosts(&tasks)))
+        .explanation("A task needs disk space for its image, container files and volumes.")
+        .remedy(
+            Remedy::Node,
+            "free up space on the node (docker system df, docker system prune), or drain it",
+        )
+        .tasks(s.cx, tasks);
+    finding.caused_by = node.filter(|_| is_single_node).map(Subject::Node);
+    Some(finding)
+}
+
+/// Explains `port is already allocated` and `address already in use`. The scheduler avoids port
+/// conflicts between tasks, so something outside Swarm must be using the port.
+pub fn port_taken(s: &ServiceContext<'_>) -> Option<Finding> {
+    let tasks = s.tasks_with_error(|class| *class == ErrorClass::PortInUse);
+    (!tasks.is_empty()).then(|| {
+        Finding::cause(format!("port already in use on {}", s.hosts(&tasks)))
+            .explanation("A process or container outside the swarm is using the port on that node.")
+            .remedy(Remedy::Describe, "check the published ports, then run ss -ltnp on the node")
+            .tasks(s.cx, tasks)
+    })
+}

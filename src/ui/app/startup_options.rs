@@ -1,0 +1,121 @@
+//! Startup options for the UI.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use ratatui::style::Style;
+
+use crate::{
+    config::{Borders, ColorDepth, RolloutConfig, TerminalColors, Theme, Themes},
+    grant::{ClusterNo, ShellGrant, WriteGrant},
+    triage::Thresholds,
+    ui::{
+        input::keymap::Keymap,
+        screen::{kinds::View, wall::WallSettings},
+    },
+};
+
+/// The options that the UI starts with.
+pub struct StartupOptions {
+    pub appearance: Appearance,
+    pub keymap: Arc<Keymap>,
+    /// Marker file to create when help is first opened. The footer shows a hint until then.
+    pub help_marker: Option<PathBuf>,
+    pub wall: WallSettings,
+    /// The initial view.
+    pub view: View,
+    /// Whether to start in the Clusters view.
+    pub start_in_clusters_view: bool,
+    /// The fields to show from JSON log lines. If empty, all fields are shown.
+    pub log_keys: Vec<String>,
+    /// Thresholds for problem detection.
+    pub thresholds: Thresholds,
+    /// How long a canary rollout monitors each new task.
+    pub canary_duration: Duration,
+    /// Name of the user running skep.
+    pub user: String,
+    /// The working directory, where files are saved.
+    pub working_dir: PathBuf,
+    /// The user's home directory.
+    pub home: Option<PathBuf>,
+    /// Warnings about the command line and the config file, shown at startup.
+    pub notices: Vec<String>,
+    /// Clusters that the user can open later.
+    pub available_clusters: Vec<AvailableCluster>,
+}
+
+impl Default for StartupOptions {
+    fn default() -> Self {
+        Self {
+            appearance: Appearance::default(),
+            keymap: Arc::default(),
+            help_marker: None,
+            wall: WallSettings::default(),
+            view: View::Overview,
+            start_in_clusters_view: false,
+            log_keys: Vec::new(),
+            thresholds: Thresholds::default(),
+            canary_duration: RolloutConfig::default().watch,
+            user: String::new(),
+            working_dir: PathBuf::new(),
+            home: None,
+            notices: Vec::new(),
+            available_clusters: Vec::new(),
+        }
+    }
+}
+
+/// Theme and rendering options.
+#[derive(Clone)]
+pub struct Appearance {
+    /// The active theme.
+    pub theme: Theme,
+    /// All available themes.
+    pub themes: Arc<Themes>,
+    /// Whether to restrict output to ASCII characters.
+    pub ascii: bool,
+    /// The border style of panes.
+    pub borders: Borders,
+}
+
+impl Default for Appearance {
+    fn default() -> Self {
+        let themes = Themes::embedded(TerminalColors { depth: ColorDepth::True, dark: None });
+        let theme = themes.get(None).unwrap_or_default();
+        Self { theme, themes: Arc::new(themes), ascii: false, borders: Borders::default() }
+    }
+}
+
+/// A Docker context or configured cluster that the user can open alongside the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AvailableCluster {
+    /// The cluster number reserved for this entry, or `None` if it cannot be opened.
+    pub cluster_no: Option<ClusterNo>,
+    pub name: String,
+    /// Where the entry is defined: `docker` or `config`.
+    pub source: &'static str,
+    pub endpoint: String,
+    /// A description of the engine, or the reason it is unusable. `None` until it is probed.
+    pub probe_result: Option<Result<String, String>>,
+}
+
+/// The startup configuration of one cluster. Clusters are listed in session order.
+#[derive(Clone, Default)]
+pub struct OpenCluster {
+    /// The name that the user gave the cluster, if any.
+    pub name: Option<String>,
+    /// The first endpoint to try.
+    pub endpoint: String,
+    /// Permission to modify the cluster. `None` in read-only mode.
+    pub grant: Option<WriteGrant>,
+    /// Permission to run commands in the cluster's containers.
+    pub shell: Option<ShellGrant>,
+    /// If true, a banner is shown and every plan requires typed confirmation.
+    pub production: bool,
+    /// The color that identifies the cluster.
+    pub color: Option<Style>,
+    /// True if the user has configured how to log in to the cluster's nodes.
+    pub has_node_access: bool,
+    /// True if the cluster is not opened at startup. Its slot is reserved for a cluster that the
+    /// user opens later, or for endpoints that turn out to belong to a different Swarm.
+    pub reserved: bool,
+}

@@ -1,0 +1,110 @@
+//! The state of actions in progress and their pending requests.
+
+use crate::{
+    action::{
+        follow::{ActionTracker, StackTracker},
+        plan::{OriginalPolicy, ShellPlan, overrides_original},
+    },
+    cluster::{Store, Timestamp},
+    session::{StackRequest, Token},
+    ui::{
+        app::settings::{PendingOperation, StackPlanOptions},
+        operate::report::PendingReport,
+    },
+};
+
+/// A deploy, removal or rollback of a stack, with the request that it was planned from.
+pub(in crate::ui) struct StackOperation {
+    pub follow: StackTracker,
+    /// Used to plan again after a conflict.
+    pub request: StackRequest,
+    /// The original update policies of the services in a canary rollout.
+    pub policies: Vec<OriginalPolicy>,
+}
+
+impl StackOperation {
+    /// Returns true if the whole deploy can be rolled back, which requires a failure or a canary
+    /// rollout.
+    fn can_roll_back(&self) -> bool {
+        use StackRequest::{RecreateService, Removal, Undo};
+        !matches!(self.request, Undo(..) | Removal(_) | RecreateService(_))
+            && self.follow.undoable_objects().is_some()
+    }
+
+    /// Returns the original policies of the services that still have the canary policy.
+    pub fn policies_to_restore(&self, store: &Store) -> Vec<OriginalPolicy> {
+        let is_overridden = |original: &&OriginalPolicy| {
+            let service = store.service(&original.service);
+            service
+                .is_some_and(|service| overrides_original(&service.update_config, &original.policy))
+        };
+        self.policies.iter().filter(is_overridden).cloned().collect()
+    }
+}
+
+/// The actions in progress and their pending requests.
+#[derive(Default)]
+pub(in crate::ui) struct Operations {
+    /// The tracked actions on individual objects.
+    pub follows: Vec<ActionTracker>,
+    /// The revision of the services that was last searched for canary rollouts.
+    pub searched_revision: u64,
+    /// The tracked actions on stacks.
+    pub stacks: Vec<StackOperation>,
+    /// The stack plan that is waiting for its recording.
+    pub stack_plan: Option<(Token, StackPlanOptions)>,
+    /// The pending request for documents, and its purpose.
+    pub pending: Option<(Token, PendingOperation)>,
+    /// The pending request that determines whether a write was applied.
+    pub reading_back: Option<Token>,
+    pub read_back_at: Option<Timestamp>,
+    /// The shell that is being started.
+    pub shell: Option<(Token, ShellPlan)>,
+    /// The incident report that is waiting for logs.
+    pub report: Option<PendingReport>,
+}
+
+impl Operations {
+    /// Returns true if there are no actions to show.
+    pub fn is_empty(&self) -> bool {
+        self.follows.is_empty() && self.stacks.is_empty()
+    }
+
+    /// Returns all tracked services and nodes, including the services of stacks.
+    pub fn all(&self) -> impl Iterator<Item = &ActionTracker> {
+        self.follows
+            .iter()
+            .chain(self.stacks.iter().flat_map(|operation| &operation.follow.services))
+    }
+
+    /// Returns the most recent removal of a service that has not been recreated.
+    pub fn last_removed_service(&self, store: &Store) -> Option<&ActionTracker> {
+        let is_gone = |follow: &&ActionTracker| {
+            follow.has_removed_service() && store.service_by_name(&follow.name).is_none()
+        };
+        self.follows.iter().rev().find(is_gone)
+    }
+
+    /// Returns the most recent deploy that can be rolled back as a whole.
+    pub fn stack_to_roll_back(&self) -> Option<&StackOperation> {
+        self.stacks.iter().rev().find(|operation| operation.can_roll_back())
+    }
+
+    /// Returns the name of the stack whose deploy failed and can be rolled back as a whole.
+    pub fn failed_stack(&self) -> Option<&str> {
+        let failed = self
+            .stack_to_roll_back()
+            .filter(|operation| operation.follow.has_failures_or_failing_tasks())?;
+        Some(&failed.follow.stack)
+    }
+
+    /// Returns the most recent deploy whose services still have the canary policy, with their
+    /// original policies.
+    pub fn canary_stack(&self, store: &Store) -> Option<(&StackOperation, Vec<OriginalPolicy>)> {
+        let sent =
+            self.stacks.iter().rev().filter(|operation| operation.follow.all_steps_finished());
+        let mut candidates =
+            sent.map(|operation| (operation, operation.policies_to_restore(store)));
+        candidates.find(|(_, policies)| !policies.is_empty())
+    }
+}

@@ -1,0 +1,231 @@
+//! The traits that connect popups to the workspace, and helpers shared by all popups.
+
+use std::path::PathBuf;
+
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
+
+use crate::{
+    action::plan::{ApprovedPlan, ApprovedShell, ApprovedStack, Change, Plan, Target},
+    cluster::{ConfigId, ServiceId, Subject, TaskId},
+    config::Slot,
+    session::StackRequest,
+    ui::{
+        app::{Effect, cluster::Cluster, settings::StackPlanOptions},
+        input::{
+            actions::{ActionKind, KeyContext},
+            line_editor::LineEditor,
+        },
+        screen::screen_state::ScreenState,
+        widget::text,
+    },
+};
+
+/// The operations that a popup can perform on the underlying workspace.
+pub(in crate::ui) trait Host: Operate {
+    /// Returns the workspace's cluster.
+    fn cluster_mut(&mut self) -> &mut Cluster;
+
+    /// Performs an action on the selection.
+    fn act(&mut self, act: ActionKind);
+
+    /// Performs an action on the given service.
+    fn act_on_service(&mut self, act: ActionKind, id: ServiceId);
+
+    /// Runs a palette command. `key` is its shortcut, if any, which is shown as a tip.
+    fn run_palette_command(&mut self, command: String, key: &str);
+
+    /// Previews the effect of the highlighted palette command.
+    fn preview(&mut self);
+
+    /// Sets the filter of the focused list.
+    fn set_filter(&mut self, text: &str);
+
+    /// Sets the text to highlight in the log.
+    fn set_highlight(&mut self, text: &str);
+
+    /// Opens the logs of an object.
+    fn show_logs(&mut self, subject: Subject);
+
+    /// Opens the help for a context.
+    fn show_help(&mut self, context: KeyContext);
+
+    /// Opens an object's API representation as YAML.
+    fn show_yaml(&mut self, subject: &Subject);
+
+    /// Compares two configs, or a single config with its predecessor.
+    fn compare(&mut self, configs: &[ConfigId]);
+
+    /// Opens the view that lists `subject` and selects it.
+    fn navigate_to(&mut self, subject: &Subject);
+}
+
+/// The steps of the [`crate::ui::operate`] workflows that popups can trigger.
+pub(in crate::ui) trait Operate {
+    /// Opens the editor on a service's spec.
+    fn edit(&mut self, target: ServiceId);
+
+    /// Fetches the current specs of `targets`, then shows the plan for `change`.
+    fn read_and_plan(&mut self, targets: Vec<Target>, names: &str, change: Change);
+
+    /// Shows a plan for confirmation.
+    fn open_plan(&mut self, plan: Plan, notice: Option<String>);
+
+    /// Applies an approved plan.
+    fn apply_plan(&mut self, approved: ApprovedPlan);
+
+    /// Prompts for the Compose files of `stack`, or of a new stack if it is `None`.
+    fn prompt_for_files(&mut self, stack: Option<&str>);
+
+    /// Records the inputs of a stack plan, then shows the plan.
+    fn plan_stack(&mut self, options: StackPlanOptions);
+
+    /// Requests a directory listing for path completion.
+    fn list_dir(&mut self, dir: PathBuf);
+
+    /// Cancels the recording for a pending stack plan.
+    fn stop_recording(&mut self);
+
+    /// Applies an approved stack plan.
+    fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest);
+
+    /// Asks for confirmation before opening a shell in a task's container.
+    fn confirm_shell(&mut self, task: &TaskId);
+
+    /// Starts an approved shell.
+    fn start_shell(&mut self, approved: ApprovedShell);
+}
+
+/// A callback that runs on the workspace after a popup has handled input.
+pub(in crate::ui) type Callback = Box<dyn FnOnce(&mut dyn Host)>;
+
+/// What happens to a popup after it handles input.
+pub(in crate::ui) enum Reaction {
+    /// The popup stays open.
+    Stay,
+    /// The popup is canceled, as if by Esc.
+    Cancel,
+    /// The popup stays open, and the callback runs.
+    StayAnd(Callback),
+    /// The popup closes normally, and then the callback runs.
+    CloseAnd(Callback),
+}
+
+impl Reaction {
+    pub(in crate::ui) fn stay_and(callback: impl FnOnce(&mut dyn Host) + 'static) -> Self {
+        Self::StayAnd(Box::new(callback))
+    }
+
+    pub(in crate::ui) fn close_and(callback: impl FnOnce(&mut dyn Host) + 'static) -> Self {
+        Self::CloseAnd(Box::new(callback))
+    }
+
+    pub(in crate::ui) fn close() -> Self {
+        Self::close_and(|_| {})
+    }
+}
+
+/// The input handling and rendering of a popup.
+pub(in crate::ui) trait PopupBehavior {
+    /// Handles a keypress.
+    fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction;
+
+    /// Handles pasted text.
+    fn paste(&mut self, _text: &str) -> Reaction {
+        Reaction::Stay
+    }
+
+    /// Returns true if the popup handles Ctrl-c itself. By default, Ctrl-c cancels the popup.
+    fn handles_ctrl_c(&self) -> bool {
+        false
+    }
+
+    /// Cleans up when the popup is canceled.
+    fn cancel(&mut self, _host: &mut dyn Host) {}
+
+    /// Draws the popup within `area`.
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect);
+}
+
+/// Returns a reaction that repaints the whole screen and leaves the popup open.
+pub(in crate::ui) fn redraw() -> Reaction {
+    Reaction::stay_and(|host| host.cluster_mut().effects.push(Effect::Redraw))
+}
+
+/// Returns true if `key` has no modifiers. For example, `Ctrl-y` must not confirm a prompt.
+pub(in crate::ui) fn is_unmodified(key: &KeyEvent) -> bool {
+    key.modifiers.is_empty()
+}
+
+/// The number of rows that PgUp and PgDn move in a list.
+const PAGE_ROWS: usize = 10;
+
+/// Returns the new cursor position in a list of `lines` rows, or `None` if `key` does not move it.
+pub(in crate::ui) fn move_cursor(key: &KeyEvent, cursor: usize, lines: usize) -> Option<usize> {
+    let last = lines.saturating_sub(1);
+    match key.code {
+        KeyCode::Down | KeyCode::Char('j') => Some((cursor + 1).min(last)),
+        KeyCode::Up | KeyCode::Char('k') => Some(cursor.saturating_sub(1)),
+        KeyCode::PageDown => Some((cursor + PAGE_ROWS).min(last)),
+        KeyCode::PageUp => Some(cursor.saturating_sub(PAGE_ROWS)),
+        KeyCode::Home | KeyCode::Char('g') => Some(0),
+        KeyCode::End | KeyCode::Char('G') => Some(last),
+        _ => None,
+    }
+}
+
+pub(in crate::ui) fn is_ctrl_c(key: &KeyEvent) -> bool {
+    key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c')
+}
+
+pub(in crate::ui) fn title(cluster: &Cluster, label: &str) -> Line<'static> {
+    Line::styled(format!(" {} ", text::clean(label)), cluster.style(Slot::Title))
+}
+
+pub(in crate::ui) fn input_spans(
+    cluster: &Cluster,
+    input: &LineEditor,
+    max_width: u16,
+) -> Vec<Span<'static>> {
+    let (before, after) = visible_input(input, max_width.into());
+    let slot = if input.will_replace() { Slot::Selected } else { Slot::Text };
+    vec![
+        Span::styled(before, cluster.style(slot)),
+        Span::styled("▏", cluster.style(Slot::Key)),
+        Span::styled(after, cluster.style(slot)),
+    ]
+}
+
+/// Returns the text before and after the cursor, truncated to fit in `max_width` with the cursor.
+pub(in crate::ui) fn visible_input(input: &LineEditor, max_width: usize) -> (String, String) {
+    let (before, after) = input.split_at_cursor();
+    let (before, after) = (text::clean(before), text::clean(after));
+    let max_width = max_width.saturating_sub(1);
+    // If both sides overflow, reserve a quarter of the width for the text after the cursor.
+    let after_width = text::width(&after).min(max_width / 4);
+    let visible_before = text::end(&before, max_width.saturating_sub(after_width));
+    let remaining = max_width.saturating_sub(text::width(&visible_before));
+    (visible_before.into_owned(), text::truncate(&after, remaining).into_owned())
+}
+
+pub(in crate::ui) fn draw_lines(frame: &mut Frame<'_>, area: Rect, lines: Vec<Line<'_>>) {
+    for (row, line) in lines.into_iter().take(area.height as usize).enumerate() {
+        frame.render_widget(line, Rect { y: area.y + row as u16, height: 1, ..area });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paging_stops_at_list_boundaries() {
+        let to = |code, cursor| move_cursor(&KeyEvent::from(code), cursor, 15);
+        assert_eq!([to(KeyCode::PageDown, 1), to(KeyCode::PageDown, 11)], [Some(11), Some(14)]);
+        assert_eq!([to(KeyCode::PageUp, 14), to(KeyCode::PageUp, 4)], [Some(4), Some(0)]);
+    }
+}

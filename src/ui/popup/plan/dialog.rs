@@ -1,0 +1,96 @@
+//! The confirmation dialog: scrolling content with key hints and a prompt below it.
+
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
+
+use super::ConfirmPrompt;
+use crate::{
+    config::Slot,
+    ui::{
+        chrome::popup,
+        input::actions::KeyContext,
+        popup::{
+            behavior::title,
+            scroll::{Scroll, draw_scrolled, scroll_keys},
+        },
+        screen::screen_state::ScreenState,
+        widget::text,
+    },
+};
+
+/// The rows taken by the border, the key hints and the prompt.
+const CHROME_ROWS: u16 = 4;
+
+/// A dialog that shows content and asks for confirmation.
+pub(in crate::ui) struct ConfirmDialog<'a> {
+    pub title: String,
+    pub width: u16,
+    /// The scrolling content.
+    pub lines: Vec<Line<'static>>,
+    pub scroll: &'a Scroll,
+    /// The state of the prompt, or `None` if there is nothing to confirm.
+    pub prompt: Option<&'a ConfirmPrompt>,
+    /// Additional key hints, as pairs of key and label.
+    pub keys: Vec<(String, String)>,
+}
+
+impl ConfirmDialog<'_> {
+    /// Draws the dialog. With several clusters, the title names the target, as in
+    /// `Plan: scale web 3 → 5 on prod`.
+    pub fn draw(self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let cluster = below.cluster;
+        let Self { title: name, width, lines, scroll, prompt, keys: extra_keys } = self;
+        let name = match cluster.settings.has_custom_name || cluster.others.names.len() > 1 {
+            true => format!("{name} on {}", cluster.settings.name),
+            false => name,
+        };
+        let (key, dim) = (cluster.style(Slot::Key), cluster.style(Slot::Dim));
+        let max_height = area.height - 2;
+        let total = lines.len();
+        // Letter keys are text while a name is being typed.
+        let scroll_keys = match prompt.is_some_and(ConfirmPrompt::requires_typing) {
+            false => scroll_keys(cluster, KeyContext::Plan),
+            true => "↑ ↓".to_owned(),
+        };
+        let hint_width =
+            |(name, label): &(String, String)| text::width(name) + text::width(label) + 4;
+        let widest_position = (scroll_keys.clone(), format!("scroll ({total}–{total} of {total})"));
+        let may_scroll = total + usize::from(CHROME_ROWS) > usize::from(max_height);
+        let hints_width: usize =
+            extra_keys.iter().chain(may_scroll.then_some(&widest_position)).map(hint_width).sum();
+        // The scroll position gets its own row if it does not fit next to the keys.
+        let extra_rows = u16::from(may_scroll && hints_width > usize::from(width - 1));
+
+        let height = u16::try_from(total).unwrap_or(u16::MAX).saturating_add(CHROME_ROWS);
+        let inner =
+            popup(cluster, frame, width, height.min(max_height).max(6), title(cluster, &name));
+        let inner = Rect { x: inner.x + 1, width: inner.width - 1, ..inner };
+        let body = Rect { height: inner.height.saturating_sub(2 + extra_rows), ..inner };
+        draw_scrolled(frame, body, lines, scroll);
+
+        let position = (total > usize::from(body.height)).then(|| {
+            let first = scroll.clamp(total, body.height.into());
+            let last = first + usize::from(body.height);
+            (scroll_keys, format!("scroll ({}–{last} of {total})", first + 1))
+        });
+        let rows: Vec<Vec<(String, String)>> = match extra_rows {
+            0 => vec![position.into_iter().chain(extra_keys).collect()],
+            _ => vec![position.into_iter().collect(), extra_keys],
+        };
+        for (y, hints) in (body.bottom()..).zip(rows) {
+            let spans = hints.into_iter().flat_map(|(name, label)| {
+                [Span::styled(format!(" {name} "), key), Span::styled(format!("{label}  "), dim)]
+            });
+            frame.render_widget(spans.collect::<Line<'_>>(), Rect { y, height: 1, ..inner });
+        }
+        let prompt_line = match prompt {
+            Some(prompt) => prompt.prompt_line(below, inner.width.into()),
+            None => Line::from(vec![Span::styled(" Esc ", key), Span::styled("back", dim)]),
+        };
+        let prompt_area = Rect { y: inner.bottom() - 1, height: 1, ..inner };
+        frame.render_widget(prompt_line, prompt_area);
+    }
+}

@@ -1,0 +1,79 @@
+//! Read-only access to the cluster and the focused screen underneath any popups.
+
+use crate::{
+    cluster::{ServiceId, Subject},
+    ui::{
+        app::cluster::Cluster,
+        input::actions::KeyContext,
+        screen::{
+            Screen,
+            registry::{MultiClusterScreens, Screens},
+        },
+    },
+};
+
+/// A read-only view of a cluster, its screens, and the multi-cluster screens that may cover them.
+#[derive(Clone, Copy)]
+pub(in crate::ui) struct ScreenState<'a> {
+    pub cluster: &'a Cluster,
+    pub screens: &'a Screens,
+    pub multi_cluster: &'a MultiClusterScreens,
+    /// The name of the popup that Esc returns to, or `None` if Esc returns to the screen.
+    pub parent_popup: Option<&'static str>,
+}
+
+impl<'a> ScreenState<'a> {
+    /// Returns the focused screen.
+    pub fn screen(&self) -> &'a dyn Screen {
+        self.multi_cluster.screen().unwrap_or_else(|| self.screens.focused())
+    }
+
+    /// Returns the name of the current screen. For a pane, this is the name of the Overview.
+    pub fn name(&self) -> &'static str {
+        self.multi_cluster.active.map_or_else(|| self.screens.view.name(), |view| view.name())
+    }
+
+    /// Returns the key context of the focused screen.
+    pub fn context(&self) -> KeyContext {
+        self.screen().context()
+    }
+
+    /// Returns the object under the cursor.
+    pub fn subject(&self) -> Option<Subject> {
+        self.screen().subject(self.cluster).filter(|s| *s != Subject::Other)
+    }
+
+    /// Returns the objects that an action applies to: the marked rows of the focused list, or the
+    /// row under the cursor.
+    pub fn action_targets(&self) -> Vec<Subject> {
+        let chosen = self.screen().action_targets(self.cluster);
+        chosen.into_iter().filter(|s| *s != Subject::Other).collect()
+    }
+
+    /// Returns the services that an action applies to, resolving tasks and stacks to services.
+    pub fn target_services(&self) -> Vec<ServiceId> {
+        let services = |subject| match subject {
+            Subject::Service(id) | Subject::Task(_, id) => vec![id],
+            stack @ Subject::Stack(_) => self.cluster.model.store.users_of(&stack).to_vec(),
+            _ => Vec::new(),
+        };
+        self.action_targets().into_iter().flat_map(services).collect()
+    }
+
+    /// Returns the target of an action that takes one object. If several objects are marked, the
+    /// cursor must be on one of them.
+    ///
+    /// # Errors
+    /// Returns a message for the user if there is no target or the target is ambiguous.
+    pub fn single_target(&self) -> Result<Subject, String> {
+        match (self.action_targets().as_slice(), self.subject()) {
+            ([target], _) => Ok(target.clone()),
+            (marked, Some(current)) if marked.contains(&current) => Ok(current),
+            ([], _) => Err("nothing is selected".into()),
+            (marked, _) => Err(format!(
+                "{} rows are marked; move the cursor to one of them, or press Esc to clear the marks",
+                marked.len()
+            )),
+        }
+    }
+}
