@@ -61,7 +61,7 @@ const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Generation",
     "ConnectionStatus",
     "LogFrame",
-    "LogWriterId",
+    "LogSourceId",
     "ManagerStatus",
     "NodeAccessError",
     "NodeAccess",

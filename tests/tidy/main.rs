@@ -150,7 +150,7 @@ fn code_does_not_parse_its_own_messages() {
         "rule.starts_with(",
         "rule.contains(",
         ".id.starts_with(",
-        ".as_str().starts_with(",
+        "rule.id.contains(",
         "split_once(\" by \")",
         "transport.contains(",
         ".replacen(",
