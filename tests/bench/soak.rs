@@ -69,11 +69,11 @@ async fn run() {
     let mut rng = fastrand::Rng::with_seed(5);
     let (started_at, pid) = (Instant::now(), std::process::id());
     let (mut changes, mut connections) = (0, 1);
-    let mut last_revision = live.app.cluster().model.store.revision();
+    let mut last_revision = live.app.cluster().model.store().revision();
     let mut samples: Vec<u64> = Vec::new();
     while changes < CHANGES {
         live.run_for(Duration::from_millis(50)).await;
-        let revision = live.app.cluster().model.store.revision();
+        let revision = live.app.cluster().model.store().revision();
         changes += revision - last_revision;
         last_revision = revision;
         live.keys(rng.choice(KEYS).unwrap()).await;
@@ -104,7 +104,7 @@ async fn run() {
     live.run_for(Duration::from_secs(8)).await;
     let connector = Connector::new(Endpoint::Unix(server.socket.clone()));
     let (fresh, _, _) = load_once(connector).await.unwrap();
-    assert_same_state(&live.app.cluster().model.store, &fresh);
+    assert_same_state(live.app.cluster().model.store(), &fresh);
     // Skip the first quarter, during which the task history and the event list fill up.
     let quarter = samples.len() / 4;
     let median = |part: &[u64]| {

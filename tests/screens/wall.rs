@@ -371,7 +371,7 @@ fn wall_stays_correct_and_bounded_for_ten_days() {
     assert_eq!(pages.len(), 5, "{pages:?}");
     assert!(offsets.len() > 1, "the content should shift to prevent burn-in");
     // The journal stays bounded and frames stay small.
-    assert!(driver.app.cluster().model.store.journal().iter().len() <= 10_000);
+    assert!(driver.app.cluster().model.store().journal().iter().len() <= 10_000);
     let bytes_per_frame = *writer.1.borrow() / (10 * 24 * 60 / STEP as u64);
     assert!(bytes_per_frame < 8_000, "{bytes_per_frame} bytes per frame");
 }

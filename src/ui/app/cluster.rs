@@ -97,7 +97,7 @@ pub struct Cluster {
     /// False if the cluster has not been opened yet or was merged into another one.
     pub(in crate::ui) is_open: bool,
     /// The current local time.
-    pub now: Timestamp,
+    pub(super) now: Timestamp,
     /// The displayed cluster data.
     pub model: Model,
     pub(in crate::ui) triage: Triage,
@@ -107,7 +107,7 @@ pub struct Cluster {
     pub(in crate::ui) needs_refresh: bool,
     /// The store revision and the value of `is_live` when state was last derived.
     pub(in crate::ui) last_derived: (u64, bool),
-    pub connection: Connection,
+    pub(super) connection: Connection,
     pub(in crate::ui) operations: Operations,
     pub(in crate::ui) popup_memory: PopupMemory,
     pub(in crate::ui) others: OtherClusters,
@@ -166,6 +166,24 @@ impl Cluster {
             next_token: 1,
             dirty: true,
         }
+    }
+
+    /// Returns the current local time.
+    pub(in crate::ui) fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    /// Returns the current time on the manager's clock.
+    pub(in crate::ui) fn manager_now(&self) -> Timestamp {
+        self.now.add_nanos(self.connection.skew)
+    }
+
+    pub(in crate::ui) fn set_now(&mut self, now: Timestamp) {
+        self.now = now;
+    }
+
+    pub(in crate::ui) fn connection(&self) -> &Connection {
+        &self.connection
     }
 
     /// Notifies the session of user activity. Throttled, because keys can arrive in quick bursts.
@@ -373,7 +391,7 @@ impl Cluster {
             // manager reports, and lost quorum, if the last node list had too few managers.
             is_unpaused
                 && (self.leaderless().is_some() || self.is_connected_without_quorum())
-                && self.triage.evaluate_swarm(&self.model.store, self.model.now)
+                && self.triage.evaluate_swarm(self.model.store(), self.model.now)
         };
         if changed {
             self.dirty = true;
@@ -402,14 +420,14 @@ impl Cluster {
         }
         if self.is_live()
             && !self.model.is_paused()
-            && let Some(onsets) = self.triage.take_onsets(&self.model.store, self.model.now)
+            && let Some(onsets) = self.triage.take_onsets(self.model.store(), self.model.now)
         {
             self.send_command(Command::StoreOnsets(onsets));
         }
     }
 
     pub(in crate::ui) fn service_name(&self, id: &ServiceId) -> String {
-        self.model.store.service(id).map_or_else(|| id.short().to_owned(), |s| s.name.to_string())
+        self.model.store().service(id).map_or_else(|| id.short().to_owned(), |s| s.name.to_string())
     }
 
     pub(in crate::ui) fn services_label(&self, targets: &[ServiceId]) -> String {

@@ -96,7 +96,7 @@ impl Cluster {
             (_, Some(Severity::Critical)) => ClusterHealth::Critical,
             (_, Some(_)) => ClusterHealth::Warning,
             _ if self.unresponsive_list().is_some() => ClusterHealth::Stale,
-            _ if self.model.store.unavailable().essential_names().is_some() => {
+            _ if self.model.store().unavailable().essential_names().is_some() => {
                 ClusterHealth::Unknown
             }
             _ => ClusterHealth::Ok,

@@ -52,8 +52,8 @@ pub(in crate::ui) fn body_area(cluster: &Cluster, area: Rect) -> Rect {
 /// Returns the height of the problem strip, or 0 if there is nothing to report.
 fn strip_height(cluster: &Cluster, area: Rect) -> u16 {
     let has_strip = cluster.active_problems().next().is_some()
-        || !matches!(cluster.connection.state, ConnectionState::Live { .. })
-        || cluster.model.store.unavailable().has_read_errors();
+        || !matches!(cluster.connection().state, ConnectionState::Live { .. })
+        || cluster.model.store().unavailable().has_read_errors();
     if has_strip { header::strip_rows(cluster, area) } else { 0 }
 }
 

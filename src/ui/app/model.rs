@@ -17,7 +17,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Model {
     /// The displayed cluster state: the latest one, or a snapshot while the display is paused.
-    pub store: Store,
+    pub(super) store: Store,
     /// The current time on the manager's clock, used to compute ages.
     pub now: Timestamp,
     /// The highest severity of each service that needs attention.
@@ -70,6 +70,11 @@ impl Model {
     /// Formats the time since `at` compactly, or returns `?` if `at` is unknown.
     pub(in crate::ui) fn age(&self, at: Option<Timestamp>) -> String {
         at.map_or_else(|| "?".to_owned(), |at| format_age(at.age(self.now)))
+    }
+
+    /// Returns the displayed cluster state, which is a snapshot while the display is paused.
+    pub fn store(&self) -> &Store {
+        &self.store
     }
 
     /// Returns the latest cluster state, even while the display is paused.

@@ -72,7 +72,7 @@ impl Layers {
             return looks;
         }
         if shows_versions {
-            let mut nodes: Vec<&Node> = cluster.model.store.nodes().collect();
+            let mut nodes: Vec<&Node> = cluster.model.store().nodes().collect();
             nodes.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
             looks.extend(nodes.into_iter().take(MAX_COMPARED_NODES).map(|node| node.id.clone()));
         } else if self.screens.view == View::Nodes {
@@ -118,7 +118,7 @@ impl Workspace<'_> {
 
     /// Applies a session event. Several events may be applied before state is derived.
     pub(in crate::ui) fn handle_session_event(&mut self, event: Event, now: Timestamp) {
-        self.cluster.now = now;
+        self.cluster.set_now(now);
         self.cluster.needs_refresh = true;
         // Most polls report no changes, so they do not trigger a redraw by themselves.
         self.cluster.dirty |= !matches!(event, Event::Update(..));
@@ -151,6 +151,7 @@ impl Workspace<'_> {
 
     /// Pauses or resumes the display.
     pub(in crate::ui) fn toggle_pause(&mut self) {
+        let now = self.cluster.now();
         let model = &mut self.cluster.model;
         let log = self.screens.logs.log.as_mut();
         if model.is_paused() {
@@ -160,7 +161,7 @@ impl Workspace<'_> {
             }
             self.screens.invalidate();
         } else {
-            model.pause(self.cluster.now);
+            model.pause(now);
             if let Some(log) = log.filter(|log| log.is_following()) {
                 log.toggle_follow();
             }

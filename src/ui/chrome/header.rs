@@ -95,7 +95,7 @@ fn leading_groups(
 /// Returns the header's metrics as groups of spans, most important first.
 fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
     let dim = cluster.style(Slot::Dim);
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let health = store.health();
     let mut groups = Vec::new();
     let pair = |label: &'static str, value: String, slot: Slot| {
@@ -107,11 +107,11 @@ fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         let value = format!("{}/{}", managers.responding.len(), managers.total());
         groups.push(pair("  managers ", value, Slot::Critical));
     }
-    if cluster.connection.last_update.is_some() {
+    if cluster.connection().last_update.is_some() {
         let mut name = text::clean(&store.info().manager).into_owned();
         let has_info = store.unavailable().reason(StatePart::Info).is_none();
         if !has_info {
-            name = cluster.connection.last_endpoint.clone().unwrap_or_default();
+            name = cluster.connection().last_endpoint.clone().unwrap_or_default();
             name = name.split_once("://").map_or(&*name, |(_, rest)| rest).to_owned();
         }
         let is_leader =
@@ -213,7 +213,7 @@ fn badge(cluster: &Cluster, available: usize) -> Span<'static> {
 
 /// Returns the connection status: `● live`, or what is wrong and for how long.
 fn connection_status(cluster: &Cluster) -> Span<'static> {
-    match &cluster.connection.state {
+    match &cluster.connection().state {
         ConnectionState::Connecting { .. } => {
             Span::styled("◌ connecting", cluster.style(Slot::Busy))
         }
@@ -236,7 +236,7 @@ fn connection_status(cluster: &Cluster) -> Span<'static> {
                 Some(_) => ("✗ no leader", "✗ no leader"),
                 None => ("✗ lost", "✗ offline"),
             };
-            let age = if cluster.connection.last_update.is_some() {
+            let age = if cluster.connection().last_update.is_some() {
                 format!("{lost_label}, data {} old", text::format_age(cluster.data_age()))
             } else {
                 never_connected_label.into()
@@ -257,25 +257,22 @@ fn right_side(cluster: &Cluster, name_width: usize) -> Line<'static> {
         let label = format!(" {glyph} {}{more}", text::name(&name, name_width));
         spans.push(Span::styled(label, cluster.style(slot)));
     }
-    if cluster.connection.managers.iter().any(|m| {
+    if cluster.connection().managers.iter().any(|m| {
         m.transport == Transport::TcpPlain && matches!(m.reachability, Reachability::InUse { .. })
     }) {
         spans.push(Span::styled(" PLAIN TCP", cluster.style(Slot::Warn)));
     }
     if let Some(at) = cluster.model.paused_at() {
-        let age = text::format_age(at.age(cluster.now));
+        let age = text::format_age(at.age(cluster.now()));
         spans.push(Span::styled(format!(" PAUSED {age} "), cluster.style(Slot::Banner)));
     }
-    if let Some(offset) = describe_clock_skew(cluster.connection.skew) {
+    if let Some(offset) = describe_clock_skew(cluster.connection().skew) {
         spans.push(Span::styled(format!(" clock {offset}"), cluster.style(Slot::Warn)));
     }
     let (mode, slot) =
         if cluster.is_read_only() { (" RO ", Slot::Info) } else { (" RW ", Slot::Dim) };
     spans.push(Span::styled(mode, cluster.style(slot)));
-    spans.push(Span::raw(format!(
-        "{} ",
-        cluster.now.add_nanos(cluster.connection.skew).format_time()
-    )));
+    spans.push(Span::raw(format!("{} ", cluster.manager_now().format_time())));
     Line::from(spans)
 }
 
@@ -287,7 +284,7 @@ const MAX_ERROR_ROWS: usize = 3;
 
 /// Returns the connection error to display and the width available for it on a single line.
 fn connection_error(cluster: &Cluster, retry_label: &str, width: u16) -> Option<(String, usize)> {
-    let ConnectionState::Lost { endpoint, .. } = &cluster.connection.state else { return None };
+    let ConnectionState::Lost { endpoint, .. } = &cluster.connection().state else { return None };
     let error = cluster.disconnect_reason()?;
     let available = (width as usize).saturating_sub(text::width(retry_label) + 7);
     let error = text::clean(&error);
@@ -324,9 +321,9 @@ fn connection_error_lines(
 
 /// Draws the status strip: the connection state if not connected, or else the most severe problem.
 pub(in crate::ui) fn draw_strip(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let line = match &cluster.connection.state {
+    let line = match &cluster.connection().state {
         ConnectionState::Lost { retry_at: next, .. } => {
-            let wait = cluster.now.nanos_until(*next).max(0) as u64;
+            let wait = cluster.now().nanos_until(*next).max(0) as u64;
             let retry_label = match wait.div_ceil(1_000_000_000) {
                 0 => "retrying".to_owned(),
                 s => format!("retry in {s}s (C: now)"),
@@ -358,7 +355,7 @@ pub(in crate::ui) fn draw_strip(cluster: &Cluster, frame: &mut Frame<'_>, area: 
 
 fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     let Some(worst) = cluster.active_problems().next() else {
-        let unread = cluster.model.store.unavailable();
+        let unread = cluster.model.store().unavailable();
         let message = text::clean(&unread.summary().unwrap_or_default()).into_owned();
         let slot = if unread.has_read_errors() { Slot::Warn } else { Slot::Dim };
         return Line::styled(
@@ -414,10 +411,10 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
 
 /// Returns a one-line cluster summary for a terminal that is too small for anything else.
 pub(in crate::ui) fn summary(cluster: &Cluster) -> Line<'static> {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let health = store.health();
     let mut spans = vec![connection_status(cluster)];
-    if cluster.connection.last_update.is_some() {
+    if cluster.connection().last_update.is_some() {
         spans.push(Span::raw(format!(
             " nodes {} services {} tasks {}",
             super::nodes_ready(store),

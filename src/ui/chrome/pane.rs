@@ -138,7 +138,7 @@ pub(in crate::ui) fn tasks_running(store: &Store) -> String {
 
 /// Returns the empty-state message for a pane whose data the endpoint refuses to provide.
 pub(in crate::ui) fn unavailable_message(cluster: &Cluster, part: StatePart) -> Option<String> {
-    let reason = cluster.model.store.unavailable().reason(part)?;
+    let reason = cluster.model.store().unavailable().reason(part)?;
     Some(format!("unavailable: {}", text::clean(reason)))
 }
 
@@ -153,8 +153,8 @@ pub(in crate::ui) fn draw_empty(
     if area.height < 2 {
         return;
     }
-    let message = if cluster.connection.last_update.is_none() {
-        match &cluster.connection.state {
+    let message = if cluster.connection().last_update.is_none() {
+        match &cluster.connection().state {
             ConnectionState::Lost { .. } => "not connected yet",
             _ => "connecting…",
         }

@@ -102,7 +102,7 @@ impl ScreenState<'_> {
             ActionKind::OpenMoreLogs => match self.subject() {
                 Some(Subject::Stack(name)) => !name.is_empty(),
                 Some(Subject::Service(id) | Subject::Task(_, id)) => {
-                    cluster.model.store.service(&id).is_some_and(|s| s.stack.is_some())
+                    cluster.model.store().service(&id).is_some_and(|s| s.stack.is_some())
                 }
                 _ => false,
             },

@@ -103,14 +103,14 @@ impl Workspace<'_> {
             return result;
         }
         let lookup = |name: &str| {
-            let service = self.cluster.model.store.service_by_name(name).map(|s| s.id.clone());
+            let service = self.cluster.model.store().service_by_name(name).map(|s| s.id.clone());
             service.ok_or_else(|| format!("No such service: {name}"))
         };
         if verb == "compare" {
             let configs: Result<Vec<ConfigId>, String> = name
                 .split_whitespace()
                 .map(|name| {
-                    let lookup = find_config(&self.cluster.model.store, name);
+                    let lookup = find_config(self.cluster.model.store(), name);
                     lookup.ok_or_else(|| format!("No such config: {name}"))
                 })
                 .collect();
@@ -158,7 +158,7 @@ impl Workspace<'_> {
         }
         let targets = match name {
             None => self.targets(),
-            Some(name) => match self.cluster.model.store.service_by_name(name) {
+            Some(name) => match self.cluster.model.store().service_by_name(name) {
                 Some(service) => vec![service.id.clone()],
                 None => return Some(Err(format!("No such service: {name}"))),
             },
@@ -179,7 +179,7 @@ impl Workspace<'_> {
             "labels" | "blast" | "node" | "containers" => None,
             _ => return None,
         };
-        let id = match find_node(&self.cluster.model.store, name) {
+        let id = match find_node(self.cluster.model.store(), name) {
             Ok(id) => id,
             Err(error) => return Some(Err(error)),
         };
@@ -189,7 +189,7 @@ impl Workspace<'_> {
         self.popups.pop();
         match (change, verb) {
             (Some(change), _) => {
-                let label = self.cluster.model.store.node_label(&id);
+                let label = self.cluster.model.store().node_label(&id);
                 self.read_and_plan(vec![id.into()], &label, Change::Node(change));
             }
             (None, "labels") => self.prompt_for_labels(&id),

@@ -29,7 +29,7 @@ const PAN_COLUMNS: isize = 20;
 impl Workspace<'_> {
     /// Handles user input. Derived state is recomputed afterward by the caller.
     pub(in crate::ui) fn handle_input(&mut self, input: Input, now: Timestamp) {
-        self.cluster.now = now;
+        self.cluster.set_now(now);
         match input {
             Input::Key(key) => {
                 self.cluster.notify_activity(now);
@@ -305,7 +305,7 @@ impl Workspace<'_> {
         match self.view_state().subject()? {
             Subject::Node(id) => Some((id, None)),
             Subject::Task(id, _) => {
-                let task = self.cluster.model.store.task(&id)?;
+                let task = self.cluster.model.store().task(&id)?;
                 Some((task.node.clone()?, task.container.clone().map(ContainerId::from)))
             }
             _ => None,

@@ -39,7 +39,7 @@ impl MouseState {
             MouseEventKind::ScrollUp => -SCROLL_ROWS,
             _ => 0,
         };
-        let now = workspace.cluster.now;
+        let now = workspace.cluster.now();
         if !workspace.popups.is_empty() {
             let code = if wheel > 0 { KeyCode::Down } else { KeyCode::Up };
             for _ in 0..wheel.abs() {

@@ -20,7 +20,10 @@ impl Cluster {
 
     /// Returns the configured managers other than `node`.
     fn managers_except(&self, node: &str) -> impl Iterator<Item = &ManagerStatus> {
-        self.connection.managers.iter().filter(move |manager| manager.node.as_deref() != Some(node))
+        self.connection()
+            .managers
+            .iter()
+            .filter(move |manager| manager.node.as_deref() != Some(node))
     }
 
     /// Adds a warning about the connection if `plan` demotes the manager that skep is connected to.
@@ -54,13 +57,13 @@ impl Cluster {
     /// available.
     pub(in crate::ui) fn lost_to_demotion(&self) -> Option<NodeId> {
         let connected = self.connected_manager();
-        let mut managers = self.connection.managers.iter();
+        let mut managers = self.connection().managers.iter();
         let is_worker = managers.any(|manager| {
             manager.node.as_deref() == Some(connected)
                 && matches!(manager.reachability, Reachability::Worker { .. })
         });
-        let is_lost = matches!(self.connection.state, ConnectionState::Lost { .. })
-            && !self.connection.managers.iter().any(|manager| is_ready(&manager));
+        let is_lost = matches!(self.connection().state, ConnectionState::Lost { .. })
+            && !self.connection().managers.iter().any(|manager| is_ready(&manager));
         (is_worker && is_lost).then(|| connected.into())
     }
 }

@@ -231,7 +231,7 @@ impl Operate for Workspace<'_> {
         if let Some(reason) = self.cluster.deploy_conflict(targets) {
             return self.cluster.show_warning(reason);
         }
-        let started_at = self.cluster.now.add_nanos(self.cluster.connection.skew);
+        let started_at = self.cluster.manager_now();
         for step in &approved.plan().steps {
             self.cluster.follow(ActionTracker::new(step, started_at));
         }

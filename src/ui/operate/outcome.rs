@@ -20,7 +20,7 @@ const READ_BACK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1
 impl Cluster {
     /// Reads back the targets of writes that were in flight when the connection was lost.
     pub(in crate::ui) fn read_back(&mut self) {
-        let now = self.now.add_nanos(self.connection.skew);
+        let now = self.manager_now();
         let unknown: Vec<Target> = self
             .operations
             .follows
@@ -31,11 +31,11 @@ impl Cluster {
         let is_due = self
             .operations
             .read_back_at
-            .is_none_or(|last_read| last_read.age(self.now) >= READ_BACK_INTERVAL);
+            .is_none_or(|last_read| last_read.age(self.now()) >= READ_BACK_INTERVAL);
         if !unknown.is_empty() && self.operations.reading_back.is_none() && is_due {
             let token = self.new_token();
             self.operations.reading_back = Some(token);
-            self.operations.read_back_at = Some(self.now);
+            self.operations.read_back_at = Some(self.now());
             self.send_command(Command::ReadBack(token, unknown));
         }
     }
@@ -45,7 +45,7 @@ impl Cluster {
         if self.operations.reading_back.take_if(|pending| *pending == token).is_none() {
             return;
         }
-        let now = self.now.add_nanos(self.connection.skew);
+        let now = self.manager_now();
         for (target, objects) in objects {
             for follow in self.operations.follows.iter_mut().filter(|f| f.target == *target) {
                 follow.read_back(objects, now);
@@ -118,7 +118,7 @@ impl Workspace<'_> {
             Outcome::Unknown(reason) => {
                 self.cluster.operations.follows[index].phase = Phase::unknown(reason);
                 // The connection may have been restored before the write timed out.
-                if matches!(self.cluster.connection.state, ConnectionState::Live { .. }) {
+                if matches!(self.cluster.connection().state, ConnectionState::Live { .. }) {
                     self.cluster.read_back();
                 }
             }

@@ -197,8 +197,7 @@ fn operation(
         Phase::Failed(_) => ("✗", Slot::Critical, "failed".into()),
         Phase::Unknown { .. } => ("?", Slot::Critical, "outcome unknown".into()),
     };
-    let age =
-        text::format_age(follow.started_at.age(cluster.now.add_nanos(cluster.connection.skew)));
+    let age = text::format_age(follow.started_at.age(cluster.manager_now()));
     let next = follow.canary.as_ref().filter(|_| follow.phase == Phase::Converging);
     let status_text = match follow.phase {
         _ if next.is_some() => next.map_or(status, |canary| next_step(cluster, canary.next)),
@@ -267,7 +266,7 @@ fn operation(
 
 /// Describes the next step of a canary rollout and when it happens.
 pub(super) fn next_step(cluster: &Cluster, next: NextStep) -> String {
-    let now = cluster.now.add_nanos(cluster.connection.skew);
+    let now = cluster.manager_now();
     match next {
         NextStep::Replacing => "replacing a task".into(),
         NextStep::At(at) if at <= now => "next task now".into(),
@@ -287,7 +286,7 @@ fn exact_seconds(remaining: Duration) -> String {
 
 /// Compares the newest task of a canary rollout with the old tasks.
 pub(super) fn canary_comparison(cluster: &Cluster, canary: &CanaryStatus) -> String {
-    let (store, now) = (cluster.model.live(), cluster.now.add_nanos(cluster.connection.skew));
+    let (store, now) = (cluster.model.live(), cluster.manager_now());
     let failures = |n: usize| match n {
         0 => String::new(),
         n => format!(", {}", pluralize(n as u64, "failure", "failures")),

@@ -34,7 +34,7 @@ impl Cluster {
         if self.operations.report.is_some() {
             return self.show_toast("a report is already being written");
         }
-        let store = &self.model.store;
+        let store = self.model.store();
         let mut log_tails = LogTails::new();
         let mut missing = evidence_tasks(store, self.problems());
         missing.retain(|task| match logs_unavailable_reason(store, task) {
@@ -58,7 +58,7 @@ impl Cluster {
                 pluralize(missing.len(), "log", "logs")
             ));
         }
-        let deadline = self.now.add_nanos(LOG_TIMEOUT);
+        let deadline = self.now().add_nanos(LOG_TIMEOUT);
         self.operations.report = Some(PendingReport { missing, log_tails, deadline });
         self.write_report();
     }
@@ -85,7 +85,7 @@ impl Cluster {
 
     /// Writes the pending report if all logs have arrived or the deadline has passed.
     pub(in crate::ui) fn write_report(&mut self) {
-        let now = self.now;
+        let now = self.now();
         let Some(mut report) = self
             .operations
             .report
@@ -96,7 +96,7 @@ impl Cluster {
         for task in report.missing.drain(..) {
             report.log_tails.insert(task, Err("timed out after 5s".into()));
         }
-        let connection_status = match &self.connection.state {
+        let connection_status = match &self.connection().state {
             ConnectionState::Live { .. } if self.is_live() => None,
             ConnectionState::Lost { .. } => {
                 self.disconnect_reason().map(|reason| format!("lost: {reason}"))
@@ -104,17 +104,17 @@ impl Cluster {
             _ => Some("not responding: this report may be out of date".into()),
         };
         let now = self.model.now;
-        let endpoint = self.connection.last_endpoint.clone().unwrap_or_default();
+        let endpoint = self.connection().last_endpoint.clone().unwrap_or_default();
         // The report is read later, so rank the problems without favoring new ones.
         let mut problems = self.problems().to_vec();
         rank(&mut problems);
         let incident = Incident {
             name: &self.settings.name,
             endpoint: &endpoint,
-            store: &self.model.store,
+            store: self.model.store(),
             problems: &problems,
             now,
-            skew: self.connection.skew,
+            skew: self.connection().skew,
             since: now.add_nanos(-REPORT_PERIOD),
             connection_status: connection_status.as_deref(),
             logs: &report.log_tails,

@@ -56,7 +56,7 @@ pub(super) fn lines_with_limit(
     let status = match follow.is_finished() || follow.stopped.is_some() {
         true => message,
         false => {
-            let age = follow.started_at.age(cluster.now.add_nanos(cluster.connection.skew));
+            let age = follow.started_at.age(cluster.manager_now());
             format!("{message} {}", text::format_age(age))
         }
     };

@@ -262,7 +262,7 @@ impl Cluster {
     /// Records the specs that already match the Compose files as deployed, for a plan without
     /// changes.
     fn store_unchanged_specs(&mut self, plan: &StackPlan) {
-        let now = self.now.add_nanos(self.connection.skew);
+        let now = self.manager_now();
         let deploy = StackDeploy { at: now, who: Some(self.settings.user.as_str().into()) };
         let specs = plan.unchanged_services(&deploy);
         if !self.is_read_only() && !specs.is_empty() {
@@ -323,7 +323,7 @@ impl Workspace<'_> {
 
     /// Sends an approved stack plan and tracks it as a single action.
     pub(in crate::ui) fn send_stack(&mut self, approved: ApprovedStack, request: StackRequest) {
-        let started_at = self.cluster.now.add_nanos(self.cluster.connection.skew);
+        let started_at = self.cluster.manager_now();
         let stack = approved.plan().stack.clone();
         let steps = approved.plan().steps();
         let targets: Vec<Target> = steps.iter().map(|step| step.target.clone()).collect();

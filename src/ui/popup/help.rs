@@ -106,7 +106,7 @@ fn lines(view_state: ScreenState<'_>, context: KeyContext, width: usize) -> Vec<
         }
     }
     lines.push(Line::default());
-    if let Some(usage) = &cluster.connection.usage {
+    if let Some(usage) = &cluster.connection().usage {
         lines.push(Line::styled(stats::budget_summary(usage), cluster.style(Slot::Dim)));
     }
     lines.push(Line::styled(

@@ -177,7 +177,7 @@ impl PopupBehavior for Page {
                         keys.push(reveal);
                     }
                 }
-                let store = &cluster.model.store;
+                let store = cluster.model.store();
                 let task = cluster.model.task_of(subject);
                 if !cluster.is_read_only()
                     && task
@@ -195,8 +195,8 @@ impl PopupBehavior for Page {
                     keys.push((cluster.key_for(ActionKind::Update, KeyContext::Page), "deploy"));
                 }
                 if let Subject::Config(id) = subject
-                    && let Some(config) = cluster.model.store.config(id.as_str())
-                    && compare::predecessor(&cluster.model.store, config).is_some()
+                    && let Some(config) = cluster.model.store().config(id.as_str())
+                    && compare::predecessor(cluster.model.store(), config).is_some()
                 {
                     let key = cluster.key_for(ActionKind::Compare, KeyContext::Page);
                     keys.push((key, "diff with previous"));

@@ -95,8 +95,8 @@ impl<'a> CompletionSources<'a> {
         let cluster = view_state.cluster;
         let settings = &cluster.settings;
         Self {
-            store: &cluster.model.store,
-            now: cluster.now,
+            store: cluster.model.store(),
+            now: cluster.now(),
             clusters: &cluster.others.names,
             themes: &settings.appearance.themes,
             keymap: &settings.keymap,

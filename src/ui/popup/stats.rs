@@ -18,7 +18,7 @@ use crate::{
 pub(in crate::ui) fn lines(view_state: ScreenState<'_>) -> Vec<Line<'static>> {
     let cluster = view_state.cluster;
     let mut lines = Vec::new();
-    match &cluster.connection.usage {
+    match &cluster.connection().usage {
         None => lines.push(Line::styled(" loading…", cluster.style(Slot::Dim))),
         Some(usage) => push_usage(cluster, usage, &mut lines),
     }
@@ -113,7 +113,7 @@ fn push_model_stats(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'stati
     }
     let (events, problems) = (store.journal().iter().len(), cluster.problems().len());
     push_field(cluster, lines, "", format!("{events} events, {problems} problems"));
-    let queued = cluster.connection.usage.as_ref().map_or(0, |u| u.queued);
+    let queued = cluster.connection().usage.as_ref().map_or(0, |u| u.queued);
     push_field(
         cluster,
         lines,

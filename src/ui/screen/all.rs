@@ -98,7 +98,7 @@ impl Screen for All {
             |view: View| [view.kind().id].into_iter().chain(view.kind().aliases.iter().copied());
         let rows = self.counts.iter().filter(|(view, _)| filter.passes(names(*view)));
         let rows = rows.map(row).collect();
-        self.table.set_rows(rows, total, 0, cluster.now);
+        self.table.set_rows(rows, total, 0, cluster.now());
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {

@@ -38,7 +38,7 @@ impl ListKind for ConfigKind {
     ];
 
     fn rows(cluster: &Cluster) -> Vec<SecretOrConfig> {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         both::rows(store, store.configs().map(SecretOrConfig::from))
     }
 

@@ -108,10 +108,10 @@ impl Condition {
 
 impl ContainerRow {
     fn new(container: &Container, node: &NodeId, model: &Model) -> Self {
-        let membership = model.store.membership(container, node);
+        let membership = model.store().membership(container, node);
         Self {
             name: model.container_label(container, &membership).into_owned(),
-            condition: Condition::classify(container, &membership, &model.store),
+            condition: Condition::classify(container, &membership, model.store()),
             container: container.clone(),
             membership,
         }
@@ -332,7 +332,7 @@ impl Containers {
         let model = &cluster.model;
         let listing = model.containers_of(node);
         if let Some(error) = listing.and_then(|listing| listing.error.as_ref()) {
-            let host = model.store.hostname(node);
+            let host = model.store().hostname(node);
             let retry_hint = match cluster.key_for(ActionKind::Reconnect, KeyContext::Table) {
                 Some(key) if error.needs_prompt => format!("; then press {key} to retry"),
                 _ => String::new(),
@@ -360,7 +360,7 @@ impl Screen for Containers {
             return;
         };
         let stamp = model.cache_key(SOURCE_KINDS);
-        if table.is_fresh(stamp, cx.cluster.now) {
+        if table.is_fresh(stamp, cx.cluster.now()) {
             return;
         }
         let mut rows: Vec<ContainerRow> =
@@ -371,7 +371,7 @@ impl Screen for Containers {
         let key = COLUMNS[table.sort].key;
         let sorted = sort(&matching, table.reverse, |_| false, |row| key(row, model));
         let sorted = sorted.into_iter().cloned().collect();
-        table.set_rows(sorted, containers.len(), stamp, cx.cluster.now);
+        table.set_rows(sorted, containers.len(), stamp, cx.cluster.now());
     }
 
     fn invalidate(&mut self) {
@@ -383,7 +383,7 @@ impl Screen for Containers {
         let node = self.node(cluster);
         let listing = node.as_ref().and_then(|node| cluster.model.containers_of(node));
         let is_listed = listing.is_some_and(|listing| listing.list.is_some());
-        let host = node.as_ref().map_or("?", |node| cluster.model.store.hostname(node));
+        let host = node.as_ref().map_or("?", |node| cluster.model.store().hostname(node));
         let name = format!("Containers on {}", text::clean(host));
         let heading = match is_listed {
             true => title(cluster, &name, table.rows().len(), table.total, &table.filter),

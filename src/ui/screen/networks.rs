@@ -124,7 +124,7 @@ impl ListKind for NetworkKind {
                 if r.network.ingress || (r.network.attachable && r.services == 0) {
                     Cell::text(r.services.to_string())
                 } else {
-                    usage_cell(r.services, &c.store)
+                    usage_cell(r.services, c.store())
                 }
             },
             |r, _| Key::Number(-(r.services as i64)),
@@ -159,7 +159,7 @@ impl ListKind for NetworkKind {
     ];
 
     fn rows(cluster: &Cluster) -> Vec<NetworkRow> {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         let mut rows: Vec<NetworkRow> = store
             .networks()
             .map(|network| NetworkRow {
@@ -194,8 +194,8 @@ impl ListKind for NetworkKind {
         }
         texts.extend(pairs(&network.labels));
         texts.extend(pairs(&network.options));
-        let users = model.store.relations().on_network(&network.id).iter();
-        texts.extend(users.filter_map(|id| model.store.service(id)).map(|s| (&*s.name).into()));
+        let users = model.store().relations().on_network(&network.id).iter();
+        texts.extend(users.filter_map(|id| model.store().service(id)).map(|s| (&*s.name).into()));
         texts
     }
 }

@@ -134,7 +134,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         drop_priority: 1,
         align_right: false,
         cell: |n, c| {
-            let is_unreachable = n.manager.is_some() && !c.store.quorum().has_active_vote(&n.id);
+            let is_unreachable = n.manager.is_some() && !c.store().quorum().has_active_vote(&n.id);
             Cell::new(role(n), if is_unreachable { Slot::Critical } else { Slot::Text })
         },
         key: |n, _| Key::text(n.role.as_str()),
@@ -170,9 +170,9 @@ pub const COLUMNS: &[Column<Node>] = &[
         drop_priority: 1,
         align_right: true,
         cell: |n, c: &Model| {
-            task_stat_cell(c, || Cell::text(c.store.node_tally(&n.id).running.to_string()))
+            task_stat_cell(c, || Cell::text(c.store().node_tally(&n.id).running.to_string()))
         },
-        key: |n, c| Key::Number(-(c.store.node_tally(&n.id).running as i64)),
+        key: |n, c| Key::Number(-(c.store().node_tally(&n.id).running as i64)),
     },
     Column {
         title: "CPU RESERVED",
@@ -182,10 +182,10 @@ pub const COLUMNS: &[Column<Node>] = &[
         align_right: false,
         cell: |n, c| {
             task_stat_cell(c, || {
-                reservation_cell(c.store.node_tally(&n.id).nano_cpus, n.nano_cpus, format_cpus)
+                reservation_cell(c.store().node_tally(&n.id).nano_cpus, n.nano_cpus, format_cpus)
             })
         },
-        key: |n, c| Key::Number(-(c.store.node_tally(&n.id).nano_cpus as i64)),
+        key: |n, c| Key::Number(-(c.store().node_tally(&n.id).nano_cpus as i64)),
     },
     Column {
         title: "MEM RESERVED",
@@ -196,13 +196,13 @@ pub const COLUMNS: &[Column<Node>] = &[
         cell: |n, c| {
             task_stat_cell(c, || {
                 reservation_cell(
-                    c.store.node_tally(&n.id).memory,
+                    c.store().node_tally(&n.id).memory,
                     n.memory,
                     text::format_bytes_ratio,
                 )
             })
         },
-        key: |n, c| Key::Number(-(c.store.node_tally(&n.id).memory as i64)),
+        key: |n, c| Key::Number(-(c.store().node_tally(&n.id).memory as i64)),
     },
     Column {
         title: "ADDRESS",
@@ -307,7 +307,7 @@ pub const COLUMNS: &[Column<Node>] = &[
 /// measurements, those two columns hold only question marks and are among the first to be dropped.
 fn columns(model: &Model) -> Vec<Column<Node>> {
     let mut machines =
-        model.store.nodes().filter_map(|node| model.node_status(&node.id)?.machine.as_ref());
+        model.store().nodes().filter_map(|node| model.node_status(&node.id)?.machine.as_ref());
     let has_measurements = machines.any(|machine| machine.load.is_some() || machine.disk.is_some());
     let ranked = |column: &Column<Node>| match column.title {
         LOAD | DISK_FREE if has_measurements => Column { drop_priority: 2, ..*column },
@@ -318,7 +318,7 @@ fn columns(model: &Model) -> Vec<Column<Node>> {
 
 /// Returns `cell()` if the task list is available, and `?` otherwise.
 fn task_stat_cell<'a>(c: &Model, cell: impl FnOnce() -> Cell<'a>) -> Cell<'a> {
-    if c.store.tasks_unavailable() || !c.store.tasks_known() { Cell::dim("?") } else { cell() }
+    if c.store().tasks_unavailable() || !c.store().tasks_known() { Cell::dim("?") } else { cell() }
 }
 
 /// Returns a cell for one of the node's host metrics, or `?` if the metric is unavailable.
@@ -364,17 +364,17 @@ fn titles() -> Vec<&'static str> {
 impl Screen for Nodes {
     fn refresh(&mut self, cx: Cx<'_>) {
         let (model, table) = (&cx.cluster.model, &mut self.table);
-        if table.is_fresh(model.cache_key(SOURCE_KINDS), cx.cluster.now) {
+        if table.is_fresh(model.cache_key(SOURCE_KINDS), cx.cluster.now()) {
             return;
         }
-        let store = &model.store;
+        let store = model.store();
         let nodes = model.order.nodes.iter().filter_map(|id| store.node(id));
         let is_match = |n: &&Node| table.filter.passes_object(n.id.as_str(), || search_texts(n));
         let matching: Vec<_> = nodes.filter(is_match).collect();
         let key = COLUMNS[table.sort].key;
         let sorted = sort(&matching, table.reverse, |_| false, |n| key(n, model));
         let rows = sorted.into_iter().map(|n| n.id.clone()).collect();
-        table.set_rows(rows, store.nodes().len(), model.cache_key(SOURCE_KINDS), cx.cluster.now);
+        table.set_rows(rows, store.nodes().len(), model.cache_key(SOURCE_KINDS), cx.cluster.now());
         table.jump_to_match(|id| store.node(id).map(|node| &*node.hostname));
     }
 
@@ -385,7 +385,7 @@ impl Screen for Nodes {
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
         let mut heading = title(cluster, "Nodes", table.rows().len(), table.total, &table.filter);
-        if !cluster.model.store.nodes_known() {
+        if !cluster.model.store().nodes_known() {
             heading = Line::styled(" Nodes ? ", cluster.style(Slot::Title));
         }
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
@@ -395,7 +395,7 @@ impl Screen for Nodes {
             let hidden = table.hidden_rows("nodes", SEARCH_FIELDS);
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         let columns = columns(&cluster.model);
         draw_rows(cluster, frame, inner, (table, &columns, cx.focused), |id| store.node(id));
     }
@@ -415,7 +415,7 @@ impl Screen for Nodes {
     }
 
     fn count(&self, cluster: &Cluster) -> Count {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         Count::if_known(store.nodes_known(), store.nodes().len())
     }
 

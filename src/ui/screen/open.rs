@@ -61,7 +61,7 @@ impl Workspace<'_> {
             let names = self.cluster.services_label(&ids);
             (LogSource::Services(ids), names)
         };
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let is_service_resource = |s: &Subject| {
             use Subject::{Config, Network, Secret, Stack, Volume};
             matches!(s, Network(_) | Secret(_) | Config(_) | Volume(_) | Stack(_))
@@ -107,7 +107,7 @@ impl Workspace<'_> {
         }
         // When opened from a problem, jump to the end of the task cited as evidence.
         if let (Some(task), Some(log)) = (evidence_task, &mut self.screens.logs.log)
-            && self.cluster.model.store.task(&task).is_some_and(|t| t.state.is_terminal())
+            && self.cluster.model.store().task(&task).is_some_and(|t| t.state.is_terminal())
         {
             log.seek_end(task.into());
         }
@@ -141,7 +141,7 @@ impl Workspace<'_> {
 
     /// Returns the log source and title for an object, or a message explaining why it has no logs.
     fn log_source_for(&self, subject: Subject) -> Result<(LogSource, String), String> {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         Ok(match subject {
             Subject::Service(id) => {
                 let name = self.cluster.service_name(&id);
@@ -223,7 +223,7 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn subject_title(&self, subject: &Subject) -> String {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         match subject {
             Subject::Service(id) => format!("service {}", self.cluster.service_name(id)),
             Subject::Node(id) => format!("node {}", store.node_label(id)),
@@ -266,7 +266,7 @@ impl Workspace<'_> {
         let PageKind::Describe { subject, document: Some(Ok(document)), .. } = &page.kind else {
             return;
         };
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let version = match subject {
             Subject::Service(id) => store.service(id).map(|s| s.version),
             Subject::Node(id) => store.node(id).map(|n| n.version),
@@ -281,11 +281,12 @@ impl Workspace<'_> {
             Subject::Container(..) => !self.cluster.model.is_paused(),
             _ => version > document["Version"]["Index"].as_u64(),
         };
+        let now = self.cluster.now();
         let last_reload = &mut self.cluster.popup_memory.page_loaded_at;
-        if !is_changed || last_reload.is_some_and(|at| at.age(self.cluster.now) < RELOAD_INTERVAL) {
+        if !is_changed || last_reload.is_some_and(|at| at.age(now) < RELOAD_INTERVAL) {
             return;
         }
-        *last_reload = Some(self.cluster.now);
+        *last_reload = Some(now);
         let subject = subject.clone();
         let new_token = self.cluster.new_token();
         if let Some(Popup::Page(Page { kind: PageKind::Describe { token, .. }, .. })) =
@@ -312,7 +313,7 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn copy(&mut self) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let (id, name) = match self.view_state().single_target() {
             Ok(Subject::Service(id)) => (id.to_string(), self.cluster.service_name(&id)),
             Ok(Subject::Node(id)) => (id.to_string(), store.hostname(&id).to_owned()),
@@ -338,7 +339,7 @@ impl Workspace<'_> {
         let node = match self.view_state().single_target() {
             Ok(Subject::Node(id)) => Some(id),
             Ok(Subject::Task(id, _)) => {
-                self.cluster.model.store.task(&id).and_then(|t| t.node.clone())
+                self.cluster.model.store().task(&id).and_then(|t| t.node.clone())
             }
             Err(reason) => return self.cluster.show_toast(reason),
             Ok(_) => None,
@@ -365,7 +366,7 @@ impl Workspace<'_> {
 
     /// Opens a diff of two configs. A single config is compared with its previous version.
     pub(in crate::ui) fn compare_configs(&mut self, configs: &[ConfigId]) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let pair = match configs {
             [old, new] => Ok(compare::sort_by_age(store, [old.clone(), new.clone()])),
             [id] => store
@@ -403,7 +404,7 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn open_blast_radius(&mut self, id: NodeId) {
-        let title = format!("What if {} fails?", self.cluster.model.store.node_label(&id));
+        let title = format!("What if {} fails?", self.cluster.model.store().node_label(&id));
         self.popups.push(Popup::Page(Page::new(title, PageKind::BlastRadius(id))));
     }
 }

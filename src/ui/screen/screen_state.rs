@@ -54,7 +54,7 @@ impl<'a> ScreenState<'a> {
     pub fn target_services(&self) -> Vec<ServiceId> {
         let services = |subject| match subject {
             Subject::Service(id) | Subject::Task(_, id) => vec![id],
-            stack @ Subject::Stack(_) => self.cluster.model.store.users_of(&stack).to_vec(),
+            stack @ Subject::Stack(_) => self.cluster.model.store().users_of(&stack).to_vec(),
             _ => Vec::new(),
         };
         self.action_targets().into_iter().flat_map(services).collect()

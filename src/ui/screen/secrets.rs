@@ -31,7 +31,7 @@ impl ListKind for SecretKind {
         &[both::NAME, both::SERVICES, both::AGE, both::FAMILY, both::STACK, both::LABELS];
 
     fn rows(cluster: &Cluster) -> Vec<SecretOrConfig> {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         both::rows(store, store.secrets().map(SecretOrConfig::from))
     }
 

@@ -41,7 +41,7 @@ pub fn health(service: &Service, model: &Model) -> Health {
     if service.is_unreadable {
         return Health::Unreadable;
     }
-    let missing = model.store.service_progress(service);
+    let missing = model.store().service_progress(service);
     let is_update_paused = service
         .update
         .as_ref()
@@ -89,10 +89,10 @@ impl Health {
 }
 
 fn replicas(service: &Service, model: &Model) -> String {
-    if service.is_unreadable || model.store.tasks_unavailable() && service.counts.is_none() {
+    if service.is_unreadable || model.store().tasks_unavailable() && service.counts.is_none() {
         return "?".to_owned();
     }
-    let counts = model.store.service_progress(service);
+    let counts = model.store().service_progress(service);
     let (current, whole, suffix) = match counts.job {
         Some((done, total)) => (done, total, " done"),
         None => (counts.running, counts.desired, ""),
@@ -156,7 +156,7 @@ pub(in crate::ui) fn update(service: &Service) -> Cell<'static> {
 /// Returns a cell with the replicas that would survive the loss of the node that runs the most.
 /// The cell is empty unless fewer than half would survive.
 fn spare_cell(service: &Service, model: &Model) -> Cell<'static> {
-    match worst_node_loss(&model.store, service) {
+    match worst_node_loss(model.store(), service) {
         // A single replica is intentional, so it doesn't get a warning color.
         Some(loss) if loss.desired == 1 => Cell::dim("none"),
         Some(loss) if loss.is_total() => Cell::new("none", Slot::Warn),
@@ -230,7 +230,7 @@ pub fn search_texts<'a>(service: &'a Service, model: &'a Model) -> Vec<Cow<'a, s
     texts.extend(service.constraints.iter().map(|constraint| borrowed(constraint)));
     texts.extend(service.vips.iter().map(|(_, address)| borrowed(address)));
     texts.extend(service.aliases.iter().map(|(_, name)| borrowed(name)));
-    let network = |id| Some(borrowed(&model.store.network(id)?.name));
+    let network = |id| Some(borrowed(&model.store().network(id)?.name));
     texts.extend(service.networks.iter().filter_map(|id| network(id.as_str())));
     texts.extend(service.secrets.iter().map(|secret| borrowed(&secret.name)));
     texts.extend(service.configs.iter().map(|config| borrowed(&config.name)));
@@ -296,7 +296,7 @@ pub const COLUMNS: &[Column<Service>] = &[
             Cell::new(replicas(s, c), slot)
         },
         key: |s, c| {
-            let counts = c.store.service_progress(s);
+            let counts = c.store().service_progress(s);
             Key::Number(if counts.job.is_some() {
                 counts.running as i64 - counts.desired as i64
             } else {
@@ -348,7 +348,7 @@ pub const COLUMNS: &[Column<Service>] = &[
         key: |s, c| {
             let surviving_permille =
                 |loss: NodeLossImpact| (loss.remaining * 1_000 / loss.desired.max(1)) as i64;
-            Key::Number(worst_node_loss(&c.store, s).map_or(i64::MAX, surviving_permille))
+            Key::Number(worst_node_loss(c.store(), s).map_or(i64::MAX, surviving_permille))
         },
     },
     Column {
@@ -357,8 +357,8 @@ pub const COLUMNS: &[Column<Service>] = &[
         max: 7,
         drop_priority: 1,
         align_right: true,
-        cell: |s, c| Cell::dim(c.age(c.store.spec_changed_at(s))),
-        key: |s, c| Key::newest_first(c.store.spec_changed_at(s)),
+        cell: |s, c| Cell::dim(c.age(c.store().spec_changed_at(s))),
+        key: |s, c| Key::newest_first(c.store().spec_changed_at(s)),
     },
 ];
 
@@ -404,10 +404,10 @@ fn titles() -> Vec<&'static str> {
 impl Screen for Services {
     fn refresh(&mut self, cx: Cx<'_>) {
         let (model, table) = (&cx.cluster.model, &mut self.table);
-        if table.is_fresh(model.cache_key(SOURCE_KINDS), cx.cluster.now) {
+        if table.is_fresh(model.cache_key(SOURCE_KINDS), cx.cluster.now()) {
             return;
         }
-        let store = &model.store;
+        let store = model.store();
         let scope =
             self.scope.as_ref().map(|scope| store.users_of(scope).iter().collect::<HashSet<_>>());
         let is_in_scope = |id: &&ServiceId| scope.as_ref().is_none_or(|scope| scope.contains(id));
@@ -421,7 +421,7 @@ impl Screen for Services {
         let rows = sorted.into_iter().map(|s| s.id.clone()).collect();
         table.marked.retain(|id| store.service(id).is_some());
         let total = scope.as_ref().map_or(store.services().len(), HashSet::len);
-        table.set_rows(rows, total, model.cache_key(SOURCE_KINDS), cx.cluster.now);
+        table.set_rows(rows, total, model.cache_key(SOURCE_KINDS), cx.cluster.now());
         table.jump_to_match(|id| store.service(id).map(|service| &*service.name));
     }
 
@@ -437,7 +437,7 @@ impl Screen for Services {
                 "Services without a stack".to_owned()
             }
             Some(scope) => {
-                let name = cluster.model.store.name_of(scope);
+                let name = cluster.model.store().name_of(scope);
                 format!("Services of {} {}", scope.kind(), text::clean(&name))
             }
         };
@@ -457,7 +457,7 @@ impl Screen for Services {
             let hidden = table.hidden_rows("services", SEARCH_FIELDS);
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |id| store.service(id));
     }
 
@@ -476,7 +476,7 @@ impl Screen for Services {
     }
 
     fn count(&self, cluster: &Cluster) -> Count {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         Count::if_known(store.services_known(), store.services().len())
     }
 

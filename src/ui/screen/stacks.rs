@@ -88,7 +88,7 @@ fn images(stack: &crate::cluster::Stack) -> String {
 
 /// Returns the worst problem of each stack, including problems folded into another problem.
 fn worst_by_stack(cluster: &Cluster) -> HashMap<&str, &Problem> {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let mut worst = HashMap::new();
     for problem in cluster.active_problems() {
         let folded = problem.related.iter().map(|folded| &folded.subject);
@@ -168,7 +168,7 @@ impl ListKind for StackKind {
             1,
             false,
             |r, m| match &r.drift {
-                None if !r.name.is_empty() && !m.store.is_drift_loaded() => Cell::dim("…"),
+                None if !r.name.is_empty() && !m.store().is_drift_loaded() => Cell::dim("…"),
                 Some((drifted, total, summary)) => {
                     let ratio = format!("{drifted}/{total}");
                     let full_label = format!("{ratio} {summary}");
@@ -206,7 +206,7 @@ impl ListKind for StackKind {
     ];
 
     fn rows(cluster: &Cluster) -> Vec<StackRow> {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         let worst = worst_by_stack(cluster);
         let mut rows: Vec<StackRow> = store
             .relations()
@@ -255,13 +255,13 @@ impl ListKind for StackKind {
     fn search_texts<'r>(row: &'r StackRow, model: &'r Model) -> Vec<Cow<'r, str>> {
         let mut texts: Vec<Cow<'_, str>> = vec![name(row).into(), (&*row.images).into()];
         texts.extend(row.worst.iter().map(|(_, summary)| Cow::from(&**summary)));
-        let services = row.services.iter().filter_map(|id| model.store.service(id));
+        let services = row.services.iter().filter_map(|id| model.store().service(id));
         for service in services {
             texts.push((&*service.name).into());
             texts.extend(service.secrets.iter().map(|secret| Cow::from(&*secret.name)));
             texts.extend(service.configs.iter().map(|config| Cow::from(&*config.name)));
             let networks = service.networks.iter();
-            let networks = networks.filter_map(|id| model.store.network(id.as_str()));
+            let networks = networks.filter_map(|id| model.store().network(id.as_str()));
             texts.extend(networks.map(|network| Cow::from(&*network.name)));
             texts.extend(service.mounts.iter().map(|mount| Cow::from(&*mount.source)));
         }

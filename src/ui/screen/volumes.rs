@@ -108,7 +108,7 @@ impl ListKind for VolumeKind {
     ];
 
     fn rows(cluster: &Cluster) -> Vec<VolumeRow> {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         let name = |id: &_| store.service(id).map(|s| s.name.clone());
         let mut rows: Vec<VolumeRow> = store
             .relations()

@@ -155,7 +155,7 @@ pub(in crate::ui) fn lines(
     reveal: bool,
     width: usize,
 ) -> Vec<Line<'static>> {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let mut lines = Vec::new();
     let mut push_line = |message: &str, slot: Slot| {
         for line in text::wrap_words(&clean(message), width.max(20)) {
@@ -207,7 +207,7 @@ pub(in crate::ui) fn lines(
 
 /// Summarizes a config's name, size, age and users in one line.
 fn summary(cluster: &Cluster, config: &Config) -> String {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let age = cluster.model.age(config.created);
     let users = store.relations().with_config(&config.id);
     let users: Vec<String> = users.iter().map(|id| cluster.service_name(id)).collect();

@@ -18,7 +18,7 @@ pub(in crate::ui) fn lines(
     (from, to): (&ServiceId, &ServiceId),
     width: usize,
 ) -> Vec<Line<'static>> {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let document = &Value::Null;
     let mut page = PageBuilder { cluster, document, reveal: false, lines: Vec::new(), width };
     let (Some(from), Some(to)) = (store.service(from), store.service(to)) else {
@@ -31,7 +31,7 @@ pub(in crate::ui) fn lines(
 
 impl PageBuilder<'_> {
     fn connectivity(&mut self, from: &Service, to: &Service) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let source_networks: HashSet<&NetworkId> = from.networks.iter().collect();
         // Node-local networks, such as host and bridge, do not connect tasks across nodes.
         let is_shared = |id: &&NetworkId| {
@@ -96,14 +96,14 @@ impl PageBuilder<'_> {
 
     /// Returns true if the service uses host networking.
     pub(in crate::ui) fn uses_host_network(&self, service: &Service) -> bool {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let mut networks = service.networks.iter().filter_map(|id| store.network(id.as_str()));
         networks.any(|network| &*network.driver == "host")
     }
 
     /// Adds the published ports, the nodes that serve them, and other services that publish them.
     fn published_ports(&mut self, to: &Service) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         self.heading("Published ports");
         let ports: Vec<_> = to.ports.iter().filter(|port| port.published > 0).collect();
         if ports.is_empty() && self.uses_host_network(to) {

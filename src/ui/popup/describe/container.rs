@@ -23,7 +23,7 @@ impl PageBuilder<'_> {
         let is_known =
             model.containers_of(node).is_some_and(|containers| containers.list.is_some());
         self.field("id", id.as_str());
-        self.field("node", model.store.node_label(node));
+        self.field("node", model.store().node_label(node));
         match &summary {
             Some(container) => self.container_summary(node, container),
             None if is_known => self.styled_field("status", "removed", Slot::Critical),
@@ -42,7 +42,7 @@ impl PageBuilder<'_> {
 
     /// Adds the fields that come from the node's container list.
     fn container_summary(&mut self, node: &NodeId, container: &Container) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let membership = store.membership(container, node);
         let status = Condition::classify(container, &membership, store);
         self.field("name", &container.name);
@@ -219,7 +219,7 @@ impl PageBuilder<'_> {
     /// Adds Docker commands for investigating the container further.
     fn container_commands(&mut self, node: &NodeId, id: &ContainerId, is_alive: bool) {
         let short_id = shell_quote(id.short());
-        let host = text::clean(self.cluster.model.store.hostname(node)).into_owned();
+        let host = text::clean(self.cluster.model.store().hostname(node)).into_owned();
         self.heading("Useful commands");
         self.field(&format!("on {host}"), format!("docker inspect {short_id}"));
         self.field("", format!("docker logs --tail 100 {short_id}"));

@@ -35,7 +35,7 @@ pub(in crate::ui) fn lines(
     reveal: bool,
     width: usize,
 ) -> Vec<Line<'static>> {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let null = Value::Null;
     let document = fetched.and_then(|r| r.as_ref().ok()).map_or(&null, |document| &**document);
     let mut page = PageBuilder { cluster, document, reveal, lines: Vec::new(), width };
@@ -102,7 +102,7 @@ pub(in crate::ui) fn blast_radius_lines(
     id: &NodeId,
     width: usize,
 ) -> Vec<Line<'static>> {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let document = &Value::Null;
     let mut page = PageBuilder { cluster, document, reveal: false, lines: Vec::new(), width };
     let Some(node) = store.node(id) else {
@@ -226,7 +226,7 @@ impl PageBuilder<'_> {
     }
 
     fn task_line(&mut self, task: &Task) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let node = task.node.as_ref().map_or("", |n| store.hostname(n));
         let age = self.cluster.model.age(task.since);
         let exit = task.exit_code.map_or(String::new(), |c| format!(" exit {c}"));
@@ -243,7 +243,7 @@ impl PageBuilder<'_> {
         let entries: Vec<(String, String)> = self
             .cluster
             .model
-            .store
+            .store()
             .journal()
             .iter()
             .rev()

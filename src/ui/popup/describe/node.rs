@@ -14,7 +14,7 @@ use crate::{
 
 impl PageBuilder<'_> {
     pub(in crate::ui) fn node(&mut self, id: &NodeId, node: &Node) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         self.field("hostname", &node.hostname);
         self.field("id", id.as_str());
         let role = if node.is_leader() { "manager (leader)" } else { node.role.as_str() };

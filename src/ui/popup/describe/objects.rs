@@ -32,7 +32,7 @@ impl PageBuilder<'_> {
     /// Explains why an object is missing: it is unavailable, still loading, or deleted.
     pub(in crate::ui) fn missing_object(&mut self, part: StatePart, kind: &str) {
         let reason = unavailable_message(self.cluster, part);
-        let is_loading = !self.cluster.model.store.has_list(part);
+        let is_loading = !self.cluster.model.store().has_list(part);
         let message = match reason {
             Some(reason) => reason,
             None if is_loading => format!("loading {kind}…"),
@@ -42,7 +42,7 @@ impl PageBuilder<'_> {
     }
 
     pub(in crate::ui) fn network(&mut self, network: &Network) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let subject = Subject::Network(network.id.clone());
         self.field("name", &network.name);
         self.field("id", network.id.as_str());
@@ -94,7 +94,7 @@ impl PageBuilder<'_> {
 
     /// Adds a service's virtual IP, DNS names and task addresses on `network`.
     fn network_member(&mut self, network: &Network, service: &Service) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let vips = service.vips.iter().filter(|(network_id, _)| *network_id == network.id);
         let vips: Vec<&str> = vips.map(|(_, address)| &**address).collect();
         let aliases = service.aliases.iter().filter(|(network_id, _)| *network_id == network.id);
@@ -135,7 +135,7 @@ impl PageBuilder<'_> {
     }
 
     pub(in crate::ui) fn secret(&mut self, secret: &Secret) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let subject = Subject::Secret(secret.id.clone());
         self.field("name", &secret.name);
         self.field("id", secret.id.as_str());
@@ -152,7 +152,7 @@ impl PageBuilder<'_> {
     }
 
     pub(in crate::ui) fn config(&mut self, config: &Config) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let subject = Subject::Config(config.id.clone());
         self.field("name", &config.name);
         self.field("id", config.id.as_str());
@@ -199,7 +199,7 @@ impl PageBuilder<'_> {
     }
 
     pub(in crate::ui) fn volume(&mut self, volume: &Volume) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         self.field("name", &volume.name);
         self.field("driver", &volume.driver);
         self.field("data", storage_label(volume));
@@ -248,7 +248,7 @@ impl PageBuilder<'_> {
     }
 
     pub(in crate::ui) fn stack(&mut self, stack: &Stack) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let progress = store.progress(stack);
         self.field("name", if stack.name.is_empty() { "(no stack)" } else { &stack.name });
         let services = format!("{} of {} converged", progress.converged, progress.services);
@@ -294,7 +294,7 @@ impl PageBuilder<'_> {
 
     /// Adds the changes made since the stack's last deploy and who made them.
     fn drift(&mut self, stack: &Stack) {
-        let Some(drift) = self.cluster.model.store.drift(&stack.name).cloned() else { return };
+        let Some(drift) = self.cluster.model.store().drift(&stack.name).cloned() else { return };
         self.heading("Drift since last deploy");
         if let Some(deploy) = &drift.deploy {
             let by = deploy.who.as_deref().unwrap_or("an unknown user");
@@ -321,7 +321,8 @@ impl PageBuilder<'_> {
 
     /// Adds the most recently updated service. Used when skep has not observed any change itself.
     fn last_update(&mut self, stack: &Stack) {
-        let services = stack.services.iter().filter_map(|id| self.cluster.model.store.service(id));
+        let services =
+            stack.services.iter().filter_map(|id| self.cluster.model.store().service(id));
         let Some(last) = services.max_by_key(|service| service.updated) else { return };
         let message = format!(
             "{}: {} (Docker does not record what changed or who changed it)",
@@ -333,7 +334,7 @@ impl PageBuilder<'_> {
 
     /// Returns the time and description of the latest spec change that skep has observed.
     fn last_change(&self, stack: &Stack) -> Option<(Timestamp, String)> {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let changes = store.journal().iter().rev();
         let mut stack_changes = changes.filter(|e| {
             e.meaning == crate::cluster::EntryCategory::Change
@@ -375,7 +376,7 @@ impl PageBuilder<'_> {
 
     /// Adds a section that lists the given services and their health.
     fn users(&mut self, heading: &str, users: &[ServiceId]) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         self.heading(heading);
         if !store.services_known() {
             self.note("This list may be incomplete because some services are unavailable.");

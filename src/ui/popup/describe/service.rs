@@ -27,7 +27,7 @@ const MAX_DIFF_LINES: usize = 60;
 impl PageBuilder<'_> {
     pub(in crate::ui) fn service(&mut self, id: &ServiceId, s: &Service) {
         let subject = Subject::Service(id.clone());
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let missing = store.service_progress(s);
         self.field("name", &s.name);
         self.field("id", id.as_str());
@@ -210,7 +210,7 @@ impl PageBuilder<'_> {
         for port in s.ports.iter().filter(|p| p.published > 0) {
             let location = match port.mode {
                 PublishMode::Host => {
-                    let store = &self.cluster.model.store;
+                    let store = self.cluster.model.store();
                     let mut nodes: Vec<&str> = store
                         .tasks_of(&s.id)
                         .filter(|t| store.is_running(t))
@@ -338,7 +338,7 @@ impl PageBuilder<'_> {
                     "" => String::new(),
                     file => format!(" as {file}"),
                 };
-                let store = &self.cluster.model.store;
+                let store = self.cluster.model.store();
                 let created = match kind {
                     "secret" => store.secret(json_str(&reference[id])).and_then(|s| s.created),
                     _ => store.config(json_str(&reference[id])).and_then(|c| c.created),
@@ -359,7 +359,7 @@ impl PageBuilder<'_> {
     }
 
     fn placement(&mut self, s: &Service) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         self.heading("Placement and resources");
         self.field(
             "constraints",
@@ -454,7 +454,7 @@ impl PageBuilder<'_> {
     }
 
     fn network_name(&self, id: &str) -> String {
-        let name = self.cluster.model.store.network(id).map(|n| n.name.to_string());
+        let name = self.cluster.model.store().network(id).map(|n| n.name.to_string());
         name.unwrap_or_else(|| id.chars().take(12).collect())
     }
 }

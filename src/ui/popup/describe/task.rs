@@ -15,7 +15,7 @@ use crate::{
 
 impl PageBuilder<'_> {
     pub(in crate::ui) fn task(&mut self, id: &TaskId, t: &Task) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         self.field("name", store.task_name(t));
         self.field("id", id.as_str());
         self.field("service", store.service(&t.service).map_or("", |s| &*s.name));
@@ -38,7 +38,7 @@ impl PageBuilder<'_> {
 
     /// Adds the task's state changes, as far as skep has observed or stored them.
     fn timeline(&mut self, id: &TaskId, t: &Task) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         self.heading("Timeline");
         let mut steps: Vec<(Timestamp, String)> = store
             .journal()
@@ -91,7 +91,7 @@ impl PageBuilder<'_> {
 
     /// Adds the earlier and later tasks in the same slot.
     fn slot_history(&mut self, id: &TaskId, t: &Task) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         let is_job = store.service(&t.service).is_some_and(|s| s.mode.has_zero_based_slots());
         let is_same_slot = |other: &Task| match t.slot {
             0 if !is_job => other.slot == 0 && other.node == t.node,
@@ -111,7 +111,7 @@ impl PageBuilder<'_> {
 
     /// Adds Docker commands for investigating the task further.
     fn task_commands(&mut self, id: &TaskId, t: &Task, node: &str) {
-        let store = &self.cluster.model.store;
+        let store = self.cluster.model.store();
         // Quote the name so that a malicious service name cannot inject shell commands.
         let service =
             shell_quote(store.service(&t.service).map_or(t.service.as_str(), |s| &*s.name));

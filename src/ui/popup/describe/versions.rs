@@ -29,11 +29,11 @@ pub(in crate::ui) fn lines(cluster: &Cluster, width: usize) -> Vec<Line<'static>
 impl PageBuilder<'_> {
     fn versions(&mut self) {
         let model = &self.cluster.model;
-        if !model.store.nodes_known() {
+        if !model.store().nodes_known() {
             let reason = unavailable_message(self.cluster, StatePart::Nodes);
             return self.note(&reason.unwrap_or_else(|| "loading nodes…".into()));
         }
-        let mut nodes: Vec<_> = model.store.nodes().collect();
+        let mut nodes: Vec<_> = model.store().nodes().collect();
         nodes.sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
         let rows = version_matrix(nodes.iter().map(|n| (&*n.hostname, model.versions(n))));
         let max_lengths =

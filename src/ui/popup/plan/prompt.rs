@@ -96,7 +96,7 @@ impl ConfirmPrompt {
         match (&self.confirm, act) {
             (ConfirmMode::Yes, Some(ActionKind::Apply)) if is_unmodified(key) => {
                 let held = key.kind == KeyEventKind::Repeat;
-                if held || !self.is_deliberate(cluster.popup_memory.last_y_press, cluster.now) {
+                if held || !self.is_deliberate(cluster.popup_memory.last_y_press, cluster.now()) {
                     self.error = Some(ConfirmError::TooSoon);
                     return None;
                 }

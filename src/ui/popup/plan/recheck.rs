@@ -21,14 +21,14 @@ impl RecheckTimer {
     pub fn is_due(&mut self, cluster: &Cluster, kinds: &[DataKind]) -> bool {
         let store = cluster.model.live();
         let revision = store.revision_of_all(kinds);
-        let (checked_at, checked_revision) = *self.0.get_or_insert((cluster.now, revision));
+        let (checked_at, checked_revision) = *self.0.get_or_insert((cluster.now(), revision));
         // All nodes are in the unknown state for a few seconds after a leader change.
         let is_due = checked_revision != revision
-            && checked_at.age(cluster.now) >= RECHECK_INTERVAL
+            && checked_at.age(cluster.now()) >= RECHECK_INTERVAL
             && cluster.is_live()
             && store.nodes().all(|node| node.state != NodeState::Unknown);
         if is_due {
-            self.0 = Some((cluster.now, revision));
+            self.0 = Some((cluster.now(), revision));
         }
         is_due
     }

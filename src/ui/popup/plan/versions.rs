@@ -349,7 +349,7 @@ impl Columns {
             format!("{content}{}  ", " ".repeat(width.saturating_sub(text::width(content))))
         };
         let since = entry.active_since.map_or("?".into(), |(at, exactly)| {
-            let age = format_age(at.age(cluster.now.add_nanos(cluster.connection.skew)));
+            let age = format_age(at.age(cluster.manager_now()));
             if exactly { age } else { format!(">{age}") }
         });
         let (by, subject) = (text::clean(&entry.author), text::clean(&entry.subject));

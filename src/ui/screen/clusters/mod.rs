@@ -134,7 +134,7 @@ impl Screen for Clusters {
     }
 
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (clusters, now) = (cx.open_clusters(), cx.cluster.now);
+        let (clusters, now) = (cx.open_clusters(), cx.cluster.now());
         // A refresh visits every cluster, so limit background updates to one per second.
         if self.refreshed_at.is_some_and(|at| at.age(now) < REFRESH_INTERVAL) {
             return;

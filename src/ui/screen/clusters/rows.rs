@@ -119,11 +119,11 @@ impl Row for ClusterEvent {
 }
 
 pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let count = |severity| cluster.active_problems().filter(|p| p.severity == severity).count();
     let (critical, warnings) = (count(Severity::Critical), count(Severity::Warning));
     let health = cluster.health();
-    let connection_status = match (&cluster.connection.state, health) {
+    let connection_status = match (&cluster.connection().state, health) {
         (ConnectionState::Connecting { endpoint }, _) => {
             Some(format!("connecting to {endpoint} …"))
         }
@@ -147,7 +147,7 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
         running: store.running(),
         critical,
         warnings,
-        age: cluster.connection.last_update.map(|_| cluster.data_age()),
+        age: cluster.connection().last_update.map(|_| cluster.data_age()),
         manager: store.info().manager.to_string(),
         read_only: cluster.is_read_only(),
         production: cluster.settings.production,
@@ -158,9 +158,9 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
 
 /// Returns rows for the configured managers, followed by the others that the Swarm reports.
 pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let mut rows: Vec<ManagerRow> = cluster
-        .connection
+        .connection()
         .managers
         .iter()
         .map(|manager| {
@@ -194,7 +194,7 @@ pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
         })
         .collect();
     let is_configured = |id: &NodeId| {
-        cluster.connection.managers.iter().any(|m| m.node.as_deref() == Some(id.as_str()))
+        cluster.connection().managers.iter().any(|m| m.node.as_deref() == Some(id.as_str()))
     };
     let unconfigured = store.nodes().filter(|n| n.manager.is_some() && !is_configured(&n.id));
     rows.extend(unconfigured.map(|node| {
@@ -202,7 +202,7 @@ pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
         let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
         // An endpoint that has not responded yet may refer to this same manager.
         let possible_match = cluster
-            .connection
+            .connection()
             .managers
             .iter()
             .find(|m| m.node.is_none() && m.endpoint.contains(host) && !host.is_empty());
@@ -239,7 +239,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
     // Quorum loss is already listed as a problem, so don't add a row for the lost connection.
     let has_quorum_problem = cluster.leaderless().is_some()
         && cluster.active_problems().any(|p| p.rule == "quorum-lost");
-    let connection_row = match &cluster.connection.state {
+    let connection_row = match &cluster.connection().state {
         ConnectionState::Lost { reason, .. } if !has_quorum_problem => Some(ClusterProblem {
             cluster: cluster.no,
             name: cluster.settings.name.clone(),
@@ -251,7 +251,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
             brief: String::new(),
             is_prioritized: true,
             since: cluster
-                .connection
+                .connection()
                 .last_update
                 .map_or(String::new(), |_| text::format_age(cluster.data_age())),
             subject: Subject::Other,
@@ -265,10 +265,10 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
 pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> Vec<ClusterEvent> {
     let mut events: Vec<(Timestamp, &Cluster, &Entry)> = Vec::new();
     for cluster in clusters {
-        let journal = cluster.model.store.journal().iter();
+        let journal = cluster.model.store().journal().iter();
         let skip = journal.len().saturating_sub(MAX_EVENTS);
         // Convert to the local clock so that events from clusters with clock skew sort correctly.
-        let at = |e: &Entry| e.at.add_nanos(-cluster.connection.skew);
+        let at = |e: &Entry| e.at.add_nanos(-cluster.connection().skew);
         events.extend(journal.skip(skip).map(|e| (at(e), cluster, e)));
     }
     events.sort_by_key(|(at, ..)| *at);

@@ -137,7 +137,7 @@ impl Default for Events {
 impl Events {
     /// Returns the entry under the cursor.
     pub fn entry<'c>(&self, cluster: &'c Cluster) -> Option<&'c Entry> {
-        cluster.model.store.journal().get(self.table.current()?.0)
+        cluster.model.store().journal().get(self.table.current()?.0)
     }
 }
 
@@ -147,8 +147,8 @@ impl Screen for Events {
     }
 
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (model, now) = (&cx.cluster.model, cx.cluster.now);
-        let (journal, text) = (model.store.journal(), &self.table.filter);
+        let (model, now) = (&cx.cluster.model, cx.cluster.now());
+        let (journal, text) = (model.store().journal(), &self.table.filter);
         // Rebuild when the oldest row ages out of the period, even if the journal is unchanged.
         let oldest = self.table.rows().first().and_then(|row| journal.get(row.0));
         let has_expired_rows =
@@ -196,7 +196,7 @@ impl Screen for Events {
             }
         }
         let mut inner = draw_border(cluster, frame, area, heading, cx.focused);
-        if cx.is_full_size && inner.height >= 10 && cluster.connection.last_update.is_some() {
+        if cx.is_full_size && inner.height >= 10 && cluster.connection().last_update.is_some() {
             self.draw_histogram(cluster, frame, Rect { height: 2, ..inner });
             inner = Rect { y: inner.y + 2, height: inner.height - 2, ..inner };
         }
@@ -208,7 +208,7 @@ impl Screen for Events {
             }
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
-        let journal = cluster.model.store.journal();
+        let journal = cluster.model.store().journal();
         draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |row| journal.get(row.0));
     }
 
@@ -221,7 +221,7 @@ impl Screen for Events {
     }
 
     fn count(&self, cluster: &Cluster) -> Count {
-        Count::Of(cluster.model.store.journal().iter().len())
+        Count::Of(cluster.model.store().journal().iter().len())
     }
 
     fn subject(&self, cluster: &Cluster) -> Option<Subject> {
@@ -236,7 +236,7 @@ impl Screen for Events {
                     // For a task, show the events of its whole service, which provide the context.
                     Subject::Task(_, service) => {
                         let service_name =
-                            cluster.model.store.service(service).map(|s| s.name.clone());
+                            cluster.model.store().service(service).map(|s| s.name.clone());
                         (Subject::Service(service.clone()), service_name)
                     }
                     other => (other.clone(), None),
@@ -301,10 +301,10 @@ impl Screen for Events {
 /// Returns sparklines of recent failures and running tasks, if they fit in the title.
 fn trend_spans(cluster: &Cluster, width: u16) -> Vec<Span<'static>> {
     let failed =
-        trend::failures(cluster.model.store.journal(), cluster.model.now, SPARKLINE_MINUTES);
+        trend::failures(cluster.model.store().journal(), cluster.model.now, SPARKLINE_MINUTES);
     let running = cluster.trend.running();
     let running = &running[running.len().saturating_sub(SPARKLINE_MINUTES)..];
-    if width < 100 || cluster.connection.last_update.is_none() {
+    if width < 100 || cluster.connection().last_update.is_none() {
         return Vec::new();
     }
     let dim = cluster.style(Slot::Dim);
@@ -339,7 +339,7 @@ impl Events {
     /// Draws a summary line and a histogram of failures over time.
     fn draw_histogram(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let now = cluster.model.now;
-        let journal = cluster.model.store.journal();
+        let journal = cluster.model.store().journal();
         let journal_span =
             journal.iter().next().map_or(Duration::ZERO, |oldest| oldest.at.age(now));
         let period = self.filter.period().unwrap_or(journal_span.max(MIN_HISTOGRAM_PERIOD));

@@ -83,7 +83,7 @@ impl<K: ListKind> Default for List<K> {
 
 impl<K: ListKind> Screen for List<K> {
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (model, now) = (&cx.cluster.model, cx.cluster.now);
+        let (model, now) = (&cx.cluster.model, cx.cluster.now());
         let version = model.cache_key(K::SOURCE_KINDS);
         if self.table.is_fresh(version, now) {
             return;
@@ -117,7 +117,7 @@ impl<K: ListKind> Screen for List<K> {
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
         let mut heading = title(cluster, K::TITLE, table.rows().len(), table.total, &table.filter);
-        let is_listed = cluster.model.store.has_list(K::PART);
+        let is_listed = cluster.model.store().has_list(K::PART);
         if !is_listed && table.total == 0 {
             heading = Line::styled(format!(" {} ? ", K::TITLE), cluster.style(Slot::Title));
         }
@@ -164,7 +164,7 @@ impl<K: ListKind> Screen for List<K> {
     }
 
     fn count(&self, cluster: &Cluster) -> Count {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         Count::if_known(store.has_list(K::PART), K::count(store))
     }
 }

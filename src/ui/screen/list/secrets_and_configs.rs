@@ -95,7 +95,7 @@ pub(in crate::ui) const SERVICES: Column<SecretOrConfig> = column(
     (8, 9),
     0,
     true,
-    |r, c| usage_cell(r.services, &c.store),
+    |r, c| usage_cell(r.services, c.store()),
     |r, _| Key::Number(-(r.services as i64)),
 );
 
@@ -178,12 +178,12 @@ pub(in crate::ui) fn search_texts<'r>(
     model: &'r Model,
 ) -> Vec<Cow<'r, str>> {
     let mut texts: Vec<Cow<'_, str>> = vec![(&*row.name).into(), (&*row.id).into()];
-    if row.services == 0 && model.store.services_known() {
+    if row.services == 0 && model.store().services_known() {
         texts.push("unused".into());
     }
     texts.extend(pairs(&row.labels));
-    let users = model.store.users_of(&row.subject).iter();
-    texts.extend(users.filter_map(|id| model.store.service(id)).map(|s| (&*s.name).into()));
+    let users = model.store().users_of(&row.subject).iter();
+    texts.extend(users.filter_map(|id| model.store().service(id)).map(|s| (&*s.name).into()));
     texts
 }
 

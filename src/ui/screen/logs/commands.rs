@@ -29,7 +29,7 @@ impl Workspace<'_> {
         }
         let service = match self.view_state().subject() {
             Some(Subject::Service(id) | Subject::Task(_, id)) => {
-                self.cluster.model.store.service(&id)
+                self.cluster.model.store().service(&id)
             }
             _ => None,
         };
@@ -59,7 +59,7 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn open_stack_logs(&mut self, stack: &str) -> Result<(), String> {
-        let services = self.cluster.model.store.services();
+        let services = self.cluster.model.store().services();
         let mut ids: Vec<ServiceId> =
             services.filter(|s| s.stack.as_deref() == Some(stack)).map(|s| s.id.clone()).collect();
         ids.sort();

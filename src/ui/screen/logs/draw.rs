@@ -121,7 +121,7 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
 /// Node state is checked explicitly because, in testing, streams from an unreachable node stayed
 /// open and silent instead of failing.
 fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let mut errors: Vec<(String, String)> = Vec::new();
     for task in log.tasks.iter().filter(|task| discards_logs(cluster, &task.source)) {
         errors.push((name(log, &task.source), "the log driver 'none' stores no logs".into()));
@@ -146,7 +146,7 @@ fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
 }
 
 fn discards_logs(cluster: &Cluster, writer: &LogSourceId) -> bool {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let Some(task) = writer.task().and_then(|id| store.task(id)) else { return false };
     store.service(&task.service).is_some_and(|service| task.discards_logs(service))
 }
@@ -208,7 +208,7 @@ fn title_line<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
 fn source_summary(cluster: &Cluster, log: &LogPane) -> String {
     match &log.source {
         LogSource::Container(container) => {
-            let host = text::clean(cluster.model.store.hostname(&container.node)).into_owned();
+            let host = text::clean(cluster.model.store().hostname(&container.node)).into_owned();
             format!("container on {host}")
         }
         _ => pluralize(log.tasks.len(), "task", "tasks"),
@@ -465,7 +465,7 @@ fn convert_style(text_style: TextStyle, base: Style, depth: ColorDepth) -> Style
 
 /// Explains why there is no log. For example, a rejected task has an error but no output.
 fn no_logs_message(cluster: &Cluster, log: &LogPane) -> String {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let task = match &log.source {
         LogSource::Tasks(ids) => ids.first().and_then(|id| store.task(id)),
         LogSource::Slot(slot) => slot.tasks(store).max_by_key(|task| task.created),

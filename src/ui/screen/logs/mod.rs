@@ -98,7 +98,7 @@ impl Screen for Logs {
     }
 
     fn subject(&self, cluster: &Cluster) -> Option<Subject> {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         let task = |id: &TaskId| {
             let service = store.task(id)?.service.clone();
             Some(Subject::Task(id.clone(), service))

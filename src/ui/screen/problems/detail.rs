@@ -138,7 +138,7 @@ pub(in crate::ui) fn detail_lines(
             format!("{}, {}; occurred {n} times", at.format_time(), builder.ago(at))
         }
         _ if problem.severity == Severity::Advice => String::new(),
-        _ => describe_inexact_onset(&cluster.model.store, problem, cluster.model.now),
+        _ => describe_inexact_onset(cluster.model.store(), problem, cluster.model.now),
     };
     if let Some(resolved_at) = problem.resolved_at {
         builder.push_field(

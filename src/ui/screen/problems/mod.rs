@@ -131,7 +131,7 @@ impl Problems {
             .filter(|(_, p)| filter.passes(format::search_texts(p, cluster.model.now).into_iter()))
             .map(|(i, p)| ProblemRow(i, p.key()))
             .collect();
-        self.table.set_rows(rows, problems.len(), 0, cluster.now);
+        self.table.set_rows(rows, problems.len(), 0, cluster.now());
         self.deselect_if_resolved(cluster);
         // The next key must act on the problem being read, even if a worse one arrives above it.
         if self.problem(cluster).is_some_and(|problem| problem.resolved_at.is_none()) {
@@ -171,7 +171,7 @@ impl Problems {
 
     /// Returns the task whose last log lines are the evidence for the selected problem.
     pub(in crate::ui) fn evidence_task(&self, cluster: &Cluster) -> Option<TaskId> {
-        evidence_task(&cluster.model.store, self.problem(cluster)?).cloned()
+        evidence_task(cluster.model.store(), self.problem(cluster)?).cloned()
     }
 
     fn acknowledge(&mut self, cluster: &mut Cluster) {
@@ -394,12 +394,12 @@ impl Problems {
                 cluster.style(Slot::Dim),
             ));
         }
-        if let Some(parts) = cluster.model.store.unavailable().essential_names() {
+        if let Some(parts) = cluster.model.store().unavailable().essential_names() {
             heading.push_span(Span::styled(format!("{parts} unknown "), cluster.style(Slot::Warn)));
         }
         let inner = draw_border(cluster, frame, area, heading, !self.detail.has_focus());
         if table.rows().is_empty() {
-            let empty_message = match cluster.model.store.unavailable().essential_names() {
+            let empty_message = match cluster.model.store().unavailable().essential_names() {
                 None => {
                     "· no problems: all services are running and all nodes are ready".to_owned()
                 }

@@ -80,13 +80,13 @@ impl Row for TaskRow {
 }
 
 fn task_for_row<'a>(row: &TaskRow, model: &'a Model) -> Option<&'a Task> {
-    model.store.task_at(row.task)
+    model.store().task_at(row.task)
 }
 
 /// Returns a cell with the state reported by the engine, or a warning if the task's node is down.
 fn state_cell<'a>(task: &'a Task, model: &'a Model) -> Cell<'a> {
-    let slot = slot(task, &model.store);
-    if task.state == TaskState::Running && !model.store.is_running(task) {
+    let slot = slot(task, model.store());
+    if task.state == TaskState::Running && !model.store().is_running(task) {
         return Cell::new(filter::NODE_DOWN_LABEL, slot);
     }
     let slot = if slot == Slot::Ok { Slot::Text } else { slot };
@@ -105,13 +105,13 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         align_right: false,
         cell: |r, c| match task_for_row(r, c) {
             Some(t) => {
-                let slot = slot(t, &c.store);
-                Cell::new(glyph(t, &c.store), if slot == Slot::Ok { Slot::Dim } else { slot })
+                let slot = slot(t, c.store());
+                Cell::new(glyph(t, c.store()), if slot == Slot::Ok { Slot::Dim } else { slot })
             }
             None => Cell::dim(""),
         },
         key: |r, c| {
-            let rank = task_for_row(r, c).map_or(9, |t| match slot(t, &c.store) {
+            let rank = task_for_row(r, c).map_or(9, |t| match slot(t, c.store()) {
                 Slot::Critical => 0,
                 Slot::Warn => 1,
                 Slot::Busy => 2,
@@ -129,7 +129,7 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         align_right: false,
         cell: |r, c| match task_for_row(r, c) {
             Some(t) if r.nested => Cell::dim(format!("  └ {}", t.id.short())),
-            Some(t) => Cell::name(c.store.task_name(t), Slot::Text),
+            Some(t) => Cell::name(c.store().task_name(t), Slot::Text),
             None => Cell::dim(""),
         },
         key: |_, _| Key::Position,
@@ -142,12 +142,12 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         align_right: false,
         cell: |r, c| {
             let node = task_for_row(r, c).and_then(|t| t.node.as_ref());
-            let host = node.map_or("", |n| c.store.hostname(n));
+            let host = node.map_or("", |n| c.store().hostname(n));
             Cell::text(host).with_short_form(|width| text::host(host, width).into_owned())
         },
         key: |r, c| {
             let node = task_for_row(r, c).and_then(|t| t.node.as_ref());
-            Key::text(node.map_or("", |n| c.store.hostname(n)))
+            Key::text(node.map_or("", |n| c.store().hostname(n)))
         },
     },
     Column {
@@ -315,7 +315,7 @@ impl Tasks {
 impl Screen for Tasks {
     fn refresh(&mut self, cx: Cx<'_>) {
         let scope = self.scope(cx);
-        let (model, now) = (&cx.cluster.model, cx.cluster.now);
+        let (model, now) = (&cx.cluster.model, cx.cluster.now());
         let is_behind = self.rows.has_deferred_work() && !self.table.is_throttled(now);
         if self.table.is_fresh(model.cache_key(SOURCE_KINDS), now)
             && !is_behind
@@ -326,16 +326,16 @@ impl Screen for Tasks {
         let is_default_order = self.table.sort == NAME_COLUMN && !self.table.reverse;
         // During the initial load, each batch contains tasks from many services.
         self.table.needs_full_rebuild =
-            !is_default_order || !self.table.filter.is_empty() || !model.store.tasks_known();
+            !is_default_order || !self.table.filter.is_empty() || !model.store().tasks_known();
         let extent = if self.table.needs_full_rebuild || self.built_scope != scope {
             SortBudget::All
         } else {
             SortBudget::Limited {
-                visible: self.visible_services(&model.store),
+                visible: self.visible_services(model.store()),
                 max_other_tasks: OFFSCREEN_TASKS_PER_FRAME,
             }
         };
-        let (store, table) = (&model.store, &mut self.table);
+        let (store, table) = (model.store(), &mut self.table);
         let rows =
             self.rows.build_rows(model, &scope, &table.filter, (self.shows_history, &extent));
         let key = COLUMNS[table.sort].key;
@@ -359,7 +359,7 @@ impl Screen for Tasks {
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         let name = match self.scope(cx) {
             TaskScope::All => "Tasks".to_owned(),
             TaskScope::Service(id) => {
@@ -396,26 +396,26 @@ impl Screen for Tasks {
 
     fn select(&mut self, subject: &Subject, cluster: &Cluster) {
         let Subject::Task(id, _) = subject else { return };
-        let Some(task_ref) = cluster.model.store.task_ref(id) else { return };
+        let Some(task_ref) = cluster.model.store().task_ref(id) else { return };
         // An older task is only visible when history is unfolded.
-        let is_live = cluster.model.store.task(id).is_some_and(|task| task.is_live());
+        let is_live = cluster.model.store().task(id).is_some_and(|task| task.is_live());
         self.shows_history |= !is_live;
         self.table.select(task_ref);
     }
 
     fn count(&self, cluster: &Cluster) -> Count {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         let running = store.running().filter(|_| store.tasks_known() && !store.tasks_unavailable());
         running.map_or(Count::Unknown, |running| Count::Of(running as usize))
     }
 
     fn subject(&self, cluster: &Cluster) -> Option<Subject> {
-        let task = cluster.model.store.task_at(self.table.current()?.task)?;
+        let task = cluster.model.store().task_at(self.table.current()?.task)?;
         Some(Subject::Task(task.id.clone(), task.service.clone()))
     }
 
     fn collect_watched_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
-        let store = &cx.cluster.model.store;
+        let store = cx.cluster.model.store();
         match self.scope(cx) {
             TaskScope::Service(id) => services.push(id),
             TaskScope::Node(id) => {

@@ -77,7 +77,7 @@ impl RowsByService {
         filter: &Filter,
         (shows_history, sort_budget): (bool, &SortBudget),
     ) -> Vec<TaskRow> {
-        let (store, order) = (&model.store, &model.order);
+        let (store, order) = (model.store(), &model.order);
         if self.names_version != order.names_version() {
             self.names_version = order.names_version();
             self.blocks.clear();
@@ -166,7 +166,7 @@ impl RowsByService {
         (shows_history, sort_budget): (bool, &SortBudget),
         rows: &mut Vec<TaskRow>,
     ) {
-        let (store, order) = (&model.store, &model.order);
+        let (store, order) = (model.store(), &model.order);
         let revision = self.revision(store.tasks_revision(id), id, sort_budget);
         let name = task_filter.passes_service(id);
         let mut passes_all = task_filter.passes_all(name);
@@ -374,20 +374,21 @@ mod tests {
         ];
         for seed in 0..400 {
             let mut rng = Rng::with_seed(seed);
-            let mut model = Model::at(Timestamp::from_secs(1));
+            let now = Timestamp::from_secs(1);
+            let mut model = Model::at(now);
             let mut cache = RowsByService::default();
-            populate_store(&mut rng, &mut model.store, model.now);
+            populate_store(&mut rng, model.live_mut(), now);
             for round in 1..12 {
                 if round == 1 || rng.u8(..) < 60 {
                     let list = ListId(round as u64);
                     let changed = Delta::Tasks(list, tasks(&mut rng, round));
                     let end = if rng.bool() { Delta::TasksEnd } else { Delta::TasksAbort };
                     for delta in [Delta::TasksBegin(list, ListScope::All), changed, end(list)] {
-                        model.store.apply(delta, model.now);
+                        model.live_mut().apply(delta, now);
                     }
                 }
                 if rng.u8(..) < 40 {
-                    populate_store(&mut rng, &mut model.store, model.now);
+                    populate_store(&mut rng, model.live_mut(), now);
                 }
                 model.refresh_order();
                 let not = if rng.u8(..) < 80 { "!" } else { "" };
@@ -409,7 +410,7 @@ mod tests {
                 while cache.has_deferred_work() {
                     rows = cache.build_rows(&model, &scope, &filter, (shows_history, &sort_budget));
                 }
-                let store = &model.store;
+                let store = model.store();
                 let is_in_scope = |t: &&Task| match &scope {
                     TaskScope::All => true,
                     TaskScope::Service(id) => t.service == *id,

@@ -174,7 +174,7 @@ fn finding(cluster: &Cluster, problem: &Problem, now: Timestamp) -> Finding {
 /// The finding triggers no alert while the managers have no leader. If that outlasts an election,
 /// the quorum finding reports it.
 fn disconnect_finding(cluster: &Cluster, now: Timestamp) -> Option<Finding> {
-    let is_lost = matches!(cluster.connection.state, ConnectionState::Lost { .. });
+    let is_lost = matches!(cluster.connection().state, ConnectionState::Lost { .. });
     let is_explained = || {
         cluster.leaderless().is_some()
             || cluster.active_problems().any(|problem| problem.rule == "quorum-lost")

@@ -42,7 +42,7 @@ fn rect(wall: &Wall, now: Timestamp, area: Rect) -> Option<Rect> {
 
 /// Draws the current page.
 pub(in crate::ui) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-    let Some(area) = rect(wall, cx.cluster.now, area) else {
+    let Some(area) = rect(wall, cx.cluster.now(), area) else {
         return draw_tiny(cx.cluster, None, frame, area);
     };
     let page = wall.page;
@@ -83,7 +83,7 @@ fn draw_header(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>
         _ if has_several_clusters || cluster.settings.has_custom_name => {
             text::clean(&cluster.settings.name).into_owned()
         }
-        _ => text::clean(&cluster.model.store.info().manager).into_owned(),
+        _ => text::clean(&cluster.model.store().info().manager).into_owned(),
     };
     let title = match wall.page {
         WallPage::Clusters => "Clusters",
@@ -127,7 +127,7 @@ fn draw_header(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>
 }
 
 fn clock(cluster: &Cluster) -> String {
-    cluster.now.add_nanos(cluster.connection.skew).format_time()
+    cluster.manager_now().format_time()
 }
 
 /// Draws the footer: the page indicator, and the worst problem so that it is always visible.
@@ -199,10 +199,10 @@ fn draw_disconnected(
     frame: &mut Frame<'_>,
     area: Rect,
 ) {
-    let (style, reason, retry_label) = match &cluster.connection.state {
+    let (style, reason, retry_label) = match &cluster.connection().state {
         ConnectionState::Lost { reason, retry_at: next, .. } => {
             let reason = cluster.disconnect_reason().unwrap_or(reason.into());
-            let wait = cluster.now.nanos_until(*next).max(0) as u64 / 1_000_000_000;
+            let wait = cluster.now().nanos_until(*next).max(0) as u64 / 1_000_000_000;
             let retry_label =
                 if wait == 0 { "retrying".into() } else { format!("retry in {wait}s") };
             (cluster.style(Slot::Banner), text::clean(&reason).into_owned(), retry_label)
@@ -215,7 +215,7 @@ fn draw_disconnected(
     let full_area = frame.area();
     frame.buffer_mut().set_style(full_area, style);
     let mut y = area.y + area.height / 6;
-    if matches!(cluster.connection.state, ConnectionState::Lost { .. }) {
+    if matches!(cluster.connection().state, ConnectionState::Lost { .. }) {
         let scale = big_text::scale("LOST", area.width, area.height / 3);
         let (width, height) = big_text::size("LOST", scale);
         let place = Rect {
@@ -230,9 +230,9 @@ fn draw_disconnected(
     let mut lines = vec![cluster.settings.name.clone()];
     lines.extend(text::wrap_words(&reason, area.width as usize - 4).map(str::to_owned));
     if let (Some(_), ConnectionState::Lost { .. }) =
-        (cluster.connection.last_update, &cluster.connection.state)
+        (cluster.connection().last_update, &cluster.connection().state)
     {
-        let store = &cluster.model.store;
+        let store = cluster.model.store();
         let age = text::format_age(cluster.data_age());
         lines.push(String::new());
         lines.push(format!(

@@ -19,7 +19,7 @@ use crate::{
 
 /// Draws a chart with one bar per minute, and the services with the most failures.
 pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let counts = trend::failures(store.journal(), cluster.model.now, trend::MINUTES);
     let sum: u64 = counts.iter().sum();
     if sum == 0 {

@@ -102,17 +102,17 @@ fn draw_empty(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, reason: Stri
 pub(in crate::ui) fn draw_services(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let model = &cluster.model;
     let unknown = unavailable_message(cluster, StatePart::Services)
-        .filter(|_| model.store.services().len() == 0);
+        .filter(|_| model.store().services().len() == 0);
     if let Some(unknown) = unknown {
         return draw_empty(cluster, frame, area, unknown);
     }
     let mut sorted: Vec<(services::Health, &Service)> =
-        model.store.services().map(|s| (services::health(s, model), s)).collect();
+        model.store().services().map(|s| (services::health(s, model), s)).collect();
     sorted.sort_by(|a, b| {
         a.0.cmp(&b.0).then_with(|| crate::ui::table::order::natural_cmp(&a.1.name, &b.1.name))
     });
     let counts = |service: &Service| {
-        let missing = model.store.service_progress(service);
+        let missing = model.store().service_progress(service);
         let (current, total) = services::healthy_counts(&missing);
         (current, total, services::meaning(&missing, model.now))
     };
@@ -179,7 +179,7 @@ fn available_name_width(area: Rect, count: usize) -> usize {
 
 /// Draws the nodes page, unhealthy nodes first.
 pub(in crate::ui) fn draw_nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     if let Some(unknown) = unavailable_message(cluster, StatePart::Nodes) {
         return draw_empty(cluster, frame, area, unknown);
     }
@@ -269,9 +269,9 @@ pub(in crate::ui) fn draw_clusters(mut open: Vec<&Cluster>, frame: &mut Frame<'_
 }
 
 fn draw_cluster(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let worst = cluster.active_problems().next();
-    let (glyph, slot, status) = match (&cluster.connection.state, worst) {
+    let (glyph, slot, status) = match (&cluster.connection().state, worst) {
         (ConnectionState::Lost { .. }, _) => (
             "✗",
             Slot::Banner,

@@ -97,7 +97,7 @@ fn draw_tile(
 
 /// Draws the node, service, task, and problem counts, and the trend charts if they fit.
 pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let store = &cluster.model.store;
+    let store = cluster.model.store();
     let health = store.health();
     let problem_count = cluster.active_problems().count();
     let critical = cluster.active_problems().any(|p| p.severity == Severity::Critical);
@@ -162,12 +162,13 @@ fn format_count(n: usize) -> String {
 }
 
 fn draw_trends(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let failed = trend::failures(cluster.model.store.journal(), cluster.model.now, trend::MINUTES);
+    let failed =
+        trend::failures(cluster.model.store().journal(), cluster.model.now, trend::MINUTES);
     let sum: u64 = failed.iter().sum();
     let running = cluster.trend.running();
     let lines = [
         ("failures, last hour", failed, sum, if sum > 0 { Slot::Warn } else { Slot::Dim }),
-        ("running", running, cluster.model.store.health().running, Slot::Dim),
+        ("running", running, cluster.model.store().health().running, Slot::Dim),
     ];
     for (index, (label, values, current, slot)) in lines.into_iter().enumerate() {
         let cells = (area.width as usize).saturating_sub(32).min(values.len() * 2);

@@ -93,8 +93,8 @@ impl Wall {
         }
         for cluster in clusters {
             let no = cluster.no;
-            if matches!(cluster.connection.state, ConnectionState::Lost { .. })
-                || cluster.connection.last_update.is_none()
+            if matches!(cluster.connection().state, ConnectionState::Lost { .. })
+                || cluster.connection().last_update.is_none()
             {
                 pages.push(WallPage::Disconnected(no));
                 continue;
@@ -140,14 +140,14 @@ impl Screen for Wall {
         self.pages = Self::pages(cx.open_clusters());
         if std::mem::take(&mut self.is_opening) {
             // Findings that already exist must not ring the bell or run the hook.
-            self.check_alarms(cx.open_clusters(), cx.cluster.now);
+            self.check_alarms(cx.open_clusters(), cx.cluster.now());
             self.alarms.dismiss();
         }
     }
 
     fn tick(&mut self, cx: Cx<'_>) -> Vec<Effect> {
-        let now = cx.cluster.now;
-        let last_seen = cx.open_clusters().filter_map(|b| b.connection.last_update).max();
+        let now = cx.cluster.now();
+        let last_seen = cx.open_clusters().filter_map(|b| b.connection().last_update).max();
         if last_seen != self.last_seen {
             self.last_seen = last_seen;
             self.heartbeat = !self.heartbeat;
@@ -196,12 +196,12 @@ impl Screen for Wall {
             ActionKind::NextPane
             | ActionKind::Down
             | ActionKind::PageDown
-            | ActionKind::NextCluster => self.step(1, cluster.now),
+            | ActionKind::NextCluster => self.step(1, cluster.now()),
             ActionKind::PreviousPane
             | ActionKind::Up
             | ActionKind::PageUp
             | ActionKind::PreviousCluster => {
-                self.step(-1, cluster.now);
+                self.step(-1, cluster.now());
             }
             _ => return Handled::No,
         }
